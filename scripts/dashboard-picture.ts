@@ -6,10 +6,10 @@ import path from "node:path";
 import type { StatusResult } from "../src/api/lockd.ts";
 import type { OverviewLease } from "../src/api/observation.ts";
 import { cellWidth } from "../src/cli/output/cells.ts";
-import type { Look } from "../src/tui/source/dashboard-source.ts";
-import { frameLines } from "../src/tui/view/frame.ts";
+import type { Snapshot } from "../src/tui/source/dashboard-source.ts";
 import { type Line, type Tone, unicodeGlyphs } from "../src/tui/view/line.ts";
-import { lookRequest, questionOf } from "../src/tui/view-model/looks.ts";
+import { screenLines } from "../src/tui/view/screen.ts";
+import { pollRequest, requestKeyOf } from "../src/tui/view-model/polls.ts";
 import { reduce } from "../src/tui/view-model/reduce.ts";
 import { type DashboardEvent, initialState } from "../src/tui/view-model/state.ts";
 
@@ -67,7 +67,7 @@ function queue(name: string, counts: readonly [number, number, number, number], 
   return { ...address, ready, delayed, inFlight, dead, oldestAgeSeconds: age };
 }
 
-const look: Look = {
+const snapshot: Snapshot = {
   version: "0.1.0",
   mode: "server",
   store: "disk:///lockd",
@@ -99,20 +99,20 @@ const look: Look = {
 function liveFrame(): readonly Line[] {
   const size = { columns: 100, rows: 30 };
   const state = initialState({ ...settings, labels: [label], size, nowMs: nowMs - 60_000 });
-  const question = questionOf(lookRequest(state, 0));
+  const requestKey = requestKeyOf(pollRequest(state, 0));
   const events = Array.from({ length: 31 }, (_, at): readonly DashboardEvent[] => {
     const tally = new Map([
       ["default/emails", { in: 64 + at, out: 60 + Math.round(50 * Math.sin(at / 5)) }],
       ["default/thumbnails", { in: 2 + (at % 8), out: 2 + (at % 7) }],
     ]);
     return [
-      { kind: "happened", server: 0, events: [], tally },
-      { kind: "looked", server: 0, look, question, nowMs: nowMs - 60_000 + at * 2_000 },
+      { kind: "eventsReceived", server: 0, events: [], tally },
+      { kind: "polled", server: 0, snapshot, requestKey, nowMs: nowMs - 60_000 + at * 2_000 },
     ];
   }).flat();
   const following: DashboardEvent = { kind: "following", server: 0, following: "yes" };
   const last = [following, ...events].reduce((before, event) => reduce(before, event).state, state);
-  return frameLines({ state: last, glyphs: unicodeGlyphs });
+  return screenLines({ state: last, glyphs: unicodeGlyphs });
 }
 
 const cell = { width: 8.4, height: 19 };

@@ -78,7 +78,7 @@ export const slowFiles = [
   "test/storage/log/cache.test.ts",
   "test/storage/log/costs.test.ts",
   "test/tui/components.test.tsx",
-  "test/tui/view/frame.test.ts",
+  "test/tui/view/screen.test.ts",
   "test/tui/view/text.test.ts",
 ];
 

@@ -4,9 +4,9 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Box, type Key, Text, type TextProps, useApp, useInput, usePaste, useStdout } from "ink";
 import { memo, type ReactNode, useEffect, useRef, useSyncExternalStore } from "react";
 import type { Dashboard } from "./dashboard.ts";
-import { frameLines } from "./view/frame.ts";
 import { type Glyphs, type Line, sameLine, type Tone } from "./view/line.ts";
-import { newSentences, spokenLines } from "./view/spoken.ts";
+import { screenLines } from "./view/screen.ts";
+import { newSentences, screenReaderLines } from "./view/screen-reader.ts";
 import type { KeyPress } from "./view-model/state.ts";
 
 interface KeyListenerProps {
@@ -23,7 +23,7 @@ export function KeyListener({ dispatch, children }: KeyListenerProps) {
   return <>{children}</>;
 }
 
-const named: readonly (readonly [keyof Key, KeyPress["name"]])[] = [
+const namedKeys: readonly (readonly [keyof Key, KeyPress["name"]])[] = [
   ["upArrow", "up"],
   ["downArrow", "down"],
   ["leftArrow", "left"],
@@ -43,7 +43,7 @@ function keyPresses(input: string, key: Key): readonly KeyPress[] {
   const bare = (name: KeyPress["name"]): readonly KeyPress[] => [{ name, text: "" }];
   if (key.ctrl && input === "c") return bare("interrupt");
   if (key.tab) return bare(key.shift ? "backTab" : "tab");
-  for (const [flag, name] of named) if (key[flag] === true) return bare(name);
+  for (const [flag, name] of namedKeys) if (key[flag] === true) return bare(name);
   if (key.ctrl && input === "f") return bare("pageDown");
   if (key.ctrl && input === "b") return bare("pageUp");
   if (key.ctrl || input === "") return [];
@@ -52,15 +52,15 @@ function keyPresses(input: string, key: Key): readonly KeyPress[] {
 }
 
 interface WholeScreenProps {
-  /** Makes the content fit the window as it is now. */
+  /** Fits the content to the window's current size. */
   readonly fitWindow: () => void;
   /** Screen-reader mode: output is only appended, never erased. */
-  readonly isSpoken: boolean;
+  readonly isScreenReader: boolean;
   readonly children: ReactNode;
 }
 
 /** Moves the cursor to the top left and clears the screen. */
-const empty = "\u001b[H\u001b[J";
+const clearScreen = "\u001b[H\u001b[J";
 
 /** Time for a SIGTSTP sent to ourselves to take effect, unless it is ignored. */
 const stoppedMs = 50;
@@ -75,35 +75,35 @@ async function stop(): Promise<void> {
  * Rendering is incremental and assumes that the rest of the screen is intact. This component
  * redraws everything after a resize, a suspend, or Ctrl-L (when others wrote to the terminal).
  */
-export function WholeScreen({ fitWindow, isSpoken, children }: WholeScreenProps) {
+export function WholeScreen({ fitWindow, isScreenReader, children }: WholeScreenProps) {
   const { suspendTerminal, waitUntilRenderFlush } = useApp();
   const { stdout, write } = useStdout();
-  const isAway = useRef(false);
+  const isSuspended = useRef(false);
 
   /** Releases the terminal, then sets it up again: the shell may have changed its modes. */
-  const leave = async (meanwhile: () => Promise<void>): Promise<void> => {
-    if (isAway.current) return;
-    isAway.current = true;
+  const suspend = async (meanwhile: () => Promise<void>): Promise<void> => {
+    if (isSuspended.current) return;
+    isSuspended.current = true;
     try {
       await suspendTerminal(meanwhile);
     } finally {
-      isAway.current = false;
+      isSuspended.current = false;
     }
     fitWindow();
   };
 
   useInput((input, key) => {
-    if (key.ctrl && input === "l" && !isSpoken) write(empty);
-    if (key.ctrl && input === "z") void leave(stop);
+    if (key.ctrl && input === "l" && !isScreenReader) write(clearScreen);
+    if (key.ctrl && input === "z") void suspend(stop);
   });
 
   useEffect(() => {
-    const onContinue = (): void => void leave(async () => {});
+    const onContinue = (): void => void suspend(async () => {});
     const onResize = async (): Promise<void> => {
       fitWindow();
       // Lines drawn for the old size may have wrapped, so clear the screen.
       await waitUntilRenderFlush();
-      if (!isSpoken) write(empty);
+      if (!isScreenReader) write(clearScreen);
     };
     process.on("SIGCONT", onContinue);
     stdout.on("resize", onResize);
@@ -125,7 +125,7 @@ export function DashboardScreen({ dashboard, glyphs, hasColour }: DashboardScree
   const state = useSyncExternalStore(dashboard.subscribe, () => dashboard.state);
   return (
     <Box flexDirection="column">
-      {frameLines({ state, glyphs }).map((line, at) => (
+      {screenLines({ state, glyphs }).map((line, at) => (
         <ScreenLine key={String(at)} line={line} hasColour={hasColour} />
       ))}
     </Box>
@@ -137,14 +137,14 @@ interface ScreenLineProps {
   readonly hasColour: boolean;
 }
 
-function AnyLine({ line, hasColour }: ScreenLineProps) {
+function StyledLine({ line, hasColour }: ScreenLineProps) {
   if (line.spans.length === 0) return <Text> </Text>;
   const { selected } = line;
-  const looks = hasColour && !selected ? coloured : monochrome;
+  const styles = hasColour && !selected ? coloured : monochrome;
   return (
     <Text wrap="truncate-end" inverse={selected}>
       {line.spans.map(({ text, tone }, at) => (
-        <Text key={String(at)} {...looks[tone]}>
+        <Text key={String(at)} {...styles[tone]}>
           {text}
         </Text>
       ))}
@@ -153,18 +153,18 @@ function AnyLine({ line, hasColour }: ScreenLineProps) {
 }
 
 /** Rerenders only when the line's content changes. */
-const ScreenLine = memo(AnyLine, (before, now) => sameLine(before.line, now.line));
+const ScreenLine = memo(StyledLine, (before, now) => sameLine(before.line, now.line));
 
 /**
  * The style of each tone. Blue, orange and magenta are distinguishable with every common kind of
  * colour blindness; red against green is avoided. Without colour, only bold and dim remain.
  */
-type Looks = Readonly<Record<Tone, Pick<TextProps, "color" | "bold" | "dimColor">>>;
+type Styles = Readonly<Record<Tone, Pick<TextProps, "color" | "bold" | "dimColor">>>;
 
-/** Middle tones, which can be read on a dark and on a light background; yellow and cyan cannot. */
+/** With 256 colours, use ones that are readable on dark and on light backgrounds. */
 const has256 = (process.stdout.getColorDepth?.() ?? 0) >= 8;
 
-const coloured: Looks = {
+const coloured: Styles = {
   plain: {},
   faint: { dimColor: true },
   strong: { bold: true },
@@ -175,24 +175,24 @@ const coloured: Looks = {
 };
 
 const bold = { bold: true };
-const monochrome: Looks = { ...coloured, accent: bold, good: {}, caution: bold, bad: bold };
+const monochrome: Styles = { ...coloured, accent: bold, good: {}, caution: bold, bad: bold };
 
 /** The screen-reader view. It writes only changed sentences, since all output is read aloud. */
-export function SpokenScreen({ dashboard }: { readonly dashboard: Dashboard }) {
+export function ScreenReaderView({ dashboard }: { readonly dashboard: Dashboard }) {
   const { write } = useStdout();
-  const heard = useRef<readonly string[]>([]);
+  const alreadyRead = useRef<readonly string[]>([]);
   const text = useSyncExternalStore(dashboard.subscribe, () =>
-    spokenLines(dashboard.state).join("\n"),
+    screenReaderLines(dashboard.state).join("\n"),
   );
   const speak = (): void => {
     const sentences = text.split("\n");
-    const said = newSentences(heard.current, sentences);
-    heard.current = sentences;
-    if (said.length > 0) write(`${said.join("\n")}\n`);
+    const unread = newSentences(alreadyRead.current, sentences);
+    alreadyRead.current = sentences;
+    if (unread.length > 0) write(`${unread.join("\n")}\n`);
   };
   useInput((input, key) => {
     if (!key.ctrl || input !== "l") return;
-    heard.current = [];
+    alreadyRead.current = [];
     speak();
   });
   useEffect(speak);

@@ -1,4 +1,6 @@
-/** The impure shell around `reduce`: holds the state, runs effects and notifies the screen. */
+/**
+ * Connects the pure `reduce` to the world: holds the state, runs effects and notifies the screen.
+ */
 import { reduce } from "./view-model/reduce.ts";
 import type { DashboardEvent, DashboardState, Effect } from "./view-model/state.ts";
 

@@ -4,7 +4,7 @@ import { describeFailure } from "../cli/output/failure-report.ts";
 import type { Dashboard } from "./dashboard.ts";
 import type { DashboardSource } from "./source/dashboard-source.ts";
 import type { DashboardEvent, Effect } from "./view-model/state.ts";
-import { inTime } from "./watching.ts";
+import { withTimeout } from "./watching.ts";
 
 /** Terminals limit OSC 52; all that support it accept this much (75,000 base64 characters). */
 const clipboardBytesMax = 56_000;
@@ -27,8 +27,8 @@ export async function runEffect(
 ): Promise<void> {
   const event = await resultOf(ports, effect).catch((error: unknown): DashboardEvent => {
     const failure = describeFailure(error);
-    if (effect.kind !== "detail") return { kind: "actFailed", failure };
-    return { kind: "detailed", subject: effect.subject, failure };
+    if (effect.kind !== "detail") return { kind: "actionFailed", failure };
+    return { kind: "detailLoaded", subject: effect.subject, failure };
   });
   if (event !== undefined && !ports.signal.aborted) dispatch(event);
 }
@@ -53,7 +53,7 @@ async function resultOf(
       const bytes = Buffer.from(effect.text);
       if (bytes.length > clipboardBytesMax) {
         const failure = { code: "too_long", detail: "too much for a clipboard" };
-        return { kind: "actFailed", failure };
+        return { kind: "actionFailed", failure };
       }
       // OSC 52 sets the terminal's clipboard, which also works over ssh.
       writeTerminal(`\u001b]52;c;${bytes.toString("base64")}\u0007`);
@@ -62,10 +62,13 @@ async function resultOf(
     }
     case "detail": {
       const { server, subject } = effect;
-      const detail = await inTime((limited) => sourceAt(server).detail(subject, limited), signal);
-      return { kind: "detailed", subject, detail };
+      const detail = await withTimeout(
+        (limited) => sourceAt(server).detail(subject, limited),
+        signal,
+      );
+      return { kind: "detailLoaded", subject, detail };
     }
     case "act":
-      return { kind: "acted", text: await sourceAt(effect.server).act(effect.action, signal) };
+      return { kind: "actionDone", text: await sourceAt(effect.server).act(effect.action, signal) };
   }
 }

@@ -4,7 +4,7 @@
 export const refreshMsMin = 250;
 
 /** Leases per poll; the server returns at most 200. Further leases are fetched page by page. */
-export const leasesPerLook = 200;
+export const leasesPerPoll = 200;
 
 /** Characters in the filter and command lines. */
 export const inputCharactersMax = 200;

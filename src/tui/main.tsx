@@ -4,7 +4,7 @@
  */
 import process from "node:process";
 import { render } from "ink";
-import { DashboardScreen, KeyListener, SpokenScreen, WholeScreen } from "./components.tsx";
+import { DashboardScreen, KeyListener, ScreenReaderView, WholeScreen } from "./components.tsx";
 import { Dashboard, framesPerSecondMax } from "./dashboard.ts";
 import { runEffect } from "./effects.ts";
 import type { DashboardSource } from "./source/dashboard-source.ts";
@@ -16,7 +16,7 @@ import { watch } from "./watching.ts";
 /** Milliseconds; clocks and countdowns on the screen show whole seconds. */
 const tickMs = 1_000;
 
-export interface RunDashboard {
+export interface DashboardOptions {
   readonly sources: readonly { readonly label: string; readonly source: DashboardSource }[];
   readonly options: Omit<InitialState, "labels" | "size" | "nowMs">;
   readonly looks: TerminalLooks;
@@ -25,7 +25,7 @@ export interface RunDashboard {
 const signalCodes = { SIGINT: 130, SIGTERM: 143, SIGHUP: 129, SIGQUIT: 131 } as const;
 
 /** Runs the dashboard until the user quits and returns the exit code. Leaves the sources open. */
-export async function runDashboard({ sources, options, looks }: RunDashboard): Promise<number> {
+export async function runDashboard({ sources, options, looks }: DashboardOptions): Promise<number> {
   const { stdin, stdout } = process;
   const ending = Promise.withResolvers<number>();
   const stopping = new AbortController();
@@ -55,15 +55,15 @@ export async function runDashboard({ sources, options, looks }: RunDashboard): P
   stdout.on("error", onGone);
   const tick = (): void => dashboard.dispatch({ kind: "tick", nowMs: Date.now() });
   const ticking = setInterval(tick, tickMs);
-  const screen = shown(dashboard, looks);
-  const left = screen.waitUntilExit().then(() => 0);
+  const screen = renderScreen(dashboard, looks);
+  const exited = screen.waitUntilExit().then(() => 0);
   try {
-    return await Promise.race([ending.promise, left]);
+    return await Promise.race([ending.promise, exited]);
   } finally {
     clearInterval(ticking);
     stopping.abort();
     screen.unmount();
-    await left;
+    await exited;
     await Promise.allSettled(watching.map(({ ended }) => ended));
     releaseTerminal();
     stdin.off("end", onGone).off("error", onGone);
@@ -77,7 +77,10 @@ function windowSize(): { columns: number; rows: number } {
   return { columns: columns || 80, rows: (rows || 24) - 1 };
 }
 
-function shown(dashboard: Dashboard, { isSpoken, hasColour, hasUnicode }: TerminalLooks) {
+function renderScreen(
+  dashboard: Dashboard,
+  { isScreenReader, hasColour, hasUnicode }: TerminalLooks,
+) {
   const fitWindow = (): void => {
     dashboard.dispatch({ kind: "resized", ...windowSize() });
     dashboard.show();
@@ -85,9 +88,9 @@ function shown(dashboard: Dashboard, { isSpoken, hasColour, hasUnicode }: Termin
   const glyphs = hasUnicode ? unicodeGlyphs : asciiGlyphs;
   return render(
     <KeyListener dispatch={dashboard.dispatch}>
-      <WholeScreen fitWindow={fitWindow} isSpoken={isSpoken}>
-        {isSpoken ? (
-          <SpokenScreen dashboard={dashboard} />
+      <WholeScreen fitWindow={fitWindow} isScreenReader={isScreenReader}>
+        {isScreenReader ? (
+          <ScreenReaderView dashboard={dashboard} />
         ) : (
           <DashboardScreen dashboard={dashboard} glyphs={glyphs} hasColour={hasColour} />
         )}
@@ -97,10 +100,10 @@ function shown(dashboard: Dashboard, { isSpoken, hasColour, hasUnicode }: Termin
       exitOnCtrlC: false,
       patchConsole: false,
       maxFps: framesPerSecondMax,
-      incrementalRendering: !isSpoken,
+      incrementalRendering: !isScreenReader,
       // Screen readers follow ordinary output better than the alternate screen.
-      alternateScreen: !isSpoken,
-      isScreenReaderEnabled: isSpoken,
+      alternateScreen: !isScreenReader,
+      isScreenReaderEnabled: isScreenReader,
       interactive: true,
     },
   );

@@ -7,19 +7,19 @@ import { clean } from "../cli/output/cells.ts";
 import { jsonText } from "../cli/output/output.ts";
 import type { DashboardSource } from "./source/dashboard-source.ts";
 import { islandLines, ownerLines } from "./view/cluster.ts";
-import { headLines } from "./view/frame.ts";
 import {
   asciiGlyphs,
-  type Drawing,
   emptyLine,
   type Line,
   line,
   lineText,
+  type RenderContext,
   unicodeGlyphs,
 } from "./view/line.ts";
-import { listBody, noticeLines, serverTable, troubleOf } from "./view/lists.ts";
+import { listBody, listErrorOf, noticeLines, serverTable } from "./view/lists.ts";
 import { stuckLines } from "./view/overview.ts";
-import { focusedOn } from "./view-model/keys.ts";
+import { headLines } from "./view/screen.ts";
+import { focusServer } from "./view-model/keys.ts";
 import { reduce } from "./view-model/reduce.ts";
 import { rowsOf } from "./view-model/rows.ts";
 import {
@@ -29,12 +29,12 @@ import {
   initialState,
   type ScreenName,
 } from "./view-model/state.ts";
-import { lookAt, lookFailure } from "./watching.ts";
+import { poll, pollFailure } from "./watching.ts";
 
 export interface OnceOptions {
   readonly sources: readonly {
     readonly label: string;
-    readonly source: Pick<DashboardSource, "look" | "owners">;
+    readonly source: Pick<DashboardSource, "poll" | "owners">;
   }[];
   readonly options: Omit<InitialState, "labels" | "size" | "nowMs">;
   readonly output: "text" | "json";
@@ -48,37 +48,38 @@ export async function lookOnce(once: OnceOptions): Promise<string> {
   const labels = sources.map(({ label }) => label);
   const size = { columns: once.columns, rows: Number.MAX_SAFE_INTEGER };
   const initial = initialState({ ...options, labels, size, nowMs: Date.now() });
-  const looks = await Promise.allSettled(
-    sources.map(({ source }, server) => lookAt(initial, source, server)),
+  const results = await Promise.allSettled(
+    sources.map(({ source }, server) => poll(initial, source, server)),
   );
-  const [first] = looks;
-  if (first?.status === "rejected" && looks.every(({ status }) => status === "rejected")) {
+  const [first] = results;
+  if (first?.status === "rejected" && results.every(({ status }) => status === "rejected")) {
     throw first.reason;
   }
-  const looked = looks.reduce((before, look, server) => {
-    const event = look.status === "fulfilled" ? look.value : lookFailure(server, look.reason);
+  const polled = results.reduce((before, snapshot, server) => {
+    const event =
+      snapshot.status === "fulfilled" ? snapshot.value : pollFailure(server, snapshot.reason);
     return reduce(before, event).state;
   }, initial);
-  if (once.output === "json") return jsonText(overviewJson(looked));
+  if (once.output === "json") return jsonText(overviewJson(polled));
   const { signal } = new AbortController();
-  const asked = looked.servers.map(async (server, at) => {
+  const withOwners = polled.servers.map(async (server, at) => {
     const source = server.phase === "lost" ? undefined : sources[at]?.source;
     return { ...server, owners: await source?.owners?.(server.phase === "live", signal) };
   });
-  const state = { ...looked, servers: await Promise.all(asked) };
+  const state = { ...polled, servers: await Promise.all(withOwners) };
   const glyphs = once.hasUnicode ? unicodeGlyphs : asciiGlyphs;
   return `${onceLines({ state, glyphs }).map(lineText).join("\n")}\n`;
 }
 
 /** The shape of `/v1/x/overview` plus the oldest dead letters, one for each server. */
 function overviewJson({ servers }: DashboardState): unknown {
-  const all = servers.map(({ label, look, failure }) =>
-    look === undefined
+  const all = servers.map(({ label, snapshot, failure }) =>
+    snapshot === undefined
       ? { server: label, error: failure?.code, detail: failure?.detail }
       : {
           server: label,
-          ...writeFields(observationCalls.overview.answer, look as Overview),
-          dead_letters: look.letters?.map((letter) => ({
+          ...writeFields(observationCalls.overview.answer, snapshot as Overview),
+          dead_letters: snapshot.letters?.map((letter) => ({
             namespace: letter.namespace,
             queue: letter.queue,
             ...writeFields(deadLetter, letter),
@@ -95,8 +96,8 @@ const parts = [
 ] as const;
 
 /** All lists at their full length, one server after the other. */
-function onceLines({ state, glyphs }: Drawing): readonly Line[] {
-  const servers = serverTable({ state: at(state, "cluster"), glyphs });
+function onceLines({ state, glyphs }: RenderContext): readonly Line[] {
+  const servers = serverTable({ state: forScreen(state, "cluster"), glyphs });
   const owners = ownerLines({ state, glyphs });
   const isShared = state.servers.length > 1 || focused(state).owners !== undefined;
   const above = isShared && owners.length > 0 ? [...servers, emptyLine, ...owners] : servers;
@@ -104,7 +105,7 @@ function onceLines({ state, glyphs }: Drawing): readonly Line[] {
   return [
     ...above,
     ...state.servers.flatMap((server, index) => {
-      const shown = focusedOn(state, index);
+      const shown = focusServer(state, index);
       const [, strip = emptyLine] = headLines({
         state: { ...shown, servers: [server], focus: 0 },
         glyphs,
@@ -117,19 +118,25 @@ function onceLines({ state, glyphs }: Drawing): readonly Line[] {
   ];
 }
 
-function partsOf({ state, glyphs }: Drawing): readonly Line[] {
-  const mode = focused(state).look?.tc.mode;
+function partsOf({ state, glyphs }: RenderContext): readonly Line[] {
+  const mode = focused(state).snapshot?.tc.mode;
   const islands = islandLines({ state, glyphs });
   const lists = parts.flatMap(([screen, title]) => {
-    const shown = at(state, screen);
+    const shown = forScreen(state, screen);
     const [head = emptyLine, ...rows] = listBody({ state: shown, glyphs }, screen);
     const about = screen === "transactions" && mode === "local" ? `${title} (local mode)` : title;
     // For an empty list, show only the line that explains why, without column headings.
     if (rowsOf(shown).length === 0) {
       return [emptyLine, line(about, " ", ...(rows[0]?.spans ?? [])), ...rows.slice(1)];
     }
-    const trouble = troubleOf(shown);
-    return [emptyLine, line(about), head, ...rows, ...(trouble ? noticeLines(shown, trouble) : [])];
+    const listError = listErrorOf(shown);
+    return [
+      emptyLine,
+      line(about),
+      head,
+      ...rows,
+      ...(listError ? noticeLines(shown, listError) : []),
+    ];
   });
   const stuck = stuckLines({ state, glyphs });
   return [
@@ -140,7 +147,7 @@ function partsOf({ state, glyphs }: Drawing): readonly Line[] {
 }
 
 /** The state for printing `screen`, with no row selected. */
-function at(state: DashboardState, screen: ScreenName): DashboardState {
-  const place = { selectedId: undefined, index: -1, top: 0 };
-  return { ...state, screen, places: { ...state.places, [screen]: place } };
+function forScreen(state: DashboardState, screen: ScreenName): DashboardState {
+  const selection = { selectedId: undefined, index: -1, top: 0 };
+  return { ...state, screen, selections: { ...state.selections, [screen]: selection } };
 }

@@ -6,18 +6,18 @@ import { noteLines } from "../cli/output/output.ts";
 export interface TerminalLooks {
   readonly hasColour: boolean;
   readonly hasUnicode: boolean;
-  readonly isSpoken: boolean;
+  readonly isScreenReader: boolean;
 }
 
 /** Any non-empty `NO_COLOR` disables colour (no-color.org). */
-export function terminalLooks(env: NodeJS.ProcessEnv, isSpoken = false): TerminalLooks {
+export function terminalLooks(env: NodeJS.ProcessEnv, isScreenReader = false): TerminalLooks {
   const locale = env.LC_ALL || env.LC_CTYPE || env.LANG || "";
   const isPlain = env.TERM === "dumb" || env.TERM === "linux";
   return {
     hasColour: (env.NO_COLOR ?? "") === "" && env.TERM !== "dumb",
     // Trust the locale if one is set; otherwise assume UTF-8, as most terminals use it.
     hasUnicode: !isPlain && (locale === "" || /utf-?8/i.test(locale)),
-    isSpoken: isSpoken || env.INK_SCREEN_READER === "true",
+    isScreenReader: isScreenReader || env.INK_SCREEN_READER === "true",
   };
 }
 

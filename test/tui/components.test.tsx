@@ -1,11 +1,11 @@
 /** The components draw the frame unchanged and dispatch key presses. */
 import { cleanup, render } from "ink-testing-library";
 import { afterEach, expect, test } from "vitest";
-import { DashboardScreen, KeyListener, SpokenScreen } from "../../src/tui/components.tsx";
+import { DashboardScreen, KeyListener, ScreenReaderView } from "../../src/tui/components.tsx";
 import { Dashboard } from "../../src/tui/dashboard.ts";
-import { frameLines } from "../../src/tui/view/frame.ts";
 import { lineText, unicodeGlyphs } from "../../src/tui/view/line.ts";
-import { lookRequest, questionOf } from "../../src/tui/view-model/looks.ts";
+import { screenLines } from "../../src/tui/view/screen.ts";
+import { pollRequest, requestKeyOf } from "../../src/tui/view-model/polls.ts";
 import {
   type DashboardEvent,
   type Effect,
@@ -13,17 +13,23 @@ import {
   screenNames,
 } from "../../src/tui/view-model/state.ts";
 import { until } from "../support/until.ts";
-import { madeUpLook, madeUpNowMs } from "./support/made-up.ts";
+import { sampleNowMs, sampleSnapshot } from "./support/sample-data.ts";
 
 afterEach(() => cleanup());
 
 function dashboard(effects: Effect[] = []): Dashboard {
   const size = { columns: 100, rows: 23 };
   const options = { labels: ["http://one:9341"], writable: false, refreshMs: 2_000, size };
-  const initial = initialState({ ...options, nowMs: madeUpNowMs });
+  const initial = initialState({ ...options, nowMs: sampleNowMs });
   const made = new Dashboard(initial, (effect) => effects.push(effect));
-  const question = questionOf(lookRequest(made.state, 0));
-  made.dispatch({ kind: "looked", server: 0, look: madeUpLook(), question, nowMs: madeUpNowMs });
+  const requestKey = requestKeyOf(pollRequest(made.state, 0));
+  made.dispatch({
+    kind: "polled",
+    server: 0,
+    snapshot: sampleSnapshot(),
+    requestKey,
+    nowMs: sampleNowMs,
+  });
   return made;
 }
 
@@ -47,7 +53,7 @@ test.each(screenNames)("%s is drawn line for line", async (screen) => {
   const { lastFrame, stdin } = shown(made);
   stdin.write(String(screenNames.indexOf(screen) + 1));
   const expected = () =>
-    frameLines({ state: made.state, glyphs: unicodeGlyphs }).map(lineText).join("\n").trimEnd();
+    screenLines({ state: made.state, glyphs: unicodeGlyphs }).map(lineText).join("\n").trimEnd();
   await until(() => made.state.screen === screen && plain(lastFrame()).trimEnd() === expected());
 });
 
@@ -102,7 +108,7 @@ test("pasted text comes as a whole, and none of it as keys", async () => {
 
 test("screen-reader mode writes only new sentences", async () => {
   const made = dashboard();
-  const { frames } = render(<SpokenScreen dashboard={made} />);
+  const { frames } = render(<ScreenReaderView dashboard={made} />);
   const press = (text: string): void =>
     made.dispatch({ kind: "key", press: { name: "character", text } });
   press("3");

@@ -4,20 +4,20 @@ import { Dashboard } from "../../src/tui/dashboard.ts";
 import { focused, initialState } from "../../src/tui/view-model/state.ts";
 import { watch } from "../../src/tui/watching.ts";
 import { standsStill, until } from "../support/until.ts";
-import { MadeUpSource, madeUpNowMs } from "./support/made-up.ts";
+import { FakeSource, sampleNowMs } from "./support/sample-data.ts";
 
 test("a refused certificate is shown, and tried again only when the user asks", async () => {
   const size = { columns: 80, rows: 23 };
-  const options = { labels: ["one"], writable: false, refreshMs: 1, size, nowMs: madeUpNowMs };
+  const options = { labels: ["one"], writable: false, refreshMs: 1, size, nowMs: sampleNowMs };
   const dashboard = new Dashboard(initialState(options), () => {});
-  const source = new MadeUpSource();
-  const look = vi.spyOn(source, "look");
-  look.mockRejectedValue(new LockdTransportError("tls_fatal", "it is revoked"));
+  const source = new FakeSource();
+  const snapshot = vi.spyOn(source, "poll");
+  snapshot.mockRejectedValue(new LockdTransportError("tls_fatal", "it is revoked"));
   const stopping = new AbortController();
   onTestFinished(() => stopping.abort());
   const { wake } = watch({ dashboard, source, server: 0 }, stopping.signal);
-  expect(await standsStill(() => look.mock.calls.length)).toBe(1);
+  expect(await standsStill(() => snapshot.mock.calls.length)).toBe(1);
   expect(focused(dashboard.state).failure).toEqual({ code: "tls_fatal", detail: "it is revoked" });
   wake();
-  await until(() => look.mock.calls.length === 2);
+  await until(() => snapshot.mock.calls.length === 2);
 });

@@ -6,7 +6,7 @@ import type { DashboardSource } from "../../src/tui/source/dashboard-source.ts";
 import { type Effect, focused, initialState } from "../../src/tui/view-model/state.ts";
 import { watch } from "../../src/tui/watching.ts";
 import { standsStill, until } from "../support/until.ts";
-import { MadeUpSource, madeUpNowMs } from "./support/made-up.ts";
+import { FakeSource, sampleNowMs } from "./support/sample-data.ts";
 
 const stops: (() => Promise<unknown>)[] = [];
 afterEach(async () => {
@@ -16,7 +16,7 @@ afterEach(async () => {
 function dashboard(refreshMs = 20): Dashboard {
   const size = { columns: 80, rows: 23 };
   const options = { labels: ["one"], writable: true, refreshMs, size };
-  return new Dashboard(initialState({ ...options, nowMs: madeUpNowMs }), () => {});
+  return new Dashboard(initialState({ ...options, nowMs: sampleNowMs }), () => {});
 }
 
 function watched(source: DashboardSource, made: Dashboard) {
@@ -33,11 +33,11 @@ function watched(source: DashboardSource, made: Dashboard) {
 test("keeps polling through failures, and recovers", async () => {
   const made = dashboard();
   let isDown = false;
-  const good = new MadeUpSource();
+  const good = new FakeSource();
   const source: DashboardSource = Object.assign(Object.create(good), {
-    look: async (...words: Parameters<DashboardSource["look"]>) => {
+    poll: async (...words: Parameters<DashboardSource["poll"]>) => {
       if (isDown) throw new Error("gone");
-      return good.look(words[0]);
+      return good.poll(words[0]);
     },
   });
   watched(source, made);
@@ -45,14 +45,14 @@ test("keeps polling through failures, and recovers", async () => {
   isDown = true;
   await until(() => focused(made.state).phase === "lost");
   expect(focused(made.state).failure).toEqual({ code: "internal", detail: "gone" });
-  expect(focused(made.state).look).toBeDefined();
+  expect(focused(made.state).snapshot).toBeDefined();
   isDown = false;
   await until(() => focused(made.state).phase === "live");
 });
 
 test("a pause stops polling; waking polls once", async () => {
   const made = dashboard();
-  const source = new MadeUpSource();
+  const source = new FakeSource();
   const { wake } = watched(source, made);
   await until(() => source.looks > 0);
   made.dispatch({ kind: "key", press: { name: "character", text: "p" } });
@@ -64,8 +64,8 @@ test("a pause stops polling; waking polls once", async () => {
 test("stops while a poll hangs", async () => {
   const made = dashboard();
   let isAborted = false;
-  const hanging: DashboardSource = Object.assign(Object.create(new MadeUpSource()), {
-    look: (_: unknown, signal: AbortSignal) =>
+  const hanging: DashboardSource = Object.assign(Object.create(new FakeSource()), {
+    poll: (_: unknown, signal: AbortSignal) =>
       new Promise((_resolve, reject) => {
         signal.addEventListener("abort", () => {
           isAborted = true;
@@ -86,7 +86,7 @@ test("a burst of events arrives in few batches, the newest kept, all counted", a
   made.subscribe(() => {
     batches += 1;
   });
-  watched(new MadeUpSource({ events: 10_000 }), made);
+  watched(new FakeSource({ events: 10_000 }), made);
   await until(() => focused(made.state).events.at(-1)?.id === "9999");
   const { events, rates } = focused(made.state);
   expect(events.reduce((sum, { missed = 1 }) => sum + missed, 0)).toBe(10_000);
@@ -97,13 +97,13 @@ test("a burst of events arrives in few batches, the newest kept, all counted", a
 
 test("a server without an event stream is asked once and marked so", async () => {
   const made = dashboard();
-  watched(new MadeUpSource({ tells: false }), made);
+  watched(new FakeSource({ tells: false }), made);
   await until(() => focused(made.state).following === "unavailable");
 });
 
 test("effects dispatch their results and their failures", async () => {
   const made = dashboard();
-  const source = new MadeUpSource();
+  const source = new FakeSource();
   const written: string[] = [];
   const ports = {
     sources: [source],

@@ -1,4 +1,6 @@
-/** The dashboard's view of one lockd: `lockdSource` adapts a `Lockd`, and tests fake it. */
+/**
+ * What the dashboard reads from one server or store. `lockdSource` implements it; tests fake it.
+ */
 import type { StatusResult } from "../../api/lockd.ts";
 import type {
   ChangeEvent,
@@ -13,10 +15,10 @@ import type { TxnExplanation } from "../../api/transactions.ts";
 import type { ShownLease } from "../../cli/lease/forcible-lease.ts";
 import type { StoreServer } from "../../cli/observe/ha-report.ts";
 
-export interface LookRequest {
+export interface PollRequest {
   /** Empty: all. */
   readonly namespaces: readonly string[];
-  /** Only the dead letters of these queues are wanted; empty: all. */
+  /** Read dead letters only from these queues; empty: from all. */
   readonly queues?: readonly string[] | undefined;
   /** Cursor from the previous page of leases. */
   readonly after: string | undefined;
@@ -32,8 +34,8 @@ export interface Failure {
   readonly detail: string;
 }
 
-/** A snapshot of a lockd, from one poll. Servers without the overview route give less. */
-export type Look = Omit<Overview, "uptimeMs" | "counts"> & {
+/** The result of one poll. Servers without the overview route provide less. */
+export type Snapshot = Omit<Overview, "uptimeMs" | "counts"> & {
   readonly uptimeMs: number | undefined;
   readonly counts: OverviewCounts | undefined;
   /** The oldest few dead letters of the queues that have some. */
@@ -46,19 +48,19 @@ export interface QueueName {
 }
 
 /** A change event; a newer server may send kinds that this version does not know. */
-export type Happening = Omit<ChangeEvent, "kind"> & { readonly kind: string };
+export type StoreEvent = Omit<ChangeEvent, "kind"> & { readonly kind: string };
 
-/** What has a page of its own. */
+/** An object that has a detail page. */
 export type Subject =
   | { readonly kind: "key"; readonly namespace: string; readonly key: string }
   | ({ readonly kind: "queue" } & QueueName)
   | ({ readonly kind: "message"; readonly messageId: string } & QueueName)
   | { readonly kind: "transaction"; readonly txnId: string };
 
-/** A state or a payload, as far as it is shown. */
+/** The part of a state or payload that is shown. */
 export interface Content {
   readonly bytes: number;
-  /** Says what was left out or recoded; empty if nothing was. */
+  /** Says what was left out or converted; empty if nothing was. */
   readonly remark: string;
   readonly lines: readonly string[];
 }
@@ -88,28 +90,30 @@ export type Action =
   | {
       readonly kind: "release";
       readonly lease: ShownLease;
-      /** The number in the question: leases that staged in its transaction end, too. Default 1. */
+      /**
+       * How many leases the confirmation named, as all with staged changes in the transaction end.
+       */
       readonly count?: number | undefined;
     }
   | ({
       readonly kind: "redrive" | "purge";
       /** Absent: all dead letters of the queue. */
       readonly messageId?: string | undefined;
-      /** The number in the question. No more are changed, unless it was a lower bound. */
+      /** How many dead letters the confirmation named. No more are changed, unless `isAtLeast`. */
       readonly count: number;
       readonly isAtLeast: boolean;
-      /** A letter that died later was not among those counted, and stays. */
+      /** Dead letters newer than this were not counted in the confirmation, and are left alone. */
       readonly diedByUnix?: number | undefined;
     } & QueueName);
 
 export interface DashboardSource {
-  look(request: LookRequest, signal: AbortSignal): Promise<Look>;
+  poll(request: PollRequest, signal: AbortSignal): Promise<Snapshot>;
   /** Streams events from now on, or after the id `after`; undefined if the server has no stream. */
   follow(
     after: string | undefined,
     signal: AbortSignal,
-  ): Promise<AsyncIterable<Happening> | undefined>;
-  /** Asks each endpoint who owns the store; undefined if the last look says it all. */
+  ): Promise<AsyncIterable<StoreEvent> | undefined>;
+  /** Asks each endpoint who owns the store; undefined if the last snapshot already says so. */
   owners?(isLive: boolean, signal: AbortSignal): Promise<readonly StoreServer[] | undefined>;
   detail(subject: Subject, signal: AbortSignal): Promise<Detail>;
   /** Resolves with a sentence for the footer. */

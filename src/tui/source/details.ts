@@ -13,7 +13,7 @@ import type { Content, Detail, QueueName, Subject } from "./dashboard-source.ts"
 /** Limits contents that consist of very many small values. */
 const contentLinesMax = 20_000;
 
-/** Bytes that are shown of what is not text. */
+/** How much of a binary body is shown, as a hex dump. */
 const dumpedBytesMax = 1_024;
 
 /** Dead letters, and other messages, on the page of a queue. */
@@ -73,7 +73,7 @@ async function summaryOf(lockd: Lockd, { namespace, queue }: QueueName, call: Lo
   return queues[0] ?? ({ namespace, queue, ...none } satisfies QueueSummary);
 }
 
-/** Follows a message to the dead letters and back. */
+/** Looks for a message in its queue, then among the dead letters. */
 async function messageDetail(
   lockd: Lockd,
   { namespace, queue, messageId }: Subject & { readonly kind: "message" },

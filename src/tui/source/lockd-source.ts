@@ -6,8 +6,8 @@ import type { DeadLetterSelection } from "../../api/queues.ts";
 import type { OwnerProbes } from "../../cli/observe/ha-report.ts";
 import { describeFailure } from "../../cli/output/failure-report.ts";
 import { numbered } from "../../cli/output/plain-text.ts";
-import { leasesPerLook } from "../limits.ts";
-import type { Action, DashboardSource, Look, LookRequest } from "./dashboard-source.ts";
+import { leasesPerPoll } from "../limits.ts";
+import type { Action, DashboardSource, PollRequest, Snapshot } from "./dashboard-source.ts";
 import { detailOf, isUnknownRoute } from "./details.ts";
 
 /** Concurrent describe calls, for servers without the overview route. */
@@ -20,8 +20,8 @@ const deadLettersPerPage = 50;
 const lettersPerQueue = 3;
 const letterQueuesMax = 20;
 
-/** Facts that the caller supplies because a lockd may not report them. */
-export interface AboutLockd {
+/** Details that the caller supplies, because a server may not report them. */
+export interface SourceInfo {
   readonly mode: "inline" | "server";
   readonly store: string;
   /** This program's version, if it opens the store itself. */
@@ -33,36 +33,41 @@ export interface AboutLockd {
 
 export function lockdSource(
   lockd: Lockd,
-  about: AboutLockd,
+  info: SourceInfo,
   now: () => number = Date.now,
 ): DashboardSource {
   return {
-    async look(request, signal) {
-      const look = await lockd.observation.overview(request, { signal }).then(
+    async poll(request, signal) {
+      const snapshot = await lockd.observation.overview(request, { signal }).then(
         // The engine does not know whether it runs behind a server.
-        (found): Look => ({
+        (found): Snapshot => ({
           ...found,
-          mode: about.mode === "server" ? "server" : found.mode,
-          version: found.version ?? about.version,
+          mode: info.mode === "server" ? "server" : found.mode,
+          version: found.version ?? info.version,
         }),
-        async (error: unknown): Promise<Look> => {
+        async (error: unknown): Promise<Snapshot> => {
           if (!isUnknownRoute(error)) throw error;
-          const { mode, store, version } = about;
-          return { mode, store, version, ...(await lookAtParts(lockd, request, signal, now)) };
+          const { mode, store, version } = info;
+          return {
+            mode,
+            store,
+            version,
+            ...(await pollWithoutOverview(lockd, request, signal, now)),
+          };
         },
       );
       const [letters, transactions] = await Promise.all([
-        oldestLetters(lockd, look, request, signal),
-        withDoubtful(lockd, look, signal),
+        oldestLetters(lockd, snapshot, request, signal),
+        withInDoubt(lockd, snapshot, signal),
       ]);
-      return { ...look, transactions, ...(letters.length > 0 && { letters }) };
+      return { ...snapshot, transactions, ...(letters.length > 0 && { letters }) };
     },
     async owners(isLive, signal) {
-      const { probes } = about;
+      const { probes } = info;
       return isLive && probes?.count === 1 ? undefined : probes?.ask(signal);
     },
     async follow(after, signal) {
-      const { eventsOf: namespace } = about;
+      const { eventsOf: namespace } = info;
       try {
         return await lockd.observation.changes({ after, namespace }, { signal });
       } catch (error) {
@@ -75,27 +80,35 @@ export function lockdSource(
   };
 }
 
-/** A queue whose letters cannot be read is still shown with their number. */
-async function oldestLetters(lockd: Lockd, look: Look, request: LookRequest, signal: AbortSignal) {
+/** If a queue's dead letters cannot be read, the dashboard still shows their count. */
+async function oldestLetters(
+  lockd: Lockd,
+  snapshot: Snapshot,
+  request: PollRequest,
+  signal: AbortSignal,
+) {
   const { queues: wanted = [] } = request;
-  const pages = look.queues
+  const pages = snapshot.queues
     .filter(({ queue, dead }) => dead > 0 && (wanted.length === 0 || wanted.includes(queue)))
     .slice(0, letterQueuesMax)
     .map(async ({ namespace, queue }) => {
-      const asked = { namespace, queue, limit: lettersPerQueue };
-      const page = await lockd.queues.deadLetters(asked, { signal }).catch(() => undefined);
+      const query = { namespace, queue, limit: lettersPerQueue };
+      const page = await lockd.queues.deadLetters(query, { signal }).catch(() => undefined);
       return page?.letters.map((letter) => ({ ...letter, namespace, queue })) ?? [];
     });
   return (await Promise.all(pages)).flat();
 }
 
-/** Adds the transactions in doubt that lie beyond the overview's page, if we may list them. */
-async function withDoubtful(lockd: Lockd, look: Look, signal: AbortSignal) {
-  if (!look.moreTransactions) return look.transactions;
+/**
+ * Adds the transactions in doubt from beyond the overview's first page, if the caller may list
+ * them.
+ */
+async function withInDoubt(lockd: Lockd, snapshot: Snapshot, signal: AbortSignal) {
+  if (!snapshot.moreTransactions) return snapshot.transactions;
   const page = await lockd.transactions.list({ inDoubt: true }, { signal }).catch(() => undefined);
-  const known = new Set(look.transactions.map(({ txnId }) => txnId));
+  const known = new Set(snapshot.transactions.map(({ txnId }) => txnId));
   return [
-    ...look.transactions,
+    ...snapshot.transactions,
     ...(page?.transactions ?? []).filter((one) => !known.has(one.txnId)),
   ];
 }
@@ -104,12 +117,14 @@ type Release = Action & { readonly kind: "release" };
 
 async function release(lockd: Lockd, { lease, count = 1 }: Release, signal: AbortSignal) {
   const { namespace, key, leaseId, txnId, fencingToken } = lease;
-  // The release rolls back the whole transaction, which may have more than the question said.
+  // The release rolls back the whole transaction, which may have more participants than the user
+  // confirmed.
   const txn = await lockd.transactions.explain({ txnId }, { signal }).catch(() => undefined);
   const all = txn?.state === "pending" ? txn.participants : [];
-  const members = 1 + all.filter((one) => one.namespace !== namespace || one.key !== key).length;
-  if (members > count) {
-    const detail = `nothing was changed: its transaction has ${members} keys or messages`;
+  const participants =
+    1 + all.filter((one) => one.namespace !== namespace || one.key !== key).length;
+  if (participants > count) {
+    const detail = `nothing was changed: its transaction has ${participants} keys or messages`;
     throw failure("txn_conflict", `${detail}; lockd txn rollback ${txnId} ends them all`);
   }
   const address = { namespace, key, leaseId, txnId, fencingToken };
@@ -119,7 +134,7 @@ async function release(lockd: Lockd, { lease, count = 1 }: Release, signal: Abor
   return `released ${name}${count > 1 ? " and the rest of its transaction" : ""}`;
 }
 
-/** Goes through the dead letters page by page, and changes those that the question counted. */
+/** Redrives or purges, page by page, the dead letters that the user confirmed. */
 async function changeLetters(lockd: Lockd, action: Exclude<Action, Release>, signal: AbortSignal) {
   const { namespace, queue, kind, messageId, count, isAtLeast, diedByUnix = Infinity } = action;
   const change = async (which: DeadLetterSelection): Promise<number> =>
@@ -129,12 +144,12 @@ async function changeLetters(lockd: Lockd, action: Exclude<Action, Release>, sig
   let left = isAtLeast ? Infinity : count;
   let cursor: string | undefined;
   do {
-    const asked = { namespace, queue, cursor, limit: deadLettersPerPage };
-    const page = await lockd.queues.deadLetters(asked, { signal });
+    const query = { namespace, queue, cursor, limit: deadLettersPerPage };
+    const page = await lockd.queues.deadLetters(query, { signal });
     const counted = page.letters
       .filter(({ diedAtUnix }) => diedAtUnix <= diedByUnix)
       .slice(0, left);
-    // Each by its id: a call for all would take whatever is there by then.
+    // Name each by its id: a call for the whole queue would include newer dead letters.
     const changes = counted.map(({ messageId }) => change({ messageId }).catch(unlessGone));
     for (const one of await Promise.all(changes)) changed += one;
     left -= counted.length;
@@ -156,16 +171,16 @@ async function act(lockd: Lockd, action: Action, signal: AbortSignal): Promise<s
 }
 
 /** Builds a snapshot from other routes when there is no overview; failed parts go in `trouble`. */
-async function lookAtParts(
+async function pollWithoutOverview(
   lockd: Lockd,
-  request: LookRequest,
+  request: PollRequest,
   signal: AbortSignal,
   now: () => number,
-): Promise<Omit<Look, keyof AboutLockd>> {
+): Promise<Omit<Snapshot, keyof SourceInfo>> {
   // Fails the whole poll if the server is unreachable.
   await lockd.describe({ key: "lockd-dashboard" }, { signal });
   const trouble: OverviewTrouble[] = [];
-  const had = async <Result>(part: OverviewTrouble["part"], get: () => Promise<Result>) => {
+  const tryPart = async <Result>(part: OverviewTrouble["part"], get: () => Promise<Result>) => {
     try {
       return await get();
     } catch (error) {
@@ -174,9 +189,9 @@ async function lookAtParts(
       return undefined;
     }
   };
-  const leases = await had("leases", () => heldLeases(lockd, request, signal, now));
-  const queues = await had("queues", () => lockd.queues.list({ limit: 100 }, { signal }));
-  const transactions = await had("transactions", () => lockd.transactions.list({}, { signal }));
+  const leases = await tryPart("leases", () => heldLeases(lockd, request, signal, now));
+  const queues = await tryPart("queues", () => lockd.queues.list({ limit: 100 }, { signal }));
+  const transactions = await tryPart("transactions", () => lockd.transactions.list({}, { signal }));
   for (const { detail } of transactions?.damaged ?? []) {
     trouble.push({ part: "transactions", code: "store_corrupt", detail });
   }
@@ -201,13 +216,13 @@ async function lookAtParts(
 /** Lists keys with a query, then describes each one to find its holder. */
 async function heldLeases(
   lockd: Lockd,
-  { namespaces, filter, order }: LookRequest,
+  { namespaces, filter, order }: PollRequest,
   signal: AbortSignal,
   now: () => number,
 ): Promise<readonly OverviewLease[]> {
   const addresses: { readonly namespace: string; readonly key: string }[] = [];
   for (const namespace of namespaces.length === 0 ? [undefined] : namespaces) {
-    const limit = leasesPerLook - addresses.length;
+    const limit = leasesPerPoll - addresses.length;
     if (limit <= 0) break;
     const found = await lockd.queries.keys({ namespace, limit }, { signal });
     addresses.push(...found.keys.map((key) => ({ namespace: found.namespace, key })));
@@ -221,7 +236,7 @@ async function heldLeases(
   const wanted = filter.toLowerCase();
   return leases
     .filter((one) => nameOf(one).includes(wanted) || one.owner.toLowerCase().includes(wanted))
-    .sort((one, other) => compared(one, other, order));
+    .sort((one, other) => compareLeases(one, other, order));
 }
 
 function leaseOf(described: DescribeResult, nowMs: number): OverviewLease | undefined {
@@ -237,7 +252,7 @@ function nameOf({ namespace, key }: OverviewLease): string {
   return `${namespace}/${key}`;
 }
 
-function compared(one: OverviewLease, other: OverviewLease, order: OverviewOrder): number {
+function compareLeases(one: OverviewLease, other: OverviewLease, order: OverviewOrder): number {
   const sooner = order === "expiry" ? one.remainingMs - other.remainingMs : 0;
   return sooner || (nameOf(one) < nameOf(other) ? -1 : 1);
 }

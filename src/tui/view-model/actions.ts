@@ -1,30 +1,30 @@
-/** Release, put back and delete: what they would act on, and the question before them. */
+/** The actions release, redrive and purge: their targets, and the confirmation that they need. */
 import type { QueueSummary } from "../../api/queues.ts";
 import { forcibleLease } from "../../cli/lease/forcible-lease.ts";
 import { inputCharactersMax } from "../limits.ts";
 import type { Action } from "../source/dashboard-source.ts";
 import { grouped, isAtLeast } from "../view/numbers.ts";
-import { queueId } from "./looks.ts";
-import { closed, selectedLink } from "./pages.ts";
-import { type AwaitedKey, keyId } from "./row.ts";
+import { closeOverlay, selectedLink } from "./pages.ts";
+import { queueId } from "./polls.ts";
+import { type ContendedKey, keyId } from "./row.ts";
 import { selectedRow } from "./rows.ts";
 import {
   type DashboardState,
   focused,
   type KeyPress,
-  noticed,
+  noEffects,
   type Overlay,
-  type Step,
   serverNowMs,
-  still,
-  warned,
+  type Update,
+  withNotice,
+  withWarning,
 } from "./state.ts";
 
 export const confirmation = "yes";
 
 /** The key, or the queue and perhaps one of its dead letters, that the user is looking at. */
 export interface Target {
-  readonly key?: AwaitedKey;
+  readonly key?: ContendedKey;
   readonly queue?: QueueSummary;
   readonly letterId?: string | undefined;
 }
@@ -33,7 +33,7 @@ export function targetOf(state: DashboardState): Target {
   const { overlay } = state;
   if (overlay === undefined) {
     const row = selectedRow(state);
-    if (row?.kind === "lease" || row?.kind === "awaited") return { key: row.item };
+    if (row?.kind === "lease" || row?.kind === "contended") return { key: row.item };
     if (row?.kind === "queue" || row?.kind === "letters") return { queue: row.item };
     return row?.kind === "letter" ? { queue: row.of, letterId: row.item.messageId } : {};
   }
@@ -72,21 +72,21 @@ export function actionOn(target: Target, kind: Action["kind"], isOne = false): A
 
 const verbs = { release: "release", redrive: "put back", purge: "delete" } as const;
 
-/** Opens the question for an action, or warns why the action is not possible. */
-export function asked(state: DashboardState, kind: Action["kind"], isOne = false): Step {
-  if (!state.writable) return warned(state, `read-only: start with --write to ${verbs[kind]}`);
+/** Opens the confirmation of an action, or warns why the action is not possible. */
+export function confirmAction(state: DashboardState, kind: Action["kind"], isOne = false): Update {
+  if (!state.writable) return withWarning(state, `read-only: start with --write to ${verbs[kind]}`);
   if (focused(state).phase !== "live") {
-    return warned(state, "the server does not answer: nothing can be changed");
+    return withWarning(state, "the server does not answer: nothing can be changed");
   }
   const action = actionOn(targetOf(state), kind, isOne);
-  if (typeof action === "string") return warned(state, action);
-  const overlay = { kind: "confirm", action: bounded(state, action), typed: "" } as const;
-  return still({ ...state, overlay: { ...overlay, back: state.overlay }, notice: undefined });
+  if (typeof action === "string") return withWarning(state, action);
+  const overlay = { kind: "confirm", action: limitToSeen(state, action), typed: "" } as const;
+  return noEffects({ ...state, overlay: { ...overlay, back: state.overlay }, notice: undefined });
 }
 
-/** Pins the action to what the dashboard has seen. */
-function bounded(state: DashboardState, action: Action): Action {
-  const { leases = [], nowUnixMs = 0 } = focused(state).look ?? {};
+/** Limits the action to the leases or dead letters that the dashboard has shown. */
+function limitToSeen(state: DashboardState, action: Action): Action {
+  const { leases = [], nowUnixMs = 0 } = focused(state).snapshot ?? {};
   if (action.kind === "release") {
     const { txnId, leaseId } = action.lease;
     const others = leases.filter(
@@ -95,34 +95,37 @@ function bounded(state: DashboardState, action: Action): Action {
     return others.length === 0 ? action : { ...action, count: others.length + 1 };
   }
   if (action.messageId !== undefined) return action;
-  // A page is loaded after the poll, and our clock moves in steps of a second.
+  // A detail page is newer than the poll, and the dashboard's clock advances in whole seconds.
   const seenMs = state.overlay === undefined ? nowUnixMs : serverNowMs(state) + 1_000;
   return { ...action, diedByUnix: Math.floor(seenMs / 1000) };
 }
 
 /** Confirming takes the whole word and Enter, so a stray key cannot trigger an action. */
-export function keyOnQuestion(
+export function handleConfirmationKey(
   state: DashboardState,
   overlay: Overlay & { kind: "confirm" },
   press: KeyPress,
-): Step {
+): Update {
   const { action, typed } = overlay;
-  const withTyped = (text: string) => still({ ...state, overlay: { ...overlay, typed: text } });
+  const withTyped = (text: string) => noEffects({ ...state, overlay: { ...overlay, typed: text } });
   if (press.name === "backspace") return withTyped([...typed].slice(0, -1).join(""));
   if (press.name === "character") {
     return withTyped((typed + press.text).slice(0, inputCharactersMax));
   }
-  if (press.name !== "enter" && press.name !== "escape") return still(state);
-  if (press.name === "escape") return closed(noticed(state, "nothing was changed", "plain"));
+  if (press.name !== "enter" && press.name !== "escape") return noEffects(state);
+  if (press.name === "escape")
+    return closeOverlay(withNotice(state, "nothing was changed", "plain"));
   if (typed.trim().toLowerCase() !== confirmation) {
-    return closed(noticed(state, `nothing was changed: it takes "${confirmation}"`, "caution"));
+    return closeOverlay(
+      withNotice(state, `nothing was changed: it takes "${confirmation}"`, "caution"),
+    );
   }
-  const next = closed(noticed(state, `${verbs[action.kind]}: under way`, "plain"));
+  const next = closeOverlay(withNotice(state, `${verbs[action.kind]}: under way`, "plain"));
   return { ...next, effects: [...next.effects, { kind: "act", server: state.focus, action }] };
 }
 
-/** The question, and what follows from a yes. */
-export function consequences(action: Action): readonly [question: string, result: string] {
+/** The text of a confirmation: the question, and the consequence of a yes. */
+export function confirmationText(action: Action): readonly [requestKey: string, result: string] {
   if (action.kind === "release") {
     const { owner, fencingToken, waiters = 0 } = action.lease;
     const next = waiters > 0 ? ` Of ${grouped(waiters)} waiting, one gets the key.` : "";

@@ -1,52 +1,56 @@
-/** Handles key presses: a question gets them first, then the input line, a page, the screen. */
+/**
+ * Handles key presses. They go to a confirmation if one is open, else to the input line, the page
+ * or the screen.
+ */
 
 import { inputCharactersMax } from "../limits.ts";
 import type { Action, Subject } from "../source/dashboard-source.ts";
-import { clusterBeyondMax } from "../view/cluster.ts";
-import { overviewBeyondMax } from "../view/overview.ts";
-import { asked, keyOnQuestion } from "./actions.ts";
-import { inNamespaces, resumed } from "./looks.ts";
-import { keyOnSheet, opened, shownSheet, stepOf, textsOfSheet } from "./pages.ts";
+import { clusterExtraScrollMax } from "../view/cluster.ts";
+import { overviewExtraScrollMax } from "../view/overview.ts";
+import { confirmAction, handleConfirmationKey } from "./actions.ts";
+import { handleSheetKey, openPage, showSheet, stepOf, textsOfSheet } from "./pages.ts";
+import { inNamespaces, resume } from "./polls.ts";
 import { subjectOf, textsOfRow } from "./row.ts";
-import { moved, rowsOf, selectedRow } from "./rows.ts";
+import { moveSelection, rowsOf, selectedRow } from "./rows.ts";
 import {
   type DashboardState,
-  firstPlace,
+  firstSelection,
   type InputLine,
   type KeyPress,
   listRows,
-  noticed,
-  refreshed,
-  reset,
-  type Step,
+  noEffects,
+  resetPaging,
   screenNames,
-  still,
-  warned,
+  type Update,
+  withNotice,
+  withRefresh,
+  withWarning,
 } from "./state.ts";
 
-export function changedAfterKey(state: DashboardState, press: KeyPress): Step {
+export function handleKeyPress(state: DashboardState, press: KeyPress): Update {
   if (press.name === "interrupt") return runCommand(state, "quit");
-  if (press.name !== "character") return afterOneKey(state, press);
+  if (press.name !== "character") return handleKey(state, press);
   // Fast typing comes as several characters at once; each is a key of its own.
-  return [...press.text].map(keyOf).reduce((step, one): Step => {
-    // Nobody has read a question that this very burst opened: it may be a paste without brackets.
+  return [...press.text].map(keyOf).reduce((step, one): Update => {
+    // Ignore input for a confirmation that this same burst opened: the user cannot have read it,
+    // and the burst may be a paste without brackets.
     const { overlay } = step.state;
-    if (overlay?.kind === "confirm" && !isAsked(state, overlay.action)) return step;
-    const next = afterOneKey(step.state, one);
+    if (overlay?.kind === "confirm" && !isConfirming(state, overlay.action)) return step;
+    const next = handleKey(step.state, one);
     return { state: next.state, effects: [...step.effects, ...next.effects] };
-  }, still(state));
+  }, noEffects(state));
 }
 
-function isAsked({ overlay }: DashboardState, action: Action): boolean {
+function isConfirming({ overlay }: DashboardState, action: Action): boolean {
   return overlay?.kind === "confirm" && overlay.action === action;
 }
 
-/** Pasted text is never keys or an answer: it goes into the input, flattened to one line. */
-export function changedAfterPaste(state: DashboardState, pasted: string): Step {
+/** Pasted text never triggers keys or confirms an action. It goes into the input as one line. */
+export function handlePaste(state: DashboardState, pasted: string): Update {
   const text = pasted.replace(/\s+/g, " ").trim();
-  if (state.overlay?.kind === "confirm") return still(state);
-  if (state.input !== undefined) return afterOneKey(state, { name: "character", text });
-  return warned(state, "press / or : first; what is pasted here does nothing");
+  if (state.overlay?.kind === "confirm") return noEffects(state);
+  if (state.input !== undefined) return handleKey(state, { name: "character", text });
+  return withWarning(state, "press / or : first; what is pasted here does nothing");
 }
 
 const controls: Readonly<Record<string, KeyPress["name"]>> = {
@@ -64,35 +68,36 @@ function keyOf(text: string): KeyPress {
   return name === undefined ? { name: "character", text } : { name, text: "" };
 }
 
-function afterOneKey(state: DashboardState, press: KeyPress): Step {
+function handleKey(state: DashboardState, press: KeyPress): Update {
   const { overlay, input } = state;
-  if (overlay?.kind === "confirm") return keyOnQuestion(state, overlay, press);
-  if (input !== undefined) return keyInInput(state, input, press);
-  const own = overlay === undefined ? keyOnScreen(state, press) : keyOnSheet(state, overlay, press);
-  return own ?? keyAnywhere(state, press.text);
+  if (overlay?.kind === "confirm") return handleConfirmationKey(state, overlay, press);
+  if (input !== undefined) return handleInputKey(state, input, press);
+  const own =
+    overlay === undefined ? handleScreenKey(state, press) : handleSheetKey(state, overlay, press);
+  return own ?? handleGlobalKey(state, press.text);
 }
 
-function keyInInput(state: DashboardState, input: InputLine, press: KeyPress): Step {
+function handleInputKey(state: DashboardState, input: InputLine, press: KeyPress): Update {
   const done = { ...state, input: undefined };
   switch (press.name) {
     case "character":
       return typed(state, input, (input.text + press.text).slice(0, inputCharactersMax));
     case "backspace":
       if (input.text !== "") return typed(state, input, [...input.text].slice(0, -1).join(""));
-      return input.kind === "command" ? still(done) : filtered(done, "");
+      return input.kind === "command" ? noEffects(done) : applyFilter(done, "");
     case "escape":
-      return input.kind === "command" ? still(done) : filtered(done, "");
+      return input.kind === "command" ? noEffects(done) : applyFilter(done, "");
     case "enter":
-      return input.kind === "command" ? runCommand(done, input.text) : still(done);
+      return input.kind === "command" ? runCommand(done, input.text) : noEffects(done);
     default:
-      return still(state);
+      return noEffects(state);
   }
 }
 
 /** A filter applies as it is typed, and triggers a new poll. */
-function typed(state: DashboardState, input: InputLine, text: string): Step {
+function typed(state: DashboardState, input: InputLine, text: string): Update {
   const next = { ...state, input: { ...input, text } };
-  return input.kind === "command" ? still(next) : filtered(next, text);
+  return input.kind === "command" ? noEffects(next) : applyFilter(next, text);
 }
 
 /** Keys that are shortcuts for commands. */
@@ -108,55 +113,57 @@ const commandKeys: Readonly<Record<string, string>> = {
 };
 
 /** Keys that mean the same on screens and pages. */
-function keyAnywhere(state: DashboardState, key: string): Step {
+function handleGlobalKey(state: DashboardState, key: string): Update {
   const command = commandKeys[key] ?? screenNames[Number(key) - 1];
   if (command !== undefined) return runCommand(state, command);
-  if (key === ":") return still({ ...state, input: { kind: "command", text: "" } });
+  if (key === ":") return noEffects({ ...state, input: { kind: "command", text: "" } });
   if (key === "p") return runCommand(state, state.paused ? "resume" : "pause");
-  return key === "y" || key === "Y" ? copied(state, key === "y") : still(state);
+  return key === "y" || key === "Y" ? copySelection(state, key === "y") : noEffects(state);
 }
 
-function keyOnScreen(state: DashboardState, press: KeyPress): Step | undefined {
+function handleScreenKey(state: DashboardState, press: KeyPress): Update | undefined {
   const by = stepOf(press, listRows(state));
-  if (by !== undefined) return scrolled(state, by);
+  if (by !== undefined) return scroll(state, by);
   const key = press.name === "character" ? press.text : press.name;
   const filter = state.filters[state.screen];
   switch (key) {
     case "left":
     case "right": {
       const at = neighbour(screenNames.indexOf(state.screen), screenNames.length, key === "right");
-      return still({ ...state, screen: screenNames[at] ?? state.screen });
+      return noEffects({ ...state, screen: screenNames[at] ?? state.screen });
     }
     case "tab":
     case "backTab":
-      return still(focusedOn(state, neighbour(state.focus, state.servers.length, key === "tab")));
+      return noEffects(
+        focusServer(state, neighbour(state.focus, state.servers.length, key === "tab")),
+      );
     case "enter":
-      return entered(state);
+      return openSelectedRow(state);
     case "escape":
-      return filter === "" ? still(state) : filtered(state, "");
+      return filter === "" ? noEffects(state) : applyFilter(state, "");
     case "/":
-      return still({ ...state, input: { kind: "filter", text: filter } });
+      return noEffects({ ...state, input: { kind: "filter", text: filter } });
     case "o":
-      return reset({ ...state, order: state.order === "expiry" ? "name" : "expiry" });
+      return resetPaging({ ...state, order: state.order === "expiry" ? "name" : "expiry" });
     default:
       return undefined;
   }
 }
 
-/** Two screens have more lines below their last row, and scroll on. */
-function scrolled(state: DashboardState, by: number): Step {
+/** The overview and cluster screens have text below their last row, so they scroll further. */
+function scroll(state: DashboardState, by: number): Update {
   const { screen } = state;
-  if (screen !== "overview" && screen !== "cluster") return moved(state, by);
-  const isLast = state.places[screen].index >= rowsOf(state).length - 1;
+  if (screen !== "overview" && screen !== "cluster") return moveSelection(state, by);
+  const isLast = state.selections[screen].index >= rowsOf(state).length - 1;
   const most = !isLast
     ? 0
     : screen === "cluster"
-      ? clusterBeyondMax(state)
-      : overviewBeyondMax(state);
-  const before = Math.min(state.beyond[screen], most);
+      ? clusterExtraScrollMax(state)
+      : overviewExtraScrollMax(state);
+  const before = Math.min(state.extraScroll[screen], most);
   const lines = Math.max(0, Math.min(most, before + by));
-  const next = { ...state, beyond: { ...state.beyond, [screen]: lines } };
-  return lines === before || by === -Infinity ? moved(next, by) : still(next);
+  const next = { ...state, extraScroll: { ...state.extraScroll, [screen]: lines } };
+  return lines === before || by === -Infinity ? moveSelection(next, by) : noEffects(next);
 }
 
 /** The next or previous index, wrapping around. */
@@ -165,72 +172,77 @@ function neighbour(at: number, count: number, isNext: boolean): number {
 }
 
 /** Switches to another server and scrolls all lists to the top. */
-export function focusedOn(state: DashboardState, index: number): DashboardState {
+export function focusServer(state: DashboardState, index: number): DashboardState {
   if (index === state.focus) return state;
   const pointed = { selectedId: String(index), index, top: 0 };
-  const lists = { keys: firstPlace, queues: firstPlace, transactions: firstPlace };
-  const places = { ...lists, events: firstPlace, overview: pointed, cluster: pointed };
-  return { ...state, focus: index, places, overlay: undefined };
+  const lists = { keys: firstSelection, queues: firstSelection, transactions: firstSelection };
+  const selections = { ...lists, events: firstSelection, overview: pointed, cluster: pointed };
+  return { ...state, focus: index, selections, overlay: undefined };
 }
 
-function filtered(state: DashboardState, text: string): Step {
-  return reset({ ...state, filters: { ...state.filters, [state.screen]: text } });
+function applyFilter(state: DashboardState, text: string): Update {
+  return resetPaging({ ...state, filters: { ...state.filters, [state.screen]: text } });
 }
 
-function entered(state: DashboardState): Step {
+function openSelectedRow(state: DashboardState): Update {
   const row = selectedRow(state);
-  if (row === undefined) return still(state);
+  if (row === undefined) return noEffects(state);
   switch (row.kind) {
     case "server":
-      return still({ ...focusedOn(state, row.index), screen: "keys" });
+      return noEffects({ ...focusServer(state, row.index), screen: "keys" });
     case "event":
-      return shownSheet(state, { kind: "event", event: row.item, top: 0 });
+      return showSheet(state, { kind: "event", event: row.item, top: 0 });
     case "note":
-      return shownSheet(state, { kind: "text", text: row.item.text, top: 0 });
+      return showSheet(state, { kind: "text", text: row.item.text, top: 0 });
     default:
-      return opened(state, subjectOf(row));
+      return openPage(state, subjectOf(row));
   }
 }
 
-function copied(state: DashboardState, isName: boolean): Step {
+function copySelection(state: DashboardState, isName: boolean): Update {
   const { overlay } = state;
   const row = selectedRow(state);
   const [name, more] = overlay ? textsOfSheet(state, overlay) : row ? textsOfRow(row) : [];
   const text = isName ? name : more;
-  return text ? { state, effects: [{ kind: "copy", text }] } : warned(state, "nothing to copy");
+  return text
+    ? { state, effects: [{ kind: "copy", text }] }
+    : withWarning(state, "nothing to copy");
 }
 
-type Command = (state: DashboardState, words: readonly string[]) => Step;
+type Command = (state: DashboardState, words: readonly string[]) => Update;
 
 const showScreens: Readonly<Record<string, Command>> = Object.fromEntries(
-  screenNames.map((screen) => [screen, (state) => still({ ...state, screen, overlay: undefined })]),
+  screenNames.map((screen) => [
+    screen,
+    (state) => noEffects({ ...state, screen, overlay: undefined }),
+  ]),
 );
 
 const commands: Readonly<Record<string, Command>> = {
   ...showScreens,
   quit: (state) => ({ state, effects: [{ kind: "quit" }] }),
-  help: (state) => shownSheet(state, { kind: "help", top: 0 }),
-  refresh: (state) => refreshed(noticed(state, "refreshing", "plain")),
-  pause: (state) => still({ ...state, paused: true }),
-  resume: (state) => refreshed(resumed(state)),
-  filter: (state, words) => filtered(state, words.join(" ")),
-  ns: (state, words) => reset(inNamespaces(state, words)),
+  help: (state) => showSheet(state, { kind: "help", top: 0 }),
+  refresh: (state) => withRefresh(withNotice(state, "refreshing", "plain")),
+  pause: (state) => noEffects({ ...state, paused: true }),
+  resume: (state) => withRefresh(resume(state)),
+  filter: (state, words) => applyFilter(state, words.join(" ")),
+  ns: (state, words) => resetPaging(inNamespaces(state, words)),
   order: (state, [word]) => {
-    if (word === "name" || word === "expiry") return reset({ ...state, order: word });
-    return warned(state, "order is name or expiry");
+    if (word === "name" || word === "expiry") return resetPaging({ ...state, order: word });
+    return withWarning(state, "order is name or expiry");
   },
   server: (state, [word = ""]) => {
     const index = Number(word) - 1;
-    if (state.servers[index] !== undefined) return still(focusedOn(state, index));
-    return warned(state, `there are ${state.servers.length} servers; say :server 1`);
+    if (state.servers[index] !== undefined) return noEffects(focusServer(state, index));
+    return withWarning(state, `there are ${state.servers.length} servers; say :server 1`);
   },
   key: (state, [name = ""]) => {
-    if (name === "") return warned(state, "say which: :key orders");
-    return opened(state, keyNamed(state, name));
+    if (name === "") return withWarning(state, "say which: :key orders");
+    return openPage(state, keyNamed(state, name));
   },
-  release: (state) => asked(state, "release"),
-  redrive: (state, [word]) => asked(state, "redrive", word === "one"),
-  purge: (state, [word]) => asked(state, "purge", word === "one"),
+  release: (state) => confirmAction(state, "release"),
+  redrive: (state, [word]) => confirmAction(state, "redrive", word === "one"),
+  purge: (state, [word]) => confirmAction(state, "purge", word === "one"),
 };
 
 /** Parses `namespace:key`. The namespace is optional when at most one is selected. */
@@ -242,9 +254,9 @@ function keyNamed({ namespaces }: DashboardState, name: string): Subject {
 }
 
 /** Runs a command line; any unambiguous prefix of a command name is accepted. */
-function runCommand(state: DashboardState, text: string): Step {
+function runCommand(state: DashboardState, text: string): Update {
   const [word = "", ...words] = text.trim().split(/\s+/);
-  if (word === "") return still(state);
+  if (word === "") return noEffects(state);
   if (word === "q" || word === "q!") return runCommand(state, "quit");
   const names = Object.keys(commands);
   const fitting = names.includes(word) ? [word] : names.filter((name) => name.startsWith(word));
@@ -252,5 +264,5 @@ function runCommand(state: DashboardState, text: string): Step {
   const command = only === undefined ? undefined : commands[only];
   if (fitting.length === 1 && command !== undefined) return command(state, words);
   const hint = fitting.length === 0 ? "see ?" : `one of ${fitting.join(", ")}`;
-  return warned(state, `unknown command "${word}": ${hint}`);
+  return withWarning(state, `unknown command "${word}": ${hint}`);
 }

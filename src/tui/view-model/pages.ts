@@ -1,108 +1,112 @@
 /** Opens, scrolls and reloads the pages that cover a screen. */
-import type { Happening, Subject } from "../source/dashboard-source.ts";
+import type { StoreEvent, Subject } from "../source/dashboard-source.ts";
 import { linksOf, sheetOf } from "../view/sheets.ts";
-import { type Copies, nameOf, textsOfRow } from "./row.ts";
+import { type ClipboardTexts, nameOf, textsOfRow } from "./row.ts";
 import {
   type DashboardState,
-  type DetailAnswer,
+  type DetailResult,
   focused,
   type KeyPress,
+  noEffects,
   type Overlay,
   type SheetOverlay,
-  type Step,
   sheetRows,
-  still,
+  type Update,
 } from "./state.ts";
 
 /** Events that a page keeps. */
 const pageEventsMax = 20;
 
-export function shownSheet(state: DashboardState, sheet: SheetOverlay): Step {
-  return reloaded({ ...state, overlay: { ...sheet, back: state.overlay } });
+export function showSheet(state: DashboardState, sheet: SheetOverlay): Update {
+  return reloadPage({ ...state, overlay: { ...sheet, back: state.overlay } });
 }
 
-export function opened(state: DashboardState, subject: Subject): Step {
+export function openPage(state: DashboardState, subject: Subject): Update {
   const events = withEvents([], focused(state).events, subject);
-  return shownSheet(state, { kind: "detail", subject, top: 0, events });
+  return showSheet(state, { kind: "detail", subject, top: 0, events });
 }
 
-/** Returns to what the overlay covers. An answer for a covered page was dropped, so ask again. */
-export function closed(state: DashboardState): Step {
+/**
+ * Closes the overlay. A page below it is reloaded, because its responses were dropped meanwhile.
+ */
+export function closeOverlay(state: DashboardState): Update {
   const { back } = state.overlay ?? {};
   const overlay = back?.kind === "detail" ? { ...back, isLoading: false } : back;
-  return reloaded({ ...state, overlay });
+  return reloadPage({ ...state, overlay });
 }
 
 /** Loads the page that is shown, if there is one and it is not being loaded. */
-export function reloaded(state: DashboardState): Step {
+export function reloadPage(state: DashboardState): Update {
   const { overlay } = state;
-  if (overlay?.kind !== "detail" || overlay.isLoading === true) return still(state);
+  if (overlay?.kind !== "detail" || overlay.isLoading === true) return noEffects(state);
   return {
     state: { ...state, overlay: { ...overlay, isLoading: true } },
     effects: [{ kind: "detail", server: state.focus, subject: overlay.subject }],
   };
 }
 
-/** After a failure the last answer stays, below the error. */
-export function afterDetail(
+/** After a failure the page keeps its last content, below the error. */
+export function applyDetail(
   state: DashboardState,
-  { subject, detail, failure }: DetailAnswer & { readonly subject: Subject },
+  { subject, detail, failure }: DetailResult & { readonly subject: Subject },
 ): DashboardState {
   const { overlay } = state;
   // The page may have been closed or covered in the meantime.
   if (overlay?.kind !== "detail" || overlay.subject !== subject) return state;
-  const answer = { detail: detail ?? overlay.detail, failure, isLoading: false };
-  return { ...state, overlay: { ...overlay, ...answer } };
+  const result = { detail: detail ?? overlay.detail, failure, isLoading: false };
+  return { ...state, overlay: { ...overlay, ...result } };
 }
 
-/** An event about the page's subject does not wait for the next poll. */
-export function withPageEvents(state: DashboardState, happened: readonly Happening[]): Step {
+/** Reloads a page as soon as an event concerns its subject, without waiting for the next poll. */
+export function withPageEvents(state: DashboardState, newEvents: readonly StoreEvent[]): Update {
   const { overlay } = state;
-  if (overlay?.kind !== "detail" || state.paused) return still(state);
+  if (overlay?.kind !== "detail" || state.paused) return noEffects(state);
   // `:key` may leave the namespace and the spelling to the server.
   const { detail, events: before = [] } = overlay;
   const subject: Subject =
     detail?.kind === "key"
       ? { kind: "key", namespace: detail.status.namespace, key: detail.status.key.toLowerCase() }
       : overlay.subject;
-  const events = withEvents(before, happened, subject);
-  if (events === before) return still(state);
-  return reloaded({ ...state, overlay: { ...overlay, events } });
+  const events = withEvents(before, newEvents, subject);
+  if (events === before) return noEffects(state);
+  return reloadPage({ ...state, overlay: { ...overlay, events } });
 }
 
 /** Keeps only the last of a run of renewals. */
-function withEvents(before: readonly Happening[], more: readonly Happening[], subject: Subject) {
+function withEvents(before: readonly StoreEvent[], more: readonly StoreEvent[], subject: Subject) {
   const own = more.filter((event) => isAbout(event, subject));
   if (own.length === 0) return before;
-  const isRenewal = (event?: Happening): boolean => event?.kind === "lease_renewed";
+  const isRenewal = (event?: StoreEvent): boolean => event?.kind === "lease_renewed";
   return [...before, ...own]
     .filter((event, at, all) => !isRenewal(event) || !isRenewal(all[at + 1]))
     .slice(-pageEventsMax);
 }
 
-function isAbout(event: Happening, subject: Subject): boolean {
+function isAbout(event: StoreEvent, subject: Subject): boolean {
   if (subject.kind === "transaction") return event.txnId === subject.txnId;
   if (event.namespace !== (subject.namespace || "default")) return false;
   if (subject.kind === "key") return event.key === subject.key;
-  // A busy queue would be loaded without pause.
+  // Queue pages ignore events, because a busy queue would reload them constantly.
   return subject.kind === "message" && event.messageId === subject.messageId;
 }
 
-/** Undefined for the keys that mean the same everywhere. */
-export function keyOnSheet(
+/** Handles a key on a page. Returns undefined for the keys that mean the same everywhere. */
+export function handleSheetKey(
   state: DashboardState,
   overlay: SheetOverlay,
   press: KeyPress,
-): Step | undefined {
+): Update | undefined {
   const { name, text } = press;
-  if (name === "escape" || name === "left" || text === "q") return closed(state);
-  if (overlay.kind === "help" && (name === "enter" || text === "?")) return closed(state);
+  if (name === "escape" || name === "left" || text === "q") return closeOverlay(state);
+  if (overlay.kind === "help" && (name === "enter" || text === "?")) return closeOverlay(state);
   if (name === "enter" || name === "right") {
     const subject = selectedLink(state, overlay);
-    return subject === undefined ? still(state) : opened(state, subject);
+    return subject === undefined ? noEffects(state) : openPage(state, subject);
   }
   const by = stepOf(press, sheetRows(state));
-  return by === undefined ? undefined : still({ ...state, overlay: scrolled(state, overlay, by) });
+  return by === undefined
+    ? undefined
+    : noEffects({ ...state, overlay: scroll(state, overlay, by) });
 }
 
 export function selectedLink(state: DashboardState, overlay: SheetOverlay): Subject | undefined {
@@ -114,7 +118,7 @@ export function selectedLink(state: DashboardState, overlay: SheetOverlay): Subj
 }
 
 /** One step goes to the next link if that is in view, and scrolls otherwise. */
-function scrolled(state: DashboardState, overlay: SheetOverlay, by: number): SheetOverlay {
+function scroll(state: DashboardState, overlay: SheetOverlay, by: number): SheetOverlay {
   const sheet = sheetOf(state, overlay);
   const { links, index } = linksOf(sheet, overlay);
   const height = sheetRows(state);
@@ -148,7 +152,7 @@ export function stepOf({ name, text }: KeyPress, page: number): number | undefin
   return undefined;
 }
 
-export function textsOfSheet(state: DashboardState, overlay: Overlay): Copies {
+export function textsOfSheet(state: DashboardState, overlay: Overlay): ClipboardTexts {
   if (overlay.kind === "text") return [overlay.text];
   if (overlay.kind === "event") return textsOfRow({ kind: "event", item: overlay.event });
   if (overlay.kind !== "detail") return [];

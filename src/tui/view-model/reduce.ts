@@ -1,78 +1,82 @@
 /** The dashboard's reducer. Pure: it returns effects instead of performing I/O. */
 
-import { changedAfterKey, changedAfterPaste } from "./keys.ts";
-import { afterHappenings, afterLook, afterLookFailure } from "./looks.ts";
-import { afterDetail, reloaded, withPageEvents } from "./pages.ts";
-import { keptPlace, rowsOf } from "./rows.ts";
+import { handleKeyPress, handlePaste } from "./keys.ts";
+import { applyDetail, reloadPage, withPageEvents } from "./pages.ts";
+import { applyEvents, applyPoll, applyPollFailure } from "./polls.ts";
+import { keepSelection, rowsOf } from "./rows.ts";
 import {
-  changedServer,
   type DashboardEvent,
   type DashboardState,
-  firstPlace,
+  firstSelection,
   listRows,
-  noticed,
-  refreshed,
-  type Step,
+  noEffects,
   screenNames,
-  still,
+  type Update,
+  updateServer,
+  withNotice,
+  withRefresh,
 } from "./state.ts";
 
-export function reduce(state: DashboardState, event: DashboardEvent): Step {
+export function reduce(state: DashboardState, event: DashboardEvent): Update {
   switch (event.kind) {
     case "key":
-      return changedAfterKey(state, event.press);
+      return handleKeyPress(state, event.press);
     case "pasted":
-      return changedAfterPaste(state, event.text);
+      return handlePaste(state, event.text);
     case "resized": {
       const { columns, rows } = event;
-      if (columns === state.size.columns && rows === state.size.rows) return still(state);
-      return still(settled({ ...state, size: { columns, rows } }));
+      if (columns === state.size.columns && rows === state.size.rows) return noEffects(state);
+      return noEffects(keepSelections({ ...state, size: { columns, rows } }));
     }
     case "tick": {
       const { notice } = state;
       const isOver = notice !== undefined && event.nowMs >= notice.untilMs;
       // The displayed ages freeze while paused, like everything else.
       const nowMs = state.paused ? state.nowMs : event.nowMs;
-      return still({ ...state, nowMs, notice: isOver ? undefined : notice });
+      return noEffects({ ...state, nowMs, notice: isOver ? undefined : notice });
     }
-    case "looked": {
-      const next = settled(afterLook(state, event));
-      return event.server === state.focus ? reloaded(next) : still(next);
+    case "polled": {
+      const next = keepSelections(applyPoll(state, event));
+      return event.server === state.focus ? reloadPage(next) : noEffects(next);
     }
-    case "lookFailed":
-      return still(settled(afterLookFailure(state, event)));
-    case "happened": {
-      const next = settled(afterHappenings(state, event));
-      return event.server === state.focus ? withPageEvents(next, event.events) : still(next);
+    case "pollFailed":
+      return noEffects(keepSelections(applyPollFailure(state, event)));
+    case "eventsReceived": {
+      const next = keepSelections(applyEvents(state, event));
+      return event.server === state.focus ? withPageEvents(next, event.events) : noEffects(next);
     }
     case "owners":
-      return still(
-        changedServer(state, event.server, (server) => ({ ...server, owners: event.owners })),
+      return noEffects(
+        updateServer(state, event.server, (server) => ({ ...server, owners: event.owners })),
       );
     case "following":
-      return still(
-        changedServer(state, event.server, (server) => ({ ...server, following: event.following })),
+      return noEffects(
+        updateServer(state, event.server, (server) => ({ ...server, following: event.following })),
       );
-    case "detailed":
-      return still(afterDetail(state, event));
-    case "acted":
-      return refreshed(noticed(state, event.text, "good"));
-    case "actFailed":
-      return still(noticed(state, `${event.failure.code}: ${event.failure.detail}`, "bad"));
+    case "detailLoaded":
+      return noEffects(applyDetail(state, event));
+    case "actionDone":
+      return withRefresh(withNotice(state, event.text, "good"));
+    case "actionFailed":
+      return noEffects(withNotice(state, `${event.failure.code}: ${event.failure.detail}`, "bad"));
     case "copied":
-      return still(noticed(state, `copied ${event.text}`, "plain"));
+      return noEffects(withNotice(state, `copied ${event.text}`, "plain"));
   }
 }
 
 /** Keeps each screen's selection on the same row after the lists or the window size changed. */
-function settled(state: DashboardState): DashboardState {
+function keepSelections(state: DashboardState): DashboardState {
   const height = listRows(state);
-  const places = { ...state.places };
+  const selections = { ...state.selections };
   for (const screen of screenNames) {
-    const place = places[screen];
+    const selection = selections[screen];
     // A selection at the top stays there, on the newest event or on what is stuck.
-    const staysOnTop = (screen === "events" || screen === "overview") && place.index === 0;
-    places[screen] = keptPlace(rowsOf(state, screen), staysOnTop ? firstPlace : place, height);
+    const staysOnTop = (screen === "events" || screen === "overview") && selection.index === 0;
+    selections[screen] = keepSelection(
+      rowsOf(state, screen),
+      staysOnTop ? firstSelection : selection,
+      height,
+    );
   }
-  return { ...state, places };
+  return { ...state, selections };
 }

@@ -4,12 +4,14 @@ import type { StatusResult } from "../../api/lockd.ts";
 import type { OverviewLease } from "../../api/observation.ts";
 import type { DeadLetter, QueueSummary } from "../../api/queues.ts";
 import type { TxnSummary } from "../../api/transactions.ts";
-import type { Happening, Subject } from "../source/dashboard-source.ts";
-import { queueId } from "./looks.ts";
+import type { StoreEvent, Subject } from "../source/dashboard-source.ts";
+import { queueId } from "./polls.ts";
 import type { ServerState } from "./state.ts";
 
-/** A key that somebody waits for; older servers say how many do, but not who. */
-export type AwaitedKey = StatusResult | (OverviewLease & Pick<StatusResult, "waiting" | "inDoubt">);
+/** A key that has waiters. Older servers report their number, but not their names. */
+export type ContendedKey =
+  | StatusResult
+  | (OverviewLease & Pick<StatusResult, "waiting" | "inDoubt">);
 
 /** An error, a warning or a command line. */
 export interface Note {
@@ -19,7 +21,7 @@ export interface Note {
 
 export type SubjectRow =
   | { readonly kind: "lease"; readonly item: OverviewLease }
-  | { readonly kind: "awaited"; readonly item: AwaitedKey }
+  | { readonly kind: "contended"; readonly item: ContendedKey }
   | { readonly kind: "queue"; readonly item: QueueSummary }
   | { readonly kind: "letter"; readonly item: DeadLetter; readonly of: QueueSummary }
   /** Stands for the dead letters of a queue beyond those that are `shown`. */
@@ -29,7 +31,7 @@ export type SubjectRow =
 export type Row =
   | SubjectRow
   | { readonly kind: "server"; readonly index: number; readonly item: ServerState }
-  | { readonly kind: "event"; readonly item: Happening }
+  | { readonly kind: "event"; readonly item: StoreEvent }
   | { readonly kind: "note"; readonly item: Note };
 
 export function keyId(of: { readonly namespace: string; readonly key: string }): string {
@@ -43,8 +45,8 @@ export function rowId(row: Row): string {
       return String(row.index);
     case "lease":
       return keyId(row.item);
-    case "awaited":
-      return `awaited ${keyId(row.item)}`;
+    case "contended":
+      return `contended ${keyId(row.item)}`;
     case "queue":
     case "letters":
       return `${row.kind} ${queueId(row.item)}`;
@@ -62,7 +64,7 @@ export function rowId(row: Row): string {
 export function subjectOf(row: SubjectRow): Subject {
   switch (row.kind) {
     case "lease":
-    case "awaited":
+    case "contended":
       return { kind: "key", namespace: row.item.namespace, key: row.item.key };
     case "queue":
     case "letters":
@@ -76,7 +78,7 @@ export function subjectOf(row: SubjectRow): Subject {
   }
 }
 
-export function subjectOfEvent(event: Happening): Subject | undefined {
+export function subjectOfEvent(event: StoreEvent): Subject | undefined {
   const { namespace = "", key, queue, messageId, txnId } = event;
   if (queue !== undefined && messageId !== undefined) {
     return { kind: "message", namespace, queue, messageId };
@@ -93,9 +95,9 @@ export function nameOf(subject: Subject): string {
 }
 
 /** What `y` and `Y` copy. */
-export type Copies = readonly [name?: string | undefined, more?: string | undefined];
+export type ClipboardTexts = readonly [name?: string | undefined, more?: string | undefined];
 
-export function textsOfRow(row: Row): Copies {
+export function textsOfRow(row: Row): ClipboardTexts {
   switch (row.kind) {
     case "server":
       return [row.item.label];
@@ -106,7 +108,7 @@ export function textsOfRow(row: Row): Copies {
       return [subject && nameOf(subject), JSON.stringify(row.item)];
     }
     case "lease":
-    case "awaited":
+    case "contended":
       return [row.item.key, row.item.leaseId];
     case "letter":
       return [row.item.messageId, causeText(row.item.lastError)];
@@ -119,17 +121,18 @@ export function textsOfRow(row: Row): Copies {
 export function fitsFilter(filter: string): (row: Row) => boolean {
   const wanted = filter.trim().toLowerCase();
   return (row) =>
-    wanted === "" || searched(row)?.some((text) => text.toLowerCase().includes(wanted)) !== false;
+    wanted === "" ||
+    searchableTexts(row)?.some((text) => text.toLowerCase().includes(wanted)) !== false;
 }
 
-function searched(row: Row): readonly string[] | undefined {
+function searchableTexts(row: Row): readonly string[] | undefined {
   switch (row.kind) {
     case "server":
     case "note":
       return undefined;
     case "lease":
       return [keyId(row.item), row.item.owner];
-    case "awaited": {
+    case "contended": {
       const { owner = "", waiting = [] } = row.item;
       return [keyId(row.item), owner, ...waiting.map((one) => one.owner)];
     }

@@ -5,11 +5,10 @@ import type {
   Action,
   Detail,
   Failure,
-  Happening,
-  Look,
+  Snapshot,
+  StoreEvent,
   Subject,
 } from "../source/dashboard-source.ts";
-import type { LeaseSpan, QueueRates } from "./looks.ts";
 
 /** How long a notice stays in the footer; an error takes longer to read. */
 const noticeMs = 4_000;
@@ -27,7 +26,7 @@ export const screenNames = [
 export type ScreenName = (typeof screenNames)[number];
 
 /** Selection and scroll position in a list. The id keeps a row selected when rows move. */
-export interface Place {
+export interface Selection {
   readonly selectedId: string | undefined;
   readonly index: number;
   /** First row that is shown. */
@@ -36,39 +35,59 @@ export interface Place {
 
 export interface ServerState {
   readonly label: string;
-  /** `lost`, `passive`: the last poll failed or met a standby; the data dates from `lookAtMs`. */
+  /** `lost`, `passive`: the last poll failed or met a standby; the data dates from `polledAtMs`. */
   readonly phase: "connecting" | "live" | "lost" | "passive";
-  readonly look: Look | undefined;
-  /** When `look` arrived, by the clock of this process. */
-  readonly lookAtMs: number | undefined;
+  readonly snapshot: Snapshot | undefined;
+  /** When `snapshot` arrived, by the clock of this process. */
+  readonly polledAtMs: number | undefined;
   readonly failure: Failure | undefined;
   /** The pages of leases up to the current one; the first has no cursor. */
-  readonly windows: readonly LeaseWindow[];
+  readonly leasePages: readonly LeasePage[];
   /** By lease id, for the current page. */
   readonly spans: ReadonlyMap<string, LeaseSpan>;
   readonly rates: ReadonlyMap<string, QueueRates>;
   /** Oldest first, bounded. */
-  readonly events: readonly Happening[];
+  readonly events: readonly StoreEvent[];
   /** Events received while paused. */
-  readonly held: readonly Happening[];
+  readonly held: readonly StoreEvent[];
   readonly following: "no" | "yes" | "unavailable";
-  /** What each of its endpoints says about the store, where `look` does not say it all. */
+  /** What each endpoint reports about the store's owner, if the snapshot does not say enough. */
   readonly owners?: readonly StoreServer[] | undefined;
 }
 
-export interface LeaseWindow {
+export interface LeaseSpan {
+  /** Estimated time from the grant or last renewal to the expiry. */
+  readonly wholeMs: number;
+  /** By the server's clock. */
+  readonly endsAtMs: number;
+  /** True once a renewal was seen or the server reported the TTL. */
+  readonly isRenewed: boolean;
+}
+
+export interface QueueRates {
+  /** Messages counted since the last poll. */
+  readonly in: number;
+  readonly out: number;
+  /** Per second between the last two polls; undefined until there have been two. */
+  readonly inRate: number | undefined;
+  readonly outRate: number | undefined;
+  /** Messages in and out per second, oldest first. */
+  readonly samples: readonly number[];
+}
+
+export interface LeasePage {
   readonly after: string | undefined;
   /** Rows on the pages before this one. */
   readonly offset: number;
 }
 
-/** The result of loading a page; both members are absent until the first one arrives. */
-export interface DetailAnswer {
+/** The result of loading a page. Both fields are absent until the first result arrives. */
+export interface DetailResult {
   readonly detail?: Detail | undefined;
   readonly failure?: Failure | undefined;
 }
 
-interface Scrolled {
+interface ScrollState {
   /** First line that is shown. */
   readonly top: number;
   /** The selected link, and its number in case it goes away. */
@@ -76,20 +95,20 @@ interface Scrolled {
 }
 
 /** The live page of a subject, loaded again after every poll. */
-export interface Page extends Scrolled, DetailAnswer {
+export interface Page extends ScrollState, DetailResult {
   readonly kind: "detail";
   readonly subject: Subject;
   readonly isLoading?: boolean;
-  /** Those about the subject, oldest first; kept here, as a busy server's soon push them out. */
-  readonly events?: readonly Happening[];
+  /** The events about the subject, oldest first. A busy server's own list would soon drop them. */
+  readonly events?: readonly StoreEvent[];
 }
 
 /** Covers the screen. Esc returns to `back`, or to the screen. */
 export type Overlay = { readonly back?: Overlay | undefined } & (
   | Page
-  | ({ readonly kind: "help" } & Scrolled)
-  | ({ readonly kind: "event"; readonly event: Happening } & Scrolled)
-  | ({ readonly kind: "text"; readonly text: string } & Scrolled)
+  | ({ readonly kind: "help" } & ScrollState)
+  | ({ readonly kind: "event"; readonly event: StoreEvent } & ScrollState)
+  | ({ readonly kind: "text"; readonly text: string } & ScrollState)
   | { readonly kind: "confirm"; readonly action: Action; readonly typed: string }
 );
 
@@ -112,7 +131,7 @@ export interface DashboardState {
   readonly servers: readonly ServerState[];
   /** Index of the server that the other screens show. */
   readonly focus: number;
-  readonly places: Readonly<Record<ScreenName, Place>>;
+  readonly selections: Readonly<Record<ScreenName, Selection>>;
   readonly filters: Readonly<Record<ScreenName, string>>;
   readonly order: OverviewOrder;
   /** Empty: all. */
@@ -122,7 +141,7 @@ export interface DashboardState {
   /** Command lines that the first screen suggests. */
   readonly tips: readonly string[];
   /** Lines by which the first screen and the cluster screen are scrolled beyond their last row. */
-  readonly beyond: Readonly<Record<ScreenName, number>>;
+  readonly extraScroll: Readonly<Record<ScreenName, number>>;
   readonly input: InputLine | undefined;
   readonly overlay: Overlay | undefined;
   readonly paused: boolean;
@@ -142,30 +161,30 @@ export interface InitialState
   readonly tips?: readonly string[];
 }
 
-export const firstPlace: Place = { selectedId: undefined, index: 0, top: 0 };
+export const firstSelection: Selection = { selectedId: undefined, index: 0, top: 0 };
 
 function forEachScreen<Value>(value: Value): Record<ScreenName, Value> {
   const entries = screenNames.map((screen) => [screen, value]);
   return Object.fromEntries(entries) as Record<ScreenName, Value>;
 }
 
-export function initialState({ labels, ...given }: InitialState): DashboardState {
+export function initialState({ labels, ...options }: InitialState): DashboardState {
   return {
     screen: "overview",
     servers: labels.map(newServer),
     focus: 0,
-    places: forEachScreen(firstPlace),
+    selections: forEachScreen(firstSelection),
     filters: forEachScreen(""),
     order: "expiry",
     namespaces: [],
     queues: [],
     tips: [],
-    beyond: forEachScreen(0),
+    extraScroll: forEachScreen(0),
     input: undefined,
     overlay: undefined,
     paused: false,
     notice: undefined,
-    ...given,
+    ...options,
   };
 }
 
@@ -173,10 +192,10 @@ function newServer(label: string): ServerState {
   return {
     label,
     phase: "connecting",
-    look: undefined,
-    lookAtMs: undefined,
+    snapshot: undefined,
+    polledAtMs: undefined,
     failure: undefined,
-    windows: [{ after: undefined, offset: 0 }],
+    leasePages: [{ after: undefined, offset: 0 }],
     spans: new Map(),
     rates: new Map(),
     events: [],
@@ -190,7 +209,7 @@ export function focused(state: DashboardState): ServerState {
   return state.servers[state.focus] ?? newServer("");
 }
 
-export function changedServer(
+export function updateServer(
   state: DashboardState,
   index: number,
   change: (server: ServerState) => ServerState,
@@ -201,19 +220,21 @@ export function changedServer(
   };
 }
 
-export function lookAgeMs(state: DashboardState, server: ServerState): number {
-  return server.lookAtMs === undefined ? 0 : Math.max(0, state.nowMs - server.lookAtMs);
+export function snapshotAgeMs(state: DashboardState, server: ServerState): number {
+  return server.polledAtMs === undefined ? 0 : Math.max(0, state.nowMs - server.polledAtMs);
 }
 
 /** The time now by the clock of the server that is shown. */
 export function serverNowMs(state: DashboardState): number {
   const server = focused(state);
-  return server.look === undefined ? state.nowMs : server.look.nowUnixMs + lookAgeMs(state, server);
+  return server.snapshot === undefined
+    ? state.nowMs
+    : server.snapshot.nowUnixMs + snapshotAgeMs(state, server);
 }
 
 /** The time left on a lease now, counted down from its value at the last poll. */
-export function remainingMs(state: DashboardState, server: ServerState, atLook: number): number {
-  return Math.max(0, atLook - lookAgeMs(state, server));
+export function remainingMs(state: DashboardState, server: ServerState, atPoll: number): number {
+  return Math.max(0, atPoll - snapshotAgeMs(state, server));
 }
 
 /** A key press, whatever the terminal sent for it. `text` is set for characters only. */
@@ -244,31 +265,31 @@ export type DashboardEvent =
   | { readonly kind: "resized"; readonly columns: number; readonly rows: number }
   | { readonly kind: "tick"; readonly nowMs: number }
   | {
-      readonly kind: "looked";
+      readonly kind: "polled";
       readonly server: number;
-      readonly look: Look;
+      readonly snapshot: Snapshot;
       /** Identifies the request, so that a response to an outdated one is dropped. */
-      readonly question: string;
+      readonly requestKey: string;
       readonly nowMs: number;
     }
   | {
-      readonly kind: "lookFailed";
+      readonly kind: "pollFailed";
       readonly server: number;
       readonly failure: Failure;
       readonly nowMs: number;
     }
-  | ({ readonly kind: "happened"; readonly server: number } & HappenedBatch)
+  | ({ readonly kind: "eventsReceived"; readonly server: number } & EventBatch)
   | ({ readonly kind: "following"; readonly server: number } & Pick<ServerState, "following">)
   | ({ readonly kind: "owners"; readonly server: number } & Pick<ServerState, "owners">)
-  | ({ readonly kind: "detailed"; readonly subject: Subject } & DetailAnswer)
-  | { readonly kind: "acted"; readonly text: string }
-  | { readonly kind: "actFailed"; readonly failure: Failure }
+  | ({ readonly kind: "detailLoaded"; readonly subject: Subject } & DetailResult)
+  | { readonly kind: "actionDone"; readonly text: string }
+  | { readonly kind: "actionFailed"; readonly failure: Failure }
   | { readonly kind: "copied"; readonly text: string };
 
 /** The events collected during one batching interval. */
-export interface HappenedBatch {
+export interface EventBatch {
   /** The newest ones, after a `missed` event if others were left out. */
-  readonly events: readonly Happening[];
+  readonly events: readonly StoreEvent[];
   /** Messages in and out by queue id, including those of skipped events. */
   readonly tally: ReadonlyMap<string, QueueTally>;
 }
@@ -285,18 +306,18 @@ export type Effect =
   | { readonly kind: "detail"; readonly server: number; readonly subject: Subject }
   | { readonly kind: "act"; readonly server: number; readonly action: Action };
 
-export interface Step {
+export interface Update {
   readonly state: DashboardState;
   readonly effects: readonly Effect[];
 }
 
-/** A step without effects. */
-export function still(state: DashboardState): Step {
+/** An update without effects. */
+export function noEffects(state: DashboardState): Update {
   return { state, effects: [] };
 }
 
-/** A step that triggers an immediate poll. */
-export function refreshed(state: DashboardState): Step {
+/** An update that triggers an immediate poll. */
+export function withRefresh(state: DashboardState): Update {
   return { state, effects: [{ kind: "refresh" }] };
 }
 
@@ -325,7 +346,11 @@ export function sheetRows(state: DashboardState): number {
 }
 
 /** Shows a notice in the footer for a while. */
-export function noticed(state: DashboardState, text: string, tone: Notice["tone"]): DashboardState {
+export function withNotice(
+  state: DashboardState,
+  text: string,
+  tone: Notice["tone"],
+): DashboardState {
   return {
     ...state,
     notice: { text, tone, untilMs: state.nowMs + (tone === "bad" ? errorNoticeMs : noticeMs) },
@@ -333,19 +358,19 @@ export function noticed(state: DashboardState, text: string, tone: Notice["tone"
 }
 
 /** Only shows a warning in the footer. */
-export function warned(state: DashboardState, text: string): Step {
-  return still(noticed(state, text, "caution"));
+export function withWarning(state: DashboardState, text: string): Update {
+  return noEffects(withNotice(state, text, "caution"));
 }
 
 /** Returns to the first page and polls again, after a change of filter, order or namespaces. */
-export function reset(state: DashboardState): Step {
+export function resetPaging(state: DashboardState): Update {
   const servers = state.servers.map((server) => ({
     ...server,
-    windows: [{ after: undefined, offset: 0 }],
+    leasePages: [{ after: undefined, offset: 0 }],
   }));
-  return refreshed({
+  return withRefresh({
     ...state,
     servers,
-    places: { ...state.places, [state.screen]: firstPlace },
+    selections: { ...state.selections, [state.screen]: firstSelection },
   });
 }

@@ -81,7 +81,7 @@ export function sameLine(one: Line, other: Line): boolean {
   });
 }
 
-export interface Drawing {
+export interface RenderContext {
   readonly state: DashboardState;
   readonly glyphs: Glyphs;
 }
@@ -93,7 +93,7 @@ export const unicodeGlyphs = {
   live: "●",
   lost: "✗",
   waiting: "○",
-  calm: "✓",
+  healthy: "✓",
   rule: "─",
 };
 
@@ -107,7 +107,7 @@ export const asciiGlyphs: Glyphs = {
   live: "*",
   lost: "x",
   waiting: "o",
-  calm: "*",
+  healthy: "*",
   rule: "-",
 };
 

@@ -3,24 +3,24 @@ import type { OverviewLease } from "../../api/observation.ts";
 import type { QueueSummary } from "../../api/queues.ts";
 import { appliedText, type TxnSummary } from "../../api/transactions.ts";
 import { cellWidth, clean, sized, wrapped } from "../../cli/output/cells.ts";
-import type { Happening } from "../source/dashboard-source.ts";
-import { queueId } from "../view-model/looks.ts";
+import type { StoreEvent } from "../source/dashboard-source.ts";
+import { queueId } from "../view-model/polls.ts";
 import { keyId } from "../view-model/row.ts";
 import { rowsOf } from "../view-model/rows.ts";
 import {
   bodyRows,
   type DashboardState,
   focused,
-  lookAgeMs,
   remainingMs,
   type ScreenName,
   type ServerState,
   serverNowMs,
+  snapshotAgeMs,
 } from "../view-model/state.ts";
 import {
-  type Drawing,
   type Line,
   line,
+  type RenderContext,
   restBar,
   type Span,
   selectedLines,
@@ -30,9 +30,9 @@ import {
 } from "./line.ts";
 import {
   ageText,
-  chosenSpanText,
   clockText,
   compact,
+  durationText,
   grouped,
   isAtLeast,
   rateText,
@@ -44,25 +44,25 @@ export type ListScreen = Exclude<ScreenName, "overview" | "cluster">;
 /** A screen that shows one list, and its text for an empty list. */
 interface List {
   /** The row type differs by screen, hence `never`. */
-  readonly table: (drawing: Drawing, shown: readonly never[]) => Table<never>;
-  readonly nothing: string;
+  readonly table: (context: RenderContext, shown: readonly never[]) => Table<never>;
+  readonly emptyText: string;
 }
 
 const lists: Readonly<Record<ListScreen, List>> = {
-  keys: { table: leaseTable, nothing: "no key is held" },
-  queues: { table: queueTable, nothing: "no queue has messages" },
-  transactions: { table: transactionTable, nothing: "no transaction is recorded" },
-  events: { table: eventTable, nothing: "nothing has happened yet" },
+  keys: { table: leaseTable, emptyText: "no key is held" },
+  queues: { table: queueTable, emptyText: "no queue has messages" },
+  transactions: { table: transactionTable, emptyText: "no transaction is recorded" },
+  events: { table: eventTable, emptyText: "nothing has happened yet" },
 };
 
-export function listBody(drawing: Drawing, screen: ListScreen): readonly Line[] {
-  const { state } = drawing;
+export function listBody(context: RenderContext, screen: ListScreen): readonly Line[] {
+  const { state } = context;
   const rows = rowsOf(state);
-  const { index, top } = state.places[screen];
+  const { index, top } = state.selections[screen];
   const shown = rows.slice(top, top + bodyRows(state) - 1).map(({ item }) => item as never);
-  const { head, row } = lists[screen].table(drawing, shown);
+  const { head, row } = lists[screen].table(context, shown);
   if (rows.length === 0)
-    return [head, ...noticeLines(state, troubleOf(state) ?? nothing(state, screen))];
+    return [head, ...noticeLines(state, listErrorOf(state) ?? emptyText(state, screen))];
   return [head, ...withSelected(shown.map(row), index - top, state)];
 }
 
@@ -79,11 +79,11 @@ export function noticeLines({ size }: DashboardState, { text, tone }: Span): rea
   return wrapped(text, size.columns - 2).map((piece) => line(" ", span(piece, tone)));
 }
 
-function nothing(state: DashboardState, screen: ListScreen): Span {
-  const { nothing } = lists[screen];
-  const { look, following } = focused(state);
-  let text = state.filters[screen] === "" ? nothing : `${nothing} that fits the filter`;
-  if (screen !== "events" && look === undefined) text = "no answer from the server yet";
+function emptyText(state: DashboardState, screen: ListScreen): Span {
+  const { emptyText } = lists[screen];
+  const { snapshot, following } = focused(state);
+  let text = state.filters[screen] === "" ? emptyText : `${emptyText} that fits the filter`;
+  if (screen !== "events" && snapshot === undefined) text = "no answer from the server yet";
   if (screen === "events" && following === "unavailable") {
     text = "this server has no event stream, or none for this certificate (try -n NAMESPACE)";
   }
@@ -91,9 +91,9 @@ function nothing(state: DashboardState, screen: ListScreen): Span {
 }
 
 /** The first error from loading the current list, and how many more there are. */
-export function troubleOf(state: DashboardState): Span | undefined {
+export function listErrorOf(state: DashboardState): Span | undefined {
   const part = state.screen === "keys" ? "leases" : state.screen;
-  const all = focused(state).look?.trouble.filter((one) => one.part === part) ?? [];
+  const all = focused(state).snapshot?.trouble.filter((one) => one.part === part) ?? [];
   const [first] = all;
   if (first === undefined) return undefined;
   const more = all.length > 1 ? ` (and ${all.length - 1} more)` : "";
@@ -110,7 +110,7 @@ export function nameCell(state: DashboardState, paths: readonly string[]): (path
   return (path) => span(isBare ? path.slice(prefix.length) : path, "strong");
 }
 
-/** In a table, without the serial of its certificate, which would crowd the name out. */
+/** An owner's name without the serial of its certificate, which is too wide for a table. */
 export function ownerCell(owner: string): string {
   return owner.replace(/(CN=[^#]*)#[0-9a-f]+$/, "$1");
 }
@@ -121,13 +121,13 @@ const soonMs = 5_000;
 const timeWidth = 7;
 
 export function leaseTable(
-  drawing: Drawing,
+  context: RenderContext,
   shown: readonly OverviewLease[],
 ): Table<OverviewLease> {
-  const { state } = drawing;
+  const { state } = context;
   const barWidth = state.size.columns < 64 ? 0 : state.size.columns < 100 ? 5 : 10;
   const serverNow = serverNowMs(state);
-  const name = nameCell(state, focused(state).look?.leases.map(keyId) ?? []);
+  const name = nameCell(state, focused(state).snapshot?.leases.map(keyId) ?? []);
   const heldFor = ({ acquiredAtUnix: since }: OverviewLease) =>
     since === 0 ? unknown : ageText(serverNow - since * 1000);
   const tokenOf = ({ fencingToken }: OverviewLease) =>
@@ -139,7 +139,7 @@ export function leaseTable(
     column("HOLDER", 8, ({ owner }) => ownerCell(owner), { grow: 2, widthMax: 28, cut: "middle" }),
     right("TOKEN", 6, tokenOf, 54),
     column(barWidth === 0 ? " LEFT" : "TIME LEFT", barWidth + 1 + timeWidth, (lease) =>
-      timeLeft(drawing, lease, barWidth),
+      timeLeft(context, lease, barWidth),
     ),
     right("WAIT", 4, ({ waiters }) => countCell(waiters, "caution")),
     right("VER", 6, versionOf, 70),
@@ -151,7 +151,7 @@ export function leaseTable(
 }
 
 function timeLeft(
-  { state, glyphs }: Drawing,
+  { state, glyphs }: RenderContext,
   lease: OverviewLease,
   barWidth: number,
 ): readonly Span[] {
@@ -171,14 +171,14 @@ function timeLeft(
 }
 
 export function queueTable(
-  { state, glyphs }: Drawing,
+  { state, glyphs }: RenderContext,
   shown: readonly QueueSummary[],
 ): Table<QueueSummary> {
-  const { rates, following, look } = focused(state);
-  const name = nameCell(state, look?.queues.map(queueId) ?? []);
+  const { rates, following, snapshot } = focused(state);
+  const name = nameCell(state, snapshot?.queues.map(queueId) ?? []);
   // Without the events of a server the rates are unknown, which is not the same as zero.
   const rateOf = (queue: QueueSummary) =>
-    following === "yes" && look?.mode === "server" ? rates.get(queueId(queue)) : undefined;
+    following === "yes" && snapshot?.mode === "server" ? rates.get(queueId(queue)) : undefined;
   const history = (queue: QueueSummary, width: number): Span =>
     span(sparkline(rateOf(queue)?.samples ?? [], width, glyphs), "accent");
   const messages = (name: "ready" | "delayed" | "inFlight" | "dead", tone: Tone) => {
@@ -211,7 +211,10 @@ export function queueTable(
   return table(columns, state.size.columns, shown);
 }
 
-function transactionTable({ state }: Drawing, shown: readonly TxnSummary[]): Table<TxnSummary> {
+function transactionTable(
+  { state }: RenderContext,
+  shown: readonly TxnSummary[],
+): Table<TxnSummary> {
   const nowSeconds = serverNowMs(state) / 1000;
   const isNarrow = state.size.columns < 52;
   const expiresIn = ({ expiresAtUnix }: TxnSummary) => {
@@ -246,21 +249,21 @@ function participantsOf({ participants, waitsFor }: TxnSummary): Span {
   return span(`waits for ${waitsFor}${names && `: ${names}`}`, "caution");
 }
 
-const eventColumns: readonly Column<Happening>[] = [
+const eventColumns: readonly Column<StoreEvent>[] = [
   column("TIME", 8, ({ atUnixMs }) => span(clockText(atUnixMs), "faint")),
   column("WHAT", 15, ({ kind }) => span(kind.replaceAll("_", " "), toneOf(kind))),
-  column("WHERE", 11, placeOf, { grow: 3, widthMax: 70, cut: "middle" }),
+  column("WHERE", 11, subjectCell, { grow: 3, widthMax: 70, cut: "middle" }),
   column("HOW", 12, detailOf, { grow: 2, from: 64 }),
   column("TRANSACTION", 20, ({ txnId = "" }) => span(txnId, "faint"), { from: 120 }),
 ];
 
-function placeOf({ namespace, key, queue, txnId }: Happening): Span {
+function subjectCell({ namespace, key, queue, txnId }: StoreEvent): Span {
   const isNamed = key !== undefined || queue !== undefined;
   const where = isNamed ? `${namespace ?? ""}/${key ?? queue}` : (txnId ?? namespace ?? "");
   return span(where, "strong");
 }
 
-function eventTable({ state }: Drawing, shown: readonly Happening[]): Table<Happening> {
+function eventTable({ state }: RenderContext, shown: readonly StoreEvent[]): Table<StoreEvent> {
   return table(eventColumns, state.size.columns, shown);
 }
 
@@ -270,7 +273,7 @@ export function toneOf(kind: string): Tone {
   return kind === "lease_expired" ? "caution" : "plain";
 }
 
-export function eventFacts(event: Happening): readonly string[] {
+export function eventDetails(event: StoreEvent): readonly string[] {
   const { missed, outcome, version, owner, messageId, fencingToken } = event;
   return [
     missed === undefined ? undefined : `${grouped(missed)} events`,
@@ -283,60 +286,66 @@ export function eventFacts(event: Happening): readonly string[] {
 }
 
 /** As many whole fields as fit in `width`; the event's page has them all. */
-function detailOf(event: Happening, width: number): string {
-  const [first = "", ...others] = eventFacts(event).map(clean);
+function detailOf(event: StoreEvent, width: number): string {
+  const [first = "", ...others] = eventDetails(event).map(clean);
   return others.reduce(
     (text, part) => (cellWidth(text + part) + 2 <= width ? `${text}  ${part}` : text),
     first,
   );
 }
 
-export function serverTable(drawing: Drawing): readonly Line[] {
-  const { state } = drawing;
+export function serverTable(context: RenderContext): readonly Line[] {
+  const { state } = context;
   const columns: readonly Column<ServerState>[] = [
-    column("", 1, (server) => signOf(drawing, server)),
+    column("", 1, (server) => statusSymbolOf(context, server)),
     column("SERVER", 18, ({ label }) => span(label, "strong"), {
       grow: 1,
       widthMax: 60,
       cut: "middle",
     }),
-    phaseColumn(drawing),
-    column("MODE", 6, ({ look }) => look?.mode ?? "-", { from: 70 }),
-    column("VERSION", 8, ({ look }) => look?.version ?? "-", { from: 62 }),
-    right("UP", 7, ({ look }) => (look?.uptimeMs === undefined ? "-" : ageText(look.uptimeMs)), 52),
-    column("PACING", 10, ({ look }) => look?.qrfState ?? "-", { from: 90 }),
-    column("STORE", 10, ({ look }) => look?.store ?? "-", { grow: 2, from: 100 }),
+    phaseColumn(context),
+    column("MODE", 6, ({ snapshot }) => snapshot?.mode ?? "-", { from: 70 }),
+    column("VERSION", 8, ({ snapshot }) => snapshot?.version ?? "-", { from: 62 }),
+    right(
+      "UP",
+      7,
+      ({ snapshot }) => (snapshot?.uptimeMs === undefined ? "-" : ageText(snapshot.uptimeMs)),
+      52,
+    ),
+    column("PACING", 10, ({ snapshot }) => snapshot?.qrfState ?? "-", { from: 90 }),
+    column("STORE", 10, ({ snapshot }) => snapshot?.store ?? "-", { grow: 2, from: 100 }),
   ];
   const { head, row } = table(columns, state.size.columns, state.servers);
-  return [head, ...withSelected(state.servers.map(row), state.places.cluster.index, state)];
+  return [head, ...withSelected(state.servers.map(row), state.selections.cluster.index, state)];
 }
 
 /** As wide as its longest text. */
-export function phaseColumn(drawing: Drawing): Column<ServerState> {
-  const { servers, size } = drawing.state;
+export function phaseColumn(context: RenderContext): Column<ServerState> {
+  const { servers, size } = context.state;
   const width = size.columns < 80 ? 0 : size.columns * 0.3;
-  const cell = (server: ServerState) => phaseText(drawing, server, width);
+  const cell = (server: ServerState) => phaseText(context, server, width);
   return column("STATE", Math.max(5, ...servers.map((one) => cell(one).text.length)), cell);
 }
 
 /** The symbol for a server's state; its shape says the same as its colour. */
-export function signOf({ glyphs }: Drawing, { phase, look }: ServerState): Span {
+export function statusSymbolOf({ glyphs }: RenderContext, { phase, snapshot }: ServerState): Span {
   if (phase === "lost") return span(glyphs.lost, "bad");
-  if (phase !== "live" || look?.draining === true) return span(glyphs.waiting, "caution");
+  if (phase !== "live" || snapshot?.draining === true) return span(glyphs.waiting, "caution");
   return span(glyphs.live, "good");
 }
 
 /** The server's state in words; with its lag, or the age of its data, if that fits `width`. */
-export function phaseText({ state }: Drawing, server: ServerState, width: number): Span {
+export function phaseText({ state }: RenderContext, server: ServerState, width: number): Span {
   if (server.phase === "connecting") return span("connecting", "caution");
   if (server.phase === "live") {
-    return server.look?.draining === true ? span("draining", "caution") : span("live", "good");
+    return server.snapshot?.draining === true ? span("draining", "caution") : span("live", "good");
   }
   const isPassive = server.phase === "passive";
   const { behindMs } = server.owners?.[0]?.status ?? {};
   const word = isPassive ? "passive" : "not reachable";
-  const age = server.look === undefined ? "" : `, data ${ageText(lookAgeMs(state, server))} old`;
-  const more = isPassive && behindMs !== undefined ? `, ${chosenSpanText(behindMs)} behind` : age;
+  const age =
+    server.snapshot === undefined ? "" : `, data ${ageText(snapshotAgeMs(state, server))} old`;
+  const more = isPassive && behindMs !== undefined ? `, ${durationText(behindMs)} behind` : age;
   return span(
     word.length + more.length > width ? word : word + more,
     isPassive ? "caution" : "bad",

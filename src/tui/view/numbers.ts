@@ -31,7 +31,7 @@ export function ageText(ms: number): string {
 }
 
 /** A configured duration: `300ms`, `2s`, `2.5s`, `1m 30s`. */
-export function chosenSpanText(ms: number): string {
+export function durationText(ms: number): string {
   if (ms < 1000) return `${Math.round(ms)}ms`;
   return ms < 60_000 ? `${Math.round(ms / 100) / 10}s` : ageText(ms);
 }

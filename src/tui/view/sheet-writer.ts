@@ -1,4 +1,4 @@
-/** Lays out the facts, headings, texts and links of a page in a given width. */
+/** Lays out the fields, headings, texts and links of a page in a given width. */
 import { cellWidth, wrapped } from "../../cli/output/cells.ts";
 import type { Content, Subject } from "../source/dashboard-source.ts";
 import { emptyLine, type Line, line, span, type Tone } from "./line.ts";
@@ -7,8 +7,8 @@ import { ageText, counted, momentText } from "./numbers.ts";
 /** Enter on a line with a `link` opens that page. */
 export type SheetLine = Line & { readonly link?: Subject };
 
-/** `false` stands for a fact that does not apply. */
-export type Fact = readonly [label: string, value: string, tone?: Tone] | false;
+/** `false` stands for a field that does not apply. */
+export type Field = readonly [label: string, value: string, tone?: Tone] | false;
 
 /** With less room beside its label, a value goes below it. */
 const valueWidthMin = 20;
@@ -16,14 +16,14 @@ const valueWidthMin = 20;
 export class SheetWriter {
   readonly lines: SheetLine[] = [];
   /** For screen readers: no wrapping, and nothing that changes every second. */
-  readonly isSpoken: boolean;
+  readonly isScreenReader: boolean;
   readonly #width: number;
   readonly #nowMs: number;
 
-  constructor(width: number, nowMs: number, isSpoken: boolean) {
-    this.#width = isSpoken ? Number.MAX_SAFE_INTEGER : width;
+  constructor(width: number, nowMs: number, isScreenReader: boolean) {
+    this.#width = isScreenReader ? Number.MAX_SAFE_INTEGER : width;
     this.#nowMs = nowMs;
-    this.isSpoken = isSpoken;
+    this.isScreenReader = isScreenReader;
   }
 
   /** `14:05:09 (3m 20s ago)`. */
@@ -31,19 +31,19 @@ export class SheetWriter {
     if (!unix) return "-";
     const moment = momentText(unix * 1000, this.#nowMs);
     const aheadMs = unix * 1000 - this.#nowMs;
-    if (this.isSpoken) return moment;
+    if (this.isScreenReader) return moment;
     return `${moment} (${aheadMs >= 1000 ? `in ${ageText(aheadMs)}` : `${ageText(-aheadMs)} ago`})`;
   }
 
   /** An age, as wide as any other. */
   ago(unix: number): string {
-    return this.isSpoken
+    return this.isScreenReader
       ? this.time(unix)
       : `${ageText(this.#nowMs - unix * 1000)} ago`.padStart(11);
   }
 
   gap(): this {
-    if (!this.isSpoken) this.lines.push(emptyLine);
+    if (!this.isScreenReader) this.lines.push(emptyLine);
     return this;
   }
 
@@ -62,17 +62,17 @@ export class SheetWriter {
     return this;
   }
 
-  facts(all: readonly Fact[]): this {
-    const facts = all.filter((fact) => fact !== false);
-    const labelWidth = Math.max(0, ...facts.map(([label]) => label.length));
-    for (const [label, value, tone = "plain"] of facts) {
-      const lead = this.isSpoken ? label && `${label}: ` : label.padEnd(labelWidth + 2);
+  fields(all: readonly Field[]): this {
+    const fields = all.filter((fact) => fact !== false);
+    const labelWidth = Math.max(0, ...fields.map(([label]) => label.length));
+    for (const [label, value, tone = "plain"] of fields) {
+      const lead = this.isScreenReader ? label && `${label}: ` : label.padEnd(labelWidth + 2);
       this.#hanging(lead, value, tone);
     }
     return this;
   }
 
-  /** Short cells, then one that may go on in further lines. */
+  /** A row of short cells whose last cell may wrap. */
   entry(cells: readonly string[], tone: Tone = "plain"): this {
     this.#hanging([...cells.slice(0, -1), ""].join("  "), cells.at(-1) ?? "", tone);
     return this;

@@ -1,12 +1,12 @@
-/** What the pages say. Long lines are wrapped, never cut. */
+/** The content of the detail and help pages. Long lines are wrapped, never truncated. */
 import { shortHash } from "../../api/island-health.ts";
 import { plainJson, printJson } from "../../api/json-text.ts";
 import { causeText, reasonText } from "../../api/last-error.ts";
 import type { StatusResult } from "../../api/lockd.ts";
 import type { QueuedMessage } from "../../api/observation.ts";
 import type { DeadLetter } from "../../api/queues.ts";
-import type { Detail, Happening, Subject } from "../source/dashboard-source.ts";
-import { queueId } from "../view-model/looks.ts";
+import type { Detail, StoreEvent, Subject } from "../source/dashboard-source.ts";
+import { queueId } from "../view-model/polls.ts";
 import { keyId, subjectOfEvent } from "../view-model/row.ts";
 import {
   type DashboardState,
@@ -15,10 +15,9 @@ import {
   type SheetOverlay,
   serverNowMs,
 } from "../view-model/state.ts";
-import { helpRows } from "./help.ts";
-import { eventFacts, toneOf } from "./lists.ts";
+import { eventDetails, toneOf } from "./lists.ts";
 import { ageText, clockText, counted, grouped, isAtLeast } from "./numbers.ts";
-import { type Fact, type SheetLine, SheetWriter } from "./sheet-writer.ts";
+import { type Field, type SheetLine, SheetWriter } from "./sheet-writer.ts";
 
 export interface Sheet {
   readonly title: string;
@@ -28,11 +27,15 @@ export interface Sheet {
 /** Events on a page; the state or the payload below them should stay in view. */
 const shownEventsMax = 5;
 
-export function sheetOf(state: DashboardState, overlay: SheetOverlay, isSpoken = false): Sheet {
-  const out = new SheetWriter(state.size.columns - 4, serverNowMs(state), isSpoken);
+export function sheetOf(
+  state: DashboardState,
+  overlay: SheetOverlay,
+  isScreenReader = false,
+): Sheet {
+  const out = new SheetWriter(state.size.columns - 4, serverNowMs(state), isScreenReader);
   const titled = (title: string): Sheet => ({ title, lines: out.lines });
   if (overlay.kind === "help") {
-    out.facts(helpRows(state));
+    out.fields(helpRows(state));
     return titled("keys and commands");
   }
   if (overlay.kind === "text") {
@@ -88,15 +91,15 @@ type DetailOf<Kind extends Detail["kind"]> = Extract<Detail, { readonly kind: Ki
 function keyPage(out: SheetWriter, { status, state }: DetailOf<"key">, page: Page): void {
   const { held, owner = "somebody", fencingToken, leaseId = "-", txnId = "-", version } = status;
   const token = fencingToken === 0 ? "" : `, ${held ? "" : "last "}token ${fencingToken}`;
-  const end: Fact = status.inDoubt
+  const end: Field = status.inDoubt
     ? ["held until", "its transaction is no longer in doubt", "bad"]
     : ["ends", out.time(status.expiresAtUnix)];
   const changed = version === 0 ? "" : `, last written ${out.time(status.updatedAtUnix)}`;
-  out.facts([
+  out.fields([
     ["held by", `${held ? owner : "nobody"}${token}`, held ? "strong" : "plain"],
     held && ["since", out.time(status.acquiredAtUnix)],
     held && end,
-    ...waiterFacts(out, status),
+    ...waiterFields(out, status),
     held && ["lease", leaseId],
     held && ["transaction", txnId],
     ["version", `${version || "none"}${status.staged ? ", more is staged" : held ? "" : changed}`],
@@ -106,12 +109,12 @@ function keyPage(out: SheetWriter, { status, state }: DetailOf<"key">, page: Pag
   else out.content("committed state", state);
 }
 
-function waiterFacts(out: SheetWriter, { waiters, waiting = [] }: StatusResult): readonly Fact[] {
+function waiterFields(out: SheetWriter, { waiters, waiting = [] }: StatusResult): readonly Field[] {
   if (waiters === undefined) return [["waiting", "known to a server only", "faint"]];
   if (waiting.length === 0) return [["waiting", waiters === 0 ? "nobody" : grouped(waiters)]];
   const unnamed = waiters - waiting.length;
   return [
-    ...waiting.map(({ owner, sinceUnixMs }, at): Fact => {
+    ...waiting.map(({ owner, sinceUnixMs }, at): Field => {
       const label = at === 0 ? `${grouped(waiters)} waiting` : "";
       return [label, `${owner}, since ${out.time(sinceUnixMs / 1000)}`, "caution"];
     }),
@@ -119,8 +122,11 @@ function waiterFacts(out: SheetWriter, { waiters, waiting = [] }: StatusResult):
   ];
 }
 
-/** Events from before the dashboard began are not kept anywhere, but the lease tells of one. */
-function withGrant(events: readonly Happening[], status: StatusResult): readonly Happening[] {
+/**
+ * Adds the grant of the current lease, which is missing from the events if it preceded the
+ * dashboard.
+ */
+function withGrant(events: readonly StoreEvent[], status: StatusResult): readonly StoreEvent[] {
   const { held, leaseId, acquiredAtUnix, owner, fencingToken } = status;
   const isKnown = events.some((one) => one.kind === "lease_granted" && one.leaseId === leaseId);
   if (!held || isKnown || !acquiredAtUnix) return events;
@@ -132,12 +138,12 @@ function withGrant(events: readonly Happening[], status: StatusResult): readonly
   return events.toSpliced(at + 1, 0, grant);
 }
 
-function eventLines(out: SheetWriter, events: readonly Happening[]): void {
+function eventLines(out: SheetWriter, events: readonly StoreEvent[]): void {
   if (events.length === 0) return;
   out.heading("latest events");
   for (const event of events.slice(-shownEventsMax).toReversed()) {
     const what = event.kind.replace(/^(lease|state|queue)_/, "").replaceAll("_", " ");
-    const how = eventFacts({ ...event, messageId: undefined }).join("  ");
+    const how = eventDetails({ ...event, messageId: undefined }).join("  ");
     out.entry([clockText(event.atUnixMs), what.padEnd(9), how], toneOf(event.kind));
   }
 }
@@ -147,10 +153,10 @@ function queuePage(out: SheetWriter, detail: DetailOf<"queue">, state: Dashboard
   const { namespace, queue, ready, delayed, inFlight, oldestAgeSeconds: age } = summary;
   const more = isAtLeast(summary, "messages") ? "at least " : "";
   const counts = `${grouped(ready)} ready, ${grouped(delayed)} delayed`;
-  out.facts([
+  out.fields([
     ["messages", `${more}${counts}, ${grouped(inFlight)} in flight`],
-    age !== undefined && !out.isSpoken && ["oldest", `ready for ${ageText(age * 1000)}`],
-    focused(state).look?.mode === "server" && [
+    age !== undefined && !out.isScreenReader && ["oldest", `ready for ${ageText(age * 1000)}`],
+    focused(state).snapshot?.mode === "server" && [
       "consumers",
       `${grouped(stats.waitingConsumers)} waiting`,
     ],
@@ -195,7 +201,7 @@ function messagePage(out: SheetWriter, { message, payload }: DetailOf<"message">
   const isDead = "diedAtUnix" in message;
   const failures = `${failureAttempts} of ${maxAttempts} failures`;
   const until = isDead || message.state === "ready" ? undefined : message.notVisibleUntilUnix;
-  out.facts([
+  out.fields([
     lastError !== undefined && [isDead ? "cause" : "last error", causeText(lastError), "bad"],
     isDead ? ["died", out.time(message.diedAtUnix)] : ["state", stateText(message), "strong"],
     until !== undefined && ["until", out.time(until)],
@@ -212,7 +218,7 @@ function messagePage(out: SheetWriter, { message, payload }: DetailOf<"message">
   eventLines(out, page.events ?? []);
 }
 
-/** One line per member, so that the one with the reason is not buried among the others. */
+/** One line per field, so that the reason is not buried among the others. */
 function errorLines(error: unknown): readonly string[] {
   if (typeof error === "string") return error.split(/\r?\n/);
   if (typeof error !== "object" || error === null) return [reasonText(error)];
@@ -228,7 +234,7 @@ function transactionPage(
   { txn }: DetailOf<"transaction">,
   state: DashboardState,
 ) {
-  out.facts([
+  out.fields([
     ["state", `${txn.state}, ${txn.record}`, "strong"],
     txn.waitsFor !== undefined && ["waits for", txn.waitsFor, "bad"],
     ["created", out.time(txn.createdAtUnix)],
@@ -238,7 +244,7 @@ function transactionPage(
   ]);
   out.heading("story").text(txn.story.join("\n"));
   if (txn.participants.length > 0) out.heading("participants");
-  const here = focused(state).look?.islands?.backendHash;
+  const here = focused(state).snapshot?.islands?.backendHash;
   for (const { namespace, key, applied, now, owner, backendHash } of txn.participants) {
     const at = txn.islands === undefined ? "" : `@${shortHash(backendHash)}`;
     const by = owner === undefined ? "" : `, held by ${owner}`;
@@ -247,4 +253,42 @@ function transactionPage(
     if (isHere && !key.startsWith("q/")) out.link({ kind: "key", namespace, key }, [text]);
     else out.text(text);
   }
+}
+
+type Rows = readonly (readonly [keys: string, meaning: string])[];
+
+const always: Rows = [
+  ["1 - 6, left, right", "overview, keys, queues, transactions, cluster, events"],
+  ["up, down, k, j", "move; page up and down, home and end, g and G too"],
+  ["Enter, Esc", "open the row's live page; go back"],
+  ["y", "copy the name of the key, queue, message or transaction"],
+  ["Y", "copy the lease id, cause, state or payload"],
+  ["/", "filter the list while typing; Enter keeps, Esc clears"],
+  ["o", "order keys by the end of their lease, or by name"],
+  ["p, r", "pause and resume; refresh now"],
+  ["Tab, Shift-Tab", "next and previous server"],
+  ["Ctrl-L, Ctrl-Z", "redraw; back to the shell until fg"],
+  ["q, Ctrl-C", "quit; on a page q goes back"],
+];
+
+const writing: Rows = [
+  ["R, :release", "take a lease away and throw away what it staged"],
+  ["d, x", "put back, or delete, this dead letter"],
+  ["D, :redrive", "put back all dead letters of the queue"],
+  ["X, :purge", "delete all dead letters of the queue"],
+];
+
+const readOnly: Rows = [["read-only", "start with --write to release, put back and delete"]];
+
+const commands: Rows = [
+  [":key [NS:]NAME", "the page of any key, held or not"],
+  [":filter TEXT", "as /"],
+  [":ns NAME ...", "only these namespaces; without a name all"],
+  [":server N", "the Nth server"],
+  [":order name|expiry", "as o"],
+  [":keys, :queues, ...", "a screen by its name; the beginning is enough"],
+];
+
+export function helpRows({ writable }: Pick<DashboardState, "writable">): Rows {
+  return [...always, ["", ""], ...(writable ? writing : readOnly), ["", ""], ...commands];
 }

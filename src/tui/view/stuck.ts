@@ -1,10 +1,10 @@
-/** What is stuck: the verdict in one sentence, and the tables that follow it. */
+/** What is stuck: a health summary in one sentence, and the tables that follow it. */
 import { beginningOf, causeText } from "../../api/last-error.ts";
 import type { TxnSummary } from "../../api/transactions.ts";
 import { cellWidth, clean, cut, wrapped } from "../../cli/output/cells.ts";
-import { stuckOf } from "../view-model/first-screen.ts";
-import { queueId } from "../view-model/looks.ts";
-import { type AwaitedKey, keyId, type Row } from "../view-model/row.ts";
+import { stuckItemsOf } from "../view-model/overview-rows.ts";
+import { queueId } from "../view-model/polls.ts";
+import { type ContendedKey, keyId, type Row } from "../view-model/row.ts";
 import {
   bodyRows,
   type DashboardState,
@@ -23,45 +23,50 @@ export interface Block {
   readonly lines: (row: Row) => readonly Line[];
 }
 
-export interface Verdict {
-  readonly isCalm: boolean;
+export interface HealthSummary {
+  readonly isHealthy: boolean;
   readonly lead: string;
   readonly text: string;
 }
 
-/** Undefined until a server has answered. Never calm about what it has not seen. */
-export function verdictOf(state: DashboardState): Verdict | undefined {
-  const { look, phase, label } = focused(state);
-  if (look === undefined) return undefined;
-  const { awaited, dead, doubtful, blocks } = stuckOf(look);
+/** Undefined until a server has responded. Reports good health only if everything could be read. */
+export function healthSummaryOf(state: DashboardState): HealthSummary | undefined {
+  const { snapshot, phase, label } = focused(state);
+  if (snapshot === undefined) return undefined;
+  const { awaited, dead, inDoubtTxns, blocks } = stuckItemsOf(snapshot);
   const named = awaited.reduce((sum, { waiters = 0 }) => sum + waiters, 0);
-  const waiters = look.counts?.waiters ?? named;
+  const waiters = snapshot.counts?.waiters ?? named;
   const orMore = (isOpen: boolean): string => (isOpen ? "at least " : "");
-  const isDeadOpen = look.moreQueues || look.queues.some((queue) => isAtLeast(queue, "dead"));
+  const isDeadOpen =
+    snapshot.moreQueues || snapshot.queues.some((queue) => isAtLeast(queue, "dead"));
   const keys = `${orMore(named < waiters)}${counted(awaited.length, "key")}`;
   const found = [
     ...blocks.map(({ kind }) => kind),
     waiters > 0 && `${grouped(waiters)} waiting${awaited.length > 0 ? ` for ${keys}` : ""}`,
     dead > 0 && `${orMore(isDeadOpen)}${counted(dead, "dead letter")}`,
-    doubtful.length > 0 && `${counted(doubtful.length, "transaction")} in doubt`,
+    inDoubtTxns.length > 0 && `${counted(inDoubtTxns.length, "transaction")} in doubt`,
   ].filter((text) => text !== false);
   const where = state.servers.length > 1 ? ` on ${label}` : "";
   const is = phase === "live" ? "is" : "was";
   if (found.length > 0) {
     const lead = `${phase === "live" ? "Stuck" : "Stuck when last seen"}${where}:`;
-    return { isCalm: false, lead, text: found.join(", ") };
+    return { isHealthy: false, lead, text: found.join(", ") };
   }
   const unseen = [
-    look.counts?.waiters === undefined && "who waits is not known here",
-    look.moreQueues && `only ${counted(look.queues.length, "queue")} were looked at`,
-    look.trouble.length > 0 && "not everything could be read",
+    snapshot.counts?.waiters === undefined && "who waits is not known here",
+    snapshot.moreQueues && `only ${counted(snapshot.queues.length, "queue")} were looked at`,
+    snapshot.trouble.length > 0 && "not everything could be read",
     phase !== "live" && "that was when the server last answered",
   ].filter((text) => text !== false);
   if (unseen.length > 0) {
-    return { isCalm: false, lead: `Nothing known ${is} stuck${where}:`, text: unseen.join("; ") };
+    return {
+      isHealthy: false,
+      lead: `Nothing known ${is} stuck${where}:`,
+      text: unseen.join("; "),
+    };
   }
   const text = "nobody waits, no dead letters, nothing in doubt";
-  return { isCalm: true, lead: `Nothing is stuck${where}:`, text };
+  return { isHealthy: true, lead: `Nothing is stuck${where}:`, text };
 }
 
 /** A name's column grows no further than its longest name. */
@@ -85,12 +90,12 @@ const waiterLinesMax = 3;
 
 /** One line of a key: only the first names the key and its holder. */
 interface WaiterLine {
-  readonly key: AwaitedKey | undefined;
+  readonly key: ContendedKey | undefined;
   readonly who: string;
   readonly sinceUnixMs?: number | undefined;
 }
 
-function waiterLines(key: AwaitedKey, linesMax: number): readonly WaiterLine[] {
+function waiterLines(key: ContendedKey, linesMax: number): readonly WaiterLine[] {
   const { waiters = 0, waiting = [] } = key;
   const [first] = waiting;
   if (first === undefined || (waiters > 1 && linesMax === 1)) {
@@ -107,10 +112,10 @@ function waiterLines(key: AwaitedKey, linesMax: number): readonly WaiterLine[] {
   return waiters > named.length ? [...named, more] : named;
 }
 
-export function awaitedBlock(state: DashboardState, rows: readonly Row[]): Block {
+export function contendedBlock(state: DashboardState, rows: readonly Row[]): Block {
   // Many keys in little room get one line each.
   const linesMax = rows.length * waiterLinesMax <= bodyRows(state) - 4 ? waiterLinesMax : 1;
-  const linesOf = ({ item }: Row) => waiterLines(item as AwaitedKey, linesMax);
+  const linesOf = ({ item }: Row) => waiterLines(item as ContendedKey, linesMax);
   const all = rows.flatMap(linesOf);
   const name = ({ key }: WaiterLine): string => (key ? keyId(key) : "");
   const holder = ({ key }: WaiterLine): string => {
@@ -170,7 +175,9 @@ export function deadBlock(state: DashboardState, rows: readonly Row[]): Block {
   return { head: titled(line(...head.spans, ...cause), "bad"), lines };
 }
 
-/** A row and its reason in a few lines: beside it from the cell `beside` on, or else below it. */
+/**
+ * A row with its reason, which starts at column `beside` if that is given, and else below the row.
+ */
 function withReason(row: Line, { text, tone }: Span, columns: number, beside?: number) {
   const indent = beside ?? 3;
   const width = columns - indent - 1;

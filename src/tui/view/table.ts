@@ -45,14 +45,16 @@ export function countCell(value: number | undefined, tone: Tone): Span {
 
 const gap = "  ";
 
-/** With its `rows`, a table shortens no name while another column has room to spare. */
+/**
+ * Lays out a table. Given its `rows`, it truncates no cell while another column has room to spare.
+ */
 export function table<Row>(
   columns: readonly Column<Row>[],
   width: number,
   rows: readonly Row[] = [],
 ): Table<Row> {
   const shown = columns.filter(({ from = 0 }) => width >= from);
-  const widths = evenedOut(shown, shares(shown, width), rows);
+  const widths = redistribute(shown, initialWidths(shown, width), rows);
   const lay = (cells: readonly (readonly Span[])[]): Line =>
     line(" ", ...cells.flatMap((cell, at) => (at === 0 ? cell : [span(gap), ...cell])));
   return {
@@ -73,7 +75,11 @@ export function table<Row>(
 }
 
 /** Moves unused cells to the growing columns that lack some, from left to right. */
-function evenedOut<Row>(columns: readonly Column<Row>[], widths: number[], rows: readonly Row[]) {
+function redistribute<Row>(
+  columns: readonly Column<Row>[],
+  widths: number[],
+  rows: readonly Row[],
+) {
   const spareOf = ({ title, cell }: Column<Row>, width: number): number => {
     const used = rows.map((row) => {
       const drawn = cell(row, width);
@@ -89,9 +95,9 @@ function evenedOut<Row>(columns: readonly Column<Row>[], widths: number[], rows:
   let freed = 0;
   const narrowed = columns.map((column, at) => {
     const width = widths[at] ?? 0;
-    const given = freed < lacking ? Math.min(lacking - freed, spareOf(column, width)) : 0;
-    freed += Math.max(0, given);
-    return width - Math.max(0, given);
+    const spare = freed < lacking ? Math.min(lacking - freed, spareOf(column, width)) : 0;
+    freed += Math.max(0, spare);
+    return width - Math.max(0, spare);
   });
   return narrowed.map((width, at) => {
     const more = Math.min(freed, lacks[at] ?? 0);
@@ -100,7 +106,7 @@ function evenedOut<Row>(columns: readonly Column<Row>[], widths: number[], rows:
   });
 }
 
-function shares<Row>(columns: readonly Column<Row>[], width: number): number[] {
+function initialWidths<Row>(columns: readonly Column<Row>[], width: number): number[] {
   const widths = columns.map((column) => column.width);
   const taken = widths.reduce((sum, one) => sum + one, 0);
   // One cell of margin on each side.

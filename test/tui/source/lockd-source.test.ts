@@ -3,10 +3,10 @@ import { afterEach, expect, test } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
 import type { KeyAddress, Lockd } from "../../../src/api/lockd.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
-import type { Look } from "../../../src/tui/source/dashboard-source.ts";
+import type { Snapshot } from "../../../src/tui/source/dashboard-source.ts";
 import { lockdSource } from "../../../src/tui/source/lockd-source.ts";
 import { testEngine } from "../../support/test-engine.ts";
-import { madeUpLease, madeUpLook } from "../support/made-up.ts";
+import { sampleLease, sampleSnapshot } from "../support/sample-data.ts";
 
 const { signal } = new AbortController();
 const open: Engine[] = [];
@@ -31,8 +31,8 @@ const everything = {
 
 test("a snapshot identifies the lockd and lists the parts that failed", async () => {
   const { source } = made();
-  const look = await source.look(everything, signal);
-  expect(look).toMatchObject({ version: "9.9.9", tc: { mode: "local" }, draining: false });
+  const snapshot = await source.poll(everything, signal);
+  expect(snapshot).toMatchObject({ version: "9.9.9", tc: { mode: "local" }, draining: false });
 });
 
 test.each([
@@ -58,7 +58,7 @@ test("a release takes the lease away and throws away what it staged", async () =
   const { engine, source } = made();
   const lease = await engine.acquire({ key: "orders", owner: "web-7" });
   await engine.update(lease, Buffer.from("{}"));
-  const row = madeUpLease(0, { ...lease, acquiredAtUnix: 0, remainingMs: 1 });
+  const row = sampleLease(0, { ...lease, acquiredAtUnix: 0, remainingMs: 1 });
   const action = { kind: "release", lease: row } as const;
   expect(await source.act(action, signal)).toBe("released default/orders");
   const status = await engine.status({ key: "orders" });
@@ -70,7 +70,7 @@ test("a release with an old token is refused: somebody else has the key by now",
   const old = await engine.acquire({ key: "orders", owner: "web-7" });
   await engine.release(old);
   await engine.acquire({ key: "orders", owner: "web-8" });
-  const row = madeUpLease(0, { ...old, acquiredAtUnix: 0, remainingMs: 1 });
+  const row = sampleLease(0, { ...old, acquiredAtUnix: 0, remainingMs: 1 });
   await source.act({ kind: "release", lease: row }, signal).catch(() => {});
   expect(await engine.status({ key: "orders" })).toMatchObject({ held: true, owner: "web-8" });
 });
@@ -89,7 +89,7 @@ test("a message's page follows it from the dead letters into the queue and out o
   const { engine, source } = made();
   const messageId = await buried(engine, '{ "to": "a b" }');
   await buried(engine, "other");
-  const { letters } = await source.look(everything, signal);
+  const { letters } = await source.poll(everything, signal);
   expect(letters).toMatchObject([{ ...jobs, messageId, lastError: { previous: "broken" } }, jobs]);
   const page = () => source.detail({ kind: "message", ...jobs, messageId }, signal);
   const payload = { lines: ["{", '  "to": "a b"', "}"] };
@@ -122,7 +122,7 @@ test("no more dead letters are deleted than the question named", async () => {
 });
 
 test("an older server shows its dead letters, though not its other messages", async () => {
-  const { engine, source } = observed(async () => madeUpLook());
+  const { engine, source } = observed(async () => sampleSnapshot());
   const messageId = await buried(engine, "a");
   const queue = await source.detail({ kind: "queue", ...jobs }, signal);
   expect(queue).toMatchObject({ dead: { letters: [{ messageId }] }, live: undefined });
@@ -146,7 +146,7 @@ test("a letter that died after the question stays, though its message is the old
 test("a release ends no more leases of a transaction than its question said", async () => {
   const { engine, source } = made();
   const txnId = "dcnp49fcl8j50crv62g0";
-  const lease = madeUpLease(0, await engine.acquire({ key: "a", owner: "w", txnId }));
+  const lease = sampleLease(0, await engine.acquire({ key: "a", owner: "w", txnId }));
   await engine.update(await engine.acquire({ key: "b", owner: "w", txnId }), Buffer.from("1"));
   await expect(source.act({ kind: "release", lease }, signal)).rejects.toThrow("has 2 keys");
   expect(await engine.status({ key: "b" })).toMatchObject({ held: true });
@@ -155,7 +155,7 @@ test("a release ends no more leases of a transaction than its question said", as
 });
 
 /** Wraps the engine with a fake overview, or with the error that old servers return for it. */
-function observed(overview: () => Promise<Look>) {
+function observed(overview: () => Promise<Snapshot>) {
   const { engine, clock } = made();
   const changes = () => Promise.reject(failure("not_found", "there is no /v1/x/events here"));
   const lockd = {
@@ -170,8 +170,8 @@ function observed(overview: () => Promise<Look>) {
 }
 
 test("an overview is shown as it is", async () => {
-  const { source } = observed(async () => madeUpLook({ mode: "inline" }));
-  expect(await source.look(everything, signal)).toEqual(madeUpLook({ mode: "server" }));
+  const { source } = observed(async () => sampleSnapshot({ mode: "inline" }));
+  expect(await source.poll(everything, signal)).toEqual(sampleSnapshot({ mode: "server" }));
 });
 
 test("without an overview, the snapshot is built from queries and descriptions", async () => {
@@ -188,19 +188,19 @@ test("without an overview, the snapshot is built from queries and descriptions",
   ] as const) {
     await engine.acquire({ key, owner: `web-${key}`, ttlSeconds });
   }
-  const look = await source.look(everything, signal);
-  expect(look.leases.map(({ key }) => key)).toEqual(["b", "c", "a"]);
-  expect(look).toMatchObject({ complete: false, counts: undefined, mode: "server" });
-  const byName = await source.look({ ...everything, order: "name", filter: "WEB-" }, signal);
+  const snapshot = await source.poll(everything, signal);
+  expect(snapshot.leases.map(({ key }) => key)).toEqual(["b", "c", "a"]);
+  expect(snapshot).toMatchObject({ complete: false, counts: undefined, mode: "server" });
+  const byName = await source.poll({ ...everything, order: "name", filter: "WEB-" }, signal);
   expect(byName.leases.map(({ key }) => key)).toEqual(["a", "b", "c"]);
-  const one = await source.look({ ...everything, filter: "web-c" }, signal);
+  const one = await source.poll({ ...everything, filter: "web-c" }, signal);
   expect(one.leases.map(({ key }) => key)).toEqual(["c"]);
   expect(await source.follow(undefined, signal)).toBeUndefined();
 });
 
 test("any other failure of the overview fails the poll", async () => {
   const { source } = observed(() => Promise.reject(failure("shutdown_draining", "ends")));
-  await expect(source.look(everything, signal)).rejects.toMatchObject({
+  await expect(source.poll(everything, signal)).rejects.toMatchObject({
     code: "shutdown_draining",
   });
 });

@@ -1,10 +1,10 @@
 /** The dashboard over fake lockds, to be run in a terminal: `demo-main SCENARIO`. */
 import { runDashboard } from "../../../src/tui/main.tsx";
 import { terminalLooks } from "../../../src/tui/terminal.ts";
-import { type MadeUpOptions, MadeUpSource, madeUpNowMs } from "./made-up.ts";
+import { FakeSource, type FakeSourceOptions, sampleNowMs } from "./sample-data.ts";
 
 interface Scenario {
-  readonly servers: readonly MadeUpOptions[];
+  readonly servers: readonly FakeSourceOptions[];
   readonly writable?: boolean;
   readonly crashAfterMs?: number;
 }
@@ -27,12 +27,12 @@ if (scenario.crashAfterMs !== undefined) {
   }, scenario.crashAfterMs);
 }
 // The screens are compared with saved snapshots.
-Date.now = () => madeUpNowMs;
+Date.now = () => sampleNowMs;
 const names = ["http://lock-1.example:9341", "http://lock-2.example:9341", "island west"];
 process.exitCode = await runDashboard({
   sources: scenario.servers.map((options, at) => ({
     label: names[at] ?? "",
-    source: new MadeUpSource(options),
+    source: new FakeSource(options),
   })),
   options: { writable: scenario.writable === true, refreshMs: 300 },
   looks: terminalLooks(process.env, process.argv.includes("--spoken")),

@@ -1,125 +1,133 @@
 import { describe, expect, test } from "vitest";
 import { type DashboardEvent, focused } from "../../../src/tui/view-model/state.ts";
-import { madeUpEvents, madeUpKeyDetail, madeUpLease, madeUpNowMs } from "../support/made-up.ts";
-import { leases, Told } from "../support/told.ts";
+import { DashboardDriver, leases } from "../support/driver.ts";
+import { sampleEvents, sampleKeyDetail, sampleLease, sampleNowMs } from "../support/sample-data.ts";
 
 describe("details", () => {
   test("an answer is shown, unless the detail was closed or is another one", () => {
-    const told = new Told().look().type("2").press("enter");
-    const [effect] = told.asked();
+    const driver = new DashboardDriver().poll().type("2").press("enter");
+    const [effect] = driver.asked();
     if (effect?.kind !== "detail") throw new Error("no detail was asked for");
-    const detail = madeUpKeyDetail("x");
-    told.tell({ kind: "detailed", subject: { ...effect.subject }, detail });
-    expect(told.state.overlay).not.toHaveProperty("detail");
-    told.tell({ kind: "detailed", subject: effect.subject, detail });
-    expect(told.state.overlay).toMatchObject({ detail });
-    told.press("escape").tell({ kind: "detailed", subject: effect.subject, detail });
-    expect(told.state.overlay).toBeUndefined();
+    const detail = sampleKeyDetail("x");
+    driver.dispatch({ kind: "detailLoaded", subject: { ...effect.subject }, detail });
+    expect(driver.state.overlay).not.toHaveProperty("detail");
+    driver.dispatch({ kind: "detailLoaded", subject: effect.subject, detail });
+    expect(driver.state.overlay).toMatchObject({ detail });
+    driver.press("escape").dispatch({ kind: "detailLoaded", subject: effect.subject, detail });
+    expect(driver.state.overlay).toBeUndefined();
   });
 
   test("scrolling ends with the text", () => {
-    const told = new Told().look().type("2").press("enter");
-    const [effect] = told.asked();
+    const driver = new DashboardDriver().poll().type("2").press("enter");
+    const [effect] = driver.asked();
     if (effect?.kind !== "detail") throw new Error("no detail was asked for");
     const lines = Array.from({ length: 100 }, (_, at) => String(at));
-    const detail = madeUpKeyDetail("x", lines);
-    told.tell({ kind: "detailed", subject: effect.subject, detail });
-    told.press("end");
-    const { overlay } = told.state;
-    expect(told.screen).toMatch(/\n {2}99\n\n esc back/);
-    expect(told.press("down").state.overlay).toEqual(overlay);
-    expect(told.press("home").state.overlay).toMatchObject({ top: 0 });
+    const detail = sampleKeyDetail("x", lines);
+    driver.dispatch({ kind: "detailLoaded", subject: effect.subject, detail });
+    driver.press("end");
+    const { overlay } = driver.state;
+    expect(driver.screen).toMatch(/\n {2}99\n\n esc back/);
+    expect(driver.press("down").state.overlay).toEqual(overlay);
+    expect(driver.press("home").state.overlay).toMatchObject({ top: 0 });
   });
 
   test("an event's detail opens without a request", () => {
-    const told = new Told();
-    const events = madeUpEvents(3);
-    told.tell({ kind: "happened", server: 0, events, tally: new Map() });
-    told.type("6").press("enter");
-    expect(told.state.overlay).toMatchObject({ kind: "event", event: events[2] });
-    expect(told.asked()).toEqual([]);
+    const driver = new DashboardDriver();
+    const events = sampleEvents(3);
+    driver.dispatch({ kind: "eventsReceived", server: 0, events, tally: new Map() });
+    driver.type("6").press("enter");
+    expect(driver.state.overlay).toMatchObject({ kind: "event", event: events[2] });
+    expect(driver.asked()).toEqual([]);
   });
 
   test("y copies the name, on a row and on its page; Y the lease id or the state", () => {
-    const told = new Told().look().type("2yY");
-    const copies = () => told.asked().map((effect) => effect.kind === "copy" && effect.text);
-    expect(copies()).toEqual([madeUpLease(0).key, madeUpLease(0).leaseId]);
-    told
+    const driver = new DashboardDriver().poll().type("2yY");
+    const copies = () => driver.asked().map((effect) => effect.kind === "copy" && effect.text);
+    expect(copies()).toEqual([sampleLease(0).key, sampleLease(0).leaseId]);
+    driver
       .press("enter")
-      .answer(madeUpKeyDetail("x", ["{", "}"]))
+      .answer(sampleKeyDetail("x", ["{", "}"]))
       .type("yY");
-    expect(copies()).toEqual([madeUpLease(0).key, "{\n}"]);
-    const empty = new Told().type("2y");
+    expect(copies()).toEqual([sampleLease(0).key, "{\n}"]);
+    const empty = new DashboardDriver().type("2y");
     expect(empty.asked()).toEqual([]);
     expect(empty.state.notice?.text).toBe("nothing to copy");
   });
 });
 
 test("only what belongs to the chosen namespaces and queues is shown", () => {
-  const told = new Told();
+  const driver = new DashboardDriver();
   const happen = (...namespaces: readonly string[]): void => {
     const events = namespaces.map((namespace, at) => ({
-      ...madeUpEvents(1)[0],
+      ...sampleEvents(1)[0],
       namespace,
       id: String(at),
     }));
-    told.tell({
-      kind: "happened",
+    driver.dispatch({
+      kind: "eventsReceived",
       server: 0,
       events,
       tally: new Map(),
     } as DashboardEvent);
   };
-  const shown = () => focused(told.state).events.map(({ namespace }) => namespace);
+  const shown = () => focused(driver.state).events.map(({ namespace }) => namespace);
   happen("mine", "other");
-  told.type(":ns mine").press("enter");
+  driver.type(":ns mine").press("enter");
   expect(shown()).toEqual(["mine"]);
   happen("other", "mine", "other");
   expect(shown()).toEqual(["mine", "mine"]);
-  told.look();
-  const { queues, transactions } = focused(told.state).look ?? {};
+  driver.poll();
+  const { queues, transactions } = focused(driver.state).snapshot ?? {};
   expect([queues, transactions]).toEqual([[], []]);
-  told.type(":ns default").press("enter").look();
-  expect(focused(told.state).look?.queues).toHaveLength(4);
+  driver.type(":ns default").press("enter").poll();
+  expect(focused(driver.state).snapshot?.queues).toHaveLength(4);
 });
 
 describe("changes", () => {
   test("read-only is the default, for keys and for commands", () => {
     for (const text of ["2R", "3D", "3X", "2:release\n"]) {
-      const told = new Told().look();
-      for (const key of text) told.press(key === "\n" ? "enter" : { text: key });
-      expect(told.state.overlay).toBeUndefined();
-      expect(told.state.notice?.text).toContain("read-only");
-      expect(told.asked().filter(({ kind }) => kind === "act")).toEqual([]);
+      const driver = new DashboardDriver().poll();
+      for (const key of text) driver.press(key === "\n" ? "enter" : { text: key });
+      expect(driver.state.overlay).toBeUndefined();
+      expect(driver.state.notice?.text).toContain("read-only");
+      expect(driver.asked().filter(({ kind }) => kind === "act")).toEqual([]);
     }
   });
 
   test("only the whole word and Enter confirm an action", () => {
     for (const typed of ["", "y", "no", "yess", "ye s"]) {
-      const told = new Told({ writable: true }).look().type("2R").type(typed).press("enter");
-      expect(told.asked().filter(({ kind }) => kind === "act")).toEqual([]);
-      expect(told.state.overlay).toBeUndefined();
+      const driver = new DashboardDriver({ writable: true })
+        .poll()
+        .type("2R")
+        .type(typed)
+        .press("enter");
+      expect(driver.asked().filter(({ kind }) => kind === "act")).toEqual([]);
+      expect(driver.state.overlay).toBeUndefined();
     }
-    const told = new Told({ writable: true }).look().type("2R").type("yex").press("backspace");
-    told.type("s").press("enter");
-    const action = { kind: "release", lease: madeUpLease(0) };
-    expect(told.asked()).toContainEqual({ kind: "act", server: 0, action });
+    const driver = new DashboardDriver({ writable: true })
+      .poll()
+      .type("2R")
+      .type("yex")
+      .press("backspace");
+    driver.type("s").press("enter");
+    const action = { kind: "release", lease: sampleLease(0) };
+    expect(driver.asked()).toContainEqual({ kind: "act", server: 0, action });
   });
 
   test("the action to confirm stays the same when the list changes meanwhile", () => {
-    const told = new Told({ writable: true }).look({ leases: leases(3) }).type("2R");
-    told
-      .look({ leases: leases(3, 1) })
+    const driver = new DashboardDriver({ writable: true }).poll({ leases: leases(3) }).type("2R");
+    driver
+      .poll({ leases: leases(3, 1) })
       .type("yes")
       .press("enter");
-    const action = { kind: "release", lease: madeUpLease(0) };
-    expect(told.asked()).toContainEqual({ kind: "act", server: 0, action });
+    const action = { kind: "release", lease: sampleLease(0) };
+    expect(driver.asked()).toContainEqual({ kind: "act", server: 0, action });
   });
 
   test("redrive and purge need a queue with dead letters", () => {
-    const told = new Told({ writable: true }).look().type("3").press("down").type("D");
-    expect(told.state.notice?.text).toBe("default/thumbnails has no dead letters");
-    told.press("up").type("X").type("yes").press("enter");
+    const driver = new DashboardDriver({ writable: true }).poll().type("3").press("down").type("D");
+    expect(driver.state.notice?.text).toBe("default/thumbnails has no dead letters");
+    driver.press("up").type("X").type("yes").press("enter");
     const action = {
       kind: "purge",
       namespace: "default",
@@ -128,104 +136,120 @@ describe("changes", () => {
       isAtLeast: false,
       diedByUnix: expect.any(Number),
     };
-    expect(told.asked()).toContainEqual({ kind: "act", server: 0, action });
-    expect(told.type("2X").state.notice?.text).toContain("select a dead letter");
+    expect(driver.asked()).toContainEqual({ kind: "act", server: 0, action });
+    expect(driver.type("2X").state.notice?.text).toContain("select a dead letter");
   });
 
   test("nothing is changed on a server that does not answer", () => {
-    const told = new Told({ writable: true }).look().type("2");
+    const driver = new DashboardDriver({ writable: true }).poll().type("2");
     const failure = { code: "transport", detail: "gone" };
-    told.tell({ kind: "lookFailed", server: 0, failure, nowMs: madeUpNowMs }).type("R");
-    expect(told.state.overlay).toBeUndefined();
-    expect(told.state.notice?.text).toContain("does not answer");
+    driver.dispatch({ kind: "pollFailed", server: 0, failure, nowMs: sampleNowMs }).type("R");
+    expect(driver.state.overlay).toBeUndefined();
+    expect(driver.state.notice?.text).toContain("does not answer");
   });
 
   test("a finished action shows a notice, and success triggers a poll", () => {
-    const told = new Told({ writable: true }).tell({ kind: "acted", text: "released a" });
-    expect(told.state.notice).toMatchObject({ text: "released a", tone: "good" });
-    expect(told.asked()).toEqual([{ kind: "refresh" }]);
+    const driver = new DashboardDriver({ writable: true }).dispatch({
+      kind: "actionDone",
+      text: "released a",
+    });
+    expect(driver.state.notice).toMatchObject({ text: "released a", tone: "good" });
+    expect(driver.asked()).toEqual([{ kind: "refresh" }]);
     const failure = { code: "fencing_mismatch", detail: "too old" };
-    told.tell({ kind: "actFailed", failure });
-    expect(told.state.notice).toMatchObject({ text: "fencing_mismatch: too old", tone: "bad" });
+    driver.dispatch({ kind: "actionFailed", failure });
+    expect(driver.state.notice).toMatchObject({ text: "fencing_mismatch: too old", tone: "bad" });
   });
 });
 
 describe("time", () => {
   test("a server that goes away keeps its data and its age, and comes back", () => {
-    const told = new Told().look();
+    const driver = new DashboardDriver().poll();
     const failure = { code: "transport", detail: "gone" };
-    told.tell({ kind: "lookFailed", server: 0, failure, nowMs: madeUpNowMs + 7_000 });
-    expect(focused(told.state)).toMatchObject({ phase: "lost", failure, lookAtMs: madeUpNowMs });
-    expect(focused(told.state).look?.leases).toHaveLength(12);
-    told.look({}, madeUpNowMs + 9_000);
-    expect(focused(told.state)).toMatchObject({ phase: "live", failure: undefined });
+    driver.dispatch({ kind: "pollFailed", server: 0, failure, nowMs: sampleNowMs + 7_000 });
+    expect(focused(driver.state)).toMatchObject({
+      phase: "lost",
+      failure,
+      polledAtMs: sampleNowMs,
+    });
+    expect(focused(driver.state).snapshot?.leases).toHaveLength(12);
+    driver.poll({}, sampleNowMs + 9_000);
+    expect(focused(driver.state)).toMatchObject({ phase: "live", failure: undefined });
   });
 
   test("a pause holds events back and stops the clock; its end shows them", () => {
-    const told = new Told().type("p").tell({ kind: "tick", nowMs: madeUpNowMs + 5_000 });
-    expect(told.state.nowMs).toBe(madeUpNowMs);
-    const events = madeUpEvents(4);
-    told.tell({ kind: "happened", server: 0, events, tally: new Map() });
-    expect(focused(told.state)).toMatchObject({ events: [], held: events });
-    told.type("p");
-    expect(focused(told.state)).toMatchObject({ events, held: [] });
-    expect(told.asked()).toEqual([{ kind: "refresh" }]);
+    const driver = new DashboardDriver()
+      .type("p")
+      .dispatch({ kind: "tick", nowMs: sampleNowMs + 5_000 });
+    expect(driver.state.nowMs).toBe(sampleNowMs);
+    const events = sampleEvents(4);
+    driver.dispatch({ kind: "eventsReceived", server: 0, events, tally: new Map() });
+    expect(focused(driver.state)).toMatchObject({ events: [], held: events });
+    driver.type("p");
+    expect(focused(driver.state)).toMatchObject({ events, held: [] });
+    expect(driver.asked()).toEqual([{ kind: "refresh" }]);
   });
 
   test("events are bounded", () => {
-    const told = new Told();
+    const driver = new DashboardDriver();
     for (let batch = 0; batch < 10; batch += 1) {
-      const events = madeUpEvents(100, batch * 100);
-      told.tell({ kind: "happened", server: 0, events, tally: new Map() });
+      const events = sampleEvents(100, batch * 100);
+      driver.dispatch({ kind: "eventsReceived", server: 0, events, tally: new Map() });
     }
-    expect(focused(told.state).events).toHaveLength(500);
-    expect(focused(told.state).events.at(-1)?.id).toBe("999");
+    expect(focused(driver.state).events).toHaveLength(500);
+    expect(focused(driver.state).events.at(-1)?.id).toBe("999");
   });
 
   test("a selection on the newest event follows new ones; elsewhere it stays", () => {
     const happened = (count: number, from: number): DashboardEvent => ({
-      kind: "happened",
+      kind: "eventsReceived",
       server: 0,
-      events: madeUpEvents(count, from),
+      events: sampleEvents(count, from),
       tally: new Map(),
     });
-    const told = new Told().type("6").tell(happened(5, 0)).tell(happened(5, 5));
-    expect(told.state.places.events.index).toBe(0);
-    told.press("down", "down").tell(happened(3, 10));
-    expect(told.state.places.events).toMatchObject({ index: 5, selectedId: "7" });
+    const driver = new DashboardDriver()
+      .type("6")
+      .dispatch(happened(5, 0))
+      .dispatch(happened(5, 5));
+    expect(driver.state.selections.events.index).toBe(0);
+    driver.press("down", "down").dispatch(happened(3, 10));
+    expect(driver.state.selections.events).toMatchObject({ index: 5, selectedId: "7" });
   });
 
   test("rates are the events between two polls, per second", () => {
-    const told = new Told().look();
+    const driver = new DashboardDriver().poll();
     const tally = new Map([["default/emails", { in: 10, out: 4 }]]);
-    told.tell({ kind: "happened", server: 0, events: [], tally });
-    told.look({}, madeUpNowMs + 2_000);
-    const rates = focused(told.state).rates.get("default/emails");
+    driver.dispatch({ kind: "eventsReceived", server: 0, events: [], tally });
+    driver.poll({}, sampleNowMs + 2_000);
+    const rates = focused(driver.state).rates.get("default/emails");
     expect(rates).toMatchObject({ inRate: 5, outRate: 2, samples: [7], in: 0, out: 0 });
-    told.look({ queues: [] }, madeUpNowMs + 4_000);
-    expect(focused(told.state).rates.size).toBe(0);
+    driver.poll({ queues: [] }, sampleNowMs + 4_000);
+    expect(focused(driver.state).rates.size).toBe(0);
   });
 
   test("a notice goes away by itself", () => {
-    const told = new Told().type("2y").tell({ kind: "tick", nowMs: madeUpNowMs + 3_999 });
-    expect(told.state.notice).toBeDefined();
-    told.tell({ kind: "tick", nowMs: madeUpNowMs + 4_000 });
-    expect(told.state.notice).toBeUndefined();
+    const driver = new DashboardDriver()
+      .type("2y")
+      .dispatch({ kind: "tick", nowMs: sampleNowMs + 3_999 });
+    expect(driver.state.notice).toBeDefined();
+    driver.dispatch({ kind: "tick", nowMs: sampleNowMs + 4_000 });
+    expect(driver.state.notice).toBeUndefined();
   });
 });
 
 describe("several servers", () => {
   test("Tab cycles through the servers and resets the lists", () => {
-    const told = new Told({ labels: ["a", "b", "c"] }).look({ leases: leases(30) }).type("2");
-    told.press("pageDown", "tab");
-    expect(told.state.focus).toBe(1);
-    expect(told.state.places.keys.index).toBe(0);
-    expect(told.press("backTab", "backTab").state.focus).toBe(2);
-    expect(told.press("tab").state.focus).toBe(0);
+    const driver = new DashboardDriver({ labels: ["a", "b", "c"] })
+      .poll({ leases: leases(30) })
+      .type("2");
+    driver.press("pageDown", "tab");
+    expect(driver.state.focus).toBe(1);
+    expect(driver.state.selections.keys.index).toBe(0);
+    expect(driver.press("backTab", "backTab").state.focus).toBe(2);
+    expect(driver.press("tab").state.focus).toBe(0);
   });
 
   test("Enter on a server shows its keys", () => {
-    const told = new Told({ labels: ["a", "b"] }).press("down", "enter");
-    expect(told.state).toMatchObject({ focus: 1, screen: "keys" });
+    const driver = new DashboardDriver({ labels: ["a", "b"] }).press("down", "enter");
+    expect(driver.state).toMatchObject({ focus: 1, screen: "keys" });
   });
 });

@@ -1,35 +1,41 @@
 import { describe, expect, test } from "vitest";
-import { lookRequest, questionOf } from "../../../src/tui/view-model/looks.ts";
+import { pollRequest, requestKeyOf } from "../../../src/tui/view-model/polls.ts";
 import { focused, listRows, screenNames } from "../../../src/tui/view-model/state.ts";
-import { madeUpLease, madeUpLook, madeUpNowMs } from "../support/made-up.ts";
-import { leases, Told } from "../support/told.ts";
+import { DashboardDriver, leases } from "../support/driver.ts";
+import { sampleLease, sampleNowMs, sampleSnapshot } from "../support/sample-data.ts";
 
 describe("screens", () => {
   test("numbers and arrows choose a screen, wrapping around", () => {
-    const told = new Told();
+    const driver = new DashboardDriver();
     screenNames.forEach((name, at) => {
-      expect(told.type(String(at + 1)).state.screen).toBe(name);
+      expect(driver.type(String(at + 1)).state.screen).toBe(name);
     });
-    expect(told.press("right").state.screen).toBe("overview");
-    expect(told.press("left").state.screen).toBe("events");
-    expect(told.type("7").state.screen).toBe("events");
+    expect(driver.press("right").state.screen).toBe("overview");
+    expect(driver.press("left").state.screen).toBe("events");
+    expect(driver.type("7").state.screen).toBe("events");
   });
 
   test("q and Ctrl-C quit, Ctrl-C also from an input line and a prompt", () => {
-    expect(new Told().type("q").asked()).toEqual([{ kind: "quit" }]);
-    expect(new Told().type("/").press("interrupt").asked()).toContainEqual({ kind: "quit" });
-    const asking = new Told({ writable: true }).look().type("2R");
+    expect(new DashboardDriver().type("q").asked()).toEqual([{ kind: "quit" }]);
+    expect(new DashboardDriver().type("/").press("interrupt").asked()).toContainEqual({
+      kind: "quit",
+    });
+    const asking = new DashboardDriver({ writable: true }).poll().type("2R");
     expect(asking.state.overlay?.kind).toBe("confirm");
     expect(asking.press("interrupt").asked()).toContainEqual({ kind: "quit" });
   });
 
   test("pasted lines go into the line that is typed, and are never taken for keys", () => {
-    const told = new Told().type("2/").tell({ kind: "pasted", text: "orders\r\nqueue\n" });
-    expect(told.state.input?.text).toBe("orders queue");
-    expect(told.press("escape").tell({ kind: "pasted", text: "3q\n" }).state.screen).toBe("keys");
-    expect(told.state.notice?.text).toContain("press / or : first");
-    const asking = new Told({ writable: true }).look().type("2R");
-    asking.tell({ kind: "pasted", text: "yes\n" });
+    const driver = new DashboardDriver()
+      .type("2/")
+      .dispatch({ kind: "pasted", text: "orders\r\nqueue\n" });
+    expect(driver.state.input?.text).toBe("orders queue");
+    expect(driver.press("escape").dispatch({ kind: "pasted", text: "3q\n" }).state.screen).toBe(
+      "keys",
+    );
+    expect(driver.state.notice?.text).toContain("press / or : first");
+    const asking = new DashboardDriver({ writable: true }).poll().type("2R");
+    asking.dispatch({ kind: "pasted", text: "yes\n" });
     expect(asking.state.overlay).toMatchObject({ kind: "confirm", typed: "" });
     // Some terminals paste without brackets.
     asking.press("escape").type("Ryes\r");
@@ -39,33 +45,33 @@ describe("screens", () => {
   });
 
   test("a q in an input line is a letter", () => {
-    const told = new Told().type("/q");
-    expect(told.state.input?.text).toBe("q");
-    expect(told.asked()).not.toContainEqual({ kind: "quit" });
+    const driver = new DashboardDriver().type("/q");
+    expect(driver.state.input?.text).toBe("q");
+    expect(driver.asked()).not.toContainEqual({ kind: "quit" });
   });
 });
 
 describe("lists", () => {
   test("arrows and letters move, and stop at the ends", () => {
-    const told = new Told().look({ leases: leases(40) }).type("2");
-    expect(told.press("up").selected).toBe(madeUpLease(0).key);
-    expect(told.press("down").type("j").selected).toBe(madeUpLease(2).key);
-    expect(told.type("k").selected).toBe(madeUpLease(1).key);
-    expect(told.press("end").selected).toBe(madeUpLease(39).key);
-    expect(told.press("down").selected).toBe(madeUpLease(39).key);
-    expect(told.type("g").selected).toBe(madeUpLease(0).key);
-    expect(told.press("pageDown").state.places.keys.index).toBe(listRows(told.state));
+    const driver = new DashboardDriver().poll({ leases: leases(40) }).type("2");
+    expect(driver.press("up").selected).toBe(sampleLease(0).key);
+    expect(driver.press("down").type("j").selected).toBe(sampleLease(2).key);
+    expect(driver.type("k").selected).toBe(sampleLease(1).key);
+    expect(driver.press("end").selected).toBe(sampleLease(39).key);
+    expect(driver.press("down").selected).toBe(sampleLease(39).key);
+    expect(driver.type("g").selected).toBe(sampleLease(0).key);
+    expect(driver.press("pageDown").state.selections.keys.index).toBe(listRows(driver.state));
   });
 
   test("the chosen row is always in the window, and the window is never past the end", () => {
-    const told = new Told().look({ leases: leases(60) }).type("2");
-    const height = listRows(told.state);
+    const driver = new DashboardDriver().poll({ leases: leases(60) }).type("2");
+    const height = listRows(driver.state);
     const moves = ["down", "pageDown", "end", "up", "pageUp", "home"] as const;
     let seed = 7;
     for (let step = 0; step < 400; step += 1) {
       seed = (seed * 48_271) % 2_147_483_647;
-      told.press(moves[seed % moves.length] ?? "down");
-      const { index, top } = told.state.places.keys;
+      driver.press(moves[seed % moves.length] ?? "down");
+      const { index, top } = driver.state.selections.keys;
       expect(index).toBeGreaterThanOrEqual(top);
       expect(index).toBeLessThan(top + height);
       expect(top).toBeLessThanOrEqual(60 - height);
@@ -73,91 +79,91 @@ describe("lists", () => {
   });
 
   test("the selection stays on its key when others come and go", () => {
-    const told = new Told().look({ leases: leases(40) }).type("2");
-    told.press("pageDown", "pageDown", "up");
-    const before = told.selected;
-    const { index, top } = told.state.places.keys;
-    told.look({ leases: leases(40).slice(3) });
-    expect(told.selected).toBe(before);
-    expect(told.state.places.keys).toMatchObject({ index: index - 3, top: top - 3 });
+    const driver = new DashboardDriver().poll({ leases: leases(40) }).type("2");
+    driver.press("pageDown", "pageDown", "up");
+    const before = driver.selected;
+    const { index, top } = driver.state.selections.keys;
+    driver.poll({ leases: leases(40).slice(3) });
+    expect(driver.selected).toBe(before);
+    expect(driver.state.selections.keys).toMatchObject({ index: index - 3, top: top - 3 });
   });
 
   test("when the selected key is gone, the row in its place is selected", () => {
-    const told = new Told()
-      .look({ leases: leases(4) })
+    const driver = new DashboardDriver()
+      .poll({ leases: leases(4) })
       .type("2")
       .press("down");
-    told.look({ leases: [madeUpLease(0), madeUpLease(2), madeUpLease(3)] });
-    expect(told.selected).toBe(madeUpLease(2).key);
-    told.look({ leases: [] });
-    expect(told.selected).toBe("nothing");
-    expect(told.state.places.keys.index).toBe(0);
+    driver.poll({ leases: [sampleLease(0), sampleLease(2), sampleLease(3)] });
+    expect(driver.selected).toBe(sampleLease(2).key);
+    driver.poll({ leases: [] });
+    expect(driver.selected).toBe("nothing");
+    expect(driver.state.selections.keys.index).toBe(0);
   });
 
   test("moving past either end of a page requests the next or the previous one", () => {
-    const told = new Told().look({ leases: leases(200), cursor: "200" }).type("2");
-    told.press("end");
-    expect(told.asked()).toEqual([]);
-    told.press("down");
-    expect(told.asked()).toEqual([{ kind: "refresh" }]);
-    expect(lookRequest(told.state, 0).after).toBe("200");
-    told.look({ leases: leases(50, 200) });
-    expect(told.selected).toBe(madeUpLease(200).key);
-    expect(focused(told.state).windows.at(-1)?.offset).toBe(200);
-    told.press("up");
-    expect(lookRequest(told.state, 0).after).toBeUndefined();
-    told.look({ leases: leases(200), cursor: "200" });
-    expect(told.selected).toBe(madeUpLease(199).key);
+    const driver = new DashboardDriver().poll({ leases: leases(200), cursor: "200" }).type("2");
+    driver.press("end");
+    expect(driver.asked()).toEqual([]);
+    driver.press("down");
+    expect(driver.asked()).toEqual([{ kind: "refresh" }]);
+    expect(pollRequest(driver.state, 0).after).toBe("200");
+    driver.poll({ leases: leases(50, 200) });
+    expect(driver.selected).toBe(sampleLease(200).key);
+    expect(focused(driver.state).leasePages.at(-1)?.offset).toBe(200);
+    driver.press("up");
+    expect(pollRequest(driver.state, 0).after).toBeUndefined();
+    driver.poll({ leases: leases(200), cursor: "200" });
+    expect(driver.selected).toBe(sampleLease(199).key);
   });
 
   test("a response to an outdated request is dropped", () => {
-    const told = new Told().look({ leases: leases(3) });
-    const question = questionOf(lookRequest(told.state, 0));
-    told.type("2o");
-    const late = madeUpLook({ leases: leases(9) });
-    told.tell({ kind: "looked", server: 0, look: late, question, nowMs: madeUpNowMs });
-    expect(focused(told.state).look?.leases).toHaveLength(3);
+    const driver = new DashboardDriver().poll({ leases: leases(3) });
+    const requestKey = requestKeyOf(pollRequest(driver.state, 0));
+    driver.type("2o");
+    const late = sampleSnapshot({ leases: leases(9) });
+    driver.dispatch({ kind: "polled", server: 0, snapshot: late, requestKey, nowMs: sampleNowMs });
+    expect(focused(driver.state).snapshot?.leases).toHaveLength(3);
   });
 
   test("a page that has become empty falls back to the previous one", () => {
-    const told = new Told().look({ leases: leases(200), cursor: "200" }).type("2");
-    told.press("end", "down").look({ leases: [] });
-    expect(lookRequest(told.state, 0).after).toBeUndefined();
+    const driver = new DashboardDriver().poll({ leases: leases(200), cursor: "200" }).type("2");
+    driver.press("end", "down").poll({ leases: [] });
+    expect(pollRequest(driver.state, 0).after).toBeUndefined();
   });
 });
 
 describe("filter and commands", () => {
   test("a filter works while it is typed, Enter keeps it, Escape takes it away", () => {
-    const told = new Told().look({ leases: leases(40) }).type("2/");
-    told.type("000007");
-    expect(told.selected).toBe(madeUpLease(7).key);
-    expect(lookRequest(told.state, 0).filter).toBe("000007");
-    expect(told.asked()).toContainEqual({ kind: "refresh" });
-    told.press("enter");
-    expect(told.state.input).toBeUndefined();
-    expect(told.state.filters.keys).toBe("000007");
-    told.press("escape");
-    expect(told.state.filters.keys).toBe("");
-    told.type("/worker-1").press("escape");
-    expect(told.state.filters.keys).toBe("");
+    const driver = new DashboardDriver().poll({ leases: leases(40) }).type("2/");
+    driver.type("000007");
+    expect(driver.selected).toBe(sampleLease(7).key);
+    expect(pollRequest(driver.state, 0).filter).toBe("000007");
+    expect(driver.asked()).toContainEqual({ kind: "refresh" });
+    driver.press("enter");
+    expect(driver.state.input).toBeUndefined();
+    expect(driver.state.filters.keys).toBe("000007");
+    driver.press("escape");
+    expect(driver.state.filters.keys).toBe("");
+    driver.type("/worker-1").press("escape");
+    expect(driver.state.filters.keys).toBe("");
   });
 
   test("every screen has a filter of its own", () => {
-    const told = new Told().look().type("3/emails").press("enter").type("4");
-    expect(told.state.filters.transactions).toBe("");
-    expect(told.type("3").selected).toBe("queue");
-    expect(told.state.filters.queues).toBe("emails");
+    const driver = new DashboardDriver().poll().type("3/emails").press("enter").type("4");
+    expect(driver.state.filters.transactions).toBe("");
+    expect(driver.type("3").selected).toBe("queue");
+    expect(driver.state.filters.queues).toBe("emails");
   });
 
   test("a command and its Enter that come in one piece are run", () => {
-    const told = new Told().type(":order name\r");
-    expect(told.state).toMatchObject({ input: undefined, order: "name" });
-    expect(new Told().type(":keyx\u007fs\rj").state.screen).toBe("keys");
+    const driver = new DashboardDriver().type(":order name\r");
+    expect(driver.state).toMatchObject({ input: undefined, order: "name" });
+    expect(new DashboardDriver().type(":keyx\u007fs\rj").state.screen).toBe("keys");
   });
 
   test("backspace on an empty line leaves it", () => {
-    const told = new Told().type("/a").press("backspace", "backspace");
-    expect(told.state.input).toBeUndefined();
+    const driver = new DashboardDriver().type("/a").press("backspace", "backspace");
+    expect(driver.state.input).toBeUndefined();
   });
 
   test.each([
@@ -168,15 +174,15 @@ describe("filter and commands", () => {
     ["ns billing default", { namespaces: ["billing", "default"] }],
     ["pause", { paused: true }],
   ])(":%s", (text, expected) => {
-    const told = new Told().type(":").type(text).press("enter");
-    expect(told.state).toMatchObject(expected);
-    if (text === "qu") expect(told.state.notice?.text).toContain("one of queues, quit");
+    const driver = new DashboardDriver().type(":").type(text).press("enter");
+    expect(driver.state).toMatchObject(expected);
+    if (text === "qu") expect(driver.state.notice?.text).toContain("one of queues, quit");
   });
 
   test(":q quits; unknown commands and missing arguments show a warning", () => {
-    expect(new Told().type(":q").press("enter").asked()).toEqual([{ kind: "quit" }]);
+    expect(new DashboardDriver().type(":q").press("enter").asked()).toEqual([{ kind: "quit" }]);
     const notice = (text: string) =>
-      new Told().type(":").type(text).press("enter").state.notice?.text ?? "";
+      new DashboardDriver().type(":").type(text).press("enter").state.notice?.text ?? "";
     expect(notice("frobnicate")).toBe('unknown command "frobnicate": see ?');
     expect(notice("order sideways")).toContain("name or expiry");
     expect(notice("key")).toContain(":key orders");
@@ -184,8 +190,8 @@ describe("filter and commands", () => {
   });
 
   test(":key opens any key, in the given namespace", () => {
-    const told = new Told().type(":key billing:a/b").press("enter");
+    const driver = new DashboardDriver().type(":key billing:a/b").press("enter");
     const subject = { kind: "key", namespace: "billing", key: "a/b" };
-    expect(told.asked()).toEqual([{ kind: "detail", server: 0, subject }]);
+    expect(driver.asked()).toEqual([{ kind: "detail", server: 0, subject }]);
   });
 });

@@ -9,8 +9,8 @@ import {
 } from "../../../src/tui/view/line.ts";
 import {
   ageText,
-  chosenSpanText,
   compact,
+  durationText,
   grouped,
   rateText,
 } from "../../../src/tui/view/numbers.ts";
@@ -76,12 +76,7 @@ test("numbers and times", () => {
   expect(grouped(1_234_567)).toBe("1,234,567");
   const ages = [-1, 999, 59_999, 61_000, 3_600_000, 90_061_000].map(ageText);
   expect(ages).toEqual(["0s", "0s", "59s", "1m 01s", "1h 00m", "1d 1h"]);
-  expect([300, 2_000, 2_500, 90_000].map(chosenSpanText)).toEqual([
-    "300ms",
-    "2s",
-    "2.5s",
-    "1m 30s",
-  ]);
+  expect([300, 2_000, 2_500, 90_000].map(durationText)).toEqual(["300ms", "2s", "2.5s", "1m 30s"]);
   expect([undefined, 0, 0.25, 9.96, 12_345].map(rateText)).toEqual([
     "-",
     "0",

@@ -8,19 +8,19 @@ import type {
   Action,
   DashboardSource,
   Detail,
-  Happening,
-  Look,
-  LookRequest,
+  PollRequest,
   QueueName,
+  Snapshot,
+  StoreEvent,
   Subject,
 } from "../../../src/tui/source/dashboard-source.ts";
 
 /** 2026-11-27T12:00:00Z. */
-export const madeUpNowMs = 1_795_780_800_000;
+export const sampleNowMs = 1_795_780_800_000;
 
-const nowSeconds = madeUpNowMs / 1000;
+const nowSeconds = sampleNowMs / 1000;
 
-export function madeUpLease(at: number, more: Partial<OverviewLease> = {}): OverviewLease {
+export function sampleLease(at: number, more: Partial<OverviewLease> = {}): OverviewLease {
   const number = String(at).padStart(6, "0");
   return {
     namespace: at % 3 === 0 ? "billing" : "default",
@@ -39,19 +39,19 @@ export function madeUpLease(at: number, more: Partial<OverviewLease> = {}): Over
   };
 }
 
-function madeUpQueue(queue: string, counts: readonly number[], oldest?: number): QueueSummary {
+function sampleQueue(queue: string, counts: readonly number[], oldest?: number): QueueSummary {
   const [ready = 0, delayed = 0, inFlight = 0, dead = 0] = counts;
   return { namespace: "default", queue, ready, delayed, inFlight, dead, oldestAgeSeconds: oldest };
 }
 
-export const madeUpQueues: readonly QueueSummary[] = [
-  madeUpQueue("emails", [1_204, 3, 8, 2], 95),
-  madeUpQueue("thumbnails", [0, 0, 64, 0]),
-  madeUpQueue("invoices-to-be-sent-at-the-end-of-the-month", [12, 480, 0, 0], 4_000),
-  madeUpQueue("webhooks", [250_000, 0, 16, 1_310], 90_061),
+export const sampleQueues: readonly QueueSummary[] = [
+  sampleQueue("emails", [1_204, 3, 8, 2], 95),
+  sampleQueue("thumbnails", [0, 0, 64, 0]),
+  sampleQueue("invoices-to-be-sent-at-the-end-of-the-month", [12, 480, 0, 0], 4_000),
+  sampleQueue("webhooks", [250_000, 0, 16, 1_310], 90_061),
 ];
 
-function madeUpTransaction(at: number, more: Partial<TxnSummary>): TxnSummary {
+function sampleTransaction(at: number, more: Partial<TxnSummary>): TxnSummary {
   const participant = (key: string, applied: boolean) => ({
     namespace: "default",
     key,
@@ -71,19 +71,19 @@ function madeUpTransaction(at: number, more: Partial<TxnSummary>): TxnSummary {
   };
 }
 
-export const madeUpTransactions: readonly TxnSummary[] = [
-  madeUpTransaction(0, {}),
-  madeUpTransaction(1, { state: "commit" }),
-  madeUpTransaction(2, { inDoubt: true }),
+export const sampleTransactions: readonly TxnSummary[] = [
+  sampleTransaction(0, {}),
+  sampleTransaction(1, { state: "commit" }),
+  sampleTransaction(2, { inDoubt: true }),
 ];
 
-export function madeUpEvents(count: number, from = 0): readonly Happening[] {
+export function sampleEvents(count: number, from = 0): readonly StoreEvent[] {
   const kinds = ["lease_granted", "state_committed", "lease_released", "queue_enqueued"];
-  return Array.from({ length: count }, (_, index): Happening => {
+  return Array.from({ length: count }, (_, index): StoreEvent => {
     const at = from + index;
     const kind = kinds[at % kinds.length] ?? "";
-    const lease = madeUpLease(at);
-    const common = { id: String(at), kind, atUnixMs: madeUpNowMs - 60_000 + at * 700 };
+    const lease = sampleLease(at);
+    const common = { id: String(at), kind, atUnixMs: sampleNowMs - 60_000 + at * 700 };
     if (kind === "queue_enqueued") {
       const messageId = `0192f0c1-7c1e-7000-8000-${String(at).padStart(12, "0")}`;
       return { ...common, namespace: "default", queue: "emails", messageId };
@@ -94,15 +94,15 @@ export function madeUpEvents(count: number, from = 0): readonly Happening[] {
   });
 }
 
-export function madeUpLook(more: Partial<Look> = {}): Look {
-  const leases = more.leases ?? Array.from({ length: 12 }, (_, at) => madeUpLease(at));
+export function sampleSnapshot(more: Partial<Snapshot> = {}): Snapshot {
+  const leases = more.leases ?? Array.from({ length: 12 }, (_, at) => sampleLease(at));
   return {
     version: "0.1.0",
     mode: "server",
     store: "disk:///var/lib/lockd",
     uptimeMs: 3_725_000,
     draining: false,
-    nowUnixMs: madeUpNowMs,
+    nowUnixMs: sampleNowMs,
     counts: {
       keysHeld: leases.length,
       keysMatching: leases.length,
@@ -113,9 +113,9 @@ export function madeUpLook(more: Partial<Look> = {}): Look {
     complete: true,
     leases,
     cursor: undefined,
-    queues: madeUpQueues,
+    queues: sampleQueues,
     moreQueues: false,
-    transactions: madeUpTransactions,
+    transactions: sampleTransactions,
     moreTransactions: false,
     tc: { mode: "local" },
     qrfState: "disengaged",
@@ -124,22 +124,22 @@ export function madeUpLook(more: Partial<Look> = {}): Look {
   };
 }
 
-export function madeUpStatus(at: number, owners: readonly string[] = []): StatusResult {
+export function sampleStatus(at: number, owners: readonly string[] = []): StatusResult {
   const waiting = owners.map((owner, place) => {
-    return { owner, sinceUnixMs: madeUpNowMs - 19_000 + place * 1_000 };
+    return { owner, sinceUnixMs: sampleNowMs - 19_000 + place * 1_000 };
   });
   const state = { stateEtag: undefined, updatedAtUnix: undefined, metadata: {} };
-  return { ...madeUpLease(at), ...state, held: true, waiters: owners.length, waiting };
+  return { ...sampleLease(at), ...state, held: true, waiters: owners.length, waiting };
 }
 
-export function madeUpKeyDetail(name: string, lines?: readonly string[]): Detail {
+export function sampleKeyDetail(name: string, lines?: readonly string[]): Detail {
   const state = { name, "text with \u001b[31mcolour": "\u0007" };
   const text = lines ?? JSON.stringify(state, undefined, 2).split("\n");
-  const status = madeUpStatus(1, ["anna", "bob\u001b[2J"]);
+  const status = sampleStatus(1, ["anna", "bob\u001b[2J"]);
   return { kind: "key", status, state: { bytes: 74, remark: "", lines: text } };
 }
 
-export function madeUpLetter(queue: string, at: number, cause: string): DeadLetter & QueueName {
+export function sampleLetter(queue: string, at: number, cause: string): DeadLetter & QueueName {
   return {
     ...{ namespace: "default", queue, messageId: `0192f0c1-7c1e-7000-8000-00000000000${at}` },
     ...{ attempts: 5, failureAttempts: 5, maxAttempts: 5, attributes: {}, correlationId: "" },
@@ -149,7 +149,7 @@ export function madeUpLetter(queue: string, at: number, cause: string): DeadLett
   };
 }
 
-export interface MadeUpOptions {
+export interface FakeSourceOptions {
   /** Keys held. */
   readonly keys?: number;
   /** Polls that succeed before all later ones fail. */
@@ -160,42 +160,48 @@ export interface MadeUpOptions {
   readonly withoutQueues?: boolean;
 }
 
-export class MadeUpSource implements DashboardSource {
-  readonly #options: MadeUpOptions;
+export class FakeSource implements DashboardSource {
+  readonly #options: FakeSourceOptions;
   looks = 0;
-  readonly requests: LookRequest[] = [];
+  readonly requests: PollRequest[] = [];
   readonly actions: Action[] = [];
 
-  constructor(options: MadeUpOptions = {}) {
+  constructor(options: FakeSourceOptions = {}) {
     this.#options = options;
   }
 
-  async look(request: LookRequest): Promise<Look> {
+  async poll(request: PollRequest): Promise<Snapshot> {
     this.looks += 1;
     this.requests.push(request);
     const { keys = 12, goodLooks = Number.POSITIVE_INFINITY } = this.#options;
     if (this.looks > goodLooks) throw failure("transport", "connect ECONNREFUSED 127.0.0.1:9341");
     const from = request.after === undefined ? 0 : Number(request.after);
     const to = Math.min(keys, from + request.limit);
-    const leases = Array.from({ length: to - from }, (_, at) => madeUpLease(from + at));
-    const look = madeUpLook({ leases, cursor: to < keys ? String(to) : undefined });
-    const counts = { ...look.counts, keysHeld: keys, keysMatching: keys, staged: 2, waiters: 4 };
-    const awaited = [madeUpStatus(4, ["anna", "bob", "carl", "dora"])];
-    const letters = [madeUpLetter("emails", 1, "552 the mailbox of anna is full")];
-    const whole = { ...look, awaited, letters, counts: { liveLeases: keys + 88, ...counts } };
+    const leases = Array.from({ length: to - from }, (_, at) => sampleLease(from + at));
+    const snapshot = sampleSnapshot({ leases, cursor: to < keys ? String(to) : undefined });
+    const counts = {
+      ...snapshot.counts,
+      keysHeld: keys,
+      keysMatching: keys,
+      staged: 2,
+      waiters: 4,
+    };
+    const awaited = [sampleStatus(4, ["anna", "bob", "carl", "dora"])];
+    const letters = [sampleLetter("emails", 1, "552 the mailbox of anna is full")];
+    const whole = { ...snapshot, awaited, letters, counts: { liveLeases: keys + 88, ...counts } };
     if (this.#options.withoutQueues !== true) return whole;
     const detail = "the store is busy; try again";
     const trouble = [{ part: "queues", code: "store_unavailable", detail }] as const;
     return { ...whole, queues: [], trouble };
   }
 
-  async follow(_: unknown, signal: AbortSignal): Promise<AsyncIterable<Happening> | undefined> {
+  async follow(_: unknown, signal: AbortSignal): Promise<AsyncIterable<StoreEvent> | undefined> {
     const { events = 0, tells = true } = this.#options;
-    return tells ? told(events, signal) : undefined;
+    return tells ? driver(events, signal) : undefined;
   }
 
   async detail(subject: Subject): Promise<Detail> {
-    return madeUpKeyDetail(subject.kind === "key" ? subject.key : "");
+    return sampleKeyDetail(subject.kind === "key" ? subject.key : "");
   }
 
   async act(action: Action): Promise<string> {
@@ -204,8 +210,8 @@ export class MadeUpSource implements DashboardSource {
   }
 }
 
-async function* told(count: number, signal: AbortSignal): AsyncIterable<Happening> {
-  yield* madeUpEvents(count);
+async function* driver(count: number, signal: AbortSignal): AsyncIterable<StoreEvent> {
+  yield* sampleEvents(count);
   await new Promise<void>((resolve) => {
     if (signal.aborted) resolve();
     signal.addEventListener("abort", () => resolve(), { once: true });

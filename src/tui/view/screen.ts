@@ -1,7 +1,7 @@
 /** The whole screen as lines, exactly as many as the window has rows. Pure: state in, lines out. */
 
 import { cellWidth, clean, cut, sized, wrapped } from "../../cli/output/cells.ts";
-import { actionOn, confirmation, consequences, targetOf } from "../view-model/actions.ts";
+import { actionOn, confirmation, confirmationText, targetOf } from "../view-model/actions.ts";
 import { selectedLink } from "../view-model/pages.ts";
 import { rowsOf } from "../view-model/rows.ts";
 import {
@@ -19,16 +19,16 @@ import { clusterBody, leaderSpan } from "./cluster.ts";
 import {
   asciiGlyphs,
   asciiLine,
-  type Drawing,
   emptyLine,
   type Line,
   line,
+  type RenderContext,
   type Span,
   selectedLines,
   span,
 } from "./line.ts";
-import { listBody, noticeLines, phaseText, signOf, troubleOf } from "./lists.ts";
-import { ageText, chosenSpanText, clockText, grouped } from "./numbers.ts";
+import { listBody, listErrorOf, noticeLines, phaseText, statusSymbolOf } from "./lists.ts";
+import { ageText, clockText, durationText, grouped } from "./numbers.ts";
 import { overviewBody } from "./overview.ts";
 import { linksOf, sheetOf } from "./sheets.ts";
 
@@ -36,8 +36,8 @@ import { linksOf, sheetOf } from "./sheets.ts";
 const columnsMin = 40;
 const windowRowsMin = 10;
 
-export function frameLines(drawing: Drawing): readonly Line[] {
-  const { columns, rows } = drawing.state.size;
+export function screenLines(context: RenderContext): readonly Line[] {
+  const { columns, rows } = context.state.size;
   // The last row of the window stays empty.
   const windowRows = rows + 1;
   if (columns < columnsMin || windowRows < windowRowsMin) {
@@ -48,20 +48,20 @@ export function frameLines(drawing: Drawing): readonly Line[] {
     );
   }
   // The body and the notice share their rows: a long error covers the body's last lines.
-  const room = bodyRows(drawing.state) + 1;
-  const notice = said(drawing.state).slice(0, room);
-  const body = padded(bodyLines(drawing), room - notice.length);
-  const lines = [...headLines(drawing), ...body, ...notice, keysLine(drawing.state)];
-  return drawing.glyphs === asciiGlyphs ? lines.map(asciiLine) : lines;
+  const room = bodyRows(context.state) + 1;
+  const notice = statusLines(context.state).slice(0, room);
+  const body = padded(bodyLines(context), room - notice.length);
+  const lines = [...headLines(context), ...body, ...notice, keysLine(context.state)];
+  return context.glyphs === asciiGlyphs ? lines.map(asciiLine) : lines;
 }
 
-function bodyLines(drawing: Drawing): readonly Line[] {
-  const { state } = drawing;
+function bodyLines(context: RenderContext): readonly Line[] {
+  const { state } = context;
   const { overlay, screen } = state;
-  if (overlay?.kind === "confirm") return questionBody(state, overlay);
+  if (overlay?.kind === "confirm") return confirmationBody(state, overlay);
   if (overlay !== undefined) return sheetBody(state, overlay);
-  if (screen === "overview") return overviewBody(drawing);
-  return screen === "cluster" ? clusterBody(drawing) : listBody(drawing, screen);
+  if (screen === "overview") return overviewBody(context);
+  return screen === "cluster" ? clusterBody(context) : listBody(context, screen);
 }
 
 function sheetBody(state: DashboardState, overlay: SheetOverlay): readonly Line[] {
@@ -83,22 +83,22 @@ function sheetBody(state: DashboardState, overlay: SheetOverlay): readonly Line[
   ];
 }
 
-/** A low window has room only for the question and the answer. */
-function questionBody(
+/** In a low window only the question and the input line are shown. */
+function confirmationBody(
   state: DashboardState,
   { action, typed }: Overlay & { readonly kind: "confirm" },
 ): readonly Line[] {
   const width = state.size.columns - 4;
   const room = bodyRows(state) + 1;
-  const [question, result] = consequences(action);
-  const asking = wrapped(question, width).map((text) => line("  ", span(text, "caution")));
-  const follows = wrapped(result, width).map((text) => line("  ", text));
+  const [question, result] = confirmationText(action);
+  const questionLines = wrapped(question, width).map((text) => line("  ", span(text, "caution")));
+  const resultLines = wrapped(result, width).map((text) => line("  ", text));
   const prompt = `type ${confirmation} and Enter: `;
-  const answer = line("  ", span(prompt, "strong"), ...typedSpans(typed, width - prompt.length));
-  const whole = [emptyLine, ...asking, ...follows, emptyLine, answer];
+  const inputLine = line("  ", span(prompt, "strong"), ...typedSpans(typed, width - prompt.length));
+  const whole = [emptyLine, ...questionLines, ...resultLines, emptyLine, inputLine];
   if (whole.length <= room) return whole;
-  const isRoom = asking.length + follows.length < room;
-  return [...asking.slice(0, room - 1), ...(isRoom ? follows : []), answer];
+  const isRoom = questionLines.length + resultLines.length < room;
+  return [...questionLines.slice(0, room - 1), ...(isRoom ? resultLines : []), inputLine];
 }
 
 /** Typed text and the cursor, which stays in view. */
@@ -111,14 +111,14 @@ function padded(lines: readonly Line[], rows: number): readonly Line[] {
   return [...lines.slice(0, rows), ...Array<Line>(missing).fill(emptyLine)];
 }
 
-export function headLines(drawing: Drawing): readonly Line[] {
-  const { state, glyphs } = drawing;
+export function headLines(context: RenderContext): readonly Line[] {
+  const { state, glyphs } = context;
   const { columns } = state.size;
   const rule = line(span(glyphs.rule.repeat(columns), "faint"));
-  return [tabs(drawing), serverStrip(drawing), rule].slice(0, headRows(state));
+  return [tabs(context), serverStrip(context), rule].slice(0, headRows(state));
 }
 
-function tabs({ state }: Drawing): Line {
+function tabs({ state }: RenderContext): Line {
   const { columns } = state.size;
   const clock = clockText(state.nowMs);
   const spans: Span[] = [span(" lockd ", "strong")];
@@ -134,10 +134,10 @@ function tabs({ state }: Drawing): Line {
   return room < 1 ? line(...spans) : line(...spans, span(" ".repeat(room)), span(clock, "faint"));
 }
 
-function serverStrip(drawing: Drawing): Line {
-  const { state } = drawing;
+function serverStrip(context: RenderContext): Line {
+  const { state } = context;
   const [only] = state.servers;
-  if (state.servers.length === 1 && only !== undefined) return oneServer(drawing, only);
+  if (state.servers.length === 1 && only !== undefined) return oneServer(context, only);
   const { servers, focus, size } = state;
   const share = Math.floor((size.columns - 1) / servers.length) - 4;
   const named = (server: ServerState, at: number, width: number): readonly Span[] => {
@@ -146,13 +146,13 @@ function serverStrip(drawing: Drawing): Line {
     const text = `${at + 1} ${name}${note}`;
     return [
       span(" "),
-      signOf(drawing, server),
+      statusSymbolOf(context, server),
       span(` ${text} `, at === focus ? "accent" : "plain"),
     ];
   };
   if (share >= 18) return line(...servers.flatMap((server, at) => named(server, at, share)));
-  // With little room, the others are only their signs.
-  const signs = servers.map((server) => signOf(drawing, server));
+  // With little room, the other servers appear only as their status symbols.
+  const signs = servers.map((server) => statusSymbolOf(context, server));
   return line(
     " ",
     ...signs,
@@ -161,38 +161,48 @@ function serverStrip(drawing: Drawing): Line {
   );
 }
 
-function stripNote({ phase, look }: ServerState): string {
+function stripNote({ phase, snapshot }: ServerState): string {
   if (phase === "lost") return " lost";
-  const { leaderEndpoint, selfEndpoint = "" } = look?.islands ?? {};
+  const { leaderEndpoint, selfEndpoint = "" } = snapshot?.islands ?? {};
   return phase === "live" && leaderEndpoint === selfEndpoint ? " leads" : "";
 }
 
-function oneServer(drawing: Drawing, server: ServerState): Line {
-  const { look } = server;
-  const { columns } = drawing.state.size;
-  const state = phaseText(drawing, server, columns / 2);
-  // Old data would name a leader that may be none.
-  const islands = server.phase === "live" ? look?.islands : undefined;
+function oneServer(context: RenderContext, server: ServerState): Line {
+  const { snapshot } = server;
+  const { columns } = context.state.size;
+  const state = phaseText(context, server, columns / 2);
+  // Stale data could name a former leader.
+  const islands = server.phase === "live" ? snapshot?.islands : undefined;
   const tail = islands
     ? [state, span("  "), leaderSpan(islands, Math.floor(columns / 2.5))]
     : [state];
   const room = columns - 6 - tail.reduce((sum, { text }) => sum + cellWidth(text), 0);
-  const facts = [
+  const details = [
     // An island is always a server, and the room is needed for its leader.
-    look?.islands === undefined ? look?.mode : undefined,
-    look?.version && `lockd ${look.version}`,
-    look?.mode === "server" && look.uptimeMs !== undefined && `up ${ageText(look.uptimeMs)}`,
-  ].filter((fact) => typeof fact === "string");
-  // The label may be shortened, but a fact is whole or left out.
-  const restOf = (): string => facts.map((fact) => `  ${clean(fact)}`).join("");
+    snapshot?.islands === undefined ? snapshot?.mode : undefined,
+    snapshot?.version && `lockd ${snapshot.version}`,
+    snapshot?.mode === "server" &&
+      snapshot.uptimeMs !== undefined &&
+      `up ${ageText(snapshot.uptimeMs)}`,
+  ].filter((detail) => typeof detail === "string");
+  // The label may be shortened, but each detail is shown whole or not at all.
+  const restOf = (): string => details.map((detail) => `  ${clean(detail)}`).join("");
   const labelWidth = Math.min(30, cellWidth(server.label));
-  while (facts.length > 0 && labelWidth + restOf().length > room) facts.pop();
+  while (details.length > 0 && labelWidth + restOf().length > room) details.pop();
   const label = cut(server.label, room - restOf().length, "middle");
-  return line(" ", signOf(drawing, server), " ", label, span(restOf(), "faint"), "  ", ...tail);
+  return line(
+    " ",
+    statusSymbolOf(context, server),
+    " ",
+    label,
+    span(restOf(), "faint"),
+    "  ",
+    ...tail,
+  );
 }
 
 /** The input line, a notice or the state of the view; no line if there is nothing to say. */
-function said(state: DashboardState): readonly Line[] {
+function statusLines(state: DashboardState): readonly Line[] {
   const { input, notice, size, screen, overlay } = state;
   if (overlay?.kind === "confirm") return [];
   if (input !== undefined) {
@@ -200,25 +210,25 @@ function said(state: DashboardState): readonly Line[] {
     return [line(" ", span(sign, "accent"), ...typedSpans(input.text, size.columns - 3))];
   }
   if (notice !== undefined) return noticeLines(state, notice);
-  const { failure, held, look, phase } = focused(state);
+  const { failure, held, snapshot, phase } = focused(state);
   // The first screen shows the error itself.
   if (failure !== undefined && (overlay ? overlay.kind !== "text" : screen !== "overview")) {
     const error = span(`${failure.code}: ${failure.detail}`, phase === "lost" ? "bad" : "caution");
     const lines = noticeLines(state, error);
-    // It lasts, so it must not cover all else.
+    // The error stays on screen, so it must not cover everything else.
     if (lines.length <= bodyRows(state) / 2) return lines;
     return noticeLines(state, span(`${failure.code}: press 1 for the cause`, error.tone));
   }
-  const came = held.length === 0 ? "" : `, ${grouped(held.length)} events since`;
+  const pending = held.length === 0 ? "" : `, ${grouped(held.length)} events since`;
   const filter = overlay === undefined ? state.filters[screen] : "";
   const pieces = [
-    state.paused && `paused${came}; p resumes`,
+    state.paused && `paused${pending}; p resumes`,
     filter !== "" && `filter "${filter}"; Esc clears it`,
   ].filter((text) => text !== false);
   // An empty list shows the error itself. Errors can persist, so they never hide the hints above.
-  const trouble = overlay || rowsOf(state).length === 0 ? undefined : troubleOf(state);
-  if (trouble !== undefined && pieces.length === 0) return noticeLines(state, trouble);
-  if (screen === "keys" && look?.complete === false)
+  const listError = overlay || rowsOf(state).length === 0 ? undefined : listErrorOf(state);
+  if (listError !== undefined && pieces.length === 0) return noticeLines(state, listError);
+  if (screen === "keys" && snapshot?.complete === false)
     pieces.push("not every held key is known here");
   if (state.namespaces.length > 0) pieces.push(`namespaces ${state.namespaces.join(", ")}`);
   const text = cut(pieces.join("  "), size.columns - 2);
@@ -270,14 +280,14 @@ function keysLine(state: DashboardState): Line {
 function positionText(state: DashboardState): string {
   const { screen } = state;
   if (screen === "overview") return "";
-  if (screen === "cluster") return `every ${chosenSpanText(state.refreshMs)}`;
+  if (screen === "cluster") return `every ${durationText(state.refreshMs)}`;
   const count = rowsOf(state).length;
   if (count === 0) return "";
-  const position = Math.min(state.places[screen].index, count - 1) + 1;
+  const position = Math.min(state.selections[screen].index, count - 1) + 1;
   if (screen !== "keys") return `${position} of ${grouped(count)}`;
-  const { look, windows } = focused(state);
-  const offset = windows.at(-1)?.offset ?? 0;
-  const known = `${grouped(offset + count)}${look?.cursor === undefined ? "" : "+"}`;
-  const all = look?.counts === undefined ? known : grouped(look.counts.keysMatching);
+  const { snapshot, leasePages } = focused(state);
+  const offset = leasePages.at(-1)?.offset ?? 0;
+  const known = `${grouped(offset + count)}${snapshot?.cursor === undefined ? "" : "+"}`;
+  const all = snapshot?.counts === undefined ? known : grouped(snapshot.counts.keysMatching);
   return `${grouped(offset + position)} of ${all}`;
 }

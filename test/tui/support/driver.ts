@@ -1,8 +1,8 @@
 import type { OverviewLease } from "../../../src/api/observation.ts";
 import type { Detail } from "../../../src/tui/source/dashboard-source.ts";
-import { frameLines } from "../../../src/tui/view/frame.ts";
 import { lineText, unicodeGlyphs } from "../../../src/tui/view/line.ts";
-import { lookRequest, questionOf } from "../../../src/tui/view-model/looks.ts";
+import { screenLines } from "../../../src/tui/view/screen.ts";
+import { pollRequest, requestKeyOf } from "../../../src/tui/view-model/polls.ts";
 import { reduce } from "../../../src/tui/view-model/reduce.ts";
 import { selectedRow } from "../../../src/tui/view-model/rows.ts";
 import {
@@ -12,20 +12,20 @@ import {
   initialState,
   type KeyPress,
 } from "../../../src/tui/view-model/state.ts";
-import { madeUpLease, madeUpLook, madeUpNowMs } from "./made-up.ts";
+import { sampleLease, sampleNowMs, sampleSnapshot } from "./sample-data.ts";
 
 /** Feeds events to the reducer one at a time and records the effects. */
-export class Told {
+export class DashboardDriver {
   state: DashboardState;
   effects: Effect[] = [];
 
   constructor(more: { writable?: boolean; labels?: readonly string[] } = {}) {
     const { writable = false, labels = ["one"] } = more;
     const size = { columns: 80, rows: 23 };
-    this.state = initialState({ labels, writable, refreshMs: 2_000, size, nowMs: madeUpNowMs });
+    this.state = initialState({ labels, writable, refreshMs: 2_000, size, nowMs: sampleNowMs });
   }
 
-  tell(event: DashboardEvent): this {
+  dispatch(event: DashboardEvent): this {
     const { state, effects } = reduce(this.state, event);
     this.state = state;
     this.effects.push(...effects);
@@ -37,7 +37,7 @@ export class Told {
     for (const key of keys) {
       const press =
         typeof key === "string" ? { name: key, text: "" } : { name: "character", ...key };
-      this.tell({ kind: "key", press: press as KeyPress });
+      this.dispatch({ kind: "key", press: press as KeyPress });
     }
     return this;
   }
@@ -46,20 +46,26 @@ export class Told {
     return this.press({ text });
   }
 
-  look(more: Parameters<typeof madeUpLook>[0] = {}, nowMs = madeUpNowMs): this {
-    const question = questionOf(lookRequest(this.state, 0));
-    return this.tell({ kind: "looked", server: 0, look: madeUpLook(more), question, nowMs });
+  poll(more: Parameters<typeof sampleSnapshot>[0] = {}, nowMs = sampleNowMs): this {
+    const requestKey = requestKeyOf(pollRequest(this.state, 0));
+    return this.dispatch({
+      kind: "polled",
+      server: 0,
+      snapshot: sampleSnapshot(more),
+      requestKey,
+      nowMs,
+    });
   }
 
   /** Answers the last request for a page. */
   answer(detail: Detail): this {
     const effect = this.asked().findLast((one) => one.kind === "detail");
     if (effect === undefined) throw new Error("no page was asked for");
-    return this.tell({ kind: "detailed", subject: effect.subject, detail });
+    return this.dispatch({ kind: "detailLoaded", subject: effect.subject, detail });
   }
 
   get screen(): string {
-    return frameLines({ state: this.state, glyphs: unicodeGlyphs }).map(lineText).join("\n");
+    return screenLines({ state: this.state, glyphs: unicodeGlyphs }).map(lineText).join("\n");
   }
 
   /** The effects since the last call. */
@@ -75,4 +81,4 @@ export class Told {
 
 /** A run of consecutive leases. */
 export const leases = (count: number, from = 0): OverviewLease[] =>
-  Array.from({ length: count }, (_, at) => madeUpLease(from + at));
+  Array.from({ length: count }, (_, at) => sampleLease(from + at));

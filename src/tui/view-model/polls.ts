@@ -1,13 +1,15 @@
-/** Updates a server's state after a poll (a `Look`), a failed poll, or a batch of events. */
+/** Updates a server's state after a poll, a failed poll, or a batch of events. */
 import type { OverviewLease } from "../../api/observation.ts";
-import { leasesPerLook } from "../limits.ts";
-import type { Happening, Look, LookRequest } from "../source/dashboard-source.ts";
+import { leasesPerPoll } from "../limits.ts";
+import type { PollRequest, Snapshot, StoreEvent } from "../source/dashboard-source.ts";
 import {
-  changedServer,
   type DashboardEvent,
   type DashboardState,
+  type LeaseSpan,
+  type QueueRates,
   type QueueTally,
   type ServerState,
+  updateServer,
 } from "./state.ts";
 
 /** Events that can be scrolled through, for each server. */
@@ -18,19 +20,19 @@ const rateSamplesMax = 32;
 
 type EventOf<Kind extends DashboardEvent["kind"]> = DashboardEvent & { readonly kind: Kind };
 
-export function afterLook(state: DashboardState, event: EventOf<"looked">): DashboardState {
-  const { server: index, question, nowMs } = event;
-  if (question !== questionOf(lookRequest(state, index))) return state;
-  const look = wantedLook(state, event.look);
-  const next = changedServer(state, index, (server) => ({
+export function applyPoll(state: DashboardState, event: EventOf<"polled">): DashboardState {
+  const { server: index, requestKey, nowMs } = event;
+  if (requestKey !== requestKeyOf(pollRequest(state, index))) return state;
+  const snapshot = filterSnapshot(state, event.snapshot);
+  const next = updateServer(state, index, (server) => ({
     ...server,
     phase: "live",
-    look,
-    lookAtMs: nowMs,
+    snapshot,
+    polledAtMs: nowMs,
     failure: undefined,
-    spans: leaseSpans(server.spans, look),
-    rates: sampled(server.rates, look, nowMs - (server.lookAtMs ?? nowMs)),
-    windows: stillThere(server, look),
+    spans: leaseSpans(server.spans, snapshot),
+    rates: sampleRates(server.rates, snapshot, nowMs - (server.polledAtMs ?? nowMs)),
+    leasePages: dropEmptyPage(server, snapshot),
   }));
   return { ...next, nowMs: Math.max(state.nowMs, nowMs) };
 }
@@ -45,19 +47,19 @@ function isWanted({ namespaces, queues }: DashboardState, { namespace, queue }: 
 }
 
 /** The server filters leases by namespace; queues and transactions are filtered here. */
-function wantedLook(state: DashboardState, look: Look): Look {
-  const queues = look.queues.filter((queue) => isWanted(state, queue));
-  const transactions = look.transactions.filter(
+function filterSnapshot(state: DashboardState, snapshot: Snapshot): Snapshot {
+  const queues = snapshot.queues.filter((queue) => isWanted(state, queue));
+  const transactions = snapshot.transactions.filter(
     ({ participants }) =>
       participants.length === 0 || participants.some((one) => isWanted(state, one)),
   );
-  return { ...look, queues, transactions };
+  return { ...snapshot, queues, transactions };
 }
 
 /** Restricts the dashboard, including events already received, to these namespaces (empty: all). */
 export function inNamespaces(before: DashboardState, namespaces: readonly string[]) {
   const state = { ...before, namespaces };
-  const wanted = (events: readonly Happening[]) => events.filter((one) => isWanted(state, one));
+  const wanted = (events: readonly StoreEvent[]) => events.filter((one) => isWanted(state, one));
   const servers = state.servers.map((server) => ({
     ...server,
     events: wanted(server.events),
@@ -67,34 +69,36 @@ export function inNamespaces(before: DashboardState, namespaces: readonly string
 }
 
 /** Goes back one page when the current page of leases has become empty. */
-function stillThere({ windows }: ServerState, look: Look): ServerState["windows"] {
-  return look.leases.length === 0 && windows.length > 1 ? windows.slice(0, -1) : windows;
+function dropEmptyPage({ leasePages }: ServerState, snapshot: Snapshot): ServerState["leasePages"] {
+  return snapshot.leases.length === 0 && leasePages.length > 1
+    ? leasePages.slice(0, -1)
+    : leasePages;
 }
 
-export function afterLookFailure(
+export function applyPollFailure(
   state: DashboardState,
-  { server: index, failure, nowMs }: EventOf<"lookFailed">,
+  { server: index, failure, nowMs }: EventOf<"pollFailed">,
 ): DashboardState {
   const phase = failure.code === "node_passive" ? "passive" : "lost";
-  const next = changedServer(state, index, (server) => ({ ...server, phase, failure }));
+  const next = updateServer(state, index, (server) => ({ ...server, phase, failure }));
   return { ...next, nowMs: Math.max(state.nowMs, nowMs) };
 }
 
-export function afterHappenings(
+export function applyEvents(
   state: DashboardState,
-  { server: index, events: all, tally }: EventOf<"happened">,
+  { server: index, events: all, tally }: EventOf<"eventsReceived">,
 ): DashboardState {
   const events = all.filter((one) => isWanted(state, one));
   const list = state.paused ? "held" : "events";
-  return changedServer(state, index, (server) => ({
+  return updateServer(state, index, (server) => ({
     ...server,
-    rates: counted(server.rates, tally),
+    rates: addCounts(server.rates, tally),
     [list]: bounded(server[list], events),
   }));
 }
 
 /** Ends a pause and shows the events that were held back. */
-export function resumed(state: DashboardState): DashboardState {
+export function resume(state: DashboardState): DashboardState {
   const servers = state.servers.map((server) => ({
     ...server,
     events: bounded(server.events, server.held),
@@ -103,34 +107,28 @@ export function resumed(state: DashboardState): DashboardState {
   return { ...state, paused: false, servers };
 }
 
-function bounded(before: readonly Happening[], more: readonly Happening[]): readonly Happening[] {
+function bounded(
+  before: readonly StoreEvent[],
+  more: readonly StoreEvent[],
+): readonly StoreEvent[] {
   if (more.length === 0) return before;
   return [...before, ...more].slice(-eventsKeptMax);
 }
 
-export function lookRequest(state: DashboardState, server: number): LookRequest {
-  const windows = state.servers[server]?.windows ?? [];
+export function pollRequest(state: DashboardState, server: number): PollRequest {
+  const leasePages = state.servers[server]?.leasePages ?? [];
   return {
     namespaces: state.namespaces,
     ...(state.queues.length > 0 && { queues: state.queues }),
-    after: windows.at(-1)?.after,
-    limit: leasesPerLook,
+    after: leasePages.at(-1)?.after,
+    limit: leasesPerPoll,
     order: state.order,
     filter: state.filters.keys.trim(),
   };
 }
 
-export function questionOf(request: LookRequest): string {
+export function requestKeyOf(request: PollRequest): string {
   return JSON.stringify(request);
-}
-
-export interface LeaseSpan {
-  /** Estimated time from the grant or last renewal to the expiry. */
-  readonly wholeMs: number;
-  /** By the server's clock. */
-  readonly endsAtMs: number;
-  /** True once a renewal was seen or the server reported the TTL. */
-  readonly isRenewed: boolean;
 }
 
 /** The default maximum TTL of a server; a lease that spans more has been renewed. */
@@ -142,12 +140,12 @@ const jitterMs = 500;
 /** Updates the estimated duration of each lease in a snapshot, and forgets all other leases. */
 export function leaseSpans(
   before: ReadonlyMap<string, LeaseSpan>,
-  look: Look,
+  snapshot: Snapshot,
 ): ReadonlyMap<string, LeaseSpan> {
   return new Map(
-    look.leases.map((lease) => [
+    snapshot.leases.map((lease) => [
       lease.leaseId,
-      leaseSpan(before.get(lease.leaseId), lease, look.nowUnixMs),
+      leaseSpan(before.get(lease.leaseId), lease, snapshot.nowUnixMs),
     ]),
   );
 }
@@ -168,17 +166,6 @@ function leaseSpan(before: LeaseSpan | undefined, lease: OverviewLease, nowMs: n
   return { wholeMs, endsAtMs, isRenewed: true };
 }
 
-export interface QueueRates {
-  /** Messages counted since the last poll. */
-  readonly in: number;
-  readonly out: number;
-  /** Per second between the last two polls; undefined until there have been two. */
-  readonly inRate: number | undefined;
-  readonly outRate: number | undefined;
-  /** Messages in and out per second, oldest first. */
-  readonly samples: readonly number[];
-}
-
 const noRates: QueueRates = { in: 0, out: 0, inRate: undefined, outRate: undefined, samples: [] };
 
 type RateMap = ReadonlyMap<string, QueueRates>;
@@ -187,7 +174,7 @@ export function queueId(queue: { readonly namespace: string; readonly queue: str
   return `${queue.namespace}/${queue.queue}`;
 }
 
-function counted(rates: RateMap, tally: ReadonlyMap<string, QueueTally>): RateMap {
+function addCounts(rates: RateMap, tally: ReadonlyMap<string, QueueTally>): RateMap {
   if (tally.size === 0) return rates;
   const next = new Map(rates);
   for (const [id, more] of tally) {
@@ -198,8 +185,8 @@ function counted(rates: RateMap, tally: ReadonlyMap<string, QueueTally>): RateMa
 }
 
 /** Turns the counts since the last poll into rates, and forgets queues that are gone. */
-function sampled(rates: RateMap, look: Look, sinceMs: number): RateMap {
-  const next = look.queues.map((queue): [string, QueueRates] => {
+function sampleRates(rates: RateMap, snapshot: Snapshot, sinceMs: number): RateMap {
+  const next = snapshot.queues.map((queue): [string, QueueRates] => {
     const id = queueId(queue);
     const before = rates.get(id) ?? noRates;
     if (sinceMs <= 0) return [id, before];

@@ -1,17 +1,25 @@
 /** The rows of the first screen: what is stuck, then as much of the ordinary work as fits. */
 import { islandProblems } from "../../api/island-health.ts";
 import type { QueueSummary } from "../../api/queues.ts";
-import type { Look } from "../source/dashboard-source.ts";
-import { queueId } from "./looks.ts";
-import { type AwaitedKey, fitsFilter, type Note, type Row } from "./row.ts";
+import type { Snapshot } from "../source/dashboard-source.ts";
+import { queueId } from "./polls.ts";
+import { type ContendedKey, fitsFilter, type Note, type Row } from "./row.ts";
 import { bodyRows, type DashboardState, focused, type ServerState } from "./state.ts";
 
 export interface Section {
-  readonly name: "servers" | "notes" | "awaited" | "dead" | "doubt" | "tips" | "leases" | "queues";
+  readonly name:
+    | "servers"
+    | "notes"
+    | "contended"
+    | "dead"
+    | "doubt"
+    | "tips"
+    | "leases"
+    | "queues";
   readonly rows: readonly Row[];
 }
 
-/** Lines of the verdict and the totals, and those that a section and a list need besides rows. */
+/** Lines that are not rows: the health summary and totals; the headings of a section and a list. */
 const fixedLines = 4;
 const sectionLines = 2;
 const listLines = 3;
@@ -19,30 +27,32 @@ const listLines = 3;
 /** Only sections with rows. */
 export function firstScreen(state: DashboardState): readonly Section[] {
   const server = focused(state);
-  const { look } = server;
+  const { snapshot } = server;
   const fits = fitsFilter(state.filters.overview);
   const section = (name: Section["name"], rows: readonly Row[]) =>
     [{ name, rows: rows.filter(fits) }].filter((one) => one.rows.length > 0);
   const note = (item: Note): Row => ({ kind: "note", item });
   const servers = state.servers.map((item, index): Row => ({ kind: "server", index, item }));
-  const { awaited, doubtful } = stuckOf(look);
+  const { awaited, inDoubtTxns } = stuckItemsOf(snapshot);
   const tips = state.tips.map((text) => note({ text, tone: "plain" }));
   const first = [
     ...section("servers", servers.length > 1 ? servers : []),
     ...section("notes", notesOf(server).map(note)),
     ...section(
-      "awaited",
-      awaited.map((item) => ({ kind: "awaited", item })),
+      "contended",
+      awaited.map((item) => ({ kind: "contended", item })),
     ),
-    ...section("dead", deadRows(look)),
+    ...section("dead", deadRows(snapshot)),
     ...section(
       "doubt",
-      doubtful.map((item) => ({ kind: "transaction", item })),
+      inDoubtTxns.map((item) => ({ kind: "transaction", item })),
     ),
     ...section("tips", tips),
   ];
-  const leases = (look?.leases ?? []).map((item): Row => ({ kind: "lease", item })).filter(fits);
-  const queues = (look?.queues ?? [])
+  const leases = (snapshot?.leases ?? [])
+    .map((item): Row => ({ kind: "lease", item }))
+    .filter(fits);
+  const queues = (snapshot?.queues ?? [])
     .toSorted((a, b) => weight(b) - weight(a) || (queueId(a) < queueId(b) ? -1 : 1))
     .map((item): Row => ({ kind: "queue", item }))
     .filter(fits);
@@ -65,35 +75,38 @@ function weight({ ready, delayed, inFlight, dead }: QueueSummary): number {
   return ready + delayed + inFlight + dead;
 }
 
-export function stuckOf(look: Look | undefined) {
-  const { leases = [], queues = [], transactions = [] } = look ?? {};
-  const awaited: readonly AwaitedKey[] = look?.awaited ?? leases.filter(({ waiters }) => waiters);
+export function stuckItemsOf(snapshot: Snapshot | undefined) {
+  const { leases = [], queues = [], transactions = [] } = snapshot ?? {};
+  const awaited: readonly ContendedKey[] =
+    snapshot?.awaited ?? leases.filter(({ waiters }) => waiters);
   return {
     awaited,
     dead: queues.reduce((sum, { dead }) => sum + dead, 0),
-    doubtful: transactions.filter(({ inDoubt }) => inDoubt),
-    blocks: look?.islands ? islandProblems(look.islands).filter(({ blocks }) => blocks) : [],
+    inDoubtTxns: transactions.filter(({ inDoubt }) => inDoubt),
+    blocks: snapshot?.islands
+      ? islandProblems(snapshot.islands).filter(({ blocks }) => blocks)
+      : [],
   };
 }
 
-function notesOf({ failure, phase, look }: ServerState): readonly Note[] {
+function notesOf({ failure, phase, snapshot }: ServerState): readonly Note[] {
   if (failure !== undefined) {
     const tone = phase === "passive" ? "caution" : "bad";
     return [{ text: `${failure.code}: ${failure.detail}`, tone }];
   }
   return [
-    // One cause brings others with it; the cluster screen has them all.
-    ...stuckOf(look)
+    // One problem usually causes others; the cluster screen lists them all.
+    ...stuckItemsOf(snapshot)
       .blocks.slice(0, 1)
       .map(({ text }): Note => ({ text: `${text}; press 5 for what to do`, tone: "bad" })),
-    ...(look?.trouble ?? []).map(
+    ...(snapshot?.trouble ?? []).map(
       ({ part, code, detail }): Note => ({ text: `${part}: ${code}: ${detail}`, tone: "caution" }),
     ),
   ];
 }
 
-function deadRows(look: Look | undefined): readonly Row[] {
-  const { queues = [], letters = [] } = look ?? {};
+function deadRows(snapshot: Snapshot | undefined): readonly Row[] {
+  const { queues = [], letters = [] } = snapshot ?? {};
   return queues.flatMap((of): readonly Row[] => {
     const own = letters.filter((letter) => queueId(letter) === queueId(of));
     const rows = own.map((item): Row => ({ kind: "letter", item, of }));

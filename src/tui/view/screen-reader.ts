@@ -5,8 +5,8 @@
 
 import { islandName, islandProblems, islandsSummary } from "../../api/island-health.ts";
 import { clean } from "../../cli/output/cells.ts";
-import { confirmation, consequences } from "../view-model/actions.ts";
-import { queueId } from "../view-model/looks.ts";
+import { confirmation, confirmationText } from "../view-model/actions.ts";
+import { queueId } from "../view-model/polls.ts";
 import { keyId, type Row } from "../view-model/row.ts";
 import { rowsOf } from "../view-model/rows.ts";
 import {
@@ -20,26 +20,26 @@ import { ownerText } from "./cluster.ts";
 import { lineText } from "./line.ts";
 import { clockText, grouped } from "./numbers.ts";
 import { linksOf, sheetOf } from "./sheets.ts";
-import { deadText, doubtText, verdictOf } from "./stuck.ts";
+import { deadText, doubtText, healthSummaryOf } from "./stuck.ts";
 
-export function spokenLines(state: DashboardState): readonly string[] {
+export function screenReaderLines(state: DashboardState): readonly string[] {
   return sentencesOf(state).map(clean);
 }
 
 function sentencesOf(state: DashboardState): readonly string[] {
-  const said = state.notice === undefined ? [] : [`Notice: ${clean(state.notice.text)}.`];
+  const notices = state.notice === undefined ? [] : [`Notice: ${clean(state.notice.text)}.`];
   const { input, overlay } = state;
   const typing =
     input === undefined ? [] : [`Typing ${input.kind}: ${clean(input.text) || "nothing yet"}.`];
-  if (overlay !== undefined) return [...spokenOverlay(state, overlay), ...typing, ...said];
-  const verdict = state.screen === "overview" ? verdictOf(state) : undefined;
+  if (overlay !== undefined) return [...overlaySentences(state, overlay), ...typing, ...notices];
+  const summary = state.screen === "overview" ? healthSummaryOf(state) : undefined;
   return [
     `Screen ${state.screen}. ${state.paused ? "Paused. " : ""}Press question mark for help.`,
     ...state.servers.map((server, at) => serverSentence(server, at === state.focus)),
-    ...(verdict === undefined ? [] : [clean(`${verdict.lead} ${verdict.text}.`)]),
-    ...spokenRows(state),
+    ...(summary === undefined ? [] : [clean(`${summary.lead} ${summary.text}.`)]),
+    ...rowSentences(state),
     ...typing,
-    ...said,
+    ...notices,
   ];
 }
 
@@ -47,11 +47,11 @@ const selectedSign = "Selected: ";
 
 /** The sentences to read after a change. A row that was only deselected is not read again. */
 export function newSentences(before: readonly string[], now: readonly string[]): readonly string[] {
-  const heard = new Set(before);
+  const alreadyRead = new Set(before);
   for (const sentence of before) {
-    if (sentence.startsWith(selectedSign)) heard.add(sentence.slice(selectedSign.length));
+    if (sentence.startsWith(selectedSign)) alreadyRead.add(sentence.slice(selectedSign.length));
   }
-  return now.filter((sentence) => !heard.has(sentence));
+  return now.filter((sentence) => !alreadyRead.has(sentence));
 }
 
 function serverSentence(server: ServerState, isShown: boolean): string {
@@ -59,26 +59,26 @@ function serverSentence(server: ServerState, isShown: boolean): string {
   if (server.phase === "connecting") return `${name}: connecting.`;
   if (server.phase === "passive") return `${name}: passive.`;
   if (server.phase === "lost") {
-    const since = server.lookAtMs === undefined ? "" : ` since ${clockText(server.lookAtMs)}`;
+    const since = server.polledAtMs === undefined ? "" : ` since ${clockText(server.polledAtMs)}`;
     return `${name}: not reachable${since}: ${clean(server.failure?.detail ?? "")}.`;
   }
-  const counts = server.look?.counts;
-  const draining = server.look?.draining === true ? " draining," : "";
+  const counts = server.snapshot?.counts;
+  const draining = server.snapshot?.draining === true ? " draining," : "";
   if (counts === undefined) return `${name}:${draining} live.`;
   return `${name}:${draining} live, ${grouped(counts.keysHeld)} keys held.`;
 }
 
-function spokenRows(state: DashboardState): readonly string[] {
+function rowSentences(state: DashboardState): readonly string[] {
   if (state.screen === "cluster") {
     // A lag in milliseconds would be read out again at every poll.
     const owner = ownerText(focused(state))?.replaceAll(/is \d+ms behind/g, "is up to date");
     return [...(owner ? [`Store: ${owner}.`] : []), ...islandSentences(focused(state))].map(clean);
   }
   const rows = rowsOf(state);
-  const { index, top } = state.places[state.screen];
+  const { index, top } = state.selections[state.screen];
   if (rows.length === 0) return state.screen === "overview" ? [] : ["The list is empty."];
   if (state.screen === "overview") {
-    // Of the ordinary work only the selected row is read.
+    // Of the leases and queues, only the selected row is read aloud.
     return rows.flatMap((row, at) => {
       if (at === index) return [`${selectedSign}${rowSentence(row)}`];
       return row.kind === "lease" || row.kind === "queue" ? [] : [rowSentence(row)];
@@ -91,8 +91,8 @@ function spokenRows(state: DashboardState): readonly string[] {
   ];
 }
 
-function islandSentences({ look }: ServerState): readonly string[] {
-  const status = look?.islands;
+function islandSentences({ snapshot }: ServerState): readonly string[] {
+  const status = snapshot?.islands;
   if (status === undefined) return [];
   return [
     `${islandsSummary(status)}.`,
@@ -111,7 +111,7 @@ function rowSentence(row: Row): string {
       const held = `held by ${owner}, token ${fencingToken}`;
       return clean(`Key ${namespace}/${key}, ${held}, ${waiters} waiting.`);
     }
-    case "awaited": {
+    case "contended": {
       const { owner = "nobody", waiters, waiting = [] } = row.item;
       const who = waiting.map((one) => `, ${one.owner} since ${clockText(one.sinceUnixMs)}`);
       return clean(`Key ${keyId(row.item)}, held by ${owner}, ${waiters} waiting${who.join("")}.`);
@@ -141,10 +141,10 @@ function rowSentence(row: Row): string {
   }
 }
 
-function spokenOverlay(state: DashboardState, overlay: Overlay): readonly string[] {
+function overlaySentences(state: DashboardState, overlay: Overlay): readonly string[] {
   if (overlay.kind === "confirm") {
     return [
-      ...consequences(overlay.action).map(clean),
+      ...confirmationText(overlay.action).map(clean),
       `Type ${confirmation} and Enter to do it, Escape to call it off.`,
       `Typed: ${clean(overlay.typed) || "nothing yet"}.`,
     ];

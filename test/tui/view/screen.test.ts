@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
 import type { IslandsStatus } from "../../../src/api/islands.ts";
 import { cellWidth } from "../../../src/cli/output/cells.ts";
-import { frameLines } from "../../../src/tui/view/frame.ts";
 import { asciiGlyphs, lineText, unicodeGlyphs } from "../../../src/tui/view/line.ts";
-import { spokenLines } from "../../../src/tui/view/spoken.ts";
-import { lookRequest, questionOf } from "../../../src/tui/view-model/looks.ts";
+import { screenLines } from "../../../src/tui/view/screen.ts";
+import { screenReaderLines } from "../../../src/tui/view/screen-reader.ts";
+import { pollRequest, requestKeyOf } from "../../../src/tui/view-model/polls.ts";
 import { reduce } from "../../../src/tui/view-model/reduce.ts";
 import {
   type DashboardEvent,
@@ -14,43 +14,54 @@ import {
   screenNames,
 } from "../../../src/tui/view-model/state.ts";
 import {
-  madeUpEvents,
-  madeUpKeyDetail,
-  madeUpLease,
-  madeUpLetter,
-  madeUpLook,
-  madeUpNowMs,
-  madeUpStatus,
-} from "../support/made-up.ts";
+  sampleEvents,
+  sampleKeyDetail,
+  sampleLease,
+  sampleLetter,
+  sampleNowMs,
+  sampleSnapshot,
+  sampleStatus,
+} from "../support/sample-data.ts";
 
 interface Made {
   readonly labels?: readonly string[];
   readonly columns?: number;
   readonly rows?: number;
-  readonly look?: Parameters<typeof madeUpLook>[0];
+  readonly snapshot?: Parameters<typeof sampleSnapshot>[0];
 }
 
-function made({ labels = ["one"], columns = 80, rows = 23, look = {} }: Made = {}): DashboardState {
+function made({
+  labels = ["one"],
+  columns = 80,
+  rows = 23,
+  snapshot = {},
+}: Made = {}): DashboardState {
   const state = initialState({
     labels,
     writable: true,
     refreshMs: 2_000,
     size: { columns, rows },
-    nowMs: madeUpNowMs,
+    nowMs: sampleNowMs,
   });
-  const question = questionOf(lookRequest(state, 0));
+  const requestKey = requestKeyOf(pollRequest(state, 0));
   const events: readonly DashboardEvent[] = [
-    { kind: "looked", server: 0, look: madeUpLook(look), question, nowMs: madeUpNowMs },
-    { kind: "happened", server: 0, events: madeUpEvents(30), tally: new Map() },
+    {
+      kind: "polled",
+      server: 0,
+      snapshot: sampleSnapshot(snapshot),
+      requestKey,
+      nowMs: sampleNowMs,
+    },
+    { kind: "eventsReceived", server: 0, events: sampleEvents(30), tally: new Map() },
   ];
   return events.reduce((before, event) => reduce(before, event).state, state);
 }
 
 function text(state: DashboardState): string {
-  return frameLines({ state, glyphs: unicodeGlyphs }).map(lineText).join("\n");
+  return screenLines({ state, glyphs: unicodeGlyphs }).map(lineText).join("\n");
 }
 
-const detail = madeUpKeyDetail(
+const detail = sampleKeyDetail(
   "k",
   Array.from({ length: 60 }, (_, at) => `${at} ${"y".repeat(at * 5)}`),
 );
@@ -58,14 +69,14 @@ const subject = { kind: "key", namespace: "n", key: "k".repeat(120) } as const;
 const overlays: readonly (Overlay | undefined)[] = [
   undefined,
   { kind: "help", top: 0 },
-  { kind: "confirm", action: { kind: "release", lease: madeUpLease(7) }, typed: "ye" },
+  { kind: "confirm", action: { kind: "release", lease: sampleLease(7) }, typed: "ye" },
   { kind: "detail", subject, detail, failure: undefined, top: 4 },
   { kind: "detail", subject, detail: undefined, failure: undefined, top: 0 },
   { kind: "detail", subject, detail: undefined, failure: { code: "c", detail: "d" }, top: 0 },
 ];
 
 describe("on an island", () => {
-  const seen = { role: "voter", reachable: true, seenAtMs: madeUpNowMs, epoch: 2 } as const;
+  const seen = { role: "voter", reachable: true, seenAtMs: sampleNowMs, epoch: 2 } as const;
   const island = (name: string) => {
     return {
       ...seen,
@@ -83,20 +94,20 @@ describe("on an island", () => {
   const well: IslandsStatus = {
     ...{ backendHash: "eu", selfEndpoint: "https://eu:1", joinsFrom: 0, votesFrom: 0 },
     config: { clusterId: "0", epoch: 2, islands: ["eu", "us"], voters, previous: [] },
-    ...{ leaderEndpoint: "https://us:1", term: 9, leaderExpiresAtMs: madeUpNowMs + 12_000 },
+    ...{ leaderEndpoint: "https://us:1", term: 9, leaderExpiresAtMs: sampleNowMs + 12_000 },
     members: ["https://eu:1", "https://us:1"],
     islands: [island("eu"), island("us")],
     witnesses: [{ ...seen, store }],
   };
-  const away = { reachable: false, seenAtMs: madeUpNowMs - 40_000 };
+  const away = { reachable: false, seenAtMs: sampleNowMs - 40_000 };
   const blocked: IslandsStatus = {
     ...well,
     islands: [island("eu"), { ...island("us"), ...away }],
     witnesses: [{ ...seen, ...away, store }],
   };
   const cluster = (islands: IslandsStatus, size: Made = {}): DashboardState => {
-    const look = { tc: { mode: "islands" }, islands } as const;
-    return { ...made({ ...size, look }), screen: "cluster" };
+    const snapshot = { tc: { mode: "islands" }, islands } as const;
+    return { ...made({ ...size, snapshot }), screen: "cluster" };
   };
 
   test("the cluster screen has leader, voters and counts, and the lease counts down", () => {
@@ -105,14 +116,14 @@ describe("on an island", () => {
     expect(text(state)).toMatch(
       /https:\/\/us:1 +voter +yes +2 +7 +3\n.*aws:\/\/third\/place +voter/,
     );
-    expect(text({ ...state, nowMs: madeUpNowMs + 2_000 })).toContain("us:1, term 9, 10s left");
+    expect(text({ ...state, nowMs: sampleNowMs + 2_000 })).toContain("us:1, term 9, 10s left");
   });
 
   test("what blocks is in the header, and is explained, also in speech", () => {
     const state = cluster(blocked);
     expect(text(state).split("\n")[1]).toMatch(/no majority$/);
     expect(text(state)).toMatch(/no, 40s.*1 of 3 voters answer.*bring back island us/s);
-    expect(spokenLines(state).join()).toContain("Problem: no majority");
+    expect(screenReaderLines(state).join()).toContain("Problem: no majority");
     expect(text(cluster(blocked, { rows: 14 }))).toContain("more lines below");
   });
 
@@ -137,7 +148,7 @@ describe("every frame", () => {
         for (const labels of labelSets) {
           for (const overlay of overlays) {
             const state = { ...made({ labels, columns, rows }), screen, overlay };
-            const lines = frameLines({ state, glyphs: asciiGlyphs });
+            const lines = screenLines({ state, glyphs: asciiGlyphs });
             expect(lines).toHaveLength(rows);
           }
         }
@@ -148,16 +159,16 @@ describe("every frame", () => {
   test.each(screenNames)("%s is never wider than its window, and cuts no time left", (screen) => {
     const owner = "漢🚀\u001b".repeat(20);
     const long = { key: "k".repeat(128), owner, remainingMs: 754_000 };
-    const look = {
-      leases: [madeUpLease(7, long)],
-      awaited: [{ ...madeUpStatus(7, [owner, owner]), ...long }],
-      letters: [madeUpLetter("emails", 1, owner)],
+    const snapshot = {
+      leases: [sampleLease(7, long)],
+      awaited: [{ ...sampleStatus(7, [owner, owner]), ...long }],
+      letters: [sampleLetter("emails", 1, owner)],
     };
     const wide = [110, 120, 124, 146, 250];
     for (const columns of [...Array.from({ length: 62 }, (_, at) => 40 + at), ...wide]) {
       const labels = columns % 2 === 0 ? [owner] : [owner, "b", "c"];
       for (const overlay of screen === "keys" ? overlays : [undefined]) {
-        const drawn = text({ ...made({ columns, rows: 40, look, labels }), screen, overlay });
+        const drawn = text({ ...made({ columns, rows: 40, snapshot, labels }), screen, overlay });
         expect(drawn.split("\n").filter((one) => cellWidth(one) > columns)).toEqual([]);
         expect(drawn).not.toContain("\u001b");
         if (screen === "keys" && overlay === undefined) expect(drawn).toContain("12m 34s");
@@ -167,7 +178,7 @@ describe("every frame", () => {
 
   test("draws only the rows that fit, however many there are", () => {
     let rows = 0;
-    const leases = Array.from({ length: 1_000 }, (_, at) => madeUpLease(at)).map((lease) =>
+    const leases = Array.from({ length: 1_000 }, (_, at) => sampleLease(at)).map((lease) =>
       Object.defineProperty({ ...lease }, "owner", {
         get: () => {
           rows += 1;
@@ -176,7 +187,7 @@ describe("every frame", () => {
         enumerable: true,
       }),
     );
-    const state = { ...made({ look: { leases } }), screen: "keys" } as const;
+    const state = { ...made({ snapshot: { leases } }), screen: "keys" } as const;
     rows = 0;
     text(state);
     expect(rows).toBeGreaterThan(10);
@@ -188,7 +199,7 @@ describe("every frame", () => {
 test("the selected row is marked, also where no styles are shown", () => {
   for (const screen of ["keys", "queues", "transactions", "cluster", "events"] as const) {
     const state = { ...made(), screen };
-    const marked = frameLines({ state, glyphs: asciiGlyphs }).filter(({ selected }) => selected);
+    const marked = screenLines({ state, glyphs: asciiGlyphs }).filter(({ selected }) => selected);
     expect(marked.map(lineText)).toEqual([expect.stringMatching(/^>/)]);
     expect(text(state).match(/^▸/gm)).toHaveLength(1);
   }
@@ -201,7 +212,7 @@ describe("truncated text is available in full somewhere", () => {
     const failure = { code: "transport", detail: cause };
     for (const labels of [["one"], ["one", "two"]]) {
       const before = made({ labels });
-      const event = { kind: "lookFailed", server: 0, failure, nowMs: madeUpNowMs } as const;
+      const event = { kind: "pollFailed", server: 0, failure, nowMs: sampleNowMs } as const;
       const { state } = reduce(before, event);
       expect(text(state).replace(/\s/g, "")).toContain(`transport:${cause}`.replace(/\s/g, ""));
     }
@@ -210,11 +221,11 @@ describe("truncated text is available in full somewhere", () => {
   test("long lines of a detail, an event and an error go on in the next line", () => {
     const lines = [`{"why": "${cause}"}`];
     const shown: readonly Overlay[] = [
-      { kind: "detail", subject, detail: madeUpKeyDetail("k", lines), failure: undefined, top: 0 },
+      { kind: "detail", subject, detail: sampleKeyDetail("k", lines), failure: undefined, top: 0 },
       { kind: "detail", subject, detail: undefined, failure: { code: "c", detail: cause }, top: 0 },
     ];
     const failure = { code: "c", detail: cause };
-    const refused = reduce(made(), { kind: "actFailed", failure }).state;
+    const refused = reduce(made(), { kind: "actionFailed", failure }).state;
     expect(text(refused).replace(/\s/g, "")).toContain(cause.replace(/\s/g, ""));
     for (const overlay of shown) {
       const drawn = text({ ...made({ rows: 40 }), overlay }).replace(/\s/g, "");
@@ -237,12 +248,12 @@ describe("status texts", () => {
       writable: false,
       refreshMs: 2_000,
       size: { columns: 80, rows: 23 },
-      nowMs: madeUpNowMs,
+      nowMs: sampleNowMs,
     });
     expect(text(fresh)).toContain("connecting");
     expect(text({ ...fresh, screen: "keys" })).toContain("no answer from the server yet");
     expect(text(fresh)).toContain("read-only");
-    const none = made({ look: { leases: [] } });
+    const none = made({ snapshot: { leases: [] } });
     expect(text({ ...none, screen: "keys" })).toContain("no key is held");
     const filters = { ...none.filters, keys: "zz" };
     expect(text({ ...none, screen: "keys", filters })).toContain("that fits the filter");
@@ -250,14 +261,14 @@ describe("status texts", () => {
 
   test("a part that failed to load, with the others shown", () => {
     const trouble = [{ part: "queues", code: "queue_disabled", detail: "no queues here" }] as const;
-    const state = made({ look: { trouble, queues: [] } });
+    const state = made({ snapshot: { trouble, queues: [] } });
     expect(text({ ...state, screen: "queues" })).toContain("queue_disabled: no queues here");
     expect(text({ ...state, screen: "keys" })).toContain("worker-1-4711");
   });
 
   test("a persistent error hides neither the pause nor the filter", () => {
     const trouble = [{ part: "transactions", code: "store_corrupt", detail: "one of 3" }] as const;
-    const state = { ...made({ look: { trouble } }), screen: "transactions" } as const;
+    const state = { ...made({ snapshot: { trouble } }), screen: "transactions" } as const;
     const foot = (one: DashboardState): string => text(one).split("\n").slice(-3).join("\n");
     expect(foot(state)).toContain("store_corrupt: one of 3");
     expect(foot({ ...state, paused: true })).toContain("paused; p resumes");
@@ -267,8 +278,8 @@ describe("status texts", () => {
 
   test("a lost server: its error and the age of what is shown", () => {
     const failure = { code: "transport", detail: "connection refused" };
-    const nowMs = madeUpNowMs + 65_000;
-    const { state } = reduce(made(), { kind: "lookFailed", server: 0, failure, nowMs });
+    const nowMs = sampleNowMs + 65_000;
+    const { state } = reduce(made(), { kind: "pollFailed", server: 0, failure, nowMs });
     expect(text(state)).toContain("not reachable, data 1m 05s old");
     expect(text({ ...state, screen: "keys" })).toContain("transport: connection refused");
     expect(text({ ...state, screen: "keys" })).toContain("ended");
@@ -276,27 +287,27 @@ describe("status texts", () => {
 
   test("a standby is passive, not lost", () => {
     const failure = { code: "node_passive", detail: "the store is owned by a" };
-    const nowMs = madeUpNowMs + 4_000;
-    const { state } = reduce(made(), { kind: "lookFailed", server: 0, failure, nowMs });
+    const nowMs = sampleNowMs + 4_000;
+    const { state } = reduce(made(), { kind: "pollFailed", server: 0, failure, nowMs });
     expect(text(state)).toMatch(/○ .* passive, data 4s old/);
     expect(text(state)).toContain(failure.detail);
   });
 
   test("time left and its bar count down between two polls", () => {
-    const leases = [madeUpLease(1, { remainingMs: 10_000, acquiredAtUnix: madeUpNowMs / 1000 })];
-    const state = { ...made({ look: { leases } }), screen: "keys" } as const;
+    const leases = [sampleLease(1, { remainingMs: 10_000, acquiredAtUnix: sampleNowMs / 1000 })];
+    const state = { ...made({ snapshot: { leases } }), screen: "keys" } as const;
     expect(text(state)).toContain("━━━━━ 10s");
-    const { state: later } = reduce(state, { kind: "tick", nowMs: madeUpNowMs + 6_000 });
+    const { state: later } = reduce(state, { kind: "tick", nowMs: sampleNowMs + 6_000 });
     expect(text(later)).toContain("━━─── 4s");
   });
 
   test("rates are shown where they are counted, and not made up where they are not", () => {
     const tally = new Map([["default/emails", { in: 12, out: 6 }]]);
-    const question = questionOf(lookRequest(made(), 0));
-    const nowMs = madeUpNowMs + 2_000;
+    const requestKey = requestKeyOf(pollRequest(made(), 0));
+    const nowMs = sampleNowMs + 2_000;
     const events: readonly DashboardEvent[] = [
-      { kind: "happened", server: 0, events: [], tally },
-      { kind: "looked", server: 0, look: madeUpLook(), question, nowMs },
+      { kind: "eventsReceived", server: 0, events: [], tally },
+      { kind: "polled", server: 0, snapshot: sampleSnapshot(), requestKey, nowMs },
       { kind: "key", press: { name: "character", text: "3" } },
     ];
     const seen = (following: "yes" | "unavailable"): string => {
@@ -310,29 +321,31 @@ describe("status texts", () => {
 
   test("terminals without Unicode get ASCII only", () => {
     const state = { ...made(), screen: "keys" } as const;
-    const lines = frameLines({ state, glyphs: asciiGlyphs }).map(lineText).join("\n");
+    const lines = screenLines({ state, glyphs: asciiGlyphs }).map(lineText).join("\n");
     expect(lines).toMatch(/^[\x20-\x7e\n]*$/);
   });
 
   test("sentences for screen readers name the selected row", () => {
     const state = { ...made(), screen: "queues" } as const;
-    const sentences = spokenLines(state);
+    const sentences = screenReaderLines(state);
     expect(sentences).toContain("Row 1 of 4.");
     expect(sentences).toContain(
       "Selected: Queue default/emails: 1204 ready, 3 delayed, 8 in flight, 2 dead.",
     );
     for (const screen of screenNames) {
       for (const overlay of overlays) {
-        const all = spokenLines({ ...state, screen, overlay }).join("\n");
+        const all = screenReaderLines({ ...state, screen, overlay }).join("\n");
         expect(all).not.toMatch(/[━─▁▸●│]/);
       }
     }
   });
 
   test("sentences do not change while nothing but time passes", () => {
-    const { state } = reduce(made(), { kind: "tick", nowMs: madeUpNowMs + 30_000 });
+    const { state } = reduce(made(), { kind: "tick", nowMs: sampleNowMs + 30_000 });
     for (const screen of screenNames) {
-      expect(spokenLines({ ...state, screen })).toEqual(spokenLines({ ...made(), screen }));
+      expect(screenReaderLines({ ...state, screen })).toEqual(
+        screenReaderLines({ ...made(), screen }),
+      );
     }
   });
 });
