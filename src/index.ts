@@ -110,9 +110,9 @@ function remoteClient(options: ClientOptions): Lockd {
 export { createClient as connect };
 
 /**
- * A store on this machine and how to use it. A server bundle holds the key of an encrypted store,
- * and a new store is encrypted with it; without one, an encrypted store is opened with `server.pem`
- * in the config directory.
+ * The options of `openLockd`. A server bundle holds the key of an encrypted store, and a new store
+ * is encrypted with it. Without a bundle, an encrypted store is opened with `server.pem` in the
+ * config directory.
  */
 export interface OpenOptions extends SessionOptions, BundleOptions {
   /**
@@ -144,14 +144,14 @@ const openOptions = {
 } as const satisfies Table<OpenOptions>;
 
 /**
- * A client of a store. While a server owns the store, calls go through that server: by its socket
- * in the store directory, or at the endpoints it has left in a shared store. Else this process does
- * the work itself, safely beside others.
+ * Opens a client on a store. While a server owns the store, calls go through that server: by its
+ * socket in the store's directory, or by the endpoints that it has recorded in a shared log.
+ * Otherwise this process runs the engine itself, which is safe beside other processes.
  *
  * @example
- *   const lockd = await openLockd({ store: "disk:///var/lib/lockd" });
- *   await lockd.withLease("orders", (lease) => lease.save({ step: 2 }));
- *   await lockd.close();
+ * const lockd = await openLockd({ store: "disk:///var/lib/lockd" });
+ * await lockd.withLease("orders", (lease) => lease.save({ step: 2 }));
+ * await lockd.close();
  * @throws LockdError with code invalid_store, store_unusable, store_version_unknown,
  *   store_encrypted, store_owned, invalid_bundle or node_too_old
  */
@@ -207,12 +207,12 @@ async function localClient(options: OpenOptions): Promise<Lockd> {
     return local;
   };
   // The thread that extends messages cannot reach a store in this thread's memory.
-  const alone = store.trim().toLowerCase().startsWith("mem:");
-  if (!alone) needNativeNode();
+  const isInMemory = store.trim().toLowerCase().startsWith("mem:");
+  if (!isInMemory) needNativeNode();
   const extending = { kind: "local" as const, store, encryption, log, owner: access };
   const { locationOf } = await import("./storage/store-place.ts");
   const mayFailOver = (await locationOf(store)).kind === "log";
-  const client = clientOver(open, { ...rest, mayFailOver }, alone ? undefined : extending);
+  const client = clientOver(open, { ...rest, mayFailOver }, isInMemory ? undefined : extending);
   try {
     await local?.open();
   } catch (error) {

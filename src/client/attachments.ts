@@ -1,5 +1,6 @@
+/** The library's attachments: public reads, and reads and writes under a lease. */
 import { createHash } from "node:crypto";
-import type { AttachmentInfo as WireInfo } from "../api/attachments.ts";
+import type { AttachmentInfo as ProtocolAttachment } from "../api/attachments.ts";
 import { LockdConfigError, LockdTransportError, SessionClosedError } from "../api/errors.ts";
 import type { BodyOut, BodyOutStream } from "../api/lockd.ts";
 import { streamedBody } from "./body-input.ts";
@@ -17,10 +18,10 @@ import type {
   Call,
 } from "./types.ts";
 
-/** Lists attachments and downloads them verified. `opened` may wrap each body. */
+/** Lists attachments, and verifies them while they download. `wrap` may wrap each body. */
 export function attachmentReader(
   access: Pick<HeldLease, "lockd" | "address" | "carrierCall" | "guarded">,
-  opened = (body: BodyOutStream) => body,
+  wrap = (body: BodyOutStream) => body,
 ): AttachmentReader {
   const attachments = () => access.lockd.attachments;
   const list = (o?: Call): Promise<AttachmentInfo[]> =>
@@ -32,7 +33,7 @@ export function attachmentReader(
     access.guarded("retrieve an attachment", async () => {
       const request = { ...access.address(), ...checkedSelector(s) };
       const { attachment, body } = await attachments().retrieve(request, access.carrierCall(o));
-      const checked = new ReadOnceBody(opened(verifiedBody(body, attachment)), attachment.size);
+      const checked = new ReadOnceBody(wrap(verifiedBody(body, attachment)), attachment.size);
       return Object.assign(checked, { info: attachmentInfo(attachment) });
     });
   const reader: AttachmentReader = {
@@ -56,11 +57,11 @@ export function attachmentStore(lease: HeldLease): AttachmentStore {
     for (const body of open) body.close().catch(() => {});
   });
   /** Wraps a body so that reading it fails once the lease is released. */
-  const opened = (source: BodyOutStream): BodyOutStream => {
+  const wrap = (source: BodyOutStream): BodyOutStream => {
     const body: BodyOutStream = {
       async *[Symbol.asyncIterator]() {
         try {
-          yield* untilOver(lease.watchBody({ body: source }).body, lease);
+          yield* untilSessionEnds(lease.watchBody({ body: source }).body, lease);
         } finally {
           open.delete(body);
         }
@@ -75,10 +76,10 @@ export function attachmentStore(lease: HeldLease): AttachmentStore {
     return body;
   };
   const store: AttachmentStore = {
-    ...attachmentReader(lease, opened),
-    attach: ({ body, ...asked }, o) =>
+    ...attachmentReader(lease, wrap),
+    attach: ({ body, ...options }, o) =>
       lease.change("attach", o, async () => {
-        const { name, contentType, maxBytes, preventOverwrite } = asked;
+        const { name, contentType, maxBytes, preventOverwrite } = options;
         const request = { ...lease.address(), name, contentType, maxBytes, preventOverwrite };
         const sent = streamedBody(body);
         const result = await attachments().attach(request, sent, lease.carrierCall(o));
@@ -116,7 +117,10 @@ export function attachmentStore(lease: HeldLease): AttachmentStore {
   return guard(store, attachmentSignatures);
 }
 
-async function* untilOver(source: BodyOutStream, lease: HeldLease): AsyncGenerator<Uint8Array> {
+async function* untilSessionEnds(
+  source: BodyOutStream,
+  lease: HeldLease,
+): AsyncGenerator<Uint8Array> {
   try {
     for await (const chunk of source) {
       if (lease.over) break;
@@ -140,8 +144,8 @@ function checkedSelector({ id, name }: AttachmentSelector): AttachmentSelector {
  * An attachment's bytes, checked against its length and SHA-256 while they stream. On a mismatch
  * the iteration rejects with `truncated`, so a reader that reaches the end has all of it.
  */
-export function verifiedBody(body: BodyOut, info: WireInfo): BodyOutStream {
-  const damaged = (what: string): LockdTransportError => {
+export function verifiedBody(body: BodyOut, info: ProtocolAttachment): BodyOutStream {
+  const corruptError = (what: string): LockdTransportError => {
     const message = `attachment "${info.name === "" ? info.id : info.name}" came broken: ${what}`;
     return new LockdTransportError("truncated", message, { operation: "retrieve attachment" });
   };
@@ -154,10 +158,10 @@ export function verifiedBody(body: BodyOut, info: WireInfo): BodyOutStream {
       if (chunk.byteLength > 0) yield chunk;
     }
     if (info.size >= 0 && size !== info.size) {
-      throw damaged(`${size} of ${info.size} bytes arrived`);
+      throw corruptError(`${size} of ${info.size} bytes arrived`);
     }
     if (hash !== undefined && hash.digest("hex") !== info.sha256?.toLowerCase()) {
-      throw damaged("its SHA-256 differs from that of the upload");
+      throw corruptError("its SHA-256 differs from that of the upload");
     }
   }
   return {

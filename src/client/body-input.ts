@@ -1,3 +1,4 @@
+/** Converts the bodies that programs pass (text, bytes, streams, functions) for the transports. */
 import { isReplayable, type ReplayableBody } from "../api/bodies.ts";
 import { failure } from "../api/errors.ts";
 import type { BodyIn } from "../api/lockd.ts";
@@ -15,13 +16,15 @@ export async function replayableBody(input: BodyInput): Promise<KeptBody> {
 /** A body that is never spooled; it can be resent only if its source can be read again. */
 export function streamedBody(input: BodyInput): BodyIn {
   if (typeof input === "function") {
-    return readAgain(undefined, async function* () {
+    return replayableFrom(undefined, async function* () {
       yield* chunksOf(await input());
     });
   }
   if (typeof input === "string") return Buffer.from(input);
   if (input instanceof Uint8Array) return input;
-  return input instanceof Blob ? readAgain(input.size, () => chunksOf(input)) : chunksOf(input);
+  return input instanceof Blob
+    ? replayableFrom(input.size, () => chunksOf(input))
+    : chunksOf(input);
 }
 
 /** A body for a single attempt, never spooled. */
@@ -37,7 +40,7 @@ export function jsonBody(value: unknown): Uint8Array {
   throw mistake("a value without JSON form cannot be saved");
 }
 
-/** JSON as a file may have it, with a mark or in UTF-16, as plain UTF-8. @throws invalid_body */
+/** Converts JSON that has a byte-order mark or is in UTF-16 to plain UTF-8. @throws invalid_body */
 export function plainJsonBytes(bytes: Uint8Array): Uint8Array {
   try {
     return toUtf8(bytes, "the document");
@@ -46,7 +49,7 @@ export function plainJsonBytes(bytes: Uint8Array): Uint8Array {
   }
 }
 
-function readAgain(
+function replayableFrom(
   size: number | undefined,
   read: () => AsyncGenerator<Uint8Array>,
 ): ReplayableBody {

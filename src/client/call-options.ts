@@ -1,4 +1,7 @@
-/** Validates the options of a call and converts them to the units of the wire. */
+/**
+ * Validates the options of a call, and converts the library's milliseconds to the protocol's
+ * seconds.
+ */
 import {
   LockdApiError,
   LockdConfigError,
@@ -9,16 +12,16 @@ import { msOfSeconds } from "../api/exact-seconds.ts";
 import type { ClientClock } from "../platform/client-ports.ts";
 import type { AcquireRequest, Call, CallOptions } from "./types.ts";
 
-/** Milliseconds of a lease whose caller names no time. */
+/** The TTL of a lease if the caller names none. */
 export const ttlMsDefault = 30_000;
 
-/** The options of a call, whichever of the two forms was given. */
+/** The options of a call, whether the caller passed an object or only a signal. */
 export function callOptions<T extends object>(
-  given: Call<T> | undefined,
+  options: Call<T> | undefined,
 ): Partial<T> & CallOptions {
-  if (given === undefined) return {};
-  if (given instanceof AbortSignal) return { signal: given } as Partial<T> & CallOptions;
-  return given as Partial<T> & CallOptions;
+  if (options === undefined) return {};
+  if (options instanceof AbortSignal) return { signal: options } as Partial<T> & CallOptions;
+  return options as Partial<T> & CallOptions;
 }
 
 /** @throws LockdConfigError unless `value` is a positive finite number */
@@ -27,7 +30,10 @@ export function positiveMs(name: string, value: number): number {
   throw new LockdConfigError("invalid_option", `${name} must be a number above 0`);
 }
 
-/** Converts to the seconds of an exact request. @throws LockdConfigError unless above 0 */
+/**
+ * Converts to seconds with a fraction, for a request that sets `exact`.
+ * @throws LockdConfigError unless above 0
+ */
 export function wireSeconds(name: string, milliseconds: number): number {
   return Math.ceil(positiveMs(name, milliseconds)) / 1_000;
 }
@@ -38,13 +44,15 @@ export function secondsOf(name: string, milliseconds: number | undefined): numbe
   return wireSeconds(name, milliseconds);
 }
 
-/** In the library 0 means "do not wait". On the wire that is -1, and 0 means "forever". */
+/** In the library 0 means "do not wait". In the protocol that is -1, and 0 means "forever". */
 export function blockSeconds(waitMs: AcquireRequest["waitMs"]): number {
   if (waitMs === undefined || waitMs === "forever" || waitMs === Infinity) return 0;
   return waitMs === "none" || waitMs === 0 ? -1 : wireSeconds("waitMs", waitMs);
 }
 
-/** The rest of a wait in the wire's seconds: -1 once it is over; 0 and -1 stay as they are. */
+/**
+ * What is left of a wait, in the protocol's seconds: -1 once it is over. 0 and -1 do not change.
+ */
 export function blockSecondsLeft(seconds: number, waitedMs: number, exact = false): number {
   if (seconds <= 0) return seconds;
   const leftMs = Math.ceil(msOfSeconds(seconds) - waitedMs);
@@ -52,14 +60,16 @@ export function blockSecondsLeft(seconds: number, waitedMs: number, exact = fals
   return left > 0 ? left : -1;
 }
 
-/** True if a stream that had begun was ended by the loss of its server, or of that one's store. */
+/**
+ * True if an open stream ended because its server went away, or lost the ownership of its store.
+ */
 export function isStreamLost(error: unknown): boolean {
   if (error instanceof LockdTransportError) return error.code === "truncated";
   if (!(error instanceof LockdApiError)) return false;
   return error.code === "node_passive" || error.code === "shutdown_draining";
 }
 
-/** A waiter looks at every slot, so their number has a limit. */
+/** A waiter polls every slot, so their number is limited. */
 export const slotsMax = 10_000;
 
 /** The owner of leases when the caller names none: this process. */
@@ -94,7 +104,7 @@ export function anySignal(first: AbortSignal | undefined, second: AbortSignal): 
   return first === undefined ? second : AbortSignal.any([first, second]);
 }
 
-/** True for transient failures: no answer, or a server that is overloaded or failing. */
+/** True for transient failures: no response, or a server that is overloaded or failing. */
 export function isTransient(error: unknown): boolean {
   if (error instanceof LockdTimeoutError) return true;
   if (error instanceof LockdTransportError) return !error.fatal;

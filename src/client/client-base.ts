@@ -1,3 +1,4 @@
+/** The internals of a client that its sessions, consumers and transactions share. */
 import { callerCorrelationId } from "../api/correlation-id.ts";
 import { LockdConfigError } from "../api/errors.ts";
 import type { Lockd } from "../api/lockd.ts";
@@ -12,7 +13,7 @@ import type { Call, LockdClient } from "./types.ts";
 /** Called with the URL of a server that says it is about to shut down. */
 export type DrainListener = (endpoint: string) => void;
 
-/** What a client and its views with another correlation id have in common. */
+/** The state that a client shares with the views that `withCorrelation` makes of it. */
 export class ClientShared {
   readonly lockd: Lockd;
   readonly options: ResolvedSessionOptions;
@@ -27,7 +28,7 @@ export class ClientShared {
   namespace: string;
   stickyLeaseId: string | undefined;
   closed: Promise<void> | undefined;
-  /** True once closing has gone so far that new calls are refused. */
+  /** True once `close` has stopped the consumers; new calls are then refused. */
   isOver = false;
 
   constructor(
@@ -38,10 +39,10 @@ export class ClientShared {
     this.options = options;
     this.extending = extending === undefined ? undefined : new ExtendingThread(extending);
     this.namespace = options.namespace;
-    this.lockd = open((endpoint) => this.#drained(endpoint));
+    this.lockd = open((endpoint) => this.#onDraining(endpoint));
   }
 
-  #drained(endpoint: string): void {
+  #onDraining(endpoint: string): void {
     if (!this.options.drainAware) return;
     for (const session of this.sessions) {
       if (session.endpoint !== endpoint) continue;
@@ -53,7 +54,7 @@ export class ClientShared {
   }
 }
 
-/** What every part of a client works with. */
+/** The base class of a client: its transport, its options and its open sessions. */
 export class ClientBase {
   readonly shared: ClientShared;
   readonly lockd: Lockd;
@@ -72,23 +73,25 @@ export class ClientBase {
     return this.shared.namespace;
   }
 
-  /** The carrier's form of a call's options. @throws LockdConfigError on a closed client */
-  carrierCall(given: Call<object> | undefined): TransportCall {
+  /**
+   * Converts a call's options for the transport. @throws LockdConfigError if the client is closed
+   */
+  carrierCall(options: Call<object> | undefined): TransportCall {
     if (this.shared.isOver) throw closedError();
-    const { signal, timeoutMs, correlationId = this.correlationId } = callOptions(given);
+    const { signal, timeoutMs, correlationId = this.correlationId } = callOptions(options);
     return { signal, timeoutMs, correlationId };
   }
 
-  /** As `carrierCall`; `endpoint` is set to the server that answers. */
-  notingCall(given: Call<object> | undefined): TransportCall & { readonly endpoint: string } {
-    const noting = {
-      ...this.carrierCall(given),
+  /** Like `carrierCall`, and sets `endpoint` to the server that responds. */
+  notingCall(options: Call<object> | undefined): TransportCall & { readonly endpoint: string } {
+    const call = {
+      ...this.carrierCall(options),
       endpoint: "",
       onEndpoint: (url: string) => {
-        noting.endpoint = url;
+        call.endpoint = url;
       },
     };
-    return noting;
+    return call;
   }
 
   /** Runs `close` when the client closes; the returned function unregisters it. */
@@ -121,7 +124,7 @@ export class ClientBase {
   }
 }
 
-/** A client with its internal members. */
+/** A client together with its internals. */
 export type InsideClient = LockdClient & ClientBase;
 
 /**

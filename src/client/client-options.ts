@@ -1,3 +1,4 @@
+/** Validates the options of a client and fills in their defaults. */
 import { LockdConfigError } from "../api/errors.ts";
 import type { Complete } from "../platform/client-ports.ts";
 import { type ResolvedCommonOptions, resolveCommonOptions, timeLimit } from "./common-options.ts";
@@ -6,11 +7,11 @@ import type { ClientLogger, SessionOptions } from "./types.ts";
 /** Milliseconds for acquire and the first read of acquireForUpdate together. */
 const forUpdateTimeoutMsDefault = 900_000;
 
-/** Milliseconds for an automatic release where it may have to wait for a takeover. */
-const takeoverReleaseMs = 20_000;
+/** The timeout of an automatic release that may have to wait for a failover. */
+const failoverReleaseMs = 20_000;
 
 export interface TransportInfo {
-  /** True if another server, or this process, may go on when a server is lost. */
+  /** True if another server, or this process, may take over when a server is lost. */
   readonly mayFailOver?: boolean;
 }
 
@@ -30,11 +31,11 @@ export function resolveSessionOptions(
 ): ResolvedSessionOptions {
   const common = resolveCommonOptions(options);
   const { mayFailOver = false } = options;
-  const isOpen = mayFailOver && options.closeTimeoutMs === undefined;
+  const mayWaitForFailover = mayFailOver && options.closeTimeoutMs === undefined;
   return {
     ...common,
     mayFailOver,
-    releaseTimeoutMs: isOpen ? takeoverReleaseMs : common.closeTimeoutMs,
+    releaseTimeoutMs: mayWaitForFailover ? failoverReleaseMs : common.closeTimeoutMs,
     forUpdateTimeoutMs: timeLimit(options, "forUpdateTimeoutMs") ?? forUpdateTimeoutMsDefault,
     namespace: checkedNamespace(options.namespace ?? "default"),
     drainAware: options.drainAware ?? true,

@@ -1,3 +1,4 @@
+/** The library's client: the methods of `LockdClient` on top of one transport. */
 import { LockdConfigError } from "../api/errors.ts";
 import type { GetRequest, Lockd } from "../api/lockd.ts";
 import { closedError } from "../api/transport-call.ts";
@@ -39,8 +40,8 @@ import type {
 import { leaseCall, openSession, trySession, tryWithLease, withLease } from "./with-lease.ts";
 
 /**
- * A client over the carrier that `open` makes; the carrier is closed with it. `extending` says how
- * a thread can reach the same queues.
+ * Creates a client on the transport that `open` returns, and closes that transport with the client.
+ * `extending` tells the thread that extends messages how to reach the same queues.
  */
 export function clientOver(
   open: (onDraining: DrainListener) => Lockd,
@@ -48,8 +49,11 @@ export function clientOver(
   extending?: ExtendingTransport,
 ): LockdClient {
   // The thread uses the system clock, so a custom clock rules it out.
-  const beside = options.clock === undefined ? extending : undefined;
-  return new Client(new ClientShared(open, resolveSessionOptions(options), beside), undefined);
+  const threadTransport = options.clock === undefined ? extending : undefined;
+  return new Client(
+    new ClientShared(open, resolveSessionOptions(options), threadTransport),
+    undefined,
+  );
 }
 
 class Client extends QueryCalls implements LockdClient {
@@ -86,7 +90,7 @@ class Client extends QueryCalls implements LockdClient {
     this.shared.tokens.set(leaseId, token);
   }
 
-  // Not async: a mistake is thrown while the caller is on the stack, whether it awaits or not.
+  // These are not async, so that a wrong argument is thrown while the caller is still on the stack.
   readonly withLease = <T>(...args: unknown[]): Promise<T> =>
     withLease(this, leaseCall<Work<T>>(this, "withLease", args));
 
@@ -136,8 +140,8 @@ class Client extends QueryCalls implements LockdClient {
     const { correlationId } = this.carrierCall(undefined);
     const { namespace = this.namespace, key, leaseId, txnId = "" } = s;
     const fencingToken = s.fencingToken ?? this.#token(leaseId);
-    const facts = { namespace, key, leaseId, txnId, fencingToken, correlationId };
-    return this.adopt(new Session(new HeldLease(this, facts), "elsewhere"));
+    const ids = { namespace, key, leaseId, txnId, fencingToken, correlationId };
+    return this.adopt(new Session(new HeldLease(this, ids), "elsewhere"));
   };
 
   readonly publicAttachments: LockdClient["publicAttachments"] = (key, o) => {

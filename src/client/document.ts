@@ -8,12 +8,12 @@ import type { OnceBody } from "./types.ts";
 export type DocumentInput = OnceBody | { readonly doc: OnceBody } | Uint8Array | string | object;
 
 /**
- * A JSON object in memory that mutations change without touching the rest: numbers keep their
- * digits, members their order. For editing a result before it is saved.
+ * A JSON object in memory, for editing a state before it is saved. A mutation changes only what it
+ * names: other numbers keep their digits, and fields their order.
  *
  * @example
- *   const doc = await Document.from(await lease.get());
- *   await lease.update(doc.mutate("/count++", "/by=ada").bytes());
+ * const doc = await Document.from(await lease.get());
+ * await lease.update(doc.mutate("/count++", "/by=ada").bytes());
  */
 export class Document {
   #bytes: Uint8Array;

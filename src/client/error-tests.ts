@@ -1,3 +1,4 @@
+/** Predicates that classify an error, looking through its causes. */
 import { errorEntry } from "../api/error-registry.ts";
 import {
   AlreadyExistsError,
@@ -38,7 +39,7 @@ export function isAlreadyExists(error: unknown): boolean {
   return some(error, (one) => one instanceof AlreadyExistsError);
 }
 
-/** Looks at the error, its causes, and the errors of an AggregateError. */
+/** Tests the error, its causes, and the errors of an AggregateError. */
 function some(error: unknown, test: (one: unknown) => boolean, depth = 0): boolean {
   if (test(error)) return true;
   if (!(error instanceof Error) || depth >= causeDepthMax) return false;

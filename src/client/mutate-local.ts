@@ -1,3 +1,6 @@
+/**
+ * Applies mutations in the client instead of the server, so that values can come from local files.
+ */
 import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
 import { homedir } from "node:os";
@@ -31,7 +34,7 @@ export interface MutateLocal {
   readonly queryHidden?: boolean | undefined;
 }
 
-/** Reads the state, changes it on its way through this process, and stages the result. */
+/** Streams the state through the mutations, and stages the result. */
 export async function mutateLocal(
   lockd: Lockd,
   { lease, mutations, openFile, conditions, queryHidden }: MutateLocal,
@@ -57,14 +60,14 @@ async function openDocument(
   if (body instanceof Uint8Array) return { source: body, dispose };
   if (!readsTwice(mutations)) return { source: body, dispose: () => body.close() };
   // Spool rather than fetch twice: the state may change between two reads.
-  const kept = await keepBody(body).finally(() => body.close());
-  const { body: source } = kept;
-  return { ...kept, source: source instanceof Uint8Array ? source : () => source };
+  const spooled = await keepBody(body).finally(() => body.close());
+  const { body: source } = spooled;
+  return { ...spooled, source: source instanceof Uint8Array ? source : () => source };
 }
 
 /** Parsed mutations, so that syntax errors are found before anything is sent. */
 export interface MutationInput {
-  /** One expression per element, as the wire format requires. */
+  /** One expression per element, as the protocol requires. */
   readonly expressions: readonly string[];
   readonly mutations: readonly Mutation[];
 }
@@ -74,17 +77,17 @@ export interface MutationInput {
  * @throws LqlSyntaxError, LockdConfigError when there is no expression
  */
 export function mutationInput(
-  given: string | readonly string[],
+  lql: string | readonly string[],
   files: "refuse" | "allow",
 ): MutationInput {
-  const mutations = parseMutations(given, { now: new Date(), files });
+  const mutations = parseMutations(lql, { now: new Date(), files });
   if (mutations.length === 0) {
     throw new LockdConfigError("invalid_option", 'no mutation given; write for example "/count++"');
   }
   const expressions =
-    typeof given === "string"
-      ? splitExpressions({ text: given, at: 0 }).map(({ text }) => text)
-      : given.map((text) => text.trim()).filter((text) => text !== "");
+    typeof lql === "string"
+      ? splitExpressions({ text: lql, at: 0 }).map(({ text }) => text)
+      : lql.map((text) => text.trim()).filter((text) => text !== "");
   return { expressions, mutations };
 }
 

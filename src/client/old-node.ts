@@ -4,7 +4,11 @@ import { LockdError } from "../api/errors.ts";
 /** The Node-API version that the embedded database is built for. */
 const nativeVersionMin = 10;
 
-/** Asks for features, as most of Node.js 22 can talk to a server. @throws node_too_old */
+/**
+ * Tests for features instead of a version, because most releases of Node.js 22 can talk to a
+ * server.
+ * @throws node_too_old
+ */
 export function needClientNode(): void {
   const needed: unknown[] = [process.getBuiltinModule, Promise.withResolvers];
   if (needed.includes(undefined)) throw tooOld();

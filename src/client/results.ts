@@ -1,8 +1,10 @@
-/** Converts answers to the library's types: dates, milliseconds, and no empty members. */
-import type { AttachmentInfo as WireAttachment } from "../api/attachments.ts";
+/**
+ * Converts responses to the library's types, which have dates, milliseconds and no empty fields.
+ */
+import type { AttachmentInfo as ProtocolAttachment } from "../api/attachments.ts";
 import { plainJson } from "../api/json-text.ts";
 import type { DescribeResult } from "../api/lockd.ts";
-import type * as wire from "../api/queues.ts";
+import type * as protocol from "../api/queues.ts";
 import type { TxnExplanation, TxnParticipantStatus, TxnSummary } from "../api/transactions.ts";
 import type {
   DeadLetter,
@@ -14,15 +16,15 @@ import type {
 import type { TxnInfo, TxnParticipantInfo, TxnStory } from "./txn/txn-types.ts";
 import type { AttachmentInfo, KeyDescription } from "./types.ts";
 
-type Given<Members> = { [Name in keyof Members]?: Exclude<Members[Name], undefined> };
+type NonEmpty<Fields> = { [Name in keyof Fields]?: Exclude<Fields[Name], undefined> };
 
-/** Drops the members that are undefined or empty strings. */
-export function given<Members extends object>(members: Members): Given<Members> {
-  const said: Partial<Members> = {};
-  for (const name in members) {
-    if (members[name] !== undefined && members[name] !== "") said[name] = members[name];
+/** Drops the fields that are undefined or empty strings. */
+export function given<Fields extends object>(fields: Fields): NonEmpty<Fields> {
+  const present: Partial<Fields> = {};
+  for (const name in fields) {
+    if (fields[name] !== undefined && fields[name] !== "") present[name] = fields[name];
   }
-  return said as Given<Members>;
+  return present as NonEmpty<Fields>;
 }
 
 function dateOf(unix: number): Date;
@@ -49,14 +51,14 @@ export function keyDescription(result: DescribeResult): KeyDescription {
   };
 }
 
-export function attachmentInfo(info: WireAttachment): AttachmentInfo {
+export function attachmentInfo(info: ProtocolAttachment): AttachmentInfo {
   const { id, name, size, sha256, contentType, createdAtUnix, updatedAtUnix } = info;
   const createdAt = dateOf(createdAtUnix || undefined);
   const updatedAt = dateOf(updatedAtUnix || undefined);
   return { id, name, size, ...given({ sha256, contentType, createdAt, updatedAt }) };
 }
 
-export function enqueued(result: wire.EnqueueResult): EnqueueResult {
+export function enqueued(result: protocol.EnqueueResult): EnqueueResult {
   return {
     namespace: result.namespace,
     queue: result.queue,
@@ -71,7 +73,7 @@ export function enqueued(result: wire.EnqueueResult): EnqueueResult {
   };
 }
 
-export function queueStats(result: wire.QueueStats): QueueStats {
+export function queueStats(result: protocol.QueueStats): QueueStats {
   const { headEnqueuedAtUnix, headNotVisibleUntilUnix, headAgeSeconds, ...same } = result;
   const { pendingAtLeast, headMessageId, correlationId, ...known } = same;
   return {
@@ -87,19 +89,19 @@ export function queueStats(result: wire.QueueStats): QueueStats {
   };
 }
 
-export function queueEvent(event: wire.QueueWatchEvent): QueueWatchEvent {
+export function queueEvent(event: protocol.QueueWatchEvent): QueueWatchEvent {
   const { namespace, queue, available, headMessageId, correlationId } = event;
   const changedAt = dateOf(event.changedAtUnix);
   return { namespace, queue, available, changedAt, ...given({ headMessageId, correlationId }) };
 }
 
-export function queueSummary(result: wire.QueueSummary): QueueSummary {
+export function queueSummary(result: protocol.QueueSummary): QueueSummary {
   const { namespace, queue, ready, delayed, inFlight, dead, oldestAgeSeconds, atLeast } = result;
   const oldestAgeMs = msOf(oldestAgeSeconds);
   return { namespace, queue, ready, delayed, inFlight, dead, ...given({ oldestAgeMs, atLeast }) };
 }
 
-export function deadLetter(letter: wire.DeadLetter): DeadLetter {
+export function deadLetter(letter: protocol.DeadLetter): DeadLetter {
   return {
     messageId: letter.messageId,
     attempts: letter.attempts,

@@ -4,7 +4,7 @@ import { untilAborted } from "../platform/pause.ts";
 export class SerialQueue {
   #last: Promise<unknown> = Promise.resolve();
 
-  /** Work whose signal aborts before its turn is dropped. */
+  /** Work is dropped if its signal aborts before it starts. */
   run<T>(work: () => Promise<T>, signal: AbortSignal | undefined): Promise<T> {
     const result = this.#last.then(() => {
       signal?.throwIfAborted();

@@ -65,7 +65,7 @@ export class StateCalls implements StateAccess {
   }
 
   async update(body: BodyInput, o?: Call<UpdateOptions>): Promise<UpdateResult> {
-    return await withKept(body, o, (kept) => this.updateBytes(kept, o));
+    return await withReplayableBody(body, o, (replayable) => this.updateBytes(replayable, o));
   }
 
   updateBytes(body: BodyIn, o?: Call<UpdateOptions>): Promise<UpdateResult> {
@@ -73,20 +73,23 @@ export class StateCalls implements StateAccess {
     return lease.change("update", o, async () => {
       const [request, call] = [this.#request(o), lease.carrierCall(o)];
       try {
-        return staged(lease, await lease.lockd.update(request, body, call));
+        return recordStaged(lease, await lease.lockd.update(request, body, call));
       } catch (error) {
-        const own = isOwnConflict(error) && (await this.#landed(request, body, call));
+        const own = isOwnConflict(error) && (await this.#recoverLostUpdate(request, body, call));
         if (!own) throw error;
-        return staged(lease, own);
+        return recordStaged(lease, own);
       }
     });
   }
 
-  /** The lost answer of an update, if the state under the lease is exactly these bytes. */
-  async #landed(request: UpdateRequest, body: BodyIn, call: TransportCall) {
+  /**
+   * Finds out whether a retried update conflicts with its own first attempt, whose response was
+   * lost. If the staged state is exactly these bytes, returns what that response would have been.
+   */
+  async #recoverLostUpdate(request: UpdateRequest, body: BodyIn, call: TransportCall) {
     const { lease } = this;
     const { ifVersion, ifStateEtag, queryHidden } = request;
-    // Conditions of the caller's own may have failed at the first attempt, too.
+    // If the caller set its own conditions, the first attempt may have failed on them too.
     const wasMet = ifVersion === lease.version && ifStateEtag === (lease.etag || undefined);
     if (!wasMet || queryHidden !== undefined || !(body instanceof Uint8Array)) return undefined;
     const state = await lease.lockd.get(lease.address(), call).catch(() => undefined);
@@ -94,8 +97,8 @@ export class StateCalls implements StateAccess {
     if (!(state.body instanceof Uint8Array)) await state.body.close();
     const etag = process.getBuiltinModule("node:crypto").hash("sha256", body);
     if (state.etag !== etag) return undefined;
-    const found = { newVersion: state.version, newStateEtag: etag, bytes: state.size };
-    return { ...found, metadata: {}, fencingToken: lease.fencingToken, released: false };
+    const recovered = { newVersion: state.version, newStateEtag: etag, bytes: state.size };
+    return { ...recovered, metadata: {}, fencingToken: lease.fencingToken, released: false };
   }
 
   async updateStream(body: BodyInput, o?: Call<UpdateOptions>): Promise<UpdateResult> {
@@ -107,7 +110,7 @@ export class StateCalls implements StateAccess {
   }
 
   async updateAndRelease(body: BodyInput, o?: Call<UpdateOptions>): Promise<UpdateResult> {
-    return await withKept(body, o, (kept) => this.#sendAndRelease(kept, o));
+    return await withReplayableBody(body, o, (replayable) => this.#sendAndRelease(replayable, o));
   }
 
   saveAndRelease(value: unknown, o?: Call<UpdateOptions>): Promise<UpdateResult> {
@@ -120,7 +123,7 @@ export class StateCalls implements StateAccess {
     return await lease.change("mutate", o, async () => {
       const { queryHidden, ...cas } = callOptions(o);
       const request = { ...lease.address(), ...conditions(cas, lease), mutations, queryHidden };
-      return staged(lease, await lease.lockd.mutate(request, lease.carrierCall(o)));
+      return recordStaged(lease, await lease.lockd.mutate(request, lease.carrierCall(o)));
     });
   }
 
@@ -130,8 +133,8 @@ export class StateCalls implements StateAccess {
   ): Promise<UpdateResult> {
     const { lease } = this;
     const { baseDir, openFile, useFetchedCas = true, queryHidden, ...cas } = callOptions(o);
-    const given = mutationInput(lql, "allow").mutations;
-    const mutations = openFile === undefined ? withAbsoluteFiles(given, baseDir) : given;
+    const parsed = mutationInput(lql, "allow").mutations;
+    const mutations = openFile === undefined ? withAbsoluteFiles(parsed, baseDir) : parsed;
     return await lease.change("mutate", o, async () => {
       const local = {
         lease: lease.address(),
@@ -144,7 +147,7 @@ export class StateCalls implements StateAccess {
           return conditions(cas, useFetchedCas ? fetched : {});
         },
       };
-      return staged(lease, await mutateLocal(lease.lockd, local, lease.carrierCall(o)));
+      return recordStaged(lease, await mutateLocal(lease.lockd, local, lease.carrierCall(o)));
     });
   }
 
@@ -174,16 +177,16 @@ export class StateCalls implements StateAccess {
       const result = await lease.lockd.remove(request, lease.carrierCall(o));
       const { removed, newVersion } = result;
       lease.sawToken(result.fencingToken);
-      const gone = { version: newVersion > 0 ? newVersion : lease.version, etag: "" };
-      if (removed) lease.stagedState(gone);
-      else lease.sawState(gone);
+      const removedState = { version: newVersion > 0 ? newVersion : lease.version, etag: "" };
+      if (removed) lease.stagedState(removedState);
+      else lease.sawState(removedState);
       return { removed, ...(newVersion > 0 ? { newVersion } : {}) };
     });
   }
 
   /**
-   * Update and commit in one durable write where the server can, else one after the other. The
-   * carrier may repeat the fused call: the engine remembers the last commit of a key.
+   * Updates and commits in one durable write if the server supports that, and otherwise in two
+   * calls. The combined call is safe to retry, because the engine remembers a key's last commit.
    */
   #sendAndRelease(body: BodyIn, o: Call<UpdateOptions> | undefined): Promise<UpdateResult> {
     const { lease } = this;
@@ -192,17 +195,17 @@ export class StateCalls implements StateAccess {
       const request = this.#request(o, "commit");
       try {
         const result = await lease.lockd.update(request, body, call);
-        const answer = staged(lease, result);
+        const response = recordStaged(lease, result);
         if (result.released) lease.end();
         else await releaseLease(lease, call);
-        return answer;
+        return response;
       } catch (error) {
         lease.commitUnknown ||= mayHaveTakenEffect(error) || call.signal?.aborted === true;
         lease.dirty ||= lease.commitUnknown;
         throw lease.commitUnknown ? asUnknown(error) : error;
       }
     });
-    // The lease is renewed meanwhile, as the upload may be long; after a failure it is not.
+    // The upload may be long, so renewals go on during it. After a failure they stop.
     lease.committing = committing.catch(() => lease.over || lease.keeper?.letEnd());
     return committing;
   }
@@ -231,20 +234,20 @@ export async function documentOf<T>(state: StateSnapshot, key: string): Promise<
   throw new StateNotFoundError("state_not_found", message, { operation: "load" });
 }
 
-async function withKept<T>(
+async function withReplayableBody<T>(
   body: BodyInput,
   o: Call<UpdateOptions> | undefined,
-  send: (kept: BodyIn) => Promise<T>,
+  send: (replayable: BodyIn) => Promise<T>,
 ): Promise<T> {
-  const kept = await replayableBody(body);
+  const replayable = await replayableBody(body);
   try {
-    // An announced size or hash is that of the bytes as they were given.
+    // An expected size or hash describes the caller's bytes, so those must not be converted.
     const { expectedBytes, expectedSha256 } = callOptions(o);
     const isAnnounced = expectedBytes !== undefined || expectedSha256 !== undefined;
-    const bytes = kept.body;
+    const bytes = replayable.body;
     return await send(bytes instanceof Uint8Array && !isAnnounced ? plainJsonBytes(bytes) : bytes);
   } finally {
-    await kept.dispose();
+    await replayable.dispose();
   }
 }
 
@@ -259,7 +262,7 @@ function conditions(
   };
 }
 
-function staged(lease: HeldLease, result: Updated): UpdateResult {
+function recordStaged(lease: HeldLease, result: Updated): UpdateResult {
   const { newVersion, newStateEtag, bytes, metadata } = result;
   lease.sawToken(result.fencingToken);
   lease.stagedState({ version: newVersion, etag: newStateEtag });

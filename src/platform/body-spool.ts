@@ -1,3 +1,4 @@
+/** Buffers a request body that can be read only once, so that a retry can send it again. */
 import { type FileHandle, open, unlink } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -35,7 +36,7 @@ export async function keepBody(
         continue;
       }
       file ??= await openUnnamed();
-      for (const kept of chunks.splice(0)) await file.writeFile(kept);
+      for (const buffered of chunks.splice(0)) await file.writeFile(buffered);
       await file.writeFile(chunk);
     }
   } catch (error) {
@@ -44,11 +45,11 @@ export async function keepBody(
   }
   if (file === undefined) return { body: Buffer.concat(chunks), dispose: () => Promise.resolve() };
   const handle = file;
-  const cut = () => new Error("the temporary file of the body became shorter");
-  return { body: fileBody(handle, bytes, cut), dispose: () => handle.close() };
+  const truncatedError = () => new Error("the temporary file of the body became shorter");
+  return { body: fileBody(handle, bytes, truncatedError), dispose: () => handle.close() };
 }
 
-/** A private temporary file that has no name any more. */
+/** Opens a private temporary file and unlinks it at once. */
 export async function openUnnamed(directory = tmpdir()): Promise<FileHandle> {
   const { randomUUID } = process.getBuiltinModule("node:crypto");
   const path = join(directory, `lockd-body-${randomUUID()}`);
@@ -57,8 +58,15 @@ export async function openUnnamed(directory = tmpdir()): Promise<FileHandle> {
   return file;
 }
 
-/** The first `size` bytes of an open file; `cut` makes the error for a file that has shrunk. */
-export function fileBody(file: FileHandle, size: number, cut: () => Error): ReplayableBody {
+/**
+ * The first `size` bytes of an open file; `truncatedError` makes the error for a file that has
+ * shrunk.
+ */
+export function fileBody(
+  file: FileHandle,
+  size: number,
+  truncatedError: () => Error,
+): ReplayableBody {
   return {
     replayable: true,
     size,
@@ -67,7 +75,7 @@ export function fileBody(file: FileHandle, size: number, cut: () => Error): Repl
         const length = Math.min(readBytes, size - position);
         const buffer = Buffer.allocUnsafe(length);
         const { bytesRead } = await file.read(buffer, 0, length, position);
-        if (bytesRead === 0) throw cut();
+        if (bytesRead === 0) throw truncatedError();
         position += bytesRead;
         yield buffer.subarray(0, bytesRead);
       }

@@ -1,3 +1,4 @@
+/** The real clock behind the engine's clock port. */
 import { readFileSync, readlinkSync } from "node:fs";
 // Not the global one: programs replace that in their tests.
 import { performance } from "node:perf_hooks";
@@ -46,8 +47,8 @@ export class SystemClock implements MachineClock {
 }
 
 /**
- * A class, since V8 may decide to make the objects of a literal in the old generation. Each would
- * then keep all that `run` refers to alive until the next full collection.
+ * This is a class because V8 may allocate the objects of a literal in the old generation. Each
+ * would then keep everything that `run` refers to alive until the next full collection.
  */
 class Timer implements ScheduledCall {
   readonly #clock: LeaseClock;

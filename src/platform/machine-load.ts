@@ -87,8 +87,8 @@ export class MachineLoadSampler {
   }
 
   /**
-   * Of this process's group and those above it, the one with the lowest memory limit. A container
-   * may have its own group mounted at the top, where the walk ends.
+   * Finds the control group with the lowest memory limit among this process's group and its
+   * ancestors. A container may have its own group mounted at the root, where the search ends.
    */
   #tightestCgroup(): Cgroup | undefined {
     const memberships = this.#read("/proc/self/cgroup");
@@ -105,7 +105,10 @@ export class MachineLoadSampler {
     }
   }
 
-  /** Without the page cache, which a disk store fills and the kernel takes back when it must. */
+  /**
+   * The group's memory use without the page cache, which a disk store fills and the kernel can
+   * reclaim.
+   */
   #cgroupMemory() {
     if (this.#cgroup === undefined) return undefined;
     const { directory, limit, usage, caches } = this.#cgroup;

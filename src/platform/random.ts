@@ -4,18 +4,18 @@ import type { Random } from "../engine/ports/random.ts";
 import { randomXid, XidSource } from "./xid.ts";
 
 /**
- * Each call gives a source of ids of its own. An xid's fields for machine and process are drawn at
- * random: host name and process id are the same for two clients in one program, and often for two
- * containers, and such sources mint the same ids as soon as their counters meet.
+ * Creates an independent source of ids. The machine and process fields of its xids are random,
+ * because host name and process id are equal for two clients in one program, and often for two
+ * containers. Such sources would generate the same id as soon as their counters met.
  */
 export function systemRandom(): Random {
-  const drawn = randomBytes(8);
-  // This bit is set in the ids that islands mint, so none of these is taken for one of those.
-  drawn[0] = drawn.readUInt8(0) & ~0x10;
+  const random = randomBytes(8);
+  // Islands set this bit in the transaction ids that they generate, so no other id may have it.
+  random[0] = random.readUInt8(0) & ~0x10;
   const source = new XidSource({
     nowMs: Date.now,
-    origin: drawn.subarray(0, 5),
-    counter: drawn.readUIntBE(5, 3),
+    origin: random.subarray(0, 5),
+    counter: random.readUIntBE(5, 3),
   });
   const rng = randomPool();
   return {

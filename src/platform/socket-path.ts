@@ -2,15 +2,16 @@ import { constants, existsSync, openSync, statSync } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../api/or-undefined.ts";
 
-/** With the terminating zero. The limit of macOS; Linux allows four more. */
+/** The longest socket path on macOS, with its terminating zero. Linux allows four more bytes. */
 export const socketPathBytesMax = 104;
 
-/** By device and inode. They stay open, since the name is used for every connection. */
+/** Descriptors of directories, by device and inode. They stay open for later connections. */
 const directories = new Map<string, number>();
 
 /**
- * A name by which this process can bind or reach a unix socket. For a path that is too long, it
- * leads through a descriptor of the directory; undefined where there is no /proc for that.
+ * A path by which this process can bind or connect to a unix socket. A path that is too long is
+ * replaced by one through `/proc/self/fd`. Returns undefined if that is needed and there is no
+ * `/proc`.
  */
 export function usableSocketPath(file: string): string | undefined {
   if (Buffer.byteLength(file) < socketPathBytesMax) return file;

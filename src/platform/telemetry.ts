@@ -1,3 +1,4 @@
+/** The structured log of a server or command. */
 import { escapeControls } from "../api/control-characters.ts";
 import { printJson } from "../api/json-text.ts";
 import { type LogFields, type Telemetry, telemetryOf } from "../engine/ports/telemetry.ts";
@@ -41,22 +42,25 @@ export function openTelemetry(options: TelemetryOptions): Telemetry {
   });
 }
 
-interface Head {
+interface LineHeader {
   readonly ts: string;
   readonly lvl: LogLevel;
   readonly msg: string;
 }
 
-function jsonLine(head: Head, fields: LogFields): string {
-  return printJson({ ...head, app: "lockd", ...fields });
+function jsonLine(header: LineHeader, fields: LogFields): string {
+  return printJson({ ...header, app: "lockd", ...fields });
 }
 
-function verboseLine({ ts: time, lvl: level, msg: message }: Head, fields: LogFields): string {
+function verboseLine(
+  { ts: time, lvl: level, msg: message }: LineHeader,
+  fields: LogFields,
+): string {
   return printJson({ time, level, message, app: "lockd", ...fields });
 }
 
-function consoleLine({ ts, lvl, msg }: Head, fields: LogFields): string {
-  const given = Object.entries(fields).filter(([, value]) => value !== undefined);
-  const rest = given.map(([name, value]) => `${name}=${value}`);
+function consoleLine({ ts, lvl, msg }: LineHeader, fields: LogFields): string {
+  const defined = Object.entries(fields).filter(([, value]) => value !== undefined);
+  const rest = defined.map(([name, value]) => `${name}=${value}`);
   return `${ts} ${lvl.toUpperCase().padEnd(5)} ${msg} ${rest.join(" ")}`;
 }

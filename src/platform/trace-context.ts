@@ -50,9 +50,9 @@ export function traceHeaders(context: TraceContext | undefined): string[] {
 }
 
 function checkedContext(
-  given: Readonly<Record<string, string | undefined>>,
+  headers: Readonly<Record<string, string | undefined>>,
 ): TraceContext | undefined {
-  const { traceparent = "", tracestate, baggage } = given;
+  const { traceparent = "", tracestate, baggage } = headers;
   return isTraceparent(traceparent) ? { traceparent, tracestate, baggage } : undefined;
 }
 

@@ -1,7 +1,7 @@
 /**
- * xids: 12 bytes as 20 characters of lower-case base32hex. Seconds (4 bytes, big-endian), origin
- * (5), counter (3); an id sorts after all earlier ones of its source. Why lockd mints
- * them itself is explained in docs/decisions/0001-own-xid.md.
+ * An xid is 12 bytes, written as 20 characters of lower-case base32hex: seconds (4 bytes,
+ * big-endian), origin (5) and counter (3). An id sorts after all earlier ids of its source.
+ * docs/decisions/0001-own-xid.md explains why lockd generates them itself.
  */
 
 const alphabet = "0123456789abcdefghijklmnopqrstuv";
@@ -20,7 +20,7 @@ export interface XidSourceOptions {
  * @example encodeXid(Buffer.from("4d88e15b60f486e428412dc9", "hex")) // "9m4e2mr0ui3e8a215n4g"
  */
 export function encodeXid(bytes: Uint8Array): string {
-  // Not appended letter by letter: that makes a chain of pieces, which every use has to walk.
+  // Appending letter by letter would build a rope string, which every later use has to flatten.
   const codes = new Array<number>(20);
   for (let letter = 0; letter < codes.length; letter += 1) {
     const bit = letter * 5;
@@ -30,9 +30,9 @@ export function encodeXid(bytes: Uint8Array): string {
   return String.fromCharCode(...codes);
 }
 
-/** An xid of that time. `drawn` holds 12 or more random bytes, and is overwritten. */
-export function randomXid(nowMs: number, drawn: Uint8Array): string {
-  return encodeXid(withSecond(drawn.subarray(0, 12), Math.floor(nowMs / 1000)));
+/** An xid with the given time. `random` holds 12 or more random bytes, and is overwritten. */
+export function randomXid(nowMs: number, random: Uint8Array): string {
+  return encodeXid(withSecond(random.subarray(0, 12), Math.floor(nowMs / 1000)));
 }
 
 function withSecond(bytes: Uint8Array, second: number): Uint8Array {
@@ -40,7 +40,7 @@ function withSecond(bytes: Uint8Array, second: number): Uint8Array {
   return bytes;
 }
 
-/** Mints xids that never repeat and always rise, whatever the clock does. */
+/** Generates xids that never repeat and always rise, whatever the clock does. */
 export class XidSource {
   readonly #nowMs: () => number;
   readonly #bytes = new Uint8Array(12);

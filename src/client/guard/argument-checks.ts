@@ -1,48 +1,48 @@
-/** Refuses arguments that are surely, or most likely, a mistake, before anything is sent. */
+/** Validates the arguments of library calls before anything is sent. */
 import { LockdConfigError } from "../../api/errors.ts";
 import { normalizeKey, normalizeNamespace, normalizeQueue, shown } from "../../api/names.ts";
-import { everydayNames, meantNames } from "./meant-names.ts";
+import { commonNames, suggestOptions } from "./option-suggestions.ts";
 
-interface Form {
-  readonly wanted: string;
-  /** May throw the error that a server would answer. */
+interface KindCheck {
+  readonly expected: string;
+  /** May throw the same error that a server would return. */
   readonly is: (value: unknown) => boolean;
 }
 
-/** A blank name is left to the call: it may stand for a default. */
-function named(check: (text: string) => unknown): Form {
+/** Validates a key, queue or namespace. A blank one passes, because it may stand for a default. */
+function nameCheck(check: (text: string) => unknown): KindCheck {
   const is = (value: unknown): boolean => {
     if (typeof value === "string" && value.trim() !== "") check(value);
     return typeof value === "string";
   };
-  return { wanted: "a string", is };
+  return { expected: "a string", is };
 }
 
 const isNumber = (value: unknown): boolean => typeof value === "number" && !Number.isNaN(value);
 
-const forms = {
-  any: { wanted: "anything", is: () => true },
-  text: { wanted: "a string", is: (value) => typeof value === "string" },
-  number: { wanted: "a number", is: isNumber },
-  ms: { wanted: "a number of milliseconds", is: isNumber },
-  flag: { wanted: "true or false", is: (value) => typeof value === "boolean" },
-  function: { wanted: "a function", is: (value) => typeof value === "function" },
-  object: { wanted: "an object", is: (value) => typeof value === "object" },
-  list: { wanted: "an array", is: Array.isArray },
-  signal: { wanted: "an AbortSignal", is: (value) => isObject(value) && "aborted" in value },
+const kindChecks = {
+  any: { expected: "anything", is: () => true },
+  text: { expected: "a string", is: (value) => typeof value === "string" },
+  number: { expected: "a number", is: isNumber },
+  ms: { expected: "a number of milliseconds", is: isNumber },
+  flag: { expected: "true or false", is: (value) => typeof value === "boolean" },
+  function: { expected: "a function", is: (value) => typeof value === "function" },
+  object: { expected: "an object", is: (value) => typeof value === "object" },
+  list: { expected: "an array", is: Array.isArray },
+  signal: { expected: "an AbortSignal", is: (value) => isObject(value) && "aborted" in value },
   wait: {
-    wanted: 'a number of milliseconds, "forever" or "none"',
+    expected: 'a number of milliseconds, "forever" or "none"',
     is: (value) => isNumber(value) || value === "forever" || value === "none",
   },
-  body: { wanted: "a string, bytes or a stream (JSON.stringify makes a string)", is: isBody },
-  key: named(normalizeKey),
-  queue: named(normalizeQueue),
-  namespace: named((text) => normalizeNamespace(text, "")),
-} satisfies Record<string, Form>;
+  body: { expected: "a string, bytes or a stream (JSON.stringify makes a string)", is: isBody },
+  key: nameCheck(normalizeKey),
+  queue: nameCheck(normalizeQueue),
+  namespace: nameCheck((text) => normalizeNamespace(text, "")),
+} satisfies Record<string, KindCheck>;
 
-export type Kind = keyof typeof forms | Options;
+export type Kind = keyof typeof kindChecks | Options;
 
-/** The members of an object. */
+/** The expected kind of each field of an options object. */
 export interface Options {
   readonly [name: string]: Kind;
 }
@@ -50,11 +50,11 @@ export interface Options {
 /** The parameters of a method in their order; the name of an optional one ends with `?`. */
 export type Signature = readonly (readonly [name: string, kind: Kind])[];
 
-type Members = Readonly<Record<string, unknown>>;
+type Fields = Readonly<Record<string, unknown>>;
 
 /** The call that options were given to. */
-interface Context {
-  /** Refuses what is only doubtful, too: for calls that no working program makes that way. */
+interface CallContext {
+  /** Turns warnings into errors. Set for calls that would fail anyway. */
   readonly isStrict?: boolean;
   readonly parameters?: Signature;
   readonly args?: unknown[];
@@ -66,11 +66,11 @@ export function checkArguments(method: string, parameters: Signature, args: unkn
   for (const [name, kind] of parameters) {
     const value = args[at];
     at += 1;
-    // Not given, as in `isUrgent && { priority }`.
+    // A falsy value omits an optional argument, as in `isUrgent && { priority }`.
     if (!value && name.endsWith("?")) continue;
-    if (typeof kind === "string" ? forms[kind].is(value) : isObject(value)) {
+    if (typeof kind === "string" ? kindChecks[kind].is(value) : isObject(value)) {
       if (typeof kind !== "string")
-        checkOptions(method, kind, value as Members, { parameters, args });
+        checkOptions(method, kind, value as Fields, { parameters, args });
       continue;
     }
     // Drops the index, as in `keys.map(lockd.load)`.
@@ -84,36 +84,38 @@ export function checkArguments(method: string, parameters: Signature, args: unkn
 }
 
 /**
- * Checks the types of known members. An unknown one matters only if it looks meant for an option
- * that is not given, since programs spread their own settings into ours. What may be meant as it is
- * written gets a warning in place of an error.
+ * Checks the types of known options. Programs spread their own settings into ours, so an unknown
+ * option is an error only if it resembles a known one that is missing. If the program may well mean
+ * what it wrote, it gets a warning instead.
  */
 export function checkOptions(
   method: string,
   options: Options,
-  given: Members,
-  call: Context = {},
+  values: Fields,
+  call: CallContext = {},
 ): void {
-  if (given instanceof AbortSignal) return;
-  for (const name of Object.keys(given)) {
-    const value = given[name];
+  if (values instanceof AbortSignal) return;
+  for (const name of Object.keys(values)) {
+    const value = values[name];
     if (value === undefined || value === null) continue;
     const kind = Object.hasOwn(options, name) ? options[name] : undefined;
     if (kind === undefined) {
-      const advice = otherPlace(name, call) ?? meant(name, options, given);
+      const advice = misplacedOptionAdvice(name, call) ?? spellingAdvice(name, options, values);
       if (advice === undefined) continue;
       const error = mistake(`${method}: unknown option "${shown(name)}"; ${advice}`);
-      complain(error, call, everydayNames.has(name));
-    } else if (typeof kind === "string" ? !forms[kind].is(value) : !isObject(value)) {
-      complain(mismatch(method, name, kind, value), call, mayPassFor(kind, value));
+      throwOrWarn(error, call, commonNames.has(name));
+    } else if (typeof kind === "string" ? !kindChecks[kind].is(value) : !isObject(value)) {
+      throwOrWarn(mismatch(method, name, kind, value), call, isCoercible(kind, value));
     } else if (typeof kind !== "string") {
-      checkOptions(`${method}: ${name}`, kind, value as Members, { isStrict: !!call.isStrict });
+      checkOptions(`${method}: ${name}`, kind, value as Fields, { isStrict: !!call.isStrict });
     }
   }
 }
 
-/** JavaScript converts these: `false` for nothing, `1` for true, and `"10"` from a variable. */
-function mayPassFor(kind: Kind, value: unknown): boolean {
+/**
+ * True for values that JavaScript would coerce: `false` for absent, `1` for true, `"10"` for 10.
+ */
+function isCoercible(kind: Kind, value: unknown): boolean {
   if (kind === "flag") return typeof value !== "string" || value === "";
   if (value === false) return true;
   return (kind === "ms" || kind === "number") && typeof value === "string" && /^\d+$/.test(value);
@@ -122,42 +124,49 @@ function mayPassFor(kind: Kind, value: unknown): boolean {
 const warned = new Set<string>();
 const warningsMax = 100;
 
-function complain(error: Error, { isStrict = false }: Context, isDoubtful: boolean): void {
-  if (isStrict || !isDoubtful) throw error;
+function throwOrWarn(error: Error, { isStrict = false }: CallContext, isTolerable: boolean): void {
+  if (isStrict || !isTolerable) throw error;
   if (warned.has(error.message) || warned.size >= warningsMax) return;
   warned.add(error.message);
   process.emitWarning(error.message, "LockdWarning");
 }
 
-function otherPlace(name: string, { parameters = [], args = [] }: Context): string | undefined {
+function misplacedOptionAdvice(
+  name: string,
+  { parameters = [], args = [] }: CallContext,
+): string | undefined {
   const at = parameters.findIndex(([, kind]) => isObject(kind) && Object.hasOwn(kind, name));
-  const isMissing = at !== -1 && (args[at] as Members | undefined)?.[name] === undefined;
+  const isMissing = at !== -1 && (args[at] as Fields | undefined)?.[name] === undefined;
   return isMissing ? `it belongs in the ${at === 0 ? "first" : "last"} argument` : undefined;
 }
 
-function meant(name: string, options: Options, given: Members): string | undefined {
-  const names = meantNames(name, Object.keys(options));
+function spellingAdvice(name: string, options: Options, values: Fields): string | undefined {
+  const names = suggestOptions(name, Object.keys(options));
   if (names.length > 0) {
-    if (names.some((one) => given[one] !== undefined)) return undefined;
+    if (names.some((one) => values[one] !== undefined)) return undefined;
     const unit = names[0]?.endsWith("Ms") ? " (milliseconds)" : "";
     return `did you mean ${names.join(" or ")}${unit}?`;
   }
   const { subscribe } = options;
-  const inner = isObject(subscribe) && meant(name, subscribe as Options, Object(given.subscribe));
+  const inner =
+    isObject(subscribe) && spellingAdvice(name, subscribe as Options, Object(values.subscribe));
   return inner ? inner.replace("?", ", inside of subscribe?") : undefined;
 }
 
 export function mismatch(where: string, name: string, kind: Kind, value: unknown): Error {
-  const wanted = typeof kind === "string" ? forms[kind].wanted : "an object";
-  return mistake(`${where}: ${name} must be ${wanted}, not ${described(value)}`);
+  const expected = typeof kind === "string" ? kindChecks[kind].expected : "an object";
+  return mistake(`${where}: ${name} must be ${expected}, not ${describeValue(value)}`);
 }
 
 export function mistake(message: string): LockdConfigError {
   return new LockdConfigError("invalid_option", message);
 }
 
-/** Shows no long text: it may be a payload, or a URL with a password. */
-function described(value: unknown): string {
+/**
+ * Describes a value for an error message. Long text is left out: it may be a payload, or a URL with
+ * a password.
+ */
+function describeValue(value: unknown): string {
   if (typeof value === "string") return value.length > 12 ? "a string" : `"${shown(value)}"`;
   if (typeof value === "function") return "a function";
   if (Array.isArray(value)) return "an array";
@@ -165,7 +174,7 @@ function described(value: unknown): string {
   return isObject(value) ? "an object" : String(value);
 }
 
-export function isObject(value: unknown): value is Members {
+export function isObject(value: unknown): value is Fields {
   if (typeof value !== "object" || value === null) return false;
   return !Array.isArray(value) && !(value instanceof Promise);
 }

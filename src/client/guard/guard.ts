@@ -1,4 +1,7 @@
-/** What stands between a program and each method of the library: checks, and the caller's stack. */
+/**
+ * Wraps the library's methods, so that they validate their arguments and their errors have the
+ * caller's stack.
+ */
 import { LockdError } from "../../api/errors.ts";
 import { checkArguments, type Signature } from "./argument-checks.ts";
 
@@ -7,20 +10,22 @@ type Method = (this: unknown, ...args: unknown[]) => unknown;
 /** Returns the arguments to pass on. */
 type Check = (args: unknown[]) => unknown[];
 
-/** Errors that came out of a caller's function; their stacks lead into it already. */
-const passedOn = new WeakSet<object>();
-
-/** Except these: the function returned our promise without awaiting it, and so left no frame. */
-const unplaced = new WeakSet<object>();
+/** Errors that a caller's function threw. Their stacks already point into that function. */
+const thrownByCaller = new WeakSet<object>();
 
 /**
- * Replaces the methods of `target` that `signatures` names. They then refuse wrong arguments, and
- * their errors point at the caller. Those in `atOnce` return no promise.
+ * Errors whose stack lacks the caller's function, which returned our promise without awaiting it.
+ */
+const withoutCallerFrame = new WeakSet<object>();
+
+/**
+ * Wraps the methods of `target` that `signatures` names. They then refuse wrong arguments, and
+ * their errors point at the caller. The methods named in `synchronous` return no promise.
  */
 export function guard<Target extends object>(
   target: Target,
   signatures: { readonly [Name in keyof Target]?: Signature },
-  atOnce: readonly string[] = [],
+  synchronous: readonly string[] = [],
 ): Target {
   const methods = target as Record<string, Method>;
   for (const [name, parameters] of Object.entries(signatures as Record<string, Signature>)) {
@@ -30,32 +35,32 @@ export function guard<Target extends object>(
     const required = parameters.filter(([each]) => !each.endsWith("?"));
     // Most calls have no options, and often nothing else to check.
     const unchecked = required.every(([, kind]) => kind === "any") ? required.length : -1;
-    const checked: Check = (args) => {
+    const check: Check = (args) => {
       if (args.length > unchecked) checkArguments(name, parameters, args);
-      return takesWork && args.some(isFunction) ? args.map(markingErrors) : args;
+      return takesWork && args.some(isFunction) ? args.map(markErrorsOf) : args;
     };
-    methods[name] = (atOnce.includes(name) ? immediate : promising)(method, checked);
+    methods[name] = (synchronous.includes(name) ? wrapSync : wrapAsync)(method, check);
   }
   return target;
 }
 
-function promising(method: Method, checked: Check): Method {
+function wrapAsync(method: Method, check: Check): Method {
   return async function call(...args) {
     try {
-      return await method.apply(this, checked(args));
+      return await method.apply(this, check(args));
     } catch (error) {
       throw atCaller(error, call);
     }
   };
 }
 
-function immediate(method: Method, checked: Check): Method {
-  const withHandler = promising(method, checked);
+function wrapSync(method: Method, check: Check): Method {
+  const withHandler = wrapAsync(method, check);
   return function call(...args) {
     if (args.some(isFunction)) return withHandler.apply(this, args);
     try {
-      const result = method.apply(this, checked(args)) as { next?: Method } | undefined;
-      if (result?.next !== undefined) result.next = promising(result.next, (same) => same);
+      const result = method.apply(this, check(args)) as { next?: Method } | undefined;
+      if (result?.next !== undefined) result.next = wrapAsync(result.next, (same) => same);
       return result;
     } catch (error) {
       throw atCaller(error, call);
@@ -67,7 +72,7 @@ function isFunction(value: unknown): value is Method {
   return typeof value === "function";
 }
 
-function markingErrors(arg: unknown): unknown {
+function markErrorsOf(arg: unknown): unknown {
   return isFunction(arg) ? (...args: unknown[]) => runCallersWork(arg, args) : arg;
 }
 
@@ -75,31 +80,31 @@ async function runCallersWork(work: Method, args: unknown[]): Promise<unknown> {
   try {
     return await work(...args);
   } catch (error) {
-    if (error instanceof LockdError && !unplaced.delete(error)) passedOn.add(error);
+    if (error instanceof LockdError && !withoutCallerFrame.delete(error)) thrownByCaller.add(error);
     throw error;
   }
 }
 
 /**
- * Makes the stack of one of our errors begin at the caller of `entry`, whose line Node.js then
- * prints. Where it was made, its ten frames were all ours. Only a failure pays for this: V8 finds
- * the callers that await `entry` afterwards.
+ * Makes the stack of a LockdError begin at the caller of `entry`, so that Node.js prints the
+ * caller's line. The original stack has only frames of this library. A successful call pays nothing
+ * for this, because V8 finds the awaiting callers when the stack is captured.
  */
 export function atCaller(error: unknown, entry: (...args: never[]) => unknown): unknown {
-  if (!(error instanceof LockdError) || passedOn.has(error)) return error;
+  if (!(error instanceof LockdError) || thrownByCaller.has(error)) return error;
   const probe: { stack?: unknown } = {};
   Error.captureStackTrace(probe, entry);
-  // Read from a probe: once the error's own stack was read, Node.js no longer finds its line.
+  // Once an error's own stack has been read, Node.js no longer prints its source line.
   const [frame] = /\n\s+at (?!.*node:internal).*/.exec(String(probe.stack)) ?? [];
   // If nobody awaits the call, our frames are better than none.
   if (frame !== undefined) Error.captureStackTrace(error, entry);
-  if (frame?.includes(runCallersWork.name)) unplaced.add(error);
+  if (frame?.includes(runCallersWork.name)) withoutCallerFrame.add(error);
   hideAbsent(error);
   if (error.cause instanceof LockdError) hideAbsent(error.cause);
   return error;
 }
 
-/** A printed error need not list what it does not have. */
+/** Keeps undefined properties out of a printed error. */
 function hideAbsent(error: LockdError): void {
   for (const [name, value] of Object.entries(error)) {
     if (value === undefined) Object.defineProperty(error, name, { enumerable: false });

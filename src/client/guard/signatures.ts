@@ -1,20 +1,20 @@
-/** What the library's methods take, for programs that no compiler checks. */
+/** The parameters of the library's methods as data, to validate calls from untyped programs. */
 import type { BundleOptions } from "../../api/credentials.ts";
 import type { ChangesRequest, OverviewRequest } from "../../api/observation.ts";
 import type { ObservationApi } from "../observation/observation-types.ts";
 import type { QueryRequest } from "../query/query-types.ts";
 import type * as queues from "../queue/queue-types.ts";
 import type { TransactionCalls, TransactionOptions, TxnApi } from "../txn/txn-types.ts";
-import type * as sdk from "../types.ts";
+import type * as library from "../types.ts";
 
-/** The kinds that refuse no value of `Type`. */
+/** The kinds that accept every value of `Type`. */
 type KindOf<Type> = [Type] extends [string]
   ? "text" | "key" | "queue" | "namespace"
   : [Type] extends [number]
     ? "number" | "ms"
     : [Type] extends [boolean]
       ? "flag"
-      : [Type] extends [sdk.AcquireRequest["waitMs"]]
+      : [Type] extends [library.AcquireRequest["waitMs"]]
         ? "wait"
         : KindOfObject<Type>;
 
@@ -24,7 +24,7 @@ type KindOfObject<Type> = [Type] extends [AbortSignal]
     ? "function"
     : [Type] extends [readonly unknown[]]
       ? "list"
-      : [Type] extends [sdk.BodyInput]
+      : [Type] extends [library.BodyInput]
         ? "body"
         : [Type] extends [object]
           ? "object" | Table<Exclude<Type, AbortSignal>>
@@ -32,7 +32,7 @@ type KindOfObject<Type> = [Type] extends [AbortSignal]
 
 type Method = (...args: never[]) => unknown;
 
-/** The compiler names an option that is missing here, or whose kind does not fit its type. */
+/** The kind of each option of `Type`. The compiler reports a missing option or a wrong kind. */
 export type Table<Type> = {
   readonly [Name in keyof Type]-?: "any" | KindOf<NonNullable<Type[Name]>>;
 };
@@ -43,7 +43,7 @@ type Parameter<Type> =
 
 type ParametersOf<List> = { readonly [At in keyof List]-?: Parameter<List[At]> };
 
-/** The same for the methods of `Api` and their parameters, but for the `Unchecked` ones. */
+/** The kinds of the parameters of each method of `Api`, except the `Unchecked` methods. */
 type Signatures<Api, Unchecked = never> = {
   readonly [Name in Exclude<keyof Api & string, Unchecked> as Api[Name] extends Method
     ? Name
@@ -54,12 +54,12 @@ export const call = {
   signal: "signal",
   timeoutMs: "ms",
   correlationId: "text",
-} as const satisfies Table<sdk.CallOptions>;
+} as const satisfies Table<library.CallOptions>;
 
-const plain = ["options?", call] as const;
+const callParameter = ["options?", call] as const;
 const inNamespace = { namespace: "namespace", ...call } as const;
 const inTxn = { txnId: "text", txnLocal: "flag" } as const;
-const pauses = { baseMs: "ms", maxMs: "ms", multiplier: "number", jitterMs: "ms" } as const;
+const backoffOptions = { baseMs: "ms", maxMs: "ms", multiplier: "number", jitterMs: "ms" } as const;
 
 export const bundleOptions = {
   bundlePath: "text",
@@ -77,7 +77,7 @@ export const sessionOptions = {
   keepAliveTimeoutMs: "ms",
   clock: "object",
   random: "object",
-} as const satisfies Table<sdk.SessionOptions>;
+} as const satisfies Table<library.SessionOptions>;
 
 export const clientOptions = {
   ...sessionOptions,
@@ -89,7 +89,7 @@ export const clientOptions = {
   httpTimeoutMs: "ms",
   traceContext: "function",
   transport: "object",
-} as const satisfies Table<sdk.ClientOptions>;
+} as const satisfies Table<library.ClientOptions>;
 
 export const leaseOptions = {
   // Checked where the namespace is known, which it may begin with.
@@ -101,11 +101,12 @@ export const leaseOptions = {
   ifNotExists: "flag",
   idempotencyKey: "text",
   autoKeepAlive: "flag",
-  backoff: { ...pauses, failureRetries: "number" },
+  backoff: { ...backoffOptions, failureRetries: "number" },
   retryHandler: "flag",
   ...inTxn,
   ...inNamespace,
-} as const satisfies Table<sdk.AcquireRequest> & Table<sdk.CallOptions> & { retryHandler: "flag" };
+} as const satisfies Table<library.AcquireRequest> &
+  Table<library.CallOptions> & { retryHandler: "flag" };
 
 const enqueue = {
   delayMs: "ms",
@@ -123,7 +124,7 @@ const enqueue = {
   ...inNamespace,
 } as const satisfies Table<queues.EnqueueOptions>;
 
-const consuming = {
+const consumeOptions = {
   owner: "text",
   visibilityMs: "ms",
   waitMs: "wait",
@@ -131,7 +132,7 @@ const consuming = {
 } as const;
 
 const dequeue = {
-  ...consuming,
+  ...consumeOptions,
   pageSize: "number",
   startAfter: "text",
   txnBound: "flag",
@@ -140,7 +141,7 @@ const dequeue = {
 } as const satisfies Table<queues.DequeueOptions>;
 
 const subscribe = {
-  ...consuming,
+  ...consumeOptions,
   prefetch: "number",
   withState: "flag",
   startAfter: "text",
@@ -155,8 +156,8 @@ export const consumerOptions = {
   handler: "function",
   settle: "text",
   workers: "number",
-  subscribe: { ...consuming, prefetch: "number" },
-  restart: { ...pauses, immediateRetries: "number", maxFailures: "number" },
+  subscribe: { ...consumeOptions, prefetch: "number" },
+  restart: { ...backoffOptions, immediateRetries: "number", maxFailures: "number" },
   onStart: "function",
   onStop: "function",
   onError: "function",
@@ -185,12 +186,12 @@ const query = {
 const key = ["key", "key"] as const;
 const queue = ["queue", "queue"] as const;
 const namespace = ["namespace?", "namespace"] as const;
-const where = ["options?", inNamespace] as const;
+const namespaceParameter = ["options?", inNamespace] as const;
 const read = ["options?", { leaseId: "text", public: "flag", ...inNamespace }] as const;
-const sending = [queue, ["payload", "body"], ["options?", enqueue]] as const;
-const taking = [queue, ["options", dequeue]] as const;
+const enqueueParameters = [queue, ["payload", "body"], ["options?", enqueue]] as const;
+const dequeueParameters = [queue, ["options", dequeue]] as const;
 
-/** They take several forms, which `leaseCall` tells apart and checks. */
+/** These methods are overloaded; `leaseCall` tells the overloads apart and validates them. */
 export const leaseSignatures = {
   withLease: [],
   tryWithLease: [],
@@ -206,30 +207,30 @@ export const clientSignatures = {
   getBytes: [key, read],
   load: [key, read],
   loadOr: [key, ["fallback", "any"], read],
-  describe: [key, where],
-  publicAttachments: [key, where],
+  describe: [key, namespaceParameter],
+  publicAttachments: [key, namespaceParameter],
   attachSession: [["ids", "object"]],
   useNamespace: [["namespace", "text"]],
   transaction: [
     ["work", "function"],
     ["options?", transaction],
   ],
-  enqueue: sending,
-  dequeue: taking,
-  dequeueWithState: taking,
-  dequeueBatch: taking,
+  enqueue: enqueueParameters,
+  dequeue: dequeueParameters,
+  dequeueWithState: dequeueParameters,
+  dequeueBatch: dequeueParameters,
   subscribe: [queue, ["options", subscribe], ["handler?", "function"]],
-  watch: [queue, where],
-  queueStats: [queue, where],
-  query: [["request?", { ...query, return: "text" }], plain],
-  queryAll: [["request", { ...query, pageSize: "number" }], plain],
+  watch: [queue, namespaceParameter],
+  queueStats: [queue, namespaceParameter],
+  query: [["request?", { ...query, return: "text" }], callParameter],
+  queryAll: [["request", { ...query, pageSize: "number" }], callParameter],
   flushIndex: [namespace, ["options?", { mode: "text", ...call }]],
-  getNamespaceConfig: [namespace, plain],
+  getNamespaceConfig: [namespace, callParameter],
   updateNamespaceConfig: [
     ["config", { preferredEngine: "text", fallbackEngine: "text" }],
     ["options?", { ifMatch: "text", ...inNamespace }],
   ],
-} as const satisfies Signatures<sdk.LockdClient, keyof typeof leaseSignatures | Unchecked>;
+} as const satisfies Signatures<library.LockdClient, keyof typeof leaseSignatures | Unchecked>;
 
 /** Methods that return no promise, unless they are given a handler. */
 export const atOnce = [
@@ -241,20 +242,20 @@ const conditions = { ifEtag: "text", ifVersion: "any", ...call } as const;
 const change = { ...conditions, queryHidden: "flag" } as const;
 const update = ["options?", { ...change, expectedSha256: "text", expectedBytes: "any" }] as const;
 const local = { ...change, baseDir: "text", openFile: "function", useFetchedCas: "flag" } as const;
-const updating = [["body", "body"], update] as const;
-const saving = [["value", "any"], update] as const;
+const updateParameters = [["body", "body"], update] as const;
+const saveParameters = [["value", "any"], update] as const;
 
 export const stateSignatures = {
-  get: [plain],
-  getBytes: [plain],
-  load: [plain],
-  loadOr: [["fallback", "any"], plain],
-  update: updating,
-  updateBytes: updating,
-  updateStream: updating,
-  updateAndRelease: updating,
-  save: saving,
-  saveAndRelease: saving,
+  get: [callParameter],
+  getBytes: [callParameter],
+  load: [callParameter],
+  loadOr: [["fallback", "any"], callParameter],
+  update: updateParameters,
+  updateBytes: updateParameters,
+  updateStream: updateParameters,
+  updateAndRelease: updateParameters,
+  save: saveParameters,
+  saveAndRelease: saveParameters,
   mutate: [
     ["lql", "any"],
     ["options?", change],
@@ -268,20 +269,20 @@ export const stateSignatures = {
     ["options?", conditions],
   ],
   remove: [["options?", conditions]],
-} as const satisfies Signatures<sdk.StateAccess>;
+} as const satisfies Signatures<library.StateAccess>;
 
 export const sessionSignatures = {
   keepAlive: [["options?", { ttlMs: "ms", ...call }]],
   release: [["options?", { rollback: "flag", ...call }]],
-} as const satisfies Signatures<sdk.LeaseSession, keyof sdk.StateAccess | "close">;
+} as const satisfies Signatures<library.LeaseSession, keyof library.StateAccess | "close">;
 
-const selecting = [["selector", "object"], plain] as const;
+const selectorParameters = [["selector", "object"], callParameter] as const;
 
 export const readerSignatures = {
-  list: [plain],
-  retrieve: selecting,
-  retrieveAll: [plain],
-} as const satisfies Signatures<sdk.AttachmentReader>;
+  list: [callParameter],
+  retrieve: selectorParameters,
+  retrieveAll: [callParameter],
+} as const satisfies Signatures<library.AttachmentReader>;
 
 const attachment = {
   name: "text",
@@ -292,30 +293,30 @@ const attachment = {
 } as const;
 
 export const attachmentSignatures = {
-  attach: [["attachment", attachment], plain],
-  delete: selecting,
-  deleteAll: [plain],
-} as const satisfies Signatures<sdk.AttachmentStore, keyof sdk.AttachmentReader>;
+  attach: [["attachment", attachment], callParameter],
+  delete: selectorParameters,
+  deleteAll: [callParameter],
+} as const satisfies Signatures<library.AttachmentStore, keyof library.AttachmentReader>;
 
 const nack = ["options?", { delayMs: "ms", error: "any", intent: "text", ...call }] as const;
 const extend = ["options?", { byMs: "ms", ...call }] as const;
 
 export const messageSignatures = {
-  ack: [plain],
+  ack: [callParameter],
   nack: [nack],
   defer: [nack],
   extend: [extend],
 } as const satisfies Signatures<queues.QueueMessage, "close">;
 
-const letters = [queue, ["choice", "object"], where] as const;
+const deadLetterParameters = [queue, ["choice", "object"], namespaceParameter] as const;
 const ids = ["ids", "object"] as const;
 
 export const queueAdminSignatures = {
-  list: [where],
-  deadLetters: [queue, where],
-  deadLetter: [queue, ["messageId", "text"], where],
-  redrive: letters,
-  purge: letters,
+  list: [namespaceParameter],
+  deadLetters: [queue, namespaceParameter],
+  deadLetter: [queue, ["messageId", "text"], namespaceParameter],
+  redrive: deadLetterParameters,
+  purge: deadLetterParameters,
   ack: [ids, ["options?", { stateEtag: "text", ...call }]],
   nack: [ids, nack],
   extend: [ids, extend],
@@ -326,24 +327,24 @@ const anyOptions = ["options?", "object"] as const;
 export const transactionSignatures = {
   acquire: [["key", "any"], anyOptions],
   acquireAll: [["keys", "list"], anyOptions],
-  enqueue: sending,
+  enqueue: enqueueParameters,
   dequeue: [queue, ["options?", dequeue]],
   dequeueWithState: [queue, ["options?", dequeue]],
 } as const satisfies Signatures<TransactionCalls>;
 
-const deciding = [["decision", "object"], plain] as const;
-const ofTxn = [["txnId", "text"], plain] as const;
+const decisionParameters = [["decision", "object"], callParameter] as const;
+const ofTxn = [["txnId", "text"], callParameter] as const;
 
 export const txnSignatures = {
-  prepare: deciding,
-  commit: deciding,
-  rollback: deciding,
-  applyCommit: deciding,
-  applyRollback: deciding,
-  resolve: deciding,
+  prepare: decisionParameters,
+  commit: decisionParameters,
+  rollback: decisionParameters,
+  applyCommit: decisionParameters,
+  applyRollback: decisionParameters,
+  resolve: decisionParameters,
   replay: ofTxn,
   explain: ofTxn,
-  list: [["request?", "object"], plain],
+  list: [["request?", "object"], callParameter],
 } as const satisfies Signatures<TxnApi>;
 
 const changes = {
@@ -365,7 +366,7 @@ const overview = {
 } as const satisfies Table<OverviewRequest>;
 
 export const observationSignatures = {
-  overview: [["request?", overview], plain],
+  overview: [["request?", overview], callParameter],
   events: [
     ["request?", changes],
     ["options?", { onInterruption: "function", ...call }],

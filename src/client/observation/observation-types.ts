@@ -26,13 +26,13 @@ export interface ObservationApi {
   /** A snapshot of bounded size; covers all namespaces unless some are named. */
   overview(r?: OverviewRequest, o?: Call): Promise<Overview>;
   /**
-   * Events from now on, or after the event `after`, or from `fromVersion` on. A broken stream is
-   * resumed on any server that answers, and no version of a key is reported twice; with `key` or
-   * `prefix`, no commit is lost however often that happens. Ends without an error when the signal
-   * aborts, on `break`, and when the client closes.
+   * Streams events from now on, after the event `after`, or from `fromVersion` on. A broken stream
+   * resumes on any available server, and no version of a key is reported twice. With `key` or
+   * `prefix`, no commit is missed either. The stream ends without an error when the signal aborts,
+   * on `break`, and when the client closes.
    *
    * @example for await (const { kind, key } of client.observation.events({ prefix: "jobs/" })) ...
-   * @throws LockdApiError when the first stream is refused, LockdTransportError likewise
+   * @throws LockdApiError or LockdTransportError if the first stream cannot be opened
    */
   events(
     r?: Omit<ChangesRequest, "slotWaiter">,
@@ -41,6 +41,6 @@ export interface ObservationApi {
 }
 
 export interface ObservationMethods {
-  /** Overview and events of what this client reaches. */
+  /** An overview of the store, and its events. */
   readonly observation: ObservationApi;
 }

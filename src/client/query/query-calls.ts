@@ -1,10 +1,11 @@
+/** The client's methods for queries, the index and the configuration of namespaces. */
 import { LockdConfigError } from "../../api/errors.ts";
 import { pagesOf } from "../../api/pages.ts";
 import type {
   NamespaceConfig as ConfigResult,
+  QueryRequest as ProtocolRequest,
   QueryDocuments,
   QueryKeys,
-  QueryRequest as WireRequest,
 } from "../../api/queries.ts";
 import { parseSelector } from "../../lql/selector/parse-selector.ts";
 import { callOptions } from "../call-options.ts";
@@ -23,17 +24,17 @@ import type {
 /** Default page size of `queryAll`, which is also the largest that a server allows. */
 const queryAllPageDefault = 1_000;
 
-type AskedQuery = QueryRequest & { return?: "keys" | "documents" | undefined };
+type QueryWithReturn = QueryRequest & { return?: "keys" | "documents" | undefined };
 
 export class QueryCalls extends QueueCalls implements QueryMethods {
   query(r: QueryRequest & { return: "documents" }, o?: Call): Promise<DocumentRows>;
   query(r?: QueryRequest & { return?: "keys" | undefined }, o?: Call): Promise<KeysResult>;
-  async query(r: AskedQuery = {}, o?: Call): Promise<DocumentRows | KeysResult> {
+  async query(r: QueryWithReturn = {}, o?: Call): Promise<DocumentRows | KeysResult> {
     const { queries } = this.lockd;
     const call = this.carrierCall(o);
     const request = this.#request(r);
     if (r.return !== "documents") return keysResult(await queries.keys(request, call));
-    return new Rows(await queries.documents(request, call), request.namespace ?? "");
+    return new DocumentRowStream(await queries.documents(request, call), request.namespace ?? "");
   }
 
   async *queryAll(
@@ -68,13 +69,13 @@ export class QueryCalls extends QueueCalls implements QueryMethods {
     return configState(await this.lockd.queries.setNamespaceConfig(request, call));
   };
 
-  #request(r: QueryRequest): WireRequest {
+  #request(r: QueryRequest): ProtocolRequest {
     const { lql, selector, namespace = this.namespace, limit, cursor, engine, refresh, fields } = r;
     if (lql !== undefined && selector !== undefined) {
       throw new LockdConfigError("invalid_option", "give lql or selector, not both");
     }
-    const wanted = lql === undefined ? selector : parseSelector(lql);
-    return { namespace, selector: wanted, limit, cursor, engine, refresh, fields };
+    const parsed = lql === undefined ? selector : parseSelector(lql);
+    return { namespace, selector: parsed, limit, cursor, engine, refresh, fields };
   }
 }
 
@@ -96,7 +97,7 @@ function configState({ preferredEngine, fallbackEngine, etag }: ConfigResult) {
   return { config: { preferredEngine, fallbackEngine }, ...given({ etag }) };
 }
 
-class Rows implements DocumentRows {
+class DocumentRowStream implements DocumentRows {
   readonly namespace: string;
   readonly #documents: QueryDocuments;
 

@@ -1,3 +1,4 @@
+/** The library's public types for queries. */
 import type { FallbackEngine, QueryEngine } from "../../api/queries.ts";
 import type { Selector } from "../../lql/selector/selector.ts";
 import type { Call, OnceBody } from "../types.ts";
@@ -74,7 +75,7 @@ export interface NamespaceConfigState {
   readonly etag?: string;
 }
 
-/** Finding documents by their content, and how namespaces are searched. */
+/** The client's methods that query states and configure how a namespace is searched. */
 export interface QueryMethods {
   query(r: QueryRequest & { return: "documents" }, o?: Call): Promise<DocumentRows>;
   /** @throws LqlSyntaxError without a request when the text does not parse */

@@ -1,4 +1,4 @@
-/** Deletions for each of its entries after which a map is replaced. */
+/** A map is replaced after this many deletions per entry. */
 const deletionsMax = 4;
 
 /** A larger map is left alone: its entries live long anyway. */
@@ -46,7 +46,7 @@ export class BusyMap<Key, Value> {
   }
 }
 
-/** The same for a set. */
+/** A set that is backed by a {@link BusyMap}. */
 export class BusySet<Item> implements Iterable<Item> {
   readonly #items = new BusyMap<Item, Item>();
 

@@ -18,7 +18,7 @@ export class ExactReads {
     for (;;) {
       const piece = this.#cut(length - filled);
       const needed = filled + piece.length;
-      // Grow with what arrives, not with what is asked for: that may be a damaged length.
+      // Grow with the bytes that arrive, because the requested length may come from corrupt data.
       if (needed > this.#joined.length) this.#grow(filled, Math.min(length, 2 * needed));
       filled += piece.copy(this.#joined, filled);
       if (filled === length) break;

@@ -1,7 +1,7 @@
 /**
- * The one reader of text that people give us. UTF-8, UTF-16 and UTF-32 are understood, with or
- * without a byte-order mark. Other encodings cannot be told apart for sure, so they are refused
- * with a guess rather than converted.
+ * Reads text from users' files and requests: UTF-8, UTF-16 and UTF-32, with or without a byte-order
+ * mark. Other encodings cannot be detected reliably, so they are refused, with a guess at their
+ * name.
  */
 import { isUtf8 } from "node:buffer";
 import { utf8Text } from "./utf8-text.ts";
@@ -31,10 +31,10 @@ const plain: Encoding = { unitBytes: 1, isBigEndian: false, markBytes: 0 };
 const headBytes = 4;
 
 /**
- * The first bytes in hexadecimal; the first match counts. Without a mark, the zero bytes of Latin
- * characters give the encoding away: JSON, YAML and PEM begin with such.
+ * Patterns of the first bytes in hexadecimal; the first match counts. Without a byte-order mark,
+ * the zero bytes of ASCII characters show the encoding, and JSON, YAML and PEM begin with ASCII.
  */
-const beginnings: readonly (readonly [RegExp, Encoding])[] = [
+const signatures: readonly (readonly [RegExp, Encoding])[] = [
   [/^efbbbf/, { ...plain, markBytes: 3 }],
   [/^fffe0000/, { unitBytes: 4, isBigEndian: false, markBytes: 4 }],
   [/^0000feff/, { unitBytes: 4, isBigEndian: true, markBytes: 4 }],
@@ -49,10 +49,10 @@ const beginnings: readonly (readonly [RegExp, Encoding])[] = [
 /** UTF-8 without a mark, unless the first bytes say otherwise. */
 export function encodingOf(bytes: Uint8Array): Encoding {
   const first = bytes[0] ?? 0;
-  // Nearly always, and on the way of every request.
+  // Fast path: every request comes through here, and nearly all are plain UTF-8.
   if (first !== 0 && first < 0xef && bytes[1] !== 0) return plain;
   const head = Buffer.from(bytes.subarray(0, headBytes)).toString("hex");
-  return beginnings.find(([pattern]) => pattern.test(head))?.[1] ?? plain;
+  return signatures.find(([pattern]) => pattern.test(head))?.[1] ?? plain;
 }
 
 /** Such as "UTF-16" or "UTF-8 with a byte-order mark". */
@@ -120,7 +120,7 @@ export async function* toUtf8Chunks(
   if (last.length > 0) yield last;
 }
 
-/** A text as a file in this encoding has it, mark included. */
+/** Encodes a text, with a byte-order mark if the encoding has one. */
 export function encodeText(text: string, { unitBytes, isBigEndian, markBytes }: Encoding): Buffer {
   const marked = markBytes === 0 ? text : `\ufeff${text}`;
   if (unitBytes === 1) return Buffer.from(marked);
@@ -151,16 +151,19 @@ function converter(encoding: Encoding, name: string): Convert {
     // The other half of a surrogate pair may be in the next chunk.
     half = !isLast && /[\ud800-\udbff]/.test(read.slice(-1)) ? read.slice(-1) : "";
     const text = read.slice(0, read.length - half.length);
-    const faultAt = text.search(/\p{Cs}/u);
-    const utf8 = Buffer.from(faultAt === -1 ? text : text.slice(0, faultAt));
+    const errorAt = text.search(/\p{Cs}/u);
+    const utf8 = Buffer.from(errorAt === -1 ? text : text.slice(0, errorAt));
     position = positionAfter(utf8, position);
-    if (faultAt === -1 && !(isLast && rest.length > 0)) return utf8;
+    if (errorAt === -1 && !(isLast && rest.length > 0)) return utf8;
     const problem = `this begins as ${encodingName(encoding)} but is damaged or cut off`;
     throw new NotText(name, position, problem);
   };
 }
 
-/** Little end first. What is no character becomes a lone surrogate, which the caller refuses. */
+/**
+ * Decodes little-endian UTF-32. An invalid code point becomes a lone surrogate, which the caller
+ * refuses.
+ */
 function fromUtf32(units: Buffer): string {
   const utf16 = new Uint16Array(units.length / 2);
   let end = 0;
@@ -181,26 +184,26 @@ interface Position {
 const start: Position = { line: 1, column: 1 };
 const newline = 0x0a;
 
-/** The position behind a piece of UTF-8 that begins at `from`. */
+/** The position after a piece of UTF-8 that begins at `from`. */
 export function positionAfter(utf8: Uint8Array, from = start): Position {
   let { line, column } = from;
   for (let at = 0; at < utf8.length; at += 1) {
     if (utf8[at] === newline) {
       line += 1;
       column = 1;
-    } else if (!continues(utf8[at])) column += 1;
+    } else if (!isContinuationByte(utf8[at])) column += 1;
   }
   return { line, column };
 }
 
-function continues(byte = 0): boolean {
+function isContinuationByte(byte = 0): boolean {
   return (byte & 0xc0) === 0x80;
 }
 
 /** The length without a last character that is not complete yet. */
 function wholeLength(utf8: Uint8Array): number {
   let at = utf8.length - 1;
-  while (at > utf8.length - 4 && continues(utf8[at])) at -= 1;
+  while (at > utf8.length - 4 && isContinuationByte(utf8[at])) at -= 1;
   return at >= 0 && at + characterBytes(utf8[at]) > utf8.length ? at : utf8.length;
 }
 
@@ -212,7 +215,7 @@ function characterBytes(first = 0): number {
 export function checkedUtf8(bytes: Uint8Array, name: string, from = start): Uint8Array {
   if (isUtf8(bytes) && !bytes.includes(0)) return bytes;
   let at = 0;
-  // Whole blocks first: a character at a time, a long text would take seconds.
+  // Check whole blocks first: character by character, a long text would take seconds.
   while (at + sampleBytes < bytes.length) {
     const block = bytes.subarray(at, at + wholeLength(bytes.subarray(at, at + sampleBytes)));
     if (!isUtf8(block) || block.includes(0)) break;
@@ -222,10 +225,14 @@ export function checkedUtf8(bytes: Uint8Array, name: string, from = start): Uint
     const isAscii = (bytes[at] as number) < 0x80;
     if (!isAscii && !isUtf8(bytes.subarray(at, at + characterBytes(bytes[at])))) break;
   }
-  throw new NotText(name, positionAfter(bytes.subarray(0, at), from), diagnosis(bytes, at));
+  throw new NotText(
+    name,
+    positionAfter(bytes.subarray(0, at), from),
+    describeEncodingError(bytes, at),
+  );
 }
 
-/** Enough to guess an encoding by. */
+/** The size of the sample from which an encoding is guessed. */
 const sampleBytes = 512;
 
 /** Patterns of bytes, written as Latin-1; the first that fits the sample is the guess. */
@@ -239,15 +246,15 @@ const guesses: readonly (readonly [RegExp, string])[] = [
   [/[\x81\x8d\x8f\x90\x9d]|[a-z][\x82-\x89\x94\x9f][a-z]/i, "a DOS code page or Mac Roman"],
 ];
 
-function diagnosis(bytes: Uint8Array, faultAt: number): string {
-  const sample = Buffer.from(bytes.subarray(faultAt, faultAt + sampleBytes)).toString("latin1");
-  const around = String.fromCharCode(bytes[faultAt - 1] ?? 0x20) + sample;
+function describeEncodingError(bytes: Uint8Array, errorAt: number): string {
+  const sample = Buffer.from(bytes.subarray(errorAt, errorAt + sampleBytes)).toString("latin1");
+  const around = String.fromCharCode(bytes[errorAt - 1] ?? 0x20) + sample;
   if (bytes[0] === 0x1f && bytes[1] === 0x8b) return "this is not text but gzip; unpack it first";
   const save = "save it as UTF-8";
   if (/([^\0]\0){3}/.test(around))
     return `this is not UTF-8 but probably UTF-16 from here; ${save}`;
   if (sample.includes("\0")) return "this is not text but probably binary data";
-  if (faultAt === wholeLength(bytes))
+  if (errorAt === wholeLength(bytes))
     return `this is UTF-8 that is cut off, or Windows-1252; ${save}`;
   const likely = guesses.find(([pattern]) => pattern.test(around))?.[1] ?? "Windows-1252";
   return `this is not UTF-8 but probably ${likely}; ${save}`;

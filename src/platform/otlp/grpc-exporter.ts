@@ -10,7 +10,7 @@ import type { ReadableSpan, SpanExporter } from "@opentelemetry/sdk-trace";
 const exportPath = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
 
 /** A gRPC message is prefixed by one byte of flags and four of length. */
-const frameHeadBytes = 5;
+const prefixBytes = 5;
 
 export class GrpcSpanExporter implements SpanExporter {
   readonly #url: string;
@@ -24,7 +24,7 @@ export class GrpcSpanExporter implements SpanExporter {
 
   export(spans: ReadableSpan[], resultCallback: (result: ExportResult) => void): void {
     const message = ProtobufTraceSerializer.serializeRequest(spans) ?? new Uint8Array(0);
-    this.#send(framed(message)).then(
+    this.#send(withLengthPrefix(message)).then(
       () => resultCallback({ code: ExportResultCode.SUCCESS }),
       (error: Error) => resultCallback({ code: ExportResultCode.FAILED, error }),
     );
@@ -35,7 +35,7 @@ export class GrpcSpanExporter implements SpanExporter {
     this.#session = undefined;
   }
 
-  #send(frame: Uint8Array): Promise<void> {
+  #send(body: Uint8Array): Promise<void> {
     const session = this.#open();
     return new Promise((resolve, reject) => {
       const stream = session.request({
@@ -50,12 +50,12 @@ export class GrpcSpanExporter implements SpanExporter {
       });
       let status: unknown;
       let text: unknown;
-      const note = (headers: NodeJS.Dict<unknown>): void => {
+      const readStatus = (headers: NodeJS.Dict<unknown>): void => {
         status = headers["grpc-status"] ?? status;
         text = headers["grpc-message"] ?? text;
       };
-      stream.on("response", note);
-      stream.on("trailers", note);
+      stream.on("response", readStatus);
+      stream.on("trailers", readStatus);
       stream.on("error", reject);
       stream.on("end", () => {
         if (String(status) === "0") resolve();
@@ -64,7 +64,7 @@ export class GrpcSpanExporter implements SpanExporter {
       // Every stream emits "close" in the end, so no export stays unsettled.
       stream.on("close", () => reject(new Error("the collector closed the stream unanswered")));
       stream.resume();
-      stream.end(frame);
+      stream.end(body);
     });
   }
 
@@ -81,9 +81,9 @@ export class GrpcSpanExporter implements SpanExporter {
   }
 }
 
-function framed(message: Uint8Array): Uint8Array {
-  const frame = Buffer.alloc(frameHeadBytes + message.length);
-  frame.writeUInt32BE(message.length, 1);
-  frame.set(message, frameHeadBytes);
-  return frame;
+function withLengthPrefix(message: Uint8Array): Uint8Array {
+  const body = Buffer.alloc(prefixBytes + message.length);
+  body.writeUInt32BE(message.length, 1);
+  body.set(message, prefixBytes);
+  return body;
 }

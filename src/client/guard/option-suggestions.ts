@@ -1,8 +1,8 @@
-/** Which option somebody may have meant who wrote an unknown one. */
+/** Suggests the known option that an unknown one was probably meant to be. */
 import { nearest } from "../../api/nearest.ts";
 
-/** What other libraries, and our own wire, call an option; as {@link stem} leaves them. */
-const otherNames: Readonly<Record<string, string>> = {
+/** What other libraries and lockd's protocol call each option, normalised by {@link stem}. */
+const synonyms: Readonly<Record<string, string>> = {
   waitMs: "block timeout acquiretimeout maxwait nowait retry retries retrycount retrydelay",
   ttlMs: "duration expire expirein expires expiresin expiry lease leasetime locktimeout stale",
   key: "name resource resources",
@@ -25,8 +25,10 @@ const otherNames: Readonly<Record<string, string>> = {
   lql: "filter query where",
 };
 
-/** Of those, and of near spellings: what a program's own settings and records are often called. */
-export const everydayNames: ReadonlySet<string> = new Set([
+/**
+ * Names that are common in a program's own settings, and so cause a warning instead of an error.
+ */
+export const commonNames: ReadonlySet<string> = new Set([
   ...["after", "attempts", "dir", "directory", "duration", "expires", "host", "jobId", "lease"],
   ...[
     "limit",
@@ -50,10 +52,10 @@ function stem(name: string): string {
 }
 
 /** The `known` options that `name` looks meant for; none if it is just something else. */
-export function meantNames(name: string, known: readonly string[]): readonly string[] {
+export function suggestOptions(name: string, known: readonly string[]): readonly string[] {
   const word = stem(name);
   const alike = known.filter(
-    (option) => stem(option) === word || otherNames[option]?.split(" ").includes(word),
+    (option) => stem(option) === word || synonyms[option]?.split(" ").includes(word),
   );
   if (alike.length > 0) return alike;
   const spellings = known.map((option) => option.toLowerCase());
