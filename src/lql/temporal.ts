@@ -27,9 +27,9 @@ const hour = "(?:[01]\\d|2[0-3])";
 const day = "\\d{4}-(?:0[1-9]|1[0-2])-(?:0[1-9]|[12]\\d|3[01])";
 const time = `${hour}:[0-5]\\d(?::(?<second>[0-5]\\d)(?:[.,](?<fraction>\\d{1,30}))?)?`;
 const offset = `(?<sign>[+-])(?<hours>${hour})(?::?(?<minutes>[0-5]\\d))?`;
-/** Java and Go name the zone behind the offset, and Go adds its monotonic clock. */
-const remark = "\\[[\\w/+:-]{1,64}\\]| (?:[a-z]{3,6}|[+-]\\d{2,4})(?: m=[+-][\\d.]{1,30})?";
-const zone = `(?<zone> ?(?:UTC|GMT|(?:Z|(?:UTC|GMT)?${offset})(?:${remark})?))`;
+/** Java and Go print the zone's name after the offset, and Go adds its monotonic clock. */
+const zoneName = "\\[[\\w/+:-]{1,64}\\]| (?:[a-z]{3,6}|[+-]\\d{2,4})(?: m=[+-][\\d.]{1,30})?";
+const zone = `(?<zone> ?(?:UTC|GMT|(?:Z|(?:UTC|GMT)?${offset})(?:${zoneName})?))`;
 const literal = new RegExp(`^${day}(?:[T ]${time}${zone}?)?$`, "i");
 
 /**

@@ -298,7 +298,9 @@ export class JsonCompactor {
     else this.#state = this.#levels[length - 1] === true ? afterMember : afterElement;
   }
 
-  /** Such input would fail anyway, but with a reason that nobody can see in an editor. */
+  /**
+   * UTF-16 or a byte-order mark would fail anyway, but with an error that an editor does not show.
+   */
   #checkEncoding(first: Uint8Array): void {
     const encoding = encodingOf(first);
     if (encoding.unitBytes === 1 && encoding.markBytes === 0) return;

@@ -1,3 +1,4 @@
+/** Decodes the strings of a JSON document, and folds their case for comparisons. */
 const simpleEscapes: Readonly<Record<string, string>> = {
   b: "\b",
   f: "\f",

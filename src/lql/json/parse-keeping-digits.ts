@@ -2,11 +2,11 @@ import { failure } from "../../api/errors.ts";
 import { stringEnd } from "../../api/json-text.ts";
 import { canonicalNumber } from "../decimal.ts";
 
-/** Limit of numbers that are compared digit by digit: each is slow, and may grow to a kilobyte. */
-const delicateNumbersMax = 10_000;
+/** The limit on numbers that are kept digit by digit: each is slow, and may grow to a kilobyte. */
+const preciseNumbersMax = 10_000;
 
 /** Matches numbers that a double might not hold exactly. */
-const delicateNumber = /\d[eE]|\d[\d.]{15}/;
+const preciseNumber = /\d[eE]|\d[\d.]{15}/;
 
 /**
  * Like JSON.parse, but a number that would lose precision as a double becomes a string of its
@@ -22,13 +22,13 @@ export function parseKeepingDigits(text: string): unknown {
   for (let found = tokens.exec(text); found !== null; found = tokens.exec(text)) {
     const { 0: literal, index } = found;
     if (literal === '"') tokens.lastIndex = stringEnd(text, index);
-    if (!delicateNumber.test(literal)) continue;
+    if (!preciseNumber.test(literal)) continue;
     const printed = String(Number(literal));
     if (printed === literal) continue;
     count += 1;
-    if (count > delicateNumbersMax) {
+    if (count > preciseNumbersMax) {
       const what = "numbers with an exponent or with more digits than a double holds";
-      throw failure("invalid_selector", `a selector has at most ${delicateNumbersMax} ${what}`);
+      throw failure("invalid_selector", `a selector has at most ${preciseNumbersMax} ${what}`);
     }
     const exact = canonicalNumber(literal);
     if (exact === undefined || exact === canonicalNumber(printed)) continue;

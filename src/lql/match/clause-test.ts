@@ -1,3 +1,4 @@
+/** Compiles one clause of a selector into tests for each type of JSON value. */
 import {
   canonicalNumber,
   compareDecimals,

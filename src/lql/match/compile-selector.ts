@@ -1,10 +1,11 @@
-import { CutInput } from "../json/cut-input.ts";
+/** Compiles a selector into a matcher that tests documents without parsing them. */
+import { ChunkedInput } from "../json/chunked-input.ts";
 import { checkSelector } from "../selector/check-selector.ts";
 import type { CheckedSelector, Clause, Selector } from "../selector/selector.ts";
 import { compileClause } from "./clause-test.ts";
-import { Decision, DecisionTree } from "./decision.ts";
-import { DocumentScan, type ScanPlan } from "./document-scan.ts";
-import { PathTree, PlaceTable } from "./place.ts";
+import { Evaluation, SelectorTree } from "./evaluation.ts";
+import { DocumentScan, type ScanSetup } from "./document-scan.ts";
+import { PathTree, PathStateCache } from "./path-automaton.ts";
 
 /**
  * Longer numbers have no comparison text; longer strings are searched in chunks and equal nothing.
@@ -15,7 +16,7 @@ const longTokenBytesMin = 64 * 1024;
 /** Bytes that one character may take in a JSON string, with headroom for case folding. */
 const bytesPerCharacterMax = 8;
 
-/** Bytes of a step, times the tests that each value may have to pass. */
+/** The work between two yields to the event loop: bytes, times the tests for each value. */
 const stepWork = 1024 * 1024;
 
 /**
@@ -24,31 +25,31 @@ const stepWork = 1024 * 1024;
  * count.
  */
 export class Matcher {
-  /** Bytes of a document that take some milliseconds at worst; fewer for a large selector. */
+  /** How many bytes to match between two yields: a few milliseconds of work at worst. */
   readonly stepBytes: number;
   readonly #matchesAll: boolean;
-  readonly #plan: () => ScanPlan;
+  readonly #setup: () => ScanSetup;
   #scan: DocumentScan | undefined;
 
   constructor({ root }: CheckedSelector, nowMs: number) {
     this.#matchesAll = root.kind === "all";
-    const decisions = new DecisionTree(root);
+    const tree = new SelectorTree(root);
     const paths = new PathTree();
-    const constants = [...decisions.constants];
+    const constants = [...tree.constants];
     let textLengthMax = 0;
     let tests = 1;
-    for (const { node, clause } of decisions.clauses) {
+    for (const { node, clause } of tree.clauses) {
       textLengthMax = Math.max(textLengthMax, longestText(clause));
       tests += clause.kind === "contains" ? (clause.any?.length ?? 1) : 1;
       if (holdsOfObjects(clause)) constants.push(node);
       else paths.add(clause.path, { node, ...compileClause(clause, nowMs) });
     }
     this.stepBytes = Math.ceil(stepWork / tests);
-    const places = new PlaceTable(paths);
+    const pathStates = new PathStateCache(paths);
     const longTokenBytes = Math.max(longTokenBytesMin, textLengthMax * bytesPerCharacterMax);
-    this.#plan = () => ({
-      root: places.root,
-      decision: new Decision(decisions),
+    this.#setup = () => ({
+      root: pathStates.root,
+      evaluation: new Evaluation(tree),
       constants,
       longTokenBytes,
     });
@@ -56,7 +57,7 @@ export class Matcher {
 
   matches(bytes: Uint8Array): boolean {
     if (this.#matchesAll) return true;
-    this.#scan ??= new DocumentScan(this.#plan());
+    this.#scan ??= new DocumentScan(this.#setup());
     this.#scan.reset();
     this.#scan.run(bytes, true);
     return this.#scan.result();
@@ -64,7 +65,7 @@ export class Matcher {
 
   /** Starts matching one document that arrives in chunks; several may run at once. */
   start(): StreamedMatch {
-    return new StreamedMatch(this.#matchesAll ? undefined : new DocumentScan(this.#plan()));
+    return new StreamedMatch(this.#matchesAll ? undefined : new DocumentScan(this.#setup()));
   }
 }
 
@@ -118,7 +119,7 @@ export function matchSelector(
 /** Matches a document that arrives in chunks, in bounded memory. */
 export class StreamedMatch {
   readonly #scan: DocumentScan | undefined;
-  readonly #input = new CutInput((bytes) => this.#scan?.run(bytes, this.#isOver) ?? bytes.length);
+  readonly #input = new ChunkedInput((bytes) => this.#scan?.run(bytes, this.#isOver) ?? bytes.length);
   #isOver = false;
 
   /** @param scan undefined when everything matches */

@@ -24,9 +24,9 @@ import {
   ValueSkip,
 } from "../json/scan-json.ts";
 import { NumberValue, StringValue } from "./clause-test.ts";
-import type { Decision } from "./decision.ts";
+import type { Evaluation } from "./evaluation.ts";
 import { LongString } from "./long-string.ts";
-import type { Place } from "./place.ts";
+import type { PathState } from "./path-automaton.ts";
 
 /** Deepest level that is entered; deeper states cannot be stored. */
 const documentDepthMax = 10_000;
@@ -45,9 +45,9 @@ const inLongString = 8;
 const finished = 9;
 const broken = 10;
 
-export interface ScanPlan {
-  readonly root: Place;
-  readonly decision: Decision;
+export interface ScanSetup {
+  readonly root: PathState;
+  readonly evaluation: Evaluation;
   /** Nodes that are true of every object. */
   readonly constants: readonly number[];
   /** Longest token that is buffered whole. */
@@ -57,42 +57,42 @@ export interface ScanPlan {
 const noBytes = Buffer.alloc(0);
 
 export class DocumentScan {
-  readonly #plan: ScanPlan;
-  readonly #decision: Decision;
+  readonly #setup: ScanSetup;
+  readonly #evaluation: Evaluation;
   readonly #longTokenBytes: number;
   #bytes: Buffer = noBytes;
   #at = 0;
   #end = 0;
   #final = false;
   #state = expectRoot;
-  /** The place of the next value. */
-  #place: Place;
-  /** The open containers: their places, and the index of the next element; -1 for objects. */
-  readonly #places: Place[] = [];
+  /** The automaton's state for the next value. */
+  #pathState: PathState;
+  /** The open containers: their path states, and the index of the next element (-1 for objects). */
+  readonly #pathStates: PathState[] = [];
   readonly #indexes: number[] = [];
   readonly #skip = new ValueSkip();
   #long: LongString | undefined;
   #escaped = false;
 
-  constructor(plan: ScanPlan) {
-    this.#plan = plan;
-    this.#decision = plan.decision;
-    this.#longTokenBytes = plan.longTokenBytes;
-    this.#place = plan.root;
+  constructor(setup: ScanSetup) {
+    this.#setup = setup;
+    this.#evaluation = setup.evaluation;
+    this.#longTokenBytes = setup.longTokenBytes;
+    this.#pathState = setup.root;
   }
 
   reset(): void {
     this.#state = expectRoot;
     // Cheaper than setting the length, which also frees the arrays' memory.
-    while (this.#places.pop() !== undefined) this.#indexes.pop();
+    while (this.#pathStates.pop() !== undefined) this.#indexes.pop();
     this.#long = undefined;
     this.#escaped = false;
-    this.#decision.reset();
+    this.#evaluation.reset();
   }
 
   /** True once more input cannot change the answer. */
   get settled(): boolean {
-    return this.#decision.decided || this.#state >= finished;
+    return this.#evaluation.decided || this.#state >= finished;
   }
 
   /** Returns the number of bytes consumed; the caller passes the rest again with more input. */
@@ -112,7 +112,7 @@ export class DocumentScan {
 
   /** The result, after all input. Anything but a complete object is false, unless decided early. */
   result(): boolean {
-    if (this.#decision.decided || this.#state === finished) return this.#decision.resolve();
+    if (this.#evaluation.decided || this.#state === finished) return this.#evaluation.resolve();
     return false;
   }
 
@@ -134,7 +134,7 @@ export class DocumentScan {
       case inLongString:
         return this.#longString();
       default:
-        return this.#passOver();
+        return this.#skipOn();
     }
   }
 
@@ -155,9 +155,9 @@ export class DocumentScan {
     const byte = this.#token();
     if (byte === -1) return true;
     if (byte !== openBraceByte) return this.#break();
-    this.#place = this.#plan.root;
-    for (const node of this.#plan.constants) this.#decision.setTrue(node);
-    for (const test of this.#place.containers) this.#decision.setTrue(test.node);
+    this.#pathState = this.#setup.root;
+    for (const node of this.#setup.constants) this.#evaluation.setTrue(node);
+    for (const test of this.#pathState.containers) this.#evaluation.setTrue(test.node);
     return this.#open(true);
   }
 
@@ -168,19 +168,19 @@ export class DocumentScan {
     if (byte !== quoteByte) return this.#break();
     const from = this.#at + 1;
     const to = this.#stringEnd(from);
-    const parent = this.#places[this.#places.length - 1] as Place;
+    const parent = this.#pathStates[this.#pathStates.length - 1] as PathState;
     if (to >= this.#end) {
       if (this.#mayGrow(from)) return false;
       // This name is longer than any name in the selector.
-      this.#place = parent.otherMember();
+      this.#pathState = parent.otherMember();
       return this.#skipFrom(from, quoteByte, inSkippedName);
     }
     this.#at = to + 1;
     if (this.#escaped || parent.decodesNames) {
       const span = { from, to, escaped: this.#escaped };
-      this.#place = parent.member(decodeString(this.#bytes, span));
+      this.#pathState = parent.member(decodeString(this.#bytes, span));
     } else {
-      this.#place = parent.memberAt(this.#bytes, from, to);
+      this.#pathState = parent.memberAt(this.#bytes, from, to);
     }
     this.#state = expectColon;
     return this.#at < this.#end ? this.#colon() : true;
@@ -199,10 +199,10 @@ export class DocumentScan {
     const byte = this.#token();
     if (byte === -1) return true;
     if (byte === closeBracketByte) return this.#close();
-    const level = this.#places.length - 1;
+    const level = this.#pathStates.length - 1;
     const index = this.#indexes[level] as number;
     this.#indexes[level] = index + 1;
-    this.#place = (this.#places[level] as Place).element(index);
+    this.#pathState = (this.#pathStates[level] as PathState).element(index);
     this.#state = expectValue;
     return this.#value();
   }
@@ -236,7 +236,7 @@ export class DocumentScan {
   }
 
   #string(): boolean {
-    const { strings } = this.#place;
+    const { strings } = this.#pathState;
     const from = this.#at + 1;
     if (strings.length === 0) {
       const end = closingQuoteFrom(this.#bytes, from, this.#end);
@@ -247,15 +247,15 @@ export class DocumentScan {
     const to = this.#stringEnd(from);
     if (to >= this.#end && this.#mayGrow(from)) return false;
     if (to >= this.#end || to - from > this.#longTokenBytes) {
-      this.#long = new LongString(strings, this.#decision);
+      this.#long = new LongString(strings, this.#evaluation);
       this.#at = from;
       this.#state = inLongString;
       return true;
     }
     const value = new StringValue(this.#bytes, { from, to, escaped: this.#escaped });
     for (const test of strings) {
-      if (this.#decision.isOpen(test.node) && test.string?.(value) === true) {
-        this.#decision.setTrue(test.node);
+      if (this.#evaluation.isOpen(test.node) && test.string?.(value) === true) {
+        this.#evaluation.setTrue(test.node);
       }
     }
     this.#at = to + 1;
@@ -279,16 +279,16 @@ export class DocumentScan {
   }
 
   #container(isObject: boolean): boolean {
-    const place = this.#place;
-    for (const test of place.containers) this.#decision.setTrue(test.node);
-    const enters = isObject ? place.entersObjects : place.entersArrays;
-    if (enters && this.#places.length < documentDepthMax) return this.#open(isObject);
+    const pathState = this.#pathState;
+    for (const test of pathState.containers) this.#evaluation.setTrue(test.node);
+    const enters = isObject ? pathState.entersObjects : pathState.entersArrays;
+    if (enters && this.#pathStates.length < documentDepthMax) return this.#open(isObject);
     return this.#skipFrom(this.#at + 1, openBraceByte);
   }
 
   #open(isObject: boolean): true {
     this.#at += 1;
-    this.#places.push(this.#place);
+    this.#pathStates.push(this.#pathState);
     this.#indexes.push(isObject ? -1 : 0);
     this.#state = isObject ? expectMember : expectElement;
     return true;
@@ -296,13 +296,13 @@ export class DocumentScan {
 
   #close(): boolean {
     this.#at += 1;
-    this.#places.pop();
+    this.#pathStates.pop();
     this.#indexes.pop();
     return this.#endValue();
   }
 
   #endValue(): boolean {
-    this.#state = this.#places.length === 0 ? finished : afterValue;
+    this.#state = this.#pathStates.length === 0 ? finished : afterValue;
     return this.#state === afterValue && this.#at < this.#end ? this.#afterValue() : true;
   }
 
@@ -330,7 +330,7 @@ export class DocumentScan {
   }
 
   #test(byte: number, from: number, to: number): void {
-    const { numbers, booleans, nulls } = this.#place;
+    const { numbers, booleans, nulls } = this.#pathState;
     if (byte === 0x74 || byte === 0x66) {
       for (const test of booleans) this.#settle(test.node, test.boolean?.(byte === 0x74));
     } else if (byte === 0x6e) {
@@ -343,7 +343,7 @@ export class DocumentScan {
   }
 
   #settle(node: number, holds: boolean | undefined): void {
-    if (holds === true && this.#decision.isOpen(node)) this.#decision.setTrue(node);
+    if (holds === true && this.#evaluation.isOpen(node)) this.#evaluation.setTrue(node);
   }
 
   /** Skips the rest of a value or name whose first byte was `first`. */
@@ -351,11 +351,11 @@ export class DocumentScan {
     this.#at = at;
     this.#state = state;
     this.#skip.start(first);
-    return this.#passOver();
+    return this.#skipOn();
   }
 
   /** Continues skipping, up to the end of the value or of the input. */
-  #passOver(): boolean {
+  #skipOn(): boolean {
     this.#at = this.#skip.run(this.#bytes, this.#at, this.#end);
     if (!this.#skip.done) return true;
     if (this.#state === inSkippedValue) return this.#endValue();

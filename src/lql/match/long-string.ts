@@ -1,13 +1,13 @@
 /** Searches a string that is too long to buffer, chunk by chunk. */
 import { foldCase } from "../json/decode-string.ts";
 import type { LongTest } from "./clause-test.ts";
-import type { Decision } from "./decision.ts";
-import type { PlacedTest } from "./place.ts";
+import type { Evaluation } from "./evaluation.ts";
+import type { NodeTest } from "./path-automaton.ts";
 
 const highSurrogate = /[\uD800-\uDBFF]$/;
 
 export class LongString {
-  readonly #decision: Decision;
+  readonly #evaluation: Evaluation;
   readonly #searches: readonly { readonly node: number; readonly test: LongTest }[];
   readonly #overlap: number;
   readonly #folds: boolean;
@@ -18,10 +18,10 @@ export class LongString {
   #foldedTail = "";
   #started = false;
 
-  constructor(tests: readonly PlacedTest[], decision: Decision) {
-    this.#decision = decision;
+  constructor(tests: readonly NodeTest[], evaluation: Evaluation) {
+    this.#evaluation = evaluation;
     this.#searches = tests.flatMap(({ node, long }) =>
-      long !== undefined && decision.isOpen(node) ? [{ node, test: long }] : [],
+      long !== undefined && evaluation.isOpen(node) ? [{ node, test: long }] : [],
     );
     const needles = this.#searches.flatMap(({ test }) => test.needles);
     this.#overlap = needles.reduce((longest, { length }) => Math.max(longest, length), 1) - 1;
@@ -44,8 +44,8 @@ export class LongString {
     const plain = this.#tail + text;
     const folded = this.#folds ? this.#foldedTail + foldCase(text) : "";
     for (const { node, test } of this.#searches) {
-      if (this.#decision.isOpen(node) && this.#holds(test, test.ignoreCase ? folded : plain)) {
-        this.#decision.setTrue(node);
+      if (this.#evaluation.isOpen(node) && this.#holds(test, test.ignoreCase ? folded : plain)) {
+        this.#evaluation.setTrue(node);
       }
     }
     this.#started = true;

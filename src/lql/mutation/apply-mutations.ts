@@ -1,16 +1,17 @@
+/** Applies mutations to a document in memory or to a stream. */
 import { failure, LockdConfigError } from "../../api/errors.ts";
 import { compactJson, JsonCompactor, JsonSyntaxError } from "../json/compact.ts";
 import { fileString, type OpenFile } from "./file-value.ts";
 import type { Mutation } from "./mutation.ts";
 import { type ArrayLengths, MutationPass } from "./mutation-pass.ts";
-import { MutationPlan } from "./mutation-plan.ts";
+import { CompiledMutations } from "./compile-mutations.ts";
 import type { OutputPart } from "./pass-output.ts";
 
 /** Largest document that is mutated synchronously, without yielding. */
 export const oneGoBytesMax = 64 * 1024;
 
 /** Most bytes buffered when a stream must be read twice but cannot be reopened. */
-const heldStreamBytesMax = 64 * 1024 * 1024;
+const bufferedStreamBytesMax = 64 * 1024 * 1024;
 
 /**
  * A document as bytes, as a stream, or as a function that opens a stream and may be called twice.
@@ -57,17 +58,17 @@ export async function* applyMutations(
     yield applyToBytes(source, mutations, options);
     return;
   }
-  const plan = new MutationPlan(mutations);
-  const open = await reopenable(source, plan.measures);
+  const compiled = new CompiledMutations(mutations);
+  const open = await reopenable(source, compiled.measures);
   const isCompact = options.compact === true;
   let lengths = noLengths;
-  if (plan.measures) {
-    const measuring = new MutationPass(plan);
+  if (compiled.measures) {
+    const measuring = new MutationPass(compiled);
     for await (const chunk of compacted(await open(), isCompact)) measuring.push(chunk);
     measuring.end();
     lengths = measuring.measured;
   }
-  const pass = new MutationPass(plan, lengths, options.bytesMax);
+  const pass = new MutationPass(compiled, lengths, options.bytesMax);
   for await (const chunk of compacted(await open(), isCompact)) {
     pass.push(chunk);
     yield* bytesOf(pass.take(), openFile);
@@ -85,16 +86,16 @@ export function applyToBytes(
   mutations: readonly Mutation[],
   options: Omit<ApplyOptions, "openFile"> = {},
 ): Uint8Array {
-  const plan = new MutationPlan(mutations);
+  const compiled = new CompiledMutations(mutations);
   const bytes =
     options.compact === true ? document : checked(() => compactJson(document, depthMax));
   let lengths = noLengths;
-  if (plan.measures) {
-    const measuring = new MutationPass(plan);
+  if (compiled.measures) {
+    const measuring = new MutationPass(compiled);
     measuring.push(bytes);
     lengths = measuring.measured;
   }
-  const pass = new MutationPass(plan, lengths, options.bytesMax);
+  const pass = new MutationPass(compiled, lengths, options.bytesMax);
   pass.push(bytes);
   pass.end();
   const parts = pass.take().map((part) => {
@@ -107,7 +108,7 @@ export function applyToBytes(
 
 /** True when the mutations may need a first pass over the document to measure its arrays. */
 export function readsTwice(mutations: readonly Mutation[]): boolean {
-  return new MutationPlan(mutations).measures;
+  return new CompiledMutations(mutations).measures;
 }
 
 async function reopenable(
@@ -117,16 +118,16 @@ async function reopenable(
   if (typeof source === "function") return source;
   if (source instanceof Uint8Array) return () => slices(source);
   if (!opensTwice) return () => source;
-  const held = await heldStream(source);
+  const held = await bufferStream(source);
   return () => slices(held);
 }
 
-async function heldStream(source: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
+async function bufferStream(source: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
   const chunks: Uint8Array[] = [];
   let bytes = 0;
   for await (const chunk of source) {
     bytes += chunk.length;
-    if (bytes > heldStreamBytesMax) {
+    if (bytes > bufferedStreamBytesMax) {
       const message = "such a large document must be given as a function that opens its stream";
       throw new LockdConfigError("invalid_option", message);
     }

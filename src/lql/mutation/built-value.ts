@@ -14,14 +14,14 @@ export interface FileValue {
 }
 
 /** A JSON scalar as text, a file to be read later, or an object. Mutations never create arrays. */
-export type Built = string | FileValue | Map<string, Built>;
+export type BuiltValue = string | FileValue | Map<string, BuiltValue>;
 
 /** Placeholder for a string, literal or container of the document whose content is irrelevant. */
 export const opaqueScalar = "";
 
-export interface Outcome {
+export interface EditResult {
   /** undefined: no such value. */
-  readonly value: Built | undefined;
+  readonly value: BuiltValue | undefined;
   /** True if the value was removed on the way; a member that is set again moves to the end. */
   readonly moved: boolean;
 }
@@ -32,13 +32,13 @@ export interface Outcome {
  */
 export function replay(
   cursors: readonly Cursor[],
-  start: Built | undefined,
+  start: BuiltValue | undefined,
   isElement = false,
-): Outcome {
+): EditResult {
   let value = start;
   let moved = false;
   for (const { edit, positions } of byEdit(cursors)) {
-    value = changed(edit, positions, value);
+    value = applyEdit(edit, positions, value);
     if (value === undefined && isElement) value = "null";
     if (value === undefined && start !== undefined) moved = true;
   }
@@ -49,12 +49,12 @@ export function replay(
 export function createdMembers(
   cursors: readonly Cursor[],
   kept: ReadonlySet<string>,
-): Map<string, Built> {
-  const members = new Map<string, Built>();
+): Map<string, BuiltValue> {
+  const members = new Map<string, BuiltValue>();
   for (const { edit, positions } of byEdit(cursors)) {
     const segment = edit.path[positions[0] ?? 0];
     const isKept = edit.literal && segment?.kind === "name" && kept.has(segment.name);
-    if (!isKept) changed(edit, positions, members);
+    if (!isKept) applyEdit(edit, positions, members);
   }
   return members;
 }
@@ -68,18 +68,18 @@ function* byEdit(cursors: readonly Cursor[]): Generator<{ edit: Edit; positions:
   }
 }
 
-function changed(
+function applyEdit(
   edit: Edit,
   positions: readonly number[],
-  value: Built | undefined,
-): Built | undefined {
-  if (positions.includes(edit.path.length)) return changedHere(edit, value);
+  value: BuiltValue | undefined,
+): BuiltValue | undefined {
+  if (positions.includes(edit.path.length)) return applyHere(edit, value);
   return edit.literal
-    ? changedBelow(edit, positions[0] ?? 0, value)
-    : changedWhereFound(edit, positions, value);
+    ? applyBelow(edit, positions[0] ?? 0, value)
+    : applyToMatches(edit, positions, value);
 }
 
-function changedHere(edit: Edit, value: Built | undefined): Built | undefined {
+function applyHere(edit: Edit, value: BuiltValue | undefined): BuiltValue | undefined {
   const { mutation, literal } = edit;
   // A path with wildcards only changes existing values; it creates none.
   if (value === undefined && !literal) return undefined;
@@ -95,7 +95,7 @@ function changedHere(edit: Edit, value: Built | undefined): Built | undefined {
   }
 }
 
-function numberOf(edit: Edit, value: Built | undefined): string {
+function numberOf(edit: Edit, value: BuiltValue | undefined): string {
   if (value === undefined) return "0";
   if (typeof value === "string" && /^[-\d]/.test(value)) return value;
   throw notANumber(edit);
@@ -109,31 +109,31 @@ export function notANumber(edit: Edit): Error {
   );
 }
 
-function changedBelow(edit: Edit, at: number, value: Built | undefined): Built | undefined {
+function applyBelow(edit: Edit, at: number, value: BuiltValue | undefined): BuiltValue | undefined {
   const segment = edit.path[at];
   const isObject = value instanceof Map;
   if (segment?.kind !== "name") return value;
   if (edit.mutation.kind === "remove" && !isObject) return value;
-  const members = isObject ? value : new Map<string, Built>();
+  const members = isObject ? value : new Map<string, BuiltValue>();
   const before = members.get(segment.name);
-  put(members, segment.name, changed(edit, [at + 1], before));
+  put(members, segment.name, applyEdit(edit, [at + 1], before));
   return members;
 }
 
-function changedWhereFound(
+function applyToMatches(
   edit: Edit,
   positions: readonly number[],
-  value: Built | undefined,
-): Built | undefined {
+  value: BuiltValue | undefined,
+): BuiltValue | undefined {
   if (!(value instanceof Map)) return value;
   for (const [name, member] of [...value]) {
     const below = memberSteps(edit, positions, name);
-    if (below.length > 0) put(value, name, changed(edit, below, member));
+    if (below.length > 0) put(value, name, applyEdit(edit, below, member));
   }
   return value;
 }
 
-function put(members: Map<string, Built>, name: string, value: Built | undefined): void {
+function put(members: Map<string, BuiltValue>, name: string, value: BuiltValue | undefined): void {
   if (value === undefined) members.delete(name);
   else members.set(name, value);
 }
@@ -175,11 +175,11 @@ function overflow(current: string, delta: string): Error {
   return failure("invalid_body", `${sum} is out of range for an increment`);
 }
 
-/** A mutation in a plan. */
+/** A compiled mutation. */
 export interface Edit {
   readonly mutation: Mutation;
   readonly path: Path;
-  /** Place in the order of application. */
+  /** Its position in the order of application. */
   readonly order: number;
   /** True if the path has no wildcards: it names one value and creates it when missing. */
   readonly literal: boolean;

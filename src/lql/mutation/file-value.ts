@@ -15,7 +15,7 @@ export type OpenFile = (file: string) => AsyncIterable<Uint8Array>;
 const quoteMark = Buffer.from('"');
 const utf8Mark = Buffer.from("\ufeff");
 
-/** The bytes of one JSON string. @throws invalid_document for a text file that is none */
+/** Streams a file as one JSON string. @throws invalid_document if a text file is not text */
 export async function* fileString(value: FileValue, open: OpenFile): AsyncGenerator<Uint8Array> {
   const asText = value.mode === "text" || (value.mode === "auto" && (await isText(value, open)));
   yield quoteMark;
@@ -24,8 +24,9 @@ export async function* fileString(value: FileValue, open: OpenFile): AsyncGenera
 }
 
 /**
- * Any text may be in the file, so only a mark tells UTF-16 or UTF-32 from other data with zero
- * bytes. `onEncoding` is called before the first piece. @throws NotText
+ * Reads a file as text. Its content is arbitrary, so only a byte-order mark distinguishes UTF-16 or
+ * UTF-32 from binary data with zero bytes. `onEncoding` is called before the first chunk.
+ * @throws NotText
  */
 function textOf(file: string, open: OpenFile, onEncoding?: (found: Encoding) => void) {
   async function* marked(): AsyncGenerator<Uint8Array> {
@@ -42,7 +43,9 @@ function textOf(file: string, open: OpenFile, onEncoding?: (found: Encoding) => 
   return readTextChunks(marked(), file);
 }
 
-/** Sound samples may begin like a mark; text has some ASCII, and no odd control characters. */
+/**
+ * Audio samples can begin like a byte-order mark. Real text has some ASCII and few control codes.
+ */
 async function isText({ file }: FileValue, open: OpenFile): Promise<boolean> {
   let isWide = false;
   let hasAscii = false;

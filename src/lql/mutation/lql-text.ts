@@ -15,7 +15,7 @@ export function syntaxError(piece: Piece, problem: string, rightForm: string): L
   return new LqlSyntaxError(message, { position: piece.at });
 }
 
-/** Expressions per request, counting each item of a block; the plan is held in memory. */
+/** Expressions per request, counting each item of a block. All are held in memory. */
 export const mutationsMax = 10_000;
 
 /** Separators in one list, where blank expressions are allowed. */
@@ -36,7 +36,9 @@ export function after({ text, at }: Piece, from: number): Piece {
   return { text: text.slice(from), at: at + from };
 }
 
-/** 1 for the codes of the characters that a walk looks at; a value may be megabytes of others. */
+/**
+ * 1 for each character that matters to the syntax. A value may be megabytes of other characters.
+ */
 const significant = Uint8Array.from({ length: 128 }, (_, code) =>
   Number(`"'{}=,\n`.includes(String.fromCharCode(code))),
 );
@@ -120,7 +122,7 @@ export function unquoted(text: string): string | undefined {
   const quote = text[0];
   if (quote !== '"' && quote !== "'") return undefined;
   if (closingQuote(text, 0) !== text.length - 1) return undefined;
-  // In slices that end between escapes: all at once, millions of escapes take gigabytes.
+  // Decode in slices that end between escapes: millions of escapes at once would take gigabytes.
   return text
     .slice(1, -1)
     .replace(/(?:\\.|[^\\]+){1,1000}/gs, (slice) => slice.replace(/\\(["'\\])/g, "$1"));

@@ -4,12 +4,12 @@
  * that lead to a target, one member name, and numbers being incremented.
  *
  * Each mutation must see the results of earlier ones, although the document is read only once. So
- * every value gets the list of all edits that affect it (`PlanState`). From the first edit that
+ * every value gets the list of all edits that affect it (`EditState`). From the first edit that
  * replaces or removes the value, the result no longer depends on the document and is computed in
  * memory (`built-value.ts`). Edits before that one matter only for the errors they may raise.
  */
 import { failure } from "../../api/errors.ts";
-import { CutInput } from "../json/cut-input.ts";
+import { ChunkedInput } from "../json/chunked-input.ts";
 import { decodeString } from "../json/decode-string.ts";
 import {
   closeBracketByte as closeArray,
@@ -23,12 +23,12 @@ import {
   scalarEndFrom,
   ValueSkip,
 } from "../json/scan-json.ts";
-import { type Built, createdMembers, notANumber, opaqueScalar, replay } from "./built-value.ts";
-import type { MutationPlan, PlanState } from "./mutation-plan.ts";
+import { type BuiltValue, createdMembers, notANumber, opaqueScalar, replay } from "./built-value.ts";
+import type { CompiledMutations, EditState } from "./compile-mutations.ts";
 import { type OutputPart, PassOutput } from "./pass-output.ts";
 
 /** Longest number, in characters, that can be incremented. */
-const steppedNumberLengthMax = 1_000;
+const incrementedLengthMax = 1_000;
 
 /** Most arrays that a measuring pass records; only duplicate members can produce so many. */
 const measuredArraysMax = 100_000;
@@ -37,11 +37,11 @@ const measuredArraysMax = 100_000;
 type Mode = "start" | "first" | "next" | "longName" | "colon" | "value" | "skip" | "done";
 
 /** Returned by a step whose token continues in the next chunk. */
-const isCut = -1;
+const needsMoreInput = -1;
 
-interface Frame {
+interface OpenContainer {
   readonly isObject: boolean;
-  readonly state: PlanState;
+  readonly state: EditState;
   /** Document offset of the opening bracket. */
   readonly offset: number;
   /** Members that a mutation names and that exist and keep their position. */
@@ -55,30 +55,30 @@ export type ArrayLengths = ReadonlyMap<number, number>;
 
 export class MutationPass {
   readonly measured = new Map<number, number>();
-  readonly #plan: MutationPlan;
+  readonly #compiled: CompiledMutations;
   readonly #lengths: ArrayLengths | undefined;
-  readonly #input = new CutInput((bytes) => this.#read(bytes));
+  readonly #input = new ChunkedInput((bytes) => this.#read(bytes));
   readonly #out: PassOutput;
   readonly #skipper = new ValueSkip();
-  readonly #frames: Frame[] = [];
+  readonly #containers: OpenContainer[] = [];
   #mode: Mode = "start";
   /** State of the value that comes next. */
-  #state: PlanState;
+  #state: EditState;
   #chunk: Buffer = Buffer.alloc(0);
   /** Bytes of the chunks before the current one. */
   #before = 0;
   /** Start of what is to be copied from the current chunk. */
   #runStart = 0;
   /** Depth of the value whose bytes are being dropped; undefined while bytes are copied. */
-  #mutedAt: number | undefined;
+  #droppingAt: number | undefined;
 
   /** `lengths` comes from a measuring pass; without it, this is the measuring pass. */
-  constructor(plan: MutationPlan, lengths?: ArrayLengths, bytesMax = Number.POSITIVE_INFINITY) {
-    this.#plan = plan;
+  constructor(compiled: CompiledMutations, lengths?: ArrayLengths, bytesMax = Number.POSITIVE_INFINITY) {
+    this.#compiled = compiled;
     this.#out = new PassOutput(bytesMax);
-    this.#state = plan.root;
+    this.#state = compiled.root;
     this.#lengths = lengths;
-    if (lengths === undefined) this.#mutedAt = -1;
+    if (lengths === undefined) this.#droppingAt = -1;
   }
 
   /** @throws invalid_body if the document is not an object or an increment hits a non-number */
@@ -102,7 +102,7 @@ export class MutationPass {
     let at = 0;
     while (at < bytes.length) {
       const next = this.#step(at);
-      if (next === isCut) break;
+      if (next === needsMoreInput) break;
       at = next;
     }
     this.#flush(at);
@@ -128,7 +128,7 @@ export class MutationPass {
         return this.#startValue(byte, at);
       case "start":
         if (byte !== openObject) throw failure("invalid_body", "the state is not a JSON object");
-        return this.#open(true, this.#plan.root, at);
+        return this.#open(true, this.#compiled.root, at);
       case "done":
         throw this.#broken(at, "has more than one value");
     }
@@ -136,63 +136,63 @@ export class MutationPass {
 
   // --- containers
 
-  #open(isObject: boolean, state: PlanState, at: number): number {
+  #open(isObject: boolean, state: EditState, at: number): number {
     const offset = this.#before + at;
-    this.#frames.push({ isObject, state, offset, kept: new Set(), count: 0 });
+    this.#containers.push({ isObject, state, offset, kept: new Set(), count: 0 });
     this.#mode = "first";
     return at + 1;
   }
 
   #between(byte: number, at: number): number {
-    const frame = this.#frames.at(-1) as Frame;
-    if (byte === (frame.isObject ? closeObject : closeArray)) return this.#close(frame, at);
+    const container = this.#containers.at(-1) as OpenContainer;
+    if (byte === (container.isObject ? closeObject : closeArray)) return this.#close(container, at);
     const isFirst = this.#mode === "first";
     if (!isFirst && byte !== comma) throw this.#broken(at, "is not JSON");
     const next = isFirst ? at : at + 1;
-    if (frame.isObject) return this.#member(frame, at, next);
-    this.#state = frame.state.element(frame.count);
-    frame.count += 1;
+    if (container.isObject) return this.#member(container, at, next);
+    this.#state = container.state.element(container.count);
+    container.count += 1;
     this.#mode = "value";
     return next;
   }
 
-  #close(frame: Frame, at: number): number {
-    if (frame.isObject && frame.state.makers.length > 0 && this.#lengths !== undefined) {
-      this.#append(frame, at);
+  #close(container: OpenContainer, at: number): number {
+    if (container.isObject && container.state.creators.length > 0 && this.#lengths !== undefined) {
+      this.#append(container, at);
     }
-    if (!frame.isObject && this.#lengths === undefined && frame.state.needsLength) {
+    if (!container.isObject && this.#lengths === undefined && container.state.needsLength) {
       if (this.measured.size >= measuredArraysMax) {
         throw failure("invalid_body", "the state has too many arrays in one place to measure");
       }
-      this.measured.set(frame.offset, frame.count);
+      this.measured.set(container.offset, container.count);
     }
-    this.#frames.pop();
+    this.#containers.pop();
     return this.#valueEnded(at + 1);
   }
 
   /** Appends new members after the existing ones. */
-  #append(frame: Frame, at: number): void {
-    this.#plan.spend(frame.state.cursors.length);
-    const members = createdMembers(frame.state.cursors, frame.kept);
-    if (members.size === 0 || this.#mutedAt !== undefined) return;
+  #append(container: OpenContainer, at: number): void {
+    this.#compiled.spend(container.state.cursors.length);
+    const members = createdMembers(container.state.cursors, container.kept);
+    if (members.size === 0 || this.#droppingAt !== undefined) return;
     this.#flush(at);
     for (const [name, value] of members) {
-      this.#out.text(`${frame.count > 0 ? "," : ""}${JSON.stringify(name)}:`);
+      this.#out.text(`${container.count > 0 ? "," : ""}${JSON.stringify(name)}:`);
       this.#out.value(value);
-      frame.count += 1;
+      container.count += 1;
     }
   }
 
   // --- members
 
   /** Keeps or drops a member, by its name. `from` includes the preceding comma, if any. */
-  #member(frame: Frame, from: number, nameFrom: number): number {
+  #member(container: OpenContainer, from: number, nameFrom: number): number {
     const chunk = this.#chunk;
     const nameEnd = closingQuoteFrom(chunk, nameFrom + 1, chunk.length);
-    const isLong = nameEnd - nameFrom > this.#plan.nameBytesMax;
-    if (nameEnd >= chunk.length && !isLong) return isCut;
+    const isLong = nameEnd - nameFrom > this.#compiled.nameBytesMax;
+    if (nameEnd >= chunk.length && !isLong) return needsMoreInput;
     if (chunk[nameFrom] !== quote) throw this.#broken(nameFrom, "is not JSON");
-    const { state } = frame;
+    const { state } = container;
     if (isLong) {
       this.#state = state.otherMember();
       this.#skipper.start(quote);
@@ -201,22 +201,22 @@ export class MutationPass {
       const name = decodeString(chunk, { from: nameFrom + 1, to: nameEnd, escaped: true });
       this.#state = state.member(name);
       this.#mode = "colon";
-      if (this.#staysInPlace() && state.names(name)) frame.kept.add(name);
+      if (this.#staysInPlace() && state.names(name)) container.kept.add(name);
     }
-    if (this.#staysInPlace()) this.#keepMember(frame, from);
-    else this.#mute(from);
+    if (this.#staysInPlace()) this.#keepMember(container, from);
+    else this.#drop(from);
     return isLong ? nameFrom + 1 : nameEnd + 1;
   }
 
   #staysInPlace(): boolean {
-    if (this.#state.taken === undefined) return true;
-    const { value, moved } = this.#state.outcome(false);
+    if (this.#state.replacedAt === undefined) return true;
+    const { value, moved } = this.#state.result(false);
     return value !== undefined && !moved;
   }
 
-  #keepMember(frame: Frame, from: number): void {
-    frame.count += 1;
-    if (frame.count > 1 || this.#mutedAt !== undefined || this.#chunk[from] !== comma) return;
+  #keepMember(container: OpenContainer, from: number): void {
+    container.count += 1;
+    if (container.count > 1 || this.#droppingAt !== undefined || this.#chunk[from] !== comma) return;
     // All earlier members were removed, so drop the leading comma.
     this.#flush(from);
     this.#runStart = from + 1;
@@ -233,52 +233,52 @@ export class MutationPass {
   #startValue(byte: number, at: number): number {
     const state = this.#state;
     if (state.isEmpty) return this.#skip(at);
-    if (state.taken !== undefined) {
-      const isElement = this.#frames.at(-1)?.isObject === false;
-      this.#replace(state.outcome(isElement).value, at);
-      return this.#inspect(state.upTo(state.taken), byte, at);
+    if (state.replacedAt !== undefined) {
+      const isElement = this.#containers.at(-1)?.isObject === false;
+      this.#replace(state.result(isElement).value, at);
+      return this.#inspect(state.upTo(state.replacedAt), byte, at);
     }
     return this.#changeInside(state, byte, at);
   }
 
   /** Walks a value that is being replaced, only to raise the errors of earlier increments. */
-  #inspect(state: PlanState, byte: number, at: number): number {
+  #inspect(state: EditState, byte: number, at: number): number {
     return state.hasAdd ? this.#changeInside(state, byte, at) : this.#skip(at);
   }
 
-  #changeInside(state: PlanState, byte: number, at: number): number {
+  #changeInside(state: EditState, byte: number, at: number): number {
     const isMeasuring = this.#lengths === undefined;
     const isContainer = byte === openObject || byte === openArray;
     if (isContainer && !isMeasuring && state.addHere !== undefined) throw notANumber(state.addHere);
     if (byte === openObject) return this.#open(true, state, at);
     if (byte === openArray) {
-      const turning = isMeasuring ? undefined : this.#turning(state, at);
-      if (turning === undefined) return this.#open(false, state, at);
-      this.#plan.spend(state.cursors.length);
-      this.#replace(state.turned(turning), at);
-      return this.#inspect(state.upTo(turning), byte, at);
+      const conversionCursor = isMeasuring ? undefined : this.#conversionCursor(state, at);
+      if (conversionCursor === undefined) return this.#open(false, state, at);
+      this.#compiled.spend(state.cursors.length);
+      this.#replace(state.convertedValue(conversionCursor), at);
+      return this.#inspect(state.upTo(conversionCursor), byte, at);
     }
-    if (isMeasuring || (state.makers.length === 0 && state.addHere === undefined)) {
+    if (isMeasuring || (state.creators.length === 0 && state.addHere === undefined)) {
       return this.#skip(at);
     }
     if (byte === 0x2d || (byte >= 0x30 && byte <= 0x39)) return this.#number(state, at);
-    this.#plan.spend(state.cursors.length);
+    this.#compiled.spend(state.cursors.length);
     this.#replace(replay(state.cursors, opaqueScalar).value, at);
     return this.#skip(at);
   }
 
-  #turning(state: PlanState, at: number): number | undefined {
-    if (state.makers.length === 0) return undefined;
+  #conversionCursor(state: EditState, at: number): number | undefined {
+    if (state.creators.length === 0) return undefined;
     const length = state.needsLength ? this.#lengths?.get(this.#before + at) : 0;
-    return state.turning(length ?? 0);
+    return state.conversionCursor(length ?? 0);
   }
 
-  #number(state: PlanState, at: number): number {
+  #number(state: EditState, at: number): number {
     const end = scalarEndFrom(this.#chunk, at, this.#chunk.length);
-    if (end - at > steppedNumberLengthMax) {
-      throw failure("invalid_body", `a number of more than ${steppedNumberLengthMax} characters`);
+    if (end - at > incrementedLengthMax) {
+      throw failure("invalid_body", `a number of more than ${incrementedLengthMax} characters`);
     }
-    if (end === this.#chunk.length) return isCut;
+    if (end === this.#chunk.length) return needsMoreInput;
     this.#replace(replay(state.cursors, this.#chunk.toString("latin1", at, end)).value, at);
     return this.#valueEnded(end);
   }
@@ -300,33 +300,33 @@ export class MutationPass {
   }
 
   #valueEnded(at: number): number {
-    if (this.#mutedAt === this.#frames.length) {
-      this.#mutedAt = undefined;
+    if (this.#droppingAt === this.#containers.length) {
+      this.#droppingAt = undefined;
       this.#runStart = at;
     }
-    this.#mode = this.#frames.length === 0 ? "done" : "next";
+    this.#mode = this.#containers.length === 0 ? "done" : "next";
     return at;
   }
 
   // --- output
 
   /** Writes `value` instead of the value that begins at `at`; nothing while muted. */
-  #replace(value: Built | undefined, at: number): void {
-    if (this.#mutedAt !== undefined) return;
-    this.#mute(at);
+  #replace(value: BuiltValue | undefined, at: number): void {
+    if (this.#droppingAt !== undefined) return;
+    this.#drop(at);
     if (value !== undefined) this.#out.value(value);
   }
 
   /** Leaves out the bytes of the value that begins at `at`. */
-  #mute(at: number): void {
-    if (this.#mutedAt !== undefined) return;
+  #drop(at: number): void {
+    if (this.#droppingAt !== undefined) return;
     this.#flush(at);
-    this.#mutedAt = this.#frames.length;
+    this.#droppingAt = this.#containers.length;
   }
 
   /** Copies the input between the last change and `to`. */
   #flush(to: number): void {
-    if (this.#mutedAt === undefined) this.#out.copy(this.#chunk, this.#runStart, to);
+    if (this.#droppingAt === undefined) this.#out.copy(this.#chunk, this.#runStart, to);
     this.#runStart = to;
   }
 

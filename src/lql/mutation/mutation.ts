@@ -20,7 +20,7 @@ export type Mutation =
     };
 
 /** True when the mutations include an increment, and so are not idempotent. */
-export function hasStep(mutations: readonly Mutation[]): boolean {
+export function hasIncrement(mutations: readonly Mutation[]): boolean {
   return mutations.some(({ kind }) => kind === "add");
 }
 

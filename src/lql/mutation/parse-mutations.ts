@@ -1,3 +1,4 @@
+/** The parser of mutation expressions. */
 import { LqlSyntaxError } from "../../api/errors.ts";
 import { hasWildcard, type Path, parsePath, pathRule } from "../path.ts";
 import { hasZone, parseTemporal } from "../temporal.ts";
@@ -31,7 +32,7 @@ export const wildcardSegmentsMax = 500;
 /** Nesting depth of blocks; each level rescans its text. */
 export const blockDepthMax = 100;
 
-/** Characters that are rescanned so: those of all blocks inside blocks, once for each level. */
+/** The limit on rescanned characters: those of all nested blocks, once for each level. */
 const nestedBlockLengthMax = 16 * 1024 * 1024;
 
 export interface ParseMutationsOptions {

@@ -1,5 +1,5 @@
 import { failure } from "../../api/errors.ts";
-import type { Built, FileValue } from "./built-value.ts";
+import type { BuiltValue, FileValue } from "./built-value.ts";
 
 /** Runs up to this size are copied into a shared block; longer ones are emitted without copying. */
 const gatheredBytesMax = 4 * 1024;
@@ -59,7 +59,7 @@ export class PassOutput {
   }
 
   /** Appends a value as compact JSON. */
-  value(value: Built): void {
+  value(value: BuiltValue): void {
     if (typeof value === "string") this.text(value);
     else if (!(value instanceof Map)) {
       this.#cut();

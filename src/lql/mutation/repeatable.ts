@@ -1,5 +1,5 @@
 import type { MutateRequest } from "../../api/lockd.ts";
-import { hasStep } from "./mutation.ts";
+import { hasIncrement } from "./mutation.ts";
 import { parseMutations } from "./parse-mutations.ts";
 
 /**
@@ -12,7 +12,7 @@ export function isRepeatableMutate(request: MutateRequest): boolean {
   if (release !== undefined) return false;
   if (`${ifVersion ?? ""}${ifStateEtag ?? ""}`.trim() !== "") return true;
   try {
-    return !hasStep(parseMutations(mutations, { now: new Date(), files: "allow" }));
+    return !hasIncrement(parseMutations(mutations, { now: new Date(), files: "allow" }));
   } catch {
     // The server should reject it too; in case it does not, never risk applying it twice.
     return false;

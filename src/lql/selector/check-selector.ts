@@ -1,3 +1,4 @@
+/** Validates the JSON form of a selector, and converts it to a tree. */
 import { failure } from "../../api/errors.ts";
 import { canonicalNumber, isJsonNumber } from "../decimal.ts";
 import { parsePath, pathRule } from "../path.ts";
@@ -5,7 +6,7 @@ import { parseTemporal, temporalMacro } from "../temporal.ts";
 import {
   type CheckedSelector,
   type Clause,
-  type ClausePlace,
+  type ClausePath,
   type Comparator,
   type DateComparator,
   type OrderOperator,
@@ -56,13 +57,13 @@ class SelectorCheck {
       } catch (error) {
         if (!(error instanceof SelectorFault)) throw error;
         const member = error.member === undefined ? term : `${term}.${error.member}`;
-        throw invalid(place(at, member), error.message);
+        throw invalid(location(at, member), error.message);
       }
     }
     const alternatives = this.#nodes("or", members.or, at, depth);
     // An `or` whose alternatives are all empty is ignored.
     if (alternatives.some(({ kind }) => kind !== "all")) nodes.push(group("or", alternatives));
-    const negated = this.node(members.not, place(at, "not"), depth + 1);
+    const negated = this.node(members.not, location(at, "not"), depth + 1);
     if (negated.kind !== "all") nodes.push({ kind: "not", node: negated });
     return group("and", nodes);
   }
@@ -75,8 +76,8 @@ class SelectorCheck {
 
   #nodes(link: "and" | "or", json: unknown, at: string, depth: number): SelectorNode[] {
     if (json === undefined) return [];
-    if (!Array.isArray(json)) throw invalid(place(at, link), "must be an array of selectors");
-    return json.map((item: unknown, i) => this.node(item, place(at, `${link}[${i}]`), depth + 1));
+    if (!Array.isArray(json)) throw invalid(location(at, link), "must be an array of selectors");
+    return json.map((item: unknown, i) => this.node(item, location(at, `${link}[${i}]`), depth + 1));
   }
 }
 
@@ -97,11 +98,11 @@ function group(kind: "and" | "or", parts: readonly SelectorNode[]): SelectorNode
 }
 
 /** A member's location may be a thousand levels deep; messages show only its end. */
-const placeLengthMax = 80;
+const locationLengthMax = 80;
 
-function place(at: string, member: string): string {
+function location(at: string, member: string): string {
   const whole = at === "" ? member : `${at}.${member}`;
-  return whole.length <= placeLengthMax ? whole : `...${whole.slice(-placeLengthMax)}`;
+  return whole.length <= locationLengthMax ? whole : `...${whole.slice(-locationLengthMax)}`;
 }
 
 function invalid(at: string, message: string): Error {
@@ -140,24 +141,24 @@ export function checkClause(term: TermName, json: unknown): Clause {
   for (const name of Object.keys(members)) {
     if (!membersOf[term].includes(name)) throw unknownMember(term, name);
   }
-  const place = checkField(term, members.field);
+  const location = checkField(term, members.field);
   switch (term) {
     case "eq":
-      if (place.path.length === 0) {
+      if (location.path.length === 0) {
         throw new SelectorFault("eq cannot compare the whole document; name a member", "field");
       }
-      return { kind: "eq", ...place, value: checkValue(members.value) };
+      return { kind: "eq", ...location, value: checkValue(members.value) };
     case "in":
-      return { kind: "in", ...place, any: checkList(term, members.any) };
+      return { kind: "in", ...location, any: checkList(term, members.any) };
     case "contains":
     case "icontains":
     case "prefix":
     case "iprefix":
-      return checkText(term, place, members);
+      return checkText(term, location, members);
     case "range":
-      return checkRange(place, members);
+      return checkRange(location, members);
     case "date":
-      return checkDate(place, members);
+      return checkDate(location, members);
   }
 }
 
@@ -171,7 +172,7 @@ function checkExists(json: unknown): Clause {
   return { kind: "exists", ...checkField("exists", json) };
 }
 
-function checkField(term: TermName, field: unknown): ClausePlace {
+function checkField(term: TermName, field: unknown): ClausePath {
   if (field === undefined || field === "") {
     throw new SelectorFault(`${term} needs a field: field=/path`, "field");
   }
@@ -221,7 +222,7 @@ export function listOfText(term: TermName, text: string): readonly string[] {
   throw new SelectorFault(`any of ${term} lists no value: any=a|b`, "any");
 }
 
-function checkText(term: TermName, place: ClausePlace, members: Members): Clause {
+function checkText(term: TermName, location: ClausePath, members: Members): Clause {
   const { value, any } = members;
   if (value !== undefined && any !== undefined) {
     throw new SelectorFault(`${term} takes value or any, not both`, "any");
@@ -229,7 +230,7 @@ function checkText(term: TermName, place: ClausePlace, members: Members): Clause
   const flag = checkFlag(members.ignoreCase);
   return {
     kind: term === "prefix" || term === "iprefix" ? "prefix" : "contains",
-    ...place,
+    ...location,
     ignoreCase: flag || term === "icontains" || term === "iprefix",
     value: checkValue(value),
     any: any === undefined ? undefined : checkList(term, any),
@@ -248,7 +249,7 @@ export function checkFlag(flag: unknown): boolean {
 
 const orderOperators: readonly OrderOperator[] = ["gte", "gt", "lte", "lt"];
 
-function checkRange(place: ClausePlace, members: Members): Clause {
+function checkRange(location: ClausePath, members: Members): Clause {
   const bounds: Comparator[] = [];
   let sort: "number" | "temporal" | undefined;
   for (const operator of orderOperators) {
@@ -265,7 +266,7 @@ function checkRange(place: ClausePlace, members: Members): Clause {
   if (sort === undefined) {
     throw new SelectorFault("range needs a bound: range{field=/n,gte=1,lt=10}");
   }
-  return { kind: "range", ...place, sort, bounds };
+  return { kind: "range", ...location, sort, bounds };
 }
 
 function boundText(operator: OrderOperator, bound: unknown): string {
@@ -283,7 +284,7 @@ function boundText(operator: OrderOperator, bound: unknown): string {
 
 const dateOperators = { after: "gt", before: "lt" } as const;
 
-function checkDate(place: ClausePlace, members: Members): Clause {
+function checkDate(location: ClausePath, members: Members): Clause {
   for (const [one, ...others] of exclusiveDateMembers) {
     for (const other of others) {
       if (members[one] !== undefined && members[other] !== undefined) {
@@ -301,7 +302,7 @@ function checkDate(place: ClausePlace, members: Members): Clause {
   if (comparators.length === 0) {
     throw new SelectorFault("date needs a comparator: date{field=/at,after=2025-03-01}");
   }
-  return { kind: "date", ...place, comparators };
+  return { kind: "date", ...location, comparators };
 }
 
 const exclusiveDateMembers: readonly (readonly [string, ...string[]])[] = [

@@ -1,3 +1,4 @@
+/** Builds a selector's JSON from clauses with addresses, such as `and.0.not.eq`. */
 import type { TermJson } from "./clause-text.ts";
 import {
   isTermName,
@@ -126,7 +127,7 @@ function sortedJson(json: TermJson): string {
 }
 
 /** A parsed clause and its address in the selector. */
-export interface PlacedClause {
+export interface AddressedClause {
   readonly address: ClauseAddress;
   readonly json: TermJson;
   /** For error messages: an offset in the text, or the index of a URL parameter. */
@@ -139,9 +140,9 @@ export interface PlacedClause {
  * @param fail adds the clause's location to a SelectorFault and throws
  */
 export function combineClauses(
-  clauses: readonly PlacedClause[],
+  clauses: readonly AddressedClause[],
   implied: "and" | "or",
-  fail: (fault: unknown, clause: PlacedClause) => never,
+  fail: (fault: unknown, clause: AddressedClause) => never,
 ): Selector {
   const root = new NodeDraft();
   for (const clause of clauses) {

@@ -1,3 +1,4 @@
+/** The parser of selector text. */
 import type { LqlSyntaxError } from "../../api/errors.ts";
 import { canonicalNumber } from "../decimal.ts";
 import { parseTemporal } from "../temporal.ts";
@@ -13,7 +14,7 @@ import {
 import {
   type ClauseAddress,
   combineClauses,
-  type PlacedClause,
+  type AddressedClause,
   readAddress,
 } from "./node-draft.ts";
 import {
@@ -61,7 +62,7 @@ function asSyntaxError(fault: unknown, at: number): LqlSyntaxError {
   throw fault;
 }
 
-function readExpression(expression: Expression): PlacedClause {
+function readExpression(expression: Expression): AddressedClause {
   const { text, at } = expression;
   if (text.startsWith("/")) return checked(readShorthand(text, at), noMembers);
   const address = readHead(expression);
@@ -93,7 +94,7 @@ function noClause(text: string, at: number): LqlSyntaxError {
 }
 
 /** Validates a clause as for the JSON form, but reports errors by position in the text. */
-function checked(clause: PlacedClause, memberAt: TermText["memberAt"]): PlacedClause {
+function checked(clause: AddressedClause, memberAt: TermText["memberAt"]): AddressedClause {
   try {
     checkClause(clause.address.term, clause.json);
     return clause;
@@ -115,7 +116,7 @@ const orders: Readonly<Record<string, OrderOperator>> = {
  * Parses a shorthand such as `/n>=10` that begins at offset `at`.
  * @throws LqlSyntaxError
  */
-function readShorthand(text: string, at: number): PlacedClause {
+function readShorthand(text: string, at: number): AddressedClause {
   const { operatorAt, operator } = findOperator(text, at);
   const field = text.slice(0, operatorAt).trim();
   if (/["'{}]/.test(field)) {

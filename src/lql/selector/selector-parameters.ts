@@ -2,7 +2,7 @@
 import { failure, LqlSyntaxError } from "../../api/errors.ts";
 import { checkClause } from "./check-selector.ts";
 import { addMember, type Literal, literalOf } from "./clause-text.ts";
-import { combineClauses, type PlacedClause, readAddress } from "./node-draft.ts";
+import { combineClauses, type AddressedClause, readAddress } from "./node-draft.ts";
 import { parseSelector } from "./parse-selector.ts";
 import {
   type Selector,
@@ -80,7 +80,7 @@ function addParameter(groups: Map<string, ParameterGroup>, name: string, value: 
   groups.set(head, group);
 }
 
-function readGroup({ name, head, braces, members }: ParameterGroup): Omit<PlacedClause, "at"> {
+function readGroup({ name, head, braces, members }: ParameterGroup): Omit<AddressedClause, "at"> {
   try {
     if (braces) return readBraces(head);
     const address = readAddress(head);
@@ -113,7 +113,7 @@ function literal(value: string): Literal {
 }
 
 /** Parses one clause in brace form with the text parser, keeping its address separate. */
-function readBraces(text: string): Omit<PlacedClause, "at"> {
+function readBraces(text: string): Omit<AddressedClause, "at"> {
   const open = text.indexOf("{");
   const address = readAddress(text.slice(0, open));
   const { [address.term]: json } = parseSelector(`${address.term}${text.slice(open)}`);

@@ -1,6 +1,6 @@
 /**
- * The two forms of a selector: {@link Selector}, the JSON sent over the wire, and {@link
- * SelectorNode}, the validated tree that the matcher and the index planner use.
+ * The two forms of a selector: {@link Selector}, the JSON of the protocol, and {@link
+ * SelectorNode}, the validated tree that the matcher and the query planner use.
  */
 import type { Path } from "../path.ts";
 
@@ -72,26 +72,26 @@ export type SelectorNode =
   | Clause;
 
 /** The path of a clause, both as written (trimmed) and parsed. */
-export interface ClausePlace {
+export interface ClausePath {
   readonly field: string;
   readonly path: Path;
 }
 
 export type Clause = EqClause | InClause | TextClause | RangeClause | DateClause | ExistsClause;
 
-export interface EqClause extends ClausePlace {
+export interface EqClause extends ClausePath {
   readonly kind: "eq";
-  /** Undefined = left out, which compares like the empty text. */
+  /** Undefined if it was left out, which compares like the empty text. */
   readonly value: string | undefined;
 }
 
-export interface InClause extends ClausePlace {
+export interface InClause extends ClausePath {
   readonly kind: "in";
   readonly any: readonly string[];
 }
 
 /** With neither `value` nor `any` it asserts that the path yields anything at all. */
-export interface TextClause extends ClausePlace {
+export interface TextClause extends ClausePath {
   readonly kind: "contains" | "prefix";
   readonly ignoreCase: boolean;
   /** "" asks for any string, number or boolean. */
@@ -106,7 +106,7 @@ export interface Comparator<Operator = OrderOperator> {
   readonly text: string;
 }
 
-interface RangeClause extends ClausePlace {
+interface RangeClause extends ClausePath {
   readonly kind: "range";
   /** The type that all bounds share. */
   readonly sort: "number" | "temporal";
@@ -115,12 +115,12 @@ interface RangeClause extends ClausePlace {
 
 export type DateComparator = Comparator<OrderOperator | "value" | "since">;
 
-export interface DateClause extends ClausePlace {
+export interface DateClause extends ClausePath {
   readonly kind: "date";
   readonly comparators: readonly DateComparator[];
 }
 
-interface ExistsClause extends ClausePlace {
+interface ExistsClause extends ClausePath {
   readonly kind: "exists";
 }
 

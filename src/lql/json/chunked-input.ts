@@ -2,10 +2,10 @@
  * Buffers chunked input for a reader that needs whole tokens: bytes that the reader does not
  * consume are prepended to the next chunk.
  */
-export class CutInput {
+export class ChunkedInput {
   readonly #read: (bytes: Uint8Array) => number;
   /** Copies, because the caller may reuse a chunk's memory. */
-  #kept: Uint8Array[] = [];
+  #buffered: Uint8Array[] = [];
   #length = 0;
   /** Bytes to buffer before the next read: twice the unconsumed rest, which keeps work linear. */
   #enough = 0;
@@ -15,15 +15,15 @@ export class CutInput {
     this.#read = read;
   }
 
-  push(piece: Uint8Array): void {
-    this.#length += piece.length;
+  push(chunk: Uint8Array): void {
+    this.#length += chunk.length;
     if (this.#length < this.#enough) {
-      this.#kept.push(Buffer.from(piece));
+      this.#buffered.push(Buffer.from(chunk));
       return;
     }
-    const whole = this.#kept.length === 0 ? piece : Buffer.concat([...this.#kept, piece]);
+    const whole = this.#buffered.length === 0 ? chunk : Buffer.concat([...this.#buffered, chunk]);
     const rest = whole.subarray(this.#read(whole));
-    this.#kept = rest.length === 0 ? [] : [Buffer.from(rest)];
+    this.#buffered = rest.length === 0 ? [] : [Buffer.from(rest)];
     this.#length = rest.length;
     this.#enough = 2 * rest.length;
   }

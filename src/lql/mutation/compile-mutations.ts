@@ -1,20 +1,21 @@
+/** Compiles mutations into an automaton whose states say which edits affect each value. */
 import { failure } from "../../api/errors.ts";
 import { hasWildcard, indexOfName, type Path, type PathSegment } from "../path.ts";
 import {
   addSteps,
-  type Built,
+  type BuiltValue,
   type Cursor,
   type Edit,
   elementSteps,
   memberSteps,
-  type Outcome,
+  type EditResult,
   opaqueScalar,
   replay,
 } from "./built-value.ts";
 import type { Mutation } from "./mutation.ts";
 
 /** Total cursors in cached states at which the cache is cleared. */
-const plannedCursorsMax = 100_000;
+const cachedCursorsMax = 100_000;
 
 /**
  * Work limit per document, in cursors derived. Ordinary paths need a few, whatever the document's
@@ -23,11 +24,11 @@ const plannedCursorsMax = 100_000;
 const derivedCursorsMax = 5_000_000;
 
 /** Fixed overhead of a state, measured in cursors. */
-const plannedStateCursors = 4;
+const stateOverheadCursors = 4;
 
 /** Longest escape of a character in a member name (`\uXXXX`), and slack for the delimiters. */
 const escapedCharacterBytes = 6;
-const nameFrameBytes = 8;
+const nameDelimiterBytes = 8;
 
 /** Consecutive `...` segments mean the same as one. */
 function isNotRepeated({ kind }: PathSegment, at: number, path: Path): boolean {
@@ -35,14 +36,14 @@ function isNotRepeated({ kind }: PathSegment, at: number, path: Path): boolean {
 }
 
 /** Mutations compiled for a single pass over a document. */
-export class MutationPlan {
-  readonly root: PlanState;
+export class CompiledMutations {
+  readonly root: EditState;
   /** Upper bound on the bytes of any member name in a path, however it is escaped. */
   readonly nameBytesMax: number;
   /** True when arrays may have to be measured before the walk. */
   readonly measures: boolean;
-  readonly #states = new Map<string, PlanState>();
-  readonly #empty: PlanState;
+  readonly #states = new Map<string, EditState>();
+  readonly #empty: EditState;
   /** Cursors currently cached, and cursors derived in total. */
   #cursors = 0;
   #derived = 0;
@@ -56,7 +57,7 @@ export class MutationPlan {
       // The root itself is never a target.
       return positions.filter((at) => at < path.length).map((at) => ({ edit, at }));
     });
-    this.#empty = new PlanState([], () => this.#empty);
+    this.#empty = new EditState([], () => this.#empty);
     this.root = this.#state(cursors);
     let longest = 0;
     for (const { path } of mutations) {
@@ -64,7 +65,7 @@ export class MutationPlan {
         if (segment.kind === "name") longest = Math.max(longest, segment.name.length);
       }
     }
-    this.nameBytesMax = longest * escapedCharacterBytes + nameFrameBytes;
+    this.nameBytesMax = longest * escapedCharacterBytes + nameDelimiterBytes;
     this.measures = mutations.some(
       ({ kind, path }) =>
         kind !== "remove" &&
@@ -81,9 +82,9 @@ export class MutationPlan {
     throw failure("invalid_mutations", detail);
   }
 
-  readonly #state = (cursors: readonly Cursor[]): PlanState => {
+  readonly #state = (cursors: readonly Cursor[]): EditState => {
     if (cursors.length === 0) return this.#empty;
-    const cost = cursors.length + plannedStateCursors;
+    const cost = cursors.length + stateOverheadCursors;
     this.spend(cost);
     // Orders and positions are small numbers: as characters they make the cheapest key.
     let key = "";
@@ -91,8 +92,8 @@ export class MutationPlan {
     const known = this.#states.get(key);
     if (known !== undefined) return known;
     this.#cursors += cost;
-    if (this.#cursors > plannedCursorsMax) this.#forget(cost);
-    const state = new PlanState(cursors, this.#state);
+    if (this.#cursors > cachedCursorsMax) this.#forget(cost);
+    const state = new EditState(cursors, this.#state);
     this.#states.set(key, state);
     return state;
   };
@@ -106,9 +107,9 @@ export class MutationPlan {
 }
 
 /** Finds or makes the state of a list of cursors (in the order of their edits). */
-type StateMaker = (cursors: readonly Cursor[]) => PlanState;
+type StateMaker = (cursors: readonly Cursor[]) => EditState;
 
-interface Maker {
+interface Creator {
   readonly cursor: number;
   /** The next path segment as an array index, if it is one. */
   readonly index: number | undefined;
@@ -117,8 +118,8 @@ interface Maker {
 interface Named {
   /** Indexes into the state's cursors. */
   readonly cursors: number[];
-  member: PlanState | undefined;
-  element: PlanState | undefined;
+  member: EditState | undefined;
+  element: EditState | undefined;
 }
 
 /**
@@ -126,34 +127,34 @@ interface Named {
  * over paths. It lets one pass over the document produce the same result as applying the mutations
  * one after the other.
  */
-export class PlanState {
+export class EditState {
   readonly cursors: readonly Cursor[];
   /**
    * Index of the first cursor of the first edit that replaces or removes the value (set, remove,
    * file); undefined when the value stays, though it may change inside.
    */
-  readonly taken: number | undefined;
+  readonly replacedAt: number | undefined;
   /** True if an increment, the only edit that can fail, applies here or below. */
   readonly hasAdd: boolean;
   /** The first increment of this value itself. */
   readonly addHere: Edit | undefined;
   /** Cursors of wildcard-free edits that create missing values below this one. */
-  readonly makers: readonly Maker[];
+  readonly creators: readonly Creator[];
   readonly #make: StateMaker;
   #byName: Map<string, Named> | undefined;
   /** Indexes of the cursors that are at a wildcard. */
   #wild: number[] = [];
-  #upTo: Map<number, PlanState> | undefined;
-  #asMember: Outcome | undefined;
-  #asElement: Outcome | undefined;
-  #otherMember: PlanState | undefined;
-  #otherElement: PlanState | undefined;
+  #upTo: Map<number, EditState> | undefined;
+  #asMember: EditResult | undefined;
+  #asElement: EditResult | undefined;
+  #otherMember: EditState | undefined;
+  #otherElement: EditState | undefined;
 
   constructor(cursors: readonly Cursor[], make: StateMaker) {
     this.cursors = cursors;
     this.#make = make;
-    const makers: Maker[] = [];
-    let taker: Edit | undefined;
+    const creators: Creator[] = [];
+    let replacingEdit: Edit | undefined;
     let addHere: Edit | undefined;
     let hasAdd = false;
     for (let cursor = 0; cursor < cursors.length; cursor += 1) {
@@ -162,16 +163,16 @@ export class PlanState {
       const segment = edit.path[at];
       hasAdd ||= isAdd;
       if (segment === undefined && isAdd) addHere ??= edit;
-      else if (segment === undefined) taker ??= edit;
+      else if (segment === undefined) replacingEdit ??= edit;
       else if (edit.literal && edit.mutation.kind !== "remove" && segment.kind === "name") {
-        makers.push({ cursor, index: indexOfName(segment.name) });
+        creators.push({ cursor, index: indexOfName(segment.name) });
       }
     }
     this.hasAdd = hasAdd;
     this.addHere = addHere;
-    this.makers = makers;
+    this.creators = creators;
     // The edit's other cursors point inside the replaced value, so they are cut off too.
-    this.taken = taker && cursors.findIndex(({ edit }) => edit === taker);
+    this.replacedAt = replacingEdit && cursors.findIndex(({ edit }) => edit === replacingEdit);
   }
 
   /** True when no mutation affects this value or anything in it. */
@@ -181,7 +182,7 @@ export class PlanState {
 
   /** True when an array here must be measured before its first element can be written. */
   get needsLength(): boolean {
-    return this.makers.some(({ index }) => index !== undefined);
+    return this.creators.some(({ index }) => index !== undefined);
   }
 
   /** True when some path names this member explicitly. */
@@ -189,7 +190,7 @@ export class PlanState {
     return this.#names().has(name);
   }
 
-  member(name: string): PlanState {
+  member(name: string): EditState {
     const named = this.#names().get(name);
     if (named === undefined) return this.otherMember();
     named.member ??= this.#derive(merged(named.cursors, this.#wild), ({ edit, at }) =>
@@ -199,13 +200,13 @@ export class PlanState {
   }
 
   /** The state of a member that no path names explicitly. */
-  otherMember(): PlanState {
+  otherMember(): EditState {
     this.#names();
     this.#otherMember ??= this.#derive(this.#wild, ({ edit, at }) => memberSteps(edit, [at], ""));
     return this.#otherMember;
   }
 
-  element(index: number): PlanState {
+  element(index: number): EditState {
     const named = this.#names().get(String(index));
     if (named === undefined) {
       this.#otherElement ??= this.#derive(this.#wild, ({ edit, at }) =>
@@ -220,7 +221,7 @@ export class PlanState {
   }
 
   /** The state with only the edits before cursor `end`. */
-  upTo(end: number): PlanState {
+  upTo(end: number): EditState {
     let state = this.#upTo?.get(end);
     if (state === undefined) {
       state = this.#make(this.cursors.slice(0, end));
@@ -230,31 +231,31 @@ export class PlanState {
     return state;
   }
 
-  /** The value that results from the edit at `taken` and all later ones. */
-  outcome(isElement: boolean): Outcome {
+  /** The value that results from the edit at `replacedAt` and all later ones. */
+  result(isElement: boolean): EditResult {
     if (isElement) {
-      this.#asElement ??= this.#outcome(true);
+      this.#asElement ??= this.#result(true);
       return this.#asElement;
     }
-    this.#asMember ??= this.#outcome(false);
+    this.#asMember ??= this.#result(false);
     return this.#asMember;
   }
 
-  #outcome(isElement: boolean): Outcome {
-    return replay(this.cursors.slice(this.taken ?? 0), opaqueScalar, isElement);
+  #result(isElement: boolean): EditResult {
+    return replay(this.cursors.slice(this.replacedAt ?? 0), opaqueScalar, isElement);
   }
 
   /**
    * The first cursor whose edit turns an array of `length` elements into an object, by naming a
    * member or an index past the end. Undefined when the array stays an array.
    */
-  turning(length: number): number | undefined {
-    const turns = ({ index }: Maker): boolean => index === undefined || index >= length;
-    return this.makers.find(turns)?.cursor;
+  conversionCursor(length: number): number | undefined {
+    const converts = ({ index }: Creator): boolean => index === undefined || index >= length;
+    return this.creators.find(converts)?.cursor;
   }
 
   /** The object that replaces an array, built by the edits from cursor `from` on. */
-  turned(from: number): Built | undefined {
+  convertedValue(from: number): BuiltValue | undefined {
     return replay(this.cursors.slice(from), new Map()).value;
   }
 
@@ -282,7 +283,7 @@ export class PlanState {
     return byName;
   }
 
-  #derive(indexes: readonly number[], steps: (cursor: Cursor) => number[]): PlanState {
+  #derive(indexes: readonly number[], steps: (cursor: Cursor) => number[]): EditState {
     const cursors: Cursor[] = [];
     for (const index of indexes) {
       const cursor = this.cursors[index] as Cursor;

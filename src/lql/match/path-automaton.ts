@@ -1,13 +1,15 @@
 /**
- * A lazily built automaton over the paths of a selector. Its states are places: a place is the set
- * of path nodes that apply to one value of a document. The places of members and elements are
- * derived on first use and cached, so each member costs one lookup however many clauses there are.
+ * A lazily built automaton over the paths of a selector. A path state is the set of path nodes that
+ * apply to one value of a document. The states for members and elements are derived on first use
+ * and cached, so each member costs one lookup however many clauses there are.
  */
 import { indexOfName, type Path } from "../path.ts";
 import { type ClauseTest, termOfText } from "./clause-test.ts";
 
-/** Total weight (names, path steps and tests) of cached places at which the cache is cleared. */
-const placeWeightMax = 200_000;
+/**
+ * The total weight (names, path steps and tests) of cached states at which the cache is cleared.
+ */
+const cacheWeightMax = 200_000;
 
 /** Up to this many member names are compared as bytes; more are decoded and looked up in a map. */
 const namesComparedMax = 8;
@@ -16,38 +18,38 @@ interface NamedMember {
   readonly name: string;
   /** Undefined if the name has lone surrogates; then only an escaped name can match it. */
   readonly bytes: Uint8Array | undefined;
-  place: Place | undefined;
-  /** The place of the array element, if the name is an index. */
-  element: Place | undefined;
+  pathState: PathState | undefined;
+  /** The state for the array element, if the name is an index. */
+  element: PathState | undefined;
 }
 
-/** Most places have no tests and no names: they share these. */
-const noTests: readonly PlacedTest[] = [];
+/** Most states have no tests and no names, and share these arrays. */
+const noTests: readonly NodeTest[] = [];
 const noMembers: readonly NamedMember[] = [];
 
-export class Place {
+export class PathState {
   readonly nodes: readonly PathNode[];
-  readonly strings: readonly PlacedTest[];
-  readonly numbers: readonly PlacedTest[];
-  readonly booleans: readonly PlacedTest[];
-  readonly nulls: readonly PlacedTest[];
-  readonly containers: readonly PlacedTest[];
-  /** Whether any path continues into an object or an array at this place. */
+  readonly strings: readonly NodeTest[];
+  readonly numbers: readonly NodeTest[];
+  readonly booleans: readonly NodeTest[];
+  readonly nulls: readonly NodeTest[];
+  readonly containers: readonly NodeTest[];
+  /** Whether any path continues into an object or an array here. */
   readonly entersObjects: boolean;
   readonly entersArrays: boolean;
-  readonly #table: PlaceTable;
+  readonly #cache: PathStateCache;
   readonly #members: readonly NamedMember[];
   readonly #memberOf: ReadonlyMap<string, NamedMember> | undefined;
   readonly #indexes: ReadonlyMap<number, NamedMember> | undefined;
-  #otherMember: Place | undefined;
-  #otherElement: Place | undefined;
+  #otherMember: PathState | undefined;
+  #otherElement: PathState | undefined;
 
-  constructor(table: PlaceTable, nodes: readonly PathNode[]) {
-    this.#table = table;
+  constructor(cache: PathStateCache, nodes: readonly PathNode[]) {
+    this.#cache = cache;
     this.nodes = nodes;
-    const tests: PlacedTest[] = [];
+    const tests: NodeTest[] = [];
     for (const node of nodes) for (const test of node.tests) tests.push(test);
-    const testsOf = (part: keyof ClauseTest): readonly PlacedTest[] =>
+    const testsOf = (part: keyof ClauseTest): readonly NodeTest[] =>
       tests.length === 0 ? noTests : tests.filter((test) => test[part] !== undefined);
     this.strings = testsOf("string");
     this.numbers = testsOf("number");
@@ -66,7 +68,7 @@ export class Place {
       nodes.some(({ elements }) => elements !== undefined);
   }
 
-  /** A measure of the memory this place holds: its names, path steps and tests. */
+  /** A measure of the memory that this state holds: its names, path steps and tests. */
   get weight(): number {
     return 1 + this.nodes.length + this.#members.length + this.strings.length;
   }
@@ -76,8 +78,8 @@ export class Place {
     return this.#members.length > namesComparedMax;
   }
 
-  /** The place of the member whose name is `bytes[from, to)` and has no escapes. */
-  memberAt(bytes: Uint8Array, from: number, to: number): Place {
+  /** The state for the member whose name is `bytes[from, to)` and has no escapes. */
+  memberAt(bytes: Uint8Array, from: number, to: number): PathState {
     const length = to - from;
     for (const member of this.#members) {
       const name = member.bytes;
@@ -89,42 +91,42 @@ export class Place {
     return this.otherMember();
   }
 
-  member(name: string): Place {
+  member(name: string): PathState {
     const member = this.#memberOf?.get(name);
     return member === undefined ? this.otherMember() : this.#named(member);
   }
 
-  #named(member: NamedMember): Place {
-    member.place ??= this.#table.derive(this.nodes, (node, add) => {
+  #named(member: NamedMember): PathState {
+    member.pathState ??= this.#cache.derive(this.nodes, (node, add) => {
       add(node.members);
       add(node.names?.get(member.name));
     });
-    return member.place;
+    return member.pathState;
   }
 
-  /** The place of members that no path names. */
-  otherMember(): Place {
-    this.#otherMember ??= this.#table.derive(this.nodes, (node, add) => add(node.members));
+  /** The state for members that no path names. */
+  otherMember(): PathState {
+    this.#otherMember ??= this.#cache.derive(this.nodes, (node, add) => add(node.members));
     return this.#otherMember;
   }
 
-  element(index: number): Place {
+  element(index: number): PathState {
     const member = this.#indexes?.get(index);
     if (member === undefined) {
-      this.#otherElement ??= this.#table.derive(this.nodes, (node, add) => add(node.elements));
+      this.#otherElement ??= this.#cache.derive(this.nodes, (node, add) => add(node.elements));
       return this.#otherElement;
     }
-    member.element ??= this.#table.derive(this.nodes, (node, add) => {
+    member.element ??= this.#cache.derive(this.nodes, (node, add) => {
       add(node.elements);
       add(node.names?.get(member.name));
     });
     return member.element;
   }
 
-  /** Drops the references to places derived from this one. */
+  /** Drops the references to states derived from this one. */
   forget(): void {
     for (const member of this.#members) {
-      member.place = undefined;
+      member.pathState = undefined;
       member.element = undefined;
     }
     this.#otherMember = undefined;
@@ -139,7 +141,7 @@ function namedMembers(nodes: readonly PathNode[]): Map<string, NamedMember> | un
     for (const [name, { utf8 }] of node.names) {
       members ??= new Map();
       if (!members.has(name))
-        members.set(name, { name, bytes: utf8, place: undefined, element: undefined });
+        members.set(name, { name, bytes: utf8, pathState: undefined, element: undefined });
     }
   }
   return members;
@@ -159,22 +161,22 @@ function indexesOf(members: readonly NamedMember[]): Map<number, NamedMember> | 
 
 type Add = (node: PathNode | undefined) => void;
 
-/** Cache of derived places, one per distinct set of path nodes. */
-export class PlaceTable {
-  readonly root: Place;
-  readonly #places = new Map<string, Place>();
+/** Caches derived states, one for each distinct set of path nodes. */
+export class PathStateCache {
+  readonly root: PathState;
+  readonly #pathStates = new Map<string, PathState>();
   #weight = 0;
 
   constructor(tree: PathTree) {
     this.root = this.derive([], () => {}, tree.root);
   }
 
-  /** The place of a child: the nodes that `step` adds, plus those that `**` and `...` reach. */
+  /** The state for a child: the nodes that `step` adds, plus those that `**` and `...` reach. */
   derive(
     nodes: readonly PathNode[],
     step: (node: PathNode, add: Add) => void,
     start?: PathNode,
-  ): Place {
+  ): PathState {
     const reached = new Map<number, PathNode>();
     const add: Add = (node) => {
       let next = node;
@@ -191,25 +193,25 @@ export class PlaceTable {
     }
     const found = [...reached.values()].sort((a, b) => a.id - b.id);
     const key = found.map(({ id }) => id).join(" ");
-    const known = this.#places.get(key);
-    return known ?? this.#keep(key, new Place(this, found));
+    const known = this.#pathStates.get(key);
+    return known ?? this.#keep(key, new PathState(this, found));
   }
 
-  /** Selectors with several `...` may have very many places, so a full cache is cleared. */
-  #keep(key: string, place: Place): Place {
-    this.#weight += place.weight;
-    if (this.#weight > placeWeightMax) {
-      for (const old of this.#places.values()) old.forget();
-      this.#places.clear();
-      this.#weight = place.weight;
+  /** Selectors with several `...` may have very many states, so a full cache is cleared. */
+  #keep(key: string, pathState: PathState): PathState {
+    this.#weight += pathState.weight;
+    if (this.#weight > cacheWeightMax) {
+      for (const old of this.#pathStates.values()) old.forget();
+      this.#pathStates.clear();
+      this.#weight = pathState.weight;
     }
-    this.#places.set(key, place);
-    return place;
+    this.#pathStates.set(key, pathState);
+    return pathState;
   }
 }
 
 /** A clause's test, with the clause's node in the decision tree. */
-export interface PlacedTest extends ClauseTest {
+export interface NodeTest extends ClauseTest {
   readonly node: number;
 }
 
@@ -226,7 +228,7 @@ interface PathNode {
   children: PathNode | undefined;
   descendants: PathNode | undefined;
   /** Clauses whose path ends here. */
-  readonly tests: PlacedTest[];
+  readonly tests: NodeTest[];
 }
 
 export class PathTree {
@@ -237,7 +239,7 @@ export class PathTree {
     this.root = this.#node(false);
   }
 
-  add(path: Path, test: PlacedTest): void {
+  add(path: Path, test: NodeTest): void {
     let node = this.root;
     for (const segment of path) {
       switch (segment.kind) {

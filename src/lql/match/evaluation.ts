@@ -10,7 +10,7 @@ const isFalse = 2;
 type Truth = typeof open | typeof isTrue | typeof isFalse;
 
 /** The nodes of a selector as arrays; node 0 is the root. */
-export class DecisionTree {
+export class SelectorTree {
   readonly parents: number[] = [];
   readonly kinds: SelectorNode["kind"][] = [];
   /** Per group, the children that must be true (`and`) or false (`or`) to decide it that way. */
@@ -46,13 +46,13 @@ export class DecisionTree {
   }
 }
 
-export class Decision {
-  readonly #tree: DecisionTree;
+export class Evaluation {
+  readonly #tree: SelectorTree;
   readonly #truths: Truth[] = [];
   readonly #counts: number[] = [];
   #root: Truth = open;
 
-  constructor(tree: DecisionTree) {
+  constructor(tree: SelectorTree) {
     this.#tree = tree;
     this.reset();
   }
