@@ -1,7 +1,8 @@
+import assert from "node:assert";
 import type { AttachmentInfo } from "../api/attachments.ts";
 import { LeaseLostError, LockdError, SessionClosedError } from "../api/errors.ts";
-import type { BodyOut, KeyStatus, Lockd } from "../api/lockd.ts";
 import type { LeaseAddress, ReleaseRequest, ReleaseResult } from "../api/keys.ts";
+import type { BodyOut, Lockd, StatusResult } from "../api/lockd.ts";
 import type { TransportCall } from "../api/transport-call.ts";
 import { withDetails } from "../api/with-details.ts";
 import { callOptions } from "./call-options.ts";
@@ -9,7 +10,6 @@ import type { ResolvedSessionOptions } from "./client-options.ts";
 import { clockRateShare, type Hold, heldSince, type LeaseKeeper } from "./lease-keeper.ts";
 import { SerialQueue } from "./serial-queue.ts";
 import type { Call } from "./types.ts";
-import assert from "node:assert";
 
 /** The parts of a client that a lease uses. */
 export interface LeaseHost {
@@ -127,7 +127,7 @@ export class HeldLease {
   }
 
   /** The status of the key, which may have another lease by now. */
-  keyStatus(call: TransportCall): Promise<KeyStatus> {
+  keyStatus(call: TransportCall): Promise<StatusResult> {
     const { namespace, key } = this.facts;
     return this.lockd.status({ namespace, key }, call);
   }

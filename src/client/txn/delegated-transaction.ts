@@ -7,8 +7,8 @@
  */
 import { ForbiddenError, failure, LockdApiError, LockdError } from "../../api/errors.ts";
 import type { Outcome } from "../../api/islands.ts";
-import type { Lockd } from "../../api/lockd.ts";
 import type { ReleaseRequest } from "../../api/keys.ts";
+import type { Lockd } from "../../api/lockd.ts";
 import { messageKeyOf } from "../../api/message-keys.ts";
 import type { TxnState } from "../../api/transactions.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
@@ -127,7 +127,7 @@ export abstract class DelegatedTransaction {
     return known.find((state) => state !== "pending") ?? known[0];
   }
 
-  /** Rolls back because a key may be lost. Resolves only if the transaction was committed before. */
+  /** Rolls back because a key may be lost. Resolves only after an earlier commit. */
   async #abortCommit(cause: unknown): Promise<void> {
     // An earlier decision releases the keys too; then report that, not the lost key.
     const wasRolledBack = (await this.recordedState()) === "rollback";
@@ -136,7 +136,9 @@ export abstract class DelegatedTransaction {
     if (!(cause instanceof LockdError) || !cause.outcomeUnknown) throw cause;
     // The renewal's outcome is unknown, but the transaction's is not: nothing is committed.
     const detail = `a key could not be renewed (${cause.message})`;
-    throw failure("txn_conflict", `transaction ${this.txnId} was rolled back: ${detail}`, { cause });
+    throw failure("txn_conflict", `transaction ${this.txnId} was rolled back: ${detail}`, {
+      cause,
+    });
   }
 
   async #decide(state: Outcome, options: DecideOptions): Promise<TxnState> {
