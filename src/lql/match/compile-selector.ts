@@ -119,7 +119,9 @@ export function matchSelector(
 /** Matches a document that arrives in chunks, in bounded memory. */
 export class StreamedMatch {
   readonly #scan: DocumentScan | undefined;
-  readonly #input = new ChunkedInput((bytes) => this.#scan?.run(bytes, this.#isOver) ?? bytes.length);
+  readonly #input = new ChunkedInput(
+    (bytes) => this.#scan?.run(bytes, this.#isOver) ?? bytes.length,
+  );
   #isOver = false;
 
   /** @param scan undefined when everything matches */

@@ -23,7 +23,13 @@ import {
   scalarEndFrom,
   ValueSkip,
 } from "../json/scan-json.ts";
-import { type BuiltValue, createdMembers, notANumber, opaqueScalar, replay } from "./built-value.ts";
+import {
+  type BuiltValue,
+  createdMembers,
+  notANumber,
+  opaqueScalar,
+  replay,
+} from "./built-value.ts";
 import type { CompiledMutations, EditState } from "./compile-mutations.ts";
 import { type OutputPart, PassOutput } from "./pass-output.ts";
 
@@ -73,7 +79,11 @@ export class MutationPass {
   #droppingAt: number | undefined;
 
   /** `lengths` comes from a measuring pass; without it, this is the measuring pass. */
-  constructor(compiled: CompiledMutations, lengths?: ArrayLengths, bytesMax = Number.POSITIVE_INFINITY) {
+  constructor(
+    compiled: CompiledMutations,
+    lengths?: ArrayLengths,
+    bytesMax = Number.POSITIVE_INFINITY,
+  ) {
     this.#compiled = compiled;
     this.#out = new PassOutput(bytesMax);
     this.#state = compiled.root;
@@ -216,7 +226,8 @@ export class MutationPass {
 
   #keepMember(container: OpenContainer, from: number): void {
     container.count += 1;
-    if (container.count > 1 || this.#droppingAt !== undefined || this.#chunk[from] !== comma) return;
+    if (container.count > 1 || this.#droppingAt !== undefined || this.#chunk[from] !== comma)
+      return;
     // All earlier members were removed, so drop the leading comma.
     this.#flush(from);
     this.#runStart = from + 1;

@@ -77,7 +77,9 @@ class SelectorCheck {
   #nodes(link: "and" | "or", json: unknown, at: string, depth: number): SelectorNode[] {
     if (json === undefined) return [];
     if (!Array.isArray(json)) throw invalid(location(at, link), "must be an array of selectors");
-    return json.map((item: unknown, i) => this.node(item, location(at, `${link}[${i}]`), depth + 1));
+    return json.map((item: unknown, i) =>
+      this.node(item, location(at, `${link}[${i}]`), depth + 1),
+    );
   }
 }
 
