@@ -167,8 +167,8 @@ const optionalPeers: Plugin = {
 
 /** Everything that starts as a separate process or thread, except the watchdog. */
 const programs = {
-  "lock-contender": "src/storage/disk/lock-contender.ts",
-  "mover-worker": "src/storage/disk/journal/mover-worker.ts",
+  "lock-contender": "src/storage/checks/lock-contender.ts",
+  "checkpointer-worker": "src/storage/disk/journal/checkpointer-worker.ts",
   "index-worker": "src/storage/index/index-worker.ts",
   "extending-main": "src/client/transports/in-process/extending-main.ts",
 };

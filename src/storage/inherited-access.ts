@@ -15,7 +15,7 @@ export interface Access {
   readonly isForGroup: boolean;
 }
 
-export const groupFileMode = 0o660;
+const groupFileMode = 0o660;
 export const groupDirectoryMode = 0o2770;
 
 /** Setgid and open to the group, but neither sticky nor writable by everybody. */

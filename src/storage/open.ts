@@ -2,10 +2,11 @@ import { failure } from "../api/errors.ts";
 import type { Random } from "../engine/ports/random.ts";
 import { refuseUnreadable, type Store, StoreFailure } from "../engine/ports/store.ts";
 import { hash } from "../platform/bytes/checksums.ts";
+import { kindHeldIn } from "./disk/directory-layout.ts";
 import type { EncryptionMetadata } from "./encryption/encryption-metadata.ts";
 import type { EncryptionOptions } from "./encryption/encryption-options.ts";
 import type { LastingStore, LogOptions, OpenLastingOptions } from "./lasting-store.ts";
-import { kindHeldIn, locationOf, type StoreLocation, wantsLog } from "./store-place.ts";
+import { locationOf, type StoreLocation, wantsLog } from "./store-place.ts";
 import { parseStoreUrl, storeLabel } from "./store-url.ts";
 
 export type { AccessMode } from "./lasting-store.ts";
@@ -49,7 +50,7 @@ export async function openStore(url: string, options: OpenStoreOptions): Promise
 /** The key note that a new store gets; undefined for plaintext. @throws invalid_bundle */
 export async function foundingNoteOf(encryption: EncryptionOptions): Promise<string | undefined> {
   if (encryption.disabled === true || !encryption.bundle?.length) return undefined;
-  return (await import("./encryption/open-encrypted.ts")).foundingNote(encryption);
+  return (await import("./encryption/encrypted-store.ts")).foundingNote(encryption);
 }
 
 /** Adds the encryption that the store's note asks for; closes the store if that fails. */
@@ -59,7 +60,7 @@ export async function withEncryption(
 ): Promise<Store> {
   if (bare.keyNote === undefined) return bare;
   try {
-    const { openEncrypted } = await import("./encryption/open-encrypted.ts");
+    const { openEncrypted } = await import("./encryption/encrypted-store.ts");
     return await openEncrypted(bare, encryption);
   } catch (error) {
     await bare.close();

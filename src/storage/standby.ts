@@ -117,7 +117,7 @@ async function atLog(url: LogUrl, options: StandbyOptions): Promise<Omit<Standby
       import("./log/open-log.ts"),
       import("./log/log-standby.ts"),
       import("./log/create-once.ts"),
-      import("./log/log-line.ts"),
+      import("./log/log-handle.ts"),
     ]);
   const { encryption = {} } = options;
   const foundingNote = () => foundingNoteOf(encryption);
@@ -175,5 +175,5 @@ async function refuseLocked(
   { encryption = {} }: StandbyOptions,
 ): Promise<void> {
   if (keyNote === undefined) return;
-  (await import("./encryption/open-encrypted.ts")).unlock({ label, keyNote }, encryption);
+  (await import("./encryption/encrypted-store.ts")).unlock({ label, keyNote }, encryption);
 }

@@ -1,7 +1,7 @@
-import { existsSync, statSync } from "node:fs";
-import path from "node:path";
+import { existsSync } from "node:fs";
 import { failure } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
+import { convertingDirectoryOf, kindHeldIn } from "./disk/directory-layout.ts";
 import { type DiskUrl, type LogUrl, parseStoreUrl, storeLabel } from "./store-url.ts";
 
 /** What kind of store a URL stands for. */
@@ -32,24 +32,6 @@ function refuseMisreadPercent(text: string, directory: string): void {
   if (written === undefined || existsSync(directory) || !existsSync(`/${written}`)) return;
   const detail = `"${storeLabel(text)}" means ${directory}; for /${written}, write % as %25`;
   throw failure("invalid_store", detail);
-}
-
-export function logDirectoryOf(directory: string): string {
-  return path.join(directory, "shared-log");
-}
-
-/** Exists from the start of a conversion to a log until its end. */
-export function convertingDirectoryOf(directory: string): string {
-  return path.join(directory, "converting");
-}
-
-/** Undefined where no store was made yet. */
-export function kindHeldIn(directory: string): "sqlite" | "log" | undefined {
-  if (existsSync(logDirectoryOf(directory))) return "log";
-  const database = orUndefined(() => statSync(path.join(directory, "lockd.db")));
-  if (database !== undefined) return database.isDirectory() ? "log" : "sqlite";
-  // A store that lost its database must be refused, not founded anew as a log.
-  return existsSync(path.join(directory, "lockd.made")) ? "sqlite" : undefined;
 }
 
 /** True if the directory's store should be a log, whatever it is now. */

@@ -1,45 +1,15 @@
+import {
+  messageOf,
+  type StoreCheck,
+  type StoreReport,
+  type VerifyOptions,
+} from "./checks/report.ts";
 import type { EncryptionOptions } from "./encryption/encryption-options.ts";
-import type { LogOptions } from "./lasting-store.ts";
-import type { LogFacts } from "./log/stored-log.ts";
 import { openLastingStore, storeEncryption } from "./open.ts";
-import { messageOf, type StoreCheck } from "./run-checks.ts";
 import { locationOf } from "./store-place.ts";
 import { storeLabel } from "./store-url.ts";
 
-export type { StoreCheck } from "./run-checks.ts";
-
-/** Printed as it is, so it holds no secret. */
-export interface StoreReport {
-  readonly store: string;
-  readonly provider: "disk" | "mem" | "s3" | "aws" | "azure";
-  readonly endpoint?: string;
-  readonly insecure?: boolean;
-  /** On Azure, the container. */
-  readonly bucket?: string;
-  readonly prefix?: string;
-  readonly credentials?: {
-    /** On Azure, the account. */
-    readonly access_key: string;
-    readonly has_secret: boolean;
-    readonly source: string;
-  };
-  readonly hint?: string;
-  readonly log?: LogFacts;
-  readonly checks: readonly StoreCheck[];
-  /** For AWS, when a check has failed. */
-  readonly recommended_policy?: object;
-  readonly passed: boolean;
-}
-
-/** All but `encryption` is only for shared logs. */
-export interface VerifyOptions {
-  readonly encryption?: EncryptionOptions | undefined;
-  readonly log?: LogOptions | undefined;
-  /** The lease time of the servers, which has to allow for the store's clocks. */
-  readonly leaseMs?: number | undefined;
-  readonly msMax?: number | undefined;
-  readonly signal?: AbortSignal | undefined;
-}
+export type { StoreCheck, StoreReport, VerifyOptions } from "./checks/report.ts";
 
 /**
  * Checks that a store's location has what lockd needs. Leaves nothing behind and does not disturb a
@@ -51,11 +21,11 @@ export async function verifyStore(url: string, options: VerifyOptions = {}): Pro
   const store = storeLabel(url);
   if (place.kind === "memory") return { store, provider: "mem", checks: [], passed: true };
   if (place.kind === "log") {
-    const found = await (await import("./log/log-checks.ts")).logChecks(place.url, options);
+    const found = await (await import("./checks/log-checks.ts")).logChecks(place.url, options);
     const passed = found.checks.every(({ ok }) => ok);
     return { store, provider: place.url.kind, ...found, passed };
   }
-  const { diskChecks } = await import("./disk/disk-checks.ts");
+  const { diskChecks } = await import("./checks/disk-checks.ts");
   const checks = await diskChecks(place.directory);
   options.signal?.throwIfAborted();
   const isReadable = checks.some(({ name, ok }) => name === "StoredData" && ok);
@@ -68,7 +38,7 @@ async function cryptoChecks(url: string, encryption: EncryptionOptions): Promise
   const name = "CryptoRoundTrip";
   try {
     if ((await storeEncryption(url)) === undefined) return [];
-    const { checkCrypto } = await import("./encryption/crypto-check.ts");
+    const { checkCrypto } = await import("./checks/encryption-check.ts");
     const bare = await openLastingStore(url, { gear: "shared" });
     return [
       { name, ok: true, info: await checkCrypto(bare, encryption).finally(() => bare.close()) },

@@ -23,7 +23,7 @@ export async function votingPlace(place: StoreLocation, settings: BlobSettings):
   if (url.kind === "disk") return `disk|${url.directory}`;
   const prefix = `prefix=${url.prefix.slice(0, -1)}`;
   if (url.kind !== "azure") {
-    const { s3Place } = await import("./blobs/s3-place.ts");
+    const { s3Place } = await import("./blobs/s3-location.ts");
     const chosen = url.host ? undefined : await s3Place({ ...url, region: "any" }, settings);
     const { host = "", pathname = "/" } = chosen?.url ?? {};
     const other = s3OfAws.test(host) ? "" : host + pathname.replace(/\/$/, "");

@@ -5,18 +5,18 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterEach, describe, expect, test, vi } from "vitest";
 import type { Store } from "../../src/engine/ports/store.ts";
-import { recoverJournal } from "../../src/storage/disk/journal/recover-journal.ts";
+import {
+  decodeFrame,
+  encodeFrame,
+  type JournalEntry,
+} from "../../src/storage/common/entry-frame.ts";
+import { recoverJournal } from "../../src/storage/disk/journal/recovery.ts";
 import {
   encodeSegmentHeader,
   readSegment,
   segmentsIn,
 } from "../../src/storage/disk/journal/segment-format.ts";
 import { SqliteRows } from "../../src/storage/disk/sqlite-rows.ts";
-import {
-  decodeFrame,
-  encodeFrame,
-  type JournalEntry,
-} from "../../src/storage/frames/entry-frame.ts";
 import { openStore } from "../../src/storage/open.ts";
 import { fc } from "../support/seeded-fc.ts";
 import { until } from "../support/until.ts";

@@ -1,4 +1,5 @@
 /** `verify store` on stores that cannot be opened any more: it names what is damaged. */
+
 import { spawnSync } from "node:child_process";
 import {
   cpSync,
@@ -14,10 +15,10 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import Database from "better-sqlite3";
 import { afterEach, expect, test } from "vitest";
-import { checkStoredData } from "../../src/storage/disk/disk-checks.ts";
-import type { AccessMode } from "../../src/storage/open.ts";
-import { openStore } from "../../src/storage/open.ts";
-import { type StoreReport, verifyStore } from "../../src/storage/verify.ts";
+import { checkStoredData } from "../../src/storage/checks/disk-checks.ts";
+import type { StoreReport } from "../../src/storage/checks/report.ts";
+import { type AccessMode, openStore } from "../../src/storage/open.ts";
+import { verifyStore } from "../../src/storage/verify.ts";
 import { needsProgram } from "../support/needs.ts";
 
 const cleanUps: (() => void | Promise<void>)[] = [];

@@ -29,7 +29,7 @@ import {
   uploadStallMs,
   type Watch,
   watched,
-} from "./request-watch.ts";
+} from "./request-timeouts.ts";
 
 /** Has all that lockd uses. The SDK's own version is newer than Azurite, and some regions, know. */
 const apiVersion = "2023-11-03";

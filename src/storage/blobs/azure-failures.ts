@@ -5,10 +5,10 @@
 import { StoreFailure } from "../../engine/ports/store.ts";
 import type { AzureAccess } from "./azure-access.ts";
 import type { AzureSecret } from "./azure-secret.ts";
-import { NoAnswer } from "./request-watch.ts";
+import { NoAnswer } from "./request-timeouts.ts";
 
 /** An answer with an error status. */
-export interface AzureRefusal {
+interface AzureRefusal {
   readonly status: number;
   /** Such as `BlobNotFound`; empty if whatever answered is not Azure. */
   readonly code: string;

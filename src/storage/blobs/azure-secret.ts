@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { failure } from "../../api/errors.ts";
 import { lenientText } from "../../platform/bytes/text-encoding.ts";
 import { type AzureAccess, noCredentials, tokenOf } from "./azure-access.ts";
-import { NoAnswer, type Watch, watched } from "./request-watch.ts";
+import { NoAnswer, type Watch, watched } from "./request-timeouts.ts";
 
 export interface AzureSecret {
   value: string;

@@ -48,7 +48,7 @@ const groupMark = "_";
 const passing =
   /^E(STALE|IO|TIMEDOUT|AGAIN|INTR|BUSY|NOTCONN|CONN\w+|HOST\w+|NET\w+|REMOTEIO|[MN]FILE)$/;
 
-export interface FileBlobsOptions {
+interface FileBlobsOptions {
   readonly label: string;
   /** Holds nothing but the blobs. */
   readonly root: string;

@@ -1,4 +1,5 @@
 /** Blobs in a bucket of S3 or a compatible service, through the AWS SDK. */
+
 import { createHash, getFips } from "node:crypto";
 import { Readable } from "node:stream";
 import type {
@@ -9,13 +10,19 @@ import type {
 import { StoreFailure } from "../../engine/ports/store.ts";
 import type { S3Url } from "../store-url.ts";
 import type { BlobSettings } from "./blob-settings.ts";
-import type { BlobBody, BlobPage, Blobs, ByteRange, Created, Got } from "./blobs.ts";
-import { sizeOfBody } from "./blobs.ts";
-import { NoAnswer, pieceBytes, uploadStallMs, type Watch, watched } from "./request-watch.ts";
-import { connectS3, type S3Connection } from "./s3-client.ts";
-import type { HttpResponse } from "./s3-handler.ts";
-import { s3Place } from "./s3-place.ts";
-import { refusalOf, rejectsKey, rightRegionOf, type S3Answer, type Verb } from "./s3-refusal.ts";
+import {
+  type BlobBody,
+  type BlobPage,
+  type Blobs,
+  type ByteRange,
+  type Created,
+  type Got,
+  sizeOfBody,
+} from "./blobs.ts";
+import { NoAnswer, pieceBytes, uploadStallMs, type Watch, watched } from "./request-timeouts.ts";
+import { connectS3, type HttpResponse, type S3Connection } from "./s3-client.ts";
+import { refusalOf, rejectsKey, rightRegionOf, type S3Answer, type Verb } from "./s3-failures.ts";
+import { s3Place } from "./s3-location.ts";
 import * as sdk from "./s3-sdk.ts";
 
 /** For services that delete one name a request. */

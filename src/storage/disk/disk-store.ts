@@ -2,14 +2,16 @@ import type {
   ApplyResult,
   ObjectStream,
   PageOptions,
-  Snapshot,
   StoreCapabilities,
   StreamPage,
   WriteBatch,
 } from "../../engine/ports/store.ts";
+import { type Snapshot, StoreFailure } from "../../engine/ports/store.ts";
+import { RecordStore } from "../common/record-store.ts";
 import type { LastingStore } from "../lasting-store.ts";
-import { RecordStore } from "../record-store.ts";
 import type { ContentFiles } from "./content-files.ts";
+import { whenFree } from "./sqlite-failure.ts";
+import { SqliteRows } from "./sqlite-rows.ts";
 
 type Rows = { refuseIfReplaced(): void };
 
@@ -53,5 +55,64 @@ export abstract class DiskStore extends RecordStore implements LastingStore {
   async listStreams(prefix: string, options: PageOptions): Promise<StreamPage> {
     this.refuseWhenClosed();
     return this.content.list(prefix, options);
+  }
+}
+
+/**
+ * A read transaction on a connection of its own, and the bodies that its records point at.
+ * @throws StoreFailure
+ */
+export async function takeSnapshot(moment: {
+  readonly file: string;
+  readonly content: ContentFiles;
+  /** Resolves when the database contains every acknowledged write. */
+  readonly before: () => Promise<void>;
+  /** Checks the database as the snapshot sees it; throws to refuse. */
+  readonly check?: (rows: SqliteRows) => void;
+}): Promise<Snapshot> {
+  const { file, content, before, check } = moment;
+  // Must come first: a body deleted from now on may still be referenced by the snapshot.
+  const kept = await content.keepDeleted();
+  let rows: SqliteRows;
+  try {
+    await before();
+    rows = await whenFree(() => openStill(file, check));
+  } catch (error) {
+    await kept.close();
+    throw error;
+  }
+  const close = async (): Promise<void> => {
+    rows.close();
+    await kept.close();
+  };
+  let closed: Promise<void> | undefined;
+  const refuseWhenClosed = (): void => {
+    if (closed !== undefined) throw new StoreFailure("closed", "the snapshot was closed");
+  };
+  return {
+    async scan(prefix, { after, limit }) {
+      refuseWhenClosed();
+      return rows.scan(prefix, after, limit);
+    },
+    async getStream(name) {
+      refuseWhenClosed();
+      return (await content.read(name)) ?? (await kept.read(name));
+    },
+    close() {
+      closed ??= close();
+      return closed;
+    },
+  };
+}
+
+function openStill(path: string, check?: (rows: SqliteRows) => void): SqliteRows {
+  const rows = SqliteRows.open({ path, readonly: true });
+  try {
+    rows.standStill();
+    check?.(rows);
+    return rows;
+  } catch (error) {
+    rows.close();
+    throw error;
   }
 }

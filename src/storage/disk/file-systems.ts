@@ -19,7 +19,7 @@ import { StoreFailure } from "../../engine/ports/store.ts";
 import { codeOf } from "./sqlite-failure.ts";
 import { existingAbove } from "./store-directory.ts";
 
-export type FileSystemTrait =
+type FileSystemTrait =
   /** Others may write it from another machine: locks and shared memory cannot carry SQLite. */
   | "network"
   /** Gone with the machine's next restart. */

@@ -11,8 +11,8 @@ import { StoreFailure } from "../../engine/ports/store.ts";
 import { FileBlobs } from "../blobs/file-blobs.ts";
 import { writeNewFile } from "../inherited-access.ts";
 import { makeDirectory, makeStorePart } from "../make-directory.ts";
-import { logDirectoryOf } from "../store-place.ts";
 import { syncDirectory } from "./content-files.ts";
+import { logDirectoryOf } from "./directory-layout.ts";
 import { makeStoreDirectory } from "./store-directory.ts";
 
 const notice =

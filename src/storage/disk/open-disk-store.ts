@@ -1,12 +1,15 @@
 import { existsSync, statSync } from "node:fs";
+import { rm } from "node:fs/promises";
 import path from "node:path";
 import { failure } from "../../api/errors.ts";
 import { StoreFailure } from "../../engine/ports/store.ts";
+import { entriesOf } from "../files/atomic-file.ts";
 import { writeNewFile } from "../inherited-access.ts";
 import type { LastingStore, OpenLastingOptions } from "../lasting-store.ts";
 import { ContentFiles, syncDirectory } from "./content-files.ts";
 import { fileSystemOf, hasRoom, smallRoom, whyNoDatabase } from "./file-systems.ts";
 import { segmentsIn } from "./journal/segment-format.ts";
+import { refuseWithoutLocks } from "./lock-support.ts";
 import {
   clearClaim,
   noteWhereabouts,
@@ -19,7 +22,6 @@ import { SharedRows, SharedStore } from "./shared-store.ts";
 import { codeOf, storeFailureOf, whenFree } from "./sqlite-failure.ts";
 import { SqliteRows } from "./sqlite-rows.ts";
 import { makeStoreDirectory, whyDenied } from "./store-directory.ts";
-import { refuseWithoutLocks } from "./working-locks.ts";
 
 type OpenDiskOptions = OpenLastingOptions & { readonly directory: string };
 
@@ -127,7 +129,7 @@ async function finishForDeadOwner(directory: string, rows: SqliteRows): Promise<
 }
 
 async function recover(directory: string, rows: SqliteRows): Promise<void> {
-  const { recoverJournal } = await import("./journal/recover-journal.ts");
+  const { recoverJournal } = await import("./journal/recovery.ts");
   await recoverJournal({ directory, rows });
 }
 
@@ -176,9 +178,7 @@ async function openOwned(options: OpenDiskOptions, rows: SqliteRows): Promise<La
     if (reason !== undefined) options.onNotice?.("storage.disk.unreliable", { directory, reason });
     await recoverAndClaim(directory, rows, options);
     rows.checkpoint();
-    if (options.erasesOldData === true) {
-      await (await import("./erase-old-data.ts")).eraseOldData(directory, rows);
-    }
+    if (options.erasesOldData === true) await eraseOldData(directory, rows);
     const content = new ContentFiles(directory);
     await content.clean(Date.now());
     const { openExclusiveStore } = await import("./journal/exclusive-store.ts");
@@ -248,4 +248,40 @@ function sizeOf(file: string): number | undefined {
   } catch (error) {
     throw storeFailureOf(error, file);
   }
+}
+
+/**
+ * What may hold old data beside the database: journal files kept for reuse, the query index,
+ * unfinished uploads, and bodies kept for snapshots. All are made again when they are needed.
+ */
+const derived = ["journal", "index", "content/tmp", "content/kept"];
+
+/**
+ * Leaves nothing in a store's files but its current records and bodies. The caller owns the store
+ * and has recovered its journal. @throws StoreFailure
+ */
+export async function eraseOldData(directory: string, rows: SqliteRows): Promise<void> {
+  // This fails while a snapshot is open, so nobody needs the kept bodies afterwards.
+  await whenFree(() => rows.eraseOldData());
+  for (const place of derived.map((name) => path.join(directory, name))) {
+    try {
+      await rm(place, { recursive: true, force: true, maxRetries: 3 });
+    } catch (error) {
+      throw storeFailureOf(error, place);
+    }
+  }
+  // Deletions are lazy; these must not be undone by a power cut.
+  try {
+    await syncDirectory(directory);
+    for (const below of await directoriesBelow(path.join(directory, "content"))) {
+      await syncDirectory(below);
+    }
+  } catch (error) {
+    throw storeFailureOf(error, directory);
+  }
+}
+
+async function directoriesBelow(root: string): Promise<string[]> {
+  const shards = await entriesOf(root);
+  return shards.length === 0 ? [] : [root, ...shards.map((shard) => path.join(root, shard))];
 }

@@ -2,6 +2,7 @@
  * The shared gear: several processes on one SQLite file, compare-and-swap in SQL. Plans that arrive
  * in one turn of the event loop, or while the database is busy, become one commit.
  */
+
 import { type FSWatcher, watch } from "node:fs";
 import path from "node:path";
 import {
@@ -12,10 +13,9 @@ import {
   type WriteBatch,
 } from "../../engine/ports/store.ts";
 import type { ContentFiles } from "./content-files.ts";
-import { takeSnapshot } from "./disk-snapshot.ts";
-import { DiskStore } from "./disk-store.ts";
+import { DiskStore, takeSnapshot } from "./disk-store.ts";
 import { JournalReader, lackingAfter } from "./journal/journal-reader.ts";
-import { JournaledRows } from "./journal/journaled-rows.ts";
+import { JournaledRows } from "./journal/overlay.ts";
 import { readClaim, refuseWhenOwned } from "./ownership.ts";
 import { busyMsMax, whenFree } from "./sqlite-failure.ts";
 import { CommitOutcomeUnknown, SqliteRows } from "./sqlite-rows.ts";

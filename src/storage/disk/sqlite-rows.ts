@@ -17,11 +17,11 @@ import {
   type WriteBatch,
 } from "../../engine/ports/store.ts";
 import { byBytes } from "../../platform/bytes/byte-order.ts";
-import { firstFailingStep } from "../check-plan.ts";
-import { type JournalEntry, tagOf } from "../frames/entry-frame.ts";
-import { scanPage } from "../pages.ts";
+import { type JournalEntry, tagOf } from "../common/entry-frame.ts";
+import { firstFailingStep } from "../common/preconditions.ts";
+import { scanPage } from "../common/record-store.ts";
 import { hasRoom, refuseWithoutRoom, smallRoom } from "./file-systems.ts";
-import { openPrivate, refuseReadOnly } from "./private-database.ts";
+import { openPrivate, refuseReadOnly, sameFileCheck } from "./private-database.ts";
 import {
   changeToEncrypted,
   changeToRetired,
@@ -33,7 +33,6 @@ import {
   type Statements,
   successorKey,
 } from "./rows-schema.ts";
-import { sameFileCheck } from "./same-file.ts";
 import { codeOf, storeFailureOf } from "./sqlite-failure.ts";
 
 /** Free bytes needed to move a journal segment: in the log and the database, with overhead. */

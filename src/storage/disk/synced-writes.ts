@@ -3,7 +3,7 @@ import { randomUUID } from "node:crypto";
 import { open, rm } from "node:fs/promises";
 import path from "node:path";
 
-export interface SyncedWritesOptions {
+interface SyncedWritesOptions {
   readonly directory: string;
   readonly bytes: number;
   /** Whichever comes first. */

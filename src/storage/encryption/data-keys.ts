@@ -32,7 +32,7 @@ const wrapIv = Buffer.alloc(8, 0xa6);
 
 type Kind = "V" | "B";
 
-export interface DataKey {
+interface DataKey {
   readonly key: KeyObject;
   readonly header: Buffer;
 }

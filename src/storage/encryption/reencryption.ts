@@ -15,7 +15,7 @@ import {
   unknownOutcomeText,
 } from "../../engine/ports/store.ts";
 import type { StorageKeys } from "../../security/storage-keys.ts";
-import { scanPage } from "../pages.ts";
+import { scanPage } from "../common/record-store.ts";
 import { isCorrupt, keyIdIn } from "./data-keys.ts";
 import { EncryptedBodies, partsOfStoredName, storedBodyName } from "./encrypted-bodies.ts";
 import { ValueCipher } from "./value-cipher.ts";

@@ -33,7 +33,7 @@ export interface FenceCheck {
   readonly replacement?: string | undefined;
 }
 
-export interface FenceVerdict {
+interface FenceVerdict {
   readonly file: string;
   readonly guard: string;
   readonly token: number;

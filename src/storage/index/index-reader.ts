@@ -1,28 +1,12 @@
 /** Finds candidates in an index database. Does not need a thread: a lookup takes microseconds. */
+
 import { setImmediate as turn } from "node:timers/promises";
 import type Database from "better-sqlite3";
-import type { CandidateQuery, IndexStand } from "../../engine/query/candidates.ts";
 import { openForReading, placeOfStore, plannedOnce, UnusableIndex } from "./index-database.ts";
 import { indexFile, indexNumbers } from "./index-files.ts";
-import type { IndexPlan } from "./index-plan.ts";
 import { PlanLookup } from "./plan-lookup.ts";
 import { StoredPaths } from "./stored-paths.ts";
-
-/** How many times a namespace has been published, and when it last was. */
-export type Publication = Omit<IndexStand, "pending">;
-
-/** Keys in byte order; `incomplete` when the index has not seen all records yet. */
-export type FoundKeys = (
-  | { readonly kind: "keys"; readonly keys: readonly string[]; readonly more: boolean }
-  | { readonly kind: "incomplete" }
-) & {
-  /** The publication that was searched, never a later one. */
-  readonly publication: Publication;
-};
-
-export interface KeyLookup extends Omit<CandidateQuery, "selector"> {
-  readonly plan: IndexPlan;
-}
+import type { FoundKeys, KeyLookup, Publication } from "./term-store.ts";
 
 /**
  * Bounds on the candidates collected for one page. Within them the limit is the break-even point

@@ -2,12 +2,12 @@
 import path from "node:path";
 import type { MessagePort } from "node:worker_threads";
 import { StoreFailure } from "../../engine/ports/store.ts";
-import { AskedThread, answerRequests } from "../asked-thread.ts";
+import { AskedThread, answerRequests } from "../common/worker-thread.ts";
 import { ContentFiles } from "../disk/content-files.ts";
 import { refuseWithoutRoom } from "../disk/file-systems.ts";
 import { storeFailureOf, whenFree } from "../disk/sqlite-failure.ts";
 import type { OpenState } from "./document-terms.ts";
-import { freeBatch, type IndexData, type RequestTo } from "./index-thread.ts";
+import { freeBatch, type IndexData, type RequestTo } from "./index-messages.ts";
 import { IndexWriter } from "./index-writer.ts";
 
 /** Free bytes that a batch may need for the WAL and the index file. */
@@ -25,7 +25,7 @@ export async function serveIndex(
   const { directory, sealing } = data;
   const asked = data.states && askedStates(data.states);
   if (sealing === undefined) return serveFile(port, directory, busyMs, asked);
-  const { serveSealed } = await import("./sealed-service.ts");
+  const { serveSealed } = await import("./encrypted-index.ts");
   serveSealed(port, directory, sealing, asked);
 }
 

@@ -13,11 +13,11 @@ import { StoreFailure } from "../../engine/ports/store.ts";
 import { ExactReads } from "../../platform/bytes/exact-reads.ts";
 import { freeBytes } from "../../platform/bytes/free-bytes.ts";
 import type { StorageKeys } from "../../security/storage-keys.ts";
+import { openBody } from "../disk/content-files.ts";
 import { fileSystemOf } from "../disk/file-systems.ts";
-import { openBody } from "../disk/kept-bodies.ts";
 import { storeFailureOf } from "../disk/sqlite-failure.ts";
-import { removeAbandoned, writeWhole } from "../disk/whole-file.ts";
 import { BodyCipher } from "../encryption/body-cipher.ts";
+import { removeAbandoned, writeWhole } from "../files/atomic-file.ts";
 import { makeStorePart } from "../make-directory.ts";
 import { placeOfStore } from "./index-database.ts";
 import {

@@ -1,38 +1,18 @@
 /** Calls to the object that writes an index, which lives in a worker thread. */
 import type { MessagePort } from "node:worker_threads";
 import { StoreFailure } from "../../engine/ports/store.ts";
-import { freeBytes } from "../../platform/bytes/free-bytes.ts";
 import {
   AskedThread,
   answerRequests,
   findProgram,
   openThread,
   type ThreadPort,
-} from "../asked-thread.ts";
+} from "../common/worker-thread.ts";
 import type { OpenState } from "./document-terms.ts";
-import type { Publication } from "./index-reader.ts";
-import type { RecordBatch } from "./index-writer.ts";
-import type { IndexSealing } from "./sealed-service.ts";
+import type { IndexData, Methods } from "./index-messages.ts";
 
 /** Heap of the worker in MiB: enough to index the largest batch, with headroom. */
 const heapMegabytes = 256;
-
-export const unpublished: Publication = { seq: 0, updatedAtMs: undefined };
-
-/** What the worker is started with. */
-export interface IndexData {
-  readonly directory: string;
-  /** Present for an encrypted store. */
-  readonly sealing?: IndexSealing;
-  /** Answers a name with a large state's bytes, if the states are not files in the directory. */
-  readonly states?: MessagePort;
-}
-
-type Methods<Service> = Record<keyof Service, (...given: never[]) => unknown>;
-
-export type RequestTo<Service extends Methods<Service>> = {
-  [M in keyof Service]: { readonly method: M; readonly given: Parameters<Service[M]> };
-}[keyof Service];
 
 export class IndexThread<Service extends Methods<Service>> {
   readonly #thread: AskedThread<unknown>;
@@ -78,24 +58,6 @@ function serveStates(openState: OpenState): MessagePort {
   );
   here.unref();
   return there;
-}
-
-/** Packs the records into one buffer, which is transferred to the worker without another copy. */
-export function packBatch(batch: RecordBatch): { packed: RecordBatch; buffer: ArrayBuffer } {
-  const all = new Uint8Array(batch.records.reduce((sum, { bytes }) => sum + bytes.length, 0));
-  let end = 0;
-  const records = batch.records.map(({ name, tag, bytes }) => {
-    const start = end;
-    end += bytes.length;
-    all.set(bytes, start);
-    return { name, tag, bytes: all.subarray(start, end) };
-  });
-  return { packed: { ...batch, records }, buffer: all.buffer };
-}
-
-/** Frees the buffer of a packed batch. */
-export function freeBatch({ records: [first] }: RecordBatch): void {
-  if (first !== undefined) freeBytes(new Uint8Array(first.bytes.buffer));
 }
 
 /** Fallback for programs bundled into one file, which have no worker script to start. */

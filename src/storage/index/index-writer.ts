@@ -1,7 +1,7 @@
 /** Brings an index file up to date; runs in a thread of its own. */
+
 import { existsSync } from "node:fs";
 import type Database from "better-sqlite3";
-import type { NamedObject } from "../../engine/ports/store.ts";
 import type { OpenState } from "./document-terms.ts";
 import { metaOf, openForWriting, placeOfStore, setMeta, UnusableIndex } from "./index-database.ts";
 import {
@@ -13,24 +13,7 @@ import {
 } from "./index-files.ts";
 import { type IndexTables, inTransaction, isWasteful, writeRecords } from "./index-tables.ts";
 import { StoredPaths } from "./stored-paths.ts";
-
-/** A page of records, and the range of the store's change feed that it covers. */
-export interface RecordBatch {
-  readonly records: readonly NamedObject[];
-  /** The cursor the records were read at; undefined: from the beginning. */
-  readonly since: string | undefined;
-  /** The cursor after the records; equals `since` when they do not come from the change feed. */
-  readonly cursor: string;
-  /** Wall time, reported as the time of the last publication. */
-  readonly nowMs: number;
-  /** True when the change feed had nothing after these records. */
-  readonly complete: boolean;
-  /** Reindexes every document, even if it appears unchanged. */
-  readonly force: boolean;
-}
-
-/** `overtaken`: the index is no longer at `since`; reread its cursor and continue from there. */
-export type BatchOutcome = "applied" | "overtaken";
+import type { BatchOutcome, RecordBatch } from "./term-store.ts";
 
 interface OpenIndex extends IndexTables {
   readonly number: number;
@@ -54,7 +37,7 @@ export class IndexWriter {
     return cursorOf(this.#use().db);
   }
 
-  /** See `SqliteTermStore.apply`. A damaged file is replaced, and the caller starts over. */
+  /** See `TermStore.apply`. A damaged file is replaced, and the caller starts over. */
   async apply(batch: RecordBatch): Promise<BatchOutcome> {
     try {
       return await this.#applyTo(this.#use(), batch);

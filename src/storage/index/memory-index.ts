@@ -7,17 +7,17 @@
  * Writer and readers share one thread. The writer pauses between documents, so a lookup may see
  * part of a batch. That is harmless: these documents are committed already.
  */
+
 import { setImmediate as turn } from "node:timers/promises";
 import type Database from "better-sqlite3";
 import { keyOfRecordName, namespaceOfRecord } from "../../engine/keys/key-record.ts";
 import type { NamedObject } from "../../engine/ports/store.ts";
 import type { OpenState } from "./document-terms.ts";
 import { openInMemory } from "./index-database.ts";
-import { type FoundKeys, IndexReader, type KeyLookup } from "./index-reader.ts";
+import { IndexReader } from "./index-reader.ts";
 import { type IndexTables, inTransaction, isWasteful, writeRecords } from "./index-tables.ts";
-import { unpublished } from "./index-thread.ts";
-import type { RecordBatch } from "./index-writer.ts";
 import { StoredPaths } from "./stored-paths.ts";
+import { type FoundKeys, type KeyLookup, type RecordBatch, unpublished } from "./term-store.ts";
 
 /** A part whose documents have grown to this size is too close to SQLite's limit. */
 const grownPartBytesMax = 768 * 1024 * 1024;

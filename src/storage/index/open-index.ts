@@ -1,13 +1,18 @@
 import { namespaceOfRecord } from "../../engine/keys/key-record.ts";
+import type { CandidatePage, CandidateQuery } from "../../engine/query/candidates.ts";
 import { parseStoreUrl } from "../store-url.ts";
-import type { FoundKeys, Publication } from "./index-reader.ts";
-import { unpublished } from "./index-thread.ts";
-import type { BatchOutcome, RecordBatch } from "./index-writer.ts";
-import { OnDemandIndex } from "./on-demand-index.ts";
-import type { IndexLimits } from "./sealed-index.ts";
-import { SealedTermStore } from "./sealed-term-store.ts";
-import { SqliteTermStore, type TermStore } from "./sqlite-term-store.ts";
+import { SealedTermStore } from "./encrypted-term-store.ts";
+import type { IndexLimits } from "./index-messages.ts";
+import { SqliteTermStore } from "./sqlite-term-store.ts";
 import { StoreIndex, type StoreIndexParts } from "./store-index.ts";
+import {
+  type BatchOutcome,
+  type FoundKeys,
+  type Publication,
+  type RecordBatch,
+  type TermStore,
+  unpublished,
+} from "./term-store.ts";
 
 interface OpenIndexOptions extends Omit<StoreIndexParts, "terms"> {
   /** The index of a disk store lives in its directory. */
@@ -96,4 +101,67 @@ export class EveryKey implements TermStore {
   }
 
   async close(): Promise<void> {}
+}
+
+/** Scanning this many keys takes about as long as starting the worker thread. */
+export const scannedKeysMax = 5_000;
+
+/** A lookup waits for at most this many changes to be indexed; with more, it scans meanwhile. */
+const awaitedChangesMax = 256;
+
+type Parts = StoreIndexParts & { readonly terms: SealedTermStore };
+
+class OnDemandIndex extends StoreIndex {
+  readonly isAlwaysCurrent = true;
+  readonly #parts: Parts;
+  /** Since the last attempt to catch up in the background. */
+  #scannedKeys = 0;
+  #isCatchingUp = false;
+
+  constructor(parts: Parts) {
+    super(parts);
+    this.#parts = parts;
+  }
+
+  override async candidates(query: CandidateQuery): Promise<CandidatePage> {
+    if (await this.#caughtUp(query)) return super.candidates(query);
+    const page = await this.everyKey(query, { ...unpublished, pending: 0 });
+    this.#scannedKeys += page.keys.length;
+    if (this.#scannedKeys > scannedKeysMax && !this.#isCatchingUp) {
+      this.#catchUpInBackground(query.namespace);
+    }
+    return page;
+  }
+
+  /** Does not wait for the background work; the next process continues from its snapshot. */
+  override async close(): Promise<void> {
+    await this.#parts.terms.interrupt();
+    await super.close();
+  }
+
+  /** Catches up if that is quick. */
+  async #caughtUp({ namespace, signal }: CandidateQuery): Promise<boolean> {
+    const { store, terms } = this.#parts;
+    const { cursor } = terms.position;
+    if (cursor === undefined || this.#isCatchingUp) return false;
+    try {
+      const changes = await store.changesSince?.(cursor, awaitedChangesMax);
+      if (changes === undefined || changes.more) return false;
+      if (changes.objects.length > 0) await this.flush(namespace, signal);
+      return true;
+    } catch {
+      // A scan needs no index, and reports the failure if it is the store's.
+      signal?.throwIfAborted();
+      return false;
+    }
+  }
+
+  #catchUpInBackground(namespace: string): void {
+    this.#isCatchingUp = true;
+    const ended = (): void => {
+      this.#isCatchingUp = false;
+      this.#scannedKeys = 0;
+    };
+    this.flush(namespace).then(ended, ended);
+  }
 }

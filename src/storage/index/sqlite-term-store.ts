@@ -6,14 +6,21 @@ import { existsSync } from "node:fs";
 import { codeOf } from "../disk/sqlite-failure.ts";
 import type { OpenState } from "./document-terms.ts";
 import { isDamage } from "./index-files.ts";
-import type { FoundKeys, IndexReader, KeyLookup, Publication } from "./index-reader.ts";
-import { IndexThread, packBatch, unpublished } from "./index-thread.ts";
-import type { BatchOutcome, IndexWriter, RecordBatch } from "./index-writer.ts";
+import { packBatch } from "./index-messages.ts";
+import type { IndexReader } from "./index-reader.ts";
+import { IndexThread } from "./index-thread.ts";
+import type { IndexWriter } from "./index-writer.ts";
+import {
+  type BatchOutcome,
+  type FoundKeys,
+  type KeyLookup,
+  type Publication,
+  type RecordBatch,
+  type TermStore,
+  unpublished,
+} from "./term-store.ts";
 
-/** Holds the terms of an index and its position in the store's change feed. */
-export type TermStore = Pick<SqliteTermStore, keyof SqliteTermStore>;
-
-export class SqliteTermStore {
+export class SqliteTermStore implements TermStore {
   readonly #directory: string;
   readonly #damaged: () => void;
   readonly #thread: IndexThread<IndexWriter>;
@@ -30,21 +37,15 @@ export class SqliteTermStore {
     this.#thread = new IndexThread({ directory }, openState);
   }
 
-  /** Position in the change feed; undefined when nothing has been indexed yet. */
   cursor(): Promise<string | undefined> {
     return this.#thread.ask("cursor", []);
   }
 
-  /**
-   * Atomically replaces the terms of the batch's documents and advances the cursor. An unreadable
-   * document becomes a candidate for every query.
-   */
   apply(batch: RecordBatch): Promise<BatchOutcome> {
     const { packed, buffer } = packBatch(batch);
     return this.#thread.ask("apply", [packed], [buffer]);
   }
 
-  /** Candidate keys after `after`, in byte order: a superset of the keys that match. */
   async find(lookup: KeyLookup): Promise<FoundKeys> {
     const found = await this.#read((reader) => reader.find(lookup));
     return found ?? { kind: "incomplete", publication: unpublished };
@@ -54,13 +55,11 @@ export class SqliteTermStore {
     return (await this.#read(async (reader) => reader.status(namespace))) ?? unpublished;
   }
 
-  /** Discards the index; used when it was built from another store. */
   async renew(): Promise<void> {
     await this.#thread.ask("renew", []);
     this.#closeReader();
   }
 
-  /** Claims the rebuild of a namespace until `untilMs`; false if it is already claimed. */
   claimRebuild(namespace: string, nowMs: number, untilMs: number): Promise<boolean> {
     return this.#thread.ask("claimRebuild", [namespace, nowMs, untilMs]);
   }

@@ -20,8 +20,7 @@ import type {
   RebuildOptions,
 } from "../../engine/query/candidates.ts";
 import { untilAborted } from "../../platform/pause.ts";
-import type { BatchOutcome, RecordBatch } from "./index-writer.ts";
-import type { TermStore } from "./sqlite-term-store.ts";
+import type { BatchOutcome, RecordBatch, TermStore } from "./term-store.ts";
 
 /** Number of unpublished commits that triggers a run immediately. */
 const pendingCommitsMax = 2_000;

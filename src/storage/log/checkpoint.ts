@@ -8,7 +8,7 @@ import { deflateRawSync, inflateRawSync } from "node:zlib";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { type ObjectPage, StoreFailure } from "../../engine/ports/store.ts";
 import { ExactReads } from "../../platform/bytes/exact-reads.ts";
-import { decodeFrame, encodeFrame, type JournalEntry, malformed } from "../frames/entry-frame.ts";
+import { decodeFrame, encodeFrame, type JournalEntry, malformed } from "../common/entry-frame.ts";
 import { type LogMark, markShape } from "./log-frame.ts";
 import { decodeHeaded, encodeHeaded, fits } from "./log-objects.ts";
 

@@ -3,7 +3,7 @@
  * takes turns with others, and neither reads nor appends while a server owns the log.
  */
 import { StoreFailure } from "../../engine/ports/store.ts";
-import { type LogLine, OutcomeUnknown } from "./log-line.ts";
+import { type LogLine, OutcomeUnknown } from "./log-handle.ts";
 import { LogWriter } from "./log-writer.ts";
 
 /** Within a call that has caught up, reads look at the log again after this time. */

@@ -4,10 +4,10 @@
  */
 import { failure } from "../../api/errors.ts";
 import type { Blob } from "../blobs/blobs.ts";
-import { StoreUnfit } from "../run-checks.ts";
-import type { LogNode } from "./log-line.ts";
+import { StoreUnfit } from "../checks/report.ts";
+import type { LogNode } from "./log-handle.ts";
 import type { LogRequests, Patience } from "./log-requests.ts";
-import { reach } from "./open-line.ts";
+import { reach } from "./open-handle.ts";
 
 export const probePrefix = "lockd-diagnostics/";
 

@@ -14,7 +14,7 @@ import {
   StoreFailure,
   type StreamPage,
 } from "../../engine/ports/store.ts";
-import { malformed } from "../frames/entry-frame.ts";
+import { malformed } from "../common/entry-frame.ts";
 import {
   type BodyParts,
   contentPrefix,
@@ -24,7 +24,7 @@ import {
   writeParts,
 } from "./body-parts.ts";
 import type { LogFrame } from "./log-frame.ts";
-import type { LogLine } from "./log-line.ts";
+import type { LogLine } from "./log-handle.ts";
 import { fits, isAmount, isText, jsonIn, numberedName, type Shape } from "./log-objects.ts";
 import type { LogWriter } from "./log-writer.ts";
 import { bufferBytesMaxDefault, type UploadMemory } from "./part-buffer.ts";

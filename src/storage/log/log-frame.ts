@@ -1,6 +1,6 @@
 /** A frame of the shared log, and what it does to the log's state. */
 import type { LogClaim, LogOwner } from "../../engine/ports/shared-log.ts";
-import { type JournalEntry, malformed } from "../frames/entry-frame.ts";
+import { type JournalEntry, malformed } from "../common/entry-frame.ts";
 import {
   decodeHeaded,
   encodeHeaded,

@@ -4,7 +4,7 @@
  */
 import { orUndefined } from "../../api/or-undefined.ts";
 import { StoreFailure } from "../../engine/ports/store.ts";
-import { decodeFrame, encodeFrame, type JournalEntry, malformed } from "../frames/entry-frame.ts";
+import { decodeFrame, encodeFrame, type JournalEntry, malformed } from "../common/entry-frame.ts";
 
 export const framePrefix = "log/";
 export const checkpointPrefix = "checkpoint/";

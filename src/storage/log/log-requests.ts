@@ -22,7 +22,7 @@ export interface Patience {
 }
 
 /** Bytes of a large object that one request reads. */
-export const rangeBytes = 4 * 1024 * 1024;
+const rangeBytes = 4 * 1024 * 1024;
 
 export class LogRequests {
   readonly ports: LogPorts;

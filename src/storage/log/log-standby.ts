@@ -2,9 +2,9 @@
 import assert from "node:assert";
 import type { LogClaim, LogStatus } from "../../engine/ports/shared-log.ts";
 import { type LogOwned, StoreFailure } from "../../engine/ports/store.ts";
-import { type LogLine, type LogNode, OutcomeUnknown } from "./log-line.ts";
+import { type LogLine, type LogNode, OutcomeUnknown } from "./log-handle.ts";
 import { LogStore } from "./log-store.ts";
-import { type OpenLineOptions, openLine } from "./open-line.ts";
+import { type OpenLineOptions, openLine } from "./open-handle.ts";
 import { OwnerWriter } from "./owner-writer.ts";
 
 /** Longer pauses between attempts would delay a takeover when the store is back. */

@@ -12,11 +12,11 @@ import {
   type StreamPage,
   type WriteBatch,
 } from "../../engine/ports/store.ts";
+import { RecordStore, type Records } from "../common/record-store.ts";
 import type { LastingStore } from "../lasting-store.ts";
-import { RecordStore, type Records } from "../record-store.ts";
 import { LogBodies, ownPrefix } from "./log-bodies.ts";
 import type { LogFrame, LogMark } from "./log-frame.ts";
-import { LogUpkeep } from "./log-upkeep.ts";
+import { LogUpkeep } from "./log-maintenance.ts";
 import type { LogWriter } from "./log-writer.ts";
 import type { Replica, StillRecords } from "./replica.ts";
 

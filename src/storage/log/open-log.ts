@@ -9,12 +9,12 @@ import type { LogUrl } from "../store-url.ts";
 import { openReplica } from "./cache/cached-replica.ts";
 import { CommandWriter } from "./command-writer.ts";
 import type { LogFrame, LogMark } from "./log-frame.ts";
-import { askFrames, hasFrame, highestFrame, type LogNode } from "./log-line.ts";
+import { askFrames, hasFrame, highestFrame, type LogNode } from "./log-handle.ts";
 import { type LogPorts, logTimes } from "./log-ports.ts";
 import { LogRequests } from "./log-requests.ts";
 import { certain, LogStandby } from "./log-standby.ts";
 import { LogStore } from "./log-store.ts";
-import { type OpenLineOptions, openLine, reach } from "./open-line.ts";
+import { type OpenLineOptions, openLine, reach } from "./open-handle.ts";
 
 /** The lease time of a command that needs the store to itself. */
 const commandLeaseMs = 10_000;

@@ -5,7 +5,7 @@
  */
 import { type MachineTime, type ScheduledCall, within } from "../../engine/ports/clock.ts";
 import { StoreFailure } from "../../engine/ports/store.ts";
-import { type LogLine, OutcomeUnknown } from "./log-line.ts";
+import { type LogLine, OutcomeUnknown } from "./log-handle.ts";
 import { LogWriter } from "./log-writer.ts";
 
 /** Shares of the lease time: it is renewed after the first, and relied on until the second. */

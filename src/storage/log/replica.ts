@@ -1,17 +1,22 @@
 /** A node's copy of what the log says. It is only a cache: losing it loses nothing. */
 import type { LogCache } from "../../engine/ports/shared-log.ts";
-import type {
-  ChangePage,
-  NamePage,
-  ObjectPage,
-  PageOptions,
-  StoredObject,
-  StoreFailure,
-  VersionTag,
+import {
+  type ChangePage,
+  changesPrefix,
+  listLimitMax,
+  type NamePage,
+  type ObjectPage,
+  type PageOptions,
+  type StoredObject,
+  type StoreFailure,
+  type VersionTag,
 } from "../../engine/ports/store.ts";
 import type { BlobBody } from "../blobs/blobs.ts";
-import type { JournalEntry } from "../frames/entry-frame.ts";
-import type { LogMark } from "./log-frame.ts";
+import type { JournalEntry } from "../common/entry-frame.ts";
+import type { Records } from "../common/record-store.ts";
+import { MemoryRecords } from "../memory/memory-records.ts";
+import { encodeCheckpoint, recordsOf } from "./checkpoint.ts";
+import { beforeFirstFrame, type LogMark } from "./log-frame.ts";
 
 /** The records as they were at one moment. */
 export interface StillRecords {
@@ -33,7 +38,7 @@ export interface MadeCheckpoint {
 }
 
 /** Reads are synchronous, and each sees the state after `mark`. A tag is its entry's sequence. */
-export interface Replica {
+export interface Replica extends Records {
   /** The last frame that it holds; `beforeFirstFrame` if it is empty. */
   readonly mark: LogMark;
   /** Undefined while the records are only in memory. Another one after each `replace`. */
@@ -43,12 +48,7 @@ export interface Replica {
    * then on, and of use again after `replace`.
    */
   onLost?: ((reason: StoreFailure) => void) | undefined;
-  get(name: string): StoredObject | undefined;
-  getMany(names: readonly string[]): readonly (StoredObject | undefined)[];
   tagOf(name: string): VersionTag | undefined;
-  list(prefix: string, options: PageOptions): NamePage;
-  scan(prefix: string, options: PageOptions): ObjectPage;
-  changesSince(cursor: string | undefined, limit: number): ChangePage;
   /** For advice only: it may miss the latest frames. */
   hasMoreKeysThan(count: number): boolean;
   /**
@@ -71,4 +71,83 @@ export interface Replica {
   /** Likewise. @throws the signal's reason, if it aborts while that takes long */
   checkpoint(signal?: AbortSignal): Promise<MadeCheckpoint>;
   close(): Promise<void>;
+}
+
+const label = "the shared log";
+
+/** A replica that ends with its process. */
+export class MemoryReplica implements Replica {
+  mark = beforeFirstFrame;
+  #records = new MemoryRecords(label);
+
+  get(name: string): StoredObject | undefined {
+    return this.#records.get(name);
+  }
+
+  getMany(names: readonly string[]): readonly (StoredObject | undefined)[] {
+    return this.#records.getMany(names);
+  }
+
+  tagOf(name: string): VersionTag | undefined {
+    return this.get(name)?.tag;
+  }
+
+  list(prefix: string, options: PageOptions): NamePage {
+    return this.#records.list(prefix, options);
+  }
+
+  scan(prefix: string, options: PageOptions): ObjectPage {
+    return this.#records.scan(prefix, options);
+  }
+
+  changesSince(cursor: string | undefined, limit: number): ChangePage {
+    return this.#records.changesSince(cursor, limit);
+  }
+
+  hasMoreKeysThan(count: number): boolean {
+    return this.#records.changes.size > count;
+  }
+
+  take(entries: readonly JournalEntry[], mark: LogMark): void {
+    // Copied, or one small record would keep its whole frame in memory.
+    for (const { name, bytes, seq } of entries) {
+      this.#records.write({ name, seq, bytes: bytes && Buffer.from(bytes) });
+    }
+    this.mark = mark;
+  }
+
+  room(): undefined {}
+
+  async replace(...[{ mark }, blocks]: Parameters<Replica["replace"]>): Promise<void> {
+    const records = new MemoryRecords(label);
+    const tracked: JournalEntry[] = [];
+    for await (const block of blocks) {
+      for (const entry of block) {
+        if (entry.name.startsWith(changesPrefix)) tracked.push(entry);
+        else records.write(entry);
+      }
+    }
+    // Changes are reported in the order of writing.
+    for (const entry of tracked.sort((one, other) => one.seq - other.seq)) records.write(entry);
+    records.sequence = mark.seq;
+    this.#records = records;
+    this.mark = mark;
+  }
+
+  async still(): Promise<StillRecords> {
+    const records = new MemoryRecords(label, this.#records);
+    return {
+      get: (name) => records.get(name),
+      scan: (prefix, options) => records.scan(prefix, options),
+      close: () => {},
+    };
+  }
+
+  async checkpoint(): Promise<MadeCheckpoint> {
+    const records = recordsOf((after) => this.scan("", { after, limit: listLimitMax }));
+    const body = Buffer.concat([...encodeCheckpoint(this.mark, records)]);
+    return { number: this.mark.number, body, close: async () => {} };
+  }
+
+  async close(): Promise<void> {}
 }

@@ -1,24 +1,20 @@
 /** Reads a log for `verify store`: from the store alone, without a write, and beside its owner. */
 import { StoreFailure } from "../../engine/ports/store.ts";
+import {
+  type LogFacts,
+  messageOf,
+  type StoreReport,
+  StoreUnfit,
+  type Warning,
+} from "../checks/report.ts";
 import type { LastingStore } from "../lasting-store.ts";
-import { messageOf, StoreUnfit, type Warning } from "../run-checks.ts";
-import type { LogLine, LogNode } from "./log-line.ts";
+import type { LogLine, LogNode } from "./log-handle.ts";
+import type { LogRequests } from "./log-requests.ts";
 import { LogStore } from "./log-store.ts";
 import { LogWriter } from "./log-writer.ts";
-import { openLine } from "./open-line.ts";
+import { openLine } from "./open-handle.ts";
 
-/** The log's end as the check found it. Members are named as in the JSON report. */
-export interface LogFacts {
-  /** 0 where no store was founded yet. */
-  readonly frame: number;
-  readonly checkpoint: number;
-  readonly owner?: {
-    readonly node: string;
-    readonly endpoints: readonly string[];
-    /** False once it has been silent for longer than its lease. */
-    readonly alive: boolean;
-  };
-}
+export type { LogFacts };
 
 export class StoredLog {
   readonly #node: LogNode;
@@ -82,3 +78,13 @@ class NoWriter extends LogWriter {
     throw new StoreFailure("read_only", `${this.line.label} was opened only to be checked`);
   }
 }
+
+/** What the checks of one kind of store work with. */
+export interface CheckRun {
+  readonly requests: LogRequests;
+  readonly stored: StoredLog;
+  readonly leaseMs: number;
+  readonly signal: AbortSignal;
+}
+
+export type Checked = Omit<StoreReport, "store" | "provider" | "passed">;

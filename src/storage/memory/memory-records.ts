@@ -7,21 +7,24 @@ import {
   type PageOptions,
   type StoredObject,
 } from "../../engine/ports/store.ts";
-import { type JournalEntry, tagOf } from "../frames/entry-frame.ts";
-import { changePage, scanPage, sequenceOf } from "../pages.ts";
-import { OrderedNames } from "./ordered-names.ts";
+import { byBytes } from "../../platform/bytes/byte-order.ts";
+import { type JournalEntry, tagOf } from "../common/entry-frame.ts";
+import { changePage, type Records, scanPage, sequenceOf } from "../common/record-store.ts";
 
 /** Records in memory, in the order of their names and of their changes. */
-export class MemoryRecords {
+export class MemoryRecords implements Records {
   readonly objects: Map<string, StoredObject>;
   /** Names of `objects` in byte order. */
   readonly names: OrderedNames;
   /** The last sequence of each name under `changesPrefix`, oldest first. */
   readonly changes = new Map<string, number>();
   sequence = 0;
+  /** Names the store in errors. */
+  readonly #label: string;
 
   /** Starts empty or as a copy of `other`; the bytes are immutable and therefore shared. */
-  constructor(other?: MemoryRecords) {
+  constructor(label: string, other?: MemoryRecords) {
+    this.#label = label;
     this.objects = new Map(other?.objects);
     this.names = new OrderedNames(other?.names);
   }
@@ -39,6 +42,14 @@ export class MemoryRecords {
     this.changes.set(name, seq);
   }
 
+  get(name: string): StoredObject | undefined {
+    return this.objects.get(name);
+  }
+
+  getMany(names: readonly string[]): readonly (StoredObject | undefined)[] {
+    return names.map((name) => this.objects.get(name));
+  }
+
   list(prefix: string, options: PageOptions): NamePage {
     return this.names.page(prefix, options);
   }
@@ -52,8 +63,8 @@ export class MemoryRecords {
     return scanPage(objects, options.limit, more);
   }
 
-  changesSince(cursor: string | undefined, limit: number, label: string): ChangePage {
-    const since = sequenceOf(cursor, this.sequence, label);
+  changesSince(cursor: string | undefined, limit: number): ChangePage {
+    const since = sequenceOf(cursor, this.sequence, this.#label);
     const found: NamedObject[] = [];
     for (const [name, changed] of this.changes) {
       const object = changed > since ? this.objects.get(name) : undefined;
@@ -62,4 +73,77 @@ export class MemoryRecords {
     }
     return changePage(scanPage(found, limit), this.sequence);
   }
+}
+
+/** Max names in a run; a longer one is split in two. */
+const runLengthMax = 512;
+
+/**
+ * A set of names in byte order, as runs of sorted names: adding, deleting and finding cost a binary
+ * search and a short move, however many names there are.
+ */
+class OrderedNames {
+  /** No run is empty, except the only run of an empty set. */
+  readonly #runs: string[][];
+
+  constructor(other?: OrderedNames) {
+    this.#runs = other === undefined ? [[]] : other.#runs.map((run) => [...run]);
+  }
+
+  /** Adds a name that is not in the set. */
+  add(name: string): void {
+    const at = this.#runOf(name);
+    const run = this.#runs[at] ?? [];
+    run.splice(firstNotBefore(run, name), 0, name);
+    if (run.length <= runLengthMax) return;
+    this.#runs.splice(at + 1, 0, run.splice(runLengthMax / 2));
+  }
+
+  /** Deletes a name that is in the set. */
+  delete(name: string): void {
+    const at = this.#runOf(name);
+    const run = this.#runs[at] ?? [];
+    run.splice(firstNotBefore(run, name), 1);
+    if (run.length === 0 && this.#runs.length > 1) this.#runs.splice(at, 1);
+  }
+
+  /** The names that start with `prefix`, strictly after `after`. */
+  page(prefix: string, { after, limit }: PageOptions): NamePage {
+    const from = after === undefined || byBytes(after, prefix) < 0 ? prefix : after;
+    const names: string[] = [];
+    let runAt = this.#runOf(from);
+    let at = firstNotBefore(this.#runs[runAt] ?? [], from);
+    for (; runAt < this.#runs.length; runAt += 1, at = 0) {
+      const run = this.#runs[runAt] ?? [];
+      for (; at < run.length; at += 1) {
+        const name = run[at] ?? "";
+        if (name === after) continue;
+        if (!name.startsWith(prefix)) return { names, more: false };
+        if (names.length === limit) return { names, more: true };
+        names.push(name);
+      }
+    }
+    return { names, more: false };
+  }
+
+  /** The run that holds or should hold a name: the last one that does not start after it. */
+  #runOf(name: string): number {
+    let [low, high] = [0, this.#runs.length - 1];
+    while (low < high) {
+      const middle = (low + high + 1) >> 1;
+      if (byBytes(this.#runs[middle]?.[0] ?? "", name) <= 0) low = middle;
+      else high = middle - 1;
+    }
+    return low;
+  }
+}
+
+function firstNotBefore(run: readonly string[], name: string): number {
+  let [low, high] = [0, run.length];
+  while (low < high) {
+    const middle = (low + high) >> 1;
+    if (byBytes(run[middle] ?? "", name) < 0) low = middle + 1;
+    else high = middle;
+  }
+  return low;
 }

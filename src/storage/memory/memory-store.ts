@@ -1,23 +1,19 @@
-import {
-  type ApplyResult,
-  type BatchStep,
-  type BodyStream,
-  type ChangePage,
-  type NamePage,
-  type ObjectPage,
-  type ObjectStream,
-  type PageOptions,
-  type Snapshot,
-  type Store,
-  type StoreCapabilities,
-  type StoredObject,
-  StoreFailure,
-  type StreamPage,
-  type VersionTag,
-  type WriteBatch,
+import type {
+  ApplyResult,
+  BatchStep,
+  BodyStream,
+  ObjectStream,
+  PageOptions,
+  Snapshot,
+  Store,
+  StoreCapabilities,
+  StreamPage,
+  VersionTag,
+  WriteBatch,
 } from "../../engine/ports/store.ts";
-import { firstFailingStep } from "../check-plan.ts";
-import { tagAfter } from "../frames/entry-frame.ts";
+import { tagAfter } from "../common/entry-frame.ts";
+import { firstFailingStep } from "../common/preconditions.ts";
+import { RecordStore, type Records } from "../common/record-store.ts";
 import { MemoryRecords } from "./memory-records.ts";
 
 /** The data of a memory store. Several stores can share it, like servers on one remote store. */
@@ -25,7 +21,7 @@ export class MemoryBackend extends MemoryRecords {
   readonly streams: Map<string, readonly Uint8Array[]>;
 
   constructor(other?: MemoryBackend) {
-    super(other);
+    super("mem://", other);
     this.streams = new Map(other?.streams);
   }
 }
@@ -34,42 +30,26 @@ export class MemoryBackend extends MemoryRecords {
  * The store in memory: the reference for the conformance suite. Lost when the process ends.
  * With a shared backend it behaves like a remote store: others may write, nothing may be cached.
  */
-export class MemoryStore implements Store {
-  readonly label = "mem://";
+export class MemoryStore extends RecordStore implements Store {
   readonly capabilities: StoreCapabilities;
   readonly #backend: MemoryBackend;
-  #closed = false;
 
   constructor(options: { readonly backend?: MemoryBackend } = {}) {
+    super("mem://");
     this.#backend = options.backend ?? new MemoryBackend();
     const exclusive = options.backend === undefined;
     this.capabilities = { exclusive, watch: false };
   }
 
-  async get(name: string, signal?: AbortSignal): Promise<StoredObject | undefined> {
-    this.#refuseWhenClosed();
-    signal?.throwIfAborted();
-    return this.#backend.objects.get(name);
-  }
-
-  async getMany(
-    names: readonly string[],
-    signal?: AbortSignal,
-  ): Promise<readonly (StoredObject | undefined)[]> {
-    this.#refuseWhenClosed();
-    signal?.throwIfAborted();
-    return names.map((name) => this.#backend.objects.get(name));
-  }
-
   async getStream(name: string): Promise<ObjectStream | undefined> {
-    this.#refuseWhenClosed();
+    this.refuseWhenClosed();
     const chunks = this.#backend.streams.get(name);
     if (chunks === undefined) return undefined;
     return { size: totalLength(chunks), body: bodyOf(chunks) };
   }
 
   async apply(plan: WriteBatch): Promise<ApplyResult> {
-    this.#refuseWhenClosed();
+    this.refuseWhenClosed();
     const step = firstFailingStep(plan, (name) => this.#backend.objects.get(name)?.tag);
     if (step !== -1) return { kind: "conflict", step };
     return { kind: "applied", tags: plan.map((one) => this.#perform(one)) };
@@ -87,7 +67,7 @@ export class MemoryStore implements Store {
     source: AsyncIterable<Uint8Array>,
     signal?: AbortSignal,
   ): Promise<{ readonly size: number }> {
-    this.#refuseWhenClosed();
+    this.refuseWhenClosed();
     const chunks: Uint8Array[] = [];
     for await (const chunk of source) {
       signal?.throwIfAborted();
@@ -100,27 +80,12 @@ export class MemoryStore implements Store {
   }
 
   async deleteStream(name: string): Promise<void> {
-    this.#refuseWhenClosed();
+    this.refuseWhenClosed();
     this.#backend.streams.delete(name);
   }
 
-  async list(prefix: string, options: PageOptions): Promise<NamePage> {
-    this.#refuseWhenClosed();
-    return this.#backend.list(prefix, options);
-  }
-
-  async scan(prefix: string, options: PageOptions): Promise<ObjectPage> {
-    this.#refuseWhenClosed();
-    return this.#backend.scan(prefix, options);
-  }
-
-  async changesSince(cursor: string | undefined, limit: number): Promise<ChangePage> {
-    this.#refuseWhenClosed();
-    return this.#backend.changesSince(cursor, limit, this.label);
-  }
-
   async listStreams(prefix: string, { after, limit }: PageOptions): Promise<StreamPage> {
-    this.#refuseWhenClosed();
+    this.refuseWhenClosed();
     const names = [...this.#backend.streams.keys()]
       .filter((name) => name.startsWith(prefix) && (after === undefined || name > after))
       .sort();
@@ -129,17 +94,15 @@ export class MemoryStore implements Store {
   }
 
   async snapshot(): Promise<Snapshot> {
-    this.#refuseWhenClosed();
+    this.refuseWhenClosed();
     return new MemoryStore({ backend: new MemoryBackend(this.#backend) });
   }
 
-  async close(): Promise<void> {
-    this.#closed = true;
+  protected read<T>(use: (records: Records) => T): T {
+    return use(this.#backend);
   }
 
-  #refuseWhenClosed(): void {
-    if (this.#closed) throw new StoreFailure("closed", "mem:// was closed");
-  }
+  protected async finish(): Promise<void> {}
 }
 
 function totalLength(chunks: readonly Uint8Array[]): number {

@@ -9,7 +9,7 @@ import type { Clock, MachineClock } from "../../../src/engine/ports/clock.ts";
 import type { Random } from "../../../src/engine/ports/random.ts";
 import { LogOwned, type Store } from "../../../src/engine/ports/store.ts";
 import { callStore } from "../../../src/engine/store-failure.ts";
-import type { LogNode } from "../../../src/storage/log/log-line.ts";
+import type { LogNode } from "../../../src/storage/log/log-handle.ts";
 import { logTimes } from "../../../src/storage/log/log-ports.ts";
 import type { LogStore } from "../../../src/storage/log/log-store.ts";
 import type { SimNode } from "../node.ts";

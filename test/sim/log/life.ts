@@ -1,8 +1,8 @@
 /** One life of a process: a server that takes the log whenever it may, or a row of commands. */
 import { LogOwned } from "../../../src/engine/ports/store.ts";
-import type { JournalEntry } from "../../../src/storage/frames/entry-frame.ts";
+import type { JournalEntry } from "../../../src/storage/common/entry-frame.ts";
 import type { LogMark } from "../../../src/storage/log/log-frame.ts";
-import type { LogNode } from "../../../src/storage/log/log-line.ts";
+import type { LogNode } from "../../../src/storage/log/log-handle.ts";
 import type { LogStore } from "../../../src/storage/log/log-store.ts";
 import type { Rng } from "../rng.ts";
 import { simRandom } from "../sim-random.ts";

@@ -7,8 +7,8 @@ import { CommandWriter } from "../../../src/storage/log/command-writer.ts";
 import { LogRequests } from "../../../src/storage/log/log-requests.ts";
 import { certain, LogStandby } from "../../../src/storage/log/log-standby.ts";
 import { LogStore } from "../../../src/storage/log/log-store.ts";
-import { MemoryReplica } from "../../../src/storage/log/memory-replica.ts";
-import { openLine } from "../../../src/storage/log/open-line.ts";
+import { openLine } from "../../../src/storage/log/open-handle.ts";
+import { MemoryReplica } from "../../../src/storage/log/replica.ts";
 import { type Patch, patchedCopy, type Sources } from "../patched-source.ts";
 
 export const product = {
@@ -18,11 +18,11 @@ export const product = {
 
 export type LogCode = typeof product;
 
-const roots = ["command-writer", "log-requests", "log-standby", "memory-replica", "log-store"];
+const roots = ["command-writer", "log-requests", "log-standby", "replica", "log-store"];
 
 const sources: Sources = {
   folder: path.join(import.meta.dirname, "../../../src/storage/log"),
-  roots: [...roots, "open-line"],
+  roots: [...roots, "open-handle"],
   isCopied: (file) => !file.includes("/"),
 };
 

@@ -2,7 +2,7 @@
  * The true history of a log: the first frame that each number ever held. It checks all that can be
  * seen in the bucket. Of the product it uses only the decoders.
  */
-import type { JournalEntry } from "../../../src/storage/frames/entry-frame.ts";
+import type { JournalEntry } from "../../../src/storage/common/entry-frame.ts";
 import { checkpointBlocks, checkpointHead } from "../../../src/storage/log/checkpoint.ts";
 import { decodeLogFrame, type LogFrame } from "../../../src/storage/log/log-frame.ts";
 import type { Bucket, Held } from "./bucket.ts";

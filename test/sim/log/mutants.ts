@@ -22,7 +22,7 @@ export const logMutants: readonly LogMutant[] = [
     seed: 5,
     patches: [
       [
-        "log-line",
+        "log-handle",
         create,
         `frame.id = requests.ports.random.uuid();
         const created = await requests.create(name, encodeLogFrame(frame), signal);`,
@@ -35,7 +35,7 @@ export const logMutants: readonly LogMutant[] = [
     seed: 1,
     patches: [
       [
-        "log-line",
+        "log-handle",
         create,
         `const sending = requests.create(name, bytes, signal).catch(() => {});
         await Promise.race([sending, requests.ports.pause(100)]);
@@ -48,48 +48,48 @@ export const logMutants: readonly LogMutant[] = [
     bug: "a frame is taken for one's own by its writer",
     seed: 33,
     focus: { troubles: ["lands-late", "request-lost", "crash"], serverShare: 1 },
-    patches: [["log-line", "frame.id === sent?.id", "frame.writer === sent?.writer"]],
+    patches: [["log-handle", "frame.id === sent?.id", "frame.writer === sent?.writer"]],
     twist: { writesUnderName: true },
   },
   {
     name: "redecide",
     bug: "a plan keeps its verdict after a lost number",
     seed: 2,
-    patches: [["plan-queue", "= firstFailingStep(", "= queued.step ??= firstFailingStep("]],
+    patches: [["log-writer", "= firstFailingStep(", "= queued.step ??= firstFailingStep("]],
   },
   {
     name: "trust",
     bug: "answers count however long the node was away",
     seed: 15,
-    patches: [["log-line", isTrusted, "0 <"]],
+    patches: [["log-handle", isTrusted, "0 <"]],
   },
   {
     name: "end",
     bug: "every frame that is read renews the trust",
     seed: 15,
     focus: { troubles: ["link-crawls"], serverShare: 0.3 },
-    patches: [["log-line", isTrusted, "-this.#trustedAt + (this.#trustedAt = at) <"]],
+    patches: [["log-handle", isTrusted, "-this.#trustedAt + (this.#trustedAt = at) <"]],
   },
   {
     name: "storeClock",
     bug: "the trust is measured by the machine's clock",
     seed: 1,
     focus: { troubles: ["clocks-stop"], serverShare: 0 },
-    patches: [["log-line", isTrusted, "this.sinceEndMs() <"]],
+    patches: [["log-handle", isTrusted, "this.sinceEndMs() <"]],
   },
   {
     name: "newest",
     bug: "a cache is used although a checkpoint is newer",
     seed: 40,
     focus: { troubles: ["crash", "lands-late"], serverShare: 0.3 },
-    patches: [["open-line", "Math.max(1, newest)", "1"]],
+    patches: [["open-handle", "Math.max(1, newest)", "1"]],
   },
   {
     name: "sameLine",
     bug: "a cache is used whatever frame the log has at its number",
     seed: 1,
     focus: { troubles: ["set-back", "crash"], serverShare: 0.3 },
-    patches: [["log-line", "this.#decode(blob, this.mark.number).id !== this.mark.id", "false"]],
+    patches: [["log-handle", "this.#decode(blob, this.mark.number).id !== this.mark.id", "false"]],
   },
   {
     name: "oneCommit",
@@ -101,13 +101,13 @@ export const logMutants: readonly LogMutant[] = [
     name: "counted",
     bug: "the replica takes a frame's records while it is on its way",
     seed: 1,
-    patches: [["log-line", create, `replica.take(frame.entries, this.mark); ${create}`]],
+    patches: [["log-handle", create, `replica.take(frame.entries, this.mark); ${create}`]],
   },
   {
     name: "keep",
     bug: "clean-up deletes behind a checkpoint of any age",
     seed: 2,
-    patches: [["clean-up", "at - written > requests.ports.times.keepMs", "true"]],
+    patches: [["log-maintenance", "at - written > requests.ports.times.keepMs", "true"]],
   },
   {
     name: "visible",
@@ -120,7 +120,9 @@ export const logMutants: readonly LogMutant[] = [
     name: "lastStays",
     bug: "clean-up also deletes the checkpoint that it goes by",
     seed: 20,
-    patches: [["clean-up", "(number) => number < firstKept", "(number) => number <= firstKept"]],
+    patches: [
+      ["log-maintenance", "(number) => number < firstKept", "(number) => number <= firstKept"],
+    ],
   },
   {
     name: "silence",
@@ -166,7 +168,7 @@ export const logMutants: readonly LogMutant[] = [
     name: "afresh",
     bug: "a node that has to open anew says that its last frame does not count",
     seed: 17,
-    patches: [["plan-queue", "if (mayCount)", "if (false)"]],
+    patches: [["log-writer", "if (mayCount)", "if (false)"]],
   },
   {
     name: "forget",
@@ -193,7 +195,7 @@ export const logMutants: readonly LogMutant[] = [
     name: "no look",
     bug: "a refused create is taken for a lost number without a look",
     seed: 1,
-    patches: [["log-line", create, `${create} if (!created.made) return false;`]],
+    patches: [["log-handle", create, `${create} if (!created.made) return false;`]],
   },
   {
     name: "half a frame",
@@ -201,7 +203,7 @@ export const logMutants: readonly LogMutant[] = [
     seed: 1,
     patches: [
       [
-        "memory-replica",
+        "replica",
         "(this.mark, records)",
         "(this.mark, records.filter(({ seq }) => seq < this.mark.seq))",
       ],
@@ -213,7 +215,7 @@ export const logMutants: readonly LogMutant[] = [
     seed: 5,
     patches: [
       [
-        "log-line",
+        "log-handle",
         "Math.max(0, silentMs)",
         "(this.node.requests.ports.machine.wallMs() - this.#written)",
       ],
@@ -224,7 +226,7 @@ export const logMutants: readonly LogMutant[] = [
     bug: "sequences are not counted anew after a lost number",
     seed: 6,
     patches: [
-      ["plan-queue", "replica.mark.seq", "((this.#queued[0] ?? {}).seq ??= replica.mark.seq)"],
+      ["log-writer", "replica.mark.seq", "((this.#queued[0] ?? {}).seq ??= replica.mark.seq)"],
     ],
   },
   {
@@ -238,6 +240,6 @@ export const logMutants: readonly LogMutant[] = [
     name: "time",
     bug: "a frame is dated by the machine's wall clock",
     seed: 1,
-    patches: [["log-line", "requests.clock.wallMs()", "requests.ports.machine.wallMs()"]],
+    patches: [["log-handle", "requests.clock.wallMs()", "requests.ports.machine.wallMs()"]],
   },
 ];

@@ -8,7 +8,7 @@ import type {
   VersionTag,
   WriteBatch,
 } from "../../../src/engine/ports/store.ts";
-import type { JournalEntry } from "../../../src/storage/frames/entry-frame.ts";
+import type { JournalEntry } from "../../../src/storage/common/entry-frame.ts";
 import type { Bucket, Held } from "./bucket.ts";
 import type { LogTruth, TrueFrame, Violate } from "./log-truth.ts";
 

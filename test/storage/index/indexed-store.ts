@@ -1,4 +1,5 @@
 /** A store with an index but no engine; tests write records directly, as an engine would. */
+
 import { createHash } from "node:crypto";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -8,8 +9,8 @@ import { encodeRecord } from "../../../src/engine/keys/record-codec.ts";
 import type { Store } from "../../../src/engine/ports/store.ts";
 import { type LogFields, telemetryOf } from "../../../src/engine/ports/telemetry.ts";
 import type { CheckedSelector } from "../../../src/lql/selector/selector.ts";
+import type { IndexLimits } from "../../../src/storage/index/index-messages.ts";
 import { openIndex } from "../../../src/storage/index/open-index.ts";
-import type { IndexLimits } from "../../../src/storage/index/sealed-index.ts";
 import type { StoreIndex } from "../../../src/storage/index/store-index.ts";
 import { type AccessMode, openStore } from "../../../src/storage/open.ts";
 import { ManualClock } from "../../support/manual-clock.ts";

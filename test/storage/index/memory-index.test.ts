@@ -7,11 +7,11 @@ import { silentTelemetry } from "../../../src/engine/ports/telemetry.ts";
 import { checkSelector } from "../../../src/lql/selector/check-selector.ts";
 import { parseSelector } from "../../../src/lql/selector/parse-selector.ts";
 import type { OpenState } from "../../../src/storage/index/document-terms.ts";
+import { SealedIndex } from "../../../src/storage/index/encrypted-index.ts";
 import { indexPlanOf } from "../../../src/storage/index/index-plan.ts";
 import type { IndexSnapshots } from "../../../src/storage/index/index-snapshots.ts";
-import type { RecordBatch } from "../../../src/storage/index/index-writer.ts";
 import { MemoryIndex } from "../../../src/storage/index/memory-index.ts";
-import { SealedIndex } from "../../../src/storage/index/sealed-index.ts";
+import type { RecordBatch } from "../../../src/storage/index/term-store.ts";
 
 const limits = { bytesMax: 2 ** 30, partBytes: 2 ** 27 };
 let sequence = 0;

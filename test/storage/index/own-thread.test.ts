@@ -4,7 +4,7 @@ import { openForWriting } from "../../../src/storage/index/index-database.ts";
 import { IndexedStore } from "./indexed-store.ts";
 
 vi.mock("../../../src/storage/index/index-database.ts", { spy: true });
-vi.mock("../../../src/storage/asked-thread.ts", async (original) => {
+vi.mock("../../../src/storage/common/worker-thread.ts", async (original) => {
   return { ...(await original<object>()), findProgram: () => undefined };
 });
 

@@ -1,4 +1,5 @@
 /** The index of an encrypted store: snapshots, the memory limit, and use without a server. */
+
 import {
   cpSync,
   existsSync,
@@ -17,7 +18,7 @@ import { checkSelector } from "../../../src/lql/selector/check-selector.ts";
 import { parseSelector } from "../../../src/lql/selector/parse-selector.ts";
 import { newRootKey } from "../../../src/security/storage-keys.ts";
 import { keyIdIn } from "../../../src/storage/encryption/data-keys.ts";
-import { scannedKeysMax } from "../../../src/storage/index/on-demand-index.ts";
+import { scannedKeysMax } from "../../../src/storage/index/open-index.ts";
 import type { StoreIndex } from "../../../src/storage/index/store-index.ts";
 import { TestCa } from "../../support/certificates.ts";
 import { countingRandom } from "../../support/test-engine.ts";
@@ -25,7 +26,7 @@ import { until } from "../../support/until.ts";
 import { IndexedStore, type StoreOptions, serverBundle } from "./indexed-store.ts";
 
 // Starting a worker would take most of each test's time; other files test it.
-vi.mock("../../../src/storage/asked-thread.ts", async (original) => {
+vi.mock("../../../src/storage/common/worker-thread.ts", async (original) => {
   return { ...(await original<object>()), findProgram: () => undefined };
 });
 

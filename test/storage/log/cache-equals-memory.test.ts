@@ -1,13 +1,12 @@
 /** Random frames, reads, restarts and checkpoints: the file answers as the records in memory do. */
 import { expect, test } from "vitest";
 import type { NamedObject, StoredObject } from "../../../src/engine/ports/store.ts";
-import type { JournalEntry } from "../../../src/storage/frames/entry-frame.ts";
+import type { JournalEntry } from "../../../src/storage/common/entry-frame.ts";
 import { openReplica } from "../../../src/storage/log/cache/cached-replica.ts";
 import { checkpointBlocks, checkpointHead } from "../../../src/storage/log/checkpoint.ts";
 import { ownPrefix } from "../../../src/storage/log/log-bodies.ts";
 import { beforeFirstFrame } from "../../../src/storage/log/log-frame.ts";
-import { MemoryReplica } from "../../../src/storage/log/memory-replica.ts";
-import type { Replica } from "../../../src/storage/log/replica.ts";
+import { MemoryReplica, type Replica } from "../../../src/storage/log/replica.ts";
 import { Rng } from "../../sim/rng.ts";
 import { CachedLog, joined } from "./cached-log.ts";
 

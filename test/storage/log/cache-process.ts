@@ -1,5 +1,5 @@
 /** Takes frames into the cache below its argument until it is killed; says when some are saved. */
-import type { JournalEntry } from "../../../src/storage/frames/entry-frame.ts";
+import type { JournalEntry } from "../../../src/storage/common/entry-frame.ts";
 import { openReplica } from "../../../src/storage/log/cache/cached-replica.ts";
 import { beforeFirstFrame } from "../../../src/storage/log/log-frame.ts";
 import type { Replica } from "../../../src/storage/log/replica.ts";

@@ -2,12 +2,12 @@
 import { crc32 } from "node:zlib";
 import { expect, test } from "vitest";
 import type { Store } from "../../../src/engine/ports/store.ts";
-import { encodeFrame } from "../../../src/storage/frames/entry-frame.ts";
+import { encodeFrame } from "../../../src/storage/common/entry-frame.ts";
 import { encodeCheckpoint } from "../../../src/storage/log/checkpoint.ts";
 import { ownPrefix } from "../../../src/storage/log/log-bodies.ts";
 import { decodeLogFrame, type LogMark } from "../../../src/storage/log/log-frame.ts";
 import { encodeHeaded, numberedName } from "../../../src/storage/log/log-objects.ts";
-import { MemoryReplica } from "../../../src/storage/log/memory-replica.ts";
+import { MemoryReplica } from "../../../src/storage/log/replica.ts";
 import { TimedLog } from "./timed-log.ts";
 
 const first = "log/000000000000001";

@@ -1,12 +1,14 @@
 /** `verify store` on buckets and shared directories. */
+
 import { randomBytes } from "node:crypto";
 import { mkdtempSync, readdirSync, rmSync, utimesSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { expect, type TestContext, test, vi } from "vitest";
 import { verifyText } from "../../../src/cli/store/verified-store.ts";
+import type { StoreReport, VerifyOptions } from "../../../src/storage/checks/report.ts";
 import { type AccessMode, openStore } from "../../../src/storage/open.ts";
-import { type StoreReport, type VerifyOptions, verifyStore } from "../../../src/storage/verify.ts";
+import { verifyStore } from "../../../src/storage/verify.ts";
 import { blobsAt, ownS3 } from "../../support/test-blobs.ts";
 
 async function bucket(context: TestContext) {

@@ -3,7 +3,7 @@ import { hash } from "node:crypto";
 import { expect, test, vi } from "vitest";
 import type { Store } from "../../../src/engine/ports/store.ts";
 import { framePrefix, numberedName } from "../../../src/storage/log/log-objects.ts";
-import { MemoryReplica } from "../../../src/storage/log/memory-replica.ts";
+import { MemoryReplica } from "../../../src/storage/log/replica.ts";
 import { TimedLog } from "./timed-log.ts";
 
 function put(store: Store, name: string, bytes: Uint8Array): Promise<unknown> {

@@ -11,11 +11,10 @@ import type {
 } from "../../../engine/ports/store.ts";
 import type { LastingStore } from "../../lasting-store.ts";
 import type { ContentFiles } from "../content-files.ts";
-import { takeSnapshot } from "../disk-snapshot.ts";
-import { DiskStore } from "../disk-store.ts";
+import { DiskStore, takeSnapshot } from "../disk-store.ts";
 import { whenFree } from "../sqlite-failure.ts";
 import { type JournalParts, JournalWriter } from "./journal-writer.ts";
-import { JournaledRows } from "./journaled-rows.ts";
+import { JournaledRows } from "./overlay.ts";
 
 interface ExclusiveStoreParts extends JournalParts {
   readonly content: ContentFiles;

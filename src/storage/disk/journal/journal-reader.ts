@@ -5,7 +5,7 @@
  */
 import { statSync } from "node:fs";
 import { StoreFailure } from "../../../engine/ports/store.ts";
-import type { JournalEntry } from "../../frames/entry-frame.ts";
+import type { JournalEntry } from "../../common/entry-frame.ts";
 import { Overlay } from "./overlay.ts";
 import { readSegment, segmentsIn } from "./segment-format.ts";
 

@@ -13,20 +13,19 @@ import {
   type WriteBatch,
 } from "../../../engine/ports/store.ts";
 import { BusyMap } from "../../../platform/bytes/busy-map.ts";
-import { firstFailingStep } from "../../check-plan.ts";
 import {
   bytesOfPlan,
   encodeFrame,
   FrameEncoder,
   type JournalEntry,
   tagAfter,
-} from "../../frames/entry-frame.ts";
-import { isTransient } from "../../frames/move-queue.ts";
+} from "../../common/entry-frame.ts";
+import { firstFailingStep } from "../../common/preconditions.ts";
 import { storeFailureOf } from "../sqlite-failure.ts";
 import type { SqliteRows } from "../sqlite-rows.ts";
+import { isTransient, Mover, SealedSegments, type SegmentMover } from "./checkpointer.ts";
 import { Overlay } from "./overlay.ts";
-import { moveSegment } from "./recover-journal.ts";
-import { Mover, SealedSegments, type SegmentMover } from "./sealed-segments.ts";
+import { moveSegment } from "./recovery.ts";
 import {
   frameBytesLimit,
   type JournalFiles,

@@ -1,7 +1,18 @@
-import { changesPrefix, type NamePage, type PageOptions } from "../../../engine/ports/store.ts";
+import {
+  type ChangePage,
+  changesPrefix,
+  listLimitMax,
+  type NamedObject,
+  type NamePage,
+  type ObjectPage,
+  type PageOptions,
+  type StoredObject,
+} from "../../../engine/ports/store.ts";
 import { BusySet } from "../../../platform/bytes/busy-map.ts";
 import { byBytes } from "../../../platform/bytes/byte-order.ts";
-import type { JournalEntry } from "../../frames/entry-frame.ts";
+import { type JournalEntry, tagOf } from "../../common/entry-frame.ts";
+import { changePage, scanPage, sequenceOf } from "../../common/record-store.ts";
+import type { SqliteRows } from "../sqlite-rows.ts";
 
 /** Names that are remembered as absent; most are written within a moment, or never. */
 const absentNamesMax = 1024;
@@ -89,4 +100,130 @@ export class Overlay {
     shrink();
     return { names, more };
   }
+}
+
+/** A page of named items in byte order. */
+interface PageOf<T extends { readonly name: string }> {
+  readonly objects: readonly T[];
+  readonly more: boolean;
+}
+
+export type ReadRows = Pick<
+  SqliteRows,
+  "get" | "getMany" | "list" | "scan" | "changes" | "lastSeq"
+>;
+
+export class JournaledRows {
+  readonly #rows: ReadRows;
+  readonly #overlay: Overlay;
+  readonly #label: string;
+
+  constructor(rows: ReadRows, overlay: Overlay, label: string) {
+    this.#rows = rows;
+    this.#overlay = overlay;
+    this.#label = label;
+  }
+
+  get(name: string): StoredObject | undefined {
+    const fresh = this.#overlay.get(name);
+    if (fresh !== undefined) return objectOf(fresh);
+    const row = this.#rows.get(name);
+    if (row === undefined) this.#overlay.noteAbsent(name);
+    return row;
+  }
+
+  getMany(names: readonly string[]): readonly (StoredObject | undefined)[] {
+    const moved = this.#rows.getMany(names.filter((name) => this.#overlay.get(name) === undefined));
+    if (moved.length === names.length) return moved;
+    const rest = moved.values();
+    return names.map((name) => {
+      const fresh = this.#overlay.get(name);
+      return fresh === undefined ? rest.next().value : objectOf(fresh);
+    });
+  }
+
+  list(prefix: string, options: PageOptions): NamePage {
+    const { objects, more } = this.#page(prefix, options, {
+      rows: (after, limit) => {
+        const { names, more } = this.#rows.list(prefix, after, limit);
+        return { objects: names.map((name) => ({ name })), more };
+      },
+      fresh: (name) => ({ name }),
+    });
+    return { names: objects.map(({ name }) => name), more };
+  }
+
+  scan(prefix: string, options: PageOptions): ObjectPage {
+    const { objects, more } = this.#page<NamedObject>(prefix, options, {
+      rows: (after, limit) => this.#rows.scan(prefix, after, limit),
+      fresh: (name, object) => ({ name, ...object }),
+    });
+    return scanPage(objects, options.limit, more);
+  }
+
+  /** Merges rows and overlay into one page. An entry leaves the overlay only once it is a row. */
+  #page<T extends { readonly name: string }>(
+    prefix: string,
+    options: PageOptions,
+    places: {
+      readonly rows: (after: string | undefined, limit: number) => PageOf<T>;
+      readonly fresh: (name: string, object: StoredObject) => T;
+    },
+  ): PageOf<T> {
+    const limit = Math.min(options.limit, listLimitMax);
+    // Each round walks the whole overlay, so a long run of deleted names is crossed in long steps.
+    for (let { after } = options, step = limit; ; step = Math.min(8 * step, listLimitMax)) {
+      const rows = places.rows(after, step);
+      const { names, more } = this.#overlay.page(prefix, { after, limit: step });
+      if (names.length === 0 && step === limit) return rows;
+      const stored = rows.objects.filter(({ name }) => this.#overlay.get(name) === undefined);
+      const fresh = names.flatMap((name) => {
+        const entry = this.#overlay.get(name);
+        const object = entry && objectOf(entry);
+        return object === undefined ? [] : [places.fresh(name, object)];
+      });
+      // The merge is complete only up to the last name of a source that has more pages.
+      const ends = [
+        rows.more ? rows.objects.at(-1)?.name : undefined,
+        more ? names.at(-1) : undefined,
+      ];
+      const [end] = ends.filter((name) => name !== undefined).sort(byBytes);
+      const objects = [...stored, ...fresh]
+        .filter(({ name }) => end === undefined || byBytes(name, end) <= 0)
+        .sort((a, b) => byBytes(a.name, b.name));
+      if (objects.length > limit) return { objects: objects.slice(0, limit), more: true };
+      // If the page held only deleted names, go on to the next one.
+      if (objects.length > 0 || end === undefined) return { objects, more: end !== undefined };
+      after = end;
+    }
+  }
+
+  /** SQLite's changes first, then those only in the journal: that is the order of writing. */
+  changesSince(cursor: string | undefined, limit: number): ChangePage {
+    const { lastSeq } = this.#overlay;
+    const since = sequenceOf(cursor, lastSeq, this.#label);
+    // Read first: whatever the mover commits later stays in the overlay during this call.
+    const inRows = this.#rows.lastSeq();
+    const moved = this.#rows.changes(since, limit);
+    const objects = moved.objects.filter(({ name, tag }) => {
+      // Skip rows that the overlay has a newer version of; that version follows later.
+      const newest = this.#overlay.get(name)?.seq ?? Number(tag);
+      return newest === Number(tag) && newest <= inRows;
+    });
+    const end = moved.objects.at(-1);
+    if (moved.more && end !== undefined && Number(end.tag) <= inRows) {
+      return { objects, more: true, cursor: end.tag };
+    }
+    for (const entry of this.#overlay.changesAfter(Math.max(since, inRows))) {
+      const { name, bytes = new Uint8Array(0), seq } = entry;
+      objects.push({ name, bytes, tag: tagOf(seq) });
+      if (objects.length > limit) break;
+    }
+    return changePage(scanPage(objects, limit), lastSeq);
+  }
+}
+
+/** Undefined when the name was deleted. */
+function objectOf({ bytes, seq }: JournalEntry): StoredObject | undefined {
+  return bytes === undefined ? undefined : { bytes, tag: tagOf(seq) };
 }

@@ -3,7 +3,7 @@
 import { constants, readFileSync } from "node:fs";
 import { type FileHandle, open, readdir, rename, rm } from "node:fs/promises";
 import path from "node:path";
-import { decodeFrame, frameHeaderBytes } from "../../frames/entry-frame.ts";
+import { decodeFrame, frameHeaderBytes } from "../../common/entry-frame.ts";
 import { inherit } from "../../inherited-access.ts";
 import { makeStorePart } from "../../make-directory.ts";
 import { syncDirectory } from "../content-files.ts";

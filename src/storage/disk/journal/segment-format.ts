@@ -10,7 +10,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { StoreFailure } from "../../../engine/ports/store.ts";
 import { crc32 } from "../../../platform/bytes/checksums.ts";
-import { decodeFrame, type JournalEntry } from "../../frames/entry-frame.ts";
+import { decodeFrame, type JournalEntry } from "../../common/entry-frame.ts";
 import { codeOf, storeFailureOf } from "../sqlite-failure.ts";
 
 export const segmentHeaderBytes = 32;

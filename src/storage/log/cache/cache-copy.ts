@@ -3,18 +3,17 @@
  * segments, each with its mark in one transaction. A crash therefore leaves the state after some
  * earlier frame, and the log has the rest.
  */
+
 import { existsSync } from "node:fs";
 import path from "node:path";
 import type { LogCache } from "../../../engine/ports/shared-log.ts";
 import { StoreFailure, type VersionTag } from "../../../engine/ports/store.ts";
-import { JournaledRows } from "../../disk/journal/journaled-rows.ts";
-import { Overlay } from "../../disk/journal/overlay.ts";
-import { hasMoverProgram, Mover } from "../../disk/journal/sealed-segments.ts";
+import { type JournalEntry, tagAfter } from "../../common/entry-frame.ts";
+import { sequenceOf } from "../../common/record-store.ts";
+import { hasMoverProgram, isTransient, MoveQueue, Mover } from "../../disk/journal/checkpointer.ts";
+import { JournaledRows, Overlay } from "../../disk/journal/overlay.ts";
 import { storeFailureOf, whenFree } from "../../disk/sqlite-failure.ts";
 import { SqliteRows } from "../../disk/sqlite-rows.ts";
-import { type JournalEntry, tagAfter } from "../../frames/entry-frame.ts";
-import { isTransient, MoveQueue } from "../../frames/move-queue.ts";
-import { sequenceOf } from "../../pages.ts";
 import type { LogMark } from "../log-frame.ts";
 import type { MadeCheckpoint, Replica, StillRecords } from "../replica.ts";
 import {
@@ -27,8 +26,7 @@ import {
   takeJob,
   type WrittenCheckpoint,
 } from "./cache-file.ts";
-import { cacheFull, sizeOfCopy } from "./cache-place.ts";
-import { removeCopy } from "./cache-slot.ts";
+import { cacheFull, removeCopy, sizeOfCopy } from "./cache-place.ts";
 
 /** A segment is sealed at this weight, or this long after its first frame. */
 const segmentBytes = 2 * 1024 * 1024;

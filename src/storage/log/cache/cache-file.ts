@@ -2,8 +2,11 @@
  * The database of a cache: the rows of a disk store, with the log's mark beside them. Each row ends
  * in a checksum, because a checkpoint would carry damage from here into the store for good.
  */
+
 import { existsSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { open } from "node:fs/promises";
 import path from "node:path";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import {
   listLimitMax,
   type ObjectPage,
@@ -11,12 +14,13 @@ import {
   StoreFailure,
 } from "../../../engine/ports/store.ts";
 import { crc32 } from "../../../platform/bytes/checksums.ts";
-import { fillRows, type RowValues } from "../../disk/fill-rows.ts";
-import type { ReadRows } from "../../disk/journal/journaled-rows.ts";
+import { decodeFrame, encodeFrame, type JournalEntry } from "../../common/entry-frame.ts";
+import type { ReadRows } from "../../disk/journal/overlay.ts";
 import { noteWhereabouts } from "../../disk/ownership.ts";
+import { openPrivate } from "../../disk/private-database.ts";
+import { prepareForFilling } from "../../disk/rows-schema.ts";
 import { storeFailureOf } from "../../disk/sqlite-failure.ts";
 import { SqliteRows } from "../../disk/sqlite-rows.ts";
-import { decodeFrame, encodeFrame, type JournalEntry } from "../../frames/entry-frame.ts";
 import { encodeCheckpoint, recordsOf } from "../checkpoint.ts";
 import type { LogMark } from "../log-frame.ts";
 import type { RecordBlocks } from "../replica.ts";
@@ -222,4 +226,45 @@ function stampOf(copy: string): string {
 
 function damaged(rows: SqliteRows): StoreFailure {
   return new StoreFailure("corrupt", `${rows.path} is damaged`);
+}
+
+/** Most of an insert's cost is per statement. */
+const rowsAtOnce = 16;
+
+/** The event loop gets a turn after this many rows, about 10 ms. */
+const rowsPerTurn = 2_000;
+
+/** Name, sequence and bytes of one row after the other, as a statement takes them. */
+type RowValues = readonly (string | number | Uint8Array)[];
+
+const columns = 3;
+
+/**
+ * There is no journal: after a failure or a crash the file may hold anything. Once this resolves,
+ * it is durable, and `SqliteRows.open` completes it.
+ * @param batches in the order of names; each is written before the next is read
+ * @throws SQLite and file system errors, and what `batches` throws
+ */
+async function fillRows(file: string, batches: AsyncIterable<RowValues>): Promise<void> {
+  const db = openPrivate(file, { timeout: 0 });
+  try {
+    const insert = prepareForFilling(db);
+    const [many, one] = [insert(rowsAtOnce), insert(1)];
+    let sinceTurn = 0;
+    for await (const values of batches) {
+      for (let at = 0; at < values.length; ) {
+        const count = values.length - at >= rowsAtOnce * columns ? rowsAtOnce : 1;
+        (count === 1 ? one : many).run(...values.slice(at, at + count * columns));
+        at += count * columns;
+        sinceTurn += count;
+      }
+      if (sinceTurn >= rowsPerTurn) sinceTurn = await nextTurn(0);
+    }
+    db.exec("COMMIT");
+  } finally {
+    db.close();
+  }
+  // Not left to SQLite, which would hold up the event loop. No connection has locks to lose now.
+  await using handle = await open(file, "r+");
+  await handle.sync();
 }

@@ -5,6 +5,7 @@
  */
 
 import { readdirSync, readFileSync, statSync } from "node:fs";
+import { rm } from "node:fs/promises";
 import path from "node:path";
 import { orUndefined } from "../../../api/or-undefined.ts";
 import { StoreFailure } from "../../../engine/ports/store.ts";
@@ -87,4 +88,8 @@ function below(directory: string, name: RegExp): string[] {
   } catch {
     return [];
   }
+}
+
+export async function removeCopy(copy: string): Promise<void> {
+  await rm(copy, { recursive: true, force: true, maxRetries: 3 }).catch(() => {});
 }

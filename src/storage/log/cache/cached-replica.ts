@@ -8,8 +8,7 @@ import { StoreFailure } from "../../../engine/ports/store.ts";
 import type { OpenLastingOptions } from "../../lasting-store.ts";
 import type { LogUrl } from "../../store-url.ts";
 import type { LogMark } from "../log-frame.ts";
-import { MemoryReplica } from "../memory-replica.ts";
-import type { RecordBlocks, Replica } from "../replica.ts";
+import { MemoryReplica, type RecordBlocks, type Replica } from "../replica.ts";
 import type { CacheCopy } from "./cache-copy.ts";
 import {
   cacheFull,
@@ -171,7 +170,7 @@ class CachedReplica implements Replica {
     if (keyNote === undefined) return;
     const sweep = async (): Promise<void> => {
       const slots = slotsWithOldData(this.#store, keyNote);
-      if (slots.length > 0) await (await import("./cache-slot.ts")).emptySlots(slots);
+      if (slots.length > 0) await (await import("./file-cache.ts")).emptySlots(slots);
     };
     this.#sweeping = this.#sweeping.then(sweep).catch(() => {});
   }

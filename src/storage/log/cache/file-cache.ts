@@ -1,15 +1,21 @@
 /** A process's cache of one store: the slot that it holds, and the copy in it. */
+
+import { randomUUID } from "node:crypto";
+import { chmodSync, existsSync, lstatSync, statSync, utimesSync } from "node:fs";
+import { rm } from "node:fs/promises";
 import path from "node:path";
 import { StoreFailure } from "../../../engine/ports/store.ts";
+import { fileSystemOf, whyNoDatabase } from "../../disk/file-systems.ts";
+import { isLockIgnored } from "../../disk/lock-support.ts";
+import { OwnerLock } from "../../disk/ownership.ts";
 import { storeFailureOf } from "../../disk/sqlite-failure.ts";
 import type { SqliteRows } from "../../disk/sqlite-rows.ts";
-import { isLockIgnored } from "../../disk/working-locks.ts";
+import { makeDirectory } from "../../make-directory.ts";
 import type { LogMark } from "../log-frame.ts";
 import type { RecordBlocks } from "../replica.ts";
 import { CacheCopy } from "./cache-copy.ts";
 import { createCopy, reopenCopy } from "./cache-file.ts";
-import { copiesIn } from "./cache-place.ts";
-import { CacheSlot, emptyUnusedSlots } from "./cache-slot.ts";
+import { copiesIn, removeCopy, slotOf, slotsIn, storesIn } from "./cache-place.ts";
 
 interface FileCacheParts {
   readonly store: string;
@@ -83,4 +89,103 @@ export class FileCache {
     this.#copy = copy;
     return copy;
   }
+}
+
+/** A cache that nobody has opened for this long is deleted. */
+const unusedMsMax = 30 * 24 * 60 * 60 * 1000;
+
+class CacheSlot {
+  readonly directory: string;
+  readonly #lock: OwnerLock;
+
+  private constructor(directory: string, lock: OwnerLock) {
+    this.directory = directory;
+    this.#lock = lock;
+  }
+
+  /** The first free one of a store's first `count` slots. @throws StoreFailure */
+  static async take(store: string, count: number): Promise<CacheSlot> {
+    try {
+      await makePrivate(store);
+      for (let number = 0; number < count; number += 1) {
+        const slot = await CacheSlot.tryTake(slotOf(store, number));
+        if (slot !== undefined) return slot;
+      }
+    } catch (error) {
+      throw storeFailureOf(error, store);
+    }
+    throw new StoreFailure("unavailable", `${store} is in use by other processes`);
+  }
+
+  /** Undefined if another process holds it. */
+  static async tryTake(directory: string): Promise<CacheSlot | undefined> {
+    makeDirectory(directory, 0o700);
+    let lock: OwnerLock | undefined;
+    try {
+      lock = OwnerLock.tryTake(directory);
+    } catch (error) {
+      if (storeFailureOf(error, directory).kind !== "corrupt") throw error;
+      await rm(lockFileOf(directory), { force: true });
+      lock = OwnerLock.tryTake(directory);
+    }
+    if (lock === undefined) return undefined;
+    utimesSync(directory, new Date(), new Date());
+    return new CacheSlot(directory, lock);
+  }
+
+  /** False once somebody has deleted the lock, so that another process may take the slot. */
+  get isHeld(): boolean {
+    return existsSync(lockFileOf(this.directory));
+  }
+
+  /** Deletes all copies. Never fails: what remains is deleted by the next holder. */
+  async empty(): Promise<void> {
+    for (const copy of copiesIn(this.directory)) await removeCopy(copy);
+  }
+
+  /** @throws file system errors */
+  newCopy(): string {
+    const copy = path.join(this.directory, `copy-${randomUUID()}`);
+    makeDirectory(copy, 0o700);
+    return copy;
+  }
+
+  release(): void {
+    this.#lock.release();
+  }
+}
+
+/** Empties those of the slots that nobody holds. Never fails. */
+export async function emptySlots(directories: readonly string[]): Promise<void> {
+  for (const directory of directories) {
+    const slot = await CacheSlot.tryTake(directory).catch(() => undefined);
+    await slot?.empty();
+    slot?.release();
+  }
+}
+
+/** Frees the space of stores that this machine no longer uses. Never fails. */
+async function emptyUnusedSlots(root: string): Promise<void> {
+  const isUnused = (slot: string): boolean => {
+    if (copiesIn(slot).length === 0) return false;
+    const found = statSync(slot, { throwIfNoEntry: false });
+    return found !== undefined && Date.now() - found.mtimeMs > unusedMsMax;
+  };
+  await emptySlots(storesIn(root).flatMap(slotsIn).filter(isUnused));
+}
+
+/** Whoever can write a cache can change the store, through the next checkpoint. */
+async function makePrivate(store: string): Promise<void> {
+  makeDirectory(store, 0o700);
+  const found = lstatSync(store);
+  if (!found.isDirectory() || found.uid !== (process.getuid?.() ?? found.uid)) {
+    throw new StoreFailure("read_only", `${store} is not a directory of this user`);
+  }
+  if ((found.mode & 0o077) !== 0) chmodSync(store, 0o700);
+  const unsafe = whyNoDatabase(store, await fileSystemOf(store));
+  if (unsafe !== undefined) throw new StoreFailure("failed", unsafe);
+}
+
+function lockFileOf(directory: string): string {
+  return path.join(directory, "owner.db");
 }

@@ -1,9 +1,9 @@
 /** The order of changes while segments move from the overlay into SQLite between any two reads. */
 import { setImmediate as turn } from "node:timers/promises";
 import { afterEach, expect, test } from "vitest";
+import type { SegmentMover } from "../../../../src/storage/disk/journal/checkpointer.ts";
 import { Overlay } from "../../../../src/storage/disk/journal/overlay.ts";
-import { moveSegment } from "../../../../src/storage/disk/journal/recover-journal.ts";
-import type { SegmentMover } from "../../../../src/storage/disk/journal/sealed-segments.ts";
+import { moveSegment } from "../../../../src/storage/disk/journal/recovery.ts";
 import { CleanUps, openJournal, put } from "./journal-fixture.ts";
 
 const cleanUps = new CleanUps();

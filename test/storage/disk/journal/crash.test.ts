@@ -3,10 +3,7 @@ import { copyFileSync, readdirSync, rmSync } from "node:fs";
 import path from "node:path";
 import { afterEach, expect, test } from "vitest";
 import type { Store, WriteBatch } from "../../../../src/engine/ports/store.ts";
-import {
-  moveSegment,
-  recoverJournal,
-} from "../../../../src/storage/disk/journal/recover-journal.ts";
+import { moveSegment, recoverJournal } from "../../../../src/storage/disk/journal/recovery.ts";
 import { segmentsIn } from "../../../../src/storage/disk/journal/segment-format.ts";
 import { SqliteRows } from "../../../../src/storage/disk/sqlite-rows.ts";
 import { any, CleanUps, openJournal, putStep, textOf } from "./journal-fixture.ts";

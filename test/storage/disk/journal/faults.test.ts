@@ -4,11 +4,9 @@ import path from "node:path";
 import { crc32 } from "node:zlib";
 import { afterEach, describe, expect, test, vi } from "vitest";
 import { type Store, StoreFailure } from "../../../../src/engine/ports/store.ts";
-import { checkStoredData } from "../../../../src/storage/disk/disk-checks.ts";
-import {
-  recoverJournal,
-  refuseGaps,
-} from "../../../../src/storage/disk/journal/recover-journal.ts";
+import { checkStoredData } from "../../../../src/storage/checks/disk-checks.ts";
+import { encodeFrame } from "../../../../src/storage/common/entry-frame.ts";
+import { recoverJournal, refuseGaps } from "../../../../src/storage/disk/journal/recovery.ts";
 import { systemFiles } from "../../../../src/storage/disk/journal/segment-file.ts";
 import {
   encodeSegmentHeader,
@@ -16,7 +14,6 @@ import {
   segmentsIn,
 } from "../../../../src/storage/disk/journal/segment-format.ts";
 import type { SqliteRows } from "../../../../src/storage/disk/sqlite-rows.ts";
-import { encodeFrame } from "../../../../src/storage/frames/entry-frame.ts";
 import { until } from "../../../support/until.ts";
 import { type Fault, faultyFiles } from "./faulty-files.ts";
 import {

@@ -4,13 +4,10 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import type { ApplyResult, Store, WriteBatch } from "../../../../src/engine/ports/store.ts";
 import { ContentFiles } from "../../../../src/storage/disk/content-files.ts";
+import type { SegmentMover } from "../../../../src/storage/disk/journal/checkpointer.ts";
 import { openExclusiveStore } from "../../../../src/storage/disk/journal/exclusive-store.ts";
 import type { JournalParts } from "../../../../src/storage/disk/journal/journal-writer.ts";
-import {
-  moveSegment,
-  recoverJournal,
-} from "../../../../src/storage/disk/journal/recover-journal.ts";
-import type { SegmentMover } from "../../../../src/storage/disk/journal/sealed-segments.ts";
+import { moveSegment, recoverJournal } from "../../../../src/storage/disk/journal/recovery.ts";
 import { SqliteRows } from "../../../../src/storage/disk/sqlite-rows.ts";
 
 export const any = { kind: "any" } as const;

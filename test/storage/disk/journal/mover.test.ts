@@ -1,4 +1,5 @@
 /** A mover that lags, fails, dies or is busy: writers wait or fail, readers never notice. */
+
 import { spawnSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { rm, writeFile } from "node:fs/promises";
@@ -8,18 +9,21 @@ import Database from "better-sqlite3";
 import { afterEach, describe, expect, test } from "vitest";
 import { type Store, StoreFailure } from "../../../../src/engine/ports/store.ts";
 import { byBytes } from "../../../../src/platform/bytes/byte-order.ts";
+import { encodeFrame } from "../../../../src/storage/common/entry-frame.ts";
+import {
+  Mover,
+  type SegmentMover,
+  unmovedSegmentsMax,
+} from "../../../../src/storage/disk/journal/checkpointer.ts";
 import { queuedBytesMax } from "../../../../src/storage/disk/journal/journal-writer.ts";
 import { Overlay } from "../../../../src/storage/disk/journal/overlay.ts";
-import { moveSegment } from "../../../../src/storage/disk/journal/recover-journal.ts";
-import { Mover, type SegmentMover } from "../../../../src/storage/disk/journal/sealed-segments.ts";
+import { moveSegment } from "../../../../src/storage/disk/journal/recovery.ts";
 import { segmentBytesDefault } from "../../../../src/storage/disk/journal/segment-file.ts";
 import {
   encodeSegmentHeader,
   segmentsIn,
 } from "../../../../src/storage/disk/journal/segment-format.ts";
 import type { SqliteRows } from "../../../../src/storage/disk/sqlite-rows.ts";
-import { encodeFrame } from "../../../../src/storage/frames/entry-frame.ts";
-import { unmovedSegmentsMax } from "../../../../src/storage/frames/move-queue.ts";
 import { fc } from "../../../support/seeded-fc.ts";
 import { until } from "../../../support/until.ts";
 import { any, CleanUps, openJournal, outcomeOf, put, textOf } from "./journal-fixture.ts";

@@ -1,0 +1,253 @@
+/** The checks of `verify store` for a directory; all probes are removed again. */
+import { type ChildProcess, fork } from "node:child_process";
+import { randomUUID } from "node:crypto";
+import { once } from "node:events";
+import { statSync } from "node:fs";
+import { mkdir, readFile, rename, rm, stat, writeFile } from "node:fs/promises";
+import path from "node:path";
+import Database from "better-sqlite3";
+import { tagOf } from "../common/entry-frame.ts";
+import { programFile } from "../common/worker-thread.ts";
+import { syncDirectory } from "../disk/content-files.ts";
+import { fileSystemOf, hasRoom, smallRoom, whyNoDatabase } from "../disk/file-systems.ts";
+import { refuseGaps } from "../disk/journal/recovery.ts";
+import { segmentsIn } from "../disk/journal/segment-format.ts";
+import { OwnerLock } from "../disk/ownership.ts";
+import { checkVersion } from "../disk/rows-schema.ts";
+import { storeFailureOf, whenFree } from "../disk/sqlite-failure.ts";
+import { SqliteRows } from "../disk/sqlite-rows.ts";
+import type { ContenderAnswer, ContenderRequest, ContenderValue } from "./lock-contender.ts";
+import { type NamedCheck, runChecks, type StoreCheck } from "./report.ts";
+
+/** A larger difference between the file system's clock and ours is reported. */
+const clockSkewMs = 2_000;
+
+const wayOut = "start lockd serve on it once, which makes it a shared log, or use a local disk";
+
+/** If one of these fails, the checks that write are skipped. */
+const firstOfAll = new Set(["RootExists", "RootWritable"]);
+
+/** Checks that always run. */
+const independent = new Set(["NFS", "StoredData", "Cleanup"]);
+
+/** Runs all checks in order; a failure does not stop later ones that can be made without it. */
+export async function diskChecks(directory: string): Promise<StoreCheck[]> {
+  const probe = path.join(directory, `.lockd-verify-${randomUUID()}`);
+  const database = path.join(probe, "lockd.db");
+  await using other = new Contender();
+  const checks: readonly NamedCheck[] = [
+    ["RootExists", () => rootExists(directory)],
+    ["RootWritable", () => rootWritable(probe)],
+    ["AtomicRename", () => atomicRename(probe)],
+    ["FsyncSupport", () => fsyncSupport(probe)],
+    ["LockSupport", () => checkLocks(probe)],
+    ["NFS", () => networkFileSystem(directory)],
+    ["CreateMeta", () => createMeta(probe)],
+    ["ConcurrentMetaCAS", () => checkSwap(other, database, 300)],
+    ["ConcurrentStateCAS", () => checkSwap(other, database, 100_000)],
+    ["ClockSkew", () => clockSkew(probe)],
+    ["StoredData", async () => checkStoredData(directory)],
+    ["Cleanup", () => cleanUp(probe)],
+  ];
+  return await runChecks(
+    checks,
+    (name, failed) => firstOfAll.has(failed) && !independent.has(name),
+  );
+}
+
+export async function rootExists(directory: string): Promise<undefined> {
+  const found = await stat(directory).catch((error: unknown) => {
+    if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
+    throw new Error(`${directory} is not there; the first command that uses it makes it`);
+  });
+  if (!found.isDirectory()) throw new Error(`${directory} is not a directory`);
+}
+
+export async function rootWritable(probe: string): Promise<undefined> {
+  await mkdir(probe, { mode: 0o700 });
+  await writeSynced(path.join(probe, "write"), "probe");
+  await rm(path.join(probe, "write"));
+}
+
+function writeSynced(file: string, text: string): Promise<void> {
+  return writeFile(file, text, { mode: 0o600, flush: true });
+}
+
+async function atomicRename(probe: string): Promise<undefined> {
+  const [from, to] = [path.join(probe, "from"), path.join(probe, "to")];
+  await writeSynced(to, "old");
+  await writeSynced(from, "new");
+  await rename(from, to);
+  if ((await readFile(to, "utf8")) !== "new")
+    throw new Error("a rename did not replace its target");
+}
+
+async function fsyncSupport(probe: string): Promise<undefined> {
+  await writeSynced(path.join(probe, "sync"), "x");
+  await syncDirectory(probe);
+}
+
+async function networkFileSystem(directory: string): Promise<string> {
+  const system = await fileSystemOf(directory);
+  const reason = whyNoDatabase(directory, system);
+  if (reason !== undefined) throw new Error(`${reason}; ${wayOut}`);
+  return system.trait === "fuse"
+    ? `${system.name} is not known here; the other checks tell whether its locks hold`
+    : "not a network file system";
+}
+
+async function createMeta(probe: string): Promise<undefined> {
+  const rows = SqliteRows.open({ path: path.join(probe, "lockd.db") });
+  rows.close();
+}
+
+async function clockSkew(probe: string): Promise<string | undefined> {
+  const file = path.join(probe, "clock");
+  await writeSynced(file, "x");
+  const skewMs = Math.abs((await stat(file)).mtimeMs - Date.now());
+  return skewMs < clockSkewMs ? undefined : `files are ${Math.round(skewMs)} ms off our clock`;
+}
+
+export async function cleanUp(probe: string): Promise<undefined> {
+  await rm(probe, { recursive: true, force: true });
+}
+
+/** Milliseconds to wait for a database that is being created or recovered. */
+const busyMs = 2_000;
+
+/**
+ * Reads everything that opening the store would need, and changes nothing.
+ * @returns a remark for the report, if any
+ * @throws StoreFailure naming the damaged file
+ */
+export function checkStoredData(directory: string): string | undefined {
+  const file = path.join(directory, "lockd.db");
+  const size = statSync(file, { throwIfNoEntry: false })?.size ?? 0;
+  if (size > 0) checkDatabase(file);
+  const segments = segmentsIn(directory);
+  if (segments.length === 0) return size === 0 ? "nothing is stored yet" : undefined;
+  const lock = OwnerLock.tryTake(directory);
+  // The journal of a live owner changes while it is read, and its owner has read it already.
+  if (lock === undefined) return "a server owns the store; its journal was not read";
+  try {
+    // Read again under the lock: the owner may have moved segments before it ended.
+    refuseGaps(segmentsIn(directory), size > 0 ? checkDatabase(file) : 0);
+  } finally {
+    lock.release();
+  }
+  return undefined;
+}
+
+/** @returns the sequence of its last write */
+function checkDatabase(file: string): number {
+  let db: Database.Database | undefined;
+  try {
+    const isFull = !hasRoom(file, smallRoom);
+    db = new Database(file, { readonly: !isFull, timeout: busyMs });
+    // Exclusive locking needs no shared memory, for which a full disk may have no room.
+    if (isFull) db.pragma("locking_mode = EXCLUSIVE");
+    const found: unknown = db.pragma("quick_check(1)", { simple: true });
+    if (found !== "ok") throw new Error(`damaged: ${String(found)}`);
+    const made = db.prepare("SELECT 1 FROM sqlite_master WHERE name = 'meta'").get();
+    if (made === undefined) return 0;
+    // Refuses the format of a newer lockd.
+    checkVersion(db, file);
+    return Number(db.prepare("SELECT value FROM meta WHERE key = 'seq'").pluck().get() ?? 0);
+  } catch (error) {
+    throw storeFailureOf(error, file);
+  } finally {
+    db?.close();
+  }
+}
+
+/** Milliseconds within which the other process has to answer, its start included. */
+const answerMsMax = 15_000;
+
+/** Milliseconds within which the lock of a killed process has to be free. */
+const releaseMsMax = 5_000;
+
+/** The other process: started by the first request, and killed at the end. */
+class Contender {
+  #child: ChildProcess | undefined;
+
+  async ask(request: ContenderRequest): Promise<ContenderValue> {
+    this.#child ??= fork(programFile("lock-contender", import.meta.url), {
+      stdio: ["ignore", "ignore", "ignore", "ipc"],
+      execArgv: ["--no-warnings"],
+    });
+    const signal = AbortSignal.timeout(answerMsMax);
+    const answered = once(this.#child, "message", { signal });
+    const ended = once(this.#child, "exit", { signal }).then(() => {
+      throw new Error("the second process ended by itself");
+    });
+    ended.catch(() => {});
+    this.#child.send(request);
+    const [answer] = (await Promise.race([answered, ended])) as [ContenderAnswer];
+    if ("error" in answer) throw new Error(`in a second process: ${answer.error}`);
+    return answer.value;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    const child = this.#child;
+    if (child === undefined || child.exitCode !== null || child.signalCode !== null) return;
+    const ended = once(child, "exit");
+    child.kill("SIGKILL");
+    await ended;
+  }
+}
+
+/** For a caller that holds the owner's lock of the directory. */
+export async function anotherProcessGetsLock(directory: string): Promise<boolean> {
+  await using other = new Contender();
+  return (await other.ask({ kind: "take", directory })) === true;
+}
+
+/** Checks that a lock excludes a second process, and is freed on release and on a kill. */
+async function checkLocks(directory: string): Promise<undefined> {
+  const first = OwnerLock.tryTake(directory);
+  if (first === undefined) throw new Error("a fresh lock could not be taken");
+  {
+    await using other = new Contender();
+    try {
+      const both = await other.ask({ kind: "take", directory });
+      if (both === true) throw new Error("two processes got the same lock: locks do nothing here");
+    } finally {
+      first.release();
+    }
+    const taken = await other.ask({ kind: "take", directory });
+    if (taken !== true) throw new Error("a released lock could not be taken by another process");
+    if (isFree(directory)) throw new Error("a lock that another process holds was taken");
+  }
+  const endsAt = performance.now() + releaseMsMax;
+  while (!isFree(directory)) {
+    if (performance.now() > endsAt) throw new Error("the lock of a killed process is not free");
+    await new Promise((resolve) => setTimeout(resolve, 20));
+  }
+}
+
+function isFree(directory: string): boolean {
+  const lock = OwnerLock.tryTake(directory);
+  lock?.release();
+  return lock !== undefined;
+}
+
+/** Two processes replace one version of an object at once: each sees it, and exactly one wins. */
+async function checkSwap(other: Contender, database: string, length: number): Promise<undefined> {
+  const rows = await whenFree(() => SqliteRows.open({ path: database }));
+  try {
+    const name = `x/lockd-diagnostics/${randomUUID()}`;
+    const put = { kind: "put", name, bytes: Buffer.alloc(length, 1) } as const;
+    await whenFree(() => rows.applyPlans([[{ ...put, when: { kind: "absent" } }]], () => {}));
+    const tag = rows.tagOf(name) ?? tagOf(0);
+    if ((await other.ask({ kind: "look", database, name })) !== tag) {
+      throw new Error("a write of one process is invisible to another: no shared memory here");
+    }
+    const theirs = other.ask({ kind: "replace", database, name, tag, length });
+    const when = { kind: "tag", tag } as const;
+    const [mine] = await whenFree(() => rows.applyPlans([[{ ...put, when }]], () => {}));
+    const wins = [mine?.kind === "applied", await theirs].filter((won) => won === true).length;
+    if (wins !== 1) throw new Error(`${wins} of 2 processes won one compare-and-swap`);
+  } finally {
+    rows.close();
+  }
+}

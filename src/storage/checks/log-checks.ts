@@ -1,0 +1,67 @@
+/** The checks of `verify store` for a shared log. They found nothing, and leave nothing behind. */
+
+import { randomUUID } from "node:crypto";
+import { rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import path from "node:path";
+import type { Blobs } from "../blobs/blobs.ts";
+import { openBlobs } from "../blobs/open-blobs.ts";
+import { openNode } from "../log/open-log.ts";
+import { type Checked, StoredLog } from "../log/stored-log.ts";
+import type { LogUrl } from "../store-url.ts";
+import { outcome, type StoreCheck, type VerifyOptions } from "./report.ts";
+
+/** Of the whole time, the last quarter is kept for deleting the probes. */
+const wholeMsMax = 20_000;
+const checksShare = 0.75;
+
+/** A check is to report a failure, not to sit it out. */
+const retry = { attempts: 3, baseDelayMs: 100, maxDelayMs: 500, multiplier: 2 };
+
+const leaseMsDefault = 10_000;
+
+/** @throws invalid_store; the reason of `options.signal`, once the probes are removed */
+export async function logChecks(url: LogUrl, options: VerifyOptions): Promise<Checked> {
+  const { settings = {}, ports } = options.log ?? {};
+  const blobs: Blobs = ports?.blobs ?? (await openBlobs(url, settings));
+  // The machine's cache could hide what the store has lost, and memory is too small for large ones.
+  const cacheDirectory = path.join(tmpdir(), `lockd-verify-${randomUUID()}`);
+  const log = { cacheDirectory, ports: { retry, ...ports, blobs } };
+  const node = await openNode(url, { gear: "shared", log });
+  const { requests } = node;
+  const { msMax = wholeMsMax, leaseMs = leaseMsDefault } = options;
+  const endsMs = requests.clock.monotonicMs() + msMax;
+  const text = `${blobs.label} did not answer in time`;
+  const limited = (delayMs: number) => requests.deadline(delayMs, text, options.signal);
+  const [first, whole] = [limited(msMax * checksShare), limited(msMax)];
+  try {
+    const stored = new StoredLog(node);
+    const run = { requests, stored, leaseMs, signal: first.signal };
+    const checked =
+      url.kind === "disk"
+        ? await (await import("./shared-directory-checks.ts")).directoryChecks(url.directory, run)
+        : await (await import("./bucket-checks.ts")).bucketChecks(url, settings, run);
+    options.signal?.throwIfAborted();
+    const facts = stored.facts();
+    const leftMs = endsMs - requests.clock.monotonicMs();
+    const crypto = await cryptoChecks(stored, { ...options, signal: whole.signal, leftMs });
+    options.signal?.throwIfAborted();
+    return { ...checked, ...(facts && { log: facts }), checks: [...checked.checks, ...crypto] };
+  } finally {
+    for (const { timer } of [first, whole]) timer.cancel();
+    await node.close();
+    await rm(cacheDirectory, { recursive: true, force: true }).catch(() => {});
+  }
+}
+
+/** None for a plaintext store. */
+async function cryptoChecks(
+  stored: StoredLog,
+  options: VerifyOptions & { readonly signal: AbortSignal; readonly leftMs: number },
+): Promise<StoreCheck[]> {
+  const bare = stored.store(options.signal);
+  if (bare?.keyNote === undefined) return [];
+  const { checkCrypto } = await import("./encryption-check.ts");
+  const check = () => checkCrypto(bare, options.encryption ?? {}, options.leftMs / 3);
+  return [await outcome("CryptoRoundTrip", check).finally(() => bare.close())];
+}

@@ -1,0 +1,28 @@
+import type { Precondition, VersionTag, WriteBatch } from "../../engine/ports/store.ts";
+
+/** Stands for the tag that an earlier step of the same plan will assign; equals no real tag. */
+const tagToCome = "?" as VersionTag;
+
+/**
+ * The first step whose precondition does not hold after the steps before it, -1 when all do.
+ * `stored` knows the tag of a name before the plan, undefined when it is absent.
+ */
+export function firstFailingStep(
+  plan: WriteBatch,
+  stored: (name: string) => VersionTag | undefined,
+): number {
+  const only = plan.length === 1 ? plan[0] : undefined;
+  if (only !== undefined) return holds(only.when, () => stored(only.name)) ? -1 : 0;
+  const changed = new Map<string, VersionTag | undefined>();
+  return plan.findIndex(({ name, when, kind }) => {
+    const held = holds(when, () => (changed.has(name) ? changed.get(name) : stored(name)));
+    changed.set(name, kind === "put" ? tagToCome : undefined);
+    return !held;
+  });
+}
+
+/** Asks for the tag only when it matters: it may take a read of the database. */
+function holds(when: Precondition, tagNow: () => VersionTag | undefined): boolean {
+  if (when.kind === "any") return true;
+  return tagNow() === (when.kind === "absent" ? undefined : when.tag);
+}

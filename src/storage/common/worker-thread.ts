@@ -1,0 +1,143 @@
+/** Request and response over a worker thread; for journal and index. */
+import { existsSync } from "node:fs";
+import { fileURLToPath } from "node:url";
+import type { MessagePort, Worker } from "node:worker_threads";
+import { StoreFailure, type StoreFailureKind } from "../../engine/ports/store.ts";
+import { storeFailureOf } from "../disk/sqlite-failure.ts";
+
+interface Asked {
+  readonly id: number;
+  readonly request: unknown;
+}
+
+type Answered =
+  | { readonly id: number; readonly value: unknown }
+  | { readonly id: number; readonly why: StoreFailureKind; readonly message: string };
+
+/** The part of `Worker` that is used; an in-thread message channel can stand in for it. */
+export interface ThreadPort extends Pick<Worker, "postMessage" | "ref" | "unref"> {
+  on(event: "message", heard: (message: Answered) => void): unknown;
+  terminate(): unknown;
+}
+
+/**
+ * The worker's side: answers each request with the result or the error of `perform`. A request
+ * starts when the previous one has ended, unless `overtakes` says that it need not wait.
+ */
+export function answerRequests<R>(
+  port: MessagePort,
+  place: string,
+  perform: (request: R) => unknown,
+  overtakes: (request: R) => boolean = () => false,
+): void {
+  const answer = async ({ id, request }: Asked): Promise<void> => {
+    try {
+      port.postMessage({ id, value: await perform(request as R) });
+    } catch (error) {
+      const { kind, message } = storeFailureOf(error, place);
+      port.postMessage({ id, why: kind, message });
+    }
+  };
+  let last: Promise<void> = Promise.resolve();
+  port.on("message", (asked: Asked) => {
+    if (overtakes(asked.request as R)) void answer(asked);
+    else last = last.then(() => answer(asked));
+  });
+}
+
+/**
+ * Starts a thread on the first request, and a new one on the next request after it died. The thread
+ * keeps the process alive only while an answer is pending: a caller that closes a store may be
+ * waiting for nothing else, and the process would otherwise exit.
+ */
+export class AskedThread<R> {
+  readonly #open: (died: (reason: string) => void) => ThreadPort;
+  readonly #death: (reason: string) => StoreFailure;
+  readonly #waiting = new Map<number, PromiseWithResolvers<unknown>>();
+  #port: ThreadPort | undefined;
+  #requests = 0;
+
+  /** `death` creates the error for requests whose thread died. */
+  constructor(
+    open: (died: (reason: string) => void) => ThreadPort,
+    death: (reason: string) => StoreFailure,
+  ) {
+    this.#open = open;
+    this.#death = death;
+  }
+
+  /** @throws StoreFailure */
+  async ask(request: R, transfer: ArrayBuffer[] = []): Promise<unknown> {
+    this.#port ??= this.#start();
+    this.#port.ref();
+    this.#requests += 1;
+    const waiting = Promise.withResolvers<unknown>();
+    this.#waiting.set(this.#requests, waiting);
+    this.#port.postMessage({ id: this.#requests, request } satisfies Asked, transfer);
+    return waiting.promise;
+  }
+
+  /** Ends the thread, if there is one, after a last request. */
+  async stop(last: R): Promise<void> {
+    const port = this.#port;
+    if (port === undefined) return;
+    await this.ask(last).catch(() => undefined);
+    this.#port = undefined;
+    await port.terminate();
+  }
+
+  #start(): ThreadPort {
+    const port = this.#open((reason) => {
+      if (this.#port !== port) return;
+      this.#port = undefined;
+      for (const { reject } of this.#waiting.values()) reject(this.#death(reason));
+      this.#waiting.clear();
+    });
+    port.on("message", (answer) => {
+      const waiting = this.#waiting.get(answer.id);
+      this.#waiting.delete(answer.id);
+      if (this.#waiting.size === 0) port.unref();
+      if ("why" in answer) waiting?.reject(new StoreFailure(answer.why, answer.message));
+      else waiting?.resolve(answer.value);
+    });
+    return port;
+  }
+}
+
+export function openThread(
+  file: URL,
+  options: {
+    readonly data: unknown;
+    readonly heapMegabytes: number;
+    /** The ports in `data`. */
+    readonly transferList?: MessagePort[];
+  },
+  died: (reason: string) => void,
+): ThreadPort {
+  const { data: workerData, heapMegabytes: maxOldGenerationSizeMb, transferList = [] } = options;
+  const resourceLimits = { maxOldGenerationSizeMb };
+  const threads = process.getBuiltinModule("node:worker_threads");
+  const worker = new threads.Worker(file, { workerData, transferList, resourceLimits });
+  worker.on("error", (error) => died(error.message));
+  worker.on("exit", (code) => died(`it ended with code ${code}`));
+  return worker;
+}
+
+/**
+ * Finds the entry file of a worker or child process: next to the module in the sources, at the top
+ * of the built bundle. Undefined if an application bundled lockd into a single file; a CommonJS
+ * bundle does not even have a module URL.
+ */
+export function findProgram(name: string, moduleUrl: string | undefined): URL | undefined {
+  if (moduleUrl === undefined) return undefined;
+  return [`./${name}.ts`, `./${name}.js`, `../${name}.js`]
+    .map((candidate) => new URL(candidate, moduleUrl))
+    .find((url) => existsSync(fileURLToPath(url)));
+}
+
+/** Like `findProgram`, for a file that is required. @throws StoreFailure */
+export function programFile(name: string, moduleUrl: string): URL {
+  const found = findProgram(name, moduleUrl);
+  if (found !== undefined) return found;
+  throw new StoreFailure("failed", `${name} is missing from this installation`);
+}

@@ -1,0 +1,22 @@
+/** The names inside a store directory that tell which kind of store it holds. Loads no SQLite. */
+import { existsSync, statSync } from "node:fs";
+import path from "node:path";
+import { orUndefined } from "../../api/or-undefined.ts";
+
+export function logDirectoryOf(directory: string): string {
+  return path.join(directory, "shared-log");
+}
+
+/** Exists from the start of a conversion to a log until its end. */
+export function convertingDirectoryOf(directory: string): string {
+  return path.join(directory, "converting");
+}
+
+/** Undefined where no store was made yet. */
+export function kindHeldIn(directory: string): "sqlite" | "log" | undefined {
+  if (existsSync(logDirectoryOf(directory))) return "log";
+  const database = orUndefined(() => statSync(path.join(directory, "lockd.db")));
+  if (database !== undefined) return database.isDirectory() ? "log" : "sqlite";
+  // A store that lost its database must be refused, not founded anew as a log.
+  return existsSync(path.join(directory, "lockd.made")) ? "sqlite" : undefined;
+}

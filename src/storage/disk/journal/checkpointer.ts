@@ -1,0 +1,186 @@
+/** Moves the sealed segments of a journal into SQLite. A moved segment's file can be reused. */
+
+import { setTimeout as sleep } from "node:timers/promises";
+import { StoreFailure } from "../../../engine/ports/store.ts";
+import { AskedThread, findProgram, openThread, programFile } from "../../common/worker-thread.ts";
+import type { CacheJob } from "../../log/cache/cache-file.ts";
+import { storeFailureOf } from "../sqlite-failure.ts";
+import { type JournalFiles, retire } from "./segment-file.ts";
+
+/** Sealed segments that wait for the mover, beyond which writers wait. Bounds the overlay. */
+export const unmovedSegmentsMax = 4;
+
+const moveRetryMs = 250;
+
+interface MoveQueueParts<Segment> {
+  /** Called again with the same segment after a transient failure. */
+  move(segment: Segment): Promise<void>;
+  /** Called with each segment that SQLite has now. */
+  moved(segment: Segment): void;
+  stop(): Promise<void>;
+}
+
+/** A segment's `path` names it in errors. */
+export class MoveQueue<Segment extends { readonly path: string }> {
+  readonly #parts: MoveQueueParts<Segment>;
+  readonly #sealed: Segment[] = [];
+  #moving: Promise<void> | undefined;
+  #closing: AbortController = new AbortController();
+  /** The mover's last error, until it succeeds again; writers do not wait for a stuck mover. */
+  #stuck: StoreFailure | undefined;
+  #failed: StoreFailure | undefined;
+  #wake: (() => void)[] = [];
+
+  constructor(parts: MoveQueueParts<Segment>) {
+    this.#parts = parts;
+  }
+
+  /** The permanent failure that stopped the mover, if any. */
+  get failed(): StoreFailure | undefined {
+    return this.#failed;
+  }
+
+  get isEmpty(): boolean {
+    return this.#sealed.length === 0;
+  }
+
+  /** True if `room` would resolve at once. */
+  get hasRoom(): boolean {
+    return this.#sealed.length < unmovedSegmentsMax && this.#failed === undefined;
+  }
+
+  add(segment: Segment): void {
+    this.#sealed.push(segment);
+    this.#moving ??= this.#moveAll();
+  }
+
+  /** Resolves when another segment may be added. @throws StoreFailure when the mover is stuck */
+  async room(): Promise<void> {
+    while (this.#sealed.length >= unmovedSegmentsMax && this.#stuck === undefined) {
+      await new Promise<void>((resolve) => this.#wake.push(resolve));
+    }
+    if (this.#failed !== undefined) throw this.#failed;
+    if (this.#sealed.length >= unmovedSegmentsMax && this.#stuck) throw this.#stuck;
+  }
+
+  /** Resolves when all segments added so far are moved. @throws StoreFailure if that is stuck */
+  async moved(): Promise<void> {
+    const last = this.#sealed.at(-1);
+    while (last !== undefined && this.#sealed.includes(last)) {
+      if (this.#stuck !== undefined) throw this.#stuck;
+      await new Promise<void>((resolve) => this.#wake.push(resolve));
+    }
+  }
+
+  /** Moves what can be moved; true when nothing is left. */
+  async close(): Promise<boolean> {
+    this.#closing.abort();
+    await this.#moving;
+    await this.#parts.stop();
+    return this.#sealed.length === 0;
+  }
+
+  async #moveAll(): Promise<void> {
+    for (let oldest = this.#sealed[0]; oldest !== undefined; oldest = this.#sealed[0]) {
+      try {
+        await this.#parts.move(oldest);
+        this.#stuck = undefined;
+        this.#sealed.shift();
+        this.#parts.moved(oldest);
+        this.#wakeAll();
+      } catch (error) {
+        if (!(await this.#mayTryAgain(storeFailureOf(error, oldest.path)))) break;
+      }
+    }
+    this.#moving = undefined;
+  }
+
+  async #mayTryAgain(error: StoreFailure): Promise<boolean> {
+    this.#stuck = error;
+    const transient = isTransient(error);
+    if (!transient) this.#failed = error;
+    this.#wakeAll();
+    if (!transient || this.#closing.signal.aborted) return false;
+    const { signal } = this.#closing;
+    await sleep(moveRetryMs, undefined, { ref: false, signal }).catch(() => undefined);
+    return true;
+  }
+
+  #wakeAll(): void {
+    for (const wake of this.#wake.splice(0)) wake();
+  }
+}
+
+/** True for transient failures: a full disk or a busy database. */
+export function isTransient({ kind }: StoreFailure): boolean {
+  return kind === "full" || kind === "unavailable";
+}
+
+export type MoveRequest =
+  | { readonly kind: "move"; readonly file: string }
+  | { readonly kind: "cache"; readonly job: CacheJob }
+  | { readonly kind: "stop" };
+
+export interface SegmentMover {
+  /** Resolves when the segment is durable in SQLite. One call at a time. @throws StoreFailure */
+  move(file: string): Promise<void>;
+  stop(): Promise<void>;
+}
+
+/** Heap of the worker in MiB: a segment and its rows, with room. */
+const heapMegabytes = 96;
+
+const program = "checkpointer-worker";
+
+/** False in an application that has bundled lockd into one file. */
+export function hasMoverProgram(): boolean {
+  return findProgram(program, import.meta.url) !== undefined;
+}
+
+/** Moves segments one after the other in a thread of its own. */
+export class Mover implements SegmentMover {
+  readonly #thread: AskedThread<MoveRequest>;
+
+  constructor(databasePath: string) {
+    const options = { data: { databasePath }, heapMegabytes };
+    this.#thread = new AskedThread(
+      (died) => openThread(programFile(program, import.meta.url), options, died),
+      (reason) => new StoreFailure("failed", `the journal's worker failed: ${reason}`),
+    );
+  }
+
+  async move(file: string): Promise<void> {
+    await this.#thread.ask({ kind: "move", file });
+  }
+
+  /** For a database that is the cache of a shared log. @throws StoreFailure */
+  perform(job: CacheJob): Promise<unknown> {
+    const transfer = job.kind === "take" ? [job.frame.buffer as ArrayBuffer] : [];
+    return this.#thread.ask({ kind: "cache", job }, transfer);
+  }
+
+  stop(): Promise<void> {
+    return this.#thread.stop({ kind: "stop" });
+  }
+}
+
+interface SealedSegment {
+  readonly path: string;
+  readonly generation: number;
+  readonly names: ReadonlySet<string>;
+  readonly lastSeq: number;
+}
+
+export class SealedSegments extends MoveQueue<SealedSegment> {
+  /** @param moved is called with each segment that SQLite has now */
+  constructor(files: JournalFiles, mover: SegmentMover, moved: (segment: SealedSegment) => void) {
+    // If only `retire` failed, do not move the segment again: its file may be renamed already.
+    let last: SealedSegment | undefined;
+    const move = async (segment: SealedSegment): Promise<void> => {
+      if (last !== segment) await mover.move(segment.path);
+      last = segment;
+      await retire(files, segment);
+    };
+    super({ move, moved, stop: () => mover.stop() });
+  }
+}

@@ -1,0 +1,85 @@
+import { unlinkSync } from "node:fs";
+import path from "node:path";
+import { StoreFailure } from "../../../engine/ports/store.ts";
+import { freeBytes } from "../../../platform/bytes/free-bytes.ts";
+import type { JournalEntry } from "../../common/entry-frame.ts";
+import { syncDirectory } from "../content-files.ts";
+import { codeOf, storeFailureOf } from "../sqlite-failure.ts";
+import type { SqliteRows } from "../sqlite-rows.ts";
+import { journalDirectory, readSegment, segmentsIn } from "./segment-format.ts";
+
+/**
+ * Brings everything a dead owner acknowledged into SQLite and leaves an empty journal. Idempotent,
+ * and safe to be killed inside: a segment is removed only after it was moved durably, oldest first.
+ * The caller holds the owner's lock.
+ * @throws StoreFailure "corrupt" naming file and offset
+ */
+export async function recoverJournal(parts: {
+  readonly directory: string;
+  readonly rows: SqliteRows;
+}): Promise<void> {
+  const segments = segmentsIn(parts.directory);
+  refuseGaps(segments, parts.rows.lastSeq());
+  for (const file of segments) moveSegment(file, parts.rows);
+  if (segments.length === 0) return;
+  await remove(parts.directory, segments);
+}
+
+/**
+ * An unsealed segment may be followed only by an unused one that was prepared ahead. A segment may
+ * be missing only if SQLite already has the next one, and therefore the missing one too.
+ * @param knownSeq the last sequence that SQLite has
+ * @throws StoreFailure "corrupt"
+ */
+export function refuseGaps(segments: readonly string[], knownSeq: number): void {
+  let lastSeq = knownSeq;
+  let before: { readonly file: string; readonly generation: number; sealed: boolean } | undefined;
+  for (const file of segments) {
+    const { generation, sealed, entries, isConsecutive } = readSegment(file);
+    if (generation !== Number(path.basename(file, ".seg"))) {
+      throw new StoreFailure("corrupt", `${file}: holds segment ${generation}`);
+    }
+    const isNews = (entries.at(-1)?.seq ?? 0) > knownSeq;
+    if (before !== undefined && isNews && !before.sealed) {
+      throw new StoreFailure("corrupt", `${before.file}: not finished, but ${file} follows`);
+    }
+    if (before !== undefined && isNews && generation !== before.generation + 1) {
+      throw new StoreFailure("corrupt", `${file}: segment ${generation - 1} before it is missing`);
+    }
+    if (isConsecutive && (entries[0]?.seq ?? 0) > lastSeq + 1) {
+      const why = "a segment was lost, or the store was copied while it was in use";
+      throw new StoreFailure("corrupt", `${file}: the writes before it are missing: ${why}`);
+    }
+    // A segment is sealed only once its successor is durable.
+    if (isNews && sealed && file === segments.at(-1)) {
+      throw new StoreFailure("corrupt", `${file}: segment ${generation + 1} after it is missing`);
+    }
+    lastSeq = Math.max(lastSeq, entries.at(-1)?.seq ?? 0);
+    before = { file, generation, sealed };
+  }
+}
+
+async function remove(directory: string, files: readonly string[]): Promise<void> {
+  const place = journalDirectory(directory);
+  try {
+    for (const file of files) unlinkSync(file);
+    await syncDirectory(place);
+  } catch (error) {
+    if (codeOf(error) !== "ENOENT") throw storeFailureOf(error, place);
+  }
+}
+
+/**
+ * Moves a segment into SQLite in one durable transaction; may be repeated.
+ * @throws StoreFailure
+ */
+export function moveSegment(file: string, rows: SqliteRows): void {
+  const { entries, whole } = readSegment(file);
+  const lastSeq = entries.at(-1)?.seq ?? 0;
+  // Only the last write of a name has to reach SQLite. The map is filled in a loop: an array of
+  // pairs for a segment full of tiny entries would not fit into the worker's heap.
+  const last = new Map<string, JournalEntry>();
+  for (const entry of entries) last.set(entry.name, entry);
+  if (lastSeq > 0) rows.writeMoved(last.values(), lastSeq);
+  freeBytes(whole);
+}

@@ -1,0 +1,52 @@
+/** Some FUSE, VM and container shares grant every file lock, so two processes could own a store. */
+import { readdirSync, readFileSync, readlinkSync, realpathSync } from "node:fs";
+import path from "node:path";
+import { orUndefined } from "../../api/or-undefined.ts";
+import { StoreFailure } from "../../engine/ports/store.ts";
+import type { OpenLastingOptions } from "../lasting-store.ts";
+import { OwnerLock } from "./ownership.ts";
+
+/**
+ * To be called before the database is opened: without locks, even that can damage it.
+ * @throws StoreFailure if a second process gets the owner's lock while this one holds it
+ */
+export async function refuseWithoutLocks(
+  directory: string,
+  onNotice: OpenLastingOptions["onNotice"],
+): Promise<void> {
+  const lock = OwnerLock.tryTake(directory);
+  // A lock that somebody else holds has just worked.
+  if (lock === undefined) return;
+  const isIgnored = await isLockIgnored(directory, onNotice).finally(() => lock.release());
+  if (!isIgnored) return;
+  throw new StoreFailure(
+    "failed",
+    "its file locks do nothing, so two servers could grant the same key; use a local disk, or " +
+      "serve it with ?shared=1 in the URL, which makes it a shared log that needs no locks",
+  );
+}
+
+/** True if a second process gets the directory's lock, which the caller holds. Never rejects. */
+export async function isLockIgnored(
+  directory: string,
+  onNotice?: OpenLastingOptions["onNotice"],
+): Promise<boolean> {
+  try {
+    if (kernelListsLock(path.join(directory, "owner.db"))) return false;
+    return await (await import("../checks/disk-checks.ts")).anotherProcessGetsLock(directory);
+  } catch (error) {
+    // A program that has bundled lockd, or may not start processes, cannot find out.
+    onNotice?.("storage.disk.locks_unchecked", { directory, reason: String(error) });
+    return false;
+  }
+}
+
+/** Linux shows the locks that it enforces, which saves starting a second process. */
+function kernelListsLock(file: string): boolean {
+  const real = realpathSync(file);
+  const isLocked = (fd: string): boolean =>
+    readlinkSync(`/proc/self/fd/${fd}`) === real &&
+    /^lock:.* WRITE /m.test(readFileSync(`/proc/self/fdinfo/${fd}`, "utf8"));
+  const fds = orUndefined(() => readdirSync("/proc/self/fd")) ?? [];
+  return fds.some((fd) => orUndefined(() => isLocked(fd)));
+}

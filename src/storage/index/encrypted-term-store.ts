@@ -1,0 +1,146 @@
+/** The index of an encrypted store. A worker thread holds it in memory and answers lookups. */
+import { failure } from "../../api/errors.ts";
+import type { Clock, ScheduledCall } from "../../engine/ports/clock.ts";
+import { StoreFailure } from "../../engine/ports/store.ts";
+import type { Telemetry } from "../../engine/ports/telemetry.ts";
+import { untilAborted } from "../../platform/pause.ts";
+import type { OpenState } from "./document-terms.ts";
+import type { SealedIndex, SealedService } from "./encrypted-index.ts";
+import { type IndexSealing, packBatch } from "./index-messages.ts";
+import { IndexThread } from "./index-thread.ts";
+import {
+  type BatchOutcome,
+  type FoundKeys,
+  type KeyLookup,
+  type Publication,
+  type RecordBatch,
+  type TermStore,
+  unpublished,
+} from "./term-store.ts";
+
+/** Shortest time between two snapshots of a running process. */
+const snapshotIntervalMs = 60_000;
+
+/**
+ * How many times its own duration a snapshot must spare the next process. While this one runs it
+ * only helps after a crash; at the end it helps every later start.
+ */
+const gainMin = { running: 4, closing: 0.5 } as const;
+
+interface SealedTermStoreParts {
+  readonly directory: string;
+  readonly sealing: IndexSealing;
+  /** For large states that are not files in the directory. */
+  readonly openState?: OpenState | undefined;
+  readonly clock: Clock;
+  readonly telemetry: Telemetry;
+  /** Called when the index stops answering lookups and has to catch up again. */
+  readonly lost: () => void;
+}
+
+export class SealedTermStore implements TermStore {
+  readonly #parts: SealedTermStoreParts;
+  readonly #thread: IndexThread<SealedService>;
+  /** Claims need not reach other processes: each rebuilds its own copy, and the last one stays. */
+  readonly #rebuilding = new Set<string>();
+  /** As of the worker's last answer. */
+  position: ReturnType<SealedIndex["position"]> = { cursor: undefined, isServing: false };
+  #snapshotTimer: ScheduledCall | undefined;
+  #isStarted = false;
+
+  constructor(parts: SealedTermStoreParts) {
+    this.#parts = parts;
+    const { directory, sealing, openState } = parts;
+    this.#thread = new IndexThread({ directory, sealing }, openState);
+  }
+
+  cursor(): Promise<string | undefined> {
+    return this.#ask("cursor", []);
+  }
+
+  async apply(batch: RecordBatch): Promise<BatchOutcome> {
+    const { packed, buffer } = packBatch(batch);
+    const wasServing = this.position.isServing;
+    const outcome = await this.#ask("apply", [packed], [buffer]);
+    // The first catch-up may have taken long, so its result is saved at once.
+    if (this.position.isServing && !wasServing) this.#saveIn(0);
+    else if (this.#snapshotTimer === undefined) this.#saveIn(snapshotIntervalMs);
+    return outcome;
+  }
+
+  async find({ signal, ...lookup }: KeyLookup): Promise<FoundKeys> {
+    const incomplete = { kind: "incomplete", publication: unpublished } as const;
+    if (!this.position.isServing) return incomplete;
+    try {
+      return (await untilAborted(this.#ask("find", [lookup]), signal)) ?? incomplete;
+    } catch (error) {
+      // The worker died. The next call starts another one, which reports that it has to catch up.
+      if (error instanceof StoreFailure && error.kind === "unavailable") return incomplete;
+      throw error;
+    }
+  }
+
+  async status(namespace: string): Promise<Publication> {
+    return this.position.isServing ? this.#ask("status", [namespace]) : unpublished;
+  }
+
+  renew(): Promise<void> {
+    return this.#ask("renew", []);
+  }
+
+  async claimRebuild(namespace: string): Promise<boolean> {
+    if (this.#rebuilding.has(namespace)) return false;
+    this.#rebuilding.add(namespace);
+    await this.#ask("admit", [namespace]).catch((error: unknown) => {
+      this.#rebuilding.delete(namespace);
+      throw error;
+    });
+    return true;
+  }
+
+  /** @throws index_unavailable, StoreFailure when the result cannot be saved */
+  async endRebuild(namespace: string): Promise<void> {
+    this.#rebuilding.delete(namespace);
+    if (await this.#ask("handOver", [namespace])) return;
+    const detail = `the index of ${namespace} does not fit into a quarter of the memory`;
+    throw failure("index_unavailable", `${detail}; its queries read every document`);
+  }
+
+  /** Ends a running load or batch early; only `close` may follow. */
+  async interrupt(): Promise<void> {
+    if (this.#isStarted) await this.#ask("interrupt", []).catch(() => {});
+  }
+
+  async close(): Promise<void> {
+    this.#snapshotTimer?.cancel();
+    if (this.#isStarted) await this.#save(gainMin.closing);
+    await this.#thread.stop();
+  }
+
+  #saveIn(delayMs: number): void {
+    this.#snapshotTimer?.cancel();
+    this.#snapshotTimer = this.#parts.clock.schedule(delayMs, () => {
+      this.#snapshotTimer = undefined;
+      void this.#save(gainMin.running);
+    });
+  }
+
+  /** Never rejects: the worker logs a failure, and if it has died there is nothing to save. */
+  #save(gain: number): Promise<void> {
+    return this.#ask("save", [gain]).catch(() => {});
+  }
+
+  async #ask<M extends keyof SealedIndex>(
+    method: M,
+    given: Parameters<SealedService[M]>,
+    transfer?: ArrayBuffer[],
+  ): Promise<Awaited<ReturnType<SealedIndex[M]>>> {
+    this.#isStarted = true;
+    const { value, position, log } = await this.#thread.ask(method, given, transfer);
+    for (const [level, ...line] of log) this.#parts.telemetry[level](...line);
+    const wasServing = this.position.isServing;
+    this.position = position;
+    if (wasServing && !position.isServing) this.#parts.lost();
+    return value as Awaited<ReturnType<SealedIndex[M]>>;
+  }
+}
