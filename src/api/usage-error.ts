@@ -1,4 +1,7 @@
-import { LockdError } from "./errors.ts";
+/** The errors that only commands have, and what a command makes of any error. */
+
+import { type ExitCode, errorEntry, exitCodes } from "./error-registry.ts";
+import { LockdApiError, LockdError } from "./errors.ts";
 
 /** The command line is wrong: exit code 2. */
 export class UsageError extends LockdError {
@@ -32,4 +35,25 @@ export class Interrupted extends LockdError {
 /** The first line of an error's message, for a note on stderr. */
 export function reasonOf(error: unknown): string {
   return error instanceof Error ? (error.message.split("\n")[0] ?? "") : String(error);
+}
+
+/** The exit code of a command that fails with `error`: by its code, else by its HTTP status. */
+export function exitCodeOf(error: unknown): number {
+  if (error instanceof Interrupted) {
+    return error.signalName === "SIGINT" ? exitCodes.interrupted : exitCodes.terminated;
+  }
+  if (!(error instanceof LockdError)) return exitCodes.error;
+  const entry = errorEntry(error.code);
+  if (entry !== undefined) return entry.exit;
+  return error instanceof LockdApiError ? exitCodeOfStatus(error.status) : exitCodes.error;
+}
+
+function exitCodeOfStatus(status: number): ExitCode {
+  if (status === 401 || status === 403) return exitCodes.denied;
+  if (status === 404) return exitCodes.notFound;
+  if (status === 409) return exitCodes.conflict;
+  if (status === 429) return exitCodes.throttled;
+  if ([400, 405, 413, 415, 422].includes(status)) return exitCodes.rejected;
+  if ([502, 503, 504].includes(status)) return exitCodes.unavailable;
+  return exitCodes.error;
 }

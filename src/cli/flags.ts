@@ -185,3 +185,11 @@ export const destructiveFlags = {
     description: "accepted for scripts; this command never prompts",
   }),
 } as const;
+
+/** Flags of the commands that read or change the trust directory. */
+export const trustFlags = {
+  "trust-dir": Flags.string({
+    description: "default: the server's tc-trust-dir, else <config-dir>/tc-trust.d",
+  }),
+  output: outputIn("text", "json"),
+};

@@ -1,2 +1,2 @@
-// Forwarding: import these from the files named here.
+// Forwarding
 export { Interrupted, reasonOf, UsageError } from "../api/usage-error.ts";

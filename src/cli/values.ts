@@ -1,2 +1,10 @@
-// Forwarding: import these from the files named here.
-export * from "../platform/values.ts";
+// Forwarding
+export {
+  listItems,
+  parseDuration,
+  parseSize,
+  parseSwitch,
+  parseTimeLimit,
+  parseTtlSeconds,
+  parseWhole,
+} from "../platform/values.ts";

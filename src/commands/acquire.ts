@@ -4,12 +4,12 @@ import { BaseCommand } from "../cli/base-command.ts";
 import { atTxnPlace } from "../cli/connection/kept-place.ts";
 import { Flags, keyArgs, keyFlags, leaseFlags, outputIn } from "../cli/flags.ts";
 import { acquireLease, acquireTxn, mayBeShared } from "../cli/lease/acquire.ts";
-import { firstGiven, typedKey } from "../cli/lease/lease-input.ts";
+import { typedKey } from "../cli/lease/lease-input.ts";
 import { acquireLines, kindLines } from "../cli/lease/lease-output.ts";
 import { note, noteUnless, writeResult } from "../cli/output/output.ts";
 import { waitFlags, waitSecondsOf } from "../cli/wait-flags.ts";
 import { defaultOwner } from "../client/call-options.ts";
-import { parseTtlSeconds } from "../platform/values.ts";
+import { firstGiven, parseTtlSeconds } from "../platform/values.ts";
 
 export default class Acquire extends BaseCommand {
   static override summary = "Take the exclusive lease of a key";

@@ -2,7 +2,6 @@ import type { Delivery } from "../api/queues.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { atTxnPlace, keptPlaceLines } from "../cli/connection/kept-place.ts";
 import { Flags } from "../cli/flags.ts";
-import { firstGiven } from "../cli/lease/lease-input.ts";
 import { jsonText, note, noteIfForm, noteLines, writeOut } from "../cli/output/output.ts";
 import { clusterLine, deliveryJson, deliveryLines } from "../cli/queue/delivery-output.ts";
 import { queueArgs, takeFlags, takeInput } from "../cli/queue/queue-input.ts";
@@ -10,6 +9,7 @@ import { endEmpty, isEmptyQueue, newPayloadPath, takeMessage } from "../cli/queu
 import { noteIsland } from "../cli/run/own-transaction.ts";
 import { joinTxn } from "../cli/txn/join-txn.ts";
 import { waitFlags, waitSecondsOf } from "../cli/wait-flags.ts";
+import { firstGiven } from "../platform/values.ts";
 
 export default class Dequeue extends BaseCommand {
   static override summary = "Take one message from a queue";

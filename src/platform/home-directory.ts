@@ -9,17 +9,17 @@ import { UsageError } from "../api/usage-error.ts";
 type Variables = Readonly<Record<string, string | undefined>>;
 
 /**
- * `HOME`, or the user's passwd entry when `HOME` names no home of theirs: it is unset, empty,
- * relative or `/`, as in containers and under init, or it is closed to them, as after `su -m`.
- * Undefined for a user id without such an entry and without `HOME`.
- * @param inside what is looked for in the home
+ * The home directory: `HOME`, or the user's passwd entry if `HOME` is unusable. It is unusable when
+ * it is unset, empty, relative or `/`, as in containers and under init, or when the user may not
+ * enter it, as after `su -m`. Undefined if there is neither.
+ * @param inside the path that the caller will look for in the home directory
  */
 export function homeDirectory(
   { HOME: home = "" }: Variables,
   inside = "/.lockd",
 ): string | undefined {
   if (!path.isAbsolute(home)) return passwdHome();
-  // A store that is there already must not be left for another.
+  // With `HOME=/`, an existing store there must stay in use.
   const isNone = home === "/" ? !existsSync(inside) : isClosed(home);
   return (isNone ? passwdHome() : undefined) ?? home;
 }
@@ -41,13 +41,14 @@ export function isClosed(directory: string): boolean {
 
 /** Directory of configuration, certificates and the default store; undefined without a home. */
 export function knownConfigDirectory(env: NodeJS.ProcessEnv): string | undefined {
-  const given = env.LOCKD_CONFIG_DIR;
-  if (given !== undefined && given !== "") return path.resolve(expandHome(given, env));
+  const configured = env.LOCKD_CONFIG_DIR;
+  if (configured !== undefined && configured !== "")
+    return path.resolve(expandHome(configured, env));
   const home = homeDirectory(env);
   return home === undefined ? undefined : path.join(home, ".lockd");
 }
 
-/** Where the server bundle lies unless one is named; undefined without a home. */
+/** The default path of the server bundle; undefined without a home directory. */
 export function defaultServerBundle(env: NodeJS.ProcessEnv): string | undefined {
   const directory = knownConfigDirectory(env);
   return directory && path.join(directory, "server.pem");
@@ -55,10 +56,10 @@ export function defaultServerBundle(env: NodeJS.ProcessEnv): string | undefined 
 
 /** @throws UsageError when the user has no home directory */
 export function configDirectory(env: NodeJS.ProcessEnv): string {
-  return needed(knownConfigDirectory(env));
+  return requireHome(knownConfigDirectory(env));
 }
 
-function needed(directory: string | undefined): string {
+function requireHome(directory: string | undefined): string {
   if (directory !== undefined) return directory;
   throw new UsageError(
     "this user has no home directory: name a store with --store, or set HOME or LOCKD_CONFIG_DIR",
@@ -74,11 +75,11 @@ const homeWord = /^(~|\$HOME|\$\{HOME\})(?=[/?]|$)/;
  */
 export function expandHome(text: string, env: NodeJS.ProcessEnv): string {
   const [word] = /^(~[\w.-]+|\$\w+|\$\{\w+\})(?=\/)/.exec(text) ?? [];
-  // What is kept in a directory of that very name must not be left behind.
+  // A directory that is literally named `~user` or `$VAR` may already hold data, and stays in use.
   if (word !== undefined && existsSync(word)) return text;
   if (homeWord.test(text)) return text.replace(homeWord, () => homeOf(text, env));
   if (word === undefined) return text;
-  // Taken as it is, it would be another place in each working directory.
+  // Unexpanded, the path would be relative, and so differ with the working directory.
   throw new UsageError(`no shell has expanded ${word} in ${text}; write the whole path`);
 }
 
@@ -89,8 +90,8 @@ export function expandStoreUrl(url: string, env: NodeJS.ProcessEnv): string {
   return scheme + rest.replace(homeWord, () => pathToFileURL(homeOf(rest, env)).pathname);
 }
 
-/** The home that a path begins with. */
+/** The home directory that the first word of `text` stands for. */
 function homeOf(text: string, env: NodeJS.ProcessEnv): string {
   const inside = text.replace(homeWord, "").replace(/\?.*/s, "");
-  return needed(homeDirectory(env, inside || undefined));
+  return requireHome(homeDirectory(env, inside || undefined));
 }

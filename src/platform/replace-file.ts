@@ -37,14 +37,15 @@ export async function replaceFile(
  * Anything but a regular file (a terminal, a pipe, /dev/null) is written directly. Writing, syncing
  * and committing may throw file_unwritable.
  */
-export async function openReplacement(file: string, given?: number) {
+export async function openReplacement(file: string, requestedMode?: number) {
   const found = await stat(file).catch(() => undefined);
-  const mode = given ?? (found === undefined ? 0o600 : found.mode & 0o777);
+  const mode = requestedMode ?? (found === undefined ? 0o600 : found.mode & 0o777);
   const isFile = found === undefined || found.isFile();
-  const place = found === undefined || !isFile ? file : await writing(file, () => realpath(file));
+  const destination =
+    found === undefined || !isFile ? file : await writing(file, () => realpath(file));
   // Random, not the process id: containers reuse the same pid, also after a kill.
   const { randomUUID } = process.getBuiltinModule("node:crypto");
-  const temporary = `${place}.tmp-${randomUUID().slice(0, 8)}`;
+  const temporary = `${destination}.tmp-${randomUUID().slice(0, 8)}`;
   const handle = await writing(file, () =>
     isFile ? open(temporary, "wx", mode) : open(file, "w"),
   );
@@ -59,7 +60,7 @@ export async function openReplacement(file: string, given?: number) {
       isDurable = true;
       return temporary;
     },
-    /** Renames the temporary file into place. */
+    /** Renames the temporary file into destination. */
     async commit(): Promise<void> {
       await writing(file, async () => {
         // After `sudo lockd …` the owner must still be able to read the file. Only root may.
@@ -67,9 +68,9 @@ export async function openReplacement(file: string, given?: number) {
         if (isFile && owner) await handle.chown(owner.uid, owner.gid).catch(() => {});
         if (isFile) await handle.chmod(mode);
         await handle.close();
-        if (isFile) await rename(temporary, place);
+        if (isFile) await rename(temporary, destination);
         if (!isFile || !isDurable) return;
-        await syncDirectory(path.dirname(place));
+        await syncDirectory(path.dirname(destination));
       });
       isOver = true;
     },
@@ -83,7 +84,9 @@ export async function openReplacement(file: string, given?: number) {
   };
 }
 
-/** What root adds to a user's config directory is that user's: their commands will read it. */
+/**
+ * The owner for a file that root creates in a user's config directory: that user, who must read it.
+ */
 async function settingsOwner(file: string) {
   if (process.geteuid?.() !== 0) return undefined;
   const directory = orUndefined(() => knownConfigDirectory(process.env));

@@ -130,3 +130,8 @@ export function parseLogLevel(text: string): string {
 export function listItems(texts: readonly string[] = []): string[] {
   return texts.flatMap((text) => text.split(",").map((item) => item.trim())).filter(Boolean);
 }
+
+/** The first value that is not blank, trimmed. */
+export function firstGiven(...values: readonly (string | undefined)[]): string | undefined {
+  return values.map((value) => value?.trim()).find((value) => value !== undefined && value !== "");
+}

@@ -1,15 +1,19 @@
-/** Reads bundles from files. */
+/** Finds and reads bundle files. The readers throw `invalid_bundle`. */
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import path from "node:path";
 import { LockdConfigError } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
-import { homeDirectory } from "./home-directory.ts";
-import { invalidBundle } from "./pem.ts";
+import { homeDirectory } from "../platform/home-directory.ts";
+import { mainCertificate, parseCaBundle, parseClientBundle, parseServerBundle } from "./bundle.ts";
+import { kindOf } from "./certificate.ts";
+import { invalidBundle, parsePem } from "./pem.ts";
 
 /** Room for half a million revoked serials; a larger file was named by mistake. */
 const bundleBytesMax = 16 * 1024 ** 2;
 
-/** A server would not trust the clients of a second CA. */
+/**
+ * Advice for a missing CA file. A second CA would be a mistake: servers do not trust its clients.
+ */
 const caElsewhere =
   " first, unless there is a CA already: set LOCKD_CONFIG_DIR to its directory, or issue with " +
   "--ca-in";
@@ -49,4 +53,40 @@ export function bundleFilesIn(directory: string, prefix: string): string[] {
     .filter((name) => name.startsWith(prefix) && name.endsWith(".pem"))
     .sort()
     .map((name) => path.join(directory, name));
+}
+
+/** A pipe, such as `--ca-in <(…)` from a secret store, can be read only once. */
+const piped = new Map<string, Buffer>();
+
+function bytesOf(file: string, family: BundleFamily): Buffer {
+  const bytes = piped.get(file) ?? readBundleFile(file, family);
+  if (!statSync(file).isFile()) piped.set(file, bytes);
+  return bytes;
+}
+
+export const readCa = (file: string) => parseCaBundle(bytesOf(file, "ca"), file);
+
+export const readServer = (file: string) => parseServerBundle(bytesOf(file, "server"), file);
+
+export const readClient = (file: string) => parseClientBundle(bytesOf(file, "client"), file);
+
+/** The kinds of bundle that are parsed and checked differently; a TC client counts as a client. */
+export const bundleFamilies = ["ca", "server", "client"] as const;
+
+export type BundleFamily = (typeof bundleFamilies)[number];
+
+export const readBlocks = (file: string, family: BundleFamily) =>
+  parsePem(bytesOf(file, family), file);
+
+/** The bundles of a directory that have the usual names. */
+export function bundlesIn(directory: string, family: BundleFamily): string[] {
+  const prefixes = family === "client" ? ["client", "tc-client"] : [family];
+  return prefixes.flatMap((prefix) => bundleFilesIn(directory, prefix));
+}
+
+/** The family of a file by what it holds; by its name if it is damaged. */
+export function familyOf(file: string): BundleFamily {
+  const kind = orUndefined(() => kindOf(mainCertificate(readBlocks(file, "client"), file)));
+  const name = kind ?? path.basename(file);
+  return bundleFamilies.find((family) => name.startsWith(family)) ?? "client";
 }

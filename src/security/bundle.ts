@@ -2,21 +2,21 @@
 import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
 import { normalSerial } from "./certificate.ts";
 import { formatPem, invalidBundle, type PemBlock, parsePem } from "./pem.ts";
-import { describes, type StorageKeys, storageKeysIn, storageLabels } from "./storage-keys.ts";
+import { isDescriptorOf, type StorageKeys, storageKeysIn, storageLabels } from "./storage-keys.ts";
 
 export const denylistLabel = "LOCKD DENYLIST";
 
-interface Parsed {
+interface BundleSource {
   /** The file's path, or whatever else tells the user which bundle is meant. */
   readonly source: string;
   /** All blocks, unknown ones too, so that a rewrite can keep them. */
   readonly blocks: readonly PemBlock[];
 }
 
-export interface ClientBundle extends Parsed {
+export interface ClientBundle extends BundleSource {
   readonly leaf: X509Certificate;
   readonly key: KeyObject;
-  /** Further certificates that are no CA; they are presented after the leaf. */
+  /** Intermediate certificates; they are presented after the leaf. */
   readonly chain: readonly X509Certificate[];
   /** All are trusted; the first is the bundle's own. */
   readonly cas: readonly [X509Certificate, ...X509Certificate[]];
@@ -30,7 +30,7 @@ export interface ServerBundle extends ClientBundle {
   readonly hasCaKey: boolean;
 }
 
-export interface CaBundle extends Parsed {
+export interface CaBundle extends BundleSource {
   readonly certificate: X509Certificate;
   readonly key: KeyObject;
   readonly storageKeys: StorageKeys | undefined;
@@ -38,34 +38,34 @@ export interface CaBundle extends Parsed {
 
 /** @throws invalid_bundle */
 export function parseClientBundle(content: string | Uint8Array, source: string): ClientBundle {
-  return leafBundle(partsOf(content, source), "client");
+  return leafBundle(contentsOf(content, source), "client");
 }
 
 /** @throws invalid_bundle */
 export function parseServerBundle(content: string | Uint8Array, source: string): ServerBundle {
-  const parts = partsOf(content, source);
-  const bundle = leafBundle(parts, "server");
+  const contents = contentsOf(content, source);
+  const bundle = leafBundle(contents, "server");
   return {
     ...bundle,
-    denylist: denylistIn(parts.blocks),
-    storageKeys: storageKeysOf(parts, bundle.cas),
-    hasCaKey: bundle.cas.some((ca) => keyOf(ca, parts) !== undefined),
+    denylist: denylistIn(contents.blocks),
+    storageKeys: storageKeysOf(contents, bundle.cas),
+    hasCaKey: bundle.cas.some((ca) => keyOf(ca, contents) !== undefined),
   };
 }
 
 /** @throws invalid_bundle */
 export function parseCaBundle(content: string | Uint8Array, source: string): CaBundle {
-  const parts = partsOf(content, source);
-  const cas = parts.certificates.filter(({ ca }) => ca);
+  const contents = contentsOf(content, source);
+  const cas = contents.certificates.filter(({ ca }) => ca);
   for (const certificate of cas) {
-    const key = keyOf(certificate, parts);
+    const key = keyOf(certificate, contents);
     if (key?.asymmetricKeyType !== "ed25519") continue;
     return {
       source,
-      blocks: parts.blocks,
+      blocks: contents.blocks,
       certificate,
       key,
-      storageKeys: storageKeysOf(parts, cas),
+      storageKeys: storageKeysOf(contents, cas),
     };
   }
   throw invalidBundle(source, "it is not a CA; that needs a CA certificate and its Ed25519 key");
@@ -74,7 +74,7 @@ export function parseCaBundle(content: string | Uint8Array, source: string): CaB
 /** The certificates among the blocks. @throws invalid_bundle */
 export function certificatesIn(blocks: readonly PemBlock[], source: string): X509Certificate[] {
   const own = blocks.filter(({ label }) => label === "CERTIFICATE");
-  return own.map((block) => decoded(block, source, () => new X509Certificate(block.bytes)));
+  return own.map((block) => decodeBlock(block, source, () => new X509Certificate(block.bytes)));
 }
 
 /** The revoked serials among the blocks. */
@@ -100,9 +100,9 @@ export function tlsOptionsOf({ leaf, chain, key, cas }: ClientBundle) {
   } as const;
 }
 
-type Parts = ReturnType<typeof partsOf>;
+type PemContents = ReturnType<typeof contentsOf>;
 
-function partsOf(content: string | Uint8Array, source: string) {
+function contentsOf(content: string | Uint8Array, source: string) {
   const blocks = parsePem(content, source);
   if (blocks.length === 0) throw invalidBundle(source, "it is not a PEM file");
   const keys = blocks
@@ -111,12 +111,14 @@ function partsOf(content: string | Uint8Array, source: string) {
       if (block.label.startsWith("ENCRYPTED") || "Proc-Type" in block.headers) {
         throw invalidBundle(source, "its key has a passphrase; remove that with `openssl pkey`");
       }
-      return decoded(block, source, () => createPrivateKey(formatPem([{ ...block, headers: {} }])));
+      return decodeBlock(block, source, () =>
+        createPrivateKey(formatPem([{ ...block, headers: {} }])),
+      );
     });
   return { source, blocks, keys, certificates: certificatesIn(blocks, source) };
 }
 
-function decoded<Value>({ label }: PemBlock, source: string, decode: () => Value): Value {
+function decodeBlock<Value>({ label }: PemBlock, source: string, decode: () => Value): Value {
   try {
     return decode();
   } catch (error) {
@@ -124,26 +126,34 @@ function decoded<Value>({ label }: PemBlock, source: string, decode: () => Value
   }
 }
 
-function keyOf(certificate: X509Certificate, { keys }: Parts): KeyObject | undefined {
+function keyOf(certificate: X509Certificate, { keys }: PemContents): KeyObject | undefined {
   return keys.find((key) => certificate.checkPrivateKey(key));
 }
 
-function leafBundle(parts: Parts, kind: "client" | "server"): ClientBundle {
-  const { source, blocks, certificates, keys } = parts;
+function leafBundle(contents: PemContents, kind: "client" | "server"): ClientBundle {
+  const { source, blocks, certificates, keys } = contents;
   const [leaf, ...chain] = certificates.filter(({ ca }) => !ca);
   const [ca, ...otherCas] = certificates.filter(({ ca }) => ca);
   if (leaf === undefined) throw invalidBundle(source, `it has no ${kind} certificate`);
   if (ca === undefined) throw invalidBundle(source, "it has no CA certificate");
   if (keys.length === 0) throw invalidBundle(source, "it has no private key");
-  const key = keyOf(leaf, parts);
+  const key = keyOf(leaf, contents);
   if (key === undefined) throw invalidBundle(source, `unable to match ${kind} key and certificate`);
   return { source, blocks, leaf, chain, key, cas: [ca, ...otherCas] };
 }
 
-function storageKeysOf({ blocks, source }: Parts, cas: readonly X509Certificate[]) {
+function storageKeysOf({ blocks, source }: PemContents, cas: readonly X509Certificate[]) {
   const descriptor = blocks.find(({ label }) => label === storageLabels.descriptor);
-  if (descriptor !== undefined && !cas.some((ca) => describes(descriptor, ca))) {
+  if (descriptor !== undefined && !cas.some((ca) => isDescriptorOf(descriptor, ca))) {
     throw invalidBundle(source, "its storage key belongs to another CA");
   }
   return storageKeysIn(blocks, source);
+}
+
+/** The certificate that a file is about: its leaf, else its CA. @throws invalid_bundle */
+export function mainCertificate(blocks: readonly PemBlock[], file: string): X509Certificate {
+  const certificates = certificatesIn(blocks, file);
+  const main = certificates.find(({ ca }) => !ca) ?? certificates[0];
+  if (main === undefined) throw invalidBundle(file, "it has no certificate in PEM format");
+  return main;
 }

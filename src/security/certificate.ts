@@ -1,16 +1,19 @@
 /** What a certificate says about its holder. */
 import type { X509Certificate } from "node:crypto";
+import { isoTime } from "../platform/text.ts";
 
 /** Extended key usages, by their object ids. */
 export const usages = { serverAuth: "1.3.6.1.5.5.7.3.1", clientAuth: "1.3.6.1.5.5.7.3.2" } as const;
 
-/** A certificate that ends within this time is warned of. */
+/** A certificate that expires within this time gets a warning. */
 export const expiryWarningMs = 30 * 24 * 3_600_000;
 
 /** The role in a URI `spiffe://lockd/<role>/<name>`: a user, a coordinator's client, a server. */
 export type Role = "sdk" | "tc" | "server";
 
-/** A serial as lists have it: lower-case hex without leading zeros; undefined if it is not hex. */
+/**
+ * A serial as denylists store it: lower-case hex without leading zeros. Undefined if it is not hex.
+ */
 export function normalSerial(text: string): string | undefined {
   const hex = text.trim().toLowerCase().replace(/^0x/, "").replaceAll(":", "");
   return /^[0-9a-f]+$/.test(hex) ? hex.replace(/^0+(?=.)/, "") : undefined;
@@ -31,7 +34,10 @@ export function subjectOf({ subject }: X509Certificate): string {
   return (subject ?? "").split("\n").reverse().join(",").replaceAll(" + ", "+");
 }
 
-/** Empty if there is none. Not by `toLegacyObject`, which can leave `node:tls` half loaded. */
+/**
+ * The common name, or an empty string. Avoids `toLegacyObject`, which can leave `node:tls` half
+ * loaded.
+ */
 export function commonNameOf({ subject }: X509Certificate): string {
   return /^CN=(.*)$/m.exec(subject ?? "")?.[1]?.replace(/\\(.)/g, "$1") ?? "";
 }
@@ -62,7 +68,7 @@ export function rolesOf(uris: readonly string[]): readonly { role: Role; name: s
   });
 }
 
-/** The name of a server among others. */
+/** The id by which a server is known in its cluster. */
 export function nodeIdIn(uris: readonly string[]): string | undefined {
   return rolesOf(uris).find(({ role }) => role === "server")?.name;
 }
@@ -91,7 +97,7 @@ const tags = { extensions: 0xa3, dns: 0x82, uri: 0x86, ip: 0x87 } as const;
  */
 export function altNamesOf({ raw }: { readonly raw: Buffer }): AltNames {
   const own = extensionsOf({ raw }).find(({ id }) => id === extensionIds.altNames);
-  const names = own === undefined ? [] : inside(elementsOf(own.value)[0]);
+  const names = own === undefined ? [] : childrenOf(elementsOf(own.value)[0]);
   const tagged = (wanted: number): Buffer[] =>
     names.flatMap(({ tag, content }) => (tag === wanted ? [content] : []));
   return {
@@ -108,27 +114,29 @@ interface Extension {
 }
 
 export function extensionsOf({ raw }: { readonly raw: Buffer }): Extension[] {
-  const signed = inside(inside(elementsOf(raw)[0])[0]);
-  const extensions = inside(inside(signed.find(({ tag }) => tag === tags.extensions))[0]);
-  return extensions.map(inside).map((parts) => ({
+  const toBeSigned = childrenOf(childrenOf(elementsOf(raw)[0])[0]);
+  const extensions = childrenOf(
+    childrenOf(toBeSigned.find(({ tag }) => tag === tags.extensions))[0],
+  );
+  return extensions.map(childrenOf).map((parts) => ({
     id: parts[0]?.content.toString("hex") ?? "",
     isCritical: parts.length > 2 && parts[1]?.content[0] !== 0,
     value: parts.at(-1)?.content ?? Buffer.alloc(0),
   }));
 }
 
-interface Element {
+interface DerElement {
   readonly tag: number;
   readonly content: Buffer;
 }
 
-function inside(element: Element | undefined): Element[] {
+function childrenOf(element: DerElement | undefined): DerElement[] {
   return element === undefined ? [] : elementsOf(element.content);
 }
 
 /** The DER elements that follow each other in `bytes`, up to the first that is malformed. */
-function elementsOf(bytes: Buffer): Element[] {
-  const elements: Element[] = [];
+function elementsOf(bytes: Buffer): DerElement[] {
+  const elements: DerElement[] = [];
   for (let at = 0; at + 2 <= bytes.length; ) {
     const first = bytes.readUInt8(at + 1);
     const lengthBytes = first < 0x80 ? 0 : first - 0x80;
@@ -147,4 +155,24 @@ function addressText(bytes: Buffer): string {
   const groups = bytes.toString("hex").replace(/.{4}(?!$)/g, "$&:");
   // URL knows the short form of an IPv6 address.
   return new URL(`http://[${groups}]`).hostname.slice(1, -1);
+}
+
+/** Each kind's file is called `<kind>.pem`; further ones have a number before the dot. */
+export type BundleKind = "ca" | "server" | "client" | "tc-client";
+
+/** What the certificate was issued for: by the role it names, else by its usages. */
+export function kindOf(certificate: X509Certificate): BundleKind {
+  if (certificate.ca) return "ca";
+  const [{ role = undefined } = {}] = rolesOf(altNamesOf(certificate).uris);
+  if (role !== undefined)
+    return ({ sdk: "client", tc: "tc-client", server: "server" } as const)[role];
+  return mayBeUsedFor(certificate, "serverAuth") && certificate.keyUsage ? "server" : "client";
+}
+
+export function notBeforeText({ validFromDate }: X509Certificate): string {
+  return isoTime(validFromDate.getTime() / 1000);
+}
+
+export function notAfterText({ validToDate }: X509Certificate): string {
+  return isoTime(validToDate.getTime() / 1000);
 }

@@ -43,7 +43,7 @@ function claimIn(uri: string): (readonly [string, Perm])[] {
   throw failure("invalid_namespace_claims", `the claim "${shown(uri)}" is not of the form ${form}`);
 }
 
-/** True for what may stand in a claim as its namespace, in any letter case. */
+/** True if `name` is valid as the namespace of a claim, in any letter case. */
 export function isClaimable(name: string): boolean {
   return /^[A-Za-z0-9._-]{1,128}$/.test(name);
 }
@@ -69,4 +69,9 @@ const enough: Readonly<Record<Access, readonly Perm[]>> = {
 
 export function grants(perm: Perm | undefined, access: Access): boolean {
   return perm !== undefined && enough[access].includes(perm);
+}
+
+/** Claims as `--namespace` takes them. */
+export function claimsText(claims: Claims): string {
+  return [...claims].map(([name, perm]) => `${name}=${perm}`).join(",");
 }

@@ -33,9 +33,9 @@ export function credentialsOf(bundle: ClientBundle, source: string): Credentials
 }
 
 /** Also accepts servers of these CAs; an entry may be a single server's certificate too. */
-export function alsoTrusting(held: Credentials, pems: readonly string[]): Credentials {
-  const ca = [...new Set([...held.tls.ca, ...pems])];
-  return { ...held, tls: { ...held.tls, ca, allowPartialTrustChain: true } };
+export function alsoTrusting(credentials: Credentials, pems: readonly string[]): Credentials {
+  const ca = [...new Set([...credentials.tls.ca, ...pems])];
+  return { ...credentials, tls: { ...credentials.tls, ca, allowPartialTrustChain: true } };
 }
 
 function readableOf(claims: Claims): string[] | undefined {
@@ -44,7 +44,7 @@ function readableOf(claims: Claims): string[] | undefined {
   return readable.filter((name) => name !== wildcard).sort();
 }
 
-/** The path is taken as it is. @throws invalid_bundle */
+/** Reads a client bundle; the path is not expanded. @throws invalid_bundle */
 export function readCredentials(file: string): Credentials {
   return credentialsIn(readBundleFile(file, "client"), file);
 }

@@ -1,5 +1,4 @@
 /** Issues certificates. Its library takes 100 ms to load, so load this file only to issue one. */
-import "reflect-metadata";
 import {
   createPublicKey,
   generateKeyPairSync,
@@ -12,19 +11,20 @@ import * as x509 from "@peculiar/x509";
 import { type Role, usages } from "./certificate.ts";
 import { type Claims, claimUris } from "./claims.ts";
 import type { PemBlock } from "./pem.ts";
+import "reflect-metadata";
 
-export interface Issued {
+export interface CertifiedKey {
   readonly certificate: X509Certificate;
   readonly key: KeyObject;
 }
 
-export interface Terms {
+export interface CertificateOptions {
   readonly commonName: string;
   readonly nowMs: number;
   readonly validForMs: number;
 }
 
-export interface LeafTerms extends Terms {
+export interface LeafOptions extends CertificateOptions {
   readonly usages: readonly (keyof typeof usages)[];
   /** Host names and IP addresses. */
   readonly hosts: readonly string[];
@@ -42,31 +42,31 @@ export function urisFor(role: Role, name: string, claims: Claims): string[] {
   return [`spiffe://lockd/${role}/${encodeURIComponent(name)}`, ...claimUris(claims)];
 }
 
-export async function issueCa(terms: Terms): Promise<Issued> {
+export async function issueCa(options: CertificateOptions): Promise<CertifiedKey> {
   const key = generateKeyPairSync("ed25519").privateKey;
   const extensions = [
     new x509.KeyUsagesExtension(keyCertSign | cRLSign | digitalSignature, true),
     new x509.BasicConstraintsExtension(true, 0, true),
     await x509.SubjectKeyIdentifierExtension.create(publicKeyOf(key)),
   ];
-  return await signed({ terms, key, extensions }, { name: nameOf(terms), key });
+  return await sign({ options, key, extensions }, { name: nameOf(options), key });
 }
 
-export async function issueLeaf(ca: Issued, terms: LeafTerms): Promise<Issued> {
+export async function issueLeaf(ca: CertifiedKey, options: LeafOptions): Promise<CertifiedKey> {
   const issuer = new x509.X509Certificate(new Uint8Array(ca.certificate.raw));
   const keyId = issuer.getExtension(x509.SubjectKeyIdentifierExtension)?.keyId;
   const names: x509.JsonGeneralName[] = [
-    ...terms.hosts.map((value) => ({ type: isIP(value) === 0 ? "dns" : "ip", value }) as const),
-    ...terms.uris.map((value) => ({ type: "url", value }) as const),
+    ...options.hosts.map((value) => ({ type: isIP(value) === 0 ? "dns" : "ip", value }) as const),
+    ...options.uris.map((value) => ({ type: "url", value }) as const),
   ];
   const extensions = [
     new x509.KeyUsagesExtension(digitalSignature, true),
-    new x509.ExtendedKeyUsageExtension(terms.usages.map((usage) => usages[usage])),
+    new x509.ExtendedKeyUsageExtension(options.usages.map((usage) => usages[usage])),
     ...(keyId === undefined ? [] : [new x509.AuthorityKeyIdentifierExtension(keyId)]),
     ...(names.length === 0 ? [] : [new x509.SubjectAlternativeNameExtension(names)]),
   ];
   const key = generateKeyPairSync("ed25519").privateKey;
-  return await signed({ terms, key, extensions }, { name: issuer.subjectName, key: ca.key });
+  return await sign({ options, key, extensions }, { name: issuer.subjectName, key: ca.key });
 }
 
 export function certificateBlock({ raw }: X509Certificate): PemBlock {
@@ -77,17 +77,21 @@ export function keyBlock(key: KeyObject): PemBlock {
   return { label: "PRIVATE KEY", headers: {}, bytes: key.export({ type: "pkcs8", format: "der" }) };
 }
 
-async function signed(
-  { terms, key, extensions }: { terms: Terms; key: KeyObject; extensions: x509.Extension[] },
+async function sign(
+  {
+    options,
+    key,
+    extensions,
+  }: { options: CertificateOptions; key: KeyObject; extensions: x509.Extension[] },
   issuer: { readonly name: x509.Name; readonly key: KeyObject },
-): Promise<Issued> {
+): Promise<CertifiedKey> {
   const der = new Uint8Array(keyBlock(issuer.key).bytes);
   const certificate = await x509.X509CertificateGenerator.create({
     serialNumber: newSerial(),
-    subject: nameOf(terms),
+    subject: nameOf(options),
     issuer: issuer.name,
-    notBefore: new Date(terms.nowMs - backdatingMs),
-    notAfter: new Date(terms.nowMs + terms.validForMs),
+    notBefore: new Date(options.nowMs - backdatingMs),
+    notAfter: new Date(options.nowMs + options.validForMs),
     publicKey: publicKeyOf(key),
     signingKey: await crypto.subtle.importKey("pkcs8", der, ed25519, false, ["sign"]),
     signingAlgorithm: ed25519,
@@ -96,7 +100,7 @@ async function signed(
   return { certificate: new X509Certificate(new Uint8Array(certificate.rawData)), key };
 }
 
-function nameOf({ commonName }: Terms): x509.Name {
+function nameOf({ commonName }: CertificateOptions): x509.Name {
   return new x509.Name([{ CN: [{ utf8String: commonName }] }]);
 }
 
@@ -110,3 +114,6 @@ function newSerial(): string {
   const serial = (randomBytes(8).readBigUInt64BE() >> 2n) | (1n << 60n);
   return serial.toString(16);
 }
+
+// Forwarding
+export type { CertifiedKey as Issued };

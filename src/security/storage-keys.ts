@@ -4,16 +4,16 @@ import { hash } from "../platform/bytes/checksums.ts";
 import { invalidBundle, type PemBlock } from "./pem.ts";
 
 export interface RootKey {
-  /** 16 hex digits that name the key without telling anything about it. */
+  /** 16 hex digits that identify the key without revealing anything about it. */
   readonly id: string;
   readonly bytes: Uint8Array;
 }
 
 /** Plain data, so that it can be handed to a worker thread. */
 export interface StorageKeys {
-  /** Seals everything new. */
+  /** Encrypts all new data. */
   readonly active: RootKey;
-  /** Only open what was sealed before a rotation. */
+  /** Only decrypt data that was written before a rotation. */
   readonly retired: readonly RootKey[];
 }
 
@@ -92,7 +92,7 @@ export function newDescriptor(ca: X509Certificate): PemBlock {
 }
 
 /** True when the descriptor, of version 1 or 2, was made for this CA. */
-export function describes({ bytes }: PemBlock, ca: X509Certificate): boolean {
+export function isDescriptorOf({ bytes }: PemBlock, ca: X509Certificate): boolean {
   const lengthOfVersion = bytes[0] === 1 ? 78 : bytes[0] === 2 ? 79 : undefined;
   return bytes.length === lengthOfVersion && bytes.subarray(-32).equals(digestOf(ca));
 }

@@ -1,4 +1,7 @@
-/** The directory of further trusted certificates: the CAs of other islands, or single leaves. */
+/**
+ * Reads the directory of additionally trusted certificates: the CAs of other islands, or single
+ * leaves.
+ */
 import type { X509Certificate } from "node:crypto";
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import path from "node:path";

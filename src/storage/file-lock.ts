@@ -1,11 +1,14 @@
-/** Lets commands take turns at changing the small files of a directory, so that none is lost. */
-import { statSync } from "node:fs";
+/**
+ * A mutex between processes that change the small files of a directory, so that no update is lost.
+ */
+import { readdirSync, rmSync, statSync } from "node:fs";
 import path from "node:path";
 import { failure } from "../api/errors.ts";
 import { StoreFailure } from "../engine/ports/store.ts";
-import { unwritable } from "../platform/replace-file.ts";
+import { unwritable, writing } from "../platform/replace-file.ts";
 import { OwnerLock } from "./disk/ownership.ts";
 import { whenFree } from "./disk/sqlite-failure.ts";
+import { makeDirectory } from "./make-directory.ts";
 
 /**
  * The lock on this file is the operating system's: it ends with its process, and never earlier. The
@@ -35,4 +38,15 @@ export async function withFileLock<T>(directory: string, change: () => Promise<T
   } finally {
     lock.release();
   }
+}
+
+/** Runs `change` under the lock of a directory of bundles, which is created if it is missing. */
+export async function changeBundlesIn<T>(directory: string, change: () => Promise<T>): Promise<T> {
+  await writing(directory, () => makeDirectory(directory, 0o700, "owner"));
+  return await withFileLock(directory, async () => {
+    // A killed command leaves temporary files with private keys that nothing uses or would remove.
+    const left = readdirSync(directory).filter((name) => /\.pem\.tmp-[0-9a-f]{8}$/.test(name));
+    for (const name of left) rmSync(path.join(directory, name), { force: true });
+    return await change();
+  });
 }

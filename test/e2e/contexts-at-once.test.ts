@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { chmodSync, mkdirSync, readdirSync, readFileSync, utimesSync } from "node:fs";
 import path from "node:path";
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
-import { exitCodeOf } from "../../src/cli/output/failure-report.ts";
+import { exitCodeOf } from "../../src/api/usage-error.ts";
 import { lockFileName, withFileLock } from "../../src/storage/file-lock.ts";
 import { Place } from "./lockd-process.ts";
 

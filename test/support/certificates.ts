@@ -4,12 +4,12 @@ import { denylistLabel } from "../../src/security/bundle.ts";
 import { serialOf } from "../../src/security/certificate.ts";
 import { claimsFrom, type Perm } from "../../src/security/claims.ts";
 import {
+  type CertifiedKey,
   certificateBlock,
-  type Issued,
   issueCa,
   issueLeaf,
   keyBlock,
-  type LeafTerms,
+  type LeafOptions,
   urisFor,
 } from "../../src/security/issue.ts";
 import { formatPem, type PemBlock } from "../../src/security/pem.ts";
@@ -20,7 +20,7 @@ import {
   storageBlocks,
 } from "../../src/security/storage-keys.ts";
 
-export interface TestBundle extends Issued {
+export interface TestBundle extends CertifiedKey {
   readonly pem: string;
   readonly serial: string;
 }
@@ -29,15 +29,15 @@ const yearMs = 365 * 24 * 3_600_000;
 const everything = claimsFrom([["ALL", "rw"]]);
 
 export class TestCa {
-  readonly issued: Issued;
+  readonly issued: CertifiedKey;
   readonly storageKeys: StorageKeys = { active: newRootKey(), retired: [] };
 
-  private constructor(issued: Issued) {
+  private constructor(issued: CertifiedKey) {
     this.issued = issued;
   }
 
   /** A CA that issues with this certificate and key. */
-  static of(issued: Issued): TestCa {
+  static of(issued: CertifiedKey): TestCa {
     return new TestCa(issued);
   }
 
@@ -46,19 +46,29 @@ export class TestCa {
   }
 
   /** A user's bundle. */
-  client(claims: Readonly<Record<string, Perm>> = { default: "rw" }, terms?: Partial<LeafTerms>) {
-    const uris = urisFor("sdk", terms?.commonName ?? "client", claimsFrom(Object.entries(claims)));
-    return this.leaf({ commonName: "client", uris, ...terms });
+  client(
+    claims: Readonly<Record<string, Perm>> = { default: "rw" },
+    leafOptions?: Partial<LeafOptions>,
+  ) {
+    const uris = urisFor(
+      "sdk",
+      leafOptions?.commonName ?? "client",
+      claimsFrom(Object.entries(claims)),
+    );
+    return this.leaf({ commonName: "client", uris, ...leafOptions });
   }
 
-  tcClient(terms?: Partial<LeafTerms>): Promise<TestBundle> {
-    return this.leaf({ commonName: "tc", uris: urisFor("tc", "tc", everything), ...terms });
+  tcClient(leafOptions?: Partial<LeafOptions>): Promise<TestBundle> {
+    return this.leaf({ commonName: "tc", uris: urisFor("tc", "tc", everything), ...leafOptions });
   }
 
   server(
-    options: Partial<LeafTerms> & { denylist?: readonly string[]; storageKeys?: StorageKeys } = {},
+    options: Partial<LeafOptions> & {
+      denylist?: readonly string[];
+      storageKeys?: StorageKeys;
+    } = {},
   ): Promise<TestBundle> {
-    const { denylist = [], storageKeys = this.storageKeys, ...terms } = options;
+    const { denylist = [], storageKeys = this.storageKeys, ...leafOptions } = options;
     const revoked = { label: denylistLabel, headers: {}, bytes: Buffer.from(denylist.join("\n")) };
     return this.leaf(
       {
@@ -66,7 +76,7 @@ export class TestCa {
         usages: ["serverAuth", "clientAuth"],
         hosts: ["*"],
         uris: urisFor("server", randomUUID(), everything),
-        ...terms,
+        ...leafOptions,
       },
       [
         ...(denylist.length === 0 ? [] : [revoked]),
@@ -76,7 +86,10 @@ export class TestCa {
   }
 
   /** Any bundle; by default for a client without URIs. */
-  async leaf(terms: Partial<LeafTerms>, more: readonly PemBlock[] = []): Promise<TestBundle> {
+  async leaf(
+    leafOptions: Partial<LeafOptions>,
+    more: readonly PemBlock[] = [],
+  ): Promise<TestBundle> {
     const usual = {
       commonName: "leaf",
       nowMs: Date.now(),
@@ -84,7 +97,7 @@ export class TestCa {
       hosts: [],
       uris: [],
     };
-    const leaf = await issueLeaf(this.issued, { ...usual, usages: ["clientAuth"], ...terms });
+    const leaf = await issueLeaf(this.issued, { ...usual, usages: ["clientAuth"], ...leafOptions });
     const certificates = [this.issued.certificate, leaf.certificate].map(certificateBlock);
     const pem = formatPem([...certificates, keyBlock(leaf.key), ...more]);
     return { ...leaf, pem, serial: serialOf(leaf.certificate) };
@@ -92,20 +105,23 @@ export class TestCa {
 }
 
 /** A CA that may have CAs below it, as companies have them; lockd makes none. */
-export function authority(name: string, issuer?: Issued): Promise<Issued> {
+export function authority(name: string, issuer?: CertifiedKey): Promise<CertifiedKey> {
   return generated(name, issuer, (x509) => [
     new x509.BasicConstraintsExtension(true, undefined, true),
   ]);
 }
 
 /** A certificate as other tools may write it: with these extensions, and no key identifiers. */
-export function bareLeaf(issuer: Issued, extensions: Extensions = () => []): Promise<Issued> {
+export function bareLeaf(
+  issuer: CertifiedKey,
+  extensions: Extensions = () => [],
+): Promise<CertifiedKey> {
   return generated("bare", issuer, extensions);
 }
 
 type Extensions = (x509: typeof import("@peculiar/x509")) => import("@peculiar/x509").Extension[];
 
-async function generated(name: string, issuer: Issued | undefined, extensions: Extensions) {
+async function generated(name: string, issuer: CertifiedKey | undefined, extensions: Extensions) {
   const x509 = await import("@peculiar/x509");
   const { privateKey: key, publicKey } = generateKeyPairSync("ed25519");
   const der = new Uint8Array(keyBlock(issuer?.key ?? key).bytes);

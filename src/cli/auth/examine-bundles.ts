@@ -4,17 +4,28 @@ import { exitCodes } from "../../api/error-registry.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { configDirectory } from "../../platform/home-directory.ts";
 import { plainText } from "../../platform/text.ts";
-import { certificatesIn } from "../../security/bundle.ts";
+import { certificatesIn, mainCertificate } from "../../security/bundle.ts";
+import {
+  type BundleFamily,
+  bundleFamilies,
+  bundlesIn,
+  familyOf,
+  readBlocks,
+} from "../../security/bundle-file.ts";
 import { serialOf } from "../../security/certificate.ts";
+import {
+  admissionOf,
+  type BundleInfo,
+  bundleInfo,
+  bundleProblems,
+  issuerAmong,
+} from "../../security/inspect-bundle.ts";
 import { Flags, optionalArg } from "../flags.ts";
 import { type FormFlags, note, writeResult } from "../output/output.ts";
-import { asLines, paragraphs } from "../output/plain-text.ts";
-import { bundleFacts, factsText, mainCertificate } from "./bundle-facts.ts";
+import { asLines, columns, paragraphs } from "../output/plain-text.ts";
 import { placeOf, type ServerPlaces, serverPlaces } from "./bundle-places.ts";
-import { admissionOf, bundleProblems, issuerAmong } from "./bundle-problems.ts";
-import { bundlesIn, type Family, families, familyOf, readBlocks } from "./read-bundle.ts";
 
-export const kindArgs = { kind: optionalArg("default: all", { options: [...families] }) };
+export const kindArgs = { kind: optionalArg("default: all", { options: [...bundleFamilies] }) };
 
 export const inFlag = (description: string) =>
   Flags.string({ description, multiple: true, multipleNonGreedy: true });
@@ -27,41 +38,45 @@ interface ExamineFlags extends FormFlags {
   readonly "server-in"?: string | undefined;
 }
 
-const titles: Readonly<Record<Family, string>> = { ca: "CA", server: "Server", client: "Client" };
+const titles: Readonly<Record<BundleFamily, string>> = {
+  ca: "CA",
+  server: "Server",
+  client: "Client",
+};
 
-function named(flags: ExamineFlags): string[] {
+function namedFiles(flags: ExamineFlags): string[] {
   return [flags.in ?? [], flags.bundle ?? []].flat();
 }
 
 /** The files of `--in`, else those of the config directory and the configured server bundle. */
-function chosen(wanted: Family | undefined, flags: ExamineFlags, places: ServerPlaces) {
-  if (named(flags).length > 0) {
-    const files = named(flags).map((given) => placeOf(given, "a bundle", process.env));
+function filesToCheck(wanted: BundleFamily | undefined, flags: ExamineFlags, places: ServerPlaces) {
+  if (namedFiles(flags).length > 0) {
+    const files = namedFiles(flags).map((given) => placeOf(given, "a bundle", process.env));
     return files.map((file) => ({ file, family: wanted ?? familyOf(file) }));
   }
-  return (wanted === undefined ? families : [wanted]).flatMap((family) => {
+  return (wanted === undefined ? bundleFamilies : [wanted]).flatMap((family) => {
     const configured = family === "server" ? [places.bundle()].filter(existsSync) : [];
     const files = new Set([...bundlesIn(configDirectory(process.env), family), ...configured]);
     return [...files].map((file) => ({ file, family }));
   });
 }
 
-function noneFound(wanted: Family | undefined): string {
+function noBundlesText(wanted: BundleFamily | undefined): string {
   return asLines(`No ${wanted === undefined ? "" : `${wanted} `}bundles found.`);
 }
 
-/** A damaged file among those that were found is shown as such; one that was named is an error. */
-export async function inspectBundles(wanted: Family | undefined, flags: ExamineFlags) {
+/** Shows a damaged file that was discovered, but fails for one that the user named. */
+export async function inspectBundles(wanted: BundleFamily | undefined, flags: ExamineFlags) {
   const places = await serverPlaces(flags, process.env);
-  const reports = chosen(wanted, flags, places).map(({ file, family }) => {
-    const read = () => bundleFacts(file, readBlocks(file, family));
-    const facts = named(flags).length === 0 ? orUndefined(read) : read();
+  const reports = filesToCheck(wanted, flags, places).map(({ file, family }) => {
+    const read = () => bundleInfo(file, readBlocks(file, family));
+    const info = namedFiles(flags).length === 0 ? orUndefined(read) : read();
     const problems = bundleProblems(file, family, { nowMs: Date.now() }).map(({ text }) => text);
     const own = problems.map((text) => text.replace(`${file}: `, () => ""));
-    const text = facts === undefined ? `${plainText(problems.join())}\n` : factsText(facts, own);
-    return { json: { path: file, ...facts, problems: own }, text };
+    const text = info === undefined ? `${plainText(problems.join())}\n` : infoText(info, own);
+    return { json: { path: file, ...info, problems: own }, text };
   });
-  const text = paragraphs(reports.map((report) => report.text)) || noneFound(wanted);
+  const text = paragraphs(reports.map((report) => report.text)) || noBundlesText(wanted);
   await writeResult(
     flags,
     reports.map(({ json }) => json),
@@ -70,9 +85,9 @@ export async function inspectBundles(wanted: Family | undefined, flags: ExamineF
 }
 
 /** @returns the exit code */
-export async function verifyBundles(wanted: Family | undefined, flags: ExamineFlags) {
+export async function verifyBundles(wanted: BundleFamily | undefined, flags: ExamineFlags) {
   const places = await serverPlaces(flags, process.env);
-  const files = chosen(wanted, flags, places);
+  const files = filesToCheck(wanted, flags, places);
   const hasClients = files.some(({ family }) => family === "client");
   const admission = hasClients ? admissionFor(flags["server-in"], places) : undefined;
   const bundles = files.map(({ file, family }) => {
@@ -89,7 +104,7 @@ export async function verifyBundles(wanted: Family | undefined, flags: ExamineFl
   await writeResult(
     flags,
     { passed, bundles },
-    files.length === 0 ? noneFound(wanted) : lines.join(""),
+    files.length === 0 ? noBundlesText(wanted) : lines.join(""),
   );
   for (const { level, text, fix } of bundles.flatMap(({ problems }) => problems)) {
     note(`${level === "fail" ? "failed" : "warning"}: ${text}`);
@@ -106,11 +121,34 @@ function admissionFor(given: string | undefined, places: ServerPlaces) {
   return undefined;
 }
 
-function verifiedLine(file: string, family: Family): string {
+function verifiedLine(file: string, family: BundleFamily): string {
   const blocks = readBlocks(file, family);
   const main = mainCertificate(blocks, file);
   const issuer = issuerAmong(certificatesIn(blocks, file), main) ?? main;
   const own = family === "ca" ? "" : `, ${family} serial ${serialOf(main)}`;
   const serials = `CA serial ${serialOf(issuer)}${own}`;
   return asLines(`${titles[family]} bundle ${plainText(file)} verified OK (${serials})`);
+}
+
+export function infoText(info: BundleInfo, problems: readonly string[]): string {
+  const claims = Object.entries(info.claims).map(([name, perm]) => `${name}=${perm}`);
+  const denylist = info.kind === "server" ? [info.denylist.join(", ") || "(empty)"] : [];
+  const lines: readonly (readonly [string, readonly string[]])[] = [
+    ["Subject", [info.subject]],
+    ["Serial", [info.serial]],
+    ["Expires", [info.not_after]],
+    ["DNS", [info.dns.join(", ")]],
+    ["IP", [info.ips.join(", ")]],
+    ["URI", info.uris],
+    ["Rights", [claims.join(", ")]],
+    ["CA", info.cas.map((ca) => `${ca.subject}, serial ${ca.serial}, expires ${ca.not_after}`)],
+    ["Denylist", denylist],
+    ["Storage key", [info.storage_key ?? ""]],
+    ["Retired keys", [info.retired_storage_keys?.join(", ") ?? ""]],
+    ["Problem", problems],
+  ];
+  const rows = lines.flatMap(([name, values]) =>
+    values.filter((value) => value !== "").map((value) => ["", `${name}:`, value]),
+  );
+  return asLines(`${info.path} (${info.kind})`) + columns(rows);
 }

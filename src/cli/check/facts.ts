@@ -1,7 +1,8 @@
 /** The data that each probe collects; `judge.ts` turns it into a verdict. */
 import { hostname } from "node:os";
 import { islandProblems, islandsSummary, quorumOf } from "../../api/island-health.ts";
-import type { Lockd, LockdCall, StatusResult } from "../../api/lockd.ts";
+import type { StatusResult } from "../../api/keys.ts";
+import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { pagesOf } from "../../api/pages.ts";
 import type { QueueAddress } from "../../api/queues.ts";
 import type { DamagedTxn, TxnSummary } from "../../api/transactions.ts";

@@ -3,8 +3,7 @@
 import { appendFileSync } from "node:fs";
 import { reasonOf, UsageError } from "../../api/usage-error.ts";
 import { expandHome } from "../../platform/home-directory.ts";
-import { logLevels, parseLogLevel } from "../../platform/values.ts";
-import { firstGiven } from "../lease/lease-input.ts";
+import { firstGiven, logLevels, parseLogLevel } from "../../platform/values.ts";
 import { note, writeOut } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
 import { clientValue, type LoadedConfig } from "./config-file.ts";

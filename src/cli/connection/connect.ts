@@ -9,9 +9,14 @@ import { UsageError } from "../../api/usage-error.ts";
 import type { HttpLockdOptions } from "../../client/transports/http/http-options.ts";
 import { configDirectory, expandStoreUrl } from "../../platform/home-directory.ts";
 import { plainText, withoutSecrets } from "../../platform/text.ts";
-import { listItems, parseSwitch, parseTimeout, parseTtlSeconds } from "../../platform/values.ts";
+import {
+  firstGiven,
+  listItems,
+  parseSwitch,
+  parseTimeout,
+  parseTtlSeconds,
+} from "../../platform/values.ts";
 import type { Given, globalFlags } from "../flags.ts";
-import { firstGiven } from "../lease/lease-input.ts";
 import { note } from "../output/output.ts";
 import { clientLog } from "./client-log.ts";
 import {

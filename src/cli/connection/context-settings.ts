@@ -6,8 +6,7 @@ import { reasonOf, UsageError } from "../../api/usage-error.ts";
 import { parseEndpoints } from "../../client/transports/http/endpoints.ts";
 import { expandHome } from "../../platform/home-directory.ts";
 import { withoutSecrets } from "../../platform/text.ts";
-import { parseWhole } from "../../platform/values.ts";
-import { firstGiven } from "../lease/lease-input.ts";
+import { firstGiven, parseWhole } from "../../platform/values.ts";
 import { note } from "../output/output.ts";
 import { columns, table } from "../output/plain-text.ts";
 import {

@@ -1,6 +1,7 @@
 /** Variables that let the commands of a shell, or of a child process, connect as this one did. */
+
 import path from "node:path";
-import { firstGiven } from "../lease/lease-input.ts";
+import { firstGiven } from "../../platform/values.ts";
 import type { LoadedConfig } from "./config-file.ts";
 import type { ConnectInput, Mode } from "./connect.ts";
 

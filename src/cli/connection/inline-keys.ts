@@ -3,8 +3,8 @@
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { expandHome } from "../../platform/home-directory.ts";
+import { firstGiven } from "../../platform/values.ts";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
-import { firstGiven } from "../lease/lease-input.ts";
 import { commandEncryption } from "../serve/encryption-plan.ts";
 import type { LoadedConfig } from "./config-file.ts";
 import type { ConnectInput } from "./connect.ts";

@@ -4,31 +4,31 @@ import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { reasonOf } from "../../api/usage-error.ts";
 import { shellWord } from "../../platform/text.ts";
-import { bundleFilesIn } from "../../security/bundle-file.ts";
-import { readDenylist } from "../../security/denylist.ts";
-import { rootKeysIn } from "../../security/storage-keys.ts";
-import { readTrustDirectory } from "../../security/trust-directory.ts";
-import { bundleFacts } from "../auth/bundle-facts.ts";
-import { placesIn, type ServerPlaces } from "../auth/bundle-places.ts";
 import {
-  type Admission,
-  admissionOf,
-  bundleProblems,
-  issuerAmong,
-  type Problem,
-  refusalProblems,
-  renewal,
-  validityProblems,
-} from "../auth/bundle-problems.ts";
-import {
+  bundleFamilies,
+  bundleFilesIn,
   bundlesIn,
-  families,
   familyOf,
   readBlocks,
   readCa,
   readClient,
   readServer,
-} from "../auth/read-bundle.ts";
+} from "../../security/bundle-file.ts";
+import { readDenylist } from "../../security/denylist.ts";
+import {
+  type Admission,
+  admissionOf,
+  type BundleProblem,
+  bundleInfo,
+  bundleProblems,
+  issuerAmong,
+  refusalProblems,
+  renewalCommand,
+  validityProblems,
+} from "../../security/inspect-bundle.ts";
+import { rootKeysIn } from "../../security/storage-keys.ts";
+import { readTrustDirectory } from "../../security/trust-directory.ts";
+import { placesIn, type ServerPlaces } from "../auth/bundle-places.ts";
 import type { SettingValues } from "../serve/settings.ts";
 import { bundlesMax, openDirectoryFindings, readableFindings, statOf } from "./config-findings.ts";
 import { type Finding, failed, fine, warned } from "./finding.ts";
@@ -79,7 +79,7 @@ function caBeside(file: string): string {
 /** Files with the usual names, and those with other names that are complete bundles. */
 function foundIn(directory: string | undefined): string[] {
   if (directory === undefined) return [];
-  const usual = families.flatMap((family) => bundlesIn(directory, family));
+  const usual = bundleFamilies.flatMap((family) => bundlesIn(directory, family));
   const others = bundleFilesIn(directory, "").filter(
     (file) => !usual.includes(file) && orUndefined(() => readClient(file)) !== undefined,
   );
@@ -123,9 +123,9 @@ function bundleFindings(file: string, admission: Admission | undefined, setup: S
     ...refusals.map(({ text, fix }) => warned(name, `${file}: ${text}`, fix)),
     ...(family === "server" ? keyFindings(file, directory) : []),
   ];
-  const facts = bundleFacts(file, readBlocks(file, family));
-  const good = fine(name, `${file}: ${facts.subject}, valid until ${facts.not_after}`);
-  const isAlmighty = facts.kind === "client" && facts.claims.ALL === "rw";
+  const info = bundleInfo(file, readBlocks(file, family));
+  const good = fine(name, `${file}: ${info.subject}, valid until ${info.not_after}`);
+  const isAlmighty = info.kind === "client" && info.claims.ALL === "rw";
   const remark = {
     ...fine("rights", `${file} may read and write every namespace (ALL=rw)`),
     fix: "unless it is an administrator's, issue one with less: lockd auth new client -n NAME=rw",
@@ -133,7 +133,7 @@ function bundleFindings(file: string, admission: Admission | undefined, setup: S
   return [...(problems.length === 0 ? [good] : problems), ...(isAlmighty ? [remark] : [])];
 }
 
-function findingOf(problem: Problem): Finding {
+function findingOf(problem: BundleProblem): Finding {
   return { name, ...problem };
 }
 
@@ -153,13 +153,13 @@ function keyFindings(file: string, directory: string | undefined): Finding[] {
     const fix =
       issuerAmong([ca.certificate], server.leaf) === undefined
         ? `back up ${file} or the CA that issued it; after a change-over, make that one ca.pem`
-        : `${renewal(server)}, then back up ${ca.source} again`;
+        : `${renewalCommand(server)}, then back up ${ca.source} again`;
     return [warned("encryption", text, fix)];
   }
   const [active] = own;
   if (active === undefined || active === ofCa[0]) return [];
   const text = `${file} still encrypts with the storage key ${active}, which ${ca.source} retired`;
-  return [warned("encryption", text, `${renewal(server)}, then restart its server`)];
+  return [warned("encryption", text, `${renewalCommand(server)}, then restart its server`)];
 }
 
 /** A trusted CA that has expired shuts out another island, not this one. */

@@ -1,8 +1,10 @@
 /** `lockd acquire`: chooses the transaction and handles keys held by an enclosing run or worker. */
 
 import { LockdError } from "../../api/errors.ts";
-import type { AcquireRequest, AcquireResult, Lockd, LockdCall } from "../../api/lockd.ts";
+import type { AcquireRequest, AcquireResult } from "../../api/keys.ts";
+import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { withoutRetries } from "../../api/transport-call.ts";
+import { firstGiven } from "../../platform/values.ts";
 import type { Connection } from "../connection/connect.ts";
 import { type FormFlags, note } from "../output/output.ts";
 import {
@@ -16,7 +18,6 @@ import {
 import { runLeasesVariable } from "../run/process-tree.ts";
 import { type Joining, joinTxn } from "../txn/join-txn.ts";
 import { txnLocalOf } from "../txn/txn-locality.ts";
-import { firstGiven } from "./lease-input.ts";
 import { noteShortLease } from "./short-lease.ts";
 import { explainingWait } from "./waiting.ts";
 

@@ -3,9 +3,8 @@
 import { createReadStream } from "node:fs";
 import { rm } from "node:fs/promises";
 import { reasonOf, UsageError } from "../../api/usage-error.ts";
-import { parseWhole } from "../../platform/values.ts";
+import { firstGiven, parseWhole } from "../../platform/values.ts";
 import { nonEmpty } from "../input/input.ts";
-import { firstGiven } from "./lease-input.ts";
 import { leaseOf } from "./listed-leases.ts";
 
 type FenceFlags = Partial<Record<"file" | "token" | "key" | "namespace", string | undefined>>;

@@ -3,11 +3,12 @@ import { failure } from "../../api/errors.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { plainText } from "../../platform/text.ts";
+import { firstGiven } from "../../platform/values.ts";
 import type { destructiveFlags, Given } from "../flags.ts";
 import { note } from "../output/output.ts";
 import { nameOf, namesText } from "../txn/txn-output.ts";
 import { forcibleLease } from "./forcible-lease.ts";
-import { firstGiven, type LeaseFlags, typedKey } from "./lease-input.ts";
+import { type LeaseFlags, typedKey } from "./lease-input.ts";
 import { wouldRelease } from "./release.ts";
 
 type ForceFlags = LeaseFlags & Given<typeof destructiveFlags> & { readonly output: string };

@@ -1,5 +1,5 @@
 /** Which leases can be taken from their holders, by `lockd release --force` or the dashboard. */
-import type { StatusResult } from "../../api/lockd.ts";
+import type { StatusResult } from "../../api/keys.ts";
 
 type Held = Pick<StatusResult, "namespace" | "key" | "owner" | "leaseId" | "txnId"> &
   Pick<StatusResult, "fencingToken" | "waiters" | "inDoubt">;

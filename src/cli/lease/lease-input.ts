@@ -1,7 +1,7 @@
-import type { CasConditions, KeyAddress, LeaseAddress } from "../../api/lockd.ts";
+import type { CasConditions, KeyAddress, LeaseAddress } from "../../api/keys.ts";
 import { normalizeKey, normalizeNamespace } from "../../api/names.ts";
 import { UsageError } from "../../api/usage-error.ts";
-import { parseWhole } from "../../platform/values.ts";
+import { firstGiven, parseWhole } from "../../platform/values.ts";
 import type { casFlags, Given, keyFlags, leaseFlags } from "../flags.ts";
 import { type IslandFlags, leaseOf, leaseOfIsland, refuseElsewhere } from "./listed-leases.ts";
 
@@ -9,11 +9,6 @@ type Env = NodeJS.ProcessEnv;
 
 type KeyInput = Given<typeof keyFlags>;
 export type LeaseFlags = Given<typeof leaseFlags> & IslandFlags;
-
-/** The first value that is not blank, trimmed. */
-export function firstGiven(...values: readonly (string | undefined)[]): string | undefined {
-  return values.map((value) => value?.trim()).find((value) => value !== undefined && value !== "");
-}
 
 function required(value: string | undefined, flag: string, variable: string): string {
   if (value !== undefined) return value;
@@ -99,3 +94,6 @@ export function keyName({ namespace, key }: KeyAddress): string {
 export function sameKey(one: KeyAddress, other: KeyAddress): boolean {
   return keyName(one) === keyName(other);
 }
+
+// Forwarding
+export { firstGiven } from "../../platform/values.ts";

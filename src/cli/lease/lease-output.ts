@@ -1,5 +1,5 @@
 /** Output of the lease commands: assignments for `eval`, text and JSON. */
-import type { AcquireResult, StatusResult } from "../../api/lockd.ts";
+import type { AcquireResult, StatusResult } from "../../api/keys.ts";
 import { isoTime, plainText, spanText, withoutToken } from "../../platform/text.ts";
 import type { Mode } from "../connection/connect.ts";
 import { addedNames, addedVariable } from "../connection/hand-off.ts";

@@ -2,7 +2,7 @@
  * The leases that a shell or a command holds beside the one of `LOCKD_CLIENT_LEASE`. The variable
  * lists `NAMESPACE:KEY:LEASE:TOKEN`, separated by spaces; over islands `:TXN:PLACE:NAME` follows.
  */
-import type { AcquireResult, KeyAddress } from "../../api/lockd.ts";
+import type { AcquireResult, KeyAddress } from "../../api/keys.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import type { Mode } from "../connection/connect.ts";

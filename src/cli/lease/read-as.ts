@@ -1,8 +1,10 @@
 /** Whose view a read gets: the holder's where a lease of the key is at hand, else everybody's. */
 import { LeaseLostError } from "../../api/errors.ts";
-import type { LeaseAddress, Lockd, StatusResult } from "../../api/lockd.ts";
+import type { LeaseAddress, StatusResult } from "../../api/keys.ts";
+import type { Lockd } from "../../api/lockd.ts";
+import { firstGiven } from "../../platform/values.ts";
 import { note } from "../output/output.ts";
-import { firstGiven, heldKey, type LeaseFlags, leaseInput, sameKey } from "./lease-input.ts";
+import { heldKey, type LeaseFlags, leaseInput, sameKey } from "./lease-input.ts";
 import { leaseOf } from "./listed-leases.ts";
 
 type ReadFlags = LeaseFlags & Partial<Record<"public" | "quiet", boolean | undefined>>;

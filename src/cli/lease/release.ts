@@ -1,7 +1,8 @@
 /** `lockd release`: reports effects that a script might not expect, and implements `--dry-run`. */
 
 import { failure, LeaseLostError } from "../../api/errors.ts";
-import type { Lockd, LockdCall, ReleaseRequest } from "../../api/lockd.ts";
+import type { ReleaseRequest } from "../../api/keys.ts";
+import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import type { TxnParticipant, TxnParticipantStory } from "../../api/transactions.ts";
 import { withoutRetries } from "../../api/transport-call.ts";
 import { note } from "../output/output.ts";

@@ -1,7 +1,8 @@
 /** Says for whom `lockd acquire` or `lockd run` is waiting. */
 
 import { ForbiddenError, LockdError, LockdTransportError } from "../../api/errors.ts";
-import type { AcquireRequest, Lockd } from "../../api/lockd.ts";
+import type { AcquireRequest } from "../../api/keys.ts";
+import type { Lockd } from "../../api/lockd.ts";
 import { acquiredKeyText, normalizeNamespace } from "../../api/names.ts";
 import { withoutRetries } from "../../api/transport-call.ts";
 import { plainText, withoutSecrets } from "../../platform/text.ts";

@@ -2,7 +2,7 @@
 import { LockdError } from "../../api/errors.ts";
 import { islandsSummary } from "../../api/island-health.ts";
 import { printJson } from "../../api/json-text.ts";
-import type { StatusResult } from "../../api/lockd.ts";
+import type { StatusResult } from "../../api/keys.ts";
 import type { Overview, OverviewLease } from "../../api/observation.ts";
 import { writeFields } from "../../api/operations/fields.ts";
 import { observationCalls } from "../../api/operations/observation.ts";

@@ -1,7 +1,7 @@
 /** Turns an error into its text or JSON for stderr, and its exit code. */
-import { type ExitCode, errorEntry, exitCodes } from "../../api/error-registry.ts";
+import { errorEntry } from "../../api/error-registry.ts";
 import { LockdApiError, LockdError } from "../../api/errors.ts";
-import { Interrupted, UsageError } from "../../api/usage-error.ts";
+import { exitCodeOf, UsageError } from "../../api/usage-error.ts";
 import { plainText, withoutSecrets } from "../../platform/text.ts";
 import { flagFor } from "../suggestion.ts";
 import { asLines } from "./plain-text.ts";
@@ -11,27 +11,6 @@ export interface FailureReport {
   /** For people: the error, and what to do next. */
   readonly text: string;
   readonly json: Readonly<Record<string, unknown>>;
-}
-
-/** Classified by the code first, then by the HTTP status. */
-export function exitCodeOf(error: unknown): number {
-  if (error instanceof Interrupted) {
-    return error.signalName === "SIGINT" ? exitCodes.interrupted : exitCodes.terminated;
-  }
-  if (!(error instanceof LockdError)) return exitCodes.error;
-  const entry = errorEntry(error.code);
-  if (entry !== undefined) return entry.exit;
-  return error instanceof LockdApiError ? exitCodeOfStatus(error.status) : exitCodes.error;
-}
-
-function exitCodeOfStatus(status: number): ExitCode {
-  if (status === 401 || status === 403) return exitCodes.denied;
-  if (status === 404) return exitCodes.notFound;
-  if (status === 409) return exitCodes.conflict;
-  if (status === 429) return exitCodes.throttled;
-  if ([400, 405, 413, 415, 422].includes(status)) return exitCodes.rejected;
-  if ([502, 503, 504].includes(status)) return exitCodes.unavailable;
-  return exitCodes.error;
 }
 
 export function failureReport(error: unknown): FailureReport {
@@ -195,3 +174,6 @@ export class PartlyDone extends LockdError {
     return `${member}=${count}${of}${more}${next}`;
   }
 }
+
+// Forwarding
+export { exitCodeOf } from "../../api/usage-error.ts";

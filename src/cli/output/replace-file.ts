@@ -1,2 +1,2 @@
-// Forwarding: import these from the files named here.
-export * from "../../platform/replace-file.ts";
+// Forwarding
+export { replaceFile, writing } from "../../platform/replace-file.ts";

@@ -3,9 +3,8 @@
 import type { NamespaceConfig, QueryEnd, QueryRequest } from "../../api/queries.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { parseSelector } from "../../lql/selector/parse-selector.ts";
-import { parseWhole } from "../../platform/values.ts";
+import { firstGiven, parseWhole } from "../../platform/values.ts";
 import { allIslandsFlag, Flags, type Given, keyFlags } from "../flags.ts";
-import { firstGiven } from "../lease/lease-input.ts";
 import { type FormFlags, note, writeResult } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
 import { writeTo } from "../state/state-format.ts";

@@ -3,9 +3,8 @@
 import type { AckRequest, DequeueRequest, QueueAddress } from "../../api/queues.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { defaultOwner } from "../../client/call-options.ts";
-import { parseDuration, parseWhole } from "../../platform/values.ts";
+import { firstGiven, parseDuration, parseWhole } from "../../platform/values.ts";
 import { Flags, type Given, optionalArg } from "../flags.ts";
-import { firstGiven } from "../lease/lease-input.ts";
 
 export const queueArgs = { queue: optionalArg("the queue") };
 

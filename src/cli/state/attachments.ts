@@ -12,14 +12,15 @@ import type {
 } from "../../api/attachments.ts";
 import { isReplayable } from "../../api/bodies.ts";
 import { escapeControls } from "../../api/control-characters.ts";
-import type { BodyIn, LeaseAddress, Lockd, LockdCall } from "../../api/lockd.ts";
+import type { LeaseAddress } from "../../api/keys.ts";
+import type { BodyIn, Lockd, LockdCall } from "../../api/lockd.ts";
 import { attachmentCalls, attachmentInfo } from "../../api/operations/attachments.ts";
 import { writeFields } from "../../api/operations/fields.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { verifiedBody } from "../../client/attachments.ts";
+import { firstGiven } from "../../platform/values.ts";
 import { Flags, type Given } from "../flags.ts";
 import { openFileBody, untilAborted } from "../input/input.ts";
-import { firstGiven } from "../lease/lease-input.ts";
 import { jsonText, writeOut } from "../output/output.ts";
 import { Progress, type ProgressFlags, progressMode } from "../output/progress.ts";
 import { writeTo } from "./state-format.ts";

@@ -1,13 +1,8 @@
 /** Output of the commands that change a state, including dry runs. */
 
 import { failure } from "../../api/errors.ts";
-import type {
-  CasConditions,
-  LeaseAddress,
-  Lockd,
-  LockdCall,
-  UpdateResult,
-} from "../../api/lockd.ts";
+import type { CasConditions, LeaseAddress, UpdateResult } from "../../api/keys.ts";
+import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { exportLine } from "../output/eval-output.ts";
 import { type FormFlags, formOf, memberLines, writeResult } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";

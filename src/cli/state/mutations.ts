@@ -1,13 +1,8 @@
 /** Parses mutations from the command line and applies them locally. */
 import { readFile } from "node:fs/promises";
 import { failure } from "../../api/errors.ts";
-import type {
-  CasConditions,
-  LeaseAddress,
-  Lockd,
-  LockdCall,
-  UpdateResult,
-} from "../../api/lockd.ts";
+import type { CasConditions, LeaseAddress, UpdateResult } from "../../api/keys.ts";
+import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { emptyInput, UsageError, unreadableFile } from "../../api/usage-error.ts";
 import {
   type MutationInput,

@@ -1,13 +1,8 @@
 /** Reads and writes states as JSON, with number literals preserved, or as YAML. */
 
 import path from "node:path";
-import type {
-  Lockd,
-  LockdCall,
-  StateResult,
-  UpdateRequest,
-  UpdateResult,
-} from "../../api/lockd.ts";
+import type { StateResult, UpdateRequest, UpdateResult } from "../../api/keys.ts";
+import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { emptyInput, UsageError } from "../../api/usage-error.ts";
 import { positionAfter } from "../../platform/bytes/text-encoding.ts";
 import { type Content, replaceFile } from "../../platform/replace-file.ts";

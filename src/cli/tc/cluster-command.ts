@@ -3,10 +3,9 @@ import { failure, LockdApiError, LockdTransportError } from "../../api/errors.ts
 import type { IslandsStatus } from "../../api/islands.ts";
 import type { Lockd } from "../../api/lockd.ts";
 import { plainText } from "../../platform/text.ts";
-import { trustFlags } from "../auth/trust.ts";
 import { BaseCommand } from "../base-command.ts";
 import type { ConnectInput, Connection } from "../connection/connect.ts";
-import { Flags, type Given } from "../flags.ts";
+import { Flags, type Given, trustFlags } from "../flags.ts";
 import { describeFailure } from "../output/failure-report.ts";
 import { note } from "../output/output.ts";
 import { pauseOrAbort } from "../pause.ts";

@@ -1,7 +1,7 @@
 import { inFlag, inspectBundles, kindArgs } from "../../cli/auth/examine-bundles.ts";
-import type { Family } from "../../cli/auth/read-bundle.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { outputIn } from "../../cli/flags.ts";
+import type { BundleFamily } from "../../security/bundle-file.ts";
 
 export default class AuthInspect extends BaseCommand {
   static override summary = "Show the names, serials, rights and expiry of bundles";
@@ -21,6 +21,6 @@ export default class AuthInspect extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(AuthInspect);
-    await inspectBundles(args.kind as Family | undefined, flags);
+    await inspectBundles(args.kind as BundleFamily | undefined, flags);
   }
 }

@@ -1,6 +1,5 @@
 import path from "node:path";
 import { placeOf, serverPlaces } from "../../cli/auth/bundle-places.ts";
-import { revoke, serialsOf, shortSerialNotes } from "../../cli/auth/revoke.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags, optionalArg, outputIn, serverBundleFlag } from "../../cli/flags.ts";
 import { note, writeResult } from "../../cli/output/output.ts";
@@ -39,12 +38,17 @@ export default class AuthRevoke extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags, argv } = await this.parse(AuthRevoke);
+    const { revoke, serialsOf, shortSerialNotes } = await import("../../security/revoke.ts");
+    const { changeBundlesIn } = await import("../../storage/file-lock.ts");
     const serials = serialsOf(argv);
     const places = await serverPlaces(flags, process.env);
     const source = places.bundle(flags["server-in"] ?? flags.bundle);
     const file = flags.out === undefined ? source : placeOf(flags.out, "a bundle", process.env);
-    const target = { file, ifThere: flags.force || file === source ? "replace" : "fail" } as const;
-    const done = await revoke({ serials, source, target, propagates: flags.propagate });
+    const target = { file, ifExists: flags.force || file === source ? "replace" : "fail" } as const;
+    const done = await revoke(
+      { serials, source, target, propagates: flags.propagate },
+      changeBundlesIn,
+    );
     const spread = `denylist propagated to ${done.propagated.length} server bundle(s)`;
     const text = asLines([`bundle updated: ${done.updated}`, ...(flags.propagate ? [spread] : [])]);
     await writeResult(flags, done, text);

@@ -1,7 +1,7 @@
 import { inFlag, kindArgs, verifyBundles } from "../../cli/auth/examine-bundles.ts";
-import type { Family } from "../../cli/auth/read-bundle.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { outputIn, serverBundleFlag } from "../../cli/flags.ts";
+import type { BundleFamily } from "../../security/bundle-file.ts";
 
 export default class AuthVerify extends BaseCommand {
   static override summary = "Check that bundles work, and that the server would accept a client";
@@ -23,6 +23,6 @@ export default class AuthVerify extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(AuthVerify);
-    process.exitCode = await verifyBundles(args.kind as Family | undefined, flags);
+    process.exitCode = await verifyBundles(args.kind as BundleFamily | undefined, flags);
   }
 }

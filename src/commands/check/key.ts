@@ -1,6 +1,7 @@
 import { CheckCommand, type Probe, thresholdFlags } from "../../cli/check/check-command.ts";
 import { Flags, keyArgs, keyFlags } from "../../cli/flags.ts";
-import { firstGiven, keyInput } from "../../cli/lease/lease-input.ts";
+import { keyInput } from "../../cli/lease/lease-input.ts";
+import { firstGiven } from "../../platform/values.ts";
 
 export default class CheckKey extends CheckCommand {
   static override summary = "Probe for monitoring: who holds a key, and for how long";

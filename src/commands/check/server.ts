@@ -1,7 +1,7 @@
 import { CheckCommand, type Probe, thresholdFlags } from "../../cli/check/check-command.ts";
 import type { CheckStatus } from "../../cli/check/judge.ts";
 import { Flags, keyFlags } from "../../cli/flags.ts";
-import { firstGiven } from "../../cli/lease/lease-input.ts";
+import { firstGiven } from "../../platform/values.ts";
 
 export default class CheckServer extends CheckCommand {
   static override summary = "Probe for monitoring: does lockd answer, and how fast";

@@ -2,10 +2,9 @@ import { LockdTimeoutError } from "../../api/errors.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags, keyFlags, outputIn } from "../../cli/flags.ts";
-import { firstGiven } from "../../cli/lease/lease-input.ts";
 import { memberLines, writeResult } from "../../cli/output/output.ts";
 import { waitFlags, waitMsOf } from "../../cli/wait-flags.ts";
-import { timeLimitMsMax } from "../../platform/values.ts";
+import { firstGiven, timeLimitMsMax } from "../../platform/values.ts";
 
 export default class IndexFlush extends BaseCommand {
   static override summary = "Make what was committed findable by the index";

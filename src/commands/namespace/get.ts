@@ -1,8 +1,8 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { allIslandsFlag, keyFlags, outputIn } from "../../cli/flags.ts";
-import { firstGiven } from "../../cli/lease/lease-input.ts";
 import { formOf } from "../../cli/output/output.ts";
 import { writeNamespaceConfig } from "../../cli/query/query.ts";
+import { firstGiven } from "../../platform/values.ts";
 
 export default class NamespaceGet extends BaseCommand {
   static override summary = "Show how a namespace is searched";

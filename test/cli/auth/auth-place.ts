@@ -3,8 +3,8 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterEach, beforeEach, vi } from "vitest";
-import type { BundleFacts } from "../../../src/cli/auth/bundle-facts.ts";
 import type { loadCommand } from "../../../src/cli/program.ts";
+import type { BundleInfo } from "../../../src/security/inspect-bundle.ts";
 import { formatPem, type PemBlock, parsePem } from "../../../src/security/pem.ts";
 import { commandClass } from "../../support/command-class.ts";
 
@@ -60,9 +60,9 @@ export async function run(id: string, ...words: string[]) {
 export async function issue(kind: string, ...words: string[]) {
   const { code, stdout, stderr } = await run(`auth:new:${kind}`, "--json", ...words);
   if (code !== 0) throw new Error(stderr);
-  return { ...(JSON.parse(stdout) as BundleFacts), stderr };
+  return { ...(JSON.parse(stdout) as BundleInfo), stderr };
 }
 
-export async function inspect(name: string): Promise<BundleFacts> {
+export async function inspect(name: string): Promise<BundleInfo> {
   return JSON.parse((await run("auth:inspect", "--in", at(name), "--json")).stdout)[0];
 }

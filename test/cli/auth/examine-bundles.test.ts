@@ -1,9 +1,9 @@
 /** `auth inspect` and `auth verify`. */
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { beforeEach, describe, expect, test } from "vitest";
-import { writeClient } from "../../../src/cli/auth/new-bundles.ts";
-import { readCa } from "../../../src/cli/auth/read-bundle.ts";
+import { readCa } from "../../../src/security/bundle-file.ts";
 import { claimsFrom } from "../../../src/security/claims.ts";
+import { writeClient } from "../../../src/security/issue-bundle.ts";
 import { TestCa } from "../../support/certificates.ts";
 import { at, blocksOf, inspect, issue, rewrite, run, textAt, useAuthPlace } from "./auth-place.ts";
 
@@ -60,7 +60,9 @@ describe("with bundles", () => {
   test("inspect shows a bare certificate, and what it lacks", async () => {
     rewrite("client.pem", (blocks) => blocks.slice(1, 2));
     const { stdout } = await run("auth:inspect", "client", "--in", at("client.pem"));
-    expect(stdout).toMatch(/Subject: +CN=lockd-client\n.*Problem: +it has no CA certificate/s);
+    expect(stdout).toMatch(
+      /Subject: +CN=lockd-client\n.*BundleProblem: +it has no CA certificate/s,
+    );
   });
 
   test("good bundles are verified", async () => {
@@ -85,13 +87,13 @@ describe("with bundles", () => {
       ["ALL", "r"],
       ["orders", "w"],
     ]);
-    const terms = {
+    const options = {
       commonName: "work,er",
       claims,
       nowMs: Date.now() - 2 * dayMs,
       validForMs: dayMs,
     };
-    await writeClient(at("client.pem"), readCa(at("ca.pem")), terms);
+    await writeClient(at("client.pem"), readCa(at("ca.pem")), options);
     const before = await inspect("client.pem");
     const stderr = await failure("client");
     expect(stderr).toContain(`${at("client.pem")}: the certificate CN=work\\,er expired at`);

@@ -10,9 +10,9 @@ import {
   writeFileSync,
 } from "node:fs";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { writeCa, writeClient } from "../../../src/cli/auth/new-bundles.ts";
-import { readCa, readClient, readServer } from "../../../src/cli/auth/read-bundle.ts";
+import { readCa, readClient, readServer } from "../../../src/security/bundle-file.ts";
 import { usages } from "../../../src/security/certificate.ts";
+import { writeCa, writeClient } from "../../../src/security/issue-bundle.ts";
 import { formatPem } from "../../../src/security/pem.ts";
 import { isStorageBlock } from "../../../src/security/storage-keys.ts";
 import { at, blocksOf, inspect, issue, rewrite, run, textAt, useAuthPlace } from "./auth-place.ts";
@@ -102,8 +102,8 @@ describe("what is issued", () => {
       .toString("hex")
       .replaceAll(utf8.toString("hex"), printable.toString("hex"));
     const certificate = new X509Certificate(Buffer.from(der, "hex"));
-    const terms = { commonName: "x", nowMs: Date.now(), validForMs: 60_000 };
-    await writeClient(at("client.pem"), { ...ca, certificate }, terms);
+    const options = { commonName: "x", nowMs: Date.now(), validForMs: 60_000 };
+    await writeClient(at("client.pem"), { ...ca, certificate }, options);
     expect(readClient(at("client.pem")).leaf.raw.includes(printable)).toBe(true);
   });
 
@@ -181,9 +181,9 @@ describe("a bundle that is issued again", () => {
 
   test("for a client says so if its name or rights change", async () => {
     await issue("ca");
-    const terms = ["--cn", "ann", "-n", "orders=w"];
-    await issue("client", ...terms);
-    expect((await issue("client", "--force", ...terms)).stderr).not.toContain("it was for");
+    const options = ["--cn", "ann", "-n", "orders=w"];
+    await issue("client", ...options);
+    expect((await issue("client", "--force", ...options)).stderr).not.toContain("it was for");
     expect((await issue("client", "--force")).stderr).toMatch(
       /it was for --cn ann -n orders=w, and is now for --cn \S+ -n default=rw/,
     );
@@ -207,10 +207,10 @@ describe("a bundle that is issued again", () => {
 });
 
 describe("storage keys", () => {
-  const keysOf = (facts: {
+  const keysOf = (info: {
     storage_key?: string | undefined;
     retired_storage_keys?: string[] | undefined;
-  }) => [facts.storage_key, ...(facts.retired_storage_keys ?? [])];
+  }) => [info.storage_key, ...(info.retired_storage_keys ?? [])];
 
   test("a rotation keeps the CA, and reaches a server with its next bundle", async () => {
     const first = await issue("ca");

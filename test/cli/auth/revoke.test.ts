@@ -1,7 +1,8 @@
 import { chownSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { beforeEach, expect, test } from "vitest";
-import { readServer } from "../../../src/cli/auth/read-bundle.ts";
-import { revoke } from "../../../src/cli/auth/revoke.ts";
+import { readServer } from "../../../src/security/bundle-file.ts";
+import { revoke } from "../../../src/security/revoke.ts";
+import { changeBundlesIn } from "../../../src/storage/file-lock.ts";
 import { at, blocksOf, issue, rewrite, run, textAt, useAuthPlace } from "./auth-place.ts";
 
 useAuthPlace();
@@ -41,9 +42,11 @@ test("the server bundle of the configuration is the default; --bundle names anot
 
 test("revocations at the same time are all kept", async () => {
   const file = at("server.pem");
-  const rest = { source: file, target: { file, ifThere: "replace" }, propagates: true } as const;
+  const rest = { source: file, target: { file, ifExists: "replace" }, propagates: true } as const;
   const serials = [..."123456"];
-  await Promise.all(serials.map((serial) => revoke({ ...rest, serials: [serial] })));
+  await Promise.all(
+    serials.map((serial) => revoke({ ...rest, serials: [serial] }, changeBundlesIn)),
+  );
   expect(lists()).toEqual([serials, serials]);
 });
 

@@ -1,6 +1,6 @@
 /** The plain table of `lockd top`, and the lines of `lockd watch`. */
 import { expect, test } from "vitest";
-import type { StatusResult } from "../../../src/api/lockd.ts";
+import type { StatusResult } from "../../../src/api/keys.ts";
 import type { Overview, OverviewLease } from "../../../src/api/observation.ts";
 import { overviewText } from "../../../src/cli/observe/top.ts";
 import { changeLine, missedText } from "../../../src/cli/observe/watch.ts";

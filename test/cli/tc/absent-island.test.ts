@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
 import type { TxnListResult } from "../../../src/api/transactions.ts";
-import { exitCodeOf } from "../../../src/cli/output/failure-report.ts";
+import { exitCodeOf } from "../../../src/api/usage-error.ts";
 import { IslandNames, islandsByName } from "../../../src/cli/tc/island-names.ts";
 import { withRetries } from "../../../src/cli/txn/decide.ts";
 import { listText } from "../../../src/cli/txn/txn-output.ts";

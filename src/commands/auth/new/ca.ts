@@ -1,5 +1,5 @@
 import { UsageError } from "../../../api/usage-error.ts";
-import { newFlags, termsOf } from "../../../cli/auth/terms.ts";
+import { certificateOptionsOf, issueInto, newFlags } from "../../../cli/auth/new-bundle.ts";
 import { BaseCommand } from "../../../cli/base-command.ts";
 import { Flags } from "../../../cli/flags.ts";
 
@@ -23,15 +23,14 @@ export default class AuthNewCa extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(AuthNewCa);
-    const terms = termsOf(flags, Date.now());
+    const options = certificateOptionsOf(flags, Date.now());
     const rotates = flags["rotate-storage-key"];
     const unused = ["cn", "valid-for"].find((name) => rotates && this.input.typed.has(name));
     if (unused !== undefined) {
       throw new UsageError(`--rotate-storage-key keeps the certificate; leave out --${unused}`);
     }
-    const { issueInto } = await import("../../../cli/auth/new-command.ts");
-    const { rotateStorageKey, writeCa } = await import("../../../cli/auth/new-bundles.ts");
+    const { rotateStorageKey, writeCa } = await import("../../../security/issue-bundle.ts");
     if (rotates) await issueInto("ca", { ...flags, force: true }, rotateStorageKey);
-    else await issueInto("ca", flags, (file) => writeCa(file, terms));
+    else await issueInto("ca", flags, (file) => writeCa(file, options));
   }
 }

@@ -1,4 +1,11 @@
-import { caInFlag, claimsOf, lostRightNotes, newFlags, termsOf } from "../../../cli/auth/terms.ts";
+import {
+  caInFlag,
+  certificateOptionsOf,
+  claimsOf,
+  issueInto,
+  lostRightNotes,
+  newFlags,
+} from "../../../cli/auth/new-bundle.ts";
 import { BaseCommand } from "../../../cli/base-command.ts";
 import { Flags } from "../../../cli/flags.ts";
 
@@ -28,11 +35,10 @@ export default class AuthNewClient extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(AuthNewClient);
-    const terms = { ...termsOf(flags, Date.now()), claims: claimsOf(flags) };
-    const { issueInto } = await import("../../../cli/auth/new-command.ts");
-    const { writeClient } = await import("../../../cli/auth/new-bundles.ts");
+    const options = { ...certificateOptionsOf(flags, Date.now()), claims: claimsOf(flags) };
+    const { writeClient } = await import("../../../security/issue-bundle.ts");
     await issueInto("client", flags, async (file, ca) => {
-      const { notes } = await writeClient(file, ca(), terms);
+      const { notes } = await writeClient(file, ca(), options);
       return { file, notes: [...notes, ...lostRightNotes(flags)] };
     });
   }

@@ -1,4 +1,10 @@
-import { caInFlag, hostsOf, newFlags, termsOf } from "../../../cli/auth/terms.ts";
+import {
+  caInFlag,
+  certificateOptionsOf,
+  hostsOf,
+  issueInto,
+  newFlags,
+} from "../../../cli/auth/new-bundle.ts";
 import { BaseCommand } from "../../../cli/base-command.ts";
 import { Flags } from "../../../cli/flags.ts";
 
@@ -24,9 +30,8 @@ export default class AuthNewServer extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(AuthNewServer);
-    const terms = { ...termsOf(flags, Date.now()), hosts: hostsOf(flags.hosts) };
-    const { issueInto } = await import("../../../cli/auth/new-command.ts");
-    const { writeServer } = await import("../../../cli/auth/new-bundles.ts");
-    await issueInto("server", flags, (file, ca) => writeServer(file, ca(), terms));
+    const options = { ...certificateOptionsOf(flags, Date.now()), hosts: hostsOf(flags.hosts) };
+    const { writeServer } = await import("../../../security/issue-bundle.ts");
+    await issueInto("server", flags, (file, ca) => writeServer(file, ca(), options));
   }
 }

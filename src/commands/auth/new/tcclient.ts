@@ -1,4 +1,9 @@
-import { caInFlag, newFlags, termsOf } from "../../../cli/auth/terms.ts";
+import {
+  caInFlag,
+  certificateOptionsOf,
+  issueInto,
+  newFlags,
+} from "../../../cli/auth/new-bundle.ts";
 import { BaseCommand } from "../../../cli/base-command.ts";
 
 export default class AuthNewTcClient extends BaseCommand {
@@ -15,9 +20,8 @@ export default class AuthNewTcClient extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(AuthNewTcClient);
-    const terms = termsOf(flags, Date.now());
-    const { issueInto } = await import("../../../cli/auth/new-command.ts");
-    const { writeClient } = await import("../../../cli/auth/new-bundles.ts");
-    await issueInto("tc-client", flags, (file, ca) => writeClient(file, ca(), terms));
+    const options = certificateOptionsOf(flags, Date.now());
+    const { writeClient } = await import("../../../security/issue-bundle.ts");
+    await issueInto("tc-client", flags, (file, ca) => writeClient(file, ca(), options));
   }
 }

@@ -1,8 +1,8 @@
 import { UsageError } from "../../../api/usage-error.ts";
 import { BaseCommand } from "../../../cli/base-command.ts";
 import { Flags, keyFlags, outputIn } from "../../../cli/flags.ts";
-import { firstGiven } from "../../../cli/lease/lease-input.ts";
 import { writeNamespaceConfig } from "../../../cli/query/query.ts";
+import { firstGiven } from "../../../platform/values.ts";
 
 export default class NamespaceSetQuery extends BaseCommand {
   static override summary = "Choose how a namespace is searched";

@@ -1,7 +1,6 @@
 import { placeOf, serverPlaces } from "../../../cli/auth/bundle-places.ts";
-import { addTrust, anchorsIn, reloadNote, trustFlags } from "../../../cli/auth/trust.ts";
 import { BaseCommand } from "../../../cli/base-command.ts";
-import { Flags } from "../../../cli/flags.ts";
+import { Flags, trustFlags } from "../../../cli/flags.ts";
 import { note, writeResult } from "../../../cli/output/output.ts";
 import { asLines } from "../../../cli/output/plain-text.ts";
 
@@ -25,15 +24,18 @@ export default class TcTrustAdd extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(TcTrustAdd);
+    const { addTrust, anchorsIn } = await import("../../../security/change-trust.ts");
+    const { makeDirectory } = await import("../../../storage/make-directory.ts");
     const directory = (await serverPlaces(flags, process.env)).trustDirectory(flags["trust-dir"]);
     const entries = [];
     for (const ca of anchorsIn(placeOf(flags.ca, "a CA", process.env), "ca")) {
-      entries.push(await addTrust(directory, ca));
+      entries.push(await addTrust(directory, ca, makeDirectory));
     }
     const lines = entries.map(({ added, subject, path }) =>
       added ? `trusted CA ${subject} -> ${path}` : `already trusted: ${path} (${subject})`,
     );
     await writeResult(flags, entries, asLines(lines));
-    if (entries.some(({ added }) => added)) note(reloadNote);
+    if (entries.some(({ added }) => added))
+      note("note: a running server reads the trust directory again on SIGHUP");
   }
 }

@@ -1,6 +1,6 @@
 import { serverPlaces } from "../../../cli/auth/bundle-places.ts";
-import { listTrust, trustFlags } from "../../../cli/auth/trust.ts";
 import { BaseCommand } from "../../../cli/base-command.ts";
+import { trustFlags } from "../../../cli/flags.ts";
 import { writeResult } from "../../../cli/output/output.ts";
 import { plainText } from "../../../platform/text.ts";
 
@@ -15,6 +15,7 @@ export default class TcTrustList extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(TcTrustList);
+    const { listTrust } = await import("../../../security/change-trust.ts");
     const places = await serverPlaces(flags, process.env);
     const entries = listTrust(places.trustDirectory(flags["trust-dir"]));
     const lines = entries.map((entry) => {

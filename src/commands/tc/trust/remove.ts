@@ -1,13 +1,7 @@
 import { UsageError } from "../../../api/usage-error.ts";
 import { serverPlaces } from "../../../cli/auth/bundle-places.ts";
-import {
-  reloadNote,
-  removeByFile,
-  removeByFingerprint,
-  trustFlags,
-} from "../../../cli/auth/trust.ts";
 import { BaseCommand } from "../../../cli/base-command.ts";
-import { Flags } from "../../../cli/flags.ts";
+import { Flags, trustFlags } from "../../../cli/flags.ts";
 import { note, writeResult } from "../../../cli/output/output.ts";
 import { plainText } from "../../../platform/text.ts";
 
@@ -28,6 +22,7 @@ export default class TcTrustRemove extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(TcTrustRemove);
+    const { removeByFile, removeByFingerprint } = await import("../../../security/change-trust.ts");
     const given = flags.fingerprint ?? flags.file;
     if (given === undefined) throw new UsageError("--fingerprint or --file is required");
     const directory = (await serverPlaces(flags, process.env)).trustDirectory(flags["trust-dir"]);
@@ -35,6 +30,6 @@ export default class TcTrustRemove extends BaseCommand {
     const removed = await remove(directory, given);
     const lines = removed.map((file) => `removed ${plainText(file)}\n`);
     await writeResult(flags, { removed }, lines.join(""));
-    note(reloadNote);
+    note("note: a running server reads the trust directory again on SIGHUP");
   }
 }

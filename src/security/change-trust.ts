@@ -1,37 +1,26 @@
-/** `tc ca-export` and `tc trust`: public certificates only, never a key. */
+/** Exports a CA, and adds and removes trusted certificates. Private keys are never copied. */
 import { hash, type X509Certificate } from "node:crypto";
 import { rm } from "node:fs/promises";
 import path from "node:path";
-import { failure } from "../../api/errors.ts";
-import { UsageError } from "../../api/usage-error.ts";
-import { replaceFile, writing } from "../../platform/replace-file.ts";
-import { certificatesIn } from "../../security/bundle.ts";
-import { fingerprintOf, subjectOf } from "../../security/certificate.ts";
-import { rootKeysIn } from "../../security/storage-keys.ts";
-import { readTrustDirectory } from "../../security/trust-directory.ts";
-import { Flags, outputIn } from "../flags.ts";
-import { endOf, mainCertificate } from "./bundle-facts.ts";
-import { type Family, readBlocks } from "./read-bundle.ts";
+import { failure } from "../api/errors.ts";
+import { UsageError } from "../api/usage-error.ts";
+import { replaceFile, writing } from "../platform/replace-file.ts";
+import { certificatesIn, mainCertificate } from "./bundle.ts";
+import { type BundleFamily, readBlocks } from "./bundle-file.ts";
+import { fingerprintOf, notAfterText, subjectOf } from "./certificate.ts";
 import { blocksAt } from "./save-bundle.ts";
-
-export const trustFlags = {
-  "trust-dir": Flags.string({
-    description: "default: the server's tc-trust-dir, else <config-dir>/tc-trust.d",
-  }),
-  output: outputIn("text", "json"),
-};
-
-export const reloadNote = "note: a running server reads the trust directory again on SIGHUP";
+import { rootKeysIn } from "./storage-keys.ts";
+import { readTrustDirectory } from "./trust-directory.ts";
 
 const publicFile = { mode: 0o644, durable: true } as const;
 
-export function entryOf(certificate: X509Certificate) {
+export function trustEntryOf(certificate: X509Certificate) {
   const subject = subjectOf(certificate);
-  return { subject, fingerprint: fingerprintOf(certificate), not_after: endOf(certificate) };
+  return { subject, fingerprint: fingerprintOf(certificate), not_after: notAfterText(certificate) };
 }
 
-/** The CAs of a file; a certificate that comes without one stands for itself. */
-export function anchorsIn(file: string, family: Family): X509Certificate[] {
+/** The trust anchors in a file: its CAs, or its leaf certificate if it has no CA. */
+export function anchorsIn(file: string, family: BundleFamily): X509Certificate[] {
   const blocks = readBlocks(file, family);
   const cas = certificatesIn(blocks, file).filter(({ ca }) => ca);
   return cas.length > 0 ? cas : [mainCertificate(blocks, file)];
@@ -46,17 +35,20 @@ export async function saveExport(file: string, pem: string): Promise<void> {
 }
 
 /** Adds the certificate, unless some file of the directory has it. */
-export async function addTrust(directory: string, certificate: X509Certificate) {
+export async function addTrust(
+  directory: string,
+  certificate: X509Certificate,
+  makeDirectory: (directory: string, mode: number) => void,
+) {
   const known = readTrustDirectory(directory).find(({ certificates }) =>
     certificates.some(({ raw }) => raw.equals(certificate.raw)),
   );
   const file = known?.file ?? path.join(directory, `ca-${fingerprintOf(certificate)}.pem`);
   if (known === undefined) {
-    const { makeDirectory } = await import("../../storage/make-directory.ts");
     await writing(directory, () => makeDirectory(directory, 0o755));
     await saveExport(file, certificate.toString());
   }
-  return { path: file, ...entryOf(certificate), added: known === undefined };
+  return { path: file, ...trustEntryOf(certificate), added: known === undefined };
 }
 
 /** One entry for each certificate, and one for each file that has none. */
@@ -65,12 +57,12 @@ export function listTrust(directory: string): TrustEntry[] {
     ({ file, certificates, problem = "no certificate" }): TrustEntry[] =>
       certificates.length === 0
         ? [{ path: file, error: problem.replace(`${file}: `, () => "") }]
-        : certificates.map((one) => ({ path: file, ...entryOf(one) })),
+        : certificates.map((one) => ({ path: file, ...trustEntryOf(one) })),
   );
 }
 
 export type TrustEntry = { readonly path: string } & (
-  | ReturnType<typeof entryOf>
+  | ReturnType<typeof trustEntryOf>
   | { readonly error: string }
 );
 

@@ -1,8 +1,13 @@
-/** The flags of `auth new`, and the terms of a certificate that they give. */
+/** `lockd auth new`: its flags, the certificate options that they give, and its output. */
 import { isIP } from "node:net";
+import path from "node:path";
 import { domainToASCII } from "node:url";
 import { UsageError } from "../../api/usage-error.ts";
+import { plainText } from "../../platform/text.ts";
 import { listItems } from "../../platform/values.ts";
+import type { CaBundle } from "../../security/bundle.ts";
+import { readCa } from "../../security/bundle-file.ts";
+import type { BundleKind } from "../../security/certificate.ts";
 import {
   type Claims,
   claimsFrom,
@@ -11,10 +16,15 @@ import {
   perms,
   wildcard,
 } from "../../security/claims.ts";
-import type { Terms } from "../../security/issue.ts";
-import { Flags, outputIn } from "../flags.ts";
+import { bundleInfo } from "../../security/inspect-bundle.ts";
+import type { CertificateOptions } from "../../security/issue.ts";
+import type { WrittenBundle } from "../../security/issue-bundle.ts";
+import { type BundleTarget, blocksAt, fileFor } from "../../security/save-bundle.ts";
+import { Flags, type Given, outputIn } from "../flags.ts";
 import { msUntil } from "../moments.ts";
-import type { BundleKind } from "./bundle-places.ts";
+import { type FormFlags, note, writeResult } from "../output/output.ts";
+import { asLines } from "../output/plain-text.ts";
+import { placeOf } from "./bundle-places.ts";
 
 /** The limit of X.509. */
 const commonNameLengthMax = 64;
@@ -43,7 +53,10 @@ export const caInFlag = {
 };
 
 /** @throws UsageError */
-export function termsOf(flags: { cn: string; "valid-for": string }, nowMs: number): Terms {
+export function certificateOptionsOf(
+  flags: { cn: string; "valid-for": string },
+  nowMs: number,
+): CertificateOptions {
   const commonName = flags.cn.trim();
   if (!new RegExp(`^\\P{C}{1,${commonNameLengthMax}}$`, "u").test(commonName)) {
     throw new UsageError(`--cn must be 1 to ${commonNameLengthMax} printable characters`);
@@ -91,7 +104,7 @@ export function claimsOf(flags: ClaimFlags): Claims {
   return claimsFrom(given.length === 0 ? [["default", "rw"]] : given);
 }
 
-/** Says where a right that was asked for is lost, since entries do not add up. */
+/** Warns where `NAME=r` and `NAME=w` are both requested: claims do not add up, so one is lost. */
 export function lostRightNotes(flags: ClaimFlags): string[] {
   const given = givenClaims(flags);
   return [...claimsFrom(given)].flatMap(([name, perm]) => {
@@ -125,7 +138,50 @@ function claimOf(text: string): readonly [string, Perm] {
   );
 }
 
-/** Claims as `--namespace` takes them. */
-export function claimsText(claims: Claims): string {
-  return [...claims].map(([name, perm]) => `${name}=${perm}`).join(",");
+type NewFlags = Given<ReturnType<typeof newFlags> & typeof caInFlag> & FormFlags;
+
+const names: Readonly<Record<BundleKind, string>> = {
+  ca: "ca bundle",
+  server: "server bundle",
+  client: "client certificate",
+  "tc-client": "tc client certificate",
+};
+
+/** Chooses the file, lets `write` issue the bundle into it, and prints the result. */
+export async function issueInto(
+  kind: BundleKind,
+  flags: NewFlags,
+  write: (file: string, ca: () => CaBundle) => Promise<WrittenBundle>,
+): Promise<void> {
+  const target = targetOf(flags, kind, process.env);
+  const caFile = () => placeOf(flags["ca-in"], "ca.pem", process.env);
+  // Check the CA first, so that a failure leaves no new directory behind.
+  if (kind !== "ca") readCa(caFile());
+  const caution = kind === "ca" ? ", and a new CA means new bundles for everybody" : "";
+  const { changeBundlesIn } = await import("../../storage/file-lock.ts");
+  const { file, notes } = await changeBundlesIn(path.dirname(target.file), () =>
+    write(fileFor(target, caution), () => readCa(caFile())),
+  );
+  const from = kind === "server" ? [`ca certificate referenced from ${caFile()}`] : [];
+  const text = asLines([`${names[kind]} written to ${file}`, ...from]);
+  await writeResult(flags, bundleInfo(file, blocksAt(file)), text);
+  const numbered = file === target.file ? [] : [numberedNote(kind, target.file)];
+  for (const line of [...numbered, ...notes]) note(`note: ${plainText(line)}`);
+}
+
+function numberedNote(kind: BundleKind, usual: string): string {
+  const effect =
+    kind === "server"
+      ? "and a server here goes on using it"
+      : "so commands here need --bundle until one of them is moved away";
+  return `${usual} is there too, ${effect}; --force would have replaced it`;
+}
+
+function targetOf(
+  { out, force }: { readonly out?: string | undefined; readonly force?: boolean | undefined },
+  kind: BundleKind,
+  env: NodeJS.ProcessEnv,
+): BundleTarget {
+  const otherwise = out === undefined && kind !== "ca" ? "number" : "fail";
+  return { file: placeOf(out, `${kind}.pem`, env), ifExists: force ? "replace" : otherwise };
 }

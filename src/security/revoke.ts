@@ -1,30 +1,31 @@
-/** `auth revoke`: adds serials to the denylists of server bundles. */
+/** Revokes certificates by adding their serials to the denylists of server bundles. */
 
 import { createPrivateKey } from "node:crypto";
 import { statSync } from "node:fs";
 import path from "node:path";
-import { orUndefined } from "../../api/or-undefined.ts";
-import { reasonOf, UsageError } from "../../api/usage-error.ts";
-import { denylistBlocks, denylistLabel, type ServerBundle } from "../../security/bundle.ts";
-import { bundleFilesIn } from "../../security/bundle-file.ts";
-import { mayBeUsedFor, serialOf } from "../../security/certificate.ts";
-import { ownSerialDigits, pastedSerial } from "../../security/denylist.ts";
-import { formatPem, type PemBlock } from "../../security/pem.ts";
-import { isStorageBlock } from "../../security/storage-keys.ts";
-import { mainCertificate } from "./bundle-facts.ts";
-import { fileFor, type Target } from "./bundle-places.ts";
-import { bundlesIn, readBlocks, readCa, readServer } from "./read-bundle.ts";
-import { changeBundlesIn, saveBundle } from "./save-bundle.ts";
+import { orUndefined } from "../api/or-undefined.ts";
+import { reasonOf, UsageError } from "../api/usage-error.ts";
+import { denylistBlocks, denylistLabel, mainCertificate, type ServerBundle } from "./bundle.ts";
+import { bundleFilesIn, bundlesIn, readBlocks, readCa, readServer } from "./bundle-file.ts";
+import { mayBeUsedFor, serialOf } from "./certificate.ts";
+import { ownSerialDigits, pastedSerial } from "./denylist.ts";
+import { formatPem, type PemBlock } from "./pem.ts";
+import { type BundleTarget, fileFor, saveBundle } from "./save-bundle.ts";
+import { isStorageBlock } from "./storage-keys.ts";
 
 export interface Revocation {
   readonly serials: readonly string[];
+  /** The server bundle whose denylist grows. */
   readonly source: string;
-  readonly target: Target;
+  readonly target: BundleTarget;
   /** Also changes every `server*.pem` beside `source`. */
   readonly propagates: boolean;
 }
 
-/** Skips a leading `client`. @throws UsageError */
+/** Runs `change` while no other process changes the bundles of the directory. */
+type DirectoryLock = <T>(directory: string, change: () => Promise<T>) => Promise<T>;
+
+/** Parses the serials of a command line, skipping a leading `client`. @throws UsageError */
 export function serialsOf(words: readonly string[]): string[] {
   const given = words.slice(words[0] === "client" ? 1 : 0);
   const where = "lockd auth inspect client shows serials";
@@ -36,7 +37,10 @@ export function serialsOf(words: readonly string[]): string[] {
   });
 }
 
-/** Other CAs issue short serials, but more often one is only the beginning of what was meant. */
+/**
+ * Warns of short serials that match no bundle in the directory. Other CAs do issue short serials,
+ * but more often the user has pasted only the beginning of one.
+ */
 export function shortSerialNotes(serials: readonly string[], directory: string): string[] {
   const short = serials.filter((serial) => serial.length < ownSerialDigits);
   if (short.length === 0) return [];
@@ -60,14 +64,15 @@ export function shortSerialNotes(serials: readonly string[], directory: string):
 }
 
 /**
- * All bundles get the same list, which has what any of them had. One that cannot be changed does
- * not hold up the others: it is returned among the `failures`.
+ * Gives all bundles the same denylist: the union of their lists and the new serials. A bundle that
+ * cannot be changed is reported in `failures`, and does not stop the others.
  */
-export async function revoke({ serials, source, target, propagates }: Revocation) {
+export async function revoke(revocation: Revocation, withLock: DirectoryLock) {
+  const { serials, source, target, propagates } = revocation;
   if (!mayBeUsedFor(readServer(source).leaf, "serverAuth")) {
     throw new UsageError(`${source} is no server bundle; --server-in names whose denylist changes`);
   }
-  return await changeBundlesIn(path.dirname(propagates ? source : target.file), async () => {
+  return await withLock(path.dirname(propagates ? source : target.file), async () => {
     const bundle = readServer(source);
     const file = fileFor(target);
     const beside = propagates ? bundlesIn(path.dirname(source), "server") : [];
@@ -98,7 +103,10 @@ function withDenylist(bundle: ServerBundle, serials: readonly string[]): PemBloc
   return blocks.toSpliced(storage === -1 ? blocks.length : storage, 0, ...denylistBlocks(serials));
 }
 
-/** The CA's key in an older bundle is left out, unless that might destroy its last copy. */
+/**
+ * True for the CA's private key in an older bundle, if `ca.pem` has it too and so it can be
+ * dropped.
+ */
 function isSpareCaKey(block: PemBlock, { hasCaKey, source }: ServerBundle): boolean {
   if (!hasCaKey || !block.label.endsWith("PRIVATE KEY")) return false;
   const ca = orUndefined(() => readCa(path.join(path.dirname(source), "ca.pem")));
