@@ -2,8 +2,9 @@ import type { Interfaces } from "@oclif/core";
 import { parse } from "@oclif/core/parser";
 import { printJson } from "../api/json-text.ts";
 import { parseSwitch } from "../platform/values.ts";
-import { type ConnectInput, type Connection, connect } from "./connection/connect.ts";
+import { type Connection, connect } from "./connection/connect.ts";
 import { useContextNamespace } from "./connection/contexts.ts";
+import type { ConnectInput } from "./connection/mode.ts";
 import { globalFlags } from "./flags.ts";
 import {
   failEvaluation,

@@ -1,6 +1,6 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { benchPlan, measureNames, requireYesForRemote } from "../cli/bench/bench-plan.ts";
-import { clientConfig, selectMode } from "../cli/connection/connect.ts";
+import { clientConfig, selectMode } from "../cli/connection/mode.ts";
 import { Flags } from "../cli/flags.ts";
 import { writeResult } from "../cli/output/output.ts";
 

@@ -1,6 +1,6 @@
 import { UsageError } from "../api/usage-error.ts";
 import { BaseCommand } from "../cli/base-command.ts";
-import { clientConfig, selectMode } from "../cli/connection/connect.ts";
+import { clientConfig, selectMode } from "../cli/connection/mode.ts";
 import { writeResult } from "../cli/output/output.ts";
 import { progressFlag, progressMode } from "../cli/output/progress.ts";
 import { commandEncryption } from "../cli/serve/encryption-plan.ts";

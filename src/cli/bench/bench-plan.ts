@@ -1,7 +1,7 @@
 import { isIPv4 } from "node:net";
 import { UsageError } from "../../api/usage-error.ts";
 import { parseWhole } from "../../platform/values.ts";
-import type { Mode } from "../connection/connect.ts";
+import type { Mode } from "../connection/mode.ts";
 
 /** The measurements, in the order they run. */
 export const measureNames = ["lease", "update", "queue", "txn"] as const;

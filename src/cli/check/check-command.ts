@@ -5,7 +5,7 @@ import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { parseTimeLimit } from "../../platform/values.ts";
 import { BaseCommand } from "../base-command.ts";
-import type { ConnectFlags } from "../connection/connect.ts";
+import type { ConnectFlags } from "../connection/mode.ts";
 import { Flags, type Given } from "../flags.ts";
 import { failureReport, parseFailure } from "../output/failure-report.ts";
 import { jsonText, writeOut } from "../output/output.ts";

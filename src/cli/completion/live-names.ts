@@ -1,8 +1,9 @@
 /** Looks up names to complete, from a server, the local store or the configuration. */
 import type { Lockd } from "../../api/lockd.ts";
 import { firstGiven } from "../../platform/values.ts";
-import { type ConnectInput, clientConfig, connect, selectMode } from "../connection/connect.ts";
+import { connect } from "../connection/connect.ts";
 import { readContexts, useContextNamespace } from "../connection/contexts.ts";
+import { type ConnectInput, clientConfig, selectMode } from "../connection/mode.ts";
 import { namedIslands } from "../connection/named-islands.ts";
 import type { CompletionPlan, TypedWords } from "./plan.ts";
 

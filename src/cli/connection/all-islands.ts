@@ -4,7 +4,7 @@ import { UsageError } from "../../api/usage-error.ts";
 import { plainText } from "../../platform/text.ts";
 import { failureReport } from "../output/failure-report.ts";
 import { collectOut, note, noteLines, prettyJson, writeOut } from "../output/output.ts";
-import { allIslandNames, type ConnectInput, clientConfig } from "./connect.ts";
+import { allIslandNames, type ConnectInput, clientConfig } from "./mode.ts";
 import { islandInput, knownIsland, namedIslands, placeFlags } from "./named-islands.ts";
 
 /**

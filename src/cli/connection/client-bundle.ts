@@ -11,8 +11,8 @@ import { expandPath } from "../../security/bundle-file.ts";
 import { type Role, rolesOf } from "../../security/certificate.ts";
 import { readCredentials } from "../../security/client-credentials.ts";
 import { clientValue, type LoadedConfig } from "./config-file.ts";
-import { type ConnectInput, islandNames, type Mode } from "./connect.ts";
 import { addedNames, leavesExports } from "./hand-off.ts";
+import { type ConnectInput, islandNames, type Mode } from "./mode.ts";
 import { isTcBundle, tcBundleFor } from "./tc-bundle.ts";
 
 type ClientRole = Exclude<Role, "server">;

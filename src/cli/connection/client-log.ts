@@ -7,7 +7,7 @@ import { firstGiven, logLevels, parseLogLevel } from "../../platform/values.ts";
 import { note, writeOut } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
 import { clientValue, type LoadedConfig } from "./config-file.ts";
-import type { ConnectInput } from "./connect.ts";
+import type { ConnectInput } from "./mode.ts";
 
 type ClientLog = (level: "warn" | "debug", text: string) => void;
 

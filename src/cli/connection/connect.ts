@@ -1,70 +1,30 @@
 /** Chooses how a command reaches a key: inline, a server, or an island. */
 
-import path from "node:path";
-import { pathToFileURL } from "node:url";
 import type { Credentials } from "../../api/credentials.ts";
 import type { Lockd } from "../../api/lockd.ts";
-import { nearest } from "../../api/nearest.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import type { HttpLockdOptions } from "../../client/transports/http/http-options.ts";
-import { configDirectory, expandStoreUrl } from "../../platform/home-directory.ts";
 import { plainText, withoutSecrets } from "../../platform/text.ts";
-import {
-  firstGiven,
-  listItems,
-  parseSwitch,
-  parseTimeout,
-  parseTtlSeconds,
-} from "../../platform/values.ts";
-import type { Given, globalFlags } from "../flags.ts";
+import { firstGiven, listItems, parseSwitch, parseTimeout } from "../../platform/values.ts";
 import { note } from "../output/output.ts";
 import { clientLog } from "./client-log.ts";
+import { clientSetting, clientValue, type LoadedConfig, serverValue } from "./config-file.ts";
+import { handedOff } from "./hand-off.ts";
 import {
-  clientSetting,
-  clientValue,
-  type LoadedConfig,
-  loadConfig,
-  serverValue,
-} from "./config-file.ts";
-import { type ActiveContext, activeContext, readContexts } from "./contexts.ts";
-import { handedOff, type Variables } from "./hand-off.ts";
+  allIslandNames,
+  type ConnectFlags,
+  type ConnectInput,
+  clientConfig,
+  inlineVariable,
+  type Mode,
+  maxTtlSecondsOf,
+  ownStoreUrl,
+  type PlaceKind,
+  selectMode,
+} from "./mode.ts";
 import { retriesOf, retryOptions } from "./retries.ts";
 import { routeTo } from "./server-route.ts";
 import { doubtAboutHome, noteOnce } from "./store-notes.ts";
-
-/** The global flags as parsed, environment included. */
-export type ConnectFlags = Given<typeof globalFlags>;
-
-export interface ConnectInput {
-  readonly flags: ConnectFlags;
-  /** Names of the flags given on the command line, as opposed to the environment. */
-  readonly typed: ReadonlySet<string>;
-  readonly env: NodeJS.ProcessEnv;
-  /** True for commands that may also present a coordinator's client bundle, and prefer it. */
-  readonly takesTcBundle?: boolean;
-  /**
-   * When a TC client bundle replaces a client bundle that `--bundle` did not name. True: always.
-   * False: never. Undefined: if an earlier `acquire` exported that bundle.
-   */
-  readonly needsTcBundle?: boolean | undefined;
-  /** True for commands that make many calls; see {@link carriage}. */
-  readonly stays?: boolean;
-  /** When every call that may be repeated is: always, only with `--retries`, or (unset) never. */
-  readonly insists?: "always" | "if-asked" | undefined;
-  /** Presented in place of any bundle that is named or found. */
-  readonly credentials?: Credentials | undefined;
-  /** Completes the credentials before they are used. */
-  readonly present?: (found: Credentials) => Credentials;
-}
-
-export type Mode = {
-  readonly source: string;
-  /** What another process needs besides the place to connect as we did; set by `connect`. */
-  readonly variables?: Variables;
-} & (
-  | { readonly kind: "inline"; readonly storeUrl: string }
-  | { readonly kind: "server"; readonly endpoints: string; readonly island?: string }
-);
 
 export interface Connection {
   readonly lockd: Lockd;
@@ -77,21 +37,6 @@ export interface Connection {
   readonly mayFailOver?: boolean;
   /** As configured for a server, for callers that repeat a call themselves. */
   readonly failureRetries?: number | undefined;
-}
-
-/** Handed on after `--inline`: `LOCKD_CLIENT_STORE` then wins over a configured server. */
-const inlineVariable = "LOCKD_CLIENT_INLINE";
-
-/** Loads the config file and the active context. @throws UsageError */
-export async function clientConfig({ flags, typed, env }: ConnectInput): Promise<LoadedConfig> {
-  const context = activeContext(typed.has("context") ? flags.context : undefined, env);
-  const config = await loadConfig(flags.config, env);
-  const island = typed.has("island") ? firstGiven(flags.island) : undefined;
-  const isContext =
-    island !== undefined &&
-    !islandNames(config).includes(island) &&
-    readContexts(env).contexts.has(island);
-  return { ...config, context: isContext ? activeContext(island, env) : context };
 }
 
 /** Opens the store or the server connection, loading only the code of that mode. */
@@ -169,12 +114,6 @@ function carriage({ env }: ConnectInput, config: LoadedConfig, isWireWanted: boo
   return { httpLibrary: "node", wire } as const;
 }
 
-/** The server's setting holds without a server too. @throws UsageError */
-export function maxTtlSecondsOf(env: NodeJS.ProcessEnv, config: LoadedConfig): number | undefined {
-  const text = firstGiven(env.LOCKD_MAX_TTL, serverValue(config, "max-ttl"));
-  return text === undefined ? undefined : parseTtlSeconds(text, "LOCKD_MAX_TTL or max-ttl");
-}
-
 async function openInline(
   input: ConnectInput,
   config: LoadedConfig,
@@ -250,112 +189,6 @@ async function openServer(
   });
 }
 
-type PlaceKind = "server" | "island" | "store";
-
-type Candidate = readonly [value: string | undefined, source: string, kind: PlaceKind];
-
-/** The context's server, island and store; at most one of them is set. */
-function contextPlace(context: ActiveContext | undefined): readonly Candidate[] {
-  if (context === undefined) return [];
-  const source = `${context.source} ${context.name}`;
-  const kinds: readonly PlaceKind[] = ["server", "island", "store"];
-  return kinds.map((kind) => [context.settings[kind], source, kind]);
-}
-
-/**
- * The first candidate that is set wins. A context overrides the config file, and also the
- * environment when it is named on the command line. @throws UsageError
- */
-export function selectMode(input: ConnectInput, config: LoadedConfig): Mode {
-  const { flags, typed, env } = input;
-  if (flags.inline === true && (typed.has("server") || typed.has("island"))) {
-    throw new UsageError("--inline cannot be combined with --server or --island");
-  }
-  if (flags.inline === true) return inlineMode(input, config, "--inline");
-  const { context } = config;
-  // LOCKD_CLIENT_STORE overrides a context: `acquire` set it to where the shell's lease is.
-  const envStore = context === undefined ? undefined : env.LOCKD_CLIENT_STORE;
-  const keptStore = env[inlineVariable] === "1" ? env.LOCKD_CLIENT_STORE : undefined;
-  // `--island` may name a context, which is then the active one.
-  const isContext =
-    context?.typed && context.name === flags.island && !islandNames(config).includes(context.name);
-  const candidates: readonly Candidate[] = [
-    [typed.has("server") ? flags.server : undefined, "--server", "server"],
-    [typed.has("island") && !isContext ? flags.island : undefined, "--island", "island"],
-    // `--store` overrides a context; without one it does not force inline mode.
-    [context !== undefined && typed.has("store") ? flags.store : undefined, "--store", "store"],
-    ...(context?.typed === true ? contextPlace(context) : []),
-    [env.LOCKD_CLIENT_SERVER, "LOCKD_CLIENT_SERVER", "server"],
-    [keptStore, "LOCKD_CLIENT_STORE", "store"],
-    [env.LOCKD_CLIENT_ISLAND, "LOCKD_CLIENT_ISLAND", "island"],
-    [envStore, "LOCKD_CLIENT_STORE", "store"],
-    ...contextPlace(context),
-    [clientValue(config, "server"), "client.server", "server"],
-    [clientValue(config, "island"), "client.island", "island"],
-  ];
-  for (const [value, source, kind] of candidates) {
-    const text = firstGiven(value);
-    if (text === undefined) continue;
-    if (kind === "store") return inline(flags.store ?? text, source, env);
-    const named = kind === "server" ? text : islandEndpoints(config, text);
-    const endpoints = named === "default" ? "https://127.0.0.1:9341" : named;
-    return { kind: "server", endpoints, source, ...(kind === "island" ? { island: text } : {}) };
-  }
-  return inlineMode(input, config, "default");
-}
-
-function islandEndpoints(config: LoadedConfig, name: string): string {
-  const endpoints = clientValue(config, `islands.${name}.server`);
-  if (endpoints !== undefined) return endpoints;
-  const near = nearest(name, islandNames(config));
-  const hint = near === undefined ? "" : `; did you mean "${near}"?`;
-  throw new UsageError(
-    `island "${name}" is not in the config file (client.islands.${name}.server)${hint}`,
-  );
-}
-
-export function islandNames(config: LoadedConfig): readonly string[] {
-  const client = config.values.client as
-    | { islands?: Readonly<Record<string, unknown>> }
-    | undefined;
-  return Object.keys(client?.islands ?? {});
-}
-
-/** In the order of the config file. @throws UsageError when it has none */
-export function allIslandNames(config: LoadedConfig): readonly string[] {
-  const names = islandNames(config);
-  if (names.length > 0) return names;
-  throw new UsageError("--all-islands: the config file has no client.islands");
-}
-
-function inlineMode(input: ConnectInput, config: LoadedConfig, source: string): Mode {
-  const storeUrl = firstGiven(ownStoreUrl(input, config), serverValue(config, "store"));
-  return inline(storeUrl ?? defaultStoreUrl(input.env), source, input.env);
-}
-
-/** The store that anything but the server's key in the config file names. */
-function ownStoreUrl({ flags, env }: ConnectInput, config: LoadedConfig): string | undefined {
-  const { context } = config;
-  return firstGiven(
-    flags.store,
-    context?.typed === true ? context.settings.store : undefined,
-    env.LOCKD_CLIENT_STORE,
-    context?.settings.store,
-    clientValue(config, "store"),
-    env.LOCKD_STORE,
-  );
-}
-
-function inline(storeUrl: string, source: string, env: NodeJS.ProcessEnv): Mode {
-  return { kind: "inline", storeUrl: expandStoreUrl(storeUrl, env), source };
-}
-
-/** `disk://<config-dir>/store`. */
-function defaultStoreUrl(env: NodeJS.ProcessEnv): string {
-  const directory = path.join(configDirectory(env), "store");
-  return `disk://${pathToFileURL(directory).pathname}`;
-}
-
 interface EachOptions {
   /** Connect to each endpoint separately, instead of using one client for all. */
   readonly each: boolean;
@@ -401,3 +234,7 @@ function endpoints(input: ConnectInput, config: LoadedConfig, each: boolean): re
   const parts = each ? listItems([mode.endpoints]) : [mode.endpoints];
   return parts.map((endpoint) => ["server", endpoint]);
 }
+
+// Forwarding
+export type { ConnectFlags, ConnectInput, Mode } from "./mode.ts";
+export { clientConfig, selectMode } from "./mode.ts";

@@ -3,11 +3,9 @@
 import path from "node:path";
 import { firstGiven } from "../../platform/values.ts";
 import type { LoadedConfig } from "./config-file.ts";
-import type { ConnectInput, Mode } from "./connect.ts";
+import type { ConnectInput, Mode, Variables } from "./mode.ts";
 
 type Env = NodeJS.ProcessEnv;
-
-export type Variables = Readonly<Record<string, string>>;
 
 /** Lists the variables that lockd set where the user had none, so that it can take them back. */
 export const addedVariable = "LOCKD_CLIENT_ADDED";

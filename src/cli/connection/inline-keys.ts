@@ -7,8 +7,7 @@ import { firstGiven } from "../../platform/values.ts";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
 import { commandEncryption } from "../serve/encryption-plan.ts";
 import type { LoadedConfig } from "./config-file.ts";
-import type { ConnectInput } from "./connect.ts";
-import type { Variables } from "./hand-off.ts";
+import type { ConnectInput, Variables } from "./mode.ts";
 
 interface InlineKeys {
   readonly encryption: EncryptionOptions;

@@ -6,8 +6,8 @@
 
 import { withoutToken } from "../../platform/text.ts";
 import { exportLine, unsetLine } from "../output/eval-output.ts";
-import type { ConnectInput, Mode } from "./connect.ts";
 import { namesPlace } from "./hand-off.ts";
+import type { ConnectInput, Mode } from "./mode.ts";
 
 type Subject = "QUEUE" | "BEGUN";
 

@@ -2,14 +2,9 @@
 import { nearest } from "../../api/nearest.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { clientValue, type LoadedConfig } from "./config-file.ts";
-import {
-  type ConnectInput,
-  type Connection,
-  clientConfig,
-  connect,
-  islandNames,
-} from "./connect.ts";
+import { type Connection, connect } from "./connect.ts";
 import { readContexts } from "./contexts.ts";
+import { type ConnectInput, clientConfig, islandNames } from "./mode.ts";
 
 export interface NamedIsland {
   readonly name: string;

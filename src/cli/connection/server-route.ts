@@ -3,8 +3,8 @@ import type { HttpLockdOptions } from "../../client/transports/http/http-options
 import { parseSwitch } from "../../platform/values.ts";
 import { clientLog } from "./client-log.ts";
 import { clientSetting, clientValue, type LoadedConfig } from "./config-file.ts";
-import type { ConnectInput, Mode } from "./connect.ts";
-import { addedNames, leavesExports, type Variables } from "./hand-off.ts";
+import { addedNames, leavesExports } from "./hand-off.ts";
+import type { ConnectInput, Mode, Variables } from "./mode.ts";
 
 interface Route extends Pick<HttpLockdOptions, "credentials" | "bundleAdvice"> {
   readonly endpoints: string;

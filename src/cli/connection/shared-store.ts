@@ -1,10 +1,10 @@
 /** What a command needs for a store that is a shared log: the way to it, and to its owner. */
+
 import path from "node:path";
 import type { LocalLockdOptions } from "../../client/transports/in-process/local-options.ts";
 import { commandBlobSettings } from "../store/blob-settings.ts";
 import type { LoadedConfig } from "./config-file.ts";
-import type { ConnectInput, Mode } from "./connect.ts";
-import type { Variables } from "./hand-off.ts";
+import type { ConnectInput, Mode, Variables } from "./mode.ts";
 import { routeTo } from "./server-route.ts";
 
 interface SharedStore {

@@ -8,15 +8,15 @@ import { shellWord } from "../../platform/text.ts";
 import { expandPath } from "../../security/bundle-file.ts";
 import { namedBundle } from "../connection/client-bundle.ts";
 import { type LoadedConfig, loadConfig, serverValue } from "../connection/config-file.ts";
+import { connectEach } from "../connection/connect.ts";
+import { inlineKeys } from "../connection/inline-keys.ts";
 import {
   type ConnectInput,
   clientConfig,
-  connectEach,
   islandNames,
   type Mode,
   selectMode,
-} from "../connection/connect.ts";
-import { inlineKeys } from "../connection/inline-keys.ts";
+} from "../connection/mode.ts";
 import { doubtAboutHome } from "../connection/store-notes.ts";
 import { encryptionPlan } from "../serve/encryption-plan.ts";
 import { haPlan } from "../serve/ha-plan.ts";

@@ -1,5 +1,4 @@
 import type { CasConditions, KeyAddress, LeaseAddress } from "../../api/keys.ts";
-import { normalizeKey, normalizeNamespace } from "../../api/names.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { firstGiven, parseWhole } from "../../platform/values.ts";
 import type { casFlags, Given, keyFlags, leaseFlags } from "../flags.ts";
@@ -86,14 +85,6 @@ export function casInput(flags: Given<typeof casFlags>): CasConditions {
   };
 }
 
-/** Canonical form of a key, for comparing and sorting; the separator sorts before any name. */
-export function keyName({ namespace, key }: KeyAddress): string {
-  return `${normalizeNamespace(namespace, "default")}\n${normalizeKey(key ?? "")}`;
-}
-
-export function sameKey(one: KeyAddress, other: KeyAddress): boolean {
-  return keyName(one) === keyName(other);
-}
-
+export { keyName, sameKey } from "../../api/names.ts";
 // Forwarding
 export { firstGiven } from "../../platform/values.ts";

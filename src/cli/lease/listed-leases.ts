@@ -5,7 +5,7 @@
 import type { AcquireResult, KeyAddress } from "../../api/keys.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { UsageError } from "../../api/usage-error.ts";
-import type { Mode } from "../connection/connect.ts";
+import type { Mode } from "../connection/mode.ts";
 
 type Env = NodeJS.ProcessEnv;
 

@@ -2,9 +2,10 @@
 import { LeaseLostError } from "../../api/errors.ts";
 import type { LeaseAddress, StatusResult } from "../../api/keys.ts";
 import type { Lockd } from "../../api/lockd.ts";
+import { sameKey } from "../../api/names.ts";
 import { firstGiven } from "../../platform/values.ts";
 import { note } from "../output/output.ts";
-import { heldKey, type LeaseFlags, leaseInput, sameKey } from "./lease-input.ts";
+import { heldKey, type LeaseFlags, leaseInput } from "./lease-input.ts";
 import { leaseOf } from "./listed-leases.ts";
 
 type ReadFlags = LeaseFlags & Partial<Record<"public" | "quiet", boolean | undefined>>;

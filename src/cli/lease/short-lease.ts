@@ -3,7 +3,7 @@ import type { Lockd } from "../../api/lockd.ts";
 import type { Delivery, DequeueRequest } from "../../api/queues.ts";
 import { type AskedLease, deliveryShortenedTo, shortenedTo } from "../../client/short-lease.ts";
 import { spanText } from "../../platform/text.ts";
-import { type ConnectInput, clientConfig, maxTtlSecondsOf } from "../connection/connect.ts";
+import { type ConnectInput, clientConfig, maxTtlSecondsOf } from "../connection/mode.ts";
 import { noteOnce } from "../connection/store-notes.ts";
 
 export function shortLeaseText(what: string, grantedSeconds: number, askedSeconds: number): string {

@@ -7,13 +7,8 @@ import { readBundleFile } from "../../security/bundle-file.ts";
 import { alsoTrusting, credentialsIn } from "../../security/client-credentials.ts";
 import { readTrustDirectory } from "../../security/trust-directory.ts";
 import { serverPlaces } from "../auth/bundle-places.ts";
-import {
-  type ConnectInput,
-  type Connection,
-  clientConfig,
-  connect,
-  selectMode,
-} from "../connection/connect.ts";
+import { type Connection, connect } from "../connection/connect.ts";
+import { type ConnectInput, clientConfig, selectMode } from "../connection/mode.ts";
 import { islandInput } from "../connection/named-islands.ts";
 import { isTcBundle } from "../connection/tc-bundle.ts";
 import { islandAt, islandsByName } from "./island-names.ts";

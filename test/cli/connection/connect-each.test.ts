@@ -4,7 +4,8 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { type ConnectFlags, connectEach } from "../../../src/cli/connection/connect.ts";
+import { connectEach } from "../../../src/cli/connection/connect.ts";
+import type { ConnectFlags } from "../../../src/cli/connection/mode.ts";
 
 const directory = mkdtempSync(path.join(tmpdir(), "lockd-each-"));
 afterAll(() => rmSync(directory, { recursive: true, force: true }));
