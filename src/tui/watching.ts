@@ -4,6 +4,8 @@ import { LockdError } from "../api/errors.ts";
 import { describeFailure } from "../cli/output/failure-report.ts";
 import { pauseOrAbort } from "../cli/pause.ts";
 import { isRefusal, refusedPauseMs } from "../cli/queue/reconnect.ts";
+import { type RetryPolicy, retry, retryAfter, StreamEnded } from "../client/retry/retry.ts";
+import { SystemClock } from "../platform/clock.ts";
 import type { Dashboard } from "./dashboard.ts";
 import type { DashboardSource, StoreEvent } from "./source/dashboard-source.ts";
 import { pollRequest, queueId, requestKeyOf } from "./view-model/polls.ts";
@@ -127,24 +129,25 @@ async function follow(
     if (!signal.aborted) dashboard.dispatch({ kind: "eventsReceived", server, ...batch });
   });
   let last: string | undefined;
-  while (!signal.aborted) {
-    let pauseMs = retryMsMax / 2;
-    try {
-      const stream = await source.follow(last, signal);
-      if (stream === undefined) return setFollowing("unavailable");
-      setFollowing("yes");
-      for await (const event of stream) {
-        if (signal.aborted) break;
-        last = event.id;
-        if (event.kind !== "ready") add(event);
-      }
-    } catch (error) {
-      // Polling already reports the server's errors, so just retry.
-      if (isRefusal(error)) pauseMs = refusedPauseMs;
+  const readEvents = async (): Promise<void> => {
+    const stream = await source.follow(last, signal);
+    if (stream === undefined) return setFollowing("unavailable");
+    setFollowing("yes");
+    for await (const event of stream) {
+      if (signal.aborted) return;
+      last = event.id;
+      if (event.kind !== "ready") add(event);
     }
+    throw new StreamEnded("the event stream has ended");
+  };
+  // The poll already shows the server's errors, so every failure is just retried.
+  const policy: RetryPolicy = (error) => {
     setFollowing("no");
-    await pauseOrAbort(pauseMs, signal);
-  }
+    return retryAfter(isRefusal(error) ? refusedPauseMs : retryMsMax / 2);
+  };
+  await retry(readEvents, { clock: new SystemClock(), signal, policy }).catch((error: unknown) => {
+    if (!signal.aborted) throw error;
+  });
 }
 
 /** Returns a function that buffers events and passes them to `deliver` every `eventBatchMs`. */

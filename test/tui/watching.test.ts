@@ -41,7 +41,7 @@ test("keeps polling through failures, and recovers", async () => {
     },
   });
   watched(source, made);
-  await until(() => good.looks >= 3);
+  await until(() => good.polls >= 3);
   isDown = true;
   await until(() => focused(made.state).phase === "lost");
   expect(focused(made.state).failure).toEqual({ code: "internal", detail: "gone" });
@@ -54,11 +54,11 @@ test("a pause stops polling; waking polls once", async () => {
   const made = dashboard();
   const source = new FakeSource();
   const { wake } = watched(source, made);
-  await until(() => source.looks > 0);
+  await until(() => source.polls > 0);
   made.dispatch({ kind: "key", press: { name: "character", text: "p" } });
-  const looks = await standsStill(() => source.looks);
+  const polls = await standsStill(() => source.polls);
   wake();
-  await until(() => source.looks === looks + 1);
+  await until(() => source.polls === polls + 1);
 });
 
 test("stops while a poll hangs", async () => {
@@ -97,7 +97,7 @@ test("a burst of events arrives in few batches, the newest kept, all counted", a
 
 test("a server without an event stream is asked once and marked so", async () => {
   const made = dashboard();
-  watched(new FakeSource({ tells: false }), made);
+  watched(new FakeSource({ hasEvents: false }), made);
   await until(() => focused(made.state).following === "unavailable");
 });
 

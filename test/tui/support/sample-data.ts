@@ -153,16 +153,16 @@ export interface FakeSourceOptions {
   /** Keys held. */
   readonly keys?: number;
   /** Polls that succeed before all later ones fail. */
-  readonly goodLooks?: number;
+  readonly goodPolls?: number;
   readonly events?: number;
-  readonly tells?: boolean;
+  readonly hasEvents?: boolean;
   /** Listing its queues fails. */
   readonly withoutQueues?: boolean;
 }
 
 export class FakeSource implements DashboardSource {
   readonly #options: FakeSourceOptions;
-  looks = 0;
+  polls = 0;
   readonly requests: PollRequest[] = [];
   readonly actions: Action[] = [];
 
@@ -171,10 +171,10 @@ export class FakeSource implements DashboardSource {
   }
 
   async poll(request: PollRequest): Promise<Snapshot> {
-    this.looks += 1;
+    this.polls += 1;
     this.requests.push(request);
-    const { keys = 12, goodLooks = Number.POSITIVE_INFINITY } = this.#options;
-    if (this.looks > goodLooks) throw failure("transport", "connect ECONNREFUSED 127.0.0.1:9341");
+    const { keys = 12, goodPolls = Number.POSITIVE_INFINITY } = this.#options;
+    if (this.polls > goodPolls) throw failure("transport", "connect ECONNREFUSED 127.0.0.1:9341");
     const from = request.after === undefined ? 0 : Number(request.after);
     const to = Math.min(keys, from + request.limit);
     const leases = Array.from({ length: to - from }, (_, at) => sampleLease(from + at));
@@ -196,8 +196,8 @@ export class FakeSource implements DashboardSource {
   }
 
   async follow(_: unknown, signal: AbortSignal): Promise<AsyncIterable<StoreEvent> | undefined> {
-    const { events = 0, tells = true } = this.#options;
-    return tells ? driver(events, signal) : undefined;
+    const { events = 0, hasEvents = true } = this.#options;
+    return hasEvents ? emit(events, signal) : undefined;
   }
 
   async detail(subject: Subject): Promise<Detail> {
@@ -210,7 +210,7 @@ export class FakeSource implements DashboardSource {
   }
 }
 
-async function* driver(count: number, signal: AbortSignal): AsyncIterable<StoreEvent> {
+async function* emit(count: number, signal: AbortSignal): AsyncIterable<StoreEvent> {
   yield* sampleEvents(count);
   await new Promise<void>((resolve) => {
     if (signal.aborted) resolve();
