@@ -25,12 +25,16 @@ import { activeTraceContext } from "./platform/trace-context.ts";
 import { namedBundle, namedBundleText, namedCredentials } from "./security/client-credentials.ts";
 import type { BlobSettings } from "./storage/blobs/blob-settings.ts";
 
+/** The protocol's types for cluster members and the election, as `TcApi` uses them. */
 export type * as clusterWire from "./api/cluster.ts";
 export { isValidCorrelationId } from "./api/correlation-id.ts";
 export type { BundleOptions, Credentials } from "./api/credentials.ts";
 export * from "./api/errors.ts";
+/** The protocol's types for islands and voters, as `TcApi` uses them. */
 export type * as islandsWire from "./api/islands.ts";
+/** The protocol's types for leases and states, for implementing a `Transport`. */
 export type * as wire from "./api/lockd.ts";
+/** The protocol's types for queues, for implementing a `Transport`. */
 export type * as queueWire from "./api/queues.ts";
 export { withCorrelation } from "./client/client.ts";
 export { Document, type DocumentInput } from "./client/document.ts";
@@ -68,7 +72,8 @@ export type { BlobSettings, Transport };
 export type Lockd = LockdClient;
 
 /**
- * A client over HTTP, or over the transport that is given. Makes no request.
+ * Creates a client for one or more servers, or for your own transport. It connects at its first
+ * call.
  *
  * @example const client = createClient({ endpoints: "a,b", bundlePath: "~/.lockd/client.pem" });
  * @throws LockdConfigError

@@ -9,10 +9,12 @@ export interface CallOptions {
   /** 1 to 128 printable ASCII characters; anything else is a LockdConfigError. */
   correlationId?: string | undefined;
 }
+/** The last argument of a call: its options, or only a signal. */
 export type Call<T = unknown> = (T & CallOptions) | AbortSignal;
 /** Options of a call that may name a namespace other than the client's. */
 export type InNamespace = Call<{ namespace?: string | undefined }>;
 
+/** The forms in which a program can pass a state, payload or attachment. */
 export type BodySource =
   | string
   | Uint8Array

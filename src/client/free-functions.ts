@@ -1,34 +1,40 @@
-/** Methods of clients and sessions as standalone functions. */
+/** Methods of clients and sessions as standalone functions, for programs that prefer that style. */
 import { v7 } from "uuid";
+import type { BodyInput, Call } from "./call-types.ts";
 import { insideOf } from "./client-base.ts";
 import { atCaller } from "./guard/guard.ts";
-import type { Transaction, TransactionOptions } from "./txn/txn-types.ts";
 import type {
   AcquireRequest,
-  BodyInput,
-  Call,
+  CasOptions,
   LeaseIds,
   LeaseSession,
   LeaseWork,
-  LockdClient,
+  MutateOptions,
   StateAccess,
+  StateSnapshot,
   UpdateContext,
   UpdateOptions,
   UpdateResult,
-} from "./types.ts";
+} from "./lease-types.ts";
+import type { Transaction, TransactionOptions } from "./txn/txn-types.ts";
+import type { LockdClient } from "./types.ts";
 import { leaseCall, withAcquired } from "./with-lease.ts";
 
-/** A fresh correlation id: a UUIDv7. */
+/** Generates a correlation id, which is a UUIDv7. */
 export function generateCorrelationId(): string {
   return v7();
 }
 
-/** As `client.acquire`. */
-export function acquire(client: LockdClient, ...call: Parameters<LockdClient["acquire"]>) {
-  return client.acquire(...call);
+/** Waits for a key and returns its lease, like `client.acquire`. */
+export function acquire(
+  client: LockdClient,
+  request: AcquireRequest,
+  o?: Call,
+): Promise<LeaseSession> {
+  return client.acquire(request, o);
 }
 
-/** As `client.acquireForUpdate` with a handler. */
+/** Runs `handler` under a lease and commits its changes, like `client.acquireForUpdate`. */
 export function acquireForUpdate<T>(
   client: LockdClient,
   request: AcquireRequest,
@@ -38,42 +44,62 @@ export function acquireForUpdate<T>(
   return client.acquireForUpdate(request, handler, o);
 }
 
-/** As `session.get`. */
-export function get(session: StateAccess, ...call: Parameters<StateAccess["get"]>) {
-  return session.get(...call);
+/** Reads the state under a lease, including staged changes, like `session.get`. */
+export function get(session: StateAccess, o?: Call): Promise<StateSnapshot> {
+  return session.get(o);
 }
 
-/** As `session.getBytes`. */
-export function getBytes(session: StateAccess, ...call: Parameters<StateAccess["getBytes"]>) {
-  return session.getBytes(...call);
+/** Reads the state's bytes, or null if there is no state, like `session.getBytes`. */
+export function getBytes(session: StateAccess, o?: Call): Promise<Uint8Array | null> {
+  return session.getBytes(o);
 }
 
-/** As `session.update`. */
-export function update(session: StateAccess, ...call: Parameters<StateAccess["update"]>) {
-  return session.update(...call);
+/** Stages a whole JSON document, like `session.update`. The release commits it. */
+export function update(
+  session: StateAccess,
+  body: BodyInput,
+  o?: Call<UpdateOptions>,
+): Promise<UpdateResult> {
+  return session.update(body, o);
 }
 
-/** As `session.updateBytes`. */
-export function updateBytes(session: StateAccess, ...call: Parameters<StateAccess["updateBytes"]>) {
-  return session.updateBytes(...call);
+/** Stages a JSON document from bytes, like `session.updateBytes`. */
+export function updateBytes(
+  session: StateAccess,
+  body: Uint8Array,
+  o?: Call<UpdateOptions>,
+): Promise<UpdateResult> {
+  return session.updateBytes(body, o);
 }
 
-/** As `session.mutate`. */
-export function mutate(session: StateAccess, ...call: Parameters<StateAccess["mutate"]>) {
-  return session.mutate(...call);
+/** Stages the result of LQL mutations, like `session.mutate`. */
+export function mutate(
+  session: StateAccess,
+  lql: string | readonly string[],
+  o?: Call<MutateOptions>,
+): Promise<UpdateResult> {
+  return session.mutate(lql, o);
 }
 
-/** As `session.remove`. */
-export function remove(session: StateAccess, ...call: Parameters<StateAccess["remove"]>) {
-  return session.remove(...call);
+/** Stages the removal of the state, like `session.remove`. */
+export function remove(
+  session: StateAccess,
+  o?: Call<CasOptions>,
+): Promise<{ removed: boolean; newVersion?: number }> {
+  return session.remove(o);
 }
 
-/** As `session.release`. */
-export function release(session: LeaseSession, ...call: Parameters<LeaseSession["release"]>) {
-  return session.release(...call);
+/** Ends a lease and commits what it staged, or rolls that back, like `session.release`. */
+export function release(
+  session: LeaseSession,
+  o?: Call<{ rollback?: boolean | undefined }>,
+): Promise<void> {
+  return session.release(o);
 }
 
-/** Stages a state under a lease obtained elsewhere, without CAS conditions unless given. */
+/**
+ * Stages a state under a lease that was acquired elsewhere, without CAS conditions unless given.
+ */
 export async function updateState(
   client: LockdClient,
   ids: LeaseIds,
@@ -84,7 +110,7 @@ export async function updateState(
   return await session.update(body, o);
 }
 
-/** Releases a lease obtained elsewhere. */
+/** Releases a lease that was acquired elsewhere. */
 export async function releaseLease(
   client: LockdClient,
   ids: LeaseIds,
@@ -94,7 +120,7 @@ export async function releaseLease(
   await session.release(o);
 }
 
-/** Renews a lease obtained elsewhere and returns its new expiry. */
+/** Renews a lease that was acquired elsewhere and returns its new expiry. */
 export async function keepAliveLease(
   client: LockdClient,
   ids: LeaseIds,
@@ -104,7 +130,7 @@ export async function keepAliveLease(
   return await session.keepAlive(o);
 }
 
-/** As `client.withLease`. */
+/** Runs a function once under a lease, like `client.withLease`. */
 export function withLease<T>(client: LockdClient, ...call: LeaseWork<T>): Promise<T> {
   try {
     if (typeof client?.acquire !== "function") insideOf(client, "withLease");
@@ -115,7 +141,7 @@ export function withLease<T>(client: LockdClient, ...call: LeaseWork<T>): Promis
   }
 }
 
-/** As `client.transaction`. */
+/** Runs a function in a transaction, like `client.transaction`. */
 export function withTransaction<T>(
   client: LockdClient,
   work: (tx: Transaction) => Promise<T>,

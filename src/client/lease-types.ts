@@ -4,6 +4,7 @@ import type { BodyInput, Call, CallOptions, OnceBody } from "./call-types.ts";
 
 export type { AcquireBackoff };
 
+/** What to acquire, for whom, and how long to wait. */
 export interface AcquireRequest {
   /** If absent or empty, the server generates a key. */
   key?: string | undefined;
@@ -64,6 +65,7 @@ export interface Busy {
   readonly holder: Holder;
 }
 
+/** The conditions of a compare-and-swap. */
 export interface CasOptions {
   /**
    * The expected etag; `ifVersion` is the expected version. Both default to what the session saw
@@ -73,16 +75,19 @@ export interface CasOptions {
   ifVersion?: number | null | undefined;
 }
 
+/** Conditions of an update. It fails unless the body has the expected size and hash, if given. */
 export interface UpdateOptions extends CasOptions {
   expectedSha256?: string | undefined;
   expectedBytes?: number | undefined;
   queryHidden?: boolean | undefined;
 }
 
+/** Conditions of a mutation. `queryHidden` hides the key from queries. */
 export interface MutateOptions extends CasOptions {
   queryHidden?: boolean | undefined;
 }
 
+/** Options of a mutation that is applied in this process. */
 export interface MutateLocalOptions extends MutateOptions {
   /** Base directory for relative paths in file values; without it they are an error. */
   baseDir?: string | undefined;
@@ -92,6 +97,7 @@ export interface MutateLocalOptions extends MutateOptions {
   useFetchedCas?: boolean | undefined;
 }
 
+/** The version, etag and size of the state that was staged. */
 export interface UpdateResult {
   newVersion: number;
   newStateEtag: string;
@@ -99,12 +105,14 @@ export interface UpdateResult {
   queryHidden?: boolean;
 }
 
+/** A state as it was read. Its body can be consumed once. */
 export interface StateSnapshot extends OnceBody {
   readonly exists: boolean;
   readonly etag: string;
   readonly version: number;
 }
 
+/** An attachment's name, size and hash. */
 export interface AttachmentInfo {
   /** A UUIDv7. Replacing the attachment under the same name keeps the id. */
   id: string;
@@ -123,6 +131,7 @@ export type AttachmentSelector =
   | { id: string; name?: string | undefined }
   | { id?: string | undefined; name: string };
 
+/** An attachment to stage. */
 export interface AttachOptions {
   /** Unique within the key; any text of at most 1024 bytes of UTF-8. */
   name: string;
@@ -136,6 +145,7 @@ export interface AttachOptions {
   preventOverwrite?: boolean | undefined;
 }
 
+/** The attachment that is now staged, and the key's version. */
 export interface AttachResult {
   attachment: AttachmentInfo;
   /** True when `preventOverwrite` kept what was there. */
@@ -201,6 +211,9 @@ export interface StateAccess {
   saveAndRelease(value: unknown, o?: Call<UpdateOptions>): Promise<UpdateResult>;
 }
 
+/**
+ * A held lease. Disposing of it releases the lease, and commits unless `rollbackOnDispose` is set.
+ */
 export interface LeaseSession extends StateAccess, AsyncDisposable {
   readonly namespace: string;
   readonly key: string;
@@ -243,6 +256,7 @@ export interface UpdateContext extends StateAccess {
   keepAlive(o?: Call<{ ttlMs?: number | undefined }>): Promise<Date>;
 }
 
+/** A session together with the state at the time of the acquire. */
 export interface UpdateSession extends LeaseSession {
   readonly state: StateSnapshot;
 }
@@ -261,6 +275,7 @@ export interface KeyDescription {
   readonly raw: { readonly expiresAtUnix?: number; readonly updatedAtUnix?: number };
 }
 
+/** A read sees the committed state. With `leaseId` it sees what that lease has staged. */
 export interface ReadOptions {
   namespace?: string | undefined;
   leaseId?: string | undefined;

@@ -27,6 +27,7 @@ import type { TransactionMethods } from "./txn/txn-types.ts";
 export type * from "./call-types.ts";
 export type * from "./lease-types.ts";
 
+/** A client of a store or of servers. Disposing of it closes it. */
 export interface LockdClient
   extends QueueClient,
     QueryMethods,
@@ -104,6 +105,7 @@ export interface SessionOptions extends CommonOptions {
   logger?: ClientLogger | undefined;
 }
 
+/** The options of `createClient`. */
 export interface ClientOptions extends SessionOptions, ServerOptions, BundleOptions {
   /**
    * Replaces HTTP as the transport, for example by an engine in this process. The client closes it.

@@ -17,11 +17,13 @@ export type {
   OverviewRequest,
 } from "../../api/observation.ts";
 
+/** Options of an event stream. */
 export interface EventOptions {
   /** Called before each reconnect, with the error, or `undefined` if the stream just ended. */
   onInterruption?: ((error: unknown) => void) | undefined;
 }
 
+/** What `client.observation` offers: a snapshot of the store, and a stream of its changes. */
 export interface ObservationApi {
   /** A snapshot of bounded size; covers all namespaces unless some are named. */
   overview(r?: OverviewRequest, o?: Call): Promise<Overview>;
@@ -40,6 +42,7 @@ export interface ObservationApi {
   ): AsyncIterable<ChangeEvent>;
 }
 
+/** The client's read-only views of a store. */
 export interface ObservationMethods {
   /** An overview of the store, and its events. */
   readonly observation: ObservationApi;

@@ -3,6 +3,7 @@ import type { FallbackEngine, QueryEngine } from "../../api/queries.ts";
 import type { Selector } from "../../lql/selector/selector.ts";
 import type { Call, OnceBody } from "../types.ts";
 
+/** Which states to find, and how many. */
 export interface QueryRequest {
   /** A selector as text: `/status=open,/n>=10`; not together with `selector`. */
   lql?: string | undefined;
@@ -20,6 +21,7 @@ export interface QueryRequest {
   fields?: Record<string, unknown> | undefined;
 }
 
+/** What every page of a query reports. */
 export interface QueryInfo {
   readonly namespace: string;
   /** Present when more may follow. */
@@ -28,12 +30,14 @@ export interface QueryInfo {
   readonly metadata: Readonly<Record<string, string>>;
 }
 
+/** One page of matching keys. */
 export interface KeysResult extends QueryInfo, Iterable<string> {
   readonly keys: readonly string[];
   /** Calls `visit` for one key after the other. */
   forEach(visit: (key: string) => void | Promise<void>): Promise<void>;
 }
 
+/** A matching key with its state. */
 export interface QueryRow {
   readonly namespace: string;
   readonly key: string;
@@ -54,6 +58,7 @@ export interface DocumentRows extends QueryInfo, AsyncIterable<QueryRow>, AsyncD
   close(): Promise<void>;
 }
 
+/** Whether the index has caught up with all commits. */
 export interface IndexFlushResult {
   readonly namespace: string;
   readonly mode: "wait" | "async";
@@ -64,6 +69,7 @@ export interface IndexFlushResult {
   readonly flushId?: string;
 }
 
+/** Whether a namespace is queried by index or by scan, and what to use if that fails. */
 export interface NamespaceConfig {
   preferredEngine: QueryEngine;
   fallbackEngine: FallbackEngine;

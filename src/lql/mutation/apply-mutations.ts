@@ -1,10 +1,10 @@
 /** Applies mutations to a document in memory or to a stream. */
 import { failure, LockdConfigError } from "../../api/errors.ts";
 import { compactJson, JsonCompactor, JsonSyntaxError } from "../json/compact.ts";
+import { CompiledMutations } from "./compile-mutations.ts";
 import { fileString, type OpenFile } from "./file-value.ts";
 import type { Mutation } from "./mutation.ts";
 import { type ArrayLengths, MutationPass } from "./mutation-pass.ts";
-import { CompiledMutations } from "./compile-mutations.ts";
 import type { OutputPart } from "./pass-output.ts";
 
 /** Largest document that is mutated synchronously, without yielding. */
@@ -23,6 +23,7 @@ export type DocumentSource =
   | AsyncIterable<Uint8Array>
   | (() => AsyncIterable<Uint8Array> | Promise<AsyncIterable<Uint8Array>>);
 
+/** Options of `applyMutations`. */
 export interface ApplyOptions {
   /** Reads the files of `file:` values; without it such mutations are refused. */
   readonly openFile?: OpenFile | undefined;

@@ -35,6 +35,7 @@ export const blockDepthMax = 100;
 /** The limit on rescanned characters: those of all nested blocks, once for each level. */
 const nestedBlockLengthMax = 16 * 1024 * 1024;
 
+/** Options of `parseMutations`. */
 export interface ParseMutationsOptions {
   /** The time that `time:...=NOW` stands for, the same in all expressions. */
   readonly now: Date;
