@@ -13,38 +13,30 @@ import type * as api from "../api/lockd.ts";
 import { EngineBackups } from "./backup/engine-backups.ts";
 import { TokenFloor } from "./backup/restore-mark.ts";
 import { noCluster } from "./consensus/no-island.ts";
-import type { EngineParts } from "./engine-parts.ts";
+import type { Discard } from "./garbage.ts";
 import { GarbageCollector } from "./garbage.ts";
 import { EngineAttachments } from "./keys/attachments/engine-attachments.ts";
-import {
-  checkCas,
-  checkKeepAlive,
-  checkRelease,
-  checkUpdateMetadata,
-  checkWriteClaim,
-} from "./keys/checked-requests.ts";
-import { describeKey, keyStatus, metadataOf } from "./keys/describe-key.ts";
+import { describeKey, keyStatus } from "./keys/describe-key.ts";
 import {
   type KeyRecord,
   namespaceOfRecord,
   publishesAnew,
-  recordName,
   referencedObjects,
 } from "./keys/key-record.ts";
 import { KeyRepository } from "./keys/key-repository.ts";
-import { acquireLease, ttlSecondsOf } from "./keys/leases/acquire.ts";
-import { heldUntilUnix, leaseEnd } from "./keys/leases/lease-rules.ts";
-import { keepLeaseAlive, releaseLease } from "./keys/leases/release.ts";
+import { acquireLease } from "./keys/leases/acquire.ts";
+import { keepAlive, release } from "./keys/leases/holder-calls.ts";
 import { WaitingRoom } from "./keys/leases/waiting-room.ts";
 import { readState } from "./keys/state/read-state.ts";
-import { stageMetadata, stageRemoval } from "./keys/state/stage.ts";
 import { StateWriter } from "./keys/state/write-state.ts";
 import { EngineObservation } from "./observe/engine-observation.ts";
 import { KnownLeases } from "./observe/known-leases.ts";
 import { storedNamespaces } from "./observe/stored-names.ts";
 import type { EngineOptions } from "./options.ts";
 import type { Monotonic } from "./ports/clock.ts";
+import type { Publish } from "./ports/engine-ports.ts";
 import type { Meter } from "./ports/metrics.ts";
+import type { NamespaceIndex } from "./query/candidates.ts";
 import { EngineQueries } from "./query/engine-queries.ts";
 import { EngineQueues } from "./queues/engine-queues.ts";
 import { keyPhases } from "./sweep/sweep-keys.ts";
@@ -52,7 +44,7 @@ import { Orphans, type SweepBudget, Sweeper, type SweepSummary } from "./sweep/s
 import { EngineTransactions } from "./transactions/engine-transactions.ts";
 import type { IslandCode } from "./transactions/island-code.ts";
 import { LeasedTxns } from "./transactions/joining.ts";
-import { requireWriter } from "./transactions/txn-rights.ts";
+import { mintTxnId } from "./transactions/minted-ids.ts";
 
 const noCall: api.LockdCall = {};
 
@@ -73,78 +65,53 @@ class Lazy<Part> {
 
 export class Engine implements api.ServedLockd {
   readonly #options: EngineOptions;
-  readonly #shell: KeyRepository;
-  readonly #parts: EngineParts;
+  readonly #deps;
   readonly #startedAt: Monotonic;
   readonly #watch: { close(): void } | undefined;
   #drainUntil: Monotonic | undefined;
   #drainReason: (() => LockdError) | undefined;
   #closed: Promise<void> | undefined;
 
-  readonly #attachments = new Lazy(() => new EngineAttachments(this.#parts));
-  readonly #backups = new Lazy(() => new EngineBackups(this.#options));
+  readonly #attachments = new Lazy(() => new EngineAttachments(this.#deps));
+  readonly #backups = new Lazy(() => new EngineBackups(this.#deps));
   readonly #garbage = new Lazy(() => new GarbageCollector(this.#options));
   readonly #index = new Lazy(() => this.#options.index?.());
   readonly #leased = new Lazy(() => new LeasedTxns());
-  readonly #leases = new Lazy(() => {
+  readonly #leases = new Lazy((): KnownLeases => {
     return new KnownLeases(this.#options, (name, record) => {
-      const isRunning = (record.lease?.expiresAtUnix ?? 0) > this.#shell.nowUnix();
+      const isRunning = (record.lease?.expiresAtUnix ?? 0) > this.#deps.keys.nowUnix();
       if (isRunning) this.#leased.get().note(name, undefined, record);
     });
   });
   readonly #lql = new Lazy(() => import("./lql-code.ts"));
   readonly #observation = new Lazy(() => {
-    return new EngineObservation(this.#parts, {
+    return new EngineObservation(this.#deps, {
       known: this.#leases.get(),
       startedAt: this.#startedAt,
       liveLeases: () => this.liveLeases(),
       draining: () => this.#drainUntil !== undefined,
+      islands: () => this.transactions.across.island?.status(),
     });
   });
-  readonly #queries = new Lazy(() => new EngineQueries(this.#parts));
+  readonly #queries = new Lazy(() => new EngineQueries(this.#deps));
   readonly #queues = new Lazy(() => {
-    const queues = new EngineQueues(this.#parts);
+    const queues = new EngineQueues(this.#deps);
     if (this.#drainUntil !== undefined) queues.drain(() => this.#drainingError());
     return queues;
   });
   readonly #room = new Lazy(() => new WaitingRoom(this.#options));
   readonly #sweeper = new Lazy(() => this.#newSweeper());
   readonly #transactions = new Lazy(() => {
-    return new EngineTransactions(this.#parts, this.meter, this.#leased.get());
+    const parts = { ...this.#deps, options: this.#options, shell: this.#deps.keys };
+    return new EngineTransactions(parts, this.meter, this.#leased.get());
   });
-  readonly #writer = new Lazy(() => new StateWriter(this.#parts));
+  readonly #writer = new Lazy(() => new StateWriter(this.#deps));
 
   constructor(options: EngineOptions) {
     const { store, clock } = options;
     this.#options = options;
     this.#startedAt = clock.monotonicMs();
-    const discard = (objects: readonly string[]): void => {
-      if (objects.length > 0) this.#garbage.get().discard(objects);
-    };
-    this.#shell = new KeyRepository(options, {
-      changed: (name, before, after) => this.#changed(name, before, after),
-      garbage: discard,
-      resolve: (name, undecided) => this.transactions.resolveLease(name, undecided),
-      erased: (name, last) => {
-        this.#leases.made?.erased(name);
-        this.#leased.made?.note(name, last, {});
-        if (last !== undefined) discard(referencedObjects(last));
-      },
-    });
-    this.#parts = {
-      options,
-      shell: this.#shell,
-      tokenFloor: new TokenFloor(store),
-      index: () => this.#index.get(),
-      transactions: () => this.transactions,
-      queues: () => this.queues,
-      room: () => this.#room.get(),
-      lql: () => this.#lql.get(),
-      discard,
-      loadLeases: () => this.#leases.get().firstLoad(),
-      refuseWhenDraining: () => this.#refuseWhenDraining(),
-      publish: (make) => this.#observation.made?.publish(make),
-    };
+    this.#deps = this.#dependencies();
     this.#watch = store.watch?.(() => {
       this.#room.made?.wakeAll();
       this.#queues.made?.storeChanged();
@@ -156,6 +123,46 @@ export class Engine implements api.ServedLockd {
     for (const part of [...faces, ...helpers]) part.get();
     // Ends the transactions that the last owner left undecided.
     this.transactions.recovery.start();
+  }
+
+  /** Everything that the parts depend on. Each part declares the few members that it uses. */
+  #dependencies() {
+    const options = this.#options;
+    const discard: Discard = (objects) => {
+      if (objects.length > 0) this.#garbage.get().discard(objects);
+    };
+    const publish: Publish = (make) => this.#observation.made?.publish(make);
+    const keys: KeyRepository = new KeyRepository(options, {
+      changed: (name, before, after) => this.#changed(name, before, after),
+      garbage: discard,
+      resolve: (name, undecided) => this.transactions.resolveLease(name, undecided),
+      erased: (name, last) => {
+        this.#leases.made?.erased(name);
+        this.#leased.made?.note(name, last, {});
+        if (last !== undefined) discard(referencedObjects(last));
+      },
+    });
+    return {
+      ...options,
+      keys,
+      tokenFloor: new TokenFloor(options.store),
+      backendHash: options.transactions?.backendHash ?? "",
+      queueSettings: options.queues,
+      hasIndex: options.index !== undefined,
+      index: (): NamespaceIndex | undefined => this.#index.get(),
+      transactions: (): EngineTransactions => this.transactions,
+      queues: (): EngineQueues => this.queues,
+      room: (): WaitingRoom => this.#room.get(),
+      lql: () => this.#lql.get(),
+      discard,
+      publish,
+      mintTxnId: (): string => mintTxnId(options),
+      isJoined: (txnId: string): boolean => this.#transactions.made?.isJoined(txnId) ?? false,
+      loadLeases: (): Promise<void> | undefined => this.#leases.get().firstLoad(),
+      refuseWhenDraining: (): void => {
+        if (this.#drainUntil !== undefined) throw this.#drainingError();
+      },
+    };
   }
 
   get attachments(): EngineAttachments {
@@ -206,59 +213,27 @@ export class Engine implements api.ServedLockd {
     return new Sweeper(this.#options, meter, [
       // Transactions first, so that the key phase sweeps what they leave on keys.
       ...transactions.recovery.phases,
-      ...keyPhases(this.#parts, meter, orphans, (name) => ofQueues.sweepState(name)),
+      ...keyPhases(this.#deps, meter, orphans, (name) => ofQueues.sweepState(name)),
       ...ofQueues.phases,
     ]);
   }
 
   // Methods that only delegate are not async: each layer would cost the hot path microtasks.
   acquire(request: api.AcquireRequest, call: api.LockdCall = noCall): Promise<api.AcquireResult> {
-    return acquireLease(this.#parts, request, call);
+    return acquireLease(this.#deps, request, call);
   }
 
-  async keepAlive(
-    request: api.KeepAliveRequest,
-    { caller } = noCall,
-  ): Promise<api.KeepAliveResult> {
-    const claim = checkKeepAlive(request, this.#options.defaultNamespace);
-    const ttlSeconds = ttlSecondsOf(request.ttlSeconds, this.#options);
-    const kept = await this.transactions.joining.transact(
-      claim,
-      (record, nowUnix, view) => {
-        requireWriter(caller, record, claim);
-        const end = leaseEnd(view.nowMs, ttlSeconds, request.exact);
-        return keepLeaseAlive(record, claim, end, nowUnix);
-      },
-      { renewal: true },
-    );
-    return {
-      expiresAtUnix: heldUntilUnix(kept.lease),
-      ...(request.exact === true ? { expiresAtMs: kept.lease.expiresAtMs } : {}),
-      fencingToken: kept.lease.fencingToken,
-      version: kept.view.version,
-      stateEtag: kept.view.removed || kept.view.etag === "" ? undefined : kept.view.etag,
-    };
+  keepAlive(request: api.KeepAliveRequest, call = noCall): Promise<api.KeepAliveResult> {
+    return keepAlive(this.#deps, request, call);
   }
 
-  async release(request: api.ReleaseRequest, { caller } = noCall): Promise<api.ReleaseResult> {
-    const claim = checkRelease(request, this.#options.defaultNamespace);
-    const { rollback = false, decide } = request;
-    const isJoined = this.#transactions.made?.isJoined(claim.txnId ?? "") ?? false;
-    const name = recordName(claim.namespace, claim.key);
-    const ended = await this.#shell.transact(name, (record, nowUnix) => {
-      requireWriter(caller, record, claim);
-      return releaseLease(record, { claim, rollback, decide, isJoined }, nowUnix);
-    });
-    if (ended.released) return ended;
-    const outcome = rollback ? "rollback" : "commit";
-    const state = await this.transactions.release(claim, outcome, ended.lease, caller);
-    // Somebody else had rolled it back.
-    return state === "rollback" && !rollback ? { released: true, lost: true } : { released: true };
+  release(request: api.ReleaseRequest, call = noCall): Promise<api.ReleaseResult> {
+    return release(this.#deps, request, call);
   }
 
   get(request: api.GetRequest): Promise<api.StateResult> {
     this.#transactions.made?.recovery.traffic();
-    return readState(this.#parts, request);
+    return readState(this.#deps, request);
   }
 
   update(
@@ -273,47 +248,23 @@ export class Engine implements api.ServedLockd {
     return this.#writer.get().mutate(request, call);
   }
 
-  async remove(request: api.RemoveRequest, { caller } = noCall): Promise<api.RemoveResult> {
-    const claim = checkWriteClaim(request, this.#options.defaultNamespace);
-    const cas = checkCas(request);
-    const staged = await this.transactions.joining.transact(
-      claim,
-      (record, nowUnix) => stageRemoval(record, claim, cas, nowUnix),
-      { caller },
-    );
-    return {
-      removed: staged.removed,
-      newVersion: staged.version,
-      fencingToken: claim.fencingToken,
-    };
+  remove(request: api.RemoveRequest, call = noCall): Promise<api.RemoveResult> {
+    return this.#writer.get().remove(request, call);
   }
 
-  async updateMetadata(
+  updateMetadata(
     request: api.UpdateMetadataRequest,
-    { caller } = noCall,
+    call = noCall,
   ): Promise<api.UpdateMetadataResult> {
-    const checked = checkUpdateMetadata(request, this.#options.defaultNamespace);
-    const { claim } = checked;
-    const staged = await this.transactions.joining.transact(
-      claim,
-      (record, nowUnix) => stageMetadata(record, checked, nowUnix),
-      { caller },
-    );
-    return {
-      namespace: claim.namespace,
-      key: request.key ?? claim.key,
-      version: staged.version,
-      metadata: metadataOf(staged.queryHidden),
-      fencingToken: claim.fencingToken,
-    };
+    return this.#writer.get().updateMetadata(request, call);
   }
 
   describe(request: api.KeyAddress): Promise<api.DescribeResult> {
-    return describeKey(this.#parts, request);
+    return describeKey(this.#deps, request);
   }
 
   status(request: api.KeyAddress): Promise<api.StatusResult> {
-    return keyStatus(this.#parts, request);
+    return keyStatus(this.#deps, request);
   }
 
   /** With `reason`, calls fail with that in place of `shutdown_draining`. */
@@ -331,7 +282,7 @@ export class Engine implements api.ServedLockd {
   }
 
   liveLeases(): number {
-    const nowUnix = this.#shell.nowUnix();
+    const nowUnix = this.#deps.keys.nowUnix();
     const ofQueues = this.#queues.made?.liveLeases(nowUnix) ?? 0;
     return (this.#leases.made?.countOwn(nowUnix) ?? 0) + ofQueues;
   }
@@ -379,10 +330,6 @@ export class Engine implements api.ServedLockd {
       after.lease !== undefined &&
       after.lease.expiresAtUnix < wasHeld.expiresAtUnix;
     if (freed || shortened) this.#room.made?.wake(name);
-  }
-
-  #refuseWhenDraining(): void {
-    if (this.#drainUntil !== undefined) throw this.#drainingError();
   }
 
   #drainingError(): LockdError {

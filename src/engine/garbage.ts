@@ -3,8 +3,8 @@
  * that just read the old record still open them. Losing the queue in a crash is harmless: the
  * sweeper finds the leftovers.
  */
-import type { EngineOptions } from "./options.ts";
 import { pause } from "./ports/clock.ts";
+import type { EnginePorts } from "./ports/engine-ports.ts";
 
 /** Milliseconds a superseded content object stays readable before it is deleted. */
 export const garbageDelayMs = 1_000;
@@ -15,14 +15,17 @@ const garbagePauseMsMin = 1;
 /** Superseded objects waiting for deletion; beyond it they are left to the sweeper. */
 const garbageQueueMax = 10_000;
 
+/** Deletes objects that no record references any more, after a short delay. */
+export type Discard = (objects: readonly string[]) => void;
+
 export class GarbageCollector {
-  readonly #ports: Pick<EngineOptions, "store" | "clock" | "telemetry">;
+  readonly #ports: Pick<EnginePorts, "store" | "clock" | "telemetry">;
   readonly #queue: { readonly name: string; readonly dueMs: number }[] = [];
   /** Aborted on close, to delete the rest without delay. */
   readonly #closing = new AbortController();
   #running: Promise<void> | undefined;
 
-  constructor(ports: Pick<EngineOptions, "store" | "clock" | "telemetry">) {
+  constructor(ports: Pick<EnginePorts, "store" | "clock" | "telemetry">) {
     this.#ports = ports;
   }
 
@@ -73,7 +76,7 @@ export class GarbageCollector {
  * After an unknown outcome the reference may exist, so the object is left to the sweeper.
  */
 export function recording<Answer>(
-  { discard }: { readonly discard: (objects: readonly string[]) => void },
+  { discard }: { readonly discard: Discard },
   object: string | undefined,
   record: () => Promise<Answer>,
   isUsed: (answer: Answer) => boolean,

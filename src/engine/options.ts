@@ -1,22 +1,15 @@
 import type { QrfState } from "../api/observation.ts";
 import type { RestoreStore } from "./backup/engine-backups.ts";
-import type { Clock } from "./ports/clock.ts";
+import type { EnginePorts } from "./ports/engine-ports.ts";
 import type { Meter } from "./ports/metrics.ts";
 import type { IslandOptions } from "./ports/peers.ts";
-import type { Random } from "./ports/random.ts";
-import type { Store } from "./ports/store.ts";
-import type { Telemetry } from "./ports/telemetry.ts";
 import type { WaitBoard } from "./ports/wait-board.ts";
 import type { NamespaceIndex } from "./query/candidates.ts";
 import type { QueueSettings } from "./queues/live-queue.ts";
 import type { TxnSettings } from "./transactions/txn-parts.ts";
 
 /** The engine's configuration and ports; defaults are resolved by the caller. */
-export interface EngineOptions {
-  readonly store: Store;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly telemetry: Telemetry;
+export interface EngineOptions extends EnginePorts {
   readonly meter?: Meter | undefined;
   /** Namespace of requests that name none; already normalised. */
   readonly defaultNamespace: string;

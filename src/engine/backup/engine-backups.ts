@@ -8,7 +8,7 @@ import { acceptorStateCodec, acceptorStateName } from "../consensus/vote-records
 import { isAlone } from "../consensus/voters.ts";
 import { recordPrefix } from "../keys/key-record.ts";
 import { oneChunk } from "../keys/state/body-intake.ts";
-import type { EngineOptions } from "../options.ts";
+import type { EnginePorts } from "../ports/engine-ports.ts";
 import type { NamedObject, Snapshot, Store } from "../ports/store.ts";
 import { configName } from "../query/namespace-configs.ts";
 import { deadLetterPrefix, messagePrefix, stateOwnerOf } from "../queues/message.ts";
@@ -29,15 +29,22 @@ export type RestoreStore = (
   call: LockdCall,
 ) => Promise<RestoreResult>;
 
-export class EngineBackups implements Backups {
-  readonly #options: EngineOptions;
+interface BackupDependencies extends Pick<EnginePorts, "store" | "clock"> {
+  readonly defaultNamespace: string;
+  readonly backendHash: string;
+  readonly version?: string | undefined;
+  readonly restore?: RestoreStore | undefined;
+}
 
-  constructor(options: EngineOptions) {
-    this.#options = options;
+export class EngineBackups implements Backups {
+  readonly #deps: BackupDependencies;
+
+  constructor(deps: BackupDependencies) {
+    this.#deps = deps;
   }
 
   async save({ namespaces = [] }: BackupRequest): Promise<BodyOutStream> {
-    const { store, clock, defaultNamespace, version, transactions } = this.#options;
+    const { store, clock, defaultNamespace, version, backendHash } = this.#deps;
     const chosen = [...new Set(namespaces.map((one) => normalizeNamespace(one, defaultNamespace)))];
     const mark = await readRestoreMark(store);
     if (mark?.isWhole === false) throw unfinished(store.label, mark);
@@ -52,7 +59,7 @@ export class EngineBackups implements Backups {
         ...(version === undefined ? {} : { lockd: version }),
         ...(keyId === undefined ? { encoding: "plain" } : { encoding: "encrypted", keyId }),
         ...(chosen.length === 0 ? {} : { namespaces: chosen }),
-        island: transactions?.backendHash ?? "",
+        island: backendHash,
         otherIslands: await hasOtherIslands(store),
         tokenFloor: mark?.tokenFloor ?? 0,
       });
@@ -77,7 +84,7 @@ export class EngineBackups implements Backups {
     body: BodyIn,
     call: LockdCall = {},
   ): Promise<RestoreResult> {
-    const { restore } = this.#options;
+    const { restore } = this.#deps;
     if (restore === undefined) {
       return Promise.reject(failure("not_found", "this store cannot be restored into from here"));
     }

@@ -17,7 +17,7 @@ import {
 import type { Caller } from "../../api/operations/operation.ts";
 import type { Mutation } from "../../lql/mutation/mutation.ts";
 import { ownerLengthMax } from "../limits.ts";
-import type { CasClaim, LeaseClaim } from "./leases/lease-rules.ts";
+import type { CasClaim, LeaseClaim, TtlLimits } from "./leases/lease-rules.ts";
 
 export interface CheckedKey {
   readonly namespace: Namespace;
@@ -223,4 +223,10 @@ export function checkOwner(owner: string, caller: Caller | undefined): string {
 /** Whether a call says that its transaction may span islands; undefined if it says nothing. */
 export function saysShared({ txnLocal }: { readonly txnLocal?: boolean | undefined }) {
   return txnLocal === undefined ? undefined : !txnLocal;
+}
+
+/** Absent or not positive: the default; above the maximum: clamped. */
+export function ttlSecondsOf(raw: number | undefined, limits: TtlLimits): number {
+  const asked = raw === undefined || raw <= 0 ? limits.defaultTtlSeconds : raw;
+  return Math.min(asked, limits.maxTtlSeconds);
 }

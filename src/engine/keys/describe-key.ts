@@ -1,9 +1,16 @@
 import type { DescribeResult, KeyAddress, KeyMetadata, StatusResult } from "../../api/lockd.ts";
-import type { EngineParts } from "../engine-parts.ts";
+import type { EnginePorts } from "../ports/engine-ports.ts";
 import { requireKey } from "./checked-requests.ts";
 import { absentRecord, recordName } from "./key-record.ts";
+import type { KeyRepository } from "./key-repository.ts";
 import { heldUntilUnix, isUndecided, leaseEndMs, runningLease } from "./leases/lease-rules.ts";
-import type { WaitingLines } from "./leases/waiting-room.ts";
+import type { WaitingLines, WaitingRoom } from "./leases/waiting-room.ts";
+
+export interface DescribeDependencies extends Pick<EnginePorts, "clock"> {
+  readonly defaultNamespace: string;
+  readonly keys: KeyRepository;
+  readonly room: () => WaitingRoom;
+}
 
 /** Waiters that a status names; all are counted. */
 const namedWaitersMax = 20;
@@ -15,21 +22,21 @@ export function metadataOf(queryHidden: boolean | undefined): KeyMetadata {
 
 /** The public description of a key; needs no lease. */
 export async function describeKey(
-  parts: EngineParts,
+  deps: DescribeDependencies,
   request: KeyAddress,
 ): Promise<DescribeResult> {
-  return (await look(parts, request)).description;
+  return (await look(deps, request)).description;
 }
 
 /** The description of a key plus the status of its lease. Pass `known` if it was just read. */
 export async function keyStatus(
-  parts: EngineParts,
+  deps: DescribeDependencies,
   request: KeyAddress,
   known?: WaitingLines,
 ): Promise<StatusResult> {
-  const { clock } = parts.options;
-  const { name, record, running, description, isInDoubt } = await look(parts, request);
-  const lines = known ?? (await parts.room().everybody(name));
+  const { clock } = deps;
+  const { name, record, running, description, isInDoubt } = await look(deps, request);
+  const lines = known ?? (await deps.room().everybody(name));
   const line = lines?.get(name) ?? [];
   const waiting = line
     .slice(0, namedWaitersMax)
@@ -48,11 +55,11 @@ export async function keyStatus(
   };
 }
 
-async function look({ options, shell }: EngineParts, request: KeyAddress) {
-  const { namespace, key } = requireKey(request, options.defaultNamespace);
+async function look({ defaultNamespace, keys }: DescribeDependencies, request: KeyAddress) {
+  const { namespace, key } = requireKey(request, defaultNamespace);
   const name = recordName(namespace, key);
-  const record = (await shell.read(name)) ?? absentRecord;
-  const nowUnix = shell.nowUnix();
+  const record = (await keys.read(name)) ?? absentRecord;
+  const nowUnix = keys.nowUnix();
   // A lease keeps its key for as long as other islands may have committed what it has staged.
   const isInDoubt = record.lease?.shared === true && isUndecided(name, record, nowUnix);
   const running = isInDoubt ? record.lease : runningLease(record, nowUnix);

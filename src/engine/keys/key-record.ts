@@ -215,3 +215,13 @@ export function droppedObjects(
   const kept = new Set(after.map(({ object }) => object));
   return before.map(({ object }) => object).filter((object) => !kept.has(object));
 }
+
+/** The event fields that identify a lease. */
+export function heldBy(lease: Pick<Lease, "owner" | "id" | "txnId" | "fencingToken"> | undefined) {
+  return {
+    owner: lease?.owner,
+    leaseId: lease?.id,
+    txnId: lease?.txnId,
+    fencingToken: lease?.fencingToken,
+  };
+}

@@ -1,6 +1,5 @@
 /** Records of keys: pure transitions (`../transition.ts`), carried out by the record machine. */
 import { failure, LeaseLostError } from "../../api/errors.ts";
-import type { EngineOptions } from "../options.ts";
 import {
   BatchBuilder,
   BatchTooLarge,
@@ -21,8 +20,10 @@ import type {
   ViewTransition,
 } from "../transition.ts";
 import { absentRecord, type KeyRecord, referencedObjects } from "./key-record.ts";
+import type { TtlLimits } from "./leases/lease-rules.ts";
 import { committedOf, datedByUs, endedExactly, isUndecided } from "./leases/lease-rules.ts";
 import { keyCodec } from "./record-codec.ts";
+import type { RecordPorts } from "../records/change.ts";
 
 /**
  * Thrown for an expired lease of a joint transaction, whose outcome must be known before its staged
@@ -49,17 +50,15 @@ const cachedBytesMax = 32 * 1024 * 1024;
 /** Attempts to resolve an {@link InDoubt} lease before its key acts as held. */
 const resolveAttemptsMax = 4;
 
-export type { Transition };
-
-type ShellPorts = Pick<EngineOptions, "store" | "clock" | "random" | "maxTtlSeconds">;
+type RepositoryDependencies = RecordPorts & Pick<TtlLimits, "maxTtlSeconds">;
 
 export class KeyRepository {
   readonly records: Records;
-  readonly #ports: ShellPorts;
+  readonly #ports: RepositoryDependencies;
   readonly #observer: ShellObserver;
   readonly #keys = new RecordKind(keyCodec, { bytesMax: cachedBytesMax, isLasting: true });
 
-  constructor(ports: ShellPorts, observer: ShellObserver) {
+  constructor(ports: RepositoryDependencies, observer: ShellObserver) {
     this.#ports = ports;
     this.#observer = observer;
     this.records = new Records(ports);

@@ -3,7 +3,7 @@ import { failure } from "../../api/errors.ts";
 import { isXidText, normalizeKey, normalizeNamespace } from "../../api/names.ts";
 import type { ChangesRequest } from "../../api/observation.ts";
 import { recordName, recordPrefix } from "../keys/key-record.ts";
-import type { ChangeDraft } from "./record-changes.ts";
+import type { ChangeDraft } from "../ports/engine-ports.ts";
 
 /** Selects key records by exact name or by prefix. */
 export interface KeyRange {

@@ -2,25 +2,24 @@
 import { failure } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import type * as api from "../../api/observation.ts";
-import type { EngineParts } from "../engine-parts.ts";
 import { checkOwner } from "../keys/checked-requests.ts";
 import type { KeyRecord } from "../keys/key-record.ts";
 import { Pool } from "../pool.ts";
-import type { Monotonic, ScheduledCall } from "../ports/clock.ts";
+import type { ScheduledCall } from "../ports/clock.ts";
+import type { ChangeDraft, EnginePorts } from "../ports/engine-ports.ts";
+import { queuedMessages } from "../queues/inspect.ts";
 import { checkChanges } from "./change-filter.ts";
-import type { KnownLeases } from "./known-leases.ts";
+import type { ObservedEngine, OverviewDependencies } from "./overview.ts";
 import { makeOverview } from "./overview.ts";
 import { PollStream } from "./poll-stream.ts";
-import { queuedMessages } from "./queued-messages.ts";
-import {
-  type ChangeDraft,
-  leaseChange,
-  placeOf,
-  recordChanges,
-  seenKey,
-} from "./record-changes.ts";
+import { leaseChange, placeOf, recordChanges, seenKey } from "./record-changes.ts";
 import { ChangeRing, RingStream } from "./ring-stream.ts";
 import { storedNames } from "./stored-names.ts";
+
+interface ObservationDependencies extends OverviewDependencies, Pick<EnginePorts, "random"> {
+  /** @throws shutdown_draining */
+  readonly refuseWhenDraining: () => void;
+}
 
 /** Events buffered for slow or resuming streams: about 5 MB, seconds of a busy server. */
 const changeRingMax = 16_384;
@@ -31,16 +30,8 @@ const changeStreamsMax = 2_000;
 /** Interval of the check for expired leases while a stream is open. */
 const expiryTickMs = 1_000;
 
-/** The engine internals that observation reads. */
-export interface ObservedEngine {
-  readonly known: KnownLeases;
-  readonly startedAt: Monotonic;
-  readonly liveLeases: () => number;
-  readonly draining: () => boolean;
-}
-
 export class EngineObservation implements api.Observation {
-  readonly #parts: EngineParts;
+  readonly #deps: ObservationDependencies;
   readonly #engine: ObservedEngine;
   /** Created with the first stream; earlier events could not be requested anyway. */
   #ring: ChangeRing | undefined;
@@ -55,26 +46,26 @@ export class EngineObservation implements api.Observation {
   #tick: ScheduledCall | undefined;
   #over = false;
 
-  constructor(parts: EngineParts, engine: ObservedEngine) {
-    this.#parts = parts;
+  constructor(deps: ObservationDependencies, engine: ObservedEngine) {
+    this.#deps = deps;
     this.#engine = engine;
   }
 
   async overview(request: api.OverviewRequest, call?: LockdCall): Promise<api.Overview> {
     await this.#reportExpired();
-    return makeOverview(this.#parts, this.#engine, request, call);
+    return makeOverview(this.#deps, this.#engine, request, call);
   }
 
   names(request: api.NamesRequest, call?: LockdCall): Promise<api.NamesAnswer> {
-    return storedNames(this.#parts.options, request, call?.signal);
+    return storedNames(this.#deps, request, call?.signal);
   }
 
   messages(request: api.MessagesRequest): Promise<api.MessagesAnswer> {
-    return queuedMessages(this.#parts.options, request);
+    return queuedMessages(this.#deps, request);
   }
 
   async changes(request: api.ChangesRequest, call?: LockdCall): Promise<api.ChangeStream> {
-    const { store, clock, random, defaultNamespace } = this.#parts.options;
+    const { store, clock, random, defaultNamespace } = this.#deps;
     const { exclusive } = store.capabilities;
     const filter = checkChanges(request, defaultNamespace);
     const waiter =
@@ -85,7 +76,7 @@ export class EngineObservation implements api.Observation {
       const detail = "the messages of a queue can be watched through a server only: lockd serve";
       throw failure("invalid_observation", detail);
     }
-    this.#parts.refuseWhenDraining();
+    this.#deps.refuseWhenDraining();
     call?.signal?.throwIfAborted();
     this.#ring ??= new ChangeRing(random.xid(), changeRingMax);
     const ring = this.#ring;
@@ -94,11 +85,11 @@ export class EngineObservation implements api.Observation {
       closed = true;
       ring.wakeAll();
     };
-    const parts = { ring, store, clock, filter, ended: () => closed || this.#over };
+    const stream = { ring, store, clock, filter, ended: () => closed || this.#over };
     // Load leases from before startup, to report their expiry too. If the store cannot be read now,
     // the next stream or overview tries again.
     if (exclusive) void this.#engine.known.load().catch(() => {});
-    const source = exclusive ? new RingStream(parts) : new PollStream(parts);
+    const source = exclusive ? new RingStream(stream) : new PollStream(stream);
     const events = this.#counted(source.events(), call?.signal, end, waiter);
     const { items, leave } = this.#pool.takeFor(events, call ?? {});
     const close = async (): Promise<void> => {
@@ -113,7 +104,7 @@ export class EngineObservation implements api.Observation {
     if (this.#ring === undefined) return;
     const { known } = this.#engine;
     const knownId = known.get(name)?.lease.id;
-    const place = placeOf(name, this.#parts.options.clock.wallMs());
+    const place = placeOf(name, this.#deps.clock.wallMs());
     for (const change of recordChanges(place, seenKey(before), seenKey(after))) {
       // If `known` has dropped the lease, its expiry was reported already.
       const repeats =
@@ -153,7 +144,7 @@ export class EngineObservation implements api.Observation {
     waiter?: { readonly name: string; readonly owner: string },
   ): AsyncGenerator<api.ChangeEvent> {
     this.#streams += 1;
-    const leave = waiter && this.#parts.room().addWatcher(waiter.name, waiter.owner);
+    const leave = waiter && this.#deps.room().addWatcher(waiter.name, waiter.owner);
     signal?.addEventListener("abort", end, { once: true });
     if (signal?.aborted === true) end();
     this.#tick ??= this.#nextTick();
@@ -172,7 +163,7 @@ export class EngineObservation implements api.Observation {
 
   /** While a stream is open, an expired lease is reported within about a second. */
   #nextTick(): ScheduledCall {
-    return this.#parts.options.clock.schedule(expiryTickMs, () => {
+    return this.#deps.clock.schedule(expiryTickMs, () => {
       void this.#reportExpired().finally(() => {
         if (this.#tick !== undefined && !this.#over) this.#tick = this.#nextTick();
       });
@@ -180,7 +171,7 @@ export class EngineObservation implements api.Observation {
   }
 
   async #reportExpired(): Promise<void> {
-    const { clock, store } = this.#parts.options;
+    const { clock, store } = this.#deps;
     const nowMs = clock.wallMs();
     const expired = await this.#engine.known.takeExpired(Math.floor(nowMs / 1000));
     if (!store.capabilities.exclusive) return;

@@ -4,8 +4,8 @@
  */
 import { BusyMap } from "../../platform/bytes/busy-map.ts";
 import { type KeyRecord, type Lease, recordPrefix } from "../keys/key-record.ts";
-import type { EngineOptions } from "../options.ts";
 import { pause, within } from "../ports/clock.ts";
+import type { EnginePorts } from "../ports/engine-ports.ts";
 import { walkRecords } from "./record-walk.ts";
 
 /** Held keys visited before yielding to the event loop; about a millisecond. */
@@ -36,7 +36,7 @@ export interface HeldKey {
 type Found = (name: string, record: KeyRecord) => void;
 
 export class KnownLeases {
-  readonly #ports: Pick<EngineOptions, "store" | "clock">;
+  readonly #ports: Pick<EnginePorts, "store" | "clock">;
   readonly #found: Found | undefined;
   /**
    * By record name, unordered: leases change far more often than they are listed. May include
@@ -52,7 +52,7 @@ export class KnownLeases {
   #written: Set<string> | undefined;
 
   /** `found` is given each record from before startup that has a lease. */
-  constructor(ports: Pick<EngineOptions, "store" | "clock">, found?: Found) {
+  constructor(ports: Pick<EnginePorts, "store" | "clock">, found?: Found) {
     this.#ports = ports;
     this.#found = found;
   }

@@ -1,5 +1,6 @@
 /** A status overview of bounded size. A failed part is listed in `trouble`; the rest is valid. */
 import { failure, LockdError } from "../../api/errors.ts";
+import type { IslandsStatus } from "../../api/islands.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import { normalizeNamespace } from "../../api/names.ts";
 import {
@@ -10,14 +11,34 @@ import {
   overviewLeasesDefault,
   overviewLeasesMax,
 } from "../../api/observation.ts";
-import type { EngineParts } from "../engine-parts.ts";
+import type { Queues } from "../../api/queues.ts";
+import type { Transactions } from "../../api/transactions.ts";
+import type { DescribeDependencies } from "../keys/describe-key.ts";
 import { keyStatus } from "../keys/describe-key.ts";
 import { recordName } from "../keys/key-record.ts";
 import { heldUntilUnix, leaseEndMs } from "../keys/leases/lease-rules.ts";
 import type { WaitingLines } from "../keys/leases/waiting-room.ts";
-import type { ObservedEngine } from "./engine-observation.ts";
-import type { HeldKey } from "./known-leases.ts";
+import type { Monotonic } from "../ports/clock.ts";
+import type { EnginePorts } from "../ports/engine-ports.ts";
+import type { HeldKey, KnownLeases } from "./known-leases.ts";
 import { placeOf } from "./record-changes.ts";
+
+export interface OverviewDependencies extends DescribeDependencies, Pick<EnginePorts, "store"> {
+  readonly version?: string | undefined;
+  readonly qrfState?: (() => Overview["qrfState"]) | undefined;
+  readonly queues: () => Pick<Queues, "list">;
+  readonly transactions: () => Pick<Transactions, "list">;
+}
+
+/** The engine internals that observation reads. */
+export interface ObservedEngine {
+  readonly known: KnownLeases;
+  readonly startedAt: Monotonic;
+  readonly liveLeases: () => number;
+  readonly draining: () => boolean;
+  /** Undefined unless the engine is an island. */
+  readonly islands: () => Promise<IslandsStatus> | IslandsStatus | undefined;
+}
 
 /** Max queues, and most transactions, in one overview. */
 const overviewRowsMax = 100;
@@ -30,12 +51,12 @@ const overviewFilterLengthMax = 256;
 
 /** @throws invalid_observation, invalid_namespace */
 export async function makeOverview(
-  parts: EngineParts,
+  deps: OverviewDependencies,
   engine: ObservedEngine,
   request: OverviewRequest,
   call: LockdCall | undefined,
 ): Promise<Overview> {
-  const { store, clock, defaultNamespace, version } = parts.options;
+  const { store, clock, defaultNamespace, version } = deps;
   const namespaces = (request.namespaces ?? []).map((raw) =>
     normalizeNamespace(raw, defaultNamespace),
   );
@@ -50,18 +71,18 @@ export async function makeOverview(
       trouble.push({ part, code: error.code, detail: error.message });
       return otherwise;
     };
-  const lines = await parts.room().everybody();
+  const lines = await deps.room().everybody();
   const ownLines = [...(lines ?? [])].filter(([name]) => isWithin(window.prefixes, name));
   const [awaited, complete, queues, transactions] = await Promise.all([
-    awaitedRows(parts, new Map(window.limit === 0 ? [] : ownLines)).catch(without("leases", [])),
+    awaitedRows(deps, new Map(window.limit === 0 ? [] : ownLines)).catch(without("leases", [])),
     engine.known.visit((key) => selection.offer(key)).catch(without("leases", false)),
-    queueRows(parts, namespaces).catch(without("queues", { queues: [], moreQueues: false })),
-    txnRows(parts, call?.caller === undefined ? [] : namespaces, trouble).catch(
+    queueRows(deps, namespaces).catch(without("queues", { queues: [], moreQueues: false })),
+    txnRows(deps, call?.caller === undefined ? [] : namespaces, trouble).catch(
       without("transactions", { transactions: [], moreTransactions: false }),
     ),
   ]);
   const { keys, cursor } = selection.rows;
-  const islands = await parts.transactions().across.island?.status();
+  const islands = await engine.islands();
   return {
     version,
     mode: "inline",
@@ -77,32 +98,36 @@ export async function makeOverview(
       waiters: lines && ownLines.reduce((sum, [, line]) => sum + line.length, 0),
     },
     complete,
-    leases: keys.map((key) => leaseRow(parts, key, lines)),
+    leases: keys.map((key) => leaseRow(deps, key, lines)),
     cursor,
     ...(awaited.length > 0 && { awaited }),
     ...queues,
     ...transactions,
     tc: { mode: islands === undefined ? "local" : "islands" },
     ...(islands && { islands }),
-    qrfState: parts.options.qrfState?.() ?? "disengaged",
+    qrfState: deps.qrfState?.() ?? "disengaged",
     trouble,
   };
 }
 
-function awaitedRows(parts: EngineParts, lines: WaitingLines) {
+function awaitedRows(deps: OverviewDependencies, lines: WaitingLines) {
   const longest = [...lines]
     .sort(([, [one]], [, [other]]) => (one?.sinceUnixMs ?? 0) - (other?.sinceUnixMs ?? 0))
     .slice(0, awaitedKeysMax);
-  return Promise.all(longest.map(([name]) => keyStatus(parts, placeOf(name, 0), lines)));
+  return Promise.all(longest.map(([name]) => keyStatus(deps, placeOf(name, 0), lines)));
 }
 
 function isWithin(prefixes: readonly string[], name: string): boolean {
   return prefixes.length === 0 || prefixes.some((prefix) => name.startsWith(prefix));
 }
 
-function leaseRow({ options }: EngineParts, held: HeldKey, lines?: WaitingLines): OverviewLease {
+function leaseRow(
+  { clock }: OverviewDependencies,
+  held: HeldKey,
+  lines?: WaitingLines,
+): OverviewLease {
   const { name, lease, version, staged, ttlSeconds } = held;
-  const { clock } = options;
+
   const { namespace, key } = placeOf(name, 0);
   return {
     namespace,
@@ -122,7 +147,7 @@ function leaseRow({ options }: EngineParts, held: HeldKey, lines?: WaitingLines)
 }
 
 /** Splits the limit among the namespaces, so that one with many queues hides no other. */
-async function queueRows({ queues }: EngineParts, namespaces: readonly string[]) {
+async function queueRows({ queues }: OverviewDependencies, namespaces: readonly string[]) {
   const asked: readonly (string | undefined)[] =
     namespaces.length === 0 ? [undefined] : namespaces.slice(0, overviewRowsMax);
   const limit = Math.floor(overviewRowsMax / asked.length);
@@ -138,8 +163,12 @@ async function queueRows({ queues }: EngineParts, namespaces: readonly string[])
  * A damaged transaction is reported in `trouble` and does not hide the others. A caller who was
  * authorised for some namespaces, `within`, sees only the transactions that lie wholly in them.
  */
-async function txnRows(parts: EngineParts, within: readonly string[], trouble: OverviewTrouble[]) {
-  const page = await parts.transactions().list({ limit: overviewRowsMax });
+async function txnRows(
+  deps: OverviewDependencies,
+  within: readonly string[],
+  trouble: OverviewTrouble[],
+) {
+  const page = await deps.transactions().list({ limit: overviewRowsMax });
   const moreTransactions = page.cursor !== undefined;
   if (within.length > 0) {
     const transactions = page.transactions.filter(

@@ -6,13 +6,13 @@ import { failure } from "../../api/errors.ts";
 import type { ChangeEvent } from "../../api/observation.ts";
 import { leaseEndMs } from "../keys/leases/lease-rules.ts";
 import { pause } from "../ports/clock.ts";
+import type { ChangeDraft } from "../ports/engine-ports.ts";
 import type { Store } from "../ports/store.ts";
 import { callStore } from "../store-failure.ts";
 import { decodeMarker, decodeTxn } from "../transactions/txn-codec.ts";
 import { markerName, type Outcome, txnName } from "../transactions/txn-record.ts";
 import { matches } from "./change-filter.ts";
 import {
-  type ChangeDraft,
   isStateChange,
   leaseChange,
   placeOf,
@@ -24,7 +24,7 @@ import {
   unseenKey,
 } from "./record-changes.ts";
 import { walkRecords } from "./record-walk.ts";
-import { lookEventId, type StreamParts } from "./ring-stream.ts";
+import { lookEventId, type StreamDependencies } from "./ring-stream.ts";
 
 /** Max keys that a stream can compare from poll to poll. */
 const watchedKeysMax = 100_000;
@@ -40,20 +40,20 @@ const logPollPauseMsMin = 1_000;
 const pollPauseShare = 4;
 
 export class PollStream {
-  readonly #parts: StreamParts;
+  readonly #deps: StreamDependencies;
   readonly #seen = new Map<string, SeenKey>();
   /** True once the watched transaction's decision was seen. */
   #isDecided = false;
   /** False during the first poll, which only records the initial state. */
   #begun = false;
 
-  constructor(parts: StreamParts) {
-    this.#parts = parts;
+  constructor(deps: StreamDependencies) {
+    this.#deps = deps;
   }
 
   /** @throws overloaded when there are too many keys to compare */
   async *events(): AsyncGenerator<ChangeEvent> {
-    const { clock, filter, ended } = this.#parts;
+    const { clock, filter, ended } = this.#deps;
     for (;;) {
       const startedMs = clock.monotonicMs();
       for await (const change of this.#poll()) {
@@ -69,7 +69,7 @@ export class PollStream {
 
   /** If polling is cheap, a change notification ends the pause early. */
   async #pause(busyMs: number): Promise<void> {
-    const { clock, ring, store } = this.#parts;
+    const { clock, ring, store } = this.#deps;
     const news = new AbortController();
     const forget = ring.onNext(() => {
       if (busyMs < pollPauseMsMin) news.abort();
@@ -81,8 +81,8 @@ export class PollStream {
   }
 
   async *#poll(): AsyncGenerator<ChangeDraft> {
-    const { store, clock, filter, ended } = this.#parts;
-    for await (const page of walkRecords(this.#parts, filter.records)) {
+    const { store, clock, filter, ended } = this.#deps;
+    for await (const page of walkRecords(this.#deps, filter.records)) {
       for (const { name, record } of page) {
         if (ended()) return;
         yield* this.#compare(name, seenKey(record));
@@ -100,7 +100,7 @@ export class PollStream {
   }
 
   #compare(name: string, found: SeenKey): readonly ChangeDraft[] {
-    const { clock, filter } = this.#parts;
+    const { clock, filter } = this.#deps;
     const nowMs = clock.wallMs();
     const before = this.#seen.get(name) ?? unseenKey;
     const place = placeOf(name, nowMs);

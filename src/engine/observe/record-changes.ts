@@ -1,11 +1,9 @@
 /** Derives change events from two versions of a key's or a message's record. Pure. */
-import type { ChangeEvent, ChangeKind } from "../../api/observation.ts";
+import type { ChangeKind } from "../../api/observation.ts";
 import type { KeyRecord, Lease } from "../keys/key-record.ts";
+import { heldBy } from "../keys/key-record.ts";
 import { heldUntilUnix, leaseEndMs } from "../keys/leases/lease-rules.ts";
-import type { Message, MessageAt, MessageLease } from "../queues/message.ts";
-
-/** An event before a stream gives it an id. */
-export type ChangeDraft = Omit<ChangeEvent, "id">;
+import type { ChangeDraft } from "../ports/engine-ports.ts";
 
 /** The fields that events are derived from; small enough to keep for many keys. */
 export interface SeenKey {
@@ -37,16 +35,6 @@ export function placeOf(recordName: string, atUnixMs: number) {
   const slash = recordName.indexOf("/", 2);
   const [namespace, key] = [recordName.slice(2, slash), recordName.slice(slash + 1)];
   return { atUnixMs, namespace, key };
-}
-
-/** The event fields that identify a lease. */
-function heldBy(lease: Omit<MessageLease, "explicit"> | undefined) {
-  return {
-    owner: lease?.owner,
-    leaseId: lease?.id,
-    txnId: lease?.txnId,
-    fencingToken: lease?.fencingToken,
-  };
 }
 
 /**
@@ -95,50 +83,4 @@ export function txnDecided(
   nowMs: number,
 ): ChangeDraft {
   return { kind: "txn_decided", atUnixMs: nowMs, ...decision };
-}
-
-/** A change of a message's record that became durable. */
-interface MessageStep {
-  readonly kind: "put" | "delete" | "bury";
-  readonly before: Message;
-  /** undefined when the record is gone. */
-  readonly after: Message | undefined;
-}
-
-/**
- * Undefined for changes without an event: an extension, a group link, or any change to a message
- * still staged in a transaction. Such a message is reported as enqueued when that commits.
- */
-export function messageChange(
-  at: MessageAt,
-  { kind, before, after }: MessageStep,
-  nowMs: number,
-): ChangeDraft | undefined {
-  const { staged, lease: held } = before;
-  if (staged !== undefined) {
-    if (after === undefined || after.staged !== undefined) return undefined;
-    return { ...messageEvent(at, "queue_enqueued", nowMs), txnId: staged.txnId };
-  }
-  if (kind === "bury") return messageEvent(at, "queue_dead", nowMs, held);
-  if (after?.lease !== undefined) {
-    const { lease } = after;
-    if (lease.id === held?.id) return undefined;
-    const expiresAtUnix = Math.floor(after.notVisibleUntilMs / 1000);
-    return { ...messageEvent(at, "queue_delivered", nowMs, lease), expiresAtUnix };
-  }
-  let outcome = held === undefined ? "expired" : "ack";
-  if (after !== undefined) {
-    if (held === undefined) return undefined;
-    outcome = after.failureAttempts > before.failureAttempts ? "nack" : "defer";
-  }
-  return { ...messageEvent(at, "queue_settled", nowMs, held), outcome };
-}
-
-export function messageEvent(
-  { namespace, queue, messageId }: MessageAt,
-  kind: ChangeKind,
-  atUnixMs: number,
-  lease?: MessageLease,
-): ChangeDraft {
-  return { kind, atUnixMs, namespace, queue, messageId, ...heldBy(lease) };
 }

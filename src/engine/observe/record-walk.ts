@@ -1,7 +1,7 @@
 import type { KeyRecord } from "../keys/key-record.ts";
 import { decodeRecord } from "../keys/record-codec.ts";
-import type { EngineOptions } from "../options.ts";
 import { pause } from "../ports/clock.ts";
+import type { EnginePorts } from "../ports/engine-ports.ts";
 import { callStore, scanPages } from "../store-failure.ts";
 import type { KeyRange } from "./change-filter.ts";
 
@@ -14,7 +14,7 @@ const recordPageSize = 256;
  * @throws store errors
  */
 export async function* walkRecords(
-  { store, clock }: Pick<EngineOptions, "store" | "clock">,
+  { store, clock }: Pick<EnginePorts, "store" | "clock">,
   { name, isPrefix }: KeyRange,
 ): AsyncGenerator<readonly { readonly name: string; readonly record: KeyRecord }[]> {
   if (!isPrefix) {

@@ -6,16 +6,10 @@
 import type { ChangeEvent } from "../../api/observation.ts";
 import { recordName } from "../keys/key-record.ts";
 import type { Clock } from "../ports/clock.ts";
+import type { ChangeDraft } from "../ports/engine-ports.ts";
 import type { Store } from "../ports/store.ts";
 import { type ChangeFilter, matches } from "./change-filter.ts";
-import {
-  type ChangeDraft,
-  isStateChange,
-  placeOf,
-  seenKey,
-  stateChange,
-  unseenKey,
-} from "./record-changes.ts";
+import { isStateChange, placeOf, seenKey, stateChange, unseenKey } from "./record-changes.ts";
 import { walkRecords } from "./record-walk.ts";
 
 /**
@@ -95,7 +89,7 @@ const sentKeysMax = 100_000;
 /** The id of events found by scanning the store; they have no ring position to resume from. */
 export const lookEventId = "look";
 
-export interface StreamParts {
+export interface StreamDependencies {
   readonly ring: ChangeRing;
   readonly store: Store;
   readonly clock: Clock;
@@ -105,19 +99,19 @@ export interface StreamParts {
 }
 
 export class RingStream {
-  readonly #parts: StreamParts;
+  readonly #deps: StreamDependencies;
   /** Versions that were sent, by record name. */
   readonly #sent = new Map<string, number>();
   #position: number;
 
   /** Takes its ring position at once, so that no later event is missed. */
-  constructor(parts: StreamParts) {
-    this.#parts = parts;
-    this.#position = parts.ring.head;
+  constructor(deps: StreamDependencies) {
+    this.#deps = deps;
+    this.#position = deps.ring.head;
   }
 
   async *events(): AsyncGenerator<ChangeEvent> {
-    const { ring, filter, ended } = this.#parts;
+    const { ring, filter, ended } = this.#deps;
     const { after, fromVersion } = filter;
     const resumed = after === undefined ? undefined : ring.positionAfter(after);
     if (resumed !== undefined) this.#position = resumed;
@@ -146,9 +140,9 @@ export class RingStream {
 
   /** Scans the store for states that may not have been sent. Leaves the ring position alone. */
   async *#scan(): AsyncGenerator<ChangeEvent> {
-    const { clock, filter, ended } = this.#parts;
+    const { clock, filter, ended } = this.#deps;
     if (!filter.followsStates) return;
-    for await (const page of walkRecords(this.#parts, filter.records)) {
+    for await (const page of walkRecords(this.#deps, filter.records)) {
       for (const { name, record } of page) {
         if (ended()) return;
         if (record.version <= (filter.fromVersion ?? 0)) continue;
@@ -162,7 +156,7 @@ export class RingStream {
 
   /** False when this version or a newer one was sent; remembers it otherwise. */
   #isNews(namespace = "", key = "", version = 0): boolean {
-    if (!this.#parts.filter.followsStates) return true;
+    if (!this.#deps.filter.followsStates) return true;
     const name = recordName(namespace, key);
     const sent = this.#sent.get(name);
     if (sent !== undefined && sent >= version) return false;
@@ -171,12 +165,12 @@ export class RingStream {
   }
 
   #ready(): ChangeEvent {
-    const { ring, clock } = this.#parts;
+    const { ring, clock } = this.#deps;
     return { id: ring.idBefore(this.#position), kind: "ready", atUnixMs: clock.wallMs() };
   }
 
   #missed(missed: number | undefined): ChangeEvent {
-    const { ring, clock, filter } = this.#parts;
+    const { ring, clock, filter } = this.#deps;
     // A client that resumes from this event must repeat the scan for states that follows it.
     const id = filter.followsStates ? lookEventId : ring.idBefore(this.#position);
     return { id, kind: "missed", atUnixMs: clock.wallMs(), missed };

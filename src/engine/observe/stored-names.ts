@@ -13,7 +13,6 @@ import {
   namesMax,
 } from "../../api/observation.ts";
 import { isInternalKey, recordPrefix } from "../keys/key-record.ts";
-import type { EngineOptions } from "../options.ts";
 import type { Store } from "../ports/store.ts";
 import { deadLetterPrefix, messagePrefix } from "../queues/message.ts";
 import { callStore } from "../store-failure.ts";
@@ -36,7 +35,7 @@ interface Look {
 
 /** @throws invalid_observation, invalid_namespace */
 export async function storedNames(
-  { store, defaultNamespace }: Pick<EngineOptions, "store" | "defaultNamespace">,
+  { store, defaultNamespace }: { readonly store: Store; readonly defaultNamespace: string },
   request: NamesRequest,
   signal: AbortSignal | undefined,
 ): Promise<NamesAnswer> {

@@ -3,11 +3,17 @@ import { failure, LockdTimeoutError } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import { normalizeNamespace } from "../../api/names.ts";
 import type { IndexFlushRequest, IndexFlushResult } from "../../api/queries.ts";
-import type { EngineParts } from "../engine-parts.ts";
 import { Pool } from "../pool.ts";
+import type { EnginePorts } from "../ports/engine-ports.ts";
 import { callStore } from "../store-failure.ts";
 import type { NamespaceIndex } from "./candidates.ts";
 import { wordOf } from "./query-request.ts";
+
+export interface FlushDependencies extends Pick<EnginePorts, "clock" | "random" | "telemetry"> {
+  readonly defaultNamespace: string;
+  /** Undefined if the store has no index. */
+  readonly index: () => NamespaceIndex | undefined;
+}
 
 /** Max namespaces being flushed in the background at once. */
 const backgroundFlushesMax = 8;
@@ -22,7 +28,7 @@ interface BackgroundFlush {
 }
 
 export class IndexFlushes {
-  readonly #parts: EngineParts;
+  readonly #deps: FlushDependencies;
   /** By namespace; at most {@link backgroundFlushesMax}. */
   readonly #background = new Map<string, BackgroundFlush>();
   readonly #pool = new Pool({
@@ -31,19 +37,19 @@ export class IndexFlushes {
     code: "index_flush_busy",
   });
 
-  constructor(parts: EngineParts) {
-    this.#parts = parts;
+  constructor(deps: FlushDependencies) {
+    this.#deps = deps;
   }
 
   /** @throws invalid_namespace, invalid_mode, index_unavailable, index_flush_busy */
   async flush(request: IndexFlushRequest, call: LockdCall): Promise<IndexFlushResult> {
-    const namespace = normalizeNamespace(request.namespace, this.#parts.options.defaultNamespace);
+    const namespace = normalizeNamespace(request.namespace, this.#deps.defaultNamespace);
     const word = wordOf(request.mode) || "wait";
     const mode = word === "sync" ? "wait" : word;
     if (mode !== "wait" && mode !== "async") {
       throw failure("invalid_mode", `mode "${mode.slice(0, 40)}" must be wait or async`);
     }
-    const index = this.#parts.index();
+    const index = this.#deps.index();
     if (index === undefined) {
       throw failure("index_unavailable", "this store has no index; queries scan");
     }
@@ -68,7 +74,7 @@ export class IndexFlushes {
     const running = this.#background.get(namespace);
     if (running !== undefined) return running.id;
     const leave = this.#pool.take({ caller });
-    const id = this.#parts.options.random.uuid();
+    const id = this.#deps.random.uuid();
     const abort = new AbortController();
     const done = this.#runInBackground(index, namespace, abort).finally(leave);
     this.#background.set(namespace, { id, abort, done });
@@ -81,7 +87,7 @@ export class IndexFlushes {
     namespace: string,
     abort: AbortController,
   ): Promise<void> {
-    const { clock, telemetry } = this.#parts.options;
+    const { clock, telemetry } = this.#deps;
     const limit = clock.schedule(backgroundFlushMsMax, () => {
       const message = `the flush took more than ${backgroundFlushMsMax} ms`;
       abort.abort(new LockdTimeoutError("timeout", message, { operation: "index flush" }));

@@ -9,7 +9,7 @@ import type { Matcher } from "../../lql/match/compile-selector.ts";
 import { isInternalKey, recordName } from "../keys/key-record.ts";
 import { publishedState } from "../keys/record-codec.ts";
 import { stateOpenAttemptsMax } from "../limits.ts";
-import type { EngineOptions } from "../options.ts";
+import type { EnginePorts } from "../ports/engine-ports.ts";
 import { callStore, isDamage, unlessDamaged } from "../store-failure.ts";
 import type { PageEntry, PageSource } from "./page-source.ts";
 import { cursorAfter } from "./query-request.ts";
@@ -45,7 +45,7 @@ interface WalkPlan {
 export class Walk {
   /** Set once {@link next} has reached the end of the query's page. */
   end: QueryEnd | undefined;
-  readonly #ports: Pick<EngineOptions, "store" | "clock" | "telemetry">;
+  readonly #ports: Pick<EnginePorts, "store" | "clock" | "telemetry">;
   readonly #plan: WalkPlan;
   #entries: readonly PageEntry[] = [];
   #at = 0;
@@ -57,7 +57,7 @@ export class Walk {
   #matched = 0;
   #damaged = 0;
 
-  constructor(ports: Pick<EngineOptions, "store" | "clock" | "telemetry">, plan: WalkPlan) {
+  constructor(ports: Pick<EnginePorts, "store" | "clock" | "telemetry">, plan: WalkPlan) {
     this.#ports = ports;
     this.#plan = plan;
     this.#after = plan.after;

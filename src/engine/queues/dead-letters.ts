@@ -7,10 +7,13 @@
  */
 import { failure } from "../../api/errors.ts";
 import type * as api from "../../api/queues.ts";
+import type { Discard } from "../garbage.ts";
 import { recording } from "../garbage.ts";
+import type { EnginePorts } from "../ports/engine-ports.ts";
 import { listLimitMax, type NamedObject, type ObjectStream } from "../ports/store.ts";
 import { also, type Decision, remove, type View, type Write } from "../records/decision.ts";
 import { callStore, unlessDamaged } from "../store-failure.ts";
+import type { MessageIds } from "./message.ts";
 import {
   deadLetterPrefix,
   type Message,
@@ -22,68 +25,75 @@ import {
   type StoredMessage,
 } from "./message.ts";
 import { decodeMessage } from "./message-codec.ts";
-import type { QueueParts } from "./queue-records.ts";
+import type { QueueRecords } from "./queue-records.ts";
 import { checkMessageId, checkQueue, rowLimit } from "./requests.ts";
+
+interface DeadLetterDependencies extends Pick<EnginePorts, "store"> {
+  readonly defaultNamespace: string;
+  readonly records: QueueRecords;
+  readonly ids: MessageIds;
+  readonly discard: Discard;
+}
 
 interface Letter extends StoredMessage {
   readonly at: MessageAt;
 }
 
 export async function listLetters(
-  parts: QueueParts,
+  deps: DeadLetterDependencies,
   request: api.DeadLetterListRequest,
 ): Promise<api.DeadLetterList> {
-  const { letters, damaged, cursor } = await pageOf(parts, request);
+  const { letters, damaged, cursor } = await pageOf(deps, request);
   return { letters: letters.map(describeLetter), damaged, cursor };
 }
 
 export async function showLetter(
-  parts: QueueParts,
+  deps: DeadLetterDependencies,
   request: api.DeadLetterAddress,
 ): Promise<api.DeadLetterContent> {
-  const found = await readLetter(parts, request);
+  const found = await readLetter(deps, request);
   const letter = describeLetter(found);
   const { place } = found.message.payload;
   if (place.kind === "inline") return { letter, payload: place.bytes };
-  return { letter, payload: (await openPayload(parts, found, place.name)).body };
+  return { letter, payload: (await openPayload(deps, found, place.name)).body };
 }
 
 export function redriveLetters(
-  parts: QueueParts,
+  deps: DeadLetterDependencies,
   request: api.DeadLetterSelection,
 ): Promise<api.DeadLetterChange> {
-  return changeLetters(parts, request, (letter) =>
-    letter.message.group === undefined ? redrive(parts, letter) : redriveInGroup(parts, letter),
+  return changeLetters(deps, request, (letter) =>
+    letter.message.group === undefined ? redrive(deps, letter) : redriveInGroup(deps, letter),
   );
 }
 
 export function purgeLetters(
-  parts: QueueParts,
+  deps: DeadLetterDependencies,
   request: api.DeadLetterSelection,
 ): Promise<api.DeadLetterChange> {
-  return changeLetters(parts, request, (letter) => purge(parts, letter));
+  return changeLetters(deps, request, (letter) => purge(deps, letter));
 }
 
 /** With `all`, damaged letters are left untouched and listed in the result. */
 async function changeLetters(
-  parts: QueueParts,
+  deps: DeadLetterDependencies,
   request: api.DeadLetterSelection,
   change: (letter: Letter) => Promise<boolean>,
 ): Promise<api.DeadLetterChange> {
   if (request.all !== true) {
-    const isChanged = await change(await readLetter(parts, request));
+    const isChanged = await change(await readLetter(deps, request));
     return { changed: isChanged ? 1 : 0, damaged: [], more: false };
   }
   const page = { ...request, limit: request.limit ?? listLimitMax };
-  const { letters, damaged, cursor } = await pageOf(parts, page);
+  const { letters, damaged, cursor } = await pageOf(deps, page);
   const done = await Promise.all(letters.map(change));
   return { changed: done.filter(Boolean).length, damaged, more: cursor !== undefined, cursor };
 }
 
 /** Requeues the message and deletes the letter in one plan. False if another call was faster. */
-function redrive(parts: QueueParts, letter: Letter): Promise<boolean> {
-  const { records } = parts;
-  return takeLetter(parts, letter, (view) => {
+function redrive(deps: DeadLetterDependencies, letter: Letter): Promise<boolean> {
+  const { records } = deps;
+  return takeLetter(deps, letter, (view) => {
     const next = afresh(letter.message, view.nowMs);
     return records.decided(view, records.look(view, letter.at), {
       kind: "put",
@@ -94,35 +104,35 @@ function redrive(parts: QueueParts, letter: Letter): Promise<boolean> {
 }
 
 /** Appends the message to its group under a new id: other members may refer to the old one. */
-async function redriveInGroup(parts: QueueParts, letter: Letter): Promise<boolean> {
-  const { records, discard, ids } = parts;
+async function redriveInGroup(deps: DeadLetterDependencies, letter: Letter): Promise<boolean> {
+  const { records, discard, ids } = deps;
   const { message } = letter;
   const at: MessageAt = { ...letter.at, messageId: ids.next() };
-  const payload = await copiedPayload(parts, letter, at);
+  const payload = await copiedPayload(deps, letter, at);
   const take = (): Promise<boolean> =>
-    takeLetter(parts, letter, (view) => {
+    takeLetter(deps, letter, (view) => {
       const next = { ...afresh(message, view.nowMs), payload, stateEtag: undefined };
       const decision = records.enqueued(view, at, next);
       if (decision.kind !== "write") return nothingToDo;
-      return { ...also(decision, stateErased(parts, view, letter)), answer: true };
+      return { ...also(decision, stateErased(deps, view, letter)), answer: true };
     });
   const copy = payload.place.kind === "object" ? payload.place.name : undefined;
-  const isBack = await recording(parts, copy, take, (answer) => answer);
+  const isBack = await recording(deps, copy, take, (answer) => answer);
   if (isBack) discard(payloadObjects(message));
   return isBack;
 }
 
 /** Deletes a letter with its payload and state. False if another call was faster. */
-async function purge(parts: QueueParts, letter: Letter): Promise<boolean> {
-  const isOurs = await takeLetter(parts, letter, (view) => {
-    return { kind: "write", writes: stateErased(parts, view, letter), answer: true };
+async function purge(deps: DeadLetterDependencies, letter: Letter): Promise<boolean> {
+  const isOurs = await takeLetter(deps, letter, (view) => {
+    return { kind: "write", writes: stateErased(deps, view, letter), answer: true };
   });
-  if (isOurs) parts.discard(payloadObjects(letter.message));
+  if (isOurs) deps.discard(payloadObjects(letter.message));
   return isOurs;
 }
 
 function stateErased(
-  { records }: QueueParts,
+  { records }: DeadLetterDependencies,
   view: View,
   { at, message }: Letter,
 ): readonly Write[] {
@@ -133,7 +143,7 @@ const nothingToDo: Decision<boolean> = { kind: "keep", answer: false };
 
 /** Deletes the letter in one plan with `others`, unless it has changed since it was read. */
 function takeLetter(
-  { records }: QueueParts,
+  { records }: DeadLetterDependencies,
   { at, etag }: Letter,
   others: (view: View) => Decision<boolean>,
 ): Promise<boolean> {
@@ -148,20 +158,20 @@ function takeLetter(
 
 /** A payload object is named after its message, so a new message id needs a copy. */
 async function copiedPayload(
-  parts: QueueParts,
+  deps: DeadLetterDependencies,
   letter: Letter,
   to: MessageAt,
 ): Promise<Message["payload"]> {
   const { payload } = letter.message;
   if (payload.place.kind !== "object") return payload;
   const name = nameOf(payloadPrefix, to, to.messageId);
-  const { body } = await openPayload(parts, letter, payload.place.name);
-  await callStore(() => parts.options.store.putStream(name, body.lent?.() ?? body));
+  const { body } = await openPayload(deps, letter, payload.place.name);
+  await callStore(() => deps.store.putStream(name, body.lent?.() ?? body));
   return { ...payload, place: { kind: "object", name } };
 }
 
 async function openPayload(
-  { options: { store } }: QueueParts,
+  { store }: DeadLetterDependencies,
   { at }: Letter,
   name: string,
 ): Promise<ObjectStream> {
@@ -186,16 +196,16 @@ function afresh(message: Message, nowMs: number): Message {
 }
 
 async function readLetter(
-  { options }: QueueParts,
+  deps: DeadLetterDependencies,
   request: api.DeadLetterAddress,
 ): Promise<Letter> {
-  const target = checkQueue(request, options.defaultNamespace);
+  const target = checkQueue(request, deps.defaultNamespace);
   const text = request.messageId?.trim() ?? "";
   if (text === "") throw failure("missing_fields", "missing: message_id");
   const messageId = checkMessageId(text);
   const name = nameOf(deadLetterPrefix, target, messageId);
   return callStore(async () => {
-    const stored = await options.store.get(name);
+    const stored = await deps.store.get(name);
     if (stored !== undefined) return letterOf(target, name, stored.bytes);
     const detail = `${target.namespace}/${target.queue} has no dead letter ${messageId}`;
     throw failure("message_not_found", detail);
@@ -203,13 +213,13 @@ async function readLetter(
 }
 
 /** One page of a queue's dead letters, oldest first; damaged ones count toward the limit. */
-async function pageOf({ options }: QueueParts, request: api.DeadLetterListRequest) {
-  const target = checkQueue(request, options.defaultNamespace);
+async function pageOf(deps: DeadLetterDependencies, request: api.DeadLetterListRequest) {
+  const target = checkQueue(request, deps.defaultNamespace);
   const limit = rowLimit(request.limit);
   const prefix = nameOf(deadLetterPrefix, target);
   // Without a cursor this is the bare prefix, which sorts before every letter.
   const after = `${prefix}${request.cursor ?? ""}`;
-  const { objects, more } = await callStore(() => options.store.scan(prefix, { limit, after }));
+  const { objects, more } = await callStore(() => deps.store.scan(prefix, { limit, after }));
   const letters: Letter[] = [];
   const damaged: api.DamagedLetter[] = [];
   const idOf = ({ name }: NamedObject): string => name.slice(prefix.length);

@@ -12,15 +12,21 @@ import { messageKeyOf, stateKeyOf } from "../../api/message-keys.ts";
 import type { Key } from "../../api/names.ts";
 import type { Caller } from "../../api/operations/operation.ts";
 import type { Delivery } from "../../api/queues.ts";
+import type { TokenFloor } from "../backup/restore-mark.ts";
+import type { KeyRepository } from "../keys/key-repository.ts";
 import { type Granted, type GrantRequest, grantLease, type Held } from "../keys/leases/grant.ts";
+import type { TtlLimits } from "../keys/leases/lease-rules.ts";
 import { leaseEndMs } from "../keys/leases/lease-rules.ts";
+import type { EnginePorts } from "../ports/engine-ports.ts";
 import { also, type Decision, type View, type Write } from "../records/decision.ts";
 import { openUnlessLost } from "../store-failure.ts";
-import { mintTxnId } from "../transactions/minted-ids.ts";
 import type { Transition } from "../transition.ts";
 import { candidateRetryMs } from "./live-queue.ts";
 import { describeMessage, isLeaseOver, type MessageAt, stateLeaseEnd } from "./message.ts";
-import { type QueueParts, type SeenMessage, stateName } from "./queue-records.ts";
+import type { MessageTransactions } from "./message-transactions.ts";
+import type { QueueDirectory } from "./queue-directory.ts";
+import type { QueueRecords } from "./queue-records.ts";
+import { type SeenMessage, stateName } from "./queue-records.ts";
 import type { CheckedDequeue } from "./requests.ts";
 import {
   type Delivered,
@@ -34,6 +40,22 @@ import {
   retired,
 } from "./transitions.ts";
 
+export interface RemovalDependencies extends Pick<EnginePorts, "store" | "clock" | "telemetry"> {
+  readonly records: QueueRecords;
+  readonly directory: QueueDirectory;
+  readonly transactions: () => MessageTransactions;
+}
+
+export interface DeliveryDependencies
+  extends RemovalDependencies,
+    Pick<EnginePorts, "random">,
+    TtlLimits {
+  readonly keys: KeyRepository;
+  readonly tokenFloor: TokenFloor;
+  /** An id for the transaction of a call that names none. */
+  readonly mintTxnId: () => string;
+}
+
 /** Decisions on one candidate before it is set aside so that others get a turn. */
 const decisionsMax = 64;
 
@@ -45,17 +67,17 @@ const inDoubtRetryMs = 1_000;
  * @throws txn_conflict when the request's transaction is already decided, store errors
  */
 export async function deliverTo(
-  parts: QueueParts,
+  deps: DeliveryDependencies,
   request: CheckedDequeue,
   at: MessageAt,
 ): Promise<Delivery | Obstacle> {
-  const { random, clock, defaultTtlSeconds, maxTtlSeconds } = parts.options;
-  const { owner, txnId = mintTxnId(parts.options), visibilitySeconds, exact } = request;
+  const { random, clock, defaultTtlSeconds, maxTtlSeconds } = deps;
+  const { owner, txnId = deps.mintTxnId(), visibilitySeconds, exact } = request;
   const { txnBound, shared, caller } = request;
   const explicit = request.txnId !== undefined;
   let state: DeliveryTerms["state"];
   if (request.withState) {
-    const tokenFloor = parts.tokenFloor.known ?? (await parts.tokenFloor.read());
+    const tokenFloor = deps.tokenFloor.known ?? (await deps.tokenFloor.read());
     state = { leaseId: random.secretXid(), etag: random.xid(), tokenFloor };
   }
   const lease = { id: random.secretXid(), owner, txnId, explicit };
@@ -73,10 +95,10 @@ export async function deliverTo(
   let delivery: Delivery | undefined;
   try {
     const attempt = () =>
-      whenFoundOut(parts, at, found, (view, seen) =>
-        leased(parts, view, seen, { terms, found, caller }),
+      whenFoundOut(deps, at, found, (view, seen) =>
+        leased(deps, view, seen, { terms, found, caller }),
       );
-    const result = await (explicit ? parts.transactions().joining.announcing(attempt) : attempt());
+    const result = await (explicit ? deps.transactions().joining.announcing(attempt) : attempt());
     if (result.kind !== "delivered") return result;
     const { message } = result;
     // If the lease expired while it was being written, there is nothing to deliver.
@@ -97,25 +119,25 @@ export async function deliverTo(
 }
 
 /** Deletes or dead-letters an expired or exhausted message, once it is first in its group. */
-export function remove(parts: QueueParts, at: MessageAt): Promise<Obstacle> {
+export function remove(deps: RemovalDependencies, at: MessageAt): Promise<Obstacle> {
   const found: Found = {};
-  return whenFoundOut<Obstacle>(parts, at, found, (view, seen) => {
+  return whenFoundOut<Obstacle>(deps, at, found, (view, seen) => {
     const later = keep<Obstacle>({ kind: "later", untilMs: view.nowMs });
     const left = retired(seen.current, found, view.nowMs) ?? later;
-    return parts.records.decided(view, seen, left);
+    return deps.records.decided(view, seen, left);
   });
 }
 
 /** Repeats `decide`, looking up the facts it reports as missing, until it needs no more. */
 async function whenFoundOut<Answer extends Delivered | Obstacle>(
-  parts: QueueParts,
+  deps: RemovalDependencies,
   at: MessageAt,
   found: Found,
   decide: (view: View, seen: SeenMessage) => Decision<Answer | Missing>,
 ): Promise<Answer | Obstacle> {
   for (let count = 0; count < decisionsMax; count += 1) {
-    const result = await parts.records.change<Answer | Missing>((view) => {
-      const seen = parts.records.look(view, at);
+    const result = await deps.records.change<Answer | Missing>((view) => {
+      const seen = deps.records.look(view, at);
       const decision = decide(view, seen);
       const message = seen.current?.message;
       if (decision.kind !== "write" || message?.lease?.explicit !== true) return decision;
@@ -125,29 +147,29 @@ async function whenFoundOut<Answer extends Delivered | Obstacle>(
       if (found.followed === id || joins) return decision;
       // A write over an expired delivery must be conditional on its transaction still being
       // undecided: a commit may be durable before it has been applied to its messages.
-      const open = parts.transactions().joining.stillOpen(view, txnId);
+      const open = deps.transactions().joining.stillOpen(view, txnId);
       if (open !== undefined) return also(decision, open);
       const answer: Missing = { kind: "missing", what: "decision of its transaction", message };
       return { kind: "keep", answer };
     });
     if (result.kind !== "missing") return result;
-    const obstacle = await findOut(parts, at, result, found);
+    const obstacle = await findOut(deps, at, result, found);
     if (obstacle !== undefined) return obstacle;
   }
-  return { kind: "held", untilMs: parts.options.clock.wallMs() + candidateRetryMs };
+  return { kind: "held", untilMs: deps.clock.wallMs() + candidateRetryMs };
 }
 
 /** Adds the missing fact to `found`, or returns an obstacle to delivery. @throws store errors */
 async function findOut(
-  parts: QueueParts,
+  deps: RemovalDependencies,
   at: MessageAt,
   { message, what }: Missing,
   found: Found,
 ): Promise<Obstacle | undefined> {
   if (what === "decision of its transaction") {
-    const decided = await parts.transactions().finishLapsed(message.lease?.txnId ?? "");
+    const decided = await deps.transactions().finishLapsed(message.lease?.txnId ?? "");
     if (decided === "in doubt") {
-      return { kind: "held", untilMs: parts.options.clock.wallMs() + inDoubtRetryMs };
+      return { kind: "held", untilMs: deps.clock.wallMs() + inDoubtRetryMs };
     }
     // Any decision has been applied by now, so the message may be gone.
     found.asked = message.lease?.id;
@@ -156,15 +178,15 @@ async function findOut(
   }
   if (what === "turn in its group") {
     const messageId = message.previous ?? "";
-    const queue = parts.directory.peek(at);
+    const queue = deps.directory.peek(at);
     // If memory holds the whole queue, no read is needed to see that the previous one is gone.
     const isKnownGone = queue?.isComplete === true && !queue.known.has(messageId);
-    const isGone = isKnownGone || (await parts.records.isGone({ ...at, messageId }));
+    const isGone = isKnownGone || (await deps.records.isGone({ ...at, messageId }));
     if (!isGone) return { kind: "behind", messageId };
     found.passed = messageId;
     return undefined;
   }
-  const { store, telemetry } = parts.options;
+  const { store, telemetry } = deps;
   const { place, size } = message.payload;
   const name = place.kind === "object" ? place.name : "";
   const opened = await openUnlessLost(store, name);
@@ -174,7 +196,7 @@ async function findOut(
   }
   await opened?.body.close();
   // An ack deletes the record first and then the payload: the message may just have been acked.
-  if (await parts.records.isGone(at)) return { kind: "gone" };
+  if (await deps.records.isGone(at)) return { kind: "gone" };
   telemetry.error("queue.dispatcher.core", "queue.payload_lost", { object: name });
   found.payload = "lost";
   return undefined;
@@ -191,7 +213,7 @@ interface Leasing {
  * transaction, if there is one. @throws txn_conflict, namespace_forbidden
  */
 function leased(
-  { records, shell, transactions }: QueueParts,
+  { records, keys, transactions }: DeliveryDependencies,
   view: View,
   seen: SeenMessage,
   { terms, found, caller }: Leasing,
@@ -208,7 +230,7 @@ function leased(
   joining?.admit(view, lease.txnId, caller);
   const shared = joining?.isShared(view, lease.txnId, terms.shared) === true;
   if (terms.state !== undefined) {
-    const granted = shell.decide(
+    const granted = keys.decide(
       view,
       stateName(at),
       leaseState(at, answer, { ...terms.state, shared }),

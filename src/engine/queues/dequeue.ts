@@ -8,11 +8,21 @@ import type { LockdCall } from "../../api/lockd.ts";
 import type { Delivery, DequeueRequest } from "../../api/queues.ts";
 import { pause } from "../ports/clock.ts";
 import type { Patience } from "./consumer-line.ts";
+import type { DeliveryDependencies } from "./deliver.ts";
 import { deliverTo } from "./deliver.ts";
 import { candidateRetryMs, type LiveQueue } from "./live-queue.ts";
-import type { QueueParts } from "./queue-records.ts";
 import { type CheckedDequeue, checkDequeue } from "./requests.ts";
 import type { Obstacle } from "./transitions.ts";
+
+export interface ConsumerDependencies extends DeliveryDependencies {
+  readonly defaultNamespace: string;
+  /** Aborted when the server drains. */
+  readonly drained: AbortSignal;
+  /** Awaited before a certificate joins a transaction, whose leases may predate this process. */
+  readonly loadLeases: () => Promise<void> | undefined;
+  /** @throws shutdown_draining */
+  readonly refuseWhenDraining: () => void;
+}
 
 /** Undeliverable candidates one call may try before it pauses to let other calls run. */
 const candidatesPerTurnMax = 64;
@@ -34,7 +44,7 @@ const fillMsMax = 40;
 const untouched: Obstacle = { kind: "later", untilMs: 0 };
 
 export interface Consumer {
-  readonly parts: QueueParts;
+  readonly deps: ConsumerDependencies;
   readonly queue: LiveQueue;
   readonly request: CheckedDequeue;
   readonly caller: LockdCall["caller"];
@@ -44,27 +54,27 @@ export interface Consumer {
 
 /** Runs `use` for a consumer. @throws as checkDequeue, shutdown_draining */
 export async function withConsumer<Answer>(
-  parts: QueueParts,
+  deps: ConsumerDependencies,
   request: DequeueRequest,
   { caller, payloadBytesMax = Number.POSITIVE_INFINITY }: LockdCall,
   use: (consumer: Consumer) => Promise<Answer>,
 ): Promise<Answer> {
-  const checked = checkDequeue(request, parts.options.defaultNamespace, caller);
-  if (checked.txnId !== undefined && caller !== undefined) await parts.loadLeases();
-  await parts.transactions().recovery.messageTraffic();
-  parts.refuseWhenDraining();
-  return parts.directory.with(checked.target, (queue) =>
-    use({ parts, queue, request: checked, caller, payloadBytesMax }),
+  const checked = checkDequeue(request, deps.defaultNamespace, caller);
+  if (checked.txnId !== undefined && caller !== undefined) await deps.loadLeases();
+  await deps.transactions().recovery.messageTraffic();
+  deps.refuseWhenDraining();
+  return deps.directory.with(checked.target, (queue) =>
+    use({ deps, queue, request: checked, caller, payloadBytesMax }),
   );
 }
 
 /** At least one delivery. @throws waiting, queue_busy, shutdown_draining, use_http */
 export function dequeue(
-  parts: QueueParts,
+  deps: ConsumerDependencies,
   request: DequeueRequest,
   call: LockdCall,
 ): Promise<readonly Delivery[]> {
-  return withConsumer(parts, request, call, async (consumer) => {
+  return withConsumer(deps, request, call, async (consumer) => {
     const { pageSize, withState } = consumer.request;
     const count = withState ? 1 : pageSize;
     const page = await takeReady(consumer, count, {
@@ -77,7 +87,7 @@ export function dequeue(
     if (page.length === 0) page.push(await takeFirst(consumer, signal));
     if (page.length < count) await fill(consumer, page, count, signal);
     if (given?.aborted === true) {
-      await Promise.all(page.map((delivery) => parts.records.giveBack(delivery)));
+      await Promise.all(page.map((delivery) => deps.records.giveBack(delivery)));
       throw given.reason;
     }
     return page;
@@ -101,8 +111,8 @@ export async function takeFirst(
  * @throws the reason of an aborted signal, queue_busy, shutdown_draining, use_http
  */
 export async function take(consumer: Consumer, patience: Patience): Promise<Delivery | undefined> {
-  const { parts, queue } = consumer;
-  const { clock } = parts.options;
+  const { deps, queue } = consumer;
+  const { clock } = deps;
   const { signal, waitMs: wholeMs = Number.POSITIVE_INFINITY } = patience;
   const hasLeft = (): boolean => signal?.aborted === true;
   const turn = { ticket: queue.line.ticket(), hasLooked: false };
@@ -125,7 +135,7 @@ export async function take(consumer: Consumer, patience: Patience): Promise<Deli
     if (delivery === "failed") failures += 1;
     else if (delivery !== undefined) {
       if (!hasLeft()) return delivery;
-      await parts.records.giveBack(delivery);
+      await deps.records.giveBack(delivery);
       throw signal?.reason;
     }
   }
@@ -176,7 +186,7 @@ async function fill(
     page.reduce((left, { payloadBytes }) => left - payloadBytes, consumer.payloadBytesMax);
   page.push(...(await takeReady(consumer, count - page.length, { bytesMax: bytesLeft() })));
   if (consumer.request.waitMs === 0) return;
-  const { clock } = consumer.parts.options;
+  const { clock } = consumer.deps;
   const until = clock.monotonicMs() + Math.min(fillMsPerMessage * count, fillMsMax);
   while (page.length < count && clock.monotonicMs() < until) {
     const waitMs = until - clock.monotonicMs();
@@ -188,7 +198,7 @@ async function fill(
 }
 
 async function nextCandidate(
-  { parts, queue, caller }: Consumer,
+  { deps, queue, caller }: Consumer,
   turn: { readonly ticket: number; hasLooked: boolean },
   patience: Patience,
 ): Promise<string | undefined> {
@@ -203,9 +213,9 @@ async function nextCandidate(
     if (found !== undefined) return found;
   }
   if (patience.waitMs === 0) return undefined;
-  parts.refuseWhenDraining();
+  deps.refuseWhenDraining();
   // Only the wait takes a place, so a ready message is delivered however many others wait.
-  const leave = parts.directory.waits.take({ caller });
+  const leave = deps.directory.waits.take({ caller });
   try {
     const waiting = queue.line.wait(turn.ticket, patience);
     queue.serve();
@@ -217,11 +227,11 @@ async function nextCandidate(
 
 /** The delivery; undefined if the candidate was undeliverable; "failed" on a store error. */
 async function tried(
-  { parts, queue, request }: Consumer,
+  { deps, queue, request }: Consumer,
   messageId: string,
 ): Promise<Delivery | undefined | "failed"> {
   try {
-    const result = await deliverTo(parts, request, { ...request.target, messageId });
+    const result = await deliverTo(deps, request, { ...request.target, messageId });
     if (!("kind" in result)) return result;
     queue.setAside(messageId, result);
     return undefined;
@@ -234,7 +244,7 @@ async function tried(
     if (!(error instanceof LockdError) || isRefused) throw error;
     // The transaction may now hold a message that its consumer never got: deliver no more in it.
     if (error.outcomeUnknown && request.txnId !== undefined) throw error;
-    parts.options.telemetry.debug("queue.dispatcher.core", "queue.delivery_failed", {
+    deps.telemetry.debug("queue.dispatcher.core", "queue.delivery_failed", {
       queue: queue.target.queue,
       code: error.code,
     });

@@ -14,138 +14,147 @@
  */
 import type { BodyIn, LockdCall } from "../../api/lockd.ts";
 import type * as api from "../../api/queues.ts";
-import type { EngineParts } from "../engine-parts.ts";
 import type { QueueConsumers } from "../ports/metrics.ts";
 import type { Orphans } from "../sweep/sweeper.ts";
 import { listLetters, purgeLetters, redriveLetters, showLetter } from "./dead-letters.ts";
 import { remove } from "./deliver.ts";
+import type { ConsumerDependencies } from "./dequeue.ts";
 import { dequeue } from "./dequeue.ts";
+import type { EnqueueDependencies } from "./enqueue.ts";
 import { enqueue } from "./enqueue.ts";
 import { ExpiredKeys } from "./expired-keys.ts";
 import { listQueues, queueStats, watchQueue } from "./inspect.ts";
+import type { QueueSettings } from "./live-queue.ts";
 import { queueSettings } from "./live-queue.ts";
 import { MessageIds } from "./message.ts";
 import { MessageParticipants } from "./message-participants.ts";
 import { QueueDirectory } from "./queue-directory.ts";
-import { type QueueParts, QueueRecords } from "./queue-records.ts";
+import { QueueRecords } from "./queue-records.ts";
 import { ackMessage, extendDelivery, nackMessage } from "./settle.ts";
 import { subscribe } from "./subscription.ts";
 import { QueueSweeper } from "./sweep-queues.ts";
+
+/** What the queue operations depend on, without the objects that `EngineQueues` creates itself. */
+interface QueueDependencies
+  extends Omit<
+    ConsumerDependencies & EnqueueDependencies,
+    "records" | "directory" | "ids" | "drained"
+  > {
+  readonly queueSettings: Partial<QueueSettings> | undefined;
+}
 
 const noCall: LockdCall = {};
 
 export class EngineQueues implements api.ServedQueues {
   readonly participants: MessageParticipants;
-  readonly #parts: QueueParts;
+  readonly #deps: ConsumerDependencies & EnqueueDependencies;
   readonly #expiredKeys: ExpiredKeys;
   readonly #drained = new AbortController();
 
-  constructor(parts: EngineParts) {
-    const { options } = parts;
+  constructor(deps: QueueDependencies) {
     const directory = new QueueDirectory({
-      ...options,
-      settings: queueSettings(options.queues),
-      remove: (at) => remove(this.#parts, at),
+      ...deps,
+      settings: queueSettings(deps.queueSettings),
+      remove: (at) => remove(this.#deps, at),
     });
-    this.#expiredKeys = new ExpiredKeys(options);
-    this.#parts = {
-      ...parts,
+    this.#expiredKeys = new ExpiredKeys(deps);
+    this.#deps = {
+      ...deps,
       directory,
-      records: new QueueRecords(parts, directory, this.#expiredKeys),
-      ids: new MessageIds(options),
+      records: new QueueRecords(deps, directory, this.#expiredKeys),
+      ids: new MessageIds(deps),
       drained: this.#drained.signal,
     };
-    this.participants = new MessageParticipants(this.#parts);
+    this.participants = new MessageParticipants(this.#deps);
   }
 
   sweeper(orphans: Orphans): QueueSweeper {
-    return new QueueSweeper(this.#parts, orphans);
+    return new QueueSweeper(this.#deps, orphans);
   }
 
   enqueue(request: api.EnqueueRequest, body: BodyIn, call = noCall): Promise<api.EnqueueResult> {
-    return enqueue(this.#parts, request, body, call);
+    return enqueue(this.#deps, request, body, call);
   }
 
   dequeue(request: api.DequeueRequest, call = noCall): Promise<readonly api.Delivery[]> {
-    return dequeue(this.#parts, request, call);
+    return dequeue(this.#deps, request, call);
   }
 
   subscribe(request: api.DequeueRequest, call = noCall): Promise<api.DeliveryStream> {
-    return subscribe(this.#parts, request, call);
+    return subscribe(this.#deps, request, call);
   }
 
   ack(request: api.AckRequest, call = noCall): Promise<api.AckResult> {
-    return ackMessage(this.#parts, request, call);
+    return ackMessage(this.#deps, request, call);
   }
 
   nack(request: api.NackRequest, call = noCall): Promise<api.NackResult> {
-    return nackMessage(this.#parts, request, call);
+    return nackMessage(this.#deps, request, call);
   }
 
   extend(request: api.ExtendRequest): Promise<api.ExtendResult> {
-    return extendDelivery(this.#parts, request);
+    return extendDelivery(this.#deps, request);
   }
 
   stats(request: api.QueueAddress, call = noCall): Promise<api.QueueStats> {
-    return queueStats(this.#parts, request, call);
+    return queueStats(this.#deps, request, call);
   }
 
   async watch(
     request: api.QueueAddress,
     call = noCall,
   ): Promise<AsyncIterable<api.QueueWatchEvent>> {
-    return this.#parts.directory.streams.takeFor(watchQueue(this.#parts, request, call), call)
-      .items;
+    return this.#deps.directory.streams.takeFor(watchQueue(this.#deps, request, call), call).items;
   }
 
   list(request: api.QueueListRequest, call = noCall): Promise<api.QueueListResult> {
-    return listQueues(this.#parts, request, call);
+    return listQueues(this.#deps, request, call);
   }
 
   deadLetters(request: api.DeadLetterListRequest): Promise<api.DeadLetterList> {
-    return listLetters(this.#parts, request);
+    return listLetters(this.#deps, request);
   }
 
   deadLetter(request: api.DeadLetterAddress): Promise<api.DeadLetterContent> {
-    return showLetter(this.#parts, request);
+    return showLetter(this.#deps, request);
   }
 
   redrive(request: api.DeadLetterSelection): Promise<api.DeadLetterChange> {
-    return redriveLetters(this.#parts, request);
+    return redriveLetters(this.#deps, request);
   }
 
   purge(request: api.DeadLetterSelection): Promise<api.DeadLetterChange> {
-    return purgeLetters(this.#parts, request);
+    return purgeLetters(this.#deps, request);
   }
 
   giveBack(delivery: api.Delivery): Promise<void> {
-    return this.#parts.records.giveBack(delivery);
+    return this.#deps.records.giveBack(delivery);
   }
 
   /** Called when another process has written to the store. */
   storeChanged(): void {
-    this.#parts.directory.storeChanged();
+    this.#deps.directory.storeChanged();
   }
 
   /** Ends every wait, subscription and watch; ack, nack and extend keep working. */
   drain(error: () => Error): void {
     this.#drained.abort();
-    this.#parts.directory.failAll(error);
+    this.#deps.directory.failAll(error);
   }
 
   /** The consumers of this process: their total, and how many are waiting at each queue. */
   consumers(): QueueConsumers {
-    const { directory } = this.#parts;
+    const { directory } = this.#deps;
     return { total: directory.consumers, queues: directory.waiting() };
   }
 
   liveLeases(nowUnix: number): number {
-    return this.#parts.directory.liveLeases(nowUnix);
+    return this.#deps.directory.liveLeases(nowUnix);
   }
 
   /** Stops background work and waits for it to end. */
   async close(): Promise<void> {
-    this.#parts.directory.close();
+    this.#deps.directory.close();
     await this.#expiredKeys.stop();
   }
 }

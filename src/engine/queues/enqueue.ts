@@ -7,14 +7,16 @@ import type { BodyIn, LockdCall } from "../../api/lockd.ts";
 import { messageKeyOf } from "../../api/message-keys.ts";
 import type { EnqueueRequest, EnqueueResult } from "../../api/queues.ts";
 import { ownedBytes } from "../../platform/bytes/owned-bytes.ts";
+import type { Discard } from "../garbage.ts";
 import { recording } from "../garbage.ts";
+import type { TtlLimits } from "../keys/leases/lease-rules.ts";
 import { oneChunk } from "../keys/state/body-intake.ts";
-import { messageEvent } from "../observe/record-changes.ts";
+import type { EnginePorts, Publish } from "../ports/engine-ports.ts";
 import type { Store } from "../ports/store.ts";
 import type { Decide } from "../records/decision.ts";
 import { callStore } from "../store-failure.ts";
-import type { JoiningTerms } from "../transactions/joining.ts";
 import { type DedupeRecord, dedupeRecordOf } from "./groups-and-keys.ts";
+import type { MessageIds } from "./message.ts";
 import {
   appeared,
   instantMsMax,
@@ -27,8 +29,23 @@ import {
   payloadPrefix,
   type QueueId,
 } from "./message.ts";
-import type { Enqueued, QueueParts, QueueRecords } from "./queue-records.ts";
+import { messageEvent } from "./message-events.ts";
+import type { MessageTransactions } from "./message-transactions.ts";
+import type { Enqueued, QueueRecords } from "./queue-records.ts";
 import { type CheckedEnqueue, checkEnqueue, correlationOf } from "./requests.ts";
+
+export interface EnqueueDependencies
+  extends Pick<EnginePorts, "store" | "clock" | "random">,
+    Pick<TtlLimits, "defaultTtlSeconds"> {
+  readonly defaultNamespace: string;
+  readonly records: QueueRecords;
+  readonly ids: MessageIds;
+  readonly transactions: () => MessageTransactions;
+  readonly discard: Discard;
+  readonly publish: Publish;
+  /** Awaited before a certificate joins a transaction, whose leases may predate this process. */
+  readonly loadLeases: () => Promise<void> | undefined;
+}
 
 /** Bytes. Payloads up to this size live inside the message record: one write, no second object. */
 const inlinePayloadBytesMax = 8 * 1024;
@@ -41,31 +58,31 @@ const stagedKeyLooksMax = 100;
 
 /** @throws as checkEnqueue, txn_conflict, store errors */
 export async function enqueue(
-  parts: QueueParts,
+  deps: EnqueueDependencies,
   raw: EnqueueRequest,
   body: BodyIn,
   call: LockdCall,
 ): Promise<EnqueueResult> {
-  const { options, records, ids } = parts;
-  const request = checkEnqueue(raw, options.defaultNamespace);
+  const { records, ids } = deps;
+  const request = checkEnqueue(raw, deps.defaultNamespace);
   const { target, txnId, contentType } = request;
-  const members = txnId === undefined ? [] : await stagedIds(parts, txnId, target);
+  const members = txnId === undefined ? [] : await stagedIds(deps, txnId, target);
   const at: MessageAt = { ...target, messageId: ids.next(members.at(-1)) };
   // Only a stream needs the signal, and reading `call.signal` may allocate one.
   const signal = body instanceof Uint8Array ? undefined : call.signal;
-  const { size, place } = await takeIn(options.store, at, body, signal);
-  const correlationId = correlationOf(call.correlationId, () => options.random.uuid());
+  const { size, place } = await takeIn(deps.store, at, body, signal);
+  const correlationId = correlationOf(call.correlationId, () => deps.random.uuid());
   const payload = { size, contentType, place };
-  const message = messageOf(request, payload, { correlationId, nowMs: options.clock.wallMs() });
+  const message = messageOf(request, payload, { correlationId, nowMs: deps.clock.wallMs() });
   const object = place.kind === "object" ? place.name : undefined;
   const record = (): Promise<Enqueued> =>
     txnId === undefined
       ? records.change((view) => records.enqueued(view, at, message))
-      : stage(parts, at, message, { txnId, members, shared: request.shared, caller: call.caller });
-  const enqueued = await recording(parts, object, record, ({ kind }) => kind === "new");
+      : stage(deps, at, message, { txnId, members, shared: request.shared, caller: call.caller });
+  const enqueued = await recording(deps, object, record, ({ kind }) => kind === "new");
   const isDuplicate = enqueued.kind === "duplicate";
   if (!isDuplicate && txnId === undefined) {
-    parts.publish(() => messageEvent(at, "queue_enqueued", options.clock.wallMs()));
+    deps.publish(() => messageEvent(at, "queue_enqueued", deps.clock.wallMs()));
   }
   const of = isDuplicate ? enqueued.of : dedupeRecordOf(at, enqueued.message, 0);
   return {
@@ -75,7 +92,7 @@ export async function enqueue(
     maxAttempts: of.maxAttempts,
     failureAttempts: 0,
     notVisibleUntilUnix: Math.floor(of.notVisibleUntilMs / 1000),
-    visibilityTimeoutSeconds: of.visibilitySeconds ?? options.defaultTtlSeconds,
+    visibilityTimeoutSeconds: of.visibilitySeconds ?? deps.defaultTtlSeconds,
     payloadBytes: of.payloadBytes,
     correlationId: of.correlationId,
     duplicate: isDuplicate,
@@ -121,8 +138,8 @@ async function takeIn(
 }
 
 /** Copies the bytes: the caller may reuse its buffer. */
-function inline(parts: readonly Uint8Array[]): Pick<Payload, "size" | "place"> {
-  const bytes = ownedBytes(parts);
+function inline(chunks: readonly Uint8Array[]): Pick<Payload, "size" | "place"> {
+  const bytes = ownedBytes(chunks);
   return { size: bytes.length, place: { kind: "inline", bytes } };
 }
 
@@ -166,7 +183,7 @@ function messageOf(
  * @throws txn_conflict when it is decided already
  */
 async function stagedIds(
-  { transactions }: QueueParts,
+  { transactions }: EnqueueDependencies,
   txnId: string,
   { namespace, queue }: QueueId,
 ): Promise<readonly string[]> {
@@ -190,20 +207,25 @@ interface Staging {
  * @throws txn_conflict, store errors
  */
 async function stage(
-  parts: QueueParts,
+  deps: EnqueueDependencies,
   at: MessageAt,
   message: Message,
-  { txnId, members, shared, caller }: Staging & Pick<JoiningTerms, "shared" | "caller">,
+  {
+    txnId,
+    members,
+    shared,
+    caller,
+  }: Staging & Pick<CheckedEnqueue, "shared"> & Pick<LockdCall, "caller">,
 ): Promise<Enqueued> {
-  const { transactions, records, options } = parts;
+  const { transactions, records } = deps;
   const { dedupe } = message;
   const first = dedupe && (await holderOf(records, at, dedupe.key, { txnId, members }));
   if (first !== undefined) return { kind: "duplicate", of: first };
-  if (caller !== undefined) await parts.loadLeases();
+  if (caller !== undefined) await deps.loadLeases();
   const { joining } = transactions();
   const staged: Decide<Enqueued> = (view) => {
     // A staged message has no lease, so it keeps its transaction open for the default lease TTL.
-    const expiresAtUnix = Math.floor(view.nowMs / 1000) + options.defaultTtlSeconds;
+    const expiresAtUnix = Math.floor(view.nowMs / 1000) + deps.defaultTtlSeconds;
     const places = [{ namespace: at.namespace, key: messageKeyOf(at), staged: true } as const];
     const terms = { places, expiresAtUnix, shared, caller, sends: true } as const;
     joining.admit(view, txnId, caller);

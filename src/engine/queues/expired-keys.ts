@@ -7,7 +7,8 @@
  * number still needed. A whole cycle also shows when the first key can expire; until then nothing
  * is checked.
  */
-import type { EngineOptions } from "../options.ts";
+
+import type { EnginePorts } from "../ports/engine-ports.ts";
 import { callStore, deleteUnchanged, unlessDamaged } from "../store-failure.ts";
 import { dedupeCodec, dedupeKeyGraceMs, dedupeName, isForgettable } from "./groups-and-keys.ts";
 import { dedupePrefix, type QueueId } from "./message.ts";
@@ -23,7 +24,7 @@ const keysPerLook = 128;
 const expiredKeysPerPlanMax = 64;
 
 export class ExpiredKeys {
-  readonly #ports: Pick<EngineOptions, "store" | "clock" | "random" | "telemetry">;
+  readonly #ports: EnginePorts;
   /** Records that are still to be checked. */
   #owed = 0;
   /** Where the next page starts; undefined: at the first key. */
@@ -36,7 +37,7 @@ export class ExpiredKeys {
   #looking: Promise<void> | undefined;
   #isStopped = false;
 
-  constructor(ports: Pick<EngineOptions, "store" | "clock" | "random" | "telemetry">) {
+  constructor(ports: EnginePorts) {
     this.#ports = ports;
   }
 

@@ -5,18 +5,21 @@
  * the queue. Otherwise the scan stopped once it had enough to deliver, and records are read just to
  * count them, up to a limit; the result says when that limit was hit.
  */
+import { beginningOfBody } from "../../api/bodies.ts";
 import { failure } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import { normalizeNamespace } from "../../api/names.ts";
+import * as observation from "../../api/observation.ts";
 import { isAllowed } from "../../api/operations/operation.ts";
 import type * as api from "../../api/queues.ts";
 import { present } from "../keys/checked-requests.ts";
-import type { EngineOptions } from "../options.ts";
+import type { EnginePorts } from "../ports/engine-ports.ts";
 import { listLimitMax, type NamePage, type PageOptions, type Store } from "../ports/store.ts";
 import { callStore, openUnlessLost, unlessDamaged } from "../store-failure.ts";
 import type { LiveQueue } from "./live-queue.ts";
 import {
   deadLetterPrefix,
+  isLeased,
   isMessageId,
   type Message,
   messagePrefix,
@@ -25,9 +28,18 @@ import {
   type QueueId,
 } from "./message.ts";
 import { decodeMessage, readFacts } from "./message-codec.ts";
-import type { QueueParts } from "./queue-records.ts";
+import type { QueueDirectory } from "./queue-directory.ts";
+import type { QueueRecords } from "./queue-records.ts";
 import { type ReadyCounts, ReadySet } from "./ready-set.ts";
-import { checkQueue, correlationOf, rowLimit } from "./requests.ts";
+import { checkMessageId, checkQueue, correlationOf, rowLimit } from "./requests.ts";
+
+interface InspectionDependencies extends Pick<EnginePorts, "store" | "clock" | "random"> {
+  readonly defaultNamespace: string;
+  readonly records: QueueRecords;
+  readonly directory: QueueDirectory;
+  /** Aborted when the server drains. */
+  readonly drained: AbortSignal;
+}
 
 /** Retries when the head message is gone by the time it is read. */
 const headAttemptsMax = 3;
@@ -42,22 +54,22 @@ export const queueCountScanMax = 100_000;
 const payloadsCheckedMax = 1_000;
 
 export async function queueStats(
-  parts: QueueParts,
+  deps: InspectionDependencies,
   request: api.QueueAddress,
   call: LockdCall,
 ): Promise<api.QueueStats> {
-  const { clock, store, random, defaultNamespace } = parts.options;
+  const { clock, store, random, defaultNamespace } = deps;
   const target = checkQueue(request, defaultNamespace);
-  return parts.directory.with(target, async (queue) => {
+  return deps.directory.with(target, async (queue) => {
     await queue.look();
-    const head = await headOf(parts, queue);
-    const pending = await new Count(parts.options).messages(queue);
+    const head = await headOf(deps, queue);
+    const pending = await new Count(deps).messages(queue);
     return {
       ...target,
       waitingConsumers: queue.line.length,
       pendingCandidates: pending.ready,
       ...(pending.isAll ? {} : { pendingAtLeast: true }),
-      totalConsumers: parts.directory.consumers,
+      totalConsumers: deps.directory.consumers,
       hasActiveWatcher: queue.isComplete || store.capabilities.watch,
       available: head !== undefined,
       headMessageId: head?.messageId,
@@ -71,18 +83,18 @@ export async function queueStats(
 
 /** The head of the queue now, then every change of it, until the call or the server ends. */
 export function watchQueue(
-  parts: QueueParts,
+  deps: InspectionDependencies,
   request: api.QueueAddress,
   { correlationId, signal }: LockdCall,
 ): AsyncGenerator<api.QueueWatchEvent> {
-  const target = checkQueue(request, parts.options.defaultNamespace);
-  const id = correlationOf(correlationId, () => parts.options.random.uuid());
-  const ended = AbortSignal.any(signal === undefined ? [parts.drained] : [parts.drained, signal]);
-  return changesOf(parts, target, id, ended);
+  const target = checkQueue(request, deps.defaultNamespace);
+  const id = correlationOf(correlationId, () => deps.random.uuid());
+  const ended = AbortSignal.any(signal === undefined ? [deps.drained] : [deps.drained, signal]);
+  return changesOf(deps, target, id, ended);
 }
 
 async function* changesOf(
-  parts: QueueParts,
+  deps: InspectionDependencies,
   target: QueueId,
   correlationId: string,
   ended: AbortSignal,
@@ -90,7 +102,7 @@ async function* changesOf(
   let news = Promise.withResolvers<void>();
   const wake = (): void => news.resolve();
   ended.addEventListener("abort", wake, { once: true });
-  const queue = await parts.directory.with(target, async (found) => found);
+  const queue = await deps.directory.with(target, async (found) => found);
   const leave = queue.attend(wake);
   let last: string | undefined | null = null;
   try {
@@ -103,7 +115,7 @@ async function* changesOf(
           ...target,
           available: head !== undefined,
           headMessageId: head,
-          changedAtUnix: Math.floor(parts.options.clock.wallMs() / 1000),
+          changedAtUnix: Math.floor(deps.clock.wallMs() / 1000),
           correlationId,
         };
         continue;
@@ -121,17 +133,17 @@ async function* changesOf(
 
 /** Lists the non-empty queues that the caller may read, in the store's name order. */
 export async function listQueues(
-  parts: QueueParts,
+  deps: InspectionDependencies,
   request: api.QueueListRequest,
   { caller }: LockdCall,
 ): Promise<api.QueueListResult> {
-  const { store, defaultNamespace } = parts.options;
+  const { store, defaultNamespace } = deps;
   const limit = rowLimit(request.limit);
-  const count = new Count(parts.options);
+  const count = new Count(deps);
   const checksPayloads = request.checkPayloads === true;
   const queues: api.QueueSummary[] = [];
   const add = async (target: QueueId): Promise<void> => {
-    const found = await summaryOf(parts, target, count, checksPayloads);
+    const found = await summaryOf(deps, target, count, checksPayloads);
     // A queue that holds only staged messages counts as empty.
     if (found.ready + found.delayed + found.inFlight + found.dead > 0) queues.push(found);
   };
@@ -175,17 +187,17 @@ async function nextQueue(
 }
 
 function summaryOf(
-  parts: QueueParts,
+  deps: InspectionDependencies,
   target: QueueId,
   count: Count,
   checksPayloads: boolean,
 ): Promise<api.QueueSummary> {
-  const { clock, store } = parts.options;
-  return parts.directory.with(target, async (queue) => {
+  const { clock, store } = deps;
+  return deps.directory.with(target, async (queue) => {
     await queue.look();
     const { isAll, ...messages } = await count.messages(queue);
     const dead = await count.dead(target);
-    const head = await headOf(parts, queue);
+    const head = await headOf(deps, queue);
     const lost = checksPayloads ? await lostPayloads(store, target) : 0;
     const atLeast: api.QueueCounted[] = isAll ? [] : ["messages"];
     if (!dead.isAll) atLeast.push("dead");
@@ -208,7 +220,7 @@ function checkCursor(cursor: string | undefined): string | undefined {
 
 /** The message that would be delivered next. */
 async function headOf(
-  { records }: QueueParts,
+  { records }: InspectionDependencies,
   queue: LiveQueue,
 ): Promise<(Message & { readonly messageId: string }) | undefined> {
   for (let attempt = 0; ; attempt += 1) {
@@ -227,10 +239,10 @@ function ageOf({ enqueuedAtMs }: Message, nowMs: number): number {
 
 /** Counts for one call. All queues share one scan budget, but each gets at least one page. */
 class Count {
-  readonly #ports: Pick<EngineOptions, "store" | "clock">;
+  readonly #ports: Pick<EnginePorts, "store" | "clock">;
   #left = queueCountScanMax;
 
-  constructor(ports: Pick<EngineOptions, "store" | "clock">) {
+  constructor(ports: Pick<EnginePorts, "store" | "clock">) {
     this.#ports = ports;
   }
 
@@ -300,4 +312,60 @@ async function hasPayload(store: Store, { payload }: Message): Promise<boolean> 
   const opened = await openUnlessLost(store, place.name);
   await opened?.body.close();
   return opened?.size === size;
+}
+
+/** Lists the messages of a queue, or shows one with the start of its payload. Delivers none. */
+export async function queuedMessages(
+  {
+    store,
+    clock,
+    defaultNamespace,
+  }: Pick<InspectionDependencies, "store" | "clock" | "defaultNamespace">,
+  request: observation.MessagesRequest,
+): Promise<observation.MessagesAnswer> {
+  const prefix = nameOf(messagePrefix, checkQueue(request, defaultNamespace));
+  if (request.messageId === undefined) {
+    const limit = rowLimit(request.limit);
+    const { objects, more } = await callStore(() => store.scan(prefix, { limit }));
+    const messages = objects.flatMap(({ name, bytes }) => {
+      // The queue's own scan reports damaged records.
+      const read = unlessDamaged(() => decodeMessage(name, bytes).message);
+      if ("damage" in read || read.value.staged !== undefined) return [];
+      return [described(name.slice(prefix.length), read.value, clock.wallMs())];
+    });
+    return { messages, more };
+  }
+  const messageId = checkMessageId(request.messageId);
+  return callStore(async () => {
+    const stored = await store.get(prefix + messageId);
+    const message = stored && decodeMessage(prefix + messageId, stored.bytes).message;
+    if (message === undefined || message.staged !== undefined) return { messages: [], more: false };
+    const { place } = message.payload;
+    const body = place.kind === "inline" ? place.bytes : (await store.getStream(place.name))?.body;
+    const beginning = body && (await beginningOfBody(body, observation.shownBytesMax));
+    const payloadBase64 = beginning?.toString("base64");
+    return {
+      messages: [{ ...described(messageId, message, clock.wallMs()), payloadBase64 }],
+      more: false,
+    };
+  });
+}
+
+function described(messageId: string, message: Message, nowMs: number): observation.QueuedMessage {
+  const isHeld = isLeased(message, nowMs);
+  return {
+    messageId,
+    state: isHeld ? "in_flight" : message.notVisibleUntilMs > nowMs ? "delayed" : "ready",
+    owner: isHeld ? message.lease?.owner : undefined,
+    enqueuedAtUnix: Math.floor(message.enqueuedAtMs / 1000),
+    notVisibleUntilUnix: Math.floor(message.notVisibleUntilMs / 1000),
+    attempts: message.attempts,
+    failureAttempts: message.failureAttempts,
+    maxAttempts: message.maxAttempts,
+    attributes: message.attributes ?? {},
+    payloadContentType: message.payload.contentType,
+    payloadBytes: message.payload.size,
+    correlationId: message.correlationId,
+    lastError: message.lastError,
+  };
 }

@@ -6,8 +6,8 @@
  * (`look`) before the queue is reported empty, and polled while consumers wait. A scan is paged and
  * takes time, so this process's own writes during a scan take precedence over its pages.
  */
-import type { EngineOptions } from "../options.ts";
 import type { ScheduledCall } from "../ports/clock.ts";
+import type { EnginePorts } from "../ports/engine-ports.ts";
 import { callStore } from "../store-failure.ts";
 import { ConsumerLine } from "./consumer-line.ts";
 import { DeliveryWindows } from "./delivery-window.ts";
@@ -63,8 +63,7 @@ export function queueSettings(given?: Partial<QueueSettings>): QueueSettings {
   return { ...queueDefaults, ...given };
 }
 
-export interface LiveQueuePorts
-  extends Pick<EngineOptions, "store" | "clock" | "random" | "telemetry"> {
+export interface LiveQueuePorts extends EnginePorts {
   readonly settings: QueueSettings;
   /** Removes an expired or exhausted message; the result is "gone", or why it must stay. */
   readonly remove: (at: MessageAt) => Promise<Obstacle>;

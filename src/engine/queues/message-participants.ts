@@ -4,10 +4,9 @@
  */
 import { failure } from "../../api/errors.ts";
 import type { Namespace } from "../../api/names.ts";
+import type { KeyRepository } from "../keys/key-repository.ts";
 import { rolledBack } from "../keys/leases/lease-rules.ts";
 import type { Decision, View } from "../records/decision.ts";
-import type { Decided, MessageApplier, ParticipantStanding } from "../transactions/txn-parts.ts";
-import type { Participant } from "../transactions/txn-record.ts";
 import { keep as keepKey, write as writeKey } from "../transition.ts";
 import {
   describeMessage,
@@ -16,32 +15,57 @@ import {
   type MessageAt,
   type QueueName,
 } from "./message.ts";
-import { type QueueParts, stateName } from "./queue-records.ts";
+import type { ParticipantAddress } from "./message-transactions.ts";
+import type { QueueRecords } from "./queue-records.ts";
+import { stateName } from "./queue-records.ts";
 import { keep, type MessageDecision, requeued } from "./transitions.ts";
+
+interface ParticipantDependencies {
+  readonly keys: KeyRepository;
+  readonly records: QueueRecords;
+}
+
+/** The outcome of a transaction, as a message needs to know it. */
+interface TxnDecision {
+  readonly txnId: string;
+  readonly state: "commit" | "rollback";
+  /** The same however often the outcome is applied. */
+  readonly decidedAtMs: number;
+  /** The transaction is rolled back before any of its expired deliveries is delivered again. */
+  readonly sends?: true;
+}
+
+/** A message's row in `lockd txn explain`. */
+interface MessageStatus {
+  readonly now: string;
+  readonly owner?: string;
+  readonly leaseExpiresAtUnix?: number;
+  readonly fencingToken?: number;
+}
 
 const answer = undefined;
 const nothingToDo: Decision<undefined> = { kind: "keep", answer };
 
-export class MessageParticipants implements MessageApplier {
-  readonly #parts: QueueParts;
+export class MessageParticipants {
+  readonly #deps: ParticipantDependencies;
 
-  constructor(parts: QueueParts) {
-    this.#parts = parts;
+  constructor(deps: ParticipantDependencies) {
+    this.#deps = deps;
   }
 
-  applied(view: View, participant: Participant, decided: Decided): Decision<undefined> {
-    const parts = partsOf(participant);
-    if (parts === undefined) return nothingToDo;
-    const { at, isMessage } = parts;
+  applied(view: View, participant: ParticipantAddress, decided: TxnDecision): Decision<undefined> {
+    const found = parseParticipant(participant);
+    if (found === undefined) return nothingToDo;
+    const { at, isMessage } = found;
     return isMessage ? this.#message(view, at, decided) : this.#state(view, at, decided);
   }
 
   /** A message's status in a transaction, in the terms used for keys. */
-  standing(view: View, participant: Participant, txnId: string): ParticipantStanding | undefined {
-    const parts = partsOf(participant);
+  standing(view: View, participant: ParticipantAddress, txnId: string): MessageStatus | undefined {
+    const found = parseParticipant(participant);
     // The state of a message is a key like any other.
-    if (parts === undefined || !parts.isMessage) return undefined;
-    const message = this.#parts.records.look(view, parts.at).current?.message;
+    if (found === undefined || !found.isMessage) return undefined;
+    const message = this.#deps.records.look(view, found.at).current?.message;
     if (message === undefined) return { now: "gone" };
     const { staged, lease } = message;
     if (staged !== undefined) {
@@ -56,8 +80,8 @@ export class MessageParticipants implements MessageApplier {
     };
   }
 
-  #message(view: View, at: MessageAt, decided: Decided): Decision<undefined> {
-    const { records } = this.#parts;
+  #message(view: View, at: MessageAt, decided: TxnDecision): Decision<undefined> {
+    const { records } = this.#deps;
     const seen = records.look(view, at);
     const message = seen.current?.message;
     // Idempotent: a message that is gone has been settled.
@@ -73,15 +97,15 @@ export class MessageParticipants implements MessageApplier {
   }
 
   /** A commit deletes the state along with its message; a rollback keeps the published state. */
-  #state(view: View, at: MessageAt, { txnId, state }: Decided): Decision<undefined> {
-    const { records, shell } = this.#parts;
+  #state(view: View, at: MessageAt, { txnId, state }: TxnDecision): Decision<undefined> {
+    const { records, keys } = this.#deps;
     const name = stateName(at);
-    const lease = view.look(shell.ref(name))?.lease;
+    const lease = view.look(keys.ref(name))?.lease;
     if (lease !== undefined && lease.txnId !== txnId) {
       throw mismatch(at, "its state is held under another transaction");
     }
     if (state === "commit") return { kind: "write", writes: records.stateErased(view, at), answer };
-    return shell.decide(view, name, (record, nowUnix) => {
+    return keys.decide(view, name, (record, nowUnix) => {
       if (record.lease === undefined && record.staged === undefined) return keepKey(answer);
       const ended = rolledBack(record, nowUnix);
       return writeKey(ended.record, answer, ended.garbage);
@@ -96,7 +120,7 @@ export class MessageParticipants implements MessageApplier {
  * @throws queue_message_lease_mismatch
  */
 export function settledBy(
-  { txnId, state, decidedAtMs, sends }: Decided,
+  { txnId, state, decidedAtMs, sends }: TxnDecision,
   at: MessageAt,
   message: Message,
   nowMs: number,
@@ -125,7 +149,7 @@ function mismatch(at: MessageAt, detail: string, correlationId?: string): Error 
 
 const participantKey = /^q\/([^/]+)\/(msg|state)\/([^/]+)$/;
 
-function partsOf({ namespace, key }: Participant) {
+function parseParticipant({ namespace, key }: ParticipantAddress) {
   const [, queue, part, messageId] = participantKey.exec(key) ?? [];
   if (queue === undefined || messageId === undefined) return undefined;
   const at: MessageAt = {

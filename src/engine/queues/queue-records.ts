@@ -4,11 +4,11 @@
  */
 import { stateKeyOf } from "../../api/message-keys.ts";
 import type { Delivery } from "../../api/queues.ts";
-import type { EngineParts } from "../engine-parts.ts";
+import type { Discard } from "../garbage.ts";
 import { recordName } from "../keys/key-record.ts";
-import type { Transition } from "../keys/key-repository.ts";
+import type { KeyRepository } from "../keys/key-repository.ts";
 import { withdrawGrant } from "../keys/leases/grant.ts";
-import { messageChange } from "../observe/record-changes.ts";
+import type { EnginePorts, Publish } from "../ports/engine-ports.ts";
 import {
   also,
   create,
@@ -20,6 +20,7 @@ import {
   writesOf,
 } from "../records/decision.ts";
 import { RecordKind, type Ref } from "../records/record-kind.ts";
+import type { Transition } from "../transition.ts";
 import type { ExpiredKeys } from "./expired-keys.ts";
 import {
   type DedupeRecord,
@@ -38,7 +39,6 @@ import {
   isStagedBy,
   type Message,
   type MessageAt,
-  type MessageIds,
   messagePrefix,
   nameOf,
   payloadObjects,
@@ -46,20 +46,18 @@ import {
   type StoredMessage,
 } from "./message.ts";
 import { messageCodec } from "./message-codec.ts";
+import { messageChange } from "./message-events.ts";
 import type { QueueDirectory } from "./queue-directory.ts";
 import { giveBack, type MessageDecision } from "./transitions.ts";
 
+export interface QueueRecordsDependencies extends Pick<EnginePorts, "clock"> {
+  readonly keys: KeyRepository;
+  readonly discard: Discard;
+  readonly publish: Publish;
+}
+
 /** Bytes of messages kept decoded in memory when this process is the only writer. */
 const cachedBytesMax = 16 * 1024 * 1024;
-
-/** Dependencies shared by the queue operations. */
-export interface QueueParts extends EngineParts {
-  readonly records: QueueRecords;
-  readonly directory: QueueDirectory;
-  readonly ids: MessageIds;
-  /** Aborted when the server drains: streams and watches end. */
-  readonly drained: AbortSignal;
-}
 
 export interface SeenMessage {
   readonly at: MessageAt;
@@ -76,16 +74,16 @@ export function stateName(at: MessageAt): string {
 }
 
 export class QueueRecords {
-  readonly #parts: EngineParts;
+  readonly #deps: QueueRecordsDependencies;
   readonly #directory: QueueDirectory;
   readonly #expiredKeys: ExpiredKeys;
   readonly #messages = new RecordKind(messageCodec, { bytesMax: cachedBytesMax, isLasting: false });
   readonly #letters = new RecordKind(messageCodec, { bytesMax: 0, isLasting: false });
   readonly #groups = new RecordKind(groupCodec, { bytesMax: 0, isLasting: true });
-  readonly #keys = new RecordKind(dedupeCodec, { bytesMax: 0, isLasting: true });
+  readonly #dedupeKeys = new RecordKind(dedupeCodec, { bytesMax: 0, isLasting: true });
 
-  constructor(parts: EngineParts, directory: QueueDirectory, expiredKeys: ExpiredKeys) {
-    this.#parts = parts;
+  constructor(deps: QueueRecordsDependencies, directory: QueueDirectory, expiredKeys: ExpiredKeys) {
+    this.#deps = deps;
     this.#directory = directory;
     this.#expiredKeys = expiredKeys;
   }
@@ -96,7 +94,7 @@ export class QueueRecords {
 
   /** Reads the message from the store, bypassing caches. */
   read(at: MessageAt): Promise<StoredMessage | undefined> {
-    return this.#parts.shell.records.read(this.#message(at));
+    return this.#deps.keys.records.read(this.#message(at));
   }
 
   /** Whether a message has left the queue. That is permanent, because ids are never reused. */
@@ -110,7 +108,7 @@ export class QueueRecords {
 
   /** @throws the error of a refusing decision, cas_mismatch, store errors */
   change<Answer>(decide: (view: View) => Decision<Answer>): Promise<Answer> {
-    return this.#parts.shell.records.change(decide);
+    return this.#deps.keys.records.change(decide);
   }
 
   /**
@@ -179,12 +177,12 @@ export class QueueRecords {
 
   /** The writes that delete a message's state and everything it refers to. */
   stateErased(view: View, at: MessageAt): readonly Write[] {
-    return this.#parts.shell.erased(view, stateName(at));
+    return this.#deps.keys.erased(view, stateName(at));
   }
 
   /** The writes that apply `step` to a message's state. @throws the error `step` refuses with */
   stateChanged(view: View, at: MessageAt, step: Transition<unknown>): readonly Write[] {
-    return writesOf(this.#parts.shell.decide(view, stateName(at), step));
+    return writesOf(this.#deps.keys.decide(view, stateName(at), step));
   }
 
   /** Creates a message, appends it to its group and takes its dedupe key, if it has them. */
@@ -247,12 +245,12 @@ export class QueueRecords {
     before: Message | undefined,
     decision: Exclude<MessageDecision<unknown>, { kind: "keep" }>,
   ): void {
-    const { publish, discard, options } = this.#parts;
+    const { publish, discard, clock } = this.#deps;
     const after = decision.kind === "put" ? decision.next : undefined;
     this.#directory.changed(at, after);
     if (before === undefined) return;
     const step = { kind: decision.kind, before, after };
-    publish(() => messageChange(at, step, options.clock.wallMs()));
+    publish(() => messageChange(at, step, clock.wallMs()));
     if (decision.kind === "delete") discard(payloadObjects(before));
   }
 
@@ -284,6 +282,6 @@ export class QueueRecords {
   }
 
   #key(at: QueueId, key: string): Ref<DedupeRecord> {
-    return { kind: this.#keys, name: dedupeName(at, key) };
+    return { kind: this.#dedupeKeys, name: dedupeName(at, key) };
   }
 }

@@ -11,6 +11,7 @@ import { claimError, endingAt, type LeaseClaim } from "../keys/leases/lease-rule
 import { committed } from "../keys/leases/release.ts";
 import type { Write } from "../records/decision.ts";
 import { keep, refuse, type Transition, write } from "../transition.ts";
+import type { RemovalDependencies } from "./deliver.ts";
 import { remove } from "./deliver.ts";
 import {
   describeMessage,
@@ -21,34 +22,37 @@ import {
   type MessageLease,
   stateLeaseEnd,
 } from "./message.ts";
-import type { QueueParts } from "./queue-records.ts";
 import { type CheckedSettle, checkAck, checkExtend, checkNack } from "./requests.ts";
 import { ack, exactVisibility, extend, judgeRolledBack, nack } from "./transitions.ts";
+
+interface SettleDependencies extends RemovalDependencies {
+  readonly defaultNamespace: string;
+}
 
 const nothing: readonly Write[] = [];
 
 /** @throws not_found, queue_message_lease_mismatch, lease_expired, cas_mismatch, store errors */
 export async function ackMessage(
-  parts: QueueParts,
+  deps: SettleDependencies,
   request: api.AckRequest,
   { caller }: LockdCall,
 ): Promise<api.AckResult> {
-  const checked = checkAck(request, parts.options.defaultNamespace);
-  const { message, lease } = await parts.records.transact(checked.claim, (current, { nowMs }) =>
+  const checked = checkAck(request, deps.defaultNamespace);
+  const { message, lease } = await deps.records.transact(checked.claim, (current, { nowMs }) =>
     ack(current, checked, nowMs),
   );
-  if (lease.explicit) await decideJointly(parts, { ...checked, caller }, lease, "commit");
+  if (lease.explicit) await decideJointly(deps, { ...checked, caller }, lease, "commit");
   return { acked: true, correlationId: message.correlationId };
 }
 
 /** @throws as ackMessage */
 export async function nackMessage(
-  parts: QueueParts,
+  deps: SettleDependencies,
   request: api.NackRequest,
   { caller }: LockdCall,
 ): Promise<api.NackResult> {
-  const { records, options } = parts;
-  const checked = checkNack(request, options.defaultNamespace);
+  const { records } = deps;
+  const checked = checkNack(request, deps.defaultNamespace);
   const { claim, state } = checked;
   const held = await records.transact(
     claim,
@@ -57,26 +61,26 @@ export async function nackMessage(
   );
   let settled: Partial<typeof held> | undefined = held;
   if (held.lease.explicit) {
-    await decideJointly(parts, { ...checked, caller }, held.lease, "rollback");
+    await decideJointly(deps, { ...checked, caller }, held.lease, "rollback");
     settled = await records.transact(claim, (current, view) =>
       judgeRolledBack(current, checked, view),
     );
   }
   const { message, etag = "" } = settled ?? {};
-  if (message && (isExhausted(message) || isOutlived(message, options.clock.wallMs()))) {
+  if (message && (isExhausted(message) || isOutlived(message, deps.clock.wallMs()))) {
     // If this fails, the message is removed when it reaches the head of the queue.
-    await bestEffort(parts, remove(parts, claim));
+    await bestEffort(deps, remove(deps, claim));
   }
   return { requeued: true, metaEtag: etag, correlationId: message?.correlationId ?? "" };
 }
 
 /** @throws as ackMessage, and the errors of the state's lease */
 export async function extendDelivery(
-  parts: QueueParts,
+  deps: SettleDependencies,
   request: api.ExtendRequest,
 ): Promise<api.ExtendResult> {
-  const { records, transactions, options } = parts;
-  const checked = checkExtend(request, options.defaultNamespace);
+  const { records, transactions } = deps;
+  const checked = checkExtend(request, deps.defaultNamespace);
   const { claim, state } = checked;
   const { message, lease, etag } = await records.transact(
     claim,
@@ -91,7 +95,7 @@ export async function extendDelivery(
     const places = [{ namespace: claim.namespace, key: messageKeyOf(claim) }];
     // The extension stands even if the transaction cannot be extended.
     await bestEffort(
-      parts,
+      deps,
       transactions().joining.enlist(txnId, { places, expiresAtUnix, renewal: true }),
     );
   }
@@ -108,7 +112,7 @@ export async function extendDelivery(
 
 /** Decides the delivery's whole transaction; the message is settled like any participant. */
 function decideJointly(
-  { transactions }: QueueParts,
+  { transactions }: SettleDependencies,
   { claim, state, caller }: CheckedSettle & Pick<LockdCall, "caller">,
   { txnId, expiresAtUnix }: MessageLease,
   outcome: "commit" | "rollback",
@@ -146,10 +150,13 @@ function keepState(claim: LeaseClaim): Transition<undefined> {
   };
 }
 
-async function bestEffort({ options }: QueueParts, work: Promise<unknown>): Promise<void> {
+async function bestEffort(
+  { telemetry }: SettleDependencies,
+  work: Promise<unknown>,
+): Promise<void> {
   try {
     await work;
   } catch (error) {
-    options.telemetry.debug("queue.core", "queue.cleanup_failed", { error: String(error) });
+    telemetry.debug("queue.core", "queue.cleanup_failed", { error: String(error) });
   }
 }

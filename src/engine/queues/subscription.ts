@@ -6,8 +6,8 @@
 import type { LockdCall } from "../../api/lockd.ts";
 import type { Delivery, DeliveryStream, DequeueRequest } from "../../api/queues.ts";
 import { DeliveryWindow, endMsOf } from "./delivery-window.ts";
+import type { ConsumerDependencies } from "./dequeue.ts";
 import { type Consumer, take, takeFirst, takeReady, withConsumer } from "./dequeue.ts";
-import type { QueueParts } from "./queue-records.ts";
 
 /** Deliveries leased in one batch, if the window has room, so that they share one disk sync. */
 const aheadMax = 16;
@@ -17,12 +17,12 @@ const recheckMs = 250;
 
 /** Resolves with the first delivery. @throws as dequeue */
 export function subscribe(
-  parts: QueueParts,
+  deps: ConsumerDependencies,
   request: DequeueRequest,
   call: LockdCall,
 ): Promise<DeliveryStream> {
-  return withConsumer(parts, request, call, async (consumer) => {
-    const leavePool = parts.directory.streams.take(call);
+  return withConsumer(deps, request, call, async (consumer) => {
+    const leavePool = deps.directory.streams.take(call);
     try {
       const first = await takeFirst(consumer, call.waitSignal ?? call.signal);
       return new Subscription(consumer, first, call.signal, leavePool);
@@ -55,14 +55,14 @@ class Subscription implements DeliveryStream {
     signal: AbortSignal | undefined,
     leavePool: () => void,
   ) {
-    const { parts, queue } = consumer;
+    const { deps, queue } = consumer;
     this.#consumer = consumer;
     this.#ahead = [first];
     this.#leaveQueue = queue.attend();
     this.#leavePool = leavePool;
-    this.#window = new DeliveryWindow(queue.windows, parts.options.clock);
+    this.#window = new DeliveryWindow(queue.windows, deps.clock);
     this.#window.add(first);
-    this.#signals = signal === undefined ? [parts.drained] : [parts.drained, signal];
+    this.#signals = signal === undefined ? [deps.drained] : [deps.drained, signal];
     for (const one of this.#signals) one.addEventListener("abort", this.#stop, { once: true });
     if (this.#signals.some(({ aborted }) => aborted)) this.#stop();
   }
@@ -84,7 +84,7 @@ class Subscription implements DeliveryStream {
     this.#leavePool();
     for (const { messageId } of this.#window.deliveries) this.#window.remove(messageId);
     for (const one of this.#signals) one.removeEventListener("abort", this.#stop);
-    const { records } = this.#consumer.parts;
+    const { records } = this.#consumer.deps;
     // The consumer never saw these, so requeue them without waiting for their leases to expire.
     await Promise.allSettled(unread.map((delivery) => records.giveBack(delivery)));
   }
@@ -112,12 +112,12 @@ class Subscription implements DeliveryStream {
 
   /** Leases the ready messages, or else the next to arrive. False when the stream should end. */
   async #take(): Promise<boolean> {
-    const { parts, request, payloadBytesMax: bytesMax } = this.#consumer;
+    const { deps, request, payloadBytesMax: bytesMax } = this.#consumer;
     const waitMs = request.waitMs === 0 ? 0 : undefined;
     const { signal } = this.#stopped;
     const count = Math.min(request.pageSize - this.#window.size, aheadMax);
     try {
-      const page = await parts.directory.with(request.target, async () => {
+      const page = await deps.directory.with(request.target, async () => {
         const ready = count > 1 ? await takeReady(this.#consumer, count, { bytesMax }) : [];
         if (ready.length > 0) return ready;
         const one = await take(this.#consumer, { waitMs, signal });
@@ -150,8 +150,8 @@ class Subscription implements DeliveryStream {
 
   /** Waits until a delivery is settled or expires, or until it is time to poll the store. */
   async #roomInWindow(): Promise<void> {
-    const { parts, request } = this.#consumer;
-    const { exclusive } = parts.options.store.capabilities;
+    const { deps, request } = this.#consumer;
+    const { exclusive } = deps.store.capabilities;
     const ends = this.#window.deliveries.map(({ endsAtMs }) => endsAtMs);
     // Other processes settle without notifying this one; a sole writer only waits for expiry.
     const waitMs = exclusive ? Math.max(1, Math.min(...ends) - this.#nowMs()) : recheckMs;
@@ -161,11 +161,11 @@ class Subscription implements DeliveryStream {
   }
 
   async #recheck(): Promise<void> {
-    const { parts, request } = this.#consumer;
+    const { deps, request } = this.#consumer;
     for (const delivery of this.#window.deliveries) {
       const { messageId } = delivery;
       const at = { ...request.target, messageId };
-      const stored = await parts.records.read(at).catch(() => "unknown" as const);
+      const stored = await deps.records.read(at).catch(() => "unknown" as const);
       if (stored === "unknown") return;
       const message = stored?.message;
       if (message?.lease?.id === delivery.leaseId) delivery.endsAtMs = message.notVisibleUntilMs;
@@ -174,6 +174,6 @@ class Subscription implements DeliveryStream {
   }
 
   #nowMs(): number {
-    return this.#consumer.parts.options.clock.wallMs();
+    return this.#consumer.deps.clock.wallMs();
   }
 }

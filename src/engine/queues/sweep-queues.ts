@@ -9,6 +9,7 @@ import { messageKeyOf } from "../../api/message-keys.ts";
 import type { NamedObject } from "../ports/store.ts";
 import { callStore, deleteUnchanged } from "../store-failure.ts";
 import type { Orphans, SweepPhase, SweepRun } from "../sweep/sweeper.ts";
+import type { RemovalDependencies } from "./deliver.ts";
 import { remove } from "./deliver.ts";
 import { dedupeCodec, groupCodec, isForgettable } from "./groups-and-keys.ts";
 import {
@@ -25,14 +26,13 @@ import {
   timeOfMessageId,
 } from "./message.ts";
 import { decodeMessage, readFacts } from "./message-codec.ts";
-import type { QueueParts } from "./queue-records.ts";
 import { keep } from "./transitions.ts";
 
 /** Milliseconds for which an object must have been an orphan before it is deleted. */
 const queueOrphanAgeMs = 24 * 3_600_000;
 
 export class QueueSweeper {
-  readonly #parts: QueueParts;
+  readonly #deps: RemovalDependencies;
   readonly #orphans: Orphans;
   readonly phases: readonly SweepPhase[] = [
     { prefix: messagePrefix, record: (object, run) => this.#message(object, run) },
@@ -41,8 +41,8 @@ export class QueueSweeper {
     { prefix: payloadPrefix, body: (name, run) => this.#payload(name, run) },
   ];
 
-  constructor(parts: QueueParts, orphans: Orphans) {
-    this.#parts = parts;
+  constructor(deps: RemovalDependencies, orphans: Orphans) {
+    this.#deps = deps;
     this.#orphans = orphans;
   }
 
@@ -51,7 +51,7 @@ export class QueueSweeper {
     const at = stateOwnerOf(recordName);
     if (at === undefined) return;
     if (!(await this.#isOrphan(recordName, at))) return;
-    const { records } = this.#parts;
+    const { records } = this.#deps;
     await records.change((view) => {
       return { kind: "write", writes: records.stateErased(view, at), answer: undefined };
     });
@@ -62,10 +62,10 @@ export class QueueSweeper {
     const at = ownerOf(name);
     const facts = readFacts(name, bytes);
     if (facts.staged) return this.#staged(at, decodeMessage(name, bytes), run);
-    const nowMs = this.#parts.options.clock.wallMs();
+    const nowMs = this.#deps.clock.wallMs();
     const outlived = facts.expiresMs > 0 && facts.expiresMs <= nowMs;
     if ((outlived || facts.exhausted) && facts.dueMs <= nowMs) {
-      await remove(this.#parts, at);
+      await remove(this.#deps, at);
     }
   }
 
@@ -77,20 +77,20 @@ export class QueueSweeper {
   async #staged(at: MessageAt, { message, etag }: StoredMessage, run: SweepRun): Promise<void> {
     const { txnId } = message.staged ?? { txnId: "" };
     const name = nameOf(messagePrefix, at, at.messageId);
-    const { joining } = this.#parts.transactions();
+    const { joining } = this.#deps.transactions();
     const place = { namespace: at.namespace, key: messageKeyOf(at) };
     const membership = await joining.membership(txnId, place);
     if (membership.kind === "member" || membership.kind === "missed commit") {
       this.#orphans.forget(name);
       if (membership.kind === "member") return;
       const commit = { txnId, decidedAtMs: membership.decidedAtMs };
-      const { records } = this.#parts;
+      const { records } = this.#deps;
       await records.change((view) => records.appeared(view, at, commit));
       return;
     }
     if (membership.kind !== "rolled back" && !this.#orphans.isOld(name, queueOrphanAgeMs)) return;
     this.#orphans.forget(name);
-    const isGone = await this.#parts.records.transact<boolean>(at, (current) =>
+    const isGone = await this.#deps.records.transact<boolean>(at, (current) =>
       current?.etag === etag ? { kind: "delete", answer: true } : keep(false),
     );
     if (isGone) run.orphansDeleted += 1;
@@ -98,28 +98,28 @@ export class QueueSweeper {
 
   async #dedupe(object: NamedObject, run: SweepRun): Promise<void> {
     const key = dedupeCodec.decode(object.name, object.bytes).value;
-    if (isForgettable(key, this.#parts.options.clock.wallMs())) await this.#delete(object, run);
+    if (isForgettable(key, this.#deps.clock.wallMs())) await this.#delete(object, run);
   }
 
   /** Deletes a group's record once its tail is gone and a day old, which spares new enqueues. */
   async #group(object: NamedObject, run: SweepRun): Promise<void> {
     const { tail } = groupCodec.decode(object.name, object.bytes).value;
-    const { records, options } = this.#parts;
-    if (timeOfMessageId(tail) + queueOrphanAgeMs >= options.clock.wallMs()) return;
+    const { records } = this.#deps;
+    if (timeOfMessageId(tail) + queueOrphanAgeMs >= this.#deps.clock.wallMs()) return;
     const last = { ...ownerOf(object.name), messageId: tail };
     if (await records.isGone(last)) await this.#delete(object, run);
   }
 
   async #payload(name: string, run: SweepRun): Promise<void> {
     if (!(await this.#isOrphan(name, ownerOf(name)))) return;
-    await callStore(() => this.#parts.options.store.deleteStream(name));
+    await callStore(() => this.#deps.store.deleteStream(name));
     this.#orphans.forget(name);
     run.orphansDeleted += 1;
   }
 
   /** True when no message or dead letter with that id exists now, nor did a day ago. */
   async #isOrphan(name: string, at: MessageAt): Promise<boolean> {
-    const { store } = this.#parts.options;
+    const { store } = this.#deps;
     for (const prefix of [messagePrefix, deadLetterPrefix]) {
       const owner = nameOf(prefix, at, at.messageId);
       if ((await callStore(() => store.get(owner))) === undefined) continue;
@@ -130,6 +130,6 @@ export class QueueSweeper {
   }
 
   async #delete(object: NamedObject, run: SweepRun): Promise<void> {
-    if (await deleteUnchanged(this.#parts.options.store, [object])) run.orphansDeleted += 1;
+    if (await deleteUnchanged(this.#deps.store, [object])) run.orphansDeleted += 1;
   }
 }

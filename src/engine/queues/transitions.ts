@@ -15,8 +15,8 @@ import { failure, type LockdApiError } from "../../api/errors.ts";
 import { msOfSeconds } from "../../api/exact-seconds.ts";
 import type { Lease } from "../keys/key-record.ts";
 import type { GrantRequest } from "../keys/leases/grant.ts";
+import type { TtlLimits } from "../keys/leases/lease-rules.ts";
 import { leaseEnd, leaseEndMs } from "../keys/leases/lease-rules.ts";
-import type { EngineOptions } from "../options.ts";
 import type { ObjectStream } from "../ports/store.ts";
 import type { View } from "../records/decision.ts";
 import {
@@ -88,7 +88,7 @@ export interface Missing {
 }
 
 /** The terms of a delivery, from the consumer's request and the server's limits. */
-export interface DeliveryTerms extends Pick<EngineOptions, "defaultTtlSeconds" | "maxTtlSeconds"> {
+export interface DeliveryTerms extends TtlLimits {
   readonly lease: Pick<MessageLease, "id" | "owner" | "txnId" | "explicit">;
   /** If the delivery is lost, its transaction must roll back. */
   readonly txnBound: boolean;

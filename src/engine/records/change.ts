@@ -34,7 +34,9 @@ import {
   type Stored,
   untilNextLook,
 } from "./record-kind.ts";
-import type { RecordPorts } from "./records.ts";
+import type { EnginePorts } from "../ports/engine-ports.ts";
+
+export type RecordPorts = Pick<EnginePorts, "store" | "clock" | "random">;
 
 /** Attempts against other writers before the change gives up. */
 const attemptsMax = 64;

@@ -7,7 +7,6 @@
  * no longer hold a lease under which to reference it.
  */
 import { isQueueStateKey } from "../../api/names.ts";
-import type { EngineParts } from "../engine-parts.ts";
 import {
   type KeyRecord,
   keyOfRecordName,
@@ -16,14 +15,23 @@ import {
   referencedObjects,
   stateObjectPrefix,
 } from "../keys/key-record.ts";
+import type { KeyRepository } from "../keys/key-repository.ts";
 import { InDoubt } from "../keys/key-repository.ts";
+import type { TtlLimits } from "../keys/leases/lease-rules.ts";
 import { cleanedIfExpired } from "../keys/leases/lease-rules.ts";
 import { decodeRecord } from "../keys/record-codec.ts";
+import type { EnginePorts } from "../ports/engine-ports.ts";
 import type { Meter } from "../ports/metrics.ts";
 import type { Store } from "../ports/store.ts";
 import { callStore } from "../store-failure.ts";
 import { keep, write } from "../transition.ts";
 import type { Orphans, PageMemory, SweepPhase } from "./sweeper.ts";
+
+interface KeySweepDependencies
+  extends Pick<EnginePorts, "store">,
+    Pick<TtlLimits, "maxTtlSeconds"> {
+  readonly keys: KeyRepository;
+}
 
 /** Milliseconds an object must be seen unreferenced before the sweeper may delete it, at least. */
 export const orphanAgeMsMin = 10 * 60_000;
@@ -33,18 +41,17 @@ export const sweepSafetyMarginMs = 5 * 60_000;
 
 /** `alsoRecord` is called with the name of every key record, to sweep what depends on it. */
 export function keyPhases(
-  { options, shell }: EngineParts,
+  { store, maxTtlSeconds, keys }: KeySweepDependencies,
   meter: Meter,
   orphans: Orphans,
   alsoRecord: (name: string) => Promise<void>,
 ): readonly SweepPhase[] {
-  const { store } = options;
-  const orphanAgeMs = Math.max(orphanAgeMsMin, options.maxTtlSeconds * 1000 + sweepSafetyMarginMs);
+  const orphanAgeMs = Math.max(orphanAgeMsMin, maxTtlSeconds * 1000 + sweepSafetyMarginMs);
 
   /** True when an expired lease was cleared. */
   async function clear(record: KeyRecord, name: string): Promise<boolean> {
-    if (cleanedIfExpired(record, shell.nowUnix()) === undefined) return false;
-    return shell
+    if (cleanedIfExpired(record, keys.nowUnix()) === undefined) return false;
+    return keys
       .transact(name, (current, nowUnix) => {
         const cleaned = cleanedIfExpired(current, nowUnix);
         return cleaned === undefined ? keep(false) : write(cleaned.record, true, cleaned.garbage);

@@ -4,8 +4,8 @@
  * stopped.
  */
 
-import type { EngineOptions } from "../options.ts";
 import type { Clock, Monotonic } from "../ports/clock.ts";
+import type { EnginePorts } from "../ports/engine-ports.ts";
 import type { Meter } from "../ports/metrics.ts";
 import type { NamedObject } from "../ports/store.ts";
 import { callStore, isDamage } from "../store-failure.ts";
@@ -80,14 +80,14 @@ export class Orphans {
 }
 
 export class Sweeper {
-  readonly #ports: Pick<EngineOptions, "store" | "clock" | "telemetry">;
+  readonly #ports: Pick<EnginePorts, "store" | "clock" | "telemetry">;
   readonly #meter: Meter;
   readonly #phases: readonly SweepPhase[];
   #at = 0;
   #cursor: string | undefined;
 
   constructor(
-    ports: Pick<EngineOptions, "store" | "clock" | "telemetry">,
+    ports: Pick<EnginePorts, "store" | "clock" | "telemetry">,
     meter: Meter,
     phases: readonly SweepPhase[],
   ) {

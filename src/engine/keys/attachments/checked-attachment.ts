@@ -7,7 +7,6 @@ import type {
 import { parseDecimal } from "../../../api/decimals.ts";
 import { failure } from "../../../api/errors.ts";
 import { normalizeKey, normalizeNamespace } from "../../../api/names.ts";
-import type { EngineOptions } from "../../options.ts";
 import {
   type CheckedRead,
   checkWriteClaim,
@@ -19,6 +18,11 @@ import {
   requireTxnId,
 } from "../checked-requests.ts";
 import type { EntrySelector } from "./stage-attachment.ts";
+
+export interface AttachmentOptions {
+  readonly defaultNamespace: string;
+  readonly attachmentBytesMax?: number | undefined;
+}
 
 /** Longest attachment name in UTF-8 bytes: it goes into the record and into one HTTP header. */
 const attachmentNameBytesMax = 1_024;
@@ -36,7 +40,7 @@ const typeDefault = "application/octet-stream";
 /** Printable ASCII: the content type must fit into an HTTP header. */
 const typePattern = /^[\x20-\x7e]+$/;
 
-export function checkAttach(request: AttachRequest, options: EngineOptions) {
+export function checkAttach(request: AttachRequest, options: AttachmentOptions) {
   requireKeyText(request);
   const name = present(request.name);
   if (name === "") throw failure("missing_attachment", "no attachment name given");

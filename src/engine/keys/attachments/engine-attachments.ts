@@ -2,14 +2,18 @@ import { createHash } from "node:crypto";
 import type * as api from "../../../api/attachments.ts";
 import { failure } from "../../../api/errors.ts";
 import type { BodyIn, LeaseAddress, LockdCall } from "../../../api/lockd.ts";
-import type { EngineParts } from "../../engine-parts.ts";
+import type { Discard } from "../../garbage.ts";
 import { recording } from "../../garbage.ts";
 import { stateOpenAttemptsMax } from "../../limits.ts";
+import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { callStore } from "../../store-failure.ts";
 import type { Transition } from "../../transition.ts";
 import { type CheckedKey, type CheckedRead, checkWriteClaim } from "../checked-requests.ts";
 import { type AttachmentEntry, recordName, stateObjectName } from "../key-record.ts";
+import type { KeyRepository } from "../key-repository.ts";
+import type { KeyTransactions } from "../key-transactions.ts";
 import type { LeaseClaim } from "../leases/lease-rules.ts";
+import type { AttachmentOptions } from "./checked-attachment.ts";
 import { type CheckedAttach, checkAttach, checkRead, checkSelector } from "./checked-attachment.ts";
 import {
   admitUpload,
@@ -20,6 +24,14 @@ import {
   stageUpload,
   type UploadStaged,
 } from "./stage-attachment.ts";
+
+interface AttachmentDependencies
+  extends Pick<EnginePorts, "store" | "clock" | "random">,
+    AttachmentOptions {
+  readonly keys: KeyRepository;
+  readonly transactions: () => KeyTransactions;
+  readonly discard: Discard;
+}
 
 /**
  * Max milliseconds between storing a payload and writing the record that references it; far below
@@ -42,10 +54,10 @@ function infoOf({ object: _object, ...info }: AttachmentEntry): api.AttachmentIn
  * record: until then it is invisible, and a failure leaves the record unchanged.
  */
 export class EngineAttachments implements api.Attachments {
-  readonly #parts: EngineParts;
+  readonly #deps: AttachmentDependencies;
 
-  constructor(parts: EngineParts) {
-    this.#parts = parts;
+  constructor(deps: AttachmentDependencies) {
+    this.#deps = deps;
   }
 
   async attach(
@@ -53,11 +65,10 @@ export class EngineAttachments implements api.Attachments {
     body: BodyIn,
     call: LockdCall = noCall,
   ): Promise<api.AttachResult> {
-    const { options, shell, transactions } = this.#parts;
-    const { random, clock } = options;
-    const checked = checkAttach(request, options);
+    const { random, clock, keys, transactions } = this.#deps;
+    const checked = checkAttach(request, this.#deps);
     const { claim } = checked;
-    const taken = await shell.look(nameOf(claim), (record, nowUnix) =>
+    const taken = await keys.look(nameOf(claim), (record, nowUnix) =>
       admitUpload(record, checked, nowUnix),
     );
     if (taken !== undefined) return answerOf(taken, claim);
@@ -72,7 +83,7 @@ export class EngineAttachments implements api.Attachments {
       return stageUpload(record, upload, nowUnix);
     };
     const staged = await recording(
-      this.#parts,
+      this.#deps,
       object,
       () => transactions().joining.transact(claim, decide, { object, caller: call.caller }),
       ({ noop }) => !noop,
@@ -104,19 +115,19 @@ export class EngineAttachments implements api.Attachments {
         yield chunk;
       }
     }
-    await callStore(() => this.#parts.options.store.putStream(object, counted(), signal));
+    await callStore(() => this.#deps.store.putStream(object, counted(), signal));
     return { size, sha256: hash.digest("hex") };
   }
 
   async list(request: api.ListAttachmentsRequest): Promise<api.AttachmentList> {
-    const read = checkRead(request, this.#parts.options.defaultNamespace);
+    const read = checkRead(request, this.#deps.defaultNamespace);
     const { namespace, key } = read.target;
     const entries = await this.#entries(read);
     return { namespace, key: request.key?.trim() ?? key, attachments: entries.map(infoOf) };
   }
 
   async retrieve(request: api.RetrieveAttachmentRequest): Promise<api.RetrievedAttachment> {
-    const { store, defaultNamespace } = this.#parts.options;
+    const { store, defaultNamespace } = this.#deps;
     const read = checkRead(request, defaultNamespace);
     const selector = checkSelector(request);
     const wanted = selector.name ?? selector.id ?? "";
@@ -134,8 +145,8 @@ export class EngineAttachments implements api.Attachments {
     request: api.DeleteAttachmentRequest,
     { caller } = noCall,
   ): Promise<api.DeleteAttachmentResult> {
-    const { transactions, options } = this.#parts;
-    const claim = checkWriteClaim(request, options.defaultNamespace);
+    const { transactions } = this.#deps;
+    const claim = checkWriteClaim(request, this.#deps.defaultNamespace);
     const selector = checkSelector(request);
     const staged = await transactions().joining.transact(
       claim,
@@ -150,8 +161,8 @@ export class EngineAttachments implements api.Attachments {
     request: LeaseAddress,
     { caller } = noCall,
   ): Promise<api.DeleteAllAttachmentsResult> {
-    const { transactions, options } = this.#parts;
-    const claim = checkWriteClaim(request, options.defaultNamespace);
+    const { transactions } = this.#deps;
+    const claim = checkWriteClaim(request, this.#deps.defaultNamespace);
     const staged = await transactions().joining.transact(
       claim,
       (record, nowUnix) => stageClearing(record, claim, nowUnix),
@@ -161,10 +172,10 @@ export class EngineAttachments implements api.Attachments {
   }
 
   async #entries(read: CheckedRead): Promise<readonly AttachmentEntry[]> {
-    const { shell } = this.#parts;
+    const { keys } = this.#deps;
     const { target, claim } = read;
-    if (claim === undefined) return (await shell.read(nameOf(target)))?.attachments ?? [];
-    return shell.look(nameOf(target), (record, nowUnix) => findLeased(record, claim, nowUnix));
+    if (claim === undefined) return (await keys.read(nameOf(target)))?.attachments ?? [];
+    return keys.look(nameOf(target), (record, nowUnix) => findLeased(record, claim, nowUnix));
   }
 }
 

@@ -4,18 +4,35 @@ import { failure, type LockdError } from "../../../api/errors.ts";
 import { msOfSeconds } from "../../../api/exact-seconds.ts";
 import type { AcquireRequest, AcquireResult, LockdCall } from "../../../api/lockd.ts";
 import { acquiredKeyText, normalizeKey, normalizeNamespace } from "../../../api/names.ts";
-import type { EngineParts } from "../../engine-parts.ts";
-import type { EngineOptions } from "../../options.ts";
-import { mintTxnId } from "../../transactions/minted-ids.ts";
+import type { TokenFloor } from "../../backup/restore-mark.ts";
+import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { keep } from "../../transition.ts";
-import { checkOwner, chosenTxnId, saysShared } from "../checked-requests.ts";
+import { checkOwner, chosenTxnId, saysShared, ttlSecondsOf } from "../checked-requests.ts";
 import { recordName } from "../key-record.ts";
+import type { KeyRepository } from "../key-repository.ts";
 import { InDoubt } from "../key-repository.ts";
+import type { KeyTransactions } from "../key-transactions.ts";
 import { inlineState } from "../state/read-state.ts";
 import { type Granted, grantLease, type Held, withdrawGrant } from "./grant.ts";
 import { bindingOf, derivedKey, earlierAttempt } from "./idempotency.ts";
+import type { TtlLimits } from "./lease-rules.ts";
 import { committedOf, heldUntilUnix, type LeaseEnd, leaseEnd, leaseEndMs } from "./lease-rules.ts";
-import type { Waiter } from "./waiting-room.ts";
+import type { Waiter, WaitingRoom } from "./waiting-room.ts";
+
+export interface AcquireDependencies extends Pick<EnginePorts, "clock" | "random">, TtlLimits {
+  readonly defaultNamespace: string;
+  readonly acquireBlockSeconds: number;
+  readonly keys: KeyRepository;
+  readonly tokenFloor: TokenFloor;
+  readonly room: () => WaitingRoom;
+  readonly transactions: () => KeyTransactions;
+  /** An id for the transaction of a call that names none. */
+  readonly mintTxnId: () => string;
+  /** Awaited before a certificate joins a transaction, whose leases may predate this process. */
+  readonly loadLeases: () => Promise<void> | undefined;
+  /** @throws shutdown_draining */
+  readonly refuseWhenDraining: () => void;
+}
 
 /** Attempts at a grant that keeps expiring while it is written (a stalled store). */
 const grantRetriesMax = 3;
@@ -24,17 +41,17 @@ type CheckedAcquire = ReturnType<typeof checked>;
 
 /** @throws waiting, validation errors, store errors */
 export async function acquireLease(
-  parts: EngineParts,
+  deps: AcquireDependencies,
   raw: AcquireRequest,
   call: LockdCall,
 ): Promise<AcquireResult> {
-  const request = checked(parts, raw, call);
-  if (request.explicit && call.caller !== undefined) await parts.loadLeases();
-  const hasLine = parts.room().waiting(request.name) > 0;
-  const seen = await (hasLine ? behindOthers(parts, request) : attempt(parts, request));
+  const request = checked(deps, raw, call);
+  if (request.explicit && call.caller !== undefined) await deps.loadLeases();
+  const hasLine = deps.room().waiting(request.name) > 0;
+  const seen = await (hasLine ? behindOthers(deps, request) : attempt(deps, request));
   const { lease, record, isReplay } =
-    seen.kind === "granted" ? seen : await wait(parts, request, call, seen);
-  if (request.explicit) await parts.transactions().join(lease, request.name, call.caller);
+    seen.kind === "granted" ? seen : await wait(deps, request, call, seen);
+  if (request.explicit) await deps.transactions().join(lease, request.name, call.caller);
   return {
     namespace: request.namespace,
     key: request.keyText,
@@ -47,36 +64,38 @@ export async function acquireLease(
     stateEtag: record.state?.etag,
     fencingToken: lease.fencingToken,
     ...(isReplay === true ? { replayed: true } : {}),
-    correlationId: acceptedCorrelationId(call.correlationId) ?? parts.options.random.uuid(),
+    correlationId: acceptedCorrelationId(call.correlationId) ?? deps.random.uuid(),
     state: raw.returnState === true ? inlineState(record, lease.fencingToken) : undefined,
   };
 }
 
 /** What a request gets without waiting, if others wait for its key already. */
-async function behindOthers(parts: EngineParts, request: CheckedAcquire): Promise<Granted | Held> {
-  const room = parts.room();
-  const replayed = await replay(parts, request);
+async function behindOthers(
+  deps: AcquireDependencies,
+  request: CheckedAcquire,
+): Promise<Granted | Held> {
+  const room = deps.room();
+  const replayed = await replay(deps, request);
   if (replayed !== undefined) return replayed;
   // Waiters are never overtaken, except by create-only requests, which do not wait.
   const mayTry = request.ifNotExists || room.waiting(request.name) === 0;
   const held = mayTry ? undefined : room.lastHeld(request.name);
-  return held ?? attempt(parts, request);
+  return held ?? attempt(deps, request);
 }
 
-function checked(parts: EngineParts, raw: AcquireRequest, { caller }: LockdCall) {
-  const { options } = parts;
-  const namespace = normalizeNamespace(raw.namespace, options.defaultNamespace);
-  parts.refuseWhenDraining();
+function checked(deps: AcquireDependencies, raw: AcquireRequest, { caller }: LockdCall) {
+  const namespace = normalizeNamespace(raw.namespace, deps.defaultNamespace);
+  deps.refuseWhenDraining();
   const named = raw.owner ?? "";
   // A certificate says who the owner is, so the caller need not.
   const owner =
     named.trim() === "" && caller !== undefined ? caller.identity : checkOwner(named, caller);
   const txnId = raw.txnId?.trim() ?? "";
-  const ttlSeconds = ttlSecondsOf(raw.ttlSeconds, options);
+  const ttlSeconds = ttlSecondsOf(raw.ttlSeconds, deps);
   const binding = bindingOf(raw, { namespace, owner, txnId, caller }, ttlSeconds);
   const given = raw.key === undefined ? "" : acquiredKeyText(raw.key, namespace);
   const isGenerated = given === "" && (raw.key ?? "").trim() === "";
-  const generated = binding === undefined ? options.random.uuid : () => derivedKey(binding);
+  const generated = binding === undefined ? deps.random.uuid : () => derivedKey(binding);
   const keyText = isGenerated ? generated() : given;
   const key = normalizeKey(keyText);
   const chosen = chosenTxnId(txnId);
@@ -90,9 +109,9 @@ function checked(parts: EngineParts, raw: AcquireRequest, { caller }: LockdCall)
     ttlSeconds,
     exact: raw.exact === true,
     /** undefined: for ever; 0: do not wait. */
-    waitSeconds: waitSecondsOf(raw.blockSeconds ?? 0, options),
+    waitSeconds: waitSecondsOf(raw.blockSeconds ?? 0, deps),
     ifNotExists: raw.ifNotExists ?? false,
-    txnId: chosen ?? mintTxnId(options),
+    txnId: chosen ?? deps.mintTxnId(),
     explicit: chosen !== undefined,
     saysShared: saysShared(raw),
     binding,
@@ -105,13 +124,13 @@ function checked(parts: EngineParts, raw: AcquireRequest, { caller }: LockdCall)
  * because the request then may not try the key itself. @throws idempotency_conflict
  */
 async function replay(
-  { shell }: EngineParts,
+  { keys }: AcquireDependencies,
   request: CheckedAcquire,
 ): Promise<Granted | undefined> {
   if (request.binding === undefined) return undefined;
-  const record = await shell.read(request.name);
+  const record = await keys.read(request.name);
   if (record === undefined) return undefined;
-  const earlier = earlierAttempt(record, request.binding, shell.nowUnix());
+  const earlier = earlierAttempt(record, request.binding, keys.nowUnix());
   if (earlier.kind === "conflict") throw failure("idempotency_conflict", earlier.detail);
   if (earlier.kind === "none") return undefined;
   return { kind: "granted", lease: earlier.lease, record, isReplay: true };
@@ -119,7 +138,7 @@ async function replay(
 
 function waitSecondsOf(
   blockSeconds: number,
-  { acquireBlockSeconds }: EngineOptions,
+  { acquireBlockSeconds }: AcquireDependencies,
 ): number | undefined {
   if (blockSeconds === -1) return 0;
   if (blockSeconds < -1) return acquireBlockSeconds;
@@ -127,13 +146,16 @@ function waitSecondsOf(
 }
 
 /** Tries to take the lease; retries if the grant expired while it was being written. */
-async function attempt(parts: EngineParts, request: CheckedAcquire): Promise<Granted | Held> {
-  const { shell, options, transactions, tokenFloor } = parts;
+async function attempt(
+  deps: AcquireDependencies,
+  request: CheckedAcquire,
+): Promise<Granted | Held> {
+  const { keys, transactions, tokenFloor } = deps;
   const { name, txnId, explicit, ttlSeconds } = request;
   for (let count = 0; count < grantRetriesMax; count += 1) {
-    const leaseId = options.random.secretXid();
+    const leaseId = deps.random.secretXid();
     const floor = tokenFloor.known ?? (await tokenFloor.read());
-    const result = await shell
+    const result = await keys
       .transact<Granted | Held | { readonly kind: "overdue" }>(name, (record, nowUnix, view) => {
         const { expiresAtUnix, expiresAtMs } = leaseEnd(view.nowMs, ttlSeconds, request.exact);
         // Written out, since a spread with further members is slow.
@@ -158,12 +180,12 @@ async function attempt(parts: EngineParts, request: CheckedAcquire): Promise<Gra
         if (openness === "overdue") return keep({ kind: "overdue" });
         if (openness === "open") joining.admit(view, txnId, request.caller);
         // If the requested transaction has ended, the lease is granted under a new one.
-        const under = openness === "open" ? txnId : options.random.secretXid();
+        const under = openness === "open" ? txnId : deps.random.secretXid();
         return grantLease(record, { ...asked, shared, txnId: under }, nowUnix);
       })
       .catch(heldInDoubt);
     if (result.kind === "overdue") await transactions().expire(txnId);
-    else if (result.kind === "held" || !isStale(parts, result.lease, ttlSeconds)) return result;
+    else if (result.kind === "held" || !isStale(deps, result.lease, ttlSeconds)) return result;
   }
   throw failure(
     "store_unavailable",
@@ -173,19 +195,18 @@ async function attempt(parts: EngineParts, request: CheckedAcquire): Promise<Gra
 }
 
 /** True if a lease ended while it was written. One below a second may: the store is not stalled. */
-function isStale({ options }: EngineParts, lease: LeaseEnd, ttlSeconds: number): boolean {
-  return leaseEndMs(lease) + Math.max(0, 1 - ttlSeconds) * 1000 <= options.clock.wallMs();
+function isStale({ clock }: AcquireDependencies, lease: LeaseEnd, ttlSeconds: number): boolean {
+  return leaseEndMs(lease) + Math.max(0, 1 - ttlSeconds) * 1000 <= clock.wallMs();
 }
 
 async function wait(
-  parts: EngineParts,
+  deps: AcquireDependencies,
   request: CheckedAcquire,
   call: LockdCall,
   seen: Held,
 ): Promise<Granted> {
-  const { options } = parts;
-  if (request.waitSeconds === 0) throw waitingError(options, request, seen);
-  const room = parts.room();
+  if (request.waitSeconds === 0) throw waitingError(deps, request, seen);
+  const room = deps.room();
   const signal = call.waitSignal ?? call.signal;
   signal?.throwIfAborted();
   const leavePool = room.places.take({ caller: call.caller });
@@ -197,15 +218,15 @@ async function wait(
     owner: request.owner,
     keyHash: request.binding?.keyHash,
     ticket: 0,
-    sinceUnixMs: options.clock.wallMs(),
+    sinceUnixMs: deps.clock.wallMs(),
     attempt: async () => {
       isTrying = true;
-      const result = await attempt(parts, request);
+      const result = await attempt(deps, request);
       isTrying = false;
       if (isLate && result.kind === "held") late();
       return result;
     },
-    withdraw: (granted) => withdraw(parts, request, granted),
+    withdraw: (granted) => withdraw(deps, request, granted),
     resolve,
     reject,
   };
@@ -220,11 +241,11 @@ async function wait(
     isLate = true;
     // Such a grant is never withdrawn, so its caller must hear of it.
     if (isTrying && request.binding !== undefined) return;
-    leave(waitingError(options, request, room.lastHeld(request.name) ?? seen));
+    leave(waitingError(deps, request, room.lastHeld(request.name) ?? seen));
   };
   const { waitSeconds } = request;
   const deadline =
-    waitSeconds === undefined ? undefined : options.clock.schedule(msOfSeconds(waitSeconds), late);
+    waitSeconds === undefined ? undefined : deps.clock.schedule(msOfSeconds(waitSeconds), late);
   try {
     room.join(request.name, waiter, seen);
     return await promise;
@@ -236,18 +257,22 @@ async function wait(
 }
 
 async function withdraw(
-  { shell }: EngineParts,
+  { keys }: AcquireDependencies,
   request: CheckedAcquire,
   granted: Granted,
 ): Promise<void> {
   // A caller with an idempotency key will retry to get this lease, or has done so already.
   if (request.binding !== undefined) return;
-  await shell.transact(request.name, (record, nowUnix) =>
+  await keys.transact(request.name, (record, nowUnix) =>
     withdrawGrant(record, granted.lease.id, nowUnix),
   );
 }
 
-function waitingError({ clock }: EngineOptions, request: CheckedAcquire, held: Held): LockdError {
+function waitingError(
+  { clock }: AcquireDependencies,
+  request: CheckedAcquire,
+  held: Held,
+): LockdError {
   const leftMs = leaseEndMs(held.lease) - clock.wallMs();
   const seconds = Math.max(1, Math.ceil(leftMs / 1000));
   const { shared, txnId } = held.lease;
@@ -267,10 +292,4 @@ function waitingError({ clock }: EngineOptions, request: CheckedAcquire, held: H
 function heldInDoubt(error: unknown): Held {
   if (!(error instanceof InDoubt) || error.record.lease === undefined) throw error;
   return { kind: "held", lease: error.record.lease, record: error.record };
-}
-
-/** Absent or not positive: the default; above the maximum: clamped. */
-export function ttlSecondsOf(raw: number | undefined, options: EngineOptions): number {
-  const asked = raw === undefined || raw <= 0 ? options.defaultTtlSeconds : raw;
-  return Math.min(asked, options.maxTtlSeconds);
 }

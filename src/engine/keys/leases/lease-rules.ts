@@ -25,6 +25,12 @@ export interface LeaseClaim {
   readonly txnId: string | undefined;
 }
 
+/** The TTL of a request that names none, and the longest one. */
+export interface TtlLimits {
+  readonly defaultTtlSeconds: number;
+  readonly maxTtlSeconds: number;
+}
+
 export type LeaseEnd = Pick<Lease, "expiresAtUnix" | "expiresAtMs">;
 
 /** When a lease of `seconds` from now expires: on the next whole second, unless `exact`. */

@@ -9,9 +9,9 @@
  */
 import { failure, type LockdError } from "../../../api/errors.ts";
 import type { KeyWaiter } from "../../../api/lockd.ts";
-import type { EngineOptions } from "../../options.ts";
 import { Pool } from "../../pool.ts";
 import type { ScheduledCall } from "../../ports/clock.ts";
+import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { type PostedWaiter, repostMs, type WaitBoard } from "../../ports/wait-board.ts";
 import type { Granted, Held } from "./grant.ts";
 import { leaseEndMs } from "./lease-rules.ts";
@@ -72,7 +72,10 @@ interface Line {
   lastHeld: Held;
 }
 
-type RoomPorts = Pick<EngineOptions, "clock" | "random" | "store" | "waitBoard">;
+interface RoomPorts extends Pick<EnginePorts, "clock" | "random" | "store"> {
+  /** Opens the board of a shared store; called once. */
+  readonly waitBoard?: (() => Promise<WaitBoard>) | undefined;
+}
 
 /** By record name; in each line the longest wait comes first. */
 export type WaitingLines = ReadonlyMap<string, readonly KeyWaiter[]>;

@@ -10,10 +10,14 @@ import { compactJson, JsonCompactor, JsonSyntaxError } from "../../../lql/json/c
 import { hash as hashOnce } from "../../../platform/bytes/checksums.ts";
 import { ownedBytes } from "../../../platform/bytes/owned-bytes.ts";
 import { jsonDepthMax } from "../../limits.ts";
-import type { EngineOptions } from "../../options.ts";
+import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { callStore } from "../../store-failure.ts";
 import type { CheckedKey } from "../checked-requests.ts";
 import { type StoredState, stateObjectName } from "../key-record.ts";
+
+export interface IntakeDependencies extends Pick<EnginePorts, "store" | "random"> {
+  readonly jsonBytesMax: number;
+}
 
 /** Bytes. States up to this size live inside the key record: one record write, no second object. */
 const inlineStateBytesMax = 8 * 1024;
@@ -34,7 +38,7 @@ interface IntakeTerms {
 
 /** @throws invalid_body, expected_bytes_mismatch, expected_sha256_mismatch, store errors */
 export async function takeIn(
-  { store, random, jsonBytesMax }: EngineOptions,
+  { store, random, jsonBytesMax }: IntakeDependencies,
   { namespace, key }: CheckedKey,
   body: BodyIn,
   terms: IntakeTerms,

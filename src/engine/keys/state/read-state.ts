@@ -1,18 +1,24 @@
 /** Reading states: the holder's view, and the committed one. */
 import { failure } from "../../../api/errors.ts";
 import type { GetRequest, StateResult } from "../../../api/lockd.ts";
-import type { EngineParts } from "../../engine-parts.ts";
 import { stateOpenAttemptsMax } from "../../limits.ts";
+import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { callStore } from "../../store-failure.ts";
 import { type Decision, keep, refuse } from "../../transition.ts";
 import { type CheckedRead, checkGet } from "../checked-requests.ts";
 import { absentRecord, type KeyRecord, recordName, type StoredState } from "../key-record.ts";
+import type { KeyRepository } from "../key-repository.ts";
 import {
   claimError,
   cleanedIfExpired,
   holderView,
   type LeaseClaim,
 } from "../leases/lease-rules.ts";
+
+interface ReadDependencies extends Pick<EnginePorts, "store"> {
+  readonly defaultNamespace: string;
+  readonly keys: KeyRepository;
+}
 
 const noBytes = new Uint8Array(0);
 
@@ -36,16 +42,16 @@ export function inlineState(record: KeyRecord, fencingToken: number): StateResul
 }
 
 /** @throws validation errors, lease errors, staged_state_missing, store errors */
-export async function readState(parts: EngineParts, raw: GetRequest): Promise<StateResult> {
-  const request = checkGet(raw, parts.options.defaultNamespace);
+export async function readState(deps: ReadDependencies, raw: GetRequest): Promise<StateResult> {
+  const request = checkGet(raw, deps.defaultNamespace);
   const fencingToken = request.claim?.fencingToken;
   for (let attempt = 0; ; attempt += 1) {
-    const { state, version, staged } = await find(parts, request);
+    const { state, version, staged } = await find(deps, request);
     if (state === undefined) return noState(fencingToken);
     const base = { exists: true, version, etag: state.etag, size: state.size, fencingToken };
     const { place } = state;
     if (place.kind === "inline") return { ...base, body: place.bytes };
-    const opened = await callStore(() => parts.options.store.getStream(place.name));
+    const opened = await callStore(() => deps.store.getStream(place.name));
     if (opened !== undefined) return { ...base, body: opened.body };
     // The state may have been replaced between the two reads: try again.
     if (attempt + 1 >= stateOpenAttemptsMax) {
@@ -55,12 +61,12 @@ export async function readState(parts: EngineParts, raw: GetRequest): Promise<St
   }
 }
 
-async function find({ shell }: EngineParts, { target, claim }: CheckedRead): Promise<Found> {
+async function find({ keys }: ReadDependencies, { target, claim }: CheckedRead): Promise<Found> {
   const name = recordName(target.namespace, target.key);
   if (claim !== undefined) {
-    return shell.look(name, (record, nowUnix) => findLeased(record, claim, nowUnix));
+    return keys.look(name, (record, nowUnix) => findLeased(record, claim, nowUnix));
   }
-  const { state, version } = (await shell.read(name)) ?? absentRecord;
+  const { state, version } = (await keys.read(name)) ?? absentRecord;
   return { state, version, staged: false };
 }
 

@@ -8,8 +8,10 @@
  */
 import { failure, type LockdApiError, LqlSyntaxError } from "../../../api/errors.ts";
 import type * as api from "../../../api/lockd.ts";
-import type { EngineParts } from "../../engine-parts.ts";
+import type { Discard } from "../../garbage.ts";
 import { recording } from "../../garbage.ts";
+import type * as lql from "../../lql-code.ts";
+import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { callStore } from "../../store-failure.ts";
 import {
   type ChangeExtras,
@@ -18,9 +20,18 @@ import {
   refuse,
   type Transition,
 } from "../../transition.ts";
-import { type CheckedMutate, checkMutate, checkUpdate } from "../checked-requests.ts";
+import {
+  type CheckedMutate,
+  checkCas,
+  checkMutate,
+  checkUpdate,
+  checkUpdateMetadata,
+  checkWriteClaim,
+} from "../checked-requests.ts";
 import { metadataOf } from "../describe-key.ts";
 import { type KeyRecord, recordName, type StoredState } from "../key-record.ts";
+import type { KeyRepository } from "../key-repository.ts";
+import type { KeyTransactions } from "../key-transactions.ts";
 import {
   claimError,
   cleanedIfExpired,
@@ -29,8 +40,23 @@ import {
   type LeaseClaim,
   txnError,
 } from "../leases/lease-rules.ts";
+import type { IntakeDependencies } from "./body-intake.ts";
 import { isSmall, takeIn, takeInSmall } from "./body-intake.ts";
-import { type StageStateRequest, type StateStaged, stageState } from "./stage.ts";
+import {
+  type StageStateRequest,
+  type StateStaged,
+  stageMetadata,
+  stageRemoval,
+  stageState,
+} from "./stage.ts";
+
+interface WriteDependencies extends IntakeDependencies, Pick<EnginePorts, "clock"> {
+  readonly defaultNamespace: string;
+  readonly keys: KeyRepository;
+  readonly transactions: () => KeyTransactions;
+  readonly discard: Discard;
+  readonly lql: () => Promise<typeof lql>;
+}
 
 /** Attempts at a mutation whose state keeps changing while it is computed. */
 export const mutateAttemptsMax = 16;
@@ -43,12 +69,12 @@ class BytesGone extends Error {
 }
 
 export class StateWriter {
-  readonly #parts: EngineParts;
+  readonly #deps: WriteDependencies;
   /** Serialises the mutations of each key: run concurrently, most would have to be redone. */
   readonly #turns = new SerialTurns();
 
-  constructor(parts: EngineParts) {
-    this.#parts = parts;
+  constructor(deps: WriteDependencies) {
+    this.#deps = deps;
   }
 
   /** @throws what the body is refused with, lease and CAS errors, store errors */
@@ -57,11 +83,13 @@ export class StateWriter {
     body: api.BodyIn,
     call: api.LockdCall,
   ): Promise<api.UpdateResult> {
-    const { options } = this.#parts;
-    const checked = checkUpdate(request, options.defaultNamespace);
+    const checked = checkUpdate(request, this.#deps.defaultNamespace);
     const state = isSmall(body)
-      ? takeInSmall(body, options.jsonBytesMax, checked)
-      : await takeIn(options, checked.claim, body, { ...checked, signal: signalFor(body, call) });
+      ? takeInSmall(body, this.#deps.jsonBytesMax, checked)
+      : await takeIn(this.#deps, checked.claim, body, {
+          ...checked,
+          signal: signalFor(body, call),
+        });
     const stage = { ...checked, state };
     const staged = await this.#stage(stage, call, (record, nowUnix) =>
       stageState(record, stage, nowUnix),
@@ -71,12 +99,12 @@ export class StateWriter {
 
   /** @throws invalid_mutations, invalid_body, document_too_large, lease and CAS errors */
   async mutate(request: api.MutateRequest, call: api.LockdCall): Promise<api.MutateResult> {
-    const { clock, defaultNamespace, jsonBytesMax } = this.#parts.options;
+    const { clock, defaultNamespace, jsonBytesMax } = this.#deps;
     if (request.mutations.reduce((sum, { length }) => sum + length, 0) > jsonBytesMax) {
       const detail = `the mutations are longer than json-max (${jsonBytesMax} bytes)`;
       throw failure("document_too_large", detail);
     }
-    const { parseMutations } = await this.#parts.lql();
+    const { parseMutations } = await this.#deps.lql();
     const checked = checkMutate(request, defaultNamespace, (expressions) => {
       try {
         return parseMutations(expressions, { now: new Date(clock.wallMs()), files: "refuse" });
@@ -90,6 +118,41 @@ export class StateWriter {
       call.signal?.throwIfAborted();
       return this.#inTurn(checked, call);
     });
+  }
+
+  async remove(request: api.RemoveRequest, { caller }: api.LockdCall): Promise<api.RemoveResult> {
+    const claim = checkWriteClaim(request, this.#deps.defaultNamespace);
+    const cas = checkCas(request);
+    const staged = await this.#deps
+      .transactions()
+      .joining.transact(claim, (record, nowUnix) => stageRemoval(record, claim, cas, nowUnix), {
+        caller,
+      });
+    return {
+      removed: staged.removed,
+      newVersion: staged.version,
+      fencingToken: claim.fencingToken,
+    };
+  }
+
+  async updateMetadata(
+    request: api.UpdateMetadataRequest,
+    { caller }: api.LockdCall,
+  ): Promise<api.UpdateMetadataResult> {
+    const checked = checkUpdateMetadata(request, this.#deps.defaultNamespace);
+    const { claim } = checked;
+    const staged = await this.#deps
+      .transactions()
+      .joining.transact(claim, (record, nowUnix) => stageMetadata(record, checked, nowUnix), {
+        caller,
+      });
+    return {
+      namespace: claim.namespace,
+      key: request.key ?? claim.key,
+      version: staged.version,
+      metadata: metadataOf(staged.queryHidden),
+      fencingToken: claim.fencingToken,
+    };
   }
 
   async #inTurn(checked: CheckedMutate, call: api.LockdCall): Promise<api.MutateResult> {
@@ -139,11 +202,11 @@ export class StateWriter {
     { caller }: api.LockdCall,
     decide: Transition<StateStaged>,
   ): Promise<StateStaged> {
-    const { transactions } = this.#parts;
+    const { transactions } = this.#deps;
     const object = objectOf(state);
     const staged = (sequel?: ChangeExtras["sequel"]): Promise<StateStaged> =>
       recording(
-        this.#parts,
+        this.#deps,
         object,
         () => transactions().joining.transact(claim, decide, { object, sequel, caller }),
         ({ usesBytes }) => usesBytes,
@@ -157,22 +220,21 @@ export class StateWriter {
     { state }: HolderView,
     { signal }: api.LockdCall,
   ): Promise<StoredState> {
-    const { options } = this.#parts;
-    const { jsonBytesMax } = options;
+    const { jsonBytesMax } = this.#deps;
     if (state !== undefined && state.size > jsonBytesMax) {
       const detail = `the document is larger than json-max (${jsonBytesMax} bytes)`;
       throw failure("document_too_large", detail);
     }
-    const { applyMutations, applyToBytes, oneGoBytesMax } = await this.#parts.lql();
+    const { applyMutations, applyToBytes, oneGoBytesMax } = await this.#deps.lql();
     const whole = await this.#inMemory(state, oneGoBytesMax);
     // Stored states are compact, and mutations keep them so.
     const limits = { compact: true, bytesMax: jsonBytesMax };
     if (whole !== undefined) {
       const body = applyToBytes(whole, mutations, limits);
-      return takeIn(options, claim, body, { isChanged: true });
+      return takeIn(this.#deps, claim, body, { isChanged: true });
     }
     const body = applyMutations(() => this.#open(state, signal), mutations, limits);
-    return takeIn(options, claim, body, { isChanged: true, signal });
+    return takeIn(this.#deps, claim, body, { isChanged: true, signal });
   }
 
   /** The bytes of a small state; undefined for one that is better streamed. */
@@ -191,7 +253,7 @@ export class StateWriter {
   ): AsyncGenerator<Uint8Array> {
     const { place } = state ?? {};
     if (place?.kind !== "object") throw new BytesGone("only objects are streamed");
-    const opened = await callStore(() => this.#parts.options.store.getStream(place.name, signal));
+    const opened = await callStore(() => this.#deps.store.getStream(place.name, signal));
     if (opened === undefined) throw new BytesGone(place.name);
     try {
       for await (const chunk of readAhead(opened.body)) {
@@ -206,7 +268,7 @@ export class StateWriter {
   /** Validates the lease and returns the holder's view; clears an expired lease. */
   #look(claim: LeaseClaim): Promise<HolderView> {
     const name = recordName(claim.namespace, claim.key);
-    return this.#parts.shell.look(name, (record, nowUnix) => {
+    return this.#deps.keys.look(name, (record, nowUnix) => {
       const error = leaseError(record, claim, nowUnix);
       if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowUnix));
       return keep(holderView(record));

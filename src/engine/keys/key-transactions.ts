@@ -1,0 +1,50 @@
+/** What keys need from transactions. `../transactions/` implements it, one layer above. */
+import type { Caller } from "../../api/operations/operation.ts";
+import type { View } from "../records/decision.ts";
+import type { ChangeExtras, ViewTransition } from "../transition.ts";
+import type { Lease } from "./key-record.ts";
+import type { LeaseClaim } from "./leases/lease-rules.ts";
+
+type Outcome = "commit" | "rollback";
+
+interface StagingOptions extends Pick<ChangeExtras, "object" | "sequel"> {
+  /** The change renews the lease, and with it the lease's transaction. */
+  readonly renewal?: boolean | undefined;
+  readonly caller?: Caller | undefined;
+}
+
+export interface KeyTransactions {
+  readonly joining: {
+    /**
+     * Changes a key under its lease. If the lease's transaction is explicit, the same write batch
+     * records the key as a participant. @throws txn_conflict if the transaction is decided already
+     */
+    transact<Answer>(
+      claim: LeaseClaim,
+      decide: ViewTransition<Answer>,
+      options?: StagingOptions,
+    ): Promise<Answer>;
+    /** Whether a new lease may join the transaction, and whether that is a distributed one. */
+    openness(
+      view: View,
+      txnId: string,
+      says: boolean | undefined,
+    ): { readonly openness: "open" | "overdue" | "over"; readonly shared: boolean };
+    /**
+     * Checks that the caller may join the transaction. @throws namespace_forbidden, txn_conflict
+     */
+    admit(view: View, txnId: string, caller: Caller | undefined): void;
+  };
+  /** Rolls back a transaction whose deadline has passed. */
+  expire(txnId: string): Promise<void>;
+  /** Reports that the key with this record name was acquired in an explicit transaction. */
+  join(lease: Lease, name: string, caller?: Caller): Promise<void>;
+  /** Decides the transaction of a lease that is being released, and returns the actual outcome. */
+  release(claim: LeaseClaim, outcome: Outcome, lease: Lease, caller?: Caller): Promise<Outcome>;
+  /** Runs `stage`, the last change under a lease, and commits the lease's transaction. */
+  stageLast<Answer extends { readonly released: boolean }>(
+    claim: LeaseClaim,
+    stage: (sequel: ChangeExtras["sequel"]) => Promise<Answer>,
+    caller: Caller | undefined,
+  ): Promise<Answer>;
+}

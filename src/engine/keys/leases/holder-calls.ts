@@ -1,0 +1,78 @@
+/** The calls by which a holder renews or ends its lease. Their rules are in `release.ts`. */
+import type * as api from "../../../api/lockd.ts";
+import type { Caller } from "../../../api/operations/operation.ts";
+import { checkKeepAlive, checkRelease, ttlSecondsOf } from "../checked-requests.ts";
+import type { KeyRecord } from "../key-record.ts";
+import { recordName } from "../key-record.ts";
+import type { KeyRepository } from "../key-repository.ts";
+import type { KeyTransactions } from "../key-transactions.ts";
+import type { LeaseClaim, TtlLimits } from "./lease-rules.ts";
+import { heldUntilUnix, leaseEnd } from "./lease-rules.ts";
+import { keepLeaseAlive, releaseLease } from "./release.ts";
+
+interface HolderDependencies extends TtlLimits {
+  readonly defaultNamespace: string;
+  readonly keys: KeyRepository;
+  readonly transactions: () => KeyTransactions;
+  /** True if another key is known to have joined the transaction of an implicit lease. */
+  readonly isJoined: (txnId: string) => boolean;
+}
+
+export async function keepAlive(
+  deps: HolderDependencies,
+  request: api.KeepAliveRequest,
+  { caller }: api.LockdCall,
+): Promise<api.KeepAliveResult> {
+  const claim = checkKeepAlive(request, deps.defaultNamespace);
+  const ttlSeconds = ttlSecondsOf(request.ttlSeconds, deps);
+  const kept = await deps.transactions().joining.transact(
+    claim,
+    (record, nowUnix, view) => {
+      requireWriter(caller, record, claim);
+      const end = leaseEnd(view.nowMs, ttlSeconds, request.exact);
+      return keepLeaseAlive(record, claim, end, nowUnix);
+    },
+    { renewal: true },
+  );
+  return {
+    expiresAtUnix: heldUntilUnix(kept.lease),
+    ...(request.exact === true ? { expiresAtMs: kept.lease.expiresAtMs } : {}),
+    fencingToken: kept.lease.fencingToken,
+    version: kept.view.version,
+    stateEtag: kept.view.removed || kept.view.etag === "" ? undefined : kept.view.etag,
+  };
+}
+
+export async function release(
+  deps: HolderDependencies,
+  request: api.ReleaseRequest,
+  { caller }: api.LockdCall,
+): Promise<api.ReleaseResult> {
+  const claim = checkRelease(request, deps.defaultNamespace);
+  const { rollback = false, decide } = request;
+  const isJoined = deps.isJoined(claim.txnId ?? "");
+  const name = recordName(claim.namespace, claim.key);
+  const ended = await deps.keys.transact(name, (record, nowUnix) => {
+    requireWriter(caller, record, claim);
+    return releaseLease(record, { claim, rollback, decide, isJoined }, nowUnix);
+  });
+  if (ended.released) return ended;
+  const outcome = rollback ? "rollback" : "commit";
+  const state = await deps.transactions().release(claim, outcome, ended.lease, caller);
+  // Somebody else had rolled it back.
+  return state === "rollback" && !rollback ? { released: true, lost: true } : { released: true };
+}
+
+/**
+ * A caller with only read access can see the ids of a lease. It must not use them to commit what a
+ * writer has staged, or to discard that by releasing or shortening the lease.
+ * @throws namespace_forbidden
+ */
+function requireWriter(
+  caller: Caller | undefined,
+  { staged, lease }: KeyRecord,
+  { namespace, leaseId }: LeaseClaim,
+): void {
+  if (staged === undefined || lease?.id !== leaseId) return;
+  caller?.require([{ access: "write", namespace }]);
+}
