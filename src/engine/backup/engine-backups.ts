@@ -9,14 +9,13 @@ import { isAlone } from "../consensus/voters.ts";
 import { recordPrefix } from "../keys/key-record.ts";
 import { oneChunk } from "../keys/state/body-intake.ts";
 import type { EnginePorts } from "../ports/engine-ports.ts";
-import type { NamedObject, Snapshot, Store } from "../ports/store.ts";
+import type { NamedObject, ObjectStream, Snapshot, Store } from "../ports/store.ts";
 import { configName } from "../query/namespace-configs.ts";
 import { deadLetterPrefix, messagePrefix, stateOwnerOf } from "../queues/message.ts";
 import { callStore, isDamage, scanPages, unlessDamaged } from "../store-failure.ts";
 import { decodeMarker, decodeTxn } from "../transactions/txn-codec.ts";
 import { markerPrefix, txnPrefix } from "../transactions/txn-record.ts";
 import { type BackupHeader, FrameWriter, named } from "./backup-format.ts";
-import { type BackupSource, readingAhead } from "./read-ahead.ts";
 import { readRestoreMark, unfinished } from "./restore-mark.ts";
 import { isUndecided, kindOf, storedKinds, txnIn } from "./stored-kinds.ts";
 
@@ -210,4 +209,66 @@ async function refuseEmpty(snapshot: Snapshot, namespace: string): Promise<void>
   const { objects } = await callStore(() => snapshot.scan(configName(namespace), { limit: 1 }));
   if (objects[0]?.name === configName(namespace)) return;
   throw failure("not_found", `there is no namespace ${namespace} here`);
+}
+
+/** How far it looks ahead; a larger body is read when its turn has come. */
+const recordsMax = 500;
+const bodiesMax = 16;
+const bodyBytesMax = 1024 * 1024;
+
+interface BackupSource extends Pick<Snapshot, "getStream"> {
+  /** The same records; the bodies of each have to be asked for before the next is taken. */
+  records(all: AsyncIterable<NamedObject>): AsyncIterable<NamedObject>;
+}
+
+function readingAhead(inner: Snapshot): BackupSource {
+  const fetched = new Map<string, Promise<Buffer | undefined>>();
+  const toFetch: string[] = [];
+
+  async function fetchSmall(name: string): Promise<Buffer | undefined> {
+    const found = await inner.getStream(name);
+    try {
+      if (found === undefined || found.size > bodyBytesMax) return undefined;
+      return Buffer.concat(await Array.fromAsync(found.body, (chunk) => Buffer.from(chunk)));
+    } finally {
+      await found?.body.close();
+    }
+  }
+
+  function fetchMore(): void {
+    for (const name of toFetch.splice(0, bodiesMax - fetched.size)) {
+      // A failure comes again, and is reported, when the body is read in its turn.
+      fetched.set(
+        name,
+        fetchSmall(name).catch(() => undefined),
+      );
+    }
+  }
+
+  return {
+    async *records(source: AsyncIterable<NamedObject>): AsyncGenerator<NamedObject> {
+      const waiting: NamedObject[] = [];
+      for await (const record of source) {
+        const read = unlessDamaged(() => kindOf(record.name)?.bodies(record) ?? []);
+        if ("value" in read) toFetch.push(...read.value);
+        fetchMore();
+        waiting.push(record);
+        while (waiting.length > recordsMax || (toFetch.length > 0 && waiting.length > 0)) {
+          yield* waiting.splice(0, 1);
+        }
+      }
+      yield* waiting;
+    },
+    async getStream(name: string): Promise<ObjectStream | undefined> {
+      const bytes = await fetched.get(name);
+      fetched.delete(name);
+      fetchMore();
+      if (bytes === undefined) return inner.getStream(name);
+      const chunks = () => oneChunk(bytes)[Symbol.asyncIterator]();
+      return {
+        size: bytes.length,
+        body: { [Symbol.asyncIterator]: chunks, close: async () => {} },
+      };
+    },
+  };
 }

@@ -1,5 +1,6 @@
 /** Records of keys: pure transitions (`../transition.ts`), carried out by the record machine. */
 import { failure, LeaseLostError } from "../../api/errors.ts";
+import type { RecordPorts } from "../records/change.ts";
 import {
   BatchBuilder,
   BatchTooLarge,
@@ -23,7 +24,6 @@ import { absentRecord, type KeyRecord, referencedObjects } from "./key-record.ts
 import type { TtlLimits } from "./leases/lease-rules.ts";
 import { committedOf, datedByUs, endedExactly, isUndecided } from "./leases/lease-rules.ts";
 import { keyCodec } from "./record-codec.ts";
-import type { RecordPorts } from "../records/change.ts";
 
 /**
  * Thrown for an expired lease of a joint transaction, whose outcome must be known before its staged

@@ -5,17 +5,19 @@
  *    12  header: compact JSON, then the inline bytes of the committed and of the staged state
  */
 
+import { strict as assert } from "node:assert";
 import { StoreFailure } from "../ports/store.ts";
 import { newRecord, opened, sealed } from "../records/frame.ts";
 import type { Codec } from "../records/record-kind.ts";
 import {
-  type AttachmentHeader,
-  attachmentText,
-  committedAttachments,
-  isConsistentList,
-  stagedAttachments,
-} from "./attachment-codec.ts";
-import type { KeyRecord, Lease, Staged, StoredState } from "./key-record.ts";
+  type AttachmentEntry,
+  type KeyRecord,
+  type Lease,
+  noAttachments,
+  type Staged,
+  type StagedAttachments,
+  type StoredState,
+} from "./key-record.ts";
 import { keepLeaseTime, leaseEndMs } from "./leases/lease-rules.ts";
 
 const headerAt = 12;
@@ -242,4 +244,88 @@ function isConsistent(record: KeyRecord): boolean {
   if (staged !== undefined && staged.version <= record.version) return false;
   if (state?.place.kind === "inline" && state.place.bytes.length !== state.size) return false;
   return isConsistentList(record.attachments, staged?.attachments);
+}
+
+/** [id, name, size, sha256, content type, created, updated, last part of the object's name] */
+type EntryHeader = [string, string, number, string, string, number, number, string];
+
+/** Fields of the record's header; all are left out of records without attachments. */
+interface AttachmentHeader {
+  /** committed */
+  a?: EntryHeader[];
+  /** staged: cleared, deleted names, upserts */
+  ga?: [0 | 1, string[], EntryHeader[]];
+  /** what the names of all payload objects begin with */
+  p?: string;
+}
+
+/** The fields as JSON text, each with a comma in front; nothing when there are none. */
+function attachmentText(
+  committed: readonly AttachmentEntry[],
+  staged: StagedAttachments | undefined,
+): string {
+  if (committed.length === 0 && staged === undefined) return "";
+  assert(isConsistentList(committed, staged), "an attachment comes or goes, and stands there once");
+  const first = committed[0] ?? staged?.upserts[0];
+  const prefix = first === undefined ? "" : prefixOf(first.object);
+  const entries = (list: readonly AttachmentEntry[]): string =>
+    JSON.stringify(list.map((entry) => entryHeader(entry, prefix)));
+  let text = prefix === "" ? "" : `,"p":${JSON.stringify(prefix)}`;
+  if (committed.length > 0) text += `,"a":${entries(committed)}`;
+  if (staged !== undefined) {
+    const { cleared, deleted, upserts } = staged;
+    text += `,"ga":[${cleared ? 1 : 0},${JSON.stringify(deleted)},${entries(upserts)}]`;
+  }
+  return text;
+}
+
+function prefixOf(object: string): string {
+  return object.slice(0, object.lastIndexOf("/") + 1);
+}
+
+function entryHeader(entry: AttachmentEntry, prefix: string): EntryHeader {
+  const { id, name, size, sha256, contentType, createdAtUnix, updatedAtUnix, object } = entry;
+  assert(object.startsWith(prefix), "payloads of a key are named after it");
+  const unique = object.slice(prefix.length);
+  return [id, name, size, sha256, contentType, createdAtUnix, updatedAtUnix, unique];
+}
+
+function committedAttachments(header: AttachmentHeader): readonly AttachmentEntry[] {
+  return header.a === undefined ? noAttachments : entriesOf(header.a, header);
+}
+
+export function stagedAttachments(header: AttachmentHeader): StagedAttachments | undefined {
+  if (header.ga === undefined) return undefined;
+  const [cleared, deleted, upserts] = header.ga;
+  return { cleared: cleared === 1, deleted, upserts: entriesOf(upserts, header) };
+}
+
+function entriesOf(list: readonly EntryHeader[], { p = "" }: AttachmentHeader): AttachmentEntry[] {
+  return list.map(
+    ([id, name, size, sha256, contentType, createdAtUnix, updatedAtUnix, unique]) => ({
+      id,
+      name,
+      size,
+      sha256,
+      contentType,
+      createdAtUnix,
+      updatedAtUnix,
+      object: p + unique,
+    }),
+  );
+}
+
+/** True if names are unique in each list and none is staged as both upserted and deleted. */
+function isConsistentList(
+  committed: readonly AttachmentEntry[],
+  staged: StagedAttachments | undefined,
+): boolean {
+  if (!haveUniqueNames(committed)) return false;
+  if (staged === undefined) return true;
+  const going = new Set(staged.deleted);
+  return haveUniqueNames(staged.upserts) && !staged.upserts.some(({ name }) => going.has(name));
+}
+
+function haveUniqueNames(entries: readonly AttachmentEntry[]): boolean {
+  return entries.length < 2 || new Set(entries.map(({ name }) => name)).size === entries.length;
 }

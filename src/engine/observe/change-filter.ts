@@ -2,11 +2,14 @@ import { parseDecimal } from "../../api/decimals.ts";
 import { failure } from "../../api/errors.ts";
 import { isXidText, normalizeKey, normalizeNamespace } from "../../api/names.ts";
 import type { ChangesRequest } from "../../api/observation.ts";
-import { recordName, recordPrefix } from "../keys/key-record.ts";
-import type { ChangeDraft } from "../ports/engine-ports.ts";
+import { type KeyRecord, recordName, recordPrefix } from "../keys/key-record.ts";
+import { decodeRecord } from "../keys/record-codec.ts";
+import { pause } from "../ports/clock.ts";
+import type { ChangeDraft, EnginePorts } from "../ports/engine-ports.ts";
+import { callStore, scanPages } from "../store-failure.ts";
 
 /** Selects key records by exact name or by prefix. */
-export interface KeyRange {
+interface KeyRange {
   readonly name: string;
   readonly isPrefix: boolean;
 }
@@ -67,4 +70,29 @@ export function matches(filter: ChangeFilter, change: ChangeDraft): boolean {
   if (prefix !== undefined) return change.key?.startsWith(prefix) === true;
   if (queue !== undefined) return change.queue === queue;
   return txnId === undefined || change.txnId === txnId;
+}
+
+/** Records read between two pauses. */
+const recordPageSize = 256;
+
+/**
+ * Reads records from the store page by page in name order, yielding to the event loop between pages
+ * so that leases are not delayed. The pages are not one snapshot.
+ * @throws store errors
+ */
+export async function* walkRecords(
+  { store, clock }: Pick<EnginePorts, "store" | "clock">,
+  { name, isPrefix }: KeyRange,
+): AsyncGenerator<readonly { readonly name: string; readonly record: KeyRecord }[]> {
+  if (!isPrefix) {
+    const stored = await callStore(() => store.get(name));
+    if (stored !== undefined) yield [{ name, record: decodeRecord(name, stored.bytes).record }];
+    return;
+  }
+  let isFirst = true;
+  for await (const page of scanPages(store, name, { limit: recordPageSize })) {
+    if (!isFirst) await pause(clock, 0);
+    isFirst = false;
+    yield page.map((one) => ({ name: one.name, record: decodeRecord(one.name, one.bytes).record }));
+  }
 }

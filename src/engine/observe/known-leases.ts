@@ -6,7 +6,7 @@ import { BusyMap } from "../../platform/bytes/busy-map.ts";
 import { type KeyRecord, type Lease, recordPrefix } from "../keys/key-record.ts";
 import { pause, within } from "../ports/clock.ts";
 import type { EnginePorts } from "../ports/engine-ports.ts";
-import { walkRecords } from "./record-walk.ts";
+import { walkRecords } from "./change-filter.ts";
 
 /** Held keys visited before yielding to the event loop; about a millisecond. */
 const overviewSliceEntries = 5_000;

@@ -11,7 +11,7 @@ import type { Store } from "../ports/store.ts";
 import { callStore } from "../store-failure.ts";
 import { decodeMarker, decodeTxn } from "../transactions/txn-codec.ts";
 import { markerName, type Outcome, txnName } from "../transactions/txn-record.ts";
-import { matches } from "./change-filter.ts";
+import { matches, walkRecords } from "./change-filter.ts";
 import {
   isStateChange,
   leaseChange,
@@ -23,7 +23,6 @@ import {
   txnDecided,
   unseenKey,
 } from "./record-changes.ts";
-import { walkRecords } from "./record-walk.ts";
 import { lookEventId, type StreamDependencies } from "./ring-stream.ts";
 
 /** Max keys that a stream can compare from poll to poll. */

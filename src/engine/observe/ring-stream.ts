@@ -8,9 +8,8 @@ import { recordName } from "../keys/key-record.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { ChangeDraft } from "../ports/engine-ports.ts";
 import type { Store } from "../ports/store.ts";
-import { type ChangeFilter, matches } from "./change-filter.ts";
+import { type ChangeFilter, matches, walkRecords } from "./change-filter.ts";
 import { isStateChange, placeOf, seenKey, stateChange, unseenKey } from "./record-changes.ts";
-import { walkRecords } from "./record-walk.ts";
 
 /**
  * A ring buffer of this process's latest events, numbered. Readers pull from their own position and

@@ -12,6 +12,7 @@
  *   After a few reads the outcome is reported as unknown. Nothing is ever written twice.
  */
 import { failure } from "../../api/errors.ts";
+import type { EnginePorts } from "../ports/engine-ports.ts";
 import {
   type ApplyResult,
   type BatchStep,
@@ -34,7 +35,6 @@ import {
   type Stored,
   untilNextLook,
 } from "./record-kind.ts";
-import type { EnginePorts } from "../ports/engine-ports.ts";
 
 export type RecordPorts = Pick<EnginePorts, "store" | "clock" | "random">;
 

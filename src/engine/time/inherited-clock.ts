@@ -7,15 +7,16 @@ import { failure } from "../../api/errors.ts";
 import type { Clock, Instant, MachineClock } from "../ports/clock.ts";
 import { type Store, unknownOutcomeText } from "../ports/store.ts";
 import { callStore } from "../store-failure.ts";
-import { mayStepBack, storeTimeName } from "./stored-time.ts";
 import {
   continued,
   decodeStoreTime,
   encodeStoreTime,
+  mayStepBack,
   type StoreTime,
   slewRate,
   stepMsMin,
   stepped,
+  storeTimeName,
 } from "./time-line.ts";
 
 /** In place of a boot id: the reading's wall time is the log's. */

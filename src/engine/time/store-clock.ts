@@ -2,13 +2,15 @@
 import type { Clock, ClockStep, Instant, MachineClock, Monotonic } from "../ports/clock.ts";
 import { listLimitMax, type Store, type VersionTag } from "../ports/store.ts";
 import { isMessageId, messagePrefix, timeOfMessageId } from "../queues/message.ts";
-import { backMsMin, mayStepBack, storeTimeName } from "./stored-time.ts";
 import {
+  backMsMin,
   continued,
   decodeStoreTime,
   encodeStoreTime,
+  mayStepBack,
   type StoreTime,
   stepped,
+  storeTimeName,
 } from "./time-line.ts";
 
 /** While the clock is in use, its reading is saved at this interval. */

@@ -15,6 +15,8 @@
  * nothing in the store depends on the order of time.
  */
 import type { ClockStep, MachineTime } from "../ports/clock.ts";
+import type { Store } from "../ports/store.ts";
+import { dedupePrefix, messagePrefix } from "../queues/message.ts";
 
 /** Small differences are closed at this share of the elapsed time; holders' margins cover it. */
 export const slewRate = 0.01;
@@ -81,4 +83,26 @@ export function decodeStoreTime(bytes: Uint8Array): StoreTime | undefined {
   } catch {
     return undefined;
   }
+}
+
+/** The object that holds the clock's last reading. */
+export const storeTimeName = ".lockd/clock";
+
+/**
+ * A smaller lead over the wall clock is slewed, not stepped: leases from before and after a step
+ * back can be told apart only until the clock has caught up.
+ */
+export const backMsMin = 60_000;
+
+/**
+ * True if a clock that is this far ahead may step back. Not while the store has messages: their
+ * delays would grow, and new ones would overtake the old.
+ */
+export async function mayStepBack(store: Store, aheadMs: number): Promise<boolean> {
+  if (aheadMs <= backMsMin) return false;
+  for (const prefix of [messagePrefix, dedupePrefix]) {
+    const { names } = await store.list(prefix, { limit: 1 });
+    if (names.length > 0) return false;
+  }
+  return true;
 }
