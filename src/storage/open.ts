@@ -93,8 +93,8 @@ async function openPlace(
 ): Promise<LastingStore> {
   if (parsed.kind === "memory") throw failure("invalid_store", "mem:// is never encrypted");
   if (parsed.kind === "log") {
-    const { openLogStore, unopened } = await import("./log/open-log.ts");
-    return openLogStore(parsed.url, options).catch((error) => Promise.reject(unopened(error)));
+    const { openLogStore, openError } = await import("./log/open-log.ts");
+    return openLogStore(parsed.url, options).catch((error) => Promise.reject(openError(error)));
   }
   const { openDiskStore } = await import("./disk/open-disk-store.ts").catch(databaseMissing);
   return openDiskStore({ directory: parsed.directory, ...options });
@@ -126,8 +126,8 @@ export async function storeExists(url: string, log?: LogOptions): Promise<boolea
   const place = await locationOf(url);
   if (place.kind === "memory") return false;
   if (place.kind === "sqlite") return kindHeldIn(place.directory) !== undefined;
-  const { isLogFounded, unopened } = await import("./log/open-log.ts");
-  return isLogFounded(place.url, log).catch((error) => Promise.reject(unopened(error)));
+  const { logExists, openError } = await import("./log/open-log.ts");
+  return logExists(place.url, log).catch((error) => Promise.reject(openError(error)));
 }
 
 /**
@@ -147,8 +147,8 @@ export async function storedKeyNote(url: string, log?: LogOptions): Promise<stri
   const place = await locationOf(url);
   if (place.kind === "memory") return undefined;
   if (place.kind === "log") {
-    const { readLogKeyNote, unopened } = await import("./log/open-log.ts");
-    return readLogKeyNote(place.url, log).catch((error) => Promise.reject(unopened(error)));
+    const { readLogKeyNote, openError } = await import("./log/open-log.ts");
+    return readLogKeyNote(place.url, log).catch((error) => Promise.reject(openError(error)));
   }
   const { readKeyNote } = await import("./disk/open-disk-store.ts").catch(databaseMissing);
   return readKeyNote(place.directory);

@@ -112,7 +112,7 @@ export async function openStandby(url: string, options: StandbyOptions): Promise
 }
 
 async function atLog(url: LogUrl, options: StandbyOptions): Promise<Omit<Standby, "place">> {
-  const [{ openNode, unopened }, { LogStandby }, { verifyAtStart }, { hasFrame }] =
+  const [{ openNode, openError }, { LogStandby }, { verifyAtStart }, { hasFrame }] =
     await Promise.all([
       import("./log/open-log.ts"),
       import("./log/log-standby.ts"),
@@ -123,7 +123,7 @@ async function atLog(url: LogUrl, options: StandbyOptions): Promise<Omit<Standby
   const foundingNote = () => foundingNoteOf(encryption);
   const node = await openNode(url, { ...options, gear: "exclusive", foundingNote });
   const standby = new LogStandby(node, node.founding);
-  const failed = (error: unknown) => Promise.reject(unopened(error));
+  const failed = (error: unknown) => Promise.reject(openError(error));
   const interrupted = new AbortController();
   let unlockedNote: string | undefined;
 
@@ -133,14 +133,14 @@ async function atLog(url: LogUrl, options: StandbyOptions): Promise<Omit<Standby
   }
 
   async function readAndUnlock(): Promise<void> {
-    const { label, mark } = await standby.follow();
-    await refuseLocked(label, mark.keyNote, options);
-    unlockedNote = mark.keyNote;
+    const { label, position } = await standby.follow();
+    await refuseLocked(label, position.keyNote, options);
+    unlockedNote = position.keyNote;
   }
 
   async function take(claim: LogClaim) {
     // A server that lacks a new key must not keep the log from those that have it.
-    if (node.replica.mark.keyNote !== unlockedNote) await readAndUnlock();
+    if (node.replica.position.keyNote !== unlockedNote) await readAndUnlock();
     const taken = await standby.take(claim);
     if (!(taken instanceof LogOwned)) return { store: await withEncryption(taken, encryption) };
     const { message: detail, seen } = taken;

@@ -21,9 +21,9 @@ export type BlobBody = Uint8Array | LargeBody;
  * `made` only when the name was free and now holds the body, whole and durable. In every other case
  * the caller has to look with `get`: the request may have landed, or may land at any later time.
  */
-export type Created = { readonly made: true; readonly at: number } | NotMade;
+export type Created = { readonly made: true; readonly at: number } | NotCreated;
 
-export interface NotMade {
+export interface NotCreated {
   readonly made: false;
   /** For logs and messages: a status, or what became of the connection. */
   readonly why: string;

@@ -5,15 +5,15 @@ import type { S3Blobs } from "../blobs/s3-blobs.ts";
 import { contentPrefix } from "../log/body-parts.ts";
 import { leftoverMs, probePrefix, StoreProbe } from "../log/create-once.ts";
 import { checkpointPrefix, framePrefix } from "../log/log-objects.ts";
-import { reach } from "../log/open-handle.ts";
-import type { Checked, CheckRun } from "../log/stored-log.ts";
+import { checkReachable } from "../log/open-handle.ts";
+import type { LogCheckContext, LogCheckReport } from "../log/stored-log.ts";
 import { type AzureUrl, hostnameOf, type S3Url } from "../store-url.ts";
 import {
   messageOf,
   type NamedCheck,
   runChecks,
   type StoreCheck,
-  StoreUnfit,
+  StoreUnfitError,
   type Warning,
 } from "./report.ts";
 
@@ -32,8 +32,8 @@ const azureHint =
 export async function bucketChecks(
   url: S3Url | AzureUrl,
   settings: BlobSettings,
-  run: CheckRun,
-): Promise<Checked> {
+  run: LogCheckContext,
+): Promise<LogCheckReport> {
   const prefix = url.prefix.slice(0, -1);
   if (url.kind === "azure") {
     const { access } = (await import("../blobs/azure-access.ts")).azureAccess(url, settings);
@@ -70,7 +70,7 @@ export async function bucketChecks(
 }
 
 async function objectChecks(
-  { requests, stored, leaseMs, signal }: CheckRun,
+  { requests, stored, leaseMs, signal }: LogCheckContext,
   [exists, lists]: readonly [string, string],
   more: readonly NamedCheck[],
 ): Promise<StoreCheck[]> {
@@ -81,11 +81,14 @@ async function objectChecks(
   const leftovers: string[] = [];
   let isUnreached = false;
   const reaches = async (): Promise<undefined> => {
-    await reach({ requests }, signal).catch((error: unknown) => {
+    await checkReachable({ requests }, signal).catch((error: unknown) => {
       // A right that is missing says nothing about the other rights.
       isUnreached = !/ needs s3:|has the rights/.test(messageOf(error));
       if (!(error instanceof StoreFailure) || error.kind !== "unavailable") throw error;
-      throw new StoreUnfit(error.message, "check host and port, and that the service is running");
+      throw new StoreUnfitError(
+        error.message,
+        "check host and port, and that the service is running",
+      );
     });
   };
   const list = async (): Promise<undefined> => {
@@ -98,7 +101,10 @@ async function objectChecks(
     const blob = await probe.read(name, sinceUpMs);
     if (blob?.bytes.equals(body)) return;
     const text = `an object that was just written ${blob ? "came back changed" : "was not found"}`;
-    throw new StoreUnfit(text, "reach the service directly, without a cache or a replica between");
+    throw new StoreUnfitError(
+      text,
+      "reach the service directly, without a cache or a replica between",
+    );
   };
   // Without the signal: this also follows an interruption.
   const remove = async (): Promise<string | undefined> => {
@@ -123,7 +129,10 @@ async function objectChecks(
 }
 
 /** Rules that cannot be read are only a warning: lockd itself never needs that right. */
-async function lifecycleRules(s3: S3Blobs, { signal }: CheckRun): Promise<Warning | undefined> {
+async function lifecycleRules(
+  s3: S3Blobs,
+  { signal }: LogCheckContext,
+): Promise<Warning | undefined> {
   let rules: string[];
   try {
     rules = await s3.expiringRules(logFolders, signal);
@@ -135,7 +144,7 @@ async function lifecycleRules(s3: S3Blobs, { signal }: CheckRun): Promise<Warnin
     };
   }
   if (rules.length > 0) {
-    throw new StoreUnfit(
+    throw new StoreUnfitError(
       `objects of the store are deleted or archived by age, which destroys it: ${rules.join(", ")}`,
       "remove that rule, or limit it to another prefix; lockd deletes what it no longer needs",
     );

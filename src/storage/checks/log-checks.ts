@@ -7,7 +7,7 @@ import path from "node:path";
 import type { Blobs } from "../blobs/blobs.ts";
 import { openBlobs } from "../blobs/open-blobs.ts";
 import { openNode } from "../log/open-log.ts";
-import { type Checked, StoredLog } from "../log/stored-log.ts";
+import { type LogCheckReport, StoredLog } from "../log/stored-log.ts";
 import type { LogUrl } from "../store-url.ts";
 import { outcome, type StoreCheck, type VerifyOptions } from "./report.ts";
 
@@ -21,7 +21,7 @@ const retry = { attempts: 3, baseDelayMs: 100, maxDelayMs: 500, multiplier: 2 };
 const leaseMsDefault = 10_000;
 
 /** @throws invalid_store; the reason of `options.signal`, once the probes are removed */
-export async function logChecks(url: LogUrl, options: VerifyOptions): Promise<Checked> {
+export async function logChecks(url: LogUrl, options: VerifyOptions): Promise<LogCheckReport> {
   const { settings = {}, ports } = options.log ?? {};
   const blobs: Blobs = ports?.blobs ?? (await openBlobs(url, settings));
   // The machine's cache could hide what the store has lost, and memory is too small for large ones.

@@ -25,7 +25,7 @@ export type Check = () => Promise<string | Warning | undefined>;
 export type NamedCheck = readonly [name: string, check: Check];
 
 /** The store answers, but lockd cannot rely on it. */
-export class StoreUnfit extends Error {
+export class StoreUnfitError extends Error {
   override readonly name = "StoreUnfit";
   readonly fix: string;
 
@@ -40,7 +40,7 @@ export async function outcome(name: string, check: Check): Promise<StoreCheck> {
     const remark = await check();
     return { name, ok: true, ...(typeof remark === "string" ? { info: remark } : remark) };
   } catch (error) {
-    const fix = error instanceof StoreUnfit ? { fix: error.fix } : {};
+    const fix = error instanceof StoreUnfitError ? { fix: error.fix } : {};
     return { name, ok: false, error: messageOf(error), ...fix };
   }
 }

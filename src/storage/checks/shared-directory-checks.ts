@@ -7,9 +7,9 @@ import { orUndefined } from "../../api/or-undefined.ts";
 import { FileBlobs } from "../blobs/file-blobs.ts";
 import { leftoverMs, StoreProbe } from "../log/create-once.ts";
 import { LogRequests } from "../log/log-requests.ts";
-import type { Checked, CheckRun } from "../log/stored-log.ts";
+import type { LogCheckContext, LogCheckReport } from "../log/stored-log.ts";
 import { cleanUp, rootExists, rootWritable } from "./disk-checks.ts";
-import { runChecks, StoreUnfit, type Warning } from "./report.ts";
+import { runChecks, StoreUnfitError, type Warning } from "./report.ts";
 
 const probeStart = ".lockd-verify-";
 
@@ -26,7 +26,10 @@ const unsafeOptions = [
   ["cache=loose", "reads may miss what other machines have written"],
 ] as const;
 
-export async function directoryChecks(directory: string, run: CheckRun): Promise<Checked> {
+export async function directoryChecks(
+  directory: string,
+  run: LogCheckContext,
+): Promise<LogCheckReport> {
   const { requests, stored, leaseMs, signal } = run;
   // Beside the log, since the first blob within it would decide what kind of store this is.
   const root = path.join(directory, probeStart + randomUUID());
@@ -67,7 +70,7 @@ async function removeProbes(own: string): Promise<undefined> {
 /**
  * Judges the mount of a directory by the text of `/proc/self/mountinfo`. NFS remembers that a name
  * was missing; the adapter gets past that by opening the directory, unless `nocto` is set.
- * @throws StoreUnfit
+ * @throws StoreUnfitError
  */
 export function mountOptions(mounts: string, directory: string): string | Warning {
   const above = mounts.split("\n").flatMap((line) => {
@@ -88,7 +91,7 @@ export function mountOptions(mounts: string, directory: string): string | Warnin
   const mountWith = `mount ${point} with lookupcache=positive, on every machine`;
   if (cachesAbsence && options.includes("nocto")) {
     const text = "with nocto, NFS hides what other machines write for up to a minute";
-    throw new StoreUnfit(text, mountWith);
+    throw new StoreUnfitError(text, mountWith);
   }
   const found = unsafeOptions
     .filter(([option]) => options.includes(option) && (isNfs || option !== "soft"))

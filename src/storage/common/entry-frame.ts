@@ -85,7 +85,7 @@ function writeFrame(frame: Buffer, entries: readonly JournalEntry[], salt: numbe
 }
 
 /** The error for content that no lockd has written, although its checksum fits. */
-export function malformed(place: string): StoreFailure {
+export function malformedError(place: string): StoreFailure {
   return new StoreFailure("corrupt", `${place} is damaged: its content is malformed`);
 }
 
@@ -107,7 +107,7 @@ export function decodeFrame(
   const entries: JournalEntry[] = [];
   let from = at + frameHeaderBytes;
   for (let left = segment.readUInt32LE(at + 12); left > 0; left -= 1) {
-    if (from + entryHeaderBytes > end) throw malformed(place);
+    if (from + entryHeaderBytes > end) throw malformedError(place);
     const kind = segment[from];
     const nameAt = from + entryHeaderBytes;
     const bytesAt = nameAt + segment.readUInt16LE(from + 1);
@@ -119,6 +119,6 @@ export function decodeFrame(
     });
     from = next;
   }
-  if (from !== end) throw malformed(place);
+  if (from !== end) throw malformedError(place);
   return { entries, end };
 }

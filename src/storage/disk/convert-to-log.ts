@@ -17,7 +17,7 @@ import { FileBlobs } from "../blobs/file-blobs.ts";
 import { entriesOf } from "../files/atomic-file.ts";
 import { writeNewFile } from "../inherited-access.ts";
 import type { OpenLastingOptions } from "../lasting-store.ts";
-import { openLogStore, unopened } from "../log/open-log.ts";
+import { openError, openLogStore } from "../log/open-log.ts";
 import { makeStorePart } from "../make-directory.ts";
 import { ContentFiles, syncDirectory } from "./content-files.ts";
 import { convertingDirectoryOf, logDirectoryOf } from "./directory-layout.ts";
@@ -145,7 +145,7 @@ export async function finishConversion(directory: string): Promise<void> {
     }
   } catch (error) {
     // With the log in place, the rest only frees space, and the next process tries again.
-    if (!existsSync(root)) throw unopened(storeFailureOf(error, directory));
+    if (!existsSync(root)) throw openError(storeFailureOf(error, directory));
   }
 }
 

@@ -246,13 +246,13 @@ const memoryShare = 1 / 4;
 /** Lookups wait about 0.1 s while a part of this size is copied for a snapshot. */
 const partBytesDefault = 128 * 1024 * 1024;
 
-type LogLine = readonly [level: keyof Telemetry, sys: string, event: string, fields?: LogFields];
+type LogHandle = readonly [level: keyof Telemetry, sys: string, event: string, fields?: LogFields];
 
 /** Every answer brings along where the index stands, and what it has logged since the last one. */
 interface SealedAnswer<Value> {
   readonly value: Value;
   readonly position: ReturnType<SealedIndex["position"]>;
-  readonly log: readonly LogLine[];
+  readonly log: readonly LogHandle[];
 }
 
 export type SealedService = {
@@ -276,7 +276,7 @@ export function serveSealed(
   const content = new ContentFiles(directory);
   const files = { getStream: (name: string) => content.read(name) };
   const bodies = new EncryptedBodies(sealing.keys);
-  const log: LogLine[] = [];
+  const log: LogHandle[] = [];
   const index = new SealedIndex({
     snapshots: new IndexSnapshots({ ...sealing, directory, bytesMax: limits.bytesMax }),
     openState: asked ?? ((name) => bodies.read(files, name)),

@@ -26,7 +26,7 @@ export function partName(id: string, part: number): string {
   return `${contentPrefix}${id}/${part}`;
 }
 
-export function countOfParts(body: BodyParts): number {
+export function partCountOf(body: BodyParts): number {
   return Math.ceil(body.size / body.partBytes);
 }
 
@@ -104,7 +104,7 @@ export function readParts(
     closing.abort(new StoreFailure("closed", "the body was closed"));
     onClosed();
   };
-  const ask = (piece: number): Promise<Buffer> | undefined => {
+  const startReading = (piece: number): Promise<Buffer> | undefined => {
     if (piece === body.sums.length) return undefined;
     const bytes = readPiece(requests, body, piece, closing.signal);
     // The reader may stop before it gets here.
@@ -113,10 +113,10 @@ export function readParts(
   };
   async function* iterate(): AsyncGenerator<Uint8Array> {
     try {
-      for (let piece = 0, next = ask(piece); next !== undefined; ) {
+      for (let piece = 0, next = startReading(piece); next !== undefined; ) {
         const bytes = await next;
         piece += 1;
-        next = ask(piece);
+        next = startReading(piece);
         yield bytes;
       }
     } finally {
@@ -140,7 +140,7 @@ async function readPiece(
   const length = Math.min(body.pieceBytes, size - from);
   const { blob } = await requests.get(name, { from, length }, { signal });
   const corrupt = (why: string): Error =>
-    new StoreFailure("corrupt", `${requests.place(name)} ${why}`);
+    new StoreFailure("corrupt", `${requests.labelOf(name)} ${why}`);
   if (blob === undefined) {
     throw corrupt("is missing: it was replaced while it was read, or deleted by something else");
   }

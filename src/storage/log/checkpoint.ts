@@ -8,9 +8,14 @@ import { deflateRawSync, inflateRawSync } from "node:zlib";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { type ObjectPage, StoreFailure } from "../../engine/ports/store.ts";
 import { ExactReads } from "../../platform/bytes/exact-reads.ts";
-import { decodeFrame, encodeFrame, type JournalEntry, malformed } from "../common/entry-frame.ts";
-import { type LogMark, markShape } from "./log-frame.ts";
-import { decodeHeaded, encodeHeaded, fits } from "./log-objects.ts";
+import {
+  decodeFrame,
+  encodeFrame,
+  type JournalEntry,
+  malformedError,
+} from "../common/entry-frame.ts";
+import { type LogPosition, positionShape } from "./log-frame.ts";
+import { decodeLogObject, encodeLogObject, hasShape } from "./log-objects.ts";
 
 const magic = "LKCHECK";
 const blockBytes = 64 * 1024;
@@ -22,10 +27,10 @@ const salt = 1;
 
 /** @param records in the order of their names; each is copied before the next block is read */
 export function* encodeCheckpoint(
-  mark: LogMark,
+  position: LogPosition,
   records: Iterable<JournalEntry>,
 ): Generator<Buffer> {
-  const head = encodeHeaded(magic, mark, []);
+  const head = encodeLogObject(magic, position, []);
   yield head;
   let offset = head.length;
   const index: JournalEntry[] = [];
@@ -75,10 +80,13 @@ function encodeBlock(entries: readonly JournalEntry[]): Buffer {
  * The mark in a checkpoint's first bytes, and where its blocks begin.
  * @throws StoreFailure "corrupt"
  */
-export function checkpointHead(first: Buffer, place: string): { mark: LogMark; end: number } {
-  const { head, end } = decodeHeaded(magic, first, place);
-  if (!fits(head, markShape)) throw malformed(place);
-  return { mark: head, end };
+export function decodeCheckpointHead(
+  first: Buffer,
+  label: string,
+): { position: LogPosition; end: number } {
+  const { head, end } = decodeLogObject(magic, first, label);
+  if (!hasShape(head, positionShape)) throw malformedError(label);
+  return { position: head, end };
 }
 
 /**
@@ -86,12 +94,12 @@ export function checkpointHead(first: Buffer, place: string): { mark: LogMark; e
  * @param source what follows the head
  * @throws StoreFailure "corrupt", also if it is cut short
  */
-export async function* checkpointBlocks(
+export async function* decodeCheckpointBlocks(
   source: AsyncIterable<Uint8Array>,
-  place: string,
+  label: string,
 ): AsyncGenerator<readonly JournalEntry[]> {
   const reads = new ExactReads(source);
-  const damaged = (): Error => new StoreFailure("corrupt", `${place} is damaged`);
+  const damaged = (): Error => new StoreFailure("corrupt", `${label} is damaged`);
   const next = async (): Promise<readonly JournalEntry[] | undefined> => {
     const head = await reads.take(lengthBytes);
     if (head.length < lengthBytes) throw damaged();
@@ -105,7 +113,7 @@ export async function* checkpointBlocks(
   try {
     let count = 0;
     for (let block = await next(); block !== undefined; block = await next()) {
-      if (block.some(({ bytes }) => bytes === undefined)) throw malformed(place);
+      if (block.some(({ bytes }) => bytes === undefined)) throw malformedError(label);
       count += 1;
       yield block;
     }

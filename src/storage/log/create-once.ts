@@ -4,10 +4,10 @@
  */
 import { failure } from "../../api/errors.ts";
 import type { Blob } from "../blobs/blobs.ts";
-import { StoreUnfit } from "../checks/report.ts";
+import { StoreUnfitError } from "../checks/report.ts";
 import type { LogNode } from "./log-handle.ts";
-import type { LogRequests, Patience } from "./log-requests.ts";
-import { reach } from "./open-handle.ts";
+import type { LogRequests, RequestOptions } from "./log-requests.ts";
+import { checkReachable } from "./open-handle.ts";
 
 export const probePrefix = "lockd-diagnostics/";
 
@@ -29,14 +29,14 @@ const deleteMsMax = 5_000;
 export class StoreProbe {
   readonly names: string[] = [];
   readonly #requests: LogRequests;
-  readonly #patience: Patience;
+  readonly #requestOptions: RequestOptions;
   /** Bounds on the store's time minus this machine's uptime. They cross if its clocks differ. */
-  #leastMs = -Infinity;
-  #mostMs = Infinity;
+  #offsetMinMs = -Infinity;
+  #offsetMaxMs = Infinity;
 
-  constructor(requests: LogRequests, patience: Patience) {
+  constructor(requests: LogRequests, requestOptions: RequestOptions) {
     this.#requests = requests;
-    this.#patience = patience;
+    this.#requestOptions = requestOptions;
   }
 
   newName(): string {
@@ -48,47 +48,52 @@ export class StoreProbe {
   /** What `name` holds, which was created no earlier than `sinceUpMs`. @throws StoreFailure */
   async read(name: string, sinceUpMs: number): Promise<Blob | undefined> {
     const sentUpMs = this.#requests.clock.upMs();
-    const { at, blob } = await this.#requests.get(name, undefined, this.#patience);
-    this.#saw(at, sentUpMs);
-    if (blob !== undefined) this.#saw(blob.written, sinceUpMs);
+    const { at, blob } = await this.#requests.get(name, undefined, this.#requestOptions);
+    this.#observeStoreTime(at, sentUpMs);
+    if (blob !== undefined) this.#observeStoreTime(blob.written, sinceUpMs);
     return blob;
   }
 
   /**
    * Creates one name twice at once, and then again. `made: false` proves nothing, as the answer may
    * have been lost: what the name holds afterwards decides.
-   * @throws StoreUnfit, StoreFailure
+   * @throws StoreUnfitError, StoreFailure
    */
   async createOnce(): Promise<undefined> {
     const requests = this.#requests;
     const sinceUpMs = requests.clock.upMs();
-    const race = (): Promise<{ name: string; held: string }> => this.#race(sinceUpMs);
-    const { name, held } = await requests.repeated("create", probePrefix, this.#patience, race);
+    const race = (): Promise<{ name: string; content: string }> => this.#race(sinceUpMs);
+    const { name, content } = await requests.withRetries(
+      "create",
+      probePrefix,
+      this.#requestOptions,
+      race,
+    );
     for (let count = 0; count < laterCreates; count += 1) {
       const { made } = await this.#create(name, "later");
-      if (made) throw this.#unfit("a name that was taken was created again");
+      if (made) throw this.#unfitError("a name that was taken was created again");
     }
-    if ((await this.read(name, sinceUpMs))?.bytes.toString() !== held) {
-      throw this.#unfit("a write that was not accepted changed what was there");
+    if ((await this.read(name, sinceUpMs))?.bytes.toString() !== content) {
+      throw this.#unfitError("a write that was not accepted changed what was there");
     }
   }
 
   /**
    * Compares the times that the store has told so far with each other. This machine's clock does
    * not matter to the log.
-   * @returns a remark, if any @throws StoreUnfit
+   * @returns a remark, if any @throws StoreUnfitError
    */
   clockSkew(leaseMs: number): string | undefined {
-    const skewMs = this.#leastMs - this.#mostMs;
+    const skewMs = this.#offsetMinMs - this.#offsetMaxMs;
     if (skewMs > resolutionMs) {
       const text = `the store's own clocks differ by ${(skewMs / 1000).toFixed(1)} s or more`;
       if (skewMs * leasePerSkew <= leaseMs) return `${text}, which ha-lease-ttl allows for`;
       const seconds = Math.ceil((skewMs + 2 * resolutionMs) / 1000) * leasePerSkew;
       const fix = `synchronize the clocks of its servers, or set ha-lease-ttl to ${seconds}s`;
-      throw new StoreUnfit(text, fix);
+      throw new StoreUnfitError(text, fix);
     }
     const { upMs, wallMs } = this.#requests.ports.machine.read();
-    const offMs = Math.max(wallMs - upMs - this.#mostMs, this.#leastMs - (wallMs - upMs));
+    const offMs = Math.max(wallMs - upMs - this.#offsetMaxMs, this.#offsetMinMs - (wallMs - upMs));
     if (offMs <= resolutionMs) return undefined;
     return `this machine's clock is ${Math.round(offMs / 1000)} s off; lockd goes by the store's`;
   }
@@ -100,45 +105,51 @@ export class StoreProbe {
     await this.#requests.delete([...this.names, ...more], signal).finally(() => timer.cancel());
   }
 
-  async #race(sinceUpMs: number): Promise<{ name: string; held: string }> {
+  async #race(sinceUpMs: number): Promise<{ name: string; content: string }> {
     const name = this.newName();
     const bodies = ["first", "second"];
     // Neither may still be on its way when the probe is deleted.
     const settled = await Promise.allSettled(bodies.map((body) => this.#create(name, body)));
-    const answers = settled.map((one) => {
+    const results = settled.map((one) => {
       if (one.status === "rejected") throw one.reason;
       return one.value;
     });
-    const winners = bodies.filter((_, at) => answers[at]?.made);
-    if (winners.length > 1) throw this.#unfit("two writers at once both created one name");
-    const held = (await this.read(name, sinceUpMs))?.bytes.toString();
-    if (winners.length > 0 && held !== winners[0]) {
-      throw this.#unfit(`a name that was just created was ${held ? "overwritten" : "not found"}`);
+    const winners = bodies.filter((_, at) => results[at]?.made);
+    if (winners.length > 1) throw this.#unfitError("two writers at once both created one name");
+    const content = (await this.read(name, sinceUpMs))?.bytes.toString();
+    if (winners.length > 0 && content !== winners[0]) {
+      throw this.#unfitError(
+        `a name that was just created was ${content ? "overwritten" : "not found"}`,
+      );
     }
-    if (held !== undefined) return { name, held };
-    throw this.#requests.notMade(name, answers.find((one) => !one.made) ?? { why: "" });
+    if (content !== undefined) return { name, content };
+    throw this.#requests.notCreatedError(name, results.find((one) => !one.made) ?? { why: "" });
   }
 
   async #create(name: string, text: string) {
     const sentUpMs = this.#requests.clock.upMs();
-    const created = await this.#requests.create(name, Buffer.from(text), this.#patience.signal);
-    if (created.made) this.#saw(created.at, sentUpMs);
+    const created = await this.#requests.create(
+      name,
+      Buffer.from(text),
+      this.#requestOptions.signal,
+    );
+    if (created.made) this.#observeStoreTime(created.at, sentUpMs);
     return created;
   }
 
   /** A clock of the store showed `at` between `sentUpMs` and now. */
-  #saw(at: number, sentUpMs: number): void {
-    this.#leastMs = Math.max(this.#leastMs, at - this.#requests.clock.upMs());
-    this.#mostMs = Math.min(this.#mostMs, at + resolutionMs - sentUpMs);
+  #observeStoreTime(at: number, sentUpMs: number): void {
+    this.#offsetMinMs = Math.max(this.#offsetMinMs, at - this.#requests.clock.upMs());
+    this.#offsetMaxMs = Math.min(this.#offsetMaxMs, at + resolutionMs - sentUpMs);
   }
 
-  #unfit(what: string): StoreUnfit {
+  #unfitError(what: string): StoreUnfitError {
     const { label } = this.#requests.ports.blobs;
     const fix = label.startsWith("disk:")
       ? "use a file system with atomic hard links, such as NFS, or a bucket"
       : "upgrade the service, or use one that honours If-None-Match, as must any proxy before it";
     const text = `${label} cannot keep two writers apart: ${what}`;
-    return new StoreUnfit(text, fix);
+    return new StoreUnfitError(text, fix);
   }
 }
 
@@ -155,7 +166,7 @@ export async function verifyAtStart(
   const sys = "storage.backend.core";
   const probe = new StoreProbe(requests, { signal });
   // Fails soon at a wrong address. A store that is being founded has been reached already.
-  if (leaseMs !== undefined) await reach({ requests }, signal);
+  if (leaseMs !== undefined) await checkReachable({ requests }, signal);
   let check = "ConditionalPut";
   try {
     await probe.createOnce();
@@ -163,7 +174,7 @@ export async function verifyAtStart(
     const remark = leaseMs === undefined ? undefined : probe.clockSkew(leaseMs);
     if (remark !== undefined) telemetry.warn(sys, "storage.clock.skew", { detail: remark });
   } catch (error) {
-    if (!(error instanceof StoreUnfit)) throw error;
+    if (!(error instanceof StoreUnfitError)) throw error;
     const { message, fix } = error;
     const kind = blobs.label.split(":")[0];
     throw failure(

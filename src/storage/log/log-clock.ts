@@ -20,7 +20,7 @@ export class LogClock implements Clock {
   /** The log's time minus the machine's uptime. */
   #baseMs: number;
   #lastMs = 0;
-  #heardUpMs: number | undefined;
+  #observedUpMs: number | undefined;
 
   constructor(machine: MachineClock) {
     this.#machine = machine;
@@ -46,11 +46,11 @@ export class LogClock implements Clock {
   }
 
   /** The store's clock showed `at` at some moment between `sentUpMs` and now. */
-  heard(at: number, sentUpMs: number): void {
+  observeStoreTime(at: number, sentUpMs: number): void {
     const upMs = this.upMs();
     const [least, most] = [at - upMs, at + resolutionMs - sentUpMs];
-    const lastUpMs = this.#heardUpMs;
-    this.#heardUpMs = upMs;
+    const lastUpMs = this.#observedUpMs;
+    this.#observedUpMs = upMs;
     if (lastUpMs === undefined) {
       if (this.#baseMs < least || this.#baseMs > most) this.#baseMs = least + resolutionMs / 2;
     } else if (this.#baseMs < least) this.#baseMs = least;
@@ -63,7 +63,7 @@ export class LogClock implements Clock {
   }
 
   /** Never stays behind a frame of this time that the store has held for `ageMs`. */
-  passed(frameTime: number, ageMs: number): void {
+  advancePast(frameTime: number, ageMs: number): void {
     const atLeastMs = frameTime + Math.max(0, ageMs - resolutionMs);
     // A time that this clock has shown itself must not undo a correction made since.
     if (atLeastMs <= this.#lastMs) return;

@@ -1,13 +1,13 @@
 /** A frame of the shared log, and what it does to the log's state. */
 import type { LogClaim, LogOwner } from "../../engine/ports/shared-log.ts";
-import { type JournalEntry, malformed } from "../common/entry-frame.ts";
+import { type JournalEntry, malformedError } from "../common/entry-frame.ts";
 import {
-  decodeHeaded,
-  encodeHeaded,
-  fits,
-  fromNewerLockd,
+  decodeLogObject,
+  encodeLogObject,
+  hasShape,
   isAmount,
   isText,
+  newerFormatError,
   type Shape,
 } from "./log-objects.ts";
 
@@ -18,7 +18,7 @@ const kinds = ["found", "plans", "claim", "release"] as const;
 const frameWeight = 32 * 1024;
 
 /** What a writer wants to append. */
-export interface Draft {
+export interface FrameDraft {
   /** `plans` without entries only renews an owner's lease. */
   readonly kind: (typeof kinds)[number];
   /** Their sequences continue those of the log, without a gap. */
@@ -28,7 +28,7 @@ export interface Draft {
   readonly keyNote?: string | undefined;
 }
 
-export interface LogFrame extends Draft {
+export interface LogFrame extends FrameDraft {
   readonly number: number;
   readonly id: string;
   /** The id of the frame before it. */
@@ -38,7 +38,7 @@ export interface LogFrame extends Draft {
 }
 
 /** The log after one frame, apart from the records. The same for everybody who gets there. */
-export interface LogMark {
+export interface LogPosition {
   readonly number: number;
   readonly id: string;
   readonly time: number;
@@ -52,7 +52,7 @@ export interface LogMark {
   readonly owner?: LogOwner | undefined;
 }
 
-export const beforeFirstFrame: LogMark = {
+export const beforeFirstFrame: LogPosition = {
   number: 0,
   id: "",
   time: 0,
@@ -82,46 +82,47 @@ const frameShape: Shape<Omit<LogFrame, "entries">> = {
   kind: isText,
   before: isText,
   writer: isText,
-  claim: (claim) => claim === undefined || fits(claim, claimShape),
+  claim: (claim) => claim === undefined || hasShape(claim, claimShape),
 };
 
-export const markShape: Shape<LogMark> = {
+export const positionShape: Shape<LogPosition> = {
   ...commonShape,
   seq: isAmount,
   weight: isAmount,
   storeId: isText,
-  owner: (owner) => owner === undefined || fits<LogOwner>(owner, { ...claimShape, writer: isText }),
+  owner: (owner) =>
+    owner === undefined || hasShape<LogOwner>(owner, { ...claimShape, writer: isText }),
 };
 
 export function encodeLogFrame({ entries, ...head }: LogFrame): Buffer {
-  return encodeHeaded(frameMagic, head, entries);
+  return encodeLogObject(frameMagic, head, entries);
 }
 
-/** @param place names the object in errors @throws StoreFailure "corrupt" */
-export function decodeLogFrame(bytes: Buffer, place: string): LogFrame {
-  const { head, entries } = decodeHeaded(frameMagic, bytes, place);
-  if (!fits(head, frameShape)) throw malformed(place);
-  if (!kinds.includes(head.kind)) throw fromNewerLockd(place, `the kind ${head.kind}`);
+/** @param label names the object in errors @throws StoreFailure "corrupt" */
+export function decodeLogFrame(bytes: Buffer, label: string): LogFrame {
+  const { head, entries } = decodeLogObject(frameMagic, bytes, label);
+  if (!hasShape(head, frameShape)) throw malformedError(label);
+  if (!kinds.includes(head.kind)) throw newerFormatError(label, `the kind ${head.kind}`);
   return { ...head, entries };
 }
 
 /** False for a frame of another log, as in a bucket that was mixed up or half replicated. */
-export function continues(mark: LogMark, { number, before, entries }: LogFrame): boolean {
-  const isInSequence = entries.every(({ seq }, at) => seq === mark.seq + at + 1);
-  return number === mark.number + 1 && before === mark.id && isInSequence;
+export function continues(position: LogPosition, { number, before, entries }: LogFrame): boolean {
+  const isInSequence = entries.every(({ seq }, at) => seq === position.seq + at + 1);
+  return number === position.number + 1 && before === position.id && isInSequence;
 }
 
 /** @param size bytes of the frame's object */
-export function markAfter(mark: LogMark, frame: LogFrame, size: number): LogMark {
+export function positionAfter(position: LogPosition, frame: LogFrame, size: number): LogPosition {
   return {
     number: frame.number,
     id: frame.id,
     time: frame.time,
-    seq: mark.seq + frame.entries.length,
-    weight: mark.weight + frameWeight + size,
-    storeId: mark.storeId || frame.id,
-    keyNote: frame.keyNote ?? mark.keyNote,
-    owner: ownerAfter(mark.owner, frame),
+    seq: position.seq + frame.entries.length,
+    weight: position.weight + frameWeight + size,
+    storeId: position.storeId || frame.id,
+    keyNote: frame.keyNote ?? position.keyNote,
+    owner: ownerAfter(position.owner, frame),
   };
 }
 

@@ -14,35 +14,35 @@ import { LogOwned, StoreFailure } from "../../engine/ports/store.ts";
 import type { Blob, Got } from "../blobs/blobs.ts";
 import {
   continues,
-  type Draft,
   decodeLogFrame,
   encodeLogFrame,
+  type FrameDraft,
   type LogFrame,
-  type LogMark,
-  markAfter,
+  type LogPosition,
+  positionAfter,
 } from "./log-frame.ts";
 import { framePrefix, numberedName, numberOfName } from "./log-objects.ts";
-import type { LogRequests, Patience } from "./log-requests.ts";
+import type { LogRequests, RequestOptions } from "./log-requests.ts";
 import type { Replica } from "./replica.ts";
 
 /** Max frames that are read at once. */
-export const windowMax = 32;
+export const readAheadMax = 32;
 
 /** A reader that is behind asks for at least this many: writers add one with each round trip. */
-const windowMin = 3;
+const readAheadMin = 3;
 
 /** It asks for this share of what it has read so far, since requests past the end are wasted. */
-const aheadShare = 1 / 3;
+const readAheadShare = 1 / 3;
 
 /** A look this long after the last one also lists the frames. Pollers, once a second, do not. */
 const unlistedMsMax = 1_500;
 
 /** What was asked for already when a line begins to read on. */
-interface FirstAnswers {
+interface PrefetchedFrames {
   /** The answers about the next numbers. */
   readonly frames: readonly Got[];
   /** The result of `highestFrame`. */
-  readonly listed: number;
+  readonly highestListed: number;
 }
 
 /** What one life of a process keeps from line to line. */
@@ -51,17 +51,17 @@ export interface LogNode {
   readonly replica: Replica;
   readonly writer: string;
   /** Called each time a command has lost many numbers in a row to others. */
-  readonly onCrowded?: (() => void) | undefined;
+  readonly onContention?: (() => void) | undefined;
   /** Called with the replica's last frame, before it is given up because the store has lost it. */
-  readonly onSetBack?: ((known: LogMark) => void) | undefined;
+  readonly onFramesLost?: ((known: LogPosition) => void) | undefined;
 }
 
 /** What the listing of checkpoints showed when the line was opened. */
-interface LineStart {
+interface InitialListing {
   readonly at: number;
   readonly checkpoint: { readonly number: number; readonly size: number };
   /** True if clean-up would find something to delete. */
-  readonly hasLeftovers: boolean;
+  readonly hasGarbage: boolean;
 }
 
 /** Nobody can tell whether the frame counts; it may even land later. The line has ended. */
@@ -69,31 +69,31 @@ export class OutcomeUnknown extends Error {
   override readonly name = "OutcomeUnknown";
 }
 
-export class LogLine {
+export class LogHandle {
   readonly node: LogNode;
-  readonly start: LineStart;
+  readonly initialListing: InitialListing;
   /** The newest checkpoint that this node knows of. */
-  checkpoint: LineStart["checkpoint"];
+  checkpoint: InitialListing["checkpoint"];
   /** Called with each frame that this line did not write, before the replica takes it. */
-  onOthers: ((frame: LogFrame) => void) | undefined;
+  onForeignFrame: ((frame: LogFrame) => void) | undefined;
   readonly #ending = new AbortController();
   /** By the store's clock: when the end of the log was last shown, and its last frame written. */
-  #trustedAt: number;
-  #endAt = 0;
-  #written = Infinity;
-  #endUpMs: number;
+  #confirmedAt: number;
+  #tailSeenAt = 0;
+  #lastFrameWrittenAt = Infinity;
+  #tailSeenUpMs: number;
 
-  constructor(node: LogNode, start: LineStart) {
+  constructor(node: LogNode, initialListing: InitialListing) {
     this.node = node;
-    this.start = start;
-    this.checkpoint = start.checkpoint;
-    this.#trustedAt = start.at;
-    this.#endUpMs = node.requests.clock.upMs();
+    this.initialListing = initialListing;
+    this.checkpoint = initialListing.checkpoint;
+    this.#confirmedAt = initialListing.at;
+    this.#tailSeenUpMs = node.requests.clock.upMs();
     node.replica.onLost = (reason) => void this.end(reason);
   }
 
-  get mark(): LogMark {
-    return this.node.replica.mark;
+  get position(): LogPosition {
+    return this.node.replica.position;
   }
 
   get label(): string {
@@ -111,17 +111,17 @@ export class LogLine {
   }
 
   /** Time since the end of the log was last shown, by this machine's clock. */
-  sinceEndMs(): number {
-    return this.node.requests.clock.upMs() - this.#endUpMs;
+  msSinceTail(): number {
+    return this.node.requests.clock.upMs() - this.#tailSeenUpMs;
   }
 
   /** True if the log has the replica's last frame: caches get copied, and stores get set back. */
-  accepts({ at, blob }: Got): boolean {
-    this.refuseUntrusted(at);
-    if (blob === undefined || this.#decode(blob, this.mark.number).id !== this.mark.id) {
+  matchesPosition({ at, blob }: Got): boolean {
+    this.refuseStale(at);
+    if (blob === undefined || this.#decode(blob, this.position.number).id !== this.position.id) {
       return false;
     }
-    this.#written = blob.written;
+    this.#lastFrameWrittenAt = blob.written;
     return true;
   }
 
@@ -130,20 +130,27 @@ export class LogLine {
    * @param attempts for a caller that will soon look again anyway
    * @throws StoreFailure
    */
-  async follow(first?: FirstAnswers, attempts = Infinity): Promise<void> {
-    const from = this.mark.number;
-    const { frames, listed } = first ?? (await this.#look(attempts));
-    for (let answers = frames; ; ) {
+  async follow(prefetched?: PrefetchedFrames, attempts = Infinity): Promise<void> {
+    const from = this.position.number;
+    const { frames, highestListed } = prefetched ?? (await this.#poll(attempts));
+    for (let responses = frames; ; ) {
       this.ended.throwIfAborted();
-      for (const [index, { at, blob }] of answers.entries()) {
-        this.refuseUntrusted(at);
-        if (blob !== undefined) this.#learn(blob);
-        else if (listed > this.mark.number || answers.slice(index).some((later) => later.blob)) {
-          this.#learn(await this.#passedOver());
-        } else return this.#sawEnd(at);
+      for (const [index, { at, blob }] of responses.entries()) {
+        this.refuseStale(at);
+        if (blob !== undefined) this.#applyStored(blob);
+        else if (
+          highestListed > this.position.number ||
+          responses.slice(index).some((later) => later.blob)
+        ) {
+          this.#applyStored(await this.#getSkippedFrame());
+        } else return this.#noteTail(at);
       }
-      const wanted = Math.max(windowMin, answers.length, (this.mark.number - from) * aheadShare);
-      answers = await this.#ask(Math.min(Math.ceil(wanted), windowMax), attempts);
+      const wanted = Math.max(
+        readAheadMin,
+        responses.length,
+        (this.position.number - from) * readAheadShare,
+      );
+      responses = await this.#getNext(Math.min(Math.ceil(wanted), readAheadMax), attempts);
     }
   }
 
@@ -152,17 +159,17 @@ export class LogLine {
    * which the replica then has. Every attempt sends the same bytes: an earlier one may still land.
    * @throws StoreFailure when the frame certainly does not count, OutcomeUnknown
    */
-  async append(draft: Draft): Promise<boolean> {
+  async append(draft: FrameDraft): Promise<boolean> {
     const { requests, replica, writer } = this.node;
-    const hasLapsed = this.sinceEndMs() > (this.mark.owner?.leaseMs ?? Infinity);
-    if (draft.kind === "claim" || hasLapsed) await this.#refuseGap();
-    await replica.room();
+    const hasLeaseExpired = this.msSinceTail() > (this.position.owner?.leaseMs ?? Infinity);
+    if (draft.kind === "claim" || hasLeaseExpired) await this.#refuseGap();
+    await replica.waitForCapacity();
     this.ended.throwIfAborted();
     const frame: LogFrame = {
       ...draft,
-      number: this.mark.number + 1,
+      number: this.position.number + 1,
       id: requests.ports.random.uuid(),
-      before: this.mark.id,
+      before: this.position.id,
       writer,
       time: requests.clock.wallMs(),
     };
@@ -171,14 +178,14 @@ export class LogLine {
     const signal = this.ended;
     let isSent = false;
     try {
-      return await requests.repeated("create", name, { signal }, async () => {
+      return await requests.withRetries("create", name, { signal }, async () => {
         const created = await requests.create(name, bytes, signal);
         isSent = true;
-        if (created.made) return this.#made(frame, bytes.length, created.at);
+        if (created.made) return this.#applyCreated(frame, bytes.length, created.at);
         const { at, blob } = await requests.get(name, undefined, { signal, attempts: 1 });
-        this.refuseUntrusted(at);
-        if (blob === undefined) throw requests.notMade(name, created);
-        return this.#learn(blob, frame);
+        this.refuseStale(at);
+        if (blob === undefined) throw requests.notCreatedError(name, created);
+        return this.#applyStored(blob, frame);
       });
     } catch (error) {
       if (!isSent) throw error;
@@ -192,116 +199,117 @@ export class LogLine {
    * Undefined if this node may read and append: the log has no owner, or the store showed that the
    * owner has been silent for more than its lease time.
    */
-  owned(): LogOwned | undefined {
-    const { owner, number } = this.mark;
+  liveOwner(): LogOwned | undefined {
+    const { owner, number } = this.position;
     if (owner === undefined) return undefined;
-    const silentMs = this.#endAt - this.#written;
+    const silentMs = this.#tailSeenAt - this.#lastFrameWrittenAt;
     if (silentMs > owner.leaseMs) return undefined;
     const freeInMs = owner.leaseMs - Math.max(0, silentMs);
     return new LogOwned(this.label, owner, { freeInMs, frame: number });
   }
 
   status(): LogStatus {
-    const { number, owner } = this.mark;
+    const { number, owner } = this.position;
     return {
       frame: number,
       checkpoint: this.checkpoint.number,
       owner,
-      ownedUntilMs: owner && this.#written + owner.leaseMs,
-      behindMs: Math.round(this.sinceEndMs()),
+      ownedUntilMs: owner && this.#lastFrameWrittenAt + owner.leaseMs,
+      behindMs: Math.round(this.msSinceTail()),
     };
   }
 
   /** @throws StoreFailure "outdated" if clean-up may have passed what the answer is about */
-  refuseUntrusted(at: number): void {
+  refuseStale(at: number): void {
     this.ended.throwIfAborted();
-    if (at - this.#trustedAt < this.node.requests.ports.times.trustMs) return;
+    if (at - this.#confirmedAt < this.node.requests.ports.times.trustMs) return;
     const detail = "this process has not read the log for too long to continue it";
     throw this.end(new StoreFailure("outdated", `${this.label}: ${detail}`));
   }
 
   /** The error for an object that has to be there. */
-  lost(name: string): StoreFailure {
+  missingError(name: string): StoreFailure {
     const why =
       "this is an incomplete copy of a store, or something other than lockd deletes objects " +
       "here, perhaps a lifecycle rule";
-    const place = this.node.requests.place(name);
-    return new StoreFailure("corrupt", `${place} is missing or was replaced: ${why}`);
+    const label = this.node.requests.labelOf(name);
+    return new StoreFailure("corrupt", `${label} is missing or was replaced: ${why}`);
   }
 
-  async #look(attempts: number): Promise<FirstAnswers> {
-    const mustList = this.sinceEndMs() > unlistedMsMax;
-    const listing = mustList ? this.#listed(attempts) : 0;
-    const [frames, listed] = await Promise.all([this.#ask(1, attempts), listing]);
-    return { frames, listed };
+  async #poll(attempts: number): Promise<PrefetchedFrames> {
+    const mustList = this.msSinceTail() > unlistedMsMax;
+    const listing = mustList ? this.#listHighestFrame(attempts) : 0;
+    const [frames, highestListed] = await Promise.all([this.#getNext(1, attempts), listing]);
+    return { frames, highestListed };
   }
 
   /** A frame that is written into a gap would start a second history. */
   async #refuseGap(): Promise<void> {
-    if ((await this.#listed(Infinity)) > this.mark.number) await this.#passedOver();
+    if ((await this.#listHighestFrame(Infinity)) > this.position.number)
+      await this.#getSkippedFrame();
   }
 
-  #listed(attempts: number): Promise<number> {
-    return highestFrame(this.node.requests, this.mark.number, { attempts, signal: this.ended });
+  #listHighestFrame(attempts: number): Promise<number> {
+    return highestFrame(this.node.requests, this.position.number, { attempts, signal: this.ended });
   }
 
-  async #ask(count: number, attempts: number): Promise<Got[]> {
-    await this.node.replica.room();
-    return askFrames(
+  async #getNext(count: number, attempts: number): Promise<Got[]> {
+    await this.node.replica.waitForCapacity();
+    return getFrames(
       this.node.requests,
-      { from: this.mark.number + 1, count, attempts },
+      { from: this.position.number + 1, count, attempts },
       this.ended,
     );
   }
 
   /** The next frame, when a later one was found: it was created meanwhile, or it is lost. */
-  async #passedOver(): Promise<Blob> {
-    const name = numberedName(framePrefix, this.mark.number + 1);
+  async #getSkippedFrame(): Promise<Blob> {
+    const name = numberedName(framePrefix, this.position.number + 1);
     const { at, blob } = await this.node.requests.get(name, undefined, { signal: this.ended });
-    this.refuseUntrusted(at);
-    if (blob === undefined) throw this.end(this.lost(name));
+    this.refuseStale(at);
+    if (blob === undefined) throw this.end(this.missingError(name));
     return blob;
   }
 
-  #made(frame: LogFrame, size: number, at: number): true {
-    this.refuseUntrusted(at);
-    this.#take(frame, size, at);
-    this.#sawEnd(at);
+  #applyCreated(frame: LogFrame, size: number, at: number): true {
+    this.refuseStale(at);
+    this.#apply(frame, size, at);
+    this.#noteTail(at);
     return true;
   }
 
   /** True if it is `sent`. Only the id tells: the same writer may have sent another one before. */
-  #learn(blob: Blob, sent?: LogFrame): boolean {
-    const frame = this.#decode(blob, this.mark.number + 1);
-    if (!continues(this.mark, frame)) {
-      const place = this.node.requests.place(numberedName(framePrefix, this.mark.number + 1));
+  #applyStored(blob: Blob, sent?: LogFrame): boolean {
+    const frame = this.#decode(blob, this.position.number + 1);
+    if (!continues(this.position, frame)) {
+      const label = this.node.requests.labelOf(numberedName(framePrefix, this.position.number + 1));
       const why = "the store was set back while in use, or holds parts of two stores";
-      const detail = `${place} does not continue the frame before it: ${why}`;
+      const detail = `${label} does not continue the frame before it: ${why}`;
       throw this.end(new StoreFailure("corrupt", detail));
     }
     const isOwn = frame.id === sent?.id;
-    if (!isOwn) this.onOthers?.(frame);
-    this.#take(frame, blob.size, blob.written);
+    if (!isOwn) this.onForeignFrame?.(frame);
+    this.#apply(frame, blob.size, blob.written);
     return isOwn;
   }
 
-  #take(frame: LogFrame, size: number, written: number): void {
-    this.node.replica.take(frame.entries, markAfter(this.mark, frame, size));
-    this.#written = written;
-    this.node.requests.clock.passed(frame.time, 0);
+  #apply(frame: LogFrame, size: number, written: number): void {
+    this.node.replica.applyFrame(frame.entries, positionAfter(this.position, frame, size));
+    this.#lastFrameWrittenAt = written;
+    this.node.requests.clock.advancePast(frame.time, 0);
   }
 
   /** Not for a frame that was read on the way: the number after it may be gone already. */
-  #sawEnd(at: number): void {
+  #noteTail(at: number): void {
     const { clock } = this.node.requests;
-    this.#trustedAt = Math.max(this.#trustedAt, at);
-    this.#endAt = at;
-    this.#endUpMs = clock.upMs();
-    clock.passed(this.mark.time, at - this.#written);
+    this.#confirmedAt = Math.max(this.#confirmedAt, at);
+    this.#tailSeenAt = at;
+    this.#tailSeenUpMs = clock.upMs();
+    clock.advancePast(this.position.time, at - this.#lastFrameWrittenAt);
   }
 
   #decode({ bytes }: Blob, number: number): LogFrame {
-    return decodeLogFrame(bytes, this.node.requests.place(numberedName(framePrefix, number)));
+    return decodeLogFrame(bytes, this.node.requests.labelOf(numberedName(framePrefix, number)));
   }
 }
 
@@ -309,10 +317,10 @@ export class LogLine {
 export async function highestFrame(
   requests: LogRequests,
   after: number,
-  patience: Patience,
+  requestOptions: RequestOptions,
 ): Promise<number> {
   let highest = after;
-  const pages = requests.pages(framePrefix, patience, numberedName(framePrefix, after));
+  const pages = requests.pages(framePrefix, requestOptions, numberedName(framePrefix, after));
   for await (const { blobs } of pages) {
     for (const { name } of blobs) highest = Math.max(highest, numberOfName(framePrefix, name) ?? 0);
   }
@@ -330,16 +338,20 @@ export async function hasFrame(
 ): Promise<boolean> {
   const name = numberedName(framePrefix, number);
   const { blob } = await requests.get(name, undefined, { signal, attempts: 2, onBusy() {} });
-  return blob !== undefined && decodeLogFrame(blob.bytes, requests.place(name)).writer === writer;
+  return blob !== undefined && decodeLogFrame(blob.bytes, requests.labelOf(name)).writer === writer;
 }
 
 /** Asks for several numbers at once. */
-export function askFrames(
+export function getFrames(
   requests: LogRequests,
-  { from, count, ...patience }: { readonly from: number; readonly count: number } & Patience,
+  {
+    from,
+    count,
+    ...requestOptions
+  }: { readonly from: number; readonly count: number } & RequestOptions,
   signal?: AbortSignal,
 ): Promise<Got[]> {
-  const ask = (_: unknown, at: number): Promise<Got> =>
-    requests.get(numberedName(framePrefix, from + at), undefined, { ...patience, signal });
-  return Promise.all(Array.from({ length: count }, ask));
+  const get = (_: unknown, at: number): Promise<Got> =>
+    requests.get(numberedName(framePrefix, from + at), undefined, { ...requestOptions, signal });
+  return Promise.all(Array.from({ length: count }, get));
 }

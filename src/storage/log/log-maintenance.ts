@@ -1,22 +1,22 @@
 /** What a writer does in the background after its frames: checkpoints and clean-up. */
 import { sizeOfBody } from "../blobs/blobs.ts";
 import type { LogBodies } from "./log-bodies.ts";
-import type { LogMark } from "./log-frame.ts";
-import type { LogLine } from "./log-handle.ts";
+import type { LogPosition } from "./log-frame.ts";
+import type { LogHandle } from "./log-handle.ts";
 import { checkpointPrefix, framePrefix, numberedName, numberOfName } from "./log-objects.ts";
-import type { LogRequests, Patience } from "./log-requests.ts";
+import type { LogRequests, RequestOptions } from "./log-requests.ts";
 
 /** The least weight of frames between two checkpoints: 16 small frames. */
 const intervalMin = 512 * 1024;
 
 /** An owner's checkpoints are so many times rarer: commands call it and read no frames. */
-const ownedSpacingDefault = 16;
+const ownerCheckpointFactorDefault = 16;
 
 /** A stopping owner does not wait for a larger checkpoint; its successor's claim makes one due. */
-const leavingBytesMax = 8 * 1024 * 1024;
+const releaseCheckpointBytesMax = 8 * 1024 * 1024;
 
 /** One kind of background work, of which one run at a time is enough. */
-class Chore {
+class BackgroundTask {
   readonly #run: () => Promise<void>;
   #running: Promise<void> | undefined;
   #isDue = false;
@@ -26,12 +26,12 @@ class Chore {
     this.#run = run;
   }
 
-  due(): void {
+  request(): void {
     this.#isDue = true;
     this.#running ??= this.#runWhileDue();
   }
 
-  async done(): Promise<void> {
+  async idle(): Promise<void> {
     await this.#running;
   }
 
@@ -44,63 +44,68 @@ class Chore {
   }
 }
 
-export class LogUpkeep {
-  readonly #line: LogLine;
+export class LogMaintenance {
+  readonly #handle: LogHandle;
   readonly #bodies: LogBodies;
-  readonly #checkpoints = new Chore(() => this.#logged("checkpoint", () => this.#checkpoint()));
-  readonly #cleanUps = new Chore(() => this.#logged("clean_up", () => this.cleanUp()));
-  #cleanedMs: number;
-  #hasLeftovers: boolean;
+  readonly #checkpoints = new BackgroundTask(() =>
+    this.#runLogged("checkpoint", () => this.#checkpoint()),
+  );
+  readonly #collections = new BackgroundTask(() =>
+    this.#runLogged("clean_up", () => this.collectGarbage()),
+  );
+  #collectedMs: number;
+  #hasGarbage: boolean;
 
-  constructor(line: LogLine, bodies: LogBodies) {
-    this.#line = line;
+  constructor(handle: LogHandle, bodies: LogBodies) {
+    this.#handle = handle;
     this.#bodies = bodies;
-    this.#cleanedMs = line.node.requests.clock.monotonicMs();
-    this.#hasLeftovers = line.start.hasLeftovers;
+    this.#collectedMs = handle.node.requests.clock.monotonicMs();
+    this.#hasGarbage = handle.initialListing.hasGarbage;
   }
 
   /** To be called after each frame of this node, with the mark before it. */
-  appended(before: LogMark): void {
-    const { mark, checkpoint, node } = this.#line;
-    const { times, ownedSpacing = ownedSpacingDefault } = node.requests.ports;
-    const least = intervalMin * (mark.owner === undefined ? 1 : ownedSpacing);
-    const isDue = makesCheckpointDue(before, mark, checkpoint.size, least);
-    if (isDue) this.#checkpoints.due();
+  afterAppend(before: LogPosition): void {
+    const { position, checkpoint, node } = this.#handle;
+    const { times, ownerCheckpointFactor = ownerCheckpointFactorDefault } = node.requests.ports;
+    const intervalBytesMin =
+      intervalMin * (position.owner === undefined ? 1 : ownerCheckpointFactor);
+    const isDue = makesCheckpointDue(before, position, checkpoint.size, intervalBytesMin);
+    if (isDue) this.#checkpoints.request();
     const nowMs = node.requests.clock.monotonicMs();
-    const isTime = nowMs - this.#cleanedMs > times.cleanUpEveryMs;
+    const isTime = nowMs - this.#collectedMs > times.cleanUpEveryMs;
     // Short commands clean up only along with a checkpoint, or many would do it at once.
-    if (!isTime && !(isDue && this.#hasLeftovers)) return;
-    this.#cleanedMs = nowMs;
-    this.#hasLeftovers = false;
-    this.#cleanUps.due();
+    if (!isTime && !(isDue && this.#hasGarbage)) return;
+    this.#collectedMs = nowMs;
+    this.#hasGarbage = false;
+    this.#collections.request();
   }
 
-  async done(): Promise<void> {
-    await Promise.all([this.#checkpoints.done(), this.#cleanUps.done()]);
+  async idle(): Promise<void> {
+    await Promise.all([this.#checkpoints.idle(), this.#collections.idle()]);
   }
 
   async #checkpoint(): Promise<void> {
-    const { node, ended } = this.#line;
-    const made = await node.replica.checkpoint(ended);
-    const { number, body } = made;
+    const { node, ended } = this.#handle;
+    const checkpoint = await node.replica.checkpoint(ended);
+    const { number, body } = checkpoint;
     try {
       await node.requests.ensure(numberedName(checkpointPrefix, number), body, ended);
-      this.#line.checkpoint = { number, size: sizeOfBody(body) };
+      this.#handle.checkpoint = { number, size: sizeOfBody(body) };
     } finally {
-      await made.close();
+      await checkpoint.close();
     }
   }
 
   /** @returns the first number that is kept @throws StoreFailure */
-  async cleanUp(): Promise<number> {
-    const firstKept = await cleanUp(this.#line.node.requests, this.#line.ended);
-    await this.#bodies.cleanUp(this.#line.ended);
-    return firstKept;
+  async collectGarbage(): Promise<number> {
+    const firstRetained = await deleteOldFrames(this.#handle.node.requests, this.#handle.ended);
+    await this.#bodies.collectGarbage(this.#handle.ended);
+    return firstRetained;
   }
 
   /** A failure costs only time and space: the next run makes up for it. */
-  async #logged(what: string, run: () => Promise<unknown>): Promise<void> {
-    const { node, ended } = this.#line;
+  async #runLogged(what: string, run: () => Promise<unknown>): Promise<void> {
+    const { node, ended } = this.#handle;
     try {
       ended.throwIfAborted();
       await run();
@@ -119,16 +124,16 @@ export class LogUpkeep {
  * key note changes, since commands learn both from its head.
  */
 function makesCheckpointDue(
-  before: LogMark,
-  after: LogMark,
+  before: LogPosition,
+  after: LogPosition,
   checkpointSize: number,
-  least: number,
+  intervalBytesMin: number,
 ): boolean {
   if (before.keyNote !== after.keyNote) return true;
   if (before.owner?.writer !== after.owner?.writer) {
-    return after.owner !== undefined || checkpointSize <= leavingBytesMax;
+    return after.owner !== undefined || checkpointSize <= releaseCheckpointBytesMax;
   }
-  const interval = 2 ** Math.round(Math.log2(Math.max(least, 2 * checkpointSize)));
+  const interval = 2 ** Math.round(Math.log2(Math.max(intervalBytesMin, 2 * checkpointSize)));
   return Math.floor(before.weight / interval) < Math.floor(after.weight / interval);
 }
 
@@ -142,47 +147,54 @@ export interface ListedCheckpoints {
    * The highest one that has been there for the keep time; 0 if there is none. It stays, with all
    * that follows it. Whoever listed an older one as the newest has lost its trust by now.
    */
-  readonly firstKept: number;
-  readonly hasLeftovers: boolean;
+  readonly firstRetained: number;
+  readonly hasGarbage: boolean;
 }
 
 export async function listCheckpoints(
   requests: LogRequests,
-  patience: Patience,
+  requestOptions: RequestOptions,
 ): Promise<ListedCheckpoints> {
   const numbers: number[] = [];
-  let [at, newest, firstKept] = [Infinity, 0, 0];
-  for await (const page of requests.pages(checkpointPrefix, patience)) {
+  let [at, newest, firstRetained] = [Infinity, 0, 0];
+  for await (const page of requests.pages(checkpointPrefix, requestOptions)) {
     at = Math.min(at, page.at);
     for (const { name, written } of page.blobs) {
       const number = numberOfName(checkpointPrefix, name);
       if (number === undefined) continue;
       numbers.push(number);
       newest = Math.max(newest, number);
-      if (at - written > requests.ports.times.keepMs) firstKept = Math.max(firstKept, number);
+      if (at - written > requests.ports.times.keepMs)
+        firstRetained = Math.max(firstRetained, number);
     }
   }
-  return { at, numbers, newest, firstKept, hasLeftovers: numbers.some((one) => one < firstKept) };
+  return {
+    at,
+    numbers,
+    newest,
+    firstRetained,
+    hasGarbage: numbers.some((one) => one < firstRetained),
+  };
 }
 
 /** @returns the first number that is kept @throws StoreFailure; the rest is deleted next time */
-export async function cleanUp(requests: LogRequests, signal?: AbortSignal): Promise<number> {
-  const { numbers, firstKept } = await listCheckpoints(requests, { signal });
-  if (firstKept === 0) return firstKept;
+async function deleteOldFrames(requests: LogRequests, signal?: AbortSignal): Promise<number> {
+  const { numbers, firstRetained } = await listCheckpoints(requests, { signal });
+  if (firstRetained === 0) return firstRetained;
   for await (const { blobs } of requests.pages(framePrefix, { signal })) {
-    const over = blobs.filter(
-      ({ name }) => (numberOfName(framePrefix, name) ?? firstKept) < firstKept,
+    const obsolete = blobs.filter(
+      ({ name }) => (numberOfName(framePrefix, name) ?? firstRetained) < firstRetained,
     );
     await requests.delete(
-      over.map(({ name }) => name),
+      obsolete.map(({ name }) => name),
       signal,
     );
   }
   // Last, because old checkpoints are how a command sees that there is something left to do.
-  const old = numbers.filter((number) => number < firstKept);
+  const old = numbers.filter((number) => number < firstRetained);
   await requests.delete(
     old.map((number) => numberedName(checkpointPrefix, number)),
     signal,
   );
-  return firstKept;
+  return firstRetained;
 }

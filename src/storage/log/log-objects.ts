@@ -4,7 +4,12 @@
  */
 import { orUndefined } from "../../api/or-undefined.ts";
 import { StoreFailure } from "../../engine/ports/store.ts";
-import { decodeFrame, encodeFrame, type JournalEntry, malformed } from "../common/entry-frame.ts";
+import {
+  decodeFrame,
+  encodeFrame,
+  type JournalEntry,
+  malformedError,
+} from "../common/entry-frame.ts";
 
 export const framePrefix = "log/";
 export const checkpointPrefix = "checkpoint/";
@@ -25,18 +30,22 @@ export function numberOfName(prefix: string, name: string): number | undefined {
   return number > 0 && numberedName(prefix, number) === name ? number : undefined;
 }
 
-export function encodeHeaded(magic: string, head: object, more: readonly JournalEntry[]): Buffer {
+export function encodeLogObject(
+  magic: string,
+  head: object,
+  more: readonly JournalEntry[],
+): Buffer {
   const first = { name: "", seq: 0, bytes: Buffer.from(JSON.stringify(head)) };
   const frame = encodeFrame([first, ...more], format);
   return Buffer.concat([Buffer.from(magic), Buffer.of(format), frame]);
 }
 
 /** A test for each member of a JSON object. */
-export type Shape<Value> = { readonly [Name in keyof Value]-?: (member: unknown) => boolean };
+export type Shape<Value> = { readonly [Name in keyof Value]-?: (field: unknown) => boolean };
 
-export function fits<Value>(value: unknown, shape: Shape<Value>): value is Value {
+export function hasShape<Value>(value: unknown, shape: Shape<Value>): value is Value {
   if (typeof value !== "object" || value === null) return false;
-  const tests = Object.entries<(member: unknown) => boolean>(shape);
+  const tests = Object.entries<(field: unknown) => boolean>(shape);
   return tests.every(([name, test]) => test(Reflect.get(value, name)));
 }
 
@@ -52,21 +61,21 @@ export function jsonIn(bytes: Uint8Array): unknown {
 }
 
 /** The head is for the caller to check. @throws StoreFailure "corrupt" */
-export function decodeHeaded(magic: string, bytes: Buffer, place: string) {
+export function decodeLogObject(magic: string, bytes: Buffer, label: string) {
   if (bytes.length < magicBytes || bytes.toString("latin1", 0, magic.length) !== magic) {
-    throw new StoreFailure("corrupt", `${place} was not written by lockd`);
+    throw new StoreFailure("corrupt", `${label} was not written by lockd`);
   }
   const found = bytes[magic.length];
-  if (found !== format) throw fromNewerLockd(place, `format ${found}`);
-  const frame = decodeFrame(bytes, magicBytes, format, place);
+  if (found !== format) throw newerFormatError(label, `format ${found}`);
+  const frame = decodeFrame(bytes, magicBytes, format, label);
   if (frame === undefined) {
-    throw new StoreFailure("corrupt", `${place} is damaged: its checksum does not fit`);
+    throw new StoreFailure("corrupt", `${label} is damaged: its checksum does not fit`);
   }
   const first = frame.entries[0]?.bytes;
-  if (first === undefined) throw malformed(place);
+  if (first === undefined) throw malformedError(label);
   return { head: jsonIn(first), entries: frame.entries.slice(1), end: frame.end };
 }
 
-export function fromNewerLockd(place: string, what: string): StoreFailure {
-  return new StoreFailure("corrupt", `${place} has ${what}, which only a newer lockd knows`);
+export function newerFormatError(label: string, what: string): StoreFailure {
+  return new StoreFailure("corrupt", `${label} has ${what}, which only a newer lockd knows`);
 }

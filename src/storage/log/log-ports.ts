@@ -40,7 +40,7 @@ export interface LogPorts {
   /** Memory for the parts of all uploads; beyond it they go through temporary files. */
   readonly bufferBytesMax?: number | undefined;
   /** How many times rarer an owner's checkpoints are than those of commands; for tests. */
-  readonly ownedSpacing?: number | undefined;
+  readonly ownerCheckpointFactor?: number | undefined;
   /** Called for each repeated request, with its verb. */
   readonly onRetry?: ((verb: string) => void) | undefined;
 }

@@ -2,45 +2,45 @@
 import assert from "node:assert";
 import type { LogClaim, LogStatus } from "../../engine/ports/shared-log.ts";
 import { type LogOwned, StoreFailure } from "../../engine/ports/store.ts";
-import { type LogLine, type LogNode, OutcomeUnknown } from "./log-handle.ts";
+import { type LogHandle, type LogNode, OutcomeUnknown } from "./log-handle.ts";
 import { LogStore } from "./log-store.ts";
-import { type OpenLineOptions, openLine } from "./open-handle.ts";
+import { type OpenHandleOptions, openHandle } from "./open-handle.ts";
 import { OwnerWriter } from "./owner-writer.ts";
 
 /** Longer pauses between attempts would delay a takeover when the store is back. */
-const lookAttemptsMax = 2;
+const pollAttemptsMax = 2;
 
 export class LogStandby {
   readonly #node: LogNode;
-  readonly #founding: OpenLineOptions["founding"];
+  readonly #beforeCreate: OpenHandleOptions["beforeCreate"];
   readonly #closing = new AbortController();
-  #line: LogLine | undefined;
+  #handle: LogHandle | undefined;
   #isOwning = false;
-  #hasLooked = false;
+  #hasPolled = false;
 
-  constructor(node: LogNode, founding: OpenLineOptions["founding"]) {
+  constructor(node: LogNode, beforeCreate: OpenHandleOptions["beforeCreate"]) {
     this.#node = node;
-    this.#founding = founding;
+    this.#beforeCreate = beforeCreate;
   }
 
   /** Undefined until the log has been opened. */
   status(): LogStatus | undefined {
-    return this.#line?.status();
+    return this.#handle?.status();
   }
 
   /** Reads on to the end of the log, and never claims it. One call at a time, also with `take`. */
-  async follow(): Promise<LogLine> {
+  async follow(): Promise<LogHandle> {
     assert(!this.#isOwning, "the store of the last ownership is closed first");
-    const known = this.#line;
+    const previous = this.#handle;
     try {
-      if (known?.ended.aborted === false) await known.follow(undefined, lookAttemptsMax);
+      if (previous?.ended.aborted === false) await previous.follow(undefined, pollAttemptsMax);
     } catch (error) {
       if (!(error instanceof StoreFailure) || error.kind !== "outdated") throw error;
     }
-    if (known?.ended.aborted === false) return known;
-    const options = { founding: this.#founding, signal: this.#closing.signal };
-    this.#line = await certain(openLine(this.#node, options));
-    return this.#line;
+    if (previous?.ended.aborted === false) return previous;
+    const options = { beforeCreate: this.#beforeCreate, signal: this.#closing.signal };
+    this.#handle = await unwrapOutcomeUnknown(openHandle(this.#node, options));
+    return this.#handle;
   }
 
   /**
@@ -50,18 +50,19 @@ export class LogStandby {
    */
   async take(claim: LogClaim, onClosed = async () => {}): Promise<LogStore | LogOwned> {
     for (;;) {
-      const line = await this.follow();
-      const owned = line.owned();
-      if (owned !== undefined && !this.#succeeds(owned, claim)) {
-        this.#hasLooked = true;
+      const handle = await this.follow();
+      const owned = handle.liveOwner();
+      if (owned !== undefined && !this.#mayReplace(owned, claim)) {
+        this.#hasPolled = true;
         return owned;
       }
-      const beforeClaim = line.mark;
-      const began = this.#node.requests.ports.machine.read();
-      if (!(await certain(line.append({ kind: "claim", entries: [], claim })))) continue;
-      this.#hasLooked = true;
+      const beforeClaim = handle.position;
+      const startedAt = this.#node.requests.ports.machine.read();
+      if (!(await unwrapOutcomeUnknown(handle.append({ kind: "claim", entries: [], claim }))))
+        continue;
+      this.#hasPolled = true;
       this.#isOwning = true;
-      return new LogStore(new OwnerWriter(line, claim.leaseMs, began), {
+      return new LogStore(new OwnerWriter(handle, claim.leaseMs, startedAt), {
         beforeClaim,
         onClosed: () => {
           this.#isOwning = false;
@@ -78,20 +79,20 @@ export class LogStandby {
       `${this.#node.requests.ports.blobs.label} was closed`,
     );
     this.#closing.abort(closed);
-    this.#line?.end(closed);
+    this.#handle?.end(closed);
   }
 
   /**
    * True if the owner is this process, or the one it replaces. The name counts only at the first
    * look, or two servers of one name would push each other out for ever.
    */
-  #succeeds({ owner }: LogOwned, { node }: LogClaim): boolean {
-    return owner.writer === this.#node.writer || (owner.node === node && !this.#hasLooked);
+  #mayReplace({ owner }: LogOwned, { node }: LogClaim): boolean {
+    return owner.writer === this.#node.writer || (owner.node === node && !this.#hasPolled);
   }
 }
 
 /** For frames without plans: the next line finds out whether they count. */
-export async function certain<T>(appending: Promise<T>): Promise<T> {
+export async function unwrapOutcomeUnknown<T>(appending: Promise<T>): Promise<T> {
   try {
     return await appending;
   } catch (error) {

@@ -14,14 +14,14 @@ import {
 } from "../../engine/ports/store.ts";
 import { RecordStore, type Records } from "../common/record-store.ts";
 import type { LastingStore } from "../lasting-store.ts";
-import { LogBodies, ownPrefix } from "./log-bodies.ts";
-import type { LogFrame, LogMark } from "./log-frame.ts";
-import { LogUpkeep } from "./log-maintenance.ts";
+import { internalPrefix, LogBodies } from "./log-bodies.ts";
+import type { LogFrame, LogPosition } from "./log-frame.ts";
+import { LogMaintenance } from "./log-maintenance.ts";
 import type { LogWriter } from "./log-writer.ts";
-import type { Replica, StillRecords } from "./replica.ts";
+import type { RecordsSnapshot, Replica } from "./replica.ts";
 
 /** How long closing waits for a checkpoint or clean-up, each time. */
-const upkeepWaitMs = 10_000;
+const maintenanceWaitMs = 10_000;
 
 export class LogStore extends RecordStore implements LastingStore {
   readonly capabilities: StoreCapabilities;
@@ -31,36 +31,36 @@ export class LogStore extends RecordStore implements LastingStore {
   readonly #replica: Replica;
   readonly #records: Records;
   readonly #bodies: LogBodies;
-  readonly #upkeep: LogUpkeep;
+  readonly #maintenance: LogMaintenance;
   readonly #onClosed: () => Promise<void>;
   #keyNote: string | undefined;
 
-  /** @param parts `beforeClaim` is the mark before an owner's claim */
+  /** @param options `beforeClaim` is the mark before an owner's claim */
   constructor(
     writer: LogWriter,
-    parts: { readonly beforeClaim?: LogMark; readonly onClosed: () => Promise<void> },
+    options: { readonly beforeClaim?: LogPosition; readonly onClosed: () => Promise<void> },
   ) {
-    const { line } = writer;
-    super(line.label);
+    const { handle } = writer;
+    super(handle.label);
     this.capabilities = { exclusive: writer.isOwner, watch: false };
     this.log = {
-      cache: line.node.replica.cache,
-      clock: line.node.requests.clock,
+      cache: handle.node.replica.cache,
+      clock: handle.node.requests.clock,
       catchUp: () => writer.catchUp(),
       renew: () => writer.flush(),
-      ended: line.ended,
-      status: () => line.status(),
+      ended: handle.ended,
+      status: () => handle.status(),
     };
     this.#writer = writer;
-    this.#replica = line.node.replica;
-    this.#records = withoutOwn(this.#replica);
+    this.#replica = handle.node.replica;
+    this.#records = userRecords(this.#replica);
     this.#bodies = new LogBodies(writer);
-    this.#upkeep = new LogUpkeep(line, this.#bodies);
-    this.#onClosed = parts.onClosed;
-    this.#keyNote = line.mark.keyNote;
-    line.onOthers = (frame) => this.#heard(frame);
-    writer.onAppended = (before) => this.#upkeep.appended(before);
-    if (parts.beforeClaim !== undefined) this.#upkeep.appended(parts.beforeClaim);
+    this.#maintenance = new LogMaintenance(handle, this.#bodies);
+    this.#onClosed = options.onClosed;
+    this.#keyNote = handle.position.keyNote;
+    handle.onForeignFrame = (frame) => this.#onForeignFrame(frame);
+    writer.onAppended = (before) => this.#maintenance.afterAppend(before);
+    if (options.beforeClaim !== undefined) this.#maintenance.afterAppend(options.beforeClaim);
   }
 
   get keyNote(): string | undefined {
@@ -75,13 +75,13 @@ export class LogStore extends RecordStore implements LastingStore {
 
   /** Deletes now what has outlived the keep time. @throws StoreFailure */
   async eraseOldData(): Promise<void> {
-    await this.#upkeep.done();
-    this.oldestFrame = await this.#upkeep.cleanUp();
+    await this.#maintenance.idle();
+    this.oldestFrame = await this.#maintenance.collectGarbage();
   }
 
-  async apply(plan: WriteBatch): Promise<ApplyResult> {
+  async apply(batch: WriteBatch): Promise<ApplyResult> {
     this.refuseWhenClosed();
-    return this.#writer.apply(plan);
+    return this.#writer.apply(batch);
   }
 
   getStream(name: string, signal?: AbortSignal): Promise<ObjectStream | undefined> {
@@ -106,54 +106,57 @@ export class LogStore extends RecordStore implements LastingStore {
   }
 
   async snapshot(): Promise<Snapshot> {
-    await this.#withBodies(() => this.#bodies.settle());
-    const letGo = this.#bodies.hold();
-    let still: StillRecords | undefined = await this.#replica.still().catch((error: unknown) => {
-      letGo();
-      throw error;
-    });
-    const records = (): StillRecords => {
-      if (still === undefined) throw new StoreFailure("closed", "the snapshot was closed");
-      return still;
+    await this.#withBodies(() => this.#bodies.flush());
+    const release = this.#bodies.addReader();
+    let snapshot: RecordsSnapshot | undefined = await this.#replica
+      .snapshot()
+      .catch((error: unknown) => {
+        release();
+        throw error;
+      });
+    const records = (): RecordsSnapshot => {
+      if (snapshot === undefined) throw new StoreFailure("closed", "the snapshot was closed");
+      return snapshot;
     };
     return {
-      scan: async (prefix, options) => scanned(records(), prefix, options),
+      scan: async (prefix, options) => scanUserRecords(records(), prefix, options),
       getStream: async (name) => this.#bodies.read(name, records()),
       async close() {
-        still?.close();
-        still = undefined;
-        letGo();
+        snapshot?.close();
+        snapshot = undefined;
+        release();
       },
     };
   }
 
   protected async finish(): Promise<void> {
-    const { line } = this.#writer;
-    const { clock, ports } = line.node.requests;
-    const upkeep = (): Promise<void> => within(clock, upkeepWaitMs, this.#upkeep.done());
+    const { handle } = this.#writer;
+    const { clock, ports } = handle.node.requests;
+    const awaitMaintenance = (): Promise<void> =>
+      within(clock, maintenanceWaitMs, this.#maintenance.idle());
     // A command's clean-up leaves riders for its last frame; an owner hands over without delay.
-    if (!this.#writer.isOwner) await upkeep();
+    if (!this.#writer.isOwner) await awaitMaintenance();
     await this.#writer.idle();
     try {
-      if (!line.ended.aborted) await this.#writer.leave();
+      if (!handle.ended.aborted) await this.#writer.finish();
     } catch (error) {
       // Nothing acknowledged is lost. Others wait for an owner's lease time.
       const event = this.#writer.isOwner ? "ha.lease.release_failed" : "log.last_frame.failed";
       ports.telemetry.warn("storage.backend.core", event, { error: String(error) });
     }
-    await upkeep();
-    line.end(new StoreFailure("closed", `${this.label} was closed`));
-    await Promise.all([this.#upkeep.done(), this.#writer.idle()]);
+    await awaitMaintenance();
+    handle.end(new StoreFailure("closed", `${this.label} was closed`));
+    await Promise.all([this.#maintenance.idle(), this.#writer.idle()]);
     await this.#onClosed();
   }
 
-  protected read<T>(look: (records: Records) => T): T | Promise<T> {
-    const behind = this.#writer.current();
-    if (behind === undefined) return look(this.#records);
-    return behind.then(() => {
+  protected read<T>(use: (records: Records) => T): T | Promise<T> {
+    const catchingUp = this.#writer.beforeRead();
+    if (catchingUp === undefined) return use(this.#records);
+    return catchingUp.then(() => {
       // Once the line has ended, the replica may belong to another.
-      this.#writer.line.ended.throwIfAborted();
-      return look(this.#records);
+      this.#writer.handle.ended.throwIfAborted();
+      return use(this.#records);
     });
   }
 
@@ -163,40 +166,46 @@ export class LogStore extends RecordStore implements LastingStore {
     return this.read(use);
   }
 
-  #heard(frame: LogFrame): void {
+  #onForeignFrame(frame: LogFrame): void {
     if (frame.keyNote !== undefined) {
       const change = this.#keyNote === undefined ? "was encrypted" : "got other storage keys";
       const detail = `${this.label} ${change} after this process opened it`;
-      this.#writer.line.end(new StoreFailure("rekeyed", detail));
+      this.#writer.handle.end(new StoreFailure("rekeyed", detail));
     }
-    this.#bodies.heard(frame);
+    this.#bodies.onForeignFrame(frame);
   }
 }
 
 /** The records of the store's users. */
-function withoutOwn(replica: Replica): Records {
+function userRecords(replica: Replica): Records {
   return {
     get: (name) => replica.get(name),
     getMany: (names) => replica.getMany(names),
     changesSince: (cursor, limit) => replica.changesSince(cursor, limit),
-    scan: (prefix, options) => scanned(replica, prefix, options),
+    scan: (prefix, options) => scanUserRecords(replica, prefix, options),
     list(prefix, options) {
       const page = replica.list(prefix, options);
       if (prefix !== "") return page;
-      const names = page.names.filter((name) => !name.startsWith(ownPrefix));
+      const names = page.names.filter((name) => !name.startsWith(internalPrefix));
       return { names, more: page.more && hasMore(replica, page.names.at(-1)) };
     },
   };
 }
 
 /** A page without the log's own records, which come last. */
-function scanned(records: Pick<Replica, "scan">, prefix: string, options: PageOptions): ObjectPage {
+function scanUserRecords(
+  records: Pick<Replica, "scan">,
+  prefix: string,
+  options: PageOptions,
+): ObjectPage {
   const page = records.scan(prefix, options);
   if (prefix !== "") return page;
-  const objects = page.objects.filter(({ name }) => !name.startsWith(ownPrefix));
+  const objects = page.objects.filter(({ name }) => !name.startsWith(internalPrefix));
   return { objects, more: page.more && hasMore(records, page.objects.at(-1)?.name) };
 }
 
 function hasMore(records: Pick<Replica, "scan">, after: string | undefined): boolean {
-  return records.scan("", { after, limit: 1 }).objects[0]?.name.startsWith(ownPrefix) === false;
+  return (
+    records.scan("", { after, limit: 1 }).objects[0]?.name.startsWith(internalPrefix) === false
+  );
 }

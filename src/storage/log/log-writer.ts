@@ -2,58 +2,58 @@
 import { type ApplyResult, StoreFailure, type WriteBatch } from "../../engine/ports/store.ts";
 import { bytesOfPlan, type JournalEntry, tagAfter } from "../common/entry-frame.ts";
 import { firstFailingStep } from "../common/preconditions.ts";
-import type { Draft, LogMark } from "./log-frame.ts";
-import { type LogLine, OutcomeUnknown } from "./log-handle.ts";
+import type { FrameDraft, LogPosition } from "./log-frame.ts";
+import { type LogHandle, OutcomeUnknown } from "./log-handle.ts";
 
 export abstract class LogWriter {
   abstract readonly isOwner: boolean;
-  readonly line: LogLine;
-  readonly queue: PlanQueue;
+  readonly handle: LogHandle;
+  readonly queue: WriteQueue;
   /** Called after each frame of this writer, with the mark before it. */
-  onAppended: ((before: LogMark) => void) | undefined;
-  #working: Promise<void> | undefined;
-  #sent: Batch | undefined;
+  onAppended: ((before: LogPosition) => void) | undefined;
+  #running: Promise<void> | undefined;
+  #sent: PreparedFrame | undefined;
 
-  constructor(line: LogLine) {
-    this.line = line;
-    this.queue = new PlanQueue(line);
+  constructor(handle: LogHandle) {
+    this.handle = handle;
+    this.queue = new WriteQueue(handle);
   }
 
   /** Awaited before the replica is read. Undefined if it may be read now. */
-  abstract current(): Promise<void> | undefined;
+  abstract beforeRead(): Promise<void> | undefined;
 
   /** As `SharedLog.catchUp`. */
   abstract catchUp(): Promise<void> | undefined;
 
   /** Ends this writer's use of the log, after its last plan. */
-  abstract leave(): Promise<void>;
+  abstract finish(): Promise<void>;
 
   /** Answers some plans, or gets closer to that. What it throws fails all of them. */
   protected abstract step(): Promise<void>;
 
-  async apply(plan: WriteBatch, wish?: Wish): Promise<ApplyResult> {
-    this.line.ended.throwIfAborted();
-    const result = this.queue.add(plan, wish);
-    this.work();
+  async apply(batch: WriteBatch, options?: FrameOptions): Promise<ApplyResult> {
+    this.handle.ended.throwIfAborted();
+    const result = this.queue.add(batch, options);
+    this.wake();
     return result;
   }
 
   /** Appends a frame with the riders, and with whatever else waits. @throws StoreFailure */
-  async flush(wish?: Wish): Promise<void> {
-    await this.apply([], { ...wish, insists: true });
+  async flush(options?: FrameOptions): Promise<void> {
+    await this.apply([], { ...options, forcesFrame: true });
   }
 
   /** Resolves when nothing is queued or on its way. */
   async idle(): Promise<void> {
-    while (this.#working !== undefined) await this.#working;
+    while (this.#running !== undefined) await this.#running;
   }
 
   protected get hasWork(): boolean {
     return !this.queue.isEmpty;
   }
 
-  protected work(): void {
-    this.#working ??= this.#workAll();
+  protected wake(): void {
+    this.#running ??= this.#runSteps();
   }
 
   protected failAll(error: unknown): void {
@@ -61,32 +61,32 @@ export abstract class LogWriter {
   }
 
   /** Appends the batch. False if somebody else took the number; the plans then stay queued. */
-  protected async send(batch: Batch, onCounted?: () => void): Promise<boolean> {
-    const { mark, node } = this.line;
-    const beganMs = node.requests.clock.monotonicMs();
-    this.#sent = batch;
-    const counts = await this.line.append(batch.draft);
+  protected async send(prepared: PreparedFrame, onCommitted?: () => void): Promise<boolean> {
+    const { position, node } = this.handle;
+    const startedMs = node.requests.clock.monotonicMs();
+    this.#sent = prepared;
+    const isCommitted = await this.handle.append(prepared.draft);
     this.#sent = undefined;
-    if (!counts) return false;
-    onCounted?.();
-    this.queue.counted(batch, node.requests.clock.monotonicMs() - beganMs);
-    this.onAppended?.(mark);
+    if (!isCommitted) return false;
+    onCommitted?.();
+    this.queue.resolveCommitted(prepared, node.requests.clock.monotonicMs() - startedMs);
+    this.onAppended?.(position);
     return true;
   }
 
-  async #workAll(): Promise<void> {
+  async #runSteps(): Promise<void> {
     // Plans that are made together join the first frame.
     await undefined;
     while (this.hasWork) {
       try {
-        this.line.ended.throwIfAborted();
+        this.handle.ended.throwIfAborted();
         await this.step();
       } catch (error) {
         this.failAll(error);
         this.#sent = undefined;
       }
     }
-    this.#working = undefined;
+    this.#running = undefined;
   }
 }
 
@@ -97,44 +97,44 @@ const frameBytesMax = 2 * 1024 * 1024;
 const queuedBytesMax = 64 * 1024 * 1024;
 
 /** A frame waits for returning callers at most this share of a round trip, and while they come. */
-const gatherShare = 0.5;
-const gatherQuietMs = 2;
+const groupWaitShare = 0.5;
+const groupQuietMs = 2;
 
 /** What is asked of the next frame besides a plan. */
-interface Wish {
+interface FrameOptions {
   /** A frame is appended even if no plan changes anything. */
-  readonly insists?: boolean;
+  readonly forcesFrame?: boolean;
   readonly keyNote?: string;
 }
 
-interface Queued extends Wish {
-  readonly plan: WriteBatch;
+interface QueuedBatch extends FrameOptions {
+  readonly batch: WriteBatch;
   readonly bytes: number;
   resolve(result: ApplyResult): void;
   reject(error: unknown): void;
 }
 
 /** The first plans of the queue, decided on the replica. They stay queued until it is settled. */
-interface Batch {
-  readonly draft: Draft;
+interface PreparedFrame {
+  readonly draft: FrameDraft;
   /** False if all its plans conflict, so that answering them is only a read. */
   readonly needsFrame: boolean;
   readonly results: readonly ApplyResult[];
 }
 
-class PlanQueue {
+class WriteQueue {
   /** Writes that nobody waits for; each frame takes them along. Undefined deletes the name. */
-  readonly riders = new Map<string, Uint8Array | undefined>();
-  readonly #line: LogLine;
-  #queued: Queued[] = [];
+  readonly deferredWrites = new Map<string, Uint8Array | undefined>();
+  readonly #handle: LogHandle;
+  #queued: QueuedBatch[] = [];
   #queuedBytes = 0;
   /** Callers that the last frame answered or kept waiting, and how long it took. */
-  #expected = 0;
-  #tripMs = 0;
-  #gathered: (() => void) | undefined;
+  #expectedCount = 0;
+  #roundTripMs = 0;
+  #onGroupComplete: (() => void) | undefined;
 
-  constructor(line: LogLine) {
-    this.#line = line;
+  constructor(handle: LogHandle) {
+    this.#handle = handle;
   }
 
   get length(): number {
@@ -146,15 +146,15 @@ class PlanQueue {
   }
 
   /** @throws StoreFailure "unavailable" */
-  add(plan: WriteBatch, wish?: Wish): Promise<ApplyResult> {
-    const bytes = bytesOfPlan(plan);
-    if (this.#queuedBytes + bytes > queuedBytesMax && plan.length > 0) {
-      throw new StoreFailure("unavailable", `${this.#line.label}: too many waiting writes`);
+  add(batch: WriteBatch, options?: FrameOptions): Promise<ApplyResult> {
+    const bytes = bytesOfPlan(batch);
+    if (this.#queuedBytes + bytes > queuedBytesMax && batch.length > 0) {
+      throw new StoreFailure("unavailable", `${this.#handle.label}: too many waiting writes`);
     }
     this.#queuedBytes += bytes;
     return new Promise((resolve, reject) => {
-      this.#queued.push({ ...wish, plan, bytes, resolve, reject });
-      if (this.#queued.length >= this.#expected) this.#gathered?.();
+      this.#queued.push({ ...options, batch, bytes, resolve, reject });
+      if (this.#queued.length >= this.#expectedCount) this.#onGroupComplete?.();
     });
   }
 
@@ -162,27 +162,27 @@ class PlanQueue {
    * Waits briefly for the callers that the last frame answered. A frame that left with the first of
    * them would make all others wait for two round trips.
    */
-  async gather(): Promise<void> {
-    const { clock, ports } = this.#line.node.requests;
-    const untilMs = clock.monotonicMs() + gatherShare * this.#tripMs;
+  async waitForGroup(): Promise<void> {
+    const { clock, ports } = this.#handle.node.requests;
+    const untilMs = clock.monotonicMs() + groupWaitShare * this.#roundTripMs;
     for (let count = 0; count < this.#queued.length; ) {
       count = this.#queued.length;
-      if (count >= this.#expected || clock.monotonicMs() >= untilMs) return;
+      if (count >= this.#expectedCount || clock.monotonicMs() >= untilMs) return;
       // The pause is left to run out: aborting it would build two errors for each frame.
       await new Promise<void>((resolve) => {
-        this.#gathered = resolve;
-        void ports.pause(gatherQuietMs).then(resolve);
+        this.#onGroupComplete = resolve;
+        void ports.pause(groupQuietMs).then(resolve);
       });
-      this.#gathered = undefined;
+      this.#onGroupComplete = undefined;
     }
   }
 
-  decide(): Batch {
-    const { replica } = this.#line.node;
+  prepare(): PreparedFrame {
+    const { replica } = this.#handle.node;
     const entries: JournalEntry[] = [];
     const newest = new Map<string, JournalEntry>();
     const write = (name: string, bytes: Uint8Array | undefined): JournalEntry => {
-      const entry = { name, bytes, seq: replica.mark.seq + entries.length + 1 };
+      const entry = { name, bytes, seq: replica.position.seq + entries.length + 1 };
       entries.push(entry);
       newest.set(name, entry);
       return entry;
@@ -191,52 +191,52 @@ class PlanQueue {
       const entry = newest.get(name);
       return entry === undefined ? replica.tagOf(name) : tagAfter(entry);
     };
-    for (const [name, bytes] of this.riders) write(name, bytes);
+    for (const [name, bytes] of this.deferredWrites) write(name, bytes);
     const results: ApplyResult[] = [];
-    let [size, isWanted] = [0, false];
+    let [size, needsFrame] = [0, false];
     let keyNote: string | undefined;
     for (const queued of this.#queued) {
       size += queued.bytes;
       if (size > frameBytesMax && results.length > 0) break;
-      const step = firstFailingStep(queued.plan, tagOf);
-      const tags = (step === -1 ? queued.plan : []).map((one) =>
+      const step = firstFailingStep(queued.batch, tagOf);
+      const tags = (step === -1 ? queued.batch : []).map((one) =>
         tagAfter(write(one.name, one.kind === "put" ? one.bytes : undefined)),
       );
       results.push(step === -1 ? { kind: "applied", tags } : { kind: "conflict", step });
-      isWanted ||= tags.length > 0 || queued.insists === true;
+      needsFrame ||= tags.length > 0 || queued.forcesFrame === true;
       keyNote = queued.keyNote ?? keyNote;
     }
-    return { draft: { kind: "plans", entries, keyNote }, needsFrame: isWanted, results };
+    return { draft: { kind: "plans", entries, keyNote }, needsFrame, results };
   }
 
   /** Answers a batch that needs no frame. */
-  answer({ results }: Batch): void {
+  resolveAll({ results }: PreparedFrame): void {
     const taken = this.#take(results.length);
     for (const [at, result] of results.entries()) taken[at]?.resolve(result);
   }
 
   /** Answers a batch whose frame counts. */
-  counted(batch: Batch, tripMs: number): void {
-    for (const { name, bytes } of this.riders.size === 0 ? [] : batch.draft.entries) {
-      if (this.riders.get(name) === bytes) this.riders.delete(name);
+  resolveCommitted(prepared: PreparedFrame, roundTripMs: number): void {
+    for (const { name, bytes } of this.deferredWrites.size === 0 ? [] : prepared.draft.entries) {
+      if (this.deferredWrites.get(name) === bytes) this.deferredWrites.delete(name);
     }
-    this.#expected = this.#queued.length;
-    this.#tripMs = tripMs;
-    this.answer(batch);
+    this.#expectedCount = this.#queued.length;
+    this.#roundTripMs = roundTripMs;
+    this.resolveAll(prepared);
   }
 
   /** Fails all plans. Only those in the frame that was `sent` may have taken effect. */
-  fail(error: unknown, sent: Batch | undefined): void {
+  fail(error: unknown, sent: PreparedFrame | undefined): void {
     const isUnknown = error instanceof OutcomeUnknown;
     for (const [at, queued] of this.#take(this.#queued.length).entries()) {
       const result = sent?.results[at];
-      const mayCount = isUnknown && result?.kind === "applied" && result.tags.length > 0;
-      if (mayCount) queued.resolve({ kind: "unknown", cause: error });
+      const mayHaveCommitted = isUnknown && result?.kind === "applied" && result.tags.length > 0;
+      if (mayHaveCommitted) queued.resolve({ kind: "unknown", cause: error });
       else queued.reject(isUnknown ? error.cause : error);
     }
   }
 
-  #take(count: number): Queued[] {
+  #take(count: number): QueuedBatch[] {
     const taken = this.#queued.splice(0, count);
     for (const { bytes } of taken) this.#queuedBytes -= bytes;
     return taken;

@@ -2,15 +2,15 @@
 import { orUndefined } from "../../api/or-undefined.ts";
 import { LogOwned, StoreFailure } from "../../engine/ports/store.ts";
 import type { Got } from "../blobs/blobs.ts";
-import { checkpointBlocks, checkpointHead } from "./checkpoint.ts";
+import { decodeCheckpointBlocks, decodeCheckpointHead } from "./checkpoint.ts";
 import {
   beforeFirstFrame,
   continues,
   decodeLogFrame,
-  type LogMark,
-  markAfter,
+  type LogPosition,
+  positionAfter,
 } from "./log-frame.ts";
-import { askFrames, highestFrame, LogLine, type LogNode, windowMax } from "./log-handle.ts";
+import { getFrames, highestFrame, LogHandle, type LogNode, readAheadMax } from "./log-handle.ts";
 import { listCheckpoints } from "./log-maintenance.ts";
 import { checkpointPrefix, framePrefix, numberedName } from "./log-objects.ts";
 
@@ -18,51 +18,51 @@ import { checkpointPrefix, framePrefix, numberedName } from "./log-objects.ts";
 const headBytes = 256 * 1024;
 
 /** Frames asked for at first: a small store has at most 16 behind its checkpoint. */
-const firstWindow = 9;
+const firstReadAhead = 9;
 
 /** The first request gets this little patience: the address may be wrong, unless it says "busy". */
 const reachMsMax = 10_000;
 const reachAttemptsMax = 3;
 
-export interface OpenLineOptions {
+export interface OpenHandleOptions {
   /** Fails with LogOwned if the newest checkpoint names an owner, before anything is loaded. */
   readonly stopsAtOwner?: boolean | undefined;
   /**
    * Asked before a store is founded, for its key note; throws to refuse. Without it nothing is
    * written, and the line of a store that does not exist stays before frame 1.
    */
-  readonly founding?: (() => Promise<string | undefined>) | undefined;
+  readonly beforeCreate?: (() => Promise<string | undefined>) | undefined;
   /** Ends the opening, with its reason. */
   readonly signal?: AbortSignal | undefined;
 }
 
 /** @throws StoreFailure; "outdated" if it took longer than the trust time */
-export async function openLine(node: LogNode, options: OpenLineOptions): Promise<LogLine> {
-  const { at, newest, hasLeftovers } = await reach(node, options.signal);
-  const line = new LogLine(node, { at, checkpoint: { number: newest, size: 0 }, hasLeftovers });
-  const abort = (): void => void line.end(options.signal?.reason as StoreFailure);
+export async function openHandle(node: LogNode, options: OpenHandleOptions): Promise<LogHandle> {
+  const { at, newest, hasGarbage } = await checkReachable(node, options.signal);
+  const handle = new LogHandle(node, { at, checkpoint: { number: newest, size: 0 }, hasGarbage });
+  const abort = (): void => void handle.end(options.signal?.reason as StoreFailure);
   options.signal?.addEventListener("abort", abort);
   try {
     options.signal?.throwIfAborted();
-    const head = newest === 0 ? undefined : await readHead(line);
-    if (head?.mark.owner !== undefined && options.stopsAtOwner === true) {
-      throw new LogOwned(line.label, head.mark.owner);
+    const head = newest === 0 ? undefined : await readHead(handle);
+    if (head?.position.owner !== undefined && options.stopsAtOwner === true) {
+      throw new LogOwned(handle.label, head.position.owner);
     }
-    const listing = highestFrame(node.requests, newest, { signal: line.ended });
+    const listing = highestFrame(node.requests, newest, { signal: handle.ended });
     // A failure to load comes first, and nothing may still be loading when this returns.
     listing.catch(() => {});
-    await line.follow({ frames: await load(line, head), listed: await listing });
-    if (line.mark.number === 0 && options.founding !== undefined) {
-      await found(line, options.founding);
+    await handle.follow({ frames: await loadReplica(handle, head), highestListed: await listing });
+    if (handle.position.number === 0 && options.beforeCreate !== undefined) {
+      await createLog(handle, options.beforeCreate);
     }
-    return line;
+    return handle;
   } finally {
     options.signal?.removeEventListener("abort", abort);
   }
 }
 
 /** The first request to a store. @throws StoreFailure */
-export async function reach(
+export async function checkReachable(
   { requests }: Pick<LogNode, "requests">,
   outer: AbortSignal | undefined,
 ) {
@@ -77,26 +77,27 @@ export async function reach(
 }
 
 /** Gives the replica a state from which it can read on. Returns the answers about what follows. */
-async function load(line: LogLine, head: CheckpointHead | undefined): Promise<Got[]> {
-  const { replica, requests } = line.node;
-  const newest = line.checkpoint.number;
-  const tail = (from: number) => askFrames(requests, { from, count: firstWindow + 1 }, line.ended);
-  const known = line.mark;
-  if (head !== undefined) await bringUpTo(line, head);
+async function loadReplica(handle: LogHandle, head: CheckpointHead | undefined): Promise<Got[]> {
+  const { replica, requests } = handle.node;
+  const newest = handle.checkpoint.number;
+  const getFrom = (from: number) =>
+    getFrames(requests, { from, count: firstReadAhead + 1 }, handle.ended);
+  const cached = handle.position;
+  if (head !== undefined) await advanceToCheckpoint(handle, head);
   // Behind an older cache, frames may be missing.
-  if (line.mark.number >= Math.max(1, newest)) {
-    const [last, ...next] = await tail(line.mark.number);
-    if (last !== undefined && line.accepts(last)) return next;
+  if (handle.position.number >= Math.max(1, newest)) {
+    const [last, ...next] = await getFrom(handle.position.number);
+    if (last !== undefined && handle.matchesPosition(last)) return next;
   }
-  await noteSetBack(line, known, head?.mark);
+  await reportLostFrames(handle, cached, head?.position);
   if (head === undefined) {
-    await replica.replace({ mark: beforeFirstFrame, size: 0 }, []);
-    return askFrames(requests, { from: 1, count: firstWindow }, line.ended);
+    await replica.replace({ position: beforeFirstFrame, size: 0 }, []);
+    return getFrames(requests, { from: 1, count: firstReadAhead }, handle.ended);
   }
   await replica.replace(head, head.blocks);
-  const [last, ...next] = await tail(newest);
-  if (last !== undefined && line.accepts(last)) return next;
-  throw line.lost(numberedName(framePrefix, newest));
+  const [last, ...next] = await getFrom(newest);
+  if (last !== undefined && handle.matchesPosition(last)) return next;
+  throw handle.missingError(numberedName(framePrefix, newest));
 }
 
 /**
@@ -104,60 +105,75 @@ async function load(line: LogLine, head: CheckpointHead | undefined): Promise<Go
  * may have been deleted and their numbers used again. But each names the one before it, so if the
  * cache arrives at the checkpoint's own frame, all of them were the right ones.
  */
-async function bringUpTo(line: LogLine, head: CheckpointHead): Promise<void> {
-  const { replica, requests } = line.node;
-  const { number, storeId, weight } = head.mark;
-  if (storeId !== line.mark.storeId || weight - line.mark.weight > 4 * head.size) return;
-  while (line.mark.number < number) {
-    await replica.room();
-    const from = line.mark.number + 1;
-    const count = Math.min(windowMax, number - line.mark.number);
-    for (const { blob } of await askFrames(requests, { from, count }, line.ended)) {
+async function advanceToCheckpoint(handle: LogHandle, head: CheckpointHead): Promise<void> {
+  const { replica, requests } = handle.node;
+  const { number, storeId, weight } = head.position;
+  if (storeId !== handle.position.storeId || weight - handle.position.weight > 4 * head.size)
+    return;
+  while (handle.position.number < number) {
+    await replica.waitForCapacity();
+    const from = handle.position.number + 1;
+    const count = Math.min(readAheadMax, number - handle.position.number);
+    for (const { blob } of await getFrames(requests, { from, count }, handle.ended)) {
       const frame = blob && orUndefined(() => decodeLogFrame(blob.bytes, ""));
-      if (blob === undefined || frame === undefined || !continues(line.mark, frame)) return;
-      replica.take(frame.entries, markAfter(line.mark, frame, blob.size));
+      if (blob === undefined || frame === undefined || !continues(handle.position, frame)) return;
+      replica.applyFrame(frame.entries, positionAfter(handle.position, frame, blob.size));
     }
   }
 }
 
 /** A log without its newest frames looks like a shorter one. Only a cache can tell them apart. */
-async function noteSetBack(line: LogLine, known: LogMark, newest?: LogMark): Promise<void> {
-  const { requests, onSetBack } = line.node;
-  if (onSetBack === undefined || known.number === 0) return;
-  const isPassed = known.storeId === newest?.storeId && known.number < newest.number;
+async function reportLostFrames(
+  handle: LogHandle,
+  cached: LogPosition,
+  newest?: LogPosition,
+): Promise<void> {
+  const { requests, onFramesLost } = handle.node;
+  if (onFramesLost === undefined || cached.number === 0) return;
+  const isBehindCheckpoint = cached.storeId === newest?.storeId && cached.number < newest.number;
   // Clean-up may have deleted such a frame.
-  if (isPassed && line.start.at - known.time >= requests.ports.times.trustMs) return;
-  const name = numberedName(framePrefix, known.number);
-  const { at, blob } = await requests.get(name, undefined, { signal: line.ended });
-  line.refuseUntrusted(at);
-  if (orUndefined(() => blob && decodeLogFrame(blob.bytes, "").id) !== known.id) onSetBack(known);
+  if (isBehindCheckpoint && handle.initialListing.at - cached.time >= requests.ports.times.trustMs)
+    return;
+  const name = numberedName(framePrefix, cached.number);
+  const { at, blob } = await requests.get(name, undefined, { signal: handle.ended });
+  handle.refuseStale(at);
+  if (orUndefined(() => blob && decodeLogFrame(blob.bytes, "").id) !== cached.id)
+    onFramesLost(cached);
 }
 
 type CheckpointHead = Awaited<ReturnType<typeof readHead>>;
 
-async function readHead(line: LogLine) {
-  const { requests } = line.node;
-  const { number } = line.checkpoint;
+async function readHead(handle: LogHandle) {
+  const { requests } = handle.node;
+  const { number } = handle.checkpoint;
   const name = numberedName(checkpointPrefix, number);
-  const place = requests.place(name);
-  const signal = line.ended;
+  const label = requests.labelOf(name);
+  const signal = handle.ended;
   const { at, blob } = await requests.get(name, { from: 0, length: headBytes }, { signal });
-  line.refuseUntrusted(at);
-  if (blob === undefined) throw line.lost(name);
+  handle.refuseStale(at);
+  if (blob === undefined) throw handle.missingError(name);
   const { bytes, size } = blob;
-  const { mark, end } = checkpointHead(bytes, place);
-  if (mark.number !== number) throw new StoreFailure("corrupt", `${place} holds another number`);
-  line.checkpoint = { number, size };
-  const gone = (): Error => new StoreFailure("outdated", `${place} was deleted while it was read`);
+  const { position, end } = decodeCheckpointHead(bytes, label);
+  if (position.number !== number)
+    throw new StoreFailure("corrupt", `${label} holds another number`);
+  handle.checkpoint = { number, size };
+  const gone = (): Error => new StoreFailure("outdated", `${label} was deleted while it was read`);
   async function* rest(): AsyncGenerator<Uint8Array> {
     yield bytes.subarray(end);
     yield* requests.read(name, { from: bytes.length, to: size, gone }, signal);
   }
-  return { mark, size, blocks: { [Symbol.asyncIterator]: () => checkpointBlocks(rest(), place) } };
+  return {
+    position,
+    size,
+    blocks: { [Symbol.asyncIterator]: () => decodeCheckpointBlocks(rest(), label) },
+  };
 }
 
 /** Of several nodes that found a store at once, the first decides what kind it is. */
-async function found(line: LogLine, founding: () => Promise<string | undefined>): Promise<void> {
-  const keyNote = await founding();
-  if (!(await line.append({ kind: "found", entries: [], keyNote }))) await line.follow();
+async function createLog(
+  handle: LogHandle,
+  beforeCreate: () => Promise<string | undefined>,
+): Promise<void> {
+  const keyNote = await beforeCreate();
+  if (!(await handle.append({ kind: "found", entries: [], keyNote }))) await handle.follow();
 }

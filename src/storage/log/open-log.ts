@@ -8,13 +8,13 @@ import type { LastingStore, OpenLastingOptions } from "../lasting-store.ts";
 import type { LogUrl } from "../store-url.ts";
 import { openReplica } from "./cache/cached-replica.ts";
 import { CommandWriter } from "./command-writer.ts";
-import type { LogFrame, LogMark } from "./log-frame.ts";
-import { askFrames, hasFrame, highestFrame, type LogNode } from "./log-handle.ts";
+import type { LogFrame, LogPosition } from "./log-frame.ts";
+import { getFrames, hasFrame, highestFrame, type LogNode } from "./log-handle.ts";
 import { type LogPorts, logTimes } from "./log-ports.ts";
 import { LogRequests } from "./log-requests.ts";
-import { certain, LogStandby } from "./log-standby.ts";
+import { LogStandby, unwrapOutcomeUnknown } from "./log-standby.ts";
 import { LogStore } from "./log-store.ts";
-import { type OpenLineOptions, openLine, reach } from "./open-handle.ts";
+import { checkReachable, type OpenHandleOptions, openHandle } from "./open-handle.ts";
 
 /** The lease time of a command that needs the store to itself. */
 const commandLeaseMs = 10_000;
@@ -22,7 +22,7 @@ const commandLeaseMs = 10_000;
 /** With more keys than this, a command says that the store wants a server. */
 const commandKeysMax = 100_000;
 
-const lookEveryMs = 500;
+const pollEveryMs = 500;
 
 const retryDefault: RetryPolicy = {
   attempts: 6,
@@ -34,20 +34,20 @@ const bucketRetry = { ...retryDefault, attempts: 12, baseDelayMs: 500, maxDelayM
 
 /** A process's hold on a log: its connections and its replica. */
 export interface OpenNode extends LogNode {
-  readonly founding: OpenLineOptions["founding"];
+  readonly founding: OpenHandleOptions["beforeCreate"];
   close(): Promise<void>;
 }
 
 async function openRequests(url: LogUrl, options: OpenLastingOptions["log"]): Promise<LogRequests> {
-  const { settings = {}, ports: given } = options ?? {};
+  const { settings = {}, ports: overrides } = options ?? {};
   const [{ SystemClock }, { systemRandom }, { pause }] = await Promise.all([
     import("../../platform/clock.ts"),
     import("../../platform/random.ts"),
     import("../../platform/pause.ts"),
   ]);
-  const machine = given?.machine ?? new SystemClock();
+  const machine = overrides?.machine ?? new SystemClock();
   const ports: LogPorts = {
-    blobs: given?.blobs ?? (await openBlobs(url, settings)),
+    blobs: overrides?.blobs ?? (await openBlobs(url, settings)),
     machine,
     random: systemRandom(),
     telemetry: silentTelemetry,
@@ -55,7 +55,7 @@ async function openRequests(url: LogUrl, options: OpenLastingOptions["log"]): Pr
     times: logTimes,
     retry: { ...(url.kind === "disk" ? retryDefault : bucketRetry), ...settings.retry },
     bufferBytesMax: settings.bufferBytesMax,
-    ...given,
+    ...overrides,
   };
   return new LogRequests(ports);
 }
@@ -70,7 +70,7 @@ export async function openNode(url: LogUrl, options: OpenLastingOptions): Promis
     requests,
     replica,
     writer: ports.random.uuid(),
-    onSetBack: (known) => warnOfSetBack(ports.blobs.label, known, options),
+    onFramesLost: (lost) => warnOfLostFrames(ports.blobs.label, lost, options),
     async founding() {
       await (await import("./create-once.ts")).verifyAtStart({ requests });
       return options.foundingNote?.();
@@ -83,13 +83,17 @@ export async function openNode(url: LogUrl, options: OpenLastingOptions): Promis
 }
 
 /** The cache is replaced next, so this is the only time that anybody can be told. */
-function warnOfSetBack(store: string, known: LogMark, { onNotice }: OpenLastingOptions): void {
+function warnOfLostFrames(
+  store: string,
+  lost: LogPosition,
+  { onNotice }: OpenLastingOptions,
+): void {
   const message =
-    `${store} has lost frame ${known.number}, which this machine has read (written ` +
-    `${new Date(known.time).toISOString()}); acknowledged writes may be gone, and fencing tokens ` +
+    `${store} has lost frame ${lost.number}, which this machine has read (written ` +
+    `${new Date(lost.time).toISOString()}); acknowledged writes may be gone, and fencing tokens ` +
     "may repeat; unless you replaced the store, find what deletes its objects: lockd verify store";
   if (onNotice === undefined) process.emitWarning(message);
-  else onNotice("storage.log.set_back", { store, frame: known.number, message });
+  else onNotice("storage.log.set_back", { store, frame: lost.number, message });
 }
 
 /** @throws StoreFailure; LogOwned if a server is in the way */
@@ -100,7 +104,7 @@ export async function openLogStore(
   const node = await openNode(url, options);
   try {
     if (options.gear === "shared") return await openAsCommand(node, options);
-    const store = await takeAlone(node);
+    const store = await openExclusively(node);
     if (options.erasesOldData !== true) return store;
     await store.eraseOldData().catch(async (error: unknown) => {
       await store.close();
@@ -122,21 +126,24 @@ async function openAsCommand(node: OpenNode, options: OpenLastingOptions): Promi
     if (!isAdvised) options.onNotice?.("storage.log.wants_server", { store, reason, message });
     isAdvised = true;
   };
-  const onCrowded = (): void => advise("has too many commands at once to be fast without a server");
-  const line = await againIfOutdated(() =>
-    certain(openLine({ ...node, onCrowded }, { founding: node.founding, stopsAtOwner })),
+  const onContention = (): void =>
+    advise("has too many commands at once to be fast without a server");
+  const handle = await retryIfOutdated(() =>
+    unwrapOutcomeUnknown(
+      openHandle({ ...node, onContention }, { beforeCreate: node.founding, stopsAtOwner }),
+    ),
   );
-  if (isCrowded === true) onCrowded();
+  if (isCrowded === true) onContention();
   if (options.onNotice !== undefined && node.replica.hasMoreKeysThan(commandKeysMax)) {
     advise("has more than 100,000 keys, which every command without a server has to load");
   }
   // Its user may keep an ended store for long, and the one that replaces it wants the cache.
-  line.ended.addEventListener("abort", () => queueMicrotask(() => void node.replica.close()));
-  return new LogStore(new CommandWriter(line, catchesUp), { onClosed: node.close });
+  handle.ended.addEventListener("abort", () => queueMicrotask(() => void node.replica.close()));
+  return new LogStore(new CommandWriter(handle, catchesUp), { onClosed: node.close });
 }
 
 /** The first attempt may find that the local cache is of no use. */
-async function againIfOutdated<T>(open: () => Promise<T>): Promise<T> {
+async function retryIfOutdated<T>(open: () => Promise<T>): Promise<T> {
   try {
     return await open();
   } catch (error) {
@@ -146,15 +153,15 @@ async function againIfOutdated<T>(open: () => Promise<T>): Promise<T> {
 }
 
 /** Waits out an owner that is silent, and refuses as soon as it shows a sign of life. */
-async function takeAlone(node: OpenNode): Promise<LogStore> {
+async function openExclusively(node: OpenNode): Promise<LogStore> {
   const standby = new LogStandby(node, node.founding);
   const claim = { node: `command ${node.writer}`, endpoints: [], leaseMs: commandLeaseMs };
   for (let first: LogOwned | undefined; ; ) {
-    const taken = await againIfOutdated(() => standby.take(claim, node.close));
+    const taken = await retryIfOutdated(() => standby.take(claim, node.close));
     if (!(taken instanceof LogOwned)) return taken;
     first ??= taken;
     if (taken.seen?.frame !== first.seen?.frame) throw taken;
-    await node.requests.ports.pause(lookEveryMs);
+    await node.requests.ports.pause(pollEveryMs);
   }
 }
 
@@ -162,18 +169,18 @@ async function takeAlone(node: OpenNode): Promise<LogStore> {
 export async function readLogKeyNote(url: LogUrl, options: OpenLastingOptions["log"]) {
   const node = await openNode(url, { gear: "shared", log: options });
   try {
-    return (await againIfOutdated(() => openLine(node, {}))).mark.keyNote;
+    return (await retryIfOutdated(() => openHandle(node, {}))).position.keyNote;
   } finally {
     await node.close();
   }
 }
 
 /** Changes nothing. @throws StoreFailure */
-export async function isLogFounded(url: LogUrl, options: OpenLastingOptions["log"]) {
+export async function logExists(url: LogUrl, options: OpenLastingOptions["log"]) {
   const node = await openNode(url, { gear: "shared", log: options });
   try {
-    if ((await reach(node, undefined)).newest > 0) return true;
-    const [first] = await askFrames(node.requests, { from: 1, count: 1 });
+    if ((await checkReachable(node, undefined)).newest > 0) return true;
+    const [first] = await getFrames(node.requests, { from: 1, count: 1 });
     // A store that has lost its first frame is damaged, not absent.
     return first?.blob !== undefined || (await highestFrame(node.requests, 0, {})) > 0;
   } finally {
@@ -193,7 +200,7 @@ export async function logHasFrame(
 }
 
 /** The error that users see when a log cannot be opened; its cause is the StoreFailure. */
-export function unopened(error: unknown): unknown {
+export function openError(error: unknown): unknown {
   if (!(error instanceof StoreFailure)) return error;
   const code = error.kind === "owned" ? "store_owned" : "store_unusable";
   return failure(code, error.message, { cause: error });

@@ -5,7 +5,7 @@
  */
 import { type MachineTime, type ScheduledCall, within } from "../../engine/ports/clock.ts";
 import { StoreFailure } from "../../engine/ports/store.ts";
-import { type LogLine, OutcomeUnknown } from "./log-handle.ts";
+import { type LogHandle, OutcomeUnknown } from "./log-handle.ts";
 import { LogWriter } from "./log-writer.ts";
 
 /** Shares of the lease time: it is renewed after the first, and relied on until the second. */
@@ -22,58 +22,58 @@ export class OwnerWriter extends LogWriter {
   readonly isOwner = true;
   readonly #leaseMs: number;
   /** Undefined once this owner has stopped reading. */
-  #began: MachineTime | undefined;
+  #leaseStart: MachineTime | undefined;
   #timer: ScheduledCall | undefined;
 
-  /** @param began when the append of the claim began */
-  constructor(line: LogLine, leaseMs: number, began: MachineTime) {
-    super(line);
+  /** @param startedAt when the append of the claim began */
+  constructor(handle: LogHandle, leaseMs: number, startedAt: MachineTime) {
+    super(handle);
     this.#leaseMs = leaseMs;
-    this.#began = began;
-    line.ended.addEventListener("abort", () => this.#stopReading());
+    this.#leaseStart = startedAt;
+    handle.ended.addEventListener("abort", () => this.#stopReading());
     this.#watchLease();
   }
 
-  current(): Promise<void> | undefined {
-    return this.lasts() ? undefined : this.#renewed();
+  beforeRead(): Promise<void> | undefined {
+    return this.isLeaseValid() ? undefined : this.#awaitRenewal();
   }
 
   catchUp(): Promise<void> | undefined {
-    return this.current();
+    return this.beforeRead();
   }
 
   /** True while nobody else can have appended. */
-  lasts(): boolean {
+  isLeaseValid(): boolean {
     return this.#elapsedMs() < readShare * this.#leaseMs;
   }
 
   /** Others may go on as soon as the release lands, so reading stops first. */
-  async leave(): Promise<void> {
-    const { line } = this;
+  async finish(): Promise<void> {
+    const { handle } = this;
     this.#stopReading();
-    const giveUp = (): void => void line.end(this.#passive());
-    const timer = line.node.requests.clock.schedule(renewalWaitMs, giveUp);
+    const giveUp = (): void => void handle.end(this.#passiveError());
+    const timer = handle.node.requests.clock.schedule(renewalWaitMs, giveUp);
     await this.idle();
-    const before = line.mark;
-    const draft = { ...this.queue.decide().draft, kind: "release" } as const;
-    if (await line.append(draft).finally(() => timer.cancel())) this.onAppended?.(before);
+    const before = handle.position;
+    const draft = { ...this.queue.prepare().draft, kind: "release" } as const;
+    if (await handle.append(draft).finally(() => timer.cancel())) this.onAppended?.(before);
   }
 
   protected async step(): Promise<void> {
-    const { line, queue } = this;
-    await queue.gather();
+    const { handle, queue } = this;
+    await queue.waitForGroup();
     // The release may be on its way, and two frames for one number would confuse the line.
-    if (this.#began === undefined) throw this.#passive("it has given the store up");
-    const batch = queue.decide();
+    if (this.#leaseStart === undefined) throw this.#passiveError("it has given the store up");
+    const prepared = queue.prepare();
     // A conflict is a read like any other, and needs the lease.
-    if (!batch.needsFrame && this.lasts()) return queue.answer(batch);
-    const began = line.node.requests.ports.machine.read();
+    if (!prepared.needsFrame && this.isLeaseValid()) return queue.resolveAll(prepared);
+    const startedAt = handle.node.requests.ports.machine.read();
     const renew = (): void => {
-      if (this.#began !== undefined) this.#began = began;
+      if (this.#leaseStart !== undefined) this.#leaseStart = startedAt;
     };
-    if (await this.send(batch, renew)) return;
-    const { owner } = line.mark;
-    throw line.end(this.#passive(`${owner?.node ?? "a command"} has taken over`));
+    if (await this.send(prepared, renew)) return;
+    const { owner } = handle.position;
+    throw handle.end(this.#passiveError(`${owner?.node ?? "a command"} has taken over`));
   }
 
   /** To its clients, an owner that has lost track of the log is passive: they go elsewhere. */
@@ -81,44 +81,44 @@ export class OwnerWriter extends LogWriter {
     const reason = error instanceof OutcomeUnknown ? error.cause : error;
     if (!(reason instanceof StoreFailure) || reason.kind !== "outdated") super.failAll(error);
     else {
-      const cause = this.#passive(reason.message);
+      const cause = this.#passiveError(reason.message);
       super.failAll(reason === error ? cause : new OutcomeUnknown(cause.message, { cause }));
     }
   }
 
   /** By whichever clock says more: one stands still in sleep, the other may be set back. */
   #elapsedMs(): number {
-    if (this.#began === undefined) return Infinity;
-    const { upMs, wallMs } = this.line.node.requests.ports.machine.read();
-    return Math.max(upMs - this.#began.upMs, wallMs - this.#began.wallMs);
+    if (this.#leaseStart === undefined) return Infinity;
+    const { upMs, wallMs } = this.handle.node.requests.ports.machine.read();
+    return Math.max(upMs - this.#leaseStart.upMs, wallMs - this.#leaseStart.wallMs);
   }
 
   /** A frame that is sent after the call began shows that this node still owns the log. */
-  async #renewed(): Promise<void> {
-    if (this.#began === undefined) throw this.#passive("it has given the store up");
+  async #awaitRenewal(): Promise<void> {
+    if (this.#leaseStart === undefined) throw this.#passiveError("it has given the store up");
     let isRenewed = false;
     const renewal = this.flush().then(() => {
       isRenewed = true;
     });
-    await within(this.line.node.requests.clock, renewalWaitMs, renewal);
-    if (!isRenewed) throw this.#passive();
+    await within(this.handle.node.requests.clock, renewalWaitMs, renewal);
+    if (!isRenewed) throw this.#passiveError();
   }
 
   /** Renews in time, and ends the ownership when that keeps failing. */
   #watchLease(): void {
-    const { clock } = this.line.node.requests;
+    const { clock } = this.handle.node.requests;
     const leftMs = renewShare * this.#leaseMs - this.#elapsedMs();
     if (leftMs > 0) {
       this.#timer = clock.schedule(leftMs, () => this.#watchLease());
       return;
     }
-    const began = this.#began;
+    const startedAt = this.#leaseStart;
     const renewal = this.flush();
     const check = (error?: unknown): void => {
       this.#timer?.cancel();
-      if (this.#began === undefined) return;
-      if (this.#began !== began) this.#watchLease();
-      else this.line.end(this.#passive(error instanceof Error ? error.message : undefined));
+      if (this.#leaseStart === undefined) return;
+      if (this.#leaseStart !== startedAt) this.#watchLease();
+      else this.handle.end(this.#passiveError(error instanceof Error ? error.message : undefined));
     };
     const timer = clock.schedule((1 - renewShare) * this.#leaseMs + lastTryMs, check);
     this.#timer = timer;
@@ -129,11 +129,13 @@ export class OwnerWriter extends LogWriter {
   }
 
   #stopReading(): void {
-    this.#began = undefined;
+    this.#leaseStart = undefined;
     this.#timer?.cancel();
   }
 
-  #passive(why = this.line.node.requests.lastFailure ?? "the store does not answer"): StoreFailure {
-    return new StoreFailure("passive", `this server does not own ${this.line.label}: ${why}`);
+  #passiveError(
+    why = this.handle.node.requests.lastFailure ?? "the store does not answer",
+  ): StoreFailure {
+    return new StoreFailure("passive", `this server does not own ${this.handle.label}: ${why}`);
   }
 }

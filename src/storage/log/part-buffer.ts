@@ -27,7 +27,7 @@ export class PartBuffer {
 
   /** Copies the bytes. One call at a time. @throws StoreFailure */
   async add(bytes: Uint8Array): Promise<void> {
-    const rest = this.#file === undefined ? this.#keep(bytes) : bytes;
+    const rest = this.#file === undefined ? this.#buffer(bytes) : bytes;
     if (rest.length === 0) return;
     try {
       await (this.#file ?? (await this.#spill())).writeFile(rest);
@@ -41,7 +41,7 @@ export class PartBuffer {
   async body(): Promise<BlobBody> {
     const { size } = this;
     if (this.#file === undefined) {
-      const blocks = this.#filled();
+      const blocks = this.#filledBlocks();
       if (blocks.length === 1 && blocks[0] !== undefined) return blocks[0];
       return { size, open: () => each(blocks) };
     }
@@ -58,7 +58,7 @@ export class PartBuffer {
   }
 
   /** Returns what there was no memory for. */
-  #keep(bytes: Uint8Array): Uint8Array {
+  #buffer(bytes: Uint8Array): Uint8Array {
     let rest = bytes;
     while (rest.length > 0) {
       const at = this.size % blockBytes;
@@ -78,12 +78,12 @@ export class PartBuffer {
   async #spill(): Promise<FileHandle> {
     const file = await (await import("../../platform/body-spool.ts")).openUnnamed();
     this.#file = file;
-    for (const block of this.#filled()) await file.writeFile(block);
+    for (const block of this.#filledBlocks()) await file.writeFile(block);
     this.#free();
     return file;
   }
 
-  #filled(): Buffer[] {
+  #filledBlocks(): Buffer[] {
     return this.#blocks.map((block, at) => block.subarray(0, this.size - at * blockBytes));
   }
 

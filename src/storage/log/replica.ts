@@ -16,10 +16,10 @@ import type { JournalEntry } from "../common/entry-frame.ts";
 import type { Records } from "../common/record-store.ts";
 import { MemoryRecords } from "../memory/memory-records.ts";
 import { encodeCheckpoint, recordsOf } from "./checkpoint.ts";
-import { beforeFirstFrame, type LogMark } from "./log-frame.ts";
+import { beforeFirstFrame, type LogPosition } from "./log-frame.ts";
 
 /** The records as they were at one moment. */
-export interface StillRecords {
+export interface RecordsSnapshot {
   get(name: string): StoredObject | undefined;
   scan(prefix: string, options: PageOptions): ObjectPage;
   close(): void;
@@ -30,17 +30,17 @@ export type RecordBlocks =
   | AsyncIterable<readonly JournalEntry[]>
   | Iterable<readonly JournalEntry[]>;
 
-export interface MadeCheckpoint {
+export interface CheckpointBody {
   readonly number: number;
   readonly body: BlobBody;
   /** Frees the body. */
   close(): Promise<void>;
 }
 
-/** Reads are synchronous, and each sees the state after `mark`. A tag is its entry's sequence. */
+/** Reads are synchronous, and each sees the state after `position`. A tag is its entry's sequence. */
 export interface Replica extends Records {
   /** The last frame that it holds; `beforeFirstFrame` if it is empty. */
-  readonly mark: LogMark;
+  readonly position: LogPosition;
   /** Undefined while the records are only in memory. Another one after each `replace`. */
   readonly cache?: LogCache | undefined;
   /**
@@ -55,21 +55,21 @@ export interface Replica extends Records {
    * Takes over one frame that counts, together with its mark. Never fails. The entries' bytes may
    * be views of a larger buffer, which nobody changes.
    */
-  take(entries: readonly JournalEntry[], mark: LogMark): void;
+  applyFrame(entries: readonly JournalEntry[], position: LogPosition): void;
   /** Awaited before more frames are taken. Undefined while there is room. @throws StoreFailure */
-  room(): Promise<void> | undefined;
+  waitForCapacity(): Promise<void> | undefined;
   /**
    * Replaces everything by the records of a checkpoint of `size` bytes. If that fails, the replica
    * is empty or as it was. `blocks` may be read a second time.
    */
   replace(
-    checkpoint: { readonly mark: LogMark; readonly size: number },
+    checkpoint: { readonly position: LogPosition; readonly size: number },
     blocks: RecordBlocks,
   ): Promise<void>;
   /** Holds at least all frames taken before the call, and only whole ones. */
-  still(): Promise<StillRecords>;
+  snapshot(): Promise<RecordsSnapshot>;
   /** Likewise. @throws the signal's reason, if it aborts while that takes long */
-  checkpoint(signal?: AbortSignal): Promise<MadeCheckpoint>;
+  checkpoint(signal?: AbortSignal): Promise<CheckpointBody>;
   close(): Promise<void>;
 }
 
@@ -77,7 +77,7 @@ const label = "the shared log";
 
 /** A replica that ends with its process. */
 export class MemoryReplica implements Replica {
-  mark = beforeFirstFrame;
+  position = beforeFirstFrame;
   #records = new MemoryRecords(label);
 
   get(name: string): StoredObject | undefined {
@@ -108,17 +108,17 @@ export class MemoryReplica implements Replica {
     return this.#records.changes.size > count;
   }
 
-  take(entries: readonly JournalEntry[], mark: LogMark): void {
+  applyFrame(entries: readonly JournalEntry[], position: LogPosition): void {
     // Copied, or one small record would keep its whole frame in memory.
     for (const { name, bytes, seq } of entries) {
       this.#records.write({ name, seq, bytes: bytes && Buffer.from(bytes) });
     }
-    this.mark = mark;
+    this.position = position;
   }
 
-  room(): undefined {}
+  waitForCapacity(): undefined {}
 
-  async replace(...[{ mark }, blocks]: Parameters<Replica["replace"]>): Promise<void> {
+  async replace(...[{ position }, blocks]: Parameters<Replica["replace"]>): Promise<void> {
     const records = new MemoryRecords(label);
     const tracked: JournalEntry[] = [];
     for await (const block of blocks) {
@@ -129,12 +129,12 @@ export class MemoryReplica implements Replica {
     }
     // Changes are reported in the order of writing.
     for (const entry of tracked.sort((one, other) => one.seq - other.seq)) records.write(entry);
-    records.sequence = mark.seq;
+    records.sequence = position.seq;
     this.#records = records;
-    this.mark = mark;
+    this.position = position;
   }
 
-  async still(): Promise<StillRecords> {
+  async snapshot(): Promise<RecordsSnapshot> {
     const records = new MemoryRecords(label, this.#records);
     return {
       get: (name) => records.get(name),
@@ -143,10 +143,10 @@ export class MemoryReplica implements Replica {
     };
   }
 
-  async checkpoint(): Promise<MadeCheckpoint> {
+  async checkpoint(): Promise<CheckpointBody> {
     const records = recordsOf((after) => this.scan("", { after, limit: listLimitMax }));
-    const body = Buffer.concat([...encodeCheckpoint(this.mark, records)]);
-    return { number: this.mark.number, body, close: async () => {} };
+    const body = Buffer.concat([...encodeCheckpoint(this.position, records)]);
+    return { number: this.position.number, body, close: async () => {} };
   }
 
   async close(): Promise<void> {}

@@ -4,21 +4,21 @@ import {
   type LogFacts,
   messageOf,
   type StoreReport,
-  StoreUnfit,
+  StoreUnfitError,
   type Warning,
 } from "../checks/report.ts";
 import type { LastingStore } from "../lasting-store.ts";
-import type { LogLine, LogNode } from "./log-handle.ts";
+import type { LogHandle, LogNode } from "./log-handle.ts";
 import type { LogRequests } from "./log-requests.ts";
 import { LogStore } from "./log-store.ts";
 import { LogWriter } from "./log-writer.ts";
-import { openLine } from "./open-handle.ts";
+import { openHandle } from "./open-handle.ts";
 
 export type { LogFacts };
 
 export class StoredLog {
   readonly #node: LogNode;
-  #line: LogLine | undefined;
+  #handle: LogHandle | undefined;
 
   constructor(node: LogNode) {
     this.#node = node;
@@ -28,7 +28,7 @@ export class StoredLog {
   async check(signal: AbortSignal): Promise<string | Warning> {
     signal.throwIfAborted();
     try {
-      this.#line = await openLine(this.#node, { signal });
+      this.#handle = await openHandle(this.#node, { signal });
     } catch (error) {
       if (signal.aborted) {
         const fix = "run lockd backup, which reads every record and has no time limit";
@@ -38,7 +38,7 @@ export class StoredLog {
       const fix =
         "stop everything that uses the store, then put that object back, " +
         "or restore a backup into a new store";
-      throw new StoreUnfit(messageOf(error), fix);
+      throw new StoreUnfitError(messageOf(error), fix);
     }
     const { frame = 0, checkpoint, owner } = this.facts() ?? {};
     if (frame === 0) return "nothing is stored yet";
@@ -48,43 +48,43 @@ export class StoredLog {
 
   /** Undefined unless the whole log was read. */
   facts(): LogFacts | undefined {
-    if (this.#line === undefined) return undefined;
-    const { frame, checkpoint, owner } = this.#line.status();
+    if (this.#handle === undefined) return undefined;
+    const { frame, checkpoint, owner } = this.#handle.status();
     if (owner === undefined) return { frame, checkpoint };
     const { node, endpoints } = owner;
-    return { frame, checkpoint, owner: { node, endpoints, alive: !!this.#line.owned() } };
+    return { frame, checkpoint, owner: { node, endpoints, alive: !!this.#handle.liveOwner() } };
   }
 
   /** What was read, as a store that cannot be written. `signal` ends its reads of bodies. */
   store(signal: AbortSignal): LastingStore | undefined {
-    const line = this.#line;
-    if (line === undefined) return undefined;
-    const end = (): void => void line.end(new StoreFailure("closed", messageOf(signal.reason)));
+    const handle = this.#handle;
+    if (handle === undefined) return undefined;
+    const end = (): void => void handle.end(new StoreFailure("closed", messageOf(signal.reason)));
     signal.addEventListener("abort", end);
-    return new LogStore(new NoWriter(line), { onClosed: async () => {} });
+    return new LogStore(new ReadOnlyWriter(handle), { onClosed: async () => {} });
   }
 }
 
-class NoWriter extends LogWriter {
+class ReadOnlyWriter extends LogWriter {
   readonly isOwner = false;
 
-  current(): undefined {}
+  beforeRead(): undefined {}
 
   catchUp(): undefined {}
 
-  async leave(): Promise<void> {}
+  async finish(): Promise<void> {}
 
   protected async step(): Promise<void> {
-    throw new StoreFailure("read_only", `${this.line.label} was opened only to be checked`);
+    throw new StoreFailure("read_only", `${this.handle.label} was opened only to be checked`);
   }
 }
 
 /** What the checks of one kind of store work with. */
-export interface CheckRun {
+export interface LogCheckContext {
   readonly requests: LogRequests;
   readonly stored: StoredLog;
   readonly leaseMs: number;
   readonly signal: AbortSignal;
 }
 
-export type Checked = Omit<StoreReport, "store" | "provider" | "passed">;
+export type LogCheckReport = Omit<StoreReport, "store" | "provider" | "passed">;

@@ -39,7 +39,7 @@ interface Session {
 type Methods = Record<string, (...args: unknown[]) => unknown>;
 
 const groups = new Set(["attachments", "queues", "transactions"]);
-const founding = async (): Promise<undefined> => undefined;
+const beforeCreate = async (): Promise<undefined> => undefined;
 
 export class EngineLife {
   /** Stands for whichever engine the node has when it is called. */
@@ -109,9 +109,9 @@ export class EngineLife {
   }
 
   #opened(): Promise<Session> {
-    const { CommandWriter, LogStore, certain, openLine } = this.#parts.cluster.code;
-    this.#opening ??= certain(openLine(this.#logNode(), { founding }))
-      .then((line) => new LogStore(new CommandWriter(line, true), { onClosed: async () => {} }))
+    const { CommandWriter, LogStore, unwrapOutcomeUnknown, openHandle } = this.#parts.cluster.code;
+    this.#opening ??= unwrapOutcomeUnknown(openHandle(this.#logNode(), { beforeCreate }))
+      .then((handle) => new LogStore(new CommandWriter(handle, true), { onClosed: async () => {} }))
       .then((store) => this.#begin(store))
       .finally(() => {
         this.#opening = undefined;
@@ -123,7 +123,7 @@ export class EngineLife {
     const { cluster, node, rng } = this.#parts;
     const logNode = this.#logNode();
     const { pause } = logNode.requests.ports;
-    const standby = new cluster.code.LogStandby(logNode, founding);
+    const standby = new cluster.code.LogStandby(logNode, beforeCreate);
     const claim = { node: node.name, endpoints: [], leaseMs };
     while (this.#isServer) {
       const closed = Promise.withResolvers<void>();

@@ -1,7 +1,7 @@
 /** One life of a process: a server that takes the log whenever it may, or a row of commands. */
 import { LogOwned } from "../../../src/engine/ports/store.ts";
 import type { JournalEntry } from "../../../src/storage/common/entry-frame.ts";
-import type { LogMark } from "../../../src/storage/log/log-frame.ts";
+import type { LogPosition } from "../../../src/storage/log/log-frame.ts";
 import type { LogNode } from "../../../src/storage/log/log-handle.ts";
 import type { LogStore } from "../../../src/storage/log/log-store.ts";
 import type { Rng } from "../rng.ts";
@@ -14,14 +14,14 @@ import type { LogWorld } from "./world.ts";
 
 /** What a process leaves on its disk. */
 export interface Cache {
-  readonly mark: LogMark;
+  readonly position: LogPosition;
   readonly entries: readonly JournalEntry[];
 }
 
 /** By how much two readings of the store's clock can mislead. */
 const storeClockErrorMs = 2_000;
 
-const founding = async (): Promise<undefined> => undefined;
+const beforeCreate = async (): Promise<undefined> => undefined;
 
 export class Life {
   /** Calls, openings and closings that have not ended yet. */
@@ -51,21 +51,21 @@ export class Life {
     const replica = new code.MemoryReplica();
     const writer = twist.writesUnderName ? name : random.uuid();
     this.#node = { requests: new code.LogRequests(ports), replica, writer };
-    this.#loaded = cache ? replica.replace({ ...cache, size: 0 }, [cache.entries]) : founding();
-    note(`starts with a cache of frame ${cache?.mark.number ?? 0}`);
+    this.#loaded = cache ? replica.replace({ ...cache, size: 0 }, [cache.entries]) : beforeCreate();
+    note(`starts with a cache of frame ${cache?.position.number ?? 0}`);
   }
 
   cache(): Cache {
     const { replica } = this.#node;
     const { objects } = replica.scan("", { limit: 1_000 });
     const entries = objects.map(({ name, bytes, tag }) => ({ name, bytes, seq: Number(tag) }));
-    return { mark: replica.mark, entries };
+    return { position: replica.position, entries };
   }
 
   /** Runs until the process is killed. */
   async run(role: "server" | "command"): Promise<never> {
     await this.#loaded;
-    const standby = new this.#world.code.LogStandby(this.#node, founding);
+    const standby = new this.#world.code.LogStandby(this.#node, beforeCreate);
     const claim = { node: this.#name, endpoints: [], leaseMs };
     for (;;) {
       const sinceMs = this.#world.scheduler.now;
@@ -98,9 +98,9 @@ export class Life {
   }
 
   async #open(catchesUp: boolean): Promise<LogStore> {
-    const { CommandWriter, LogStore, certain, openLine } = this.#world.code;
-    const line = await certain(openLine(this.#node, { founding }));
-    return new LogStore(new CommandWriter(line, catchesUp), { onClosed: async () => {} });
+    const { CommandWriter, LogStore, unwrapOutcomeUnknown, openHandle } = this.#world.code;
+    const handle = await unwrapOutcomeUnknown(openHandle(this.#node, { beforeCreate }));
+    return new LogStore(new CommandWriter(handle, catchesUp), { onClosed: async () => {} });
   }
 
   /** Calls go on while the store closes, as they do in a server that is stopped. */

@@ -8,8 +8,8 @@ import { BodyCipher } from "../../../src/storage/encryption/body-cipher.ts";
 import { partsOfStoredName } from "../../../src/storage/encryption/encrypted-bodies.ts";
 import { encryptedStore } from "../../../src/storage/encryption/encrypted-store.ts";
 import { ValueCipher } from "../../../src/storage/encryption/value-cipher.ts";
-import { type BodyParts, countOfParts, partName } from "../../../src/storage/log/body-parts.ts";
-import { ownPrefix } from "../../../src/storage/log/log-bodies.ts";
+import { type BodyParts, partCountOf, partName } from "../../../src/storage/log/body-parts.ts";
+import { internalPrefix } from "../../../src/storage/log/log-bodies.ts";
 import { wholeBody } from "../answer.ts";
 import type { Faults } from "../faults.ts";
 import type { Rng } from "../rng.ts";
@@ -36,7 +36,7 @@ export interface LogClusterParts {
   readonly violate: Violate;
 }
 
-const bodyPrefix = `${ownPrefix}body/`;
+const bodyPrefix = `${internalPrefix}body/`;
 
 const keys: StorageKeys = {
   active: { id: "0".repeat(16), bytes: Buffer.alloc(32, 7) },
@@ -96,7 +96,7 @@ export class LogCluster {
     for (const { name, bytes: stored } of entries) {
       if (name.startsWith(bodyPrefix))
         await this.#mirrorBody(name.slice(bodyPrefix.length), stored);
-      if (name.startsWith(ownPrefix)) continue;
+      if (name.startsWith(internalPrefix)) continue;
       const bytes = stored && this.#isEncrypted ? this.#values.decrypt(name, stored) : stored;
       plan.push(bytes ? { kind: "put", name, bytes, when } : { kind: "delete", name, when });
     }
@@ -111,7 +111,7 @@ export class LogCluster {
     const parts = JSON.parse(textOf(record)) as BodyParts;
     const { objects } = this.bucket;
     async function* chunks(): AsyncGenerator<Uint8Array> {
-      for (let part = 0; part < countOfParts(parts); part += 1) {
+      for (let part = 0; part < partCountOf(parts); part += 1) {
         yield objects.get(partName(parts.id, part))?.bytes ?? Buffer.alloc(0);
       }
     }

@@ -5,15 +5,15 @@
 import path from "node:path";
 import { CommandWriter } from "../../../src/storage/log/command-writer.ts";
 import { LogRequests } from "../../../src/storage/log/log-requests.ts";
-import { certain, LogStandby } from "../../../src/storage/log/log-standby.ts";
+import { LogStandby, unwrapOutcomeUnknown } from "../../../src/storage/log/log-standby.ts";
 import { LogStore } from "../../../src/storage/log/log-store.ts";
-import { openLine } from "../../../src/storage/log/open-handle.ts";
+import { openHandle } from "../../../src/storage/log/open-handle.ts";
 import { MemoryReplica } from "../../../src/storage/log/replica.ts";
 import { type Patch, patchedCopy, type Sources } from "../patched-source.ts";
 
 export const product = {
   ...{ CommandWriter, LogRequests, LogStandby, LogStore, MemoryReplica },
-  ...{ certain, openLine },
+  ...{ unwrapOutcomeUnknown, openHandle },
 };
 
 export type LogCode = typeof product;

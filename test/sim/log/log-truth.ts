@@ -3,7 +3,10 @@
  * seen in the bucket. Of the product it uses only the decoders.
  */
 import type { JournalEntry } from "../../../src/storage/common/entry-frame.ts";
-import { checkpointBlocks, checkpointHead } from "../../../src/storage/log/checkpoint.ts";
+import {
+  decodeCheckpointBlocks,
+  decodeCheckpointHead,
+} from "../../../src/storage/log/checkpoint.ts";
 import { decodeLogFrame, type LogFrame } from "../../../src/storage/log/log-frame.ts";
 import type { Bucket, Held } from "./bucket.ts";
 
@@ -70,13 +73,13 @@ export class LogTruth {
         else records.set(entry.name, entry);
       }
     }
-    const { mark, end } = checkpointHead(bytes, name);
-    let isEqual = mark.id === frame?.id && mark.seq === frame.seq;
-    isEqual &&= mark.owner?.writer === frame?.owner;
+    const { position, end } = decodeCheckpointHead(bytes, name);
+    let isEqual = position.id === frame?.id && position.seq === frame.seq;
+    isEqual &&= position.owner?.writer === frame?.owner;
     async function* rest(): AsyncGenerator<Uint8Array> {
       yield bytes.subarray(end);
     }
-    for await (const block of checkpointBlocks(rest(), name)) {
+    for await (const block of decodeCheckpointBlocks(rest(), name)) {
       for (const entry of block) {
         isEqual &&= isSame(entry, records.get(entry.name));
         records.delete(entry.name);

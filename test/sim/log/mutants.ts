@@ -13,7 +13,7 @@ export interface LogMutant {
 }
 
 const create = "const created = await requests.create(name, bytes, signal);";
-const isTrusted = "at - this.#trustedAt <";
+const isTrusted = "at - this.#confirmedAt <";
 
 export const logMutants: readonly LogMutant[] = [
   {
@@ -39,7 +39,7 @@ export const logMutants: readonly LogMutant[] = [
         create,
         `const sending = requests.create(name, bytes, signal).catch(() => {});
         await Promise.race([sending, requests.ports.pause(100)]);
-        const created = { made: true, at: this.#trustedAt };`,
+        const created = { made: true, at: this.#confirmedAt };`,
       ],
     ],
   },
@@ -68,14 +68,14 @@ export const logMutants: readonly LogMutant[] = [
     bug: "every frame that is read renews the trust",
     seed: 15,
     focus: { troubles: ["link-crawls"], serverShare: 0.3 },
-    patches: [["log-handle", isTrusted, "-this.#trustedAt + (this.#trustedAt = at) <"]],
+    patches: [["log-handle", isTrusted, "-this.#confirmedAt + (this.#confirmedAt = at) <"]],
   },
   {
     name: "storeClock",
     bug: "the trust is measured by the machine's clock",
     seed: 1,
     focus: { troubles: ["clocks-stop"], serverShare: 0 },
-    patches: [["log-handle", isTrusted, "this.sinceEndMs() <"]],
+    patches: [["log-handle", isTrusted, "this.msSinceTail() <"]],
   },
   {
     name: "newest",
@@ -89,7 +89,9 @@ export const logMutants: readonly LogMutant[] = [
     bug: "a cache is used whatever frame the log has at its number",
     seed: 1,
     focus: { troubles: ["set-back", "crash"], serverShare: 0.3 },
-    patches: [["log-handle", "this.#decode(blob, this.mark.number).id !== this.mark.id", "false"]],
+    patches: [
+      ["log-handle", "this.#decode(blob, this.position.number).id !== this.position.id", "false"],
+    ],
   },
   {
     name: "oneCommit",
@@ -101,7 +103,9 @@ export const logMutants: readonly LogMutant[] = [
     name: "counted",
     bug: "the replica takes a frame's records while it is on its way",
     seed: 1,
-    patches: [["log-handle", create, `replica.take(frame.entries, this.mark); ${create}`]],
+    patches: [
+      ["log-handle", create, `replica.applyFrame(frame.entries, this.position); ${create}`],
+    ],
   },
   {
     name: "keep",
@@ -121,14 +125,18 @@ export const logMutants: readonly LogMutant[] = [
     bug: "clean-up also deletes the checkpoint that it goes by",
     seed: 20,
     patches: [
-      ["log-maintenance", "(number) => number < firstKept", "(number) => number <= firstKept"],
+      [
+        "log-maintenance",
+        "(number) => number < firstRetained",
+        "(number) => number <= firstRetained",
+      ],
     ],
   },
   {
     name: "silence",
     bug: "a server claims the log although its owner is not silent",
     seed: 7,
-    patches: [["log-standby", "!this.#succeeds(owned, claim)", "false"]],
+    patches: [["log-standby", "!this.#mayReplace(owned, claim)", "false"]],
   },
   {
     name: "ask",
@@ -145,8 +153,8 @@ export const logMutants: readonly LogMutant[] = [
     patches: [
       [
         "owner-writer",
-        "undefined) this.#began = began",
-        "undefined) this.#began = line.node.requests.ports.machine.read()",
+        "undefined) this.#leaseStart = startedAt",
+        "undefined) this.#leaseStart = handle.node.requests.ports.machine.read()",
       ],
     ],
   },
@@ -155,7 +163,9 @@ export const logMutants: readonly LogMutant[] = [
     bug: "an owner answers a conflict without its lease",
     seed: 14,
     focus: { troubles: ["sleep"], serverShare: 0.6 },
-    patches: [["owner-writer", "!batch.needsFrame && this.lasts()", "!batch.needsFrame"]],
+    patches: [
+      ["owner-writer", "!prepared.needsFrame && this.isLeaseValid()", "!prepared.needsFrame"],
+    ],
   },
   {
     name: "quiet",
@@ -168,14 +178,14 @@ export const logMutants: readonly LogMutant[] = [
     name: "afresh",
     bug: "a node that has to open anew says that its last frame does not count",
     seed: 17,
-    patches: [["log-writer", "if (mayCount)", "if (false)"]],
+    patches: [["log-writer", "if (mayHaveCommitted)", "if (false)"]],
   },
   {
     name: "forget",
     bug: "a writer goes on although a frame has forgotten its upload",
     seed: 5,
     focus: { troubles: [], serverShare: 0 },
-    patches: [["log-bodies", "this.#unnamed().has(idIn(name))", "false"]],
+    patches: [["log-bodies", "this.#unrecordedUploads().has(idIn(name))", "false"]],
   },
   {
     name: "clocks",
@@ -189,7 +199,9 @@ export const logMutants: readonly LogMutant[] = [
     bug: "an owner keeps what it knows after a frame of somebody else",
     seed: 1,
     focus: { troubles: ["sleep"], serverShare: 0.6 },
-    patches: [["owner-writer", "throw line.end(this.#passive(`", "void (this.#passive(`"]],
+    patches: [
+      ["owner-writer", "throw handle.end(this.#passiveError(`", "void (this.#passiveError(`"],
+    ],
   },
   {
     name: "no look",
@@ -204,8 +216,8 @@ export const logMutants: readonly LogMutant[] = [
     patches: [
       [
         "replica",
-        "(this.mark, records)",
-        "(this.mark, records.filter(({ seq }) => seq < this.mark.seq))",
+        "(this.position, records)",
+        "(this.position, records.filter(({ seq }) => seq < this.position.seq))",
       ],
     ],
   },
@@ -217,7 +229,7 @@ export const logMutants: readonly LogMutant[] = [
       [
         "log-handle",
         "Math.max(0, silentMs)",
-        "(this.node.requests.ports.machine.wallMs() - this.#written)",
+        "(this.node.requests.ports.machine.wallMs() - this.#lastFrameWrittenAt)",
       ],
     ],
   },
@@ -226,7 +238,11 @@ export const logMutants: readonly LogMutant[] = [
     bug: "sequences are not counted anew after a lost number",
     seed: 6,
     patches: [
-      ["log-writer", "replica.mark.seq", "((this.#queued[0] ?? {}).seq ??= replica.mark.seq)"],
+      [
+        "log-writer",
+        "replica.position.seq",
+        "((this.#queued[0] ?? {}).seq ??= replica.position.seq)",
+      ],
     ],
   },
   {

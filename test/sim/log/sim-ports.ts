@@ -12,7 +12,7 @@ export function simPorts(
   return {
     ...own,
     // Short times are there to let clean-up pass a node, and that takes checkpoints.
-    ownedSpacing: own.times === logTimes ? undefined : 1,
+    ownerCheckpointFactor: own.times === logTimes ? undefined : 1,
     blobs: new SimBlobs(parts),
     telemetry: silentTelemetry,
     async pause(delayMs, signal) {

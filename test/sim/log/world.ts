@@ -180,7 +180,9 @@ export class LogWorld {
     machine.goOn();
     const cache = life.cache();
     const isTorn = this.twist.tearsCaches === true && this.#caches.length > 0;
-    this.#caches.push(isTorn ? { ...this.rng.pick(this.#caches), mark: cache.mark } : cache);
+    this.#caches.push(
+      isTorn ? { ...this.rng.pick(this.#caches), position: cache.position } : cache,
+    );
     return this.#caches.at(-1);
   }
 

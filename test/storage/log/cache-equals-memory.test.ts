@@ -3,14 +3,24 @@ import { expect, test } from "vitest";
 import type { NamedObject, StoredObject } from "../../../src/engine/ports/store.ts";
 import type { JournalEntry } from "../../../src/storage/common/entry-frame.ts";
 import { openReplica } from "../../../src/storage/log/cache/cached-replica.ts";
-import { checkpointBlocks, checkpointHead } from "../../../src/storage/log/checkpoint.ts";
-import { ownPrefix } from "../../../src/storage/log/log-bodies.ts";
+import {
+  decodeCheckpointBlocks,
+  decodeCheckpointHead,
+} from "../../../src/storage/log/checkpoint.ts";
+import { internalPrefix } from "../../../src/storage/log/log-bodies.ts";
 import { beforeFirstFrame } from "../../../src/storage/log/log-frame.ts";
 import { MemoryReplica, type Replica } from "../../../src/storage/log/replica.ts";
 import { Rng } from "../../sim/rng.ts";
 import { CachedLog, joined } from "./cached-log.ts";
 
-const prefixes = ["k/", "k/é", "q/", "q/\u{1f600}", `q/${ownPrefix}`, `${ownPrefix}body/`];
+const prefixes = [
+  "k/",
+  "k/é",
+  "q/",
+  "q/\u{1f600}",
+  `q/${internalPrefix}`,
+  `${internalPrefix}body/`,
+];
 const url = { kind: "disk", directory: "/unused" } as Parameters<typeof openReplica>[0];
 
 function someName(rng: Rng): string {
@@ -56,14 +66,14 @@ function answers(replica: Replica, seed: number) {
     more = page.more;
   }
   const changed: NamedObject[] = [];
-  let cursor = String(rng.below(replica.mark.seq + 1));
+  let cursor = String(rng.below(replica.position.seq + 1));
   for (let more = true; more; ) {
     const page = replica.changesSince(cursor, limit);
     changed.push(...page.objects);
     ({ cursor, more } = page);
   }
   return {
-    mark: replica.mark,
+    position: replica.position,
     one: names.map((name) => [shown(replica.get(name)), replica.tagOf(name)]),
     many: replica.getMany(names).map(shown),
     scanned: allOf(replica, prefix, limit),
@@ -90,12 +100,12 @@ test.each(seeds)("seed %i", async (seed) => {
   const options = new CachedLog().options("exclusive");
   const memory = new MemoryReplica();
   let file = await openReplica(url, options);
-  await file.replace({ mark: beforeFirstFrame, size: 0 }, []);
+  await file.replace({ position: beforeFirstFrame, size: 0 }, []);
   for (let number = 1; number <= 200; number += 1) {
-    const entries = someEntries(rng, memory.mark.seq);
-    const mark = { ...memory.mark, number, seq: memory.mark.seq + entries.length };
-    await file.room();
-    for (const replica of [memory, file]) replica.take(entries, mark);
+    const entries = someEntries(rng, memory.position.seq);
+    const position = { ...memory.position, number, seq: memory.position.seq + entries.length };
+    await file.waitForCapacity();
+    for (const replica of [memory, file]) replica.applyFrame(entries, position);
     if (number % 90 === 0) {
       await file.close();
       file = await openReplica(url, options);
@@ -103,17 +113,18 @@ test.each(seeds)("seed %i", async (seed) => {
     if (number % 130 === 0) {
       const bytes = await checkpointOf(file);
       expect(bytes.equals(await checkpointOf(memory))).toBe(true);
-      const head = checkpointHead(bytes, "it");
-      const blocks = checkpointBlocks(once(bytes.subarray(head.end)), "it");
-      await file.replace({ mark: head.mark, size: bytes.length }, blocks);
+      const head = decodeCheckpointHead(bytes, "it");
+      const blocks = decodeCheckpointBlocks(once(bytes.subarray(head.end)), "it");
+      await file.replace({ position: head.position, size: bytes.length }, blocks);
     }
     if (rng.below(25) === 0) {
-      const [still, expected] = [await file.still(), allOf(memory, "", 50)];
-      const later = { name: "k/later", bytes: Buffer.of(1), seq: mark.seq + 1 };
-      for (const replica of [memory, file]) replica.take([later], { ...mark, seq: later.seq });
+      const [snapshot, expected] = [await file.snapshot(), allOf(memory, "", 50)];
+      const later = { name: "k/later", bytes: Buffer.of(1), seq: position.seq + 1 };
+      for (const replica of [memory, file])
+        replica.applyFrame([later], { ...position, seq: later.seq });
       await file.cache?.saved();
-      expect(allOf(still, "", 50)).toEqual(expected);
-      still.close();
+      expect(allOf(snapshot, "", 50)).toEqual(expected);
+      snapshot.close();
     }
     const asked = rng.next();
     expect(answers(file, asked)).toEqual(answers(memory, asked));

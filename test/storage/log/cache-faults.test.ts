@@ -20,7 +20,7 @@ test("a killed process leaves the records of exactly the frame that its mark nam
   child.kill("SIGKILL");
   await once(child, "exit");
   const replica = await replicaIn(root);
-  const { number } = replica.mark;
+  const { number } = replica.position;
   // At most five segments were only in memory.
   expect(number).toBeGreaterThan(taken - 250);
   expect(replica.list("", { limit: 9 }).names).toEqual(["k/last", `q/${number}`]);

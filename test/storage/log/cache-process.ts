@@ -21,10 +21,11 @@ function entriesOf(number: number): JournalEntry[] {
 
 if (process.argv[1] === import.meta.filename) {
   const replica = await replicaIn(process.argv[2] ?? "");
-  if (replica.cache === undefined) await replica.replace({ mark: beforeFirstFrame, size: 0 }, []);
-  for (let number = replica.mark.number + 1; ; number += 1) {
-    await replica.room();
-    replica.take(entriesOf(number), { ...replica.mark, number, seq: 3 * number });
+  if (replica.cache === undefined)
+    await replica.replace({ position: beforeFirstFrame, size: 0 }, []);
+  for (let number = replica.position.number + 1; ; number += 1) {
+    await replica.waitForCapacity();
+    replica.applyFrame(entriesOf(number), { ...replica.position, number, seq: 3 * number });
     if (number % 500 === 0) process.send?.(number);
   }
 }

@@ -200,8 +200,8 @@ describe("says when the store has lost what the cache knows", () => {
 });
 
 describe("while a checkpoint is loaded", () => {
-  const mark = { ...beforeFirstFrame, number: 9, seq: 40_000 };
-  const checkpoint = { mark, size: checkpointBytesMin };
+  const position = { ...beforeFirstFrame, number: 9, seq: 40_000 };
+  const checkpoint = { position, size: checkpointBytesMin };
 
   /** More than SQLite keeps in memory. `midway` is called before the last block. */
   function blocks(midway: () => void): RecordBlocks {
@@ -209,9 +209,9 @@ describe("while a checkpoint is loaded", () => {
     const entry = (seq: number) => ({ name: `k/${100_000 + seq}`, seq, bytes });
     return {
       *[Symbol.iterator]() {
-        yield Array.from({ length: mark.seq - 1 }, (_, at) => entry(at + 1));
+        yield Array.from({ length: position.seq - 1 }, (_, at) => entry(at + 1));
         midway();
-        yield [entry(mark.seq)];
+        yield [entry(position.seq)];
       },
     };
   }
@@ -230,7 +230,7 @@ describe("while a checkpoint is loaded", () => {
     fs.writeFileSync(file, torn);
     fs.rmSync(path.join(file, "../closed"));
     const next = await replicaIn(log.root);
-    expect([next.mark, fs.existsSync(file)]).toEqual([beforeFirstFrame, false]);
+    expect([next.position, fs.existsSync(file)]).toEqual([beforeFirstFrame, false]);
     await next.close();
   });
 
@@ -256,14 +256,16 @@ describe("while a checkpoint is loaded", () => {
 
 test("a snapshot fails rather than miss frames, if its cache is given up meanwhile", async () => {
   const replica = await replicaIn(new CachedLog().root);
-  const empty = { mark: beforeFirstFrame, size: 0 };
+  const empty = { position: beforeFirstFrame, size: 0 };
   await replica.replace(empty, []);
   for (const [at, length] of [3_000_000, 1].entries()) {
     const seq = at + 1;
     const entry = { name: `k/${seq}`, seq, bytes: Buffer.alloc(length) };
-    replica.take([entry], { ...beforeFirstFrame, number: seq, seq });
+    replica.applyFrame([entry], { ...beforeFirstFrame, number: seq, seq });
   }
-  const read = replica.still().then((still) => [still.get("k/2")?.tag, still.close()][0]);
+  const read = replica
+    .snapshot()
+    .then((snapshot) => [snapshot.get("k/2")?.tag, snapshot.close()][0]);
   const [found] = await Promise.all([read.catch(({ kind }) => kind), replica.replace(empty, [])]);
   expect(["2", "outdated"]).toContain(found);
   await replica.close();

@@ -4,9 +4,9 @@ import { expect, test } from "vitest";
 import type { Store } from "../../../src/engine/ports/store.ts";
 import { encodeFrame } from "../../../src/storage/common/entry-frame.ts";
 import { encodeCheckpoint } from "../../../src/storage/log/checkpoint.ts";
-import { ownPrefix } from "../../../src/storage/log/log-bodies.ts";
-import { decodeLogFrame, type LogMark } from "../../../src/storage/log/log-frame.ts";
-import { encodeHeaded, numberedName } from "../../../src/storage/log/log-objects.ts";
+import { internalPrefix } from "../../../src/storage/log/log-bodies.ts";
+import { decodeLogFrame, type LogPosition } from "../../../src/storage/log/log-frame.ts";
+import { encodeLogObject, numberedName } from "../../../src/storage/log/log-objects.ts";
 import { MemoryReplica } from "../../../src/storage/log/replica.ts";
 import { TimedLog } from "./timed-log.ts";
 
@@ -145,7 +145,7 @@ test("a frame with malformed content under a correct checksum is refused by name
   const name = "log/000000000000002";
   const good = bytesOf(log, name);
   const { entries, ...head } = decodeLogFrame(good, name);
-  const headed = (changed: object) => encodeHeaded("LKFRAME", { ...head, ...changed }, entries);
+  const headed = (changed: object) => encodeLogObject("LKFRAME", { ...head, ...changed }, entries);
   const withHead = (text: string) =>
     Buffer.concat([
       good.subarray(0, 8),
@@ -169,11 +169,11 @@ test("a frame with malformed content under a correct checksum is refused by name
 test("a checkpoint with malformed content under correct checksums is refused by name", async () => {
   const [log, replica] = [await logOf(16), new MemoryReplica()];
   await log.run(() => log.command(0, true, replica));
-  const { mark } = replica;
+  const { position } = replica;
   for (const parts of [
-    encodeCheckpoint({ ...mark, owner: { node: "a" } } as LogMark, []),
-    encodeCheckpoint({ ...mark, seq: Number.NaN }, []),
-    encodeCheckpoint(mark, [{ name: "a", seq: 1, bytes: undefined }]),
+    encodeCheckpoint({ ...position, owner: { node: "a" } } as LogPosition, []),
+    encodeCheckpoint({ ...position, seq: Number.NaN }, []),
+    encodeCheckpoint(position, [{ name: "a", seq: 1, bytes: undefined }]),
   ]) {
     const object = { bytes: Buffer.concat([...parts]), written: log.trueMs };
     log.blobs.objects.set("checkpoint/000000000000016", object);
@@ -184,7 +184,7 @@ test("a checkpoint with malformed content under correct checksums is refused by 
 test.for(["{", "null", '{"id":"a"}'])("the record %s of a large body is damage", async (text) => {
   const log = new TimedLog();
   const store = await log.run(() => log.command());
-  const step = { kind: "put", name: `${ownPrefix}body/a`, when: { kind: "any" } } as const;
+  const step = { kind: "put", name: `${internalPrefix}body/a`, when: { kind: "any" } } as const;
   await log.run(() => store.apply([{ ...step, bytes: Buffer.from(text) }]));
   await expect(log.run(() => store.getStream("a"))).rejects.toMatchObject({ kind: "corrupt" });
 });

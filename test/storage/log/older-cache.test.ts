@@ -37,7 +37,7 @@ test("reads on and does not load the checkpoint", async () => {
 
 test("is replaced if a frame on the way is gone", async () => {
   const { log, cache, replace, read } = await cacheLeftBehind();
-  log.blobs.objects.delete(numberedName(framePrefix, cache.mark.number + 2));
+  log.blobs.objects.delete(numberedName(framePrefix, cache.position.number + 2));
   expect(await read()).toBe("true");
   expect(replace).toHaveBeenCalledOnce();
 });
@@ -45,7 +45,7 @@ test("is replaced if a frame on the way is gone", async () => {
 test("is replaced if late frames have taken the deleted numbers", async () => {
   const { log, cache, replace, read } = await cacheLeftBehind();
   const stalled = new TimedLog();
-  for (let number = 1; number <= cache.mark.number; number += 1) {
+  for (let number = 1; number <= cache.position.number; number += 1) {
     const name = numberedName(framePrefix, number);
     await stalled.blobs.create(name, log.blobs.objects.get(name)?.bytes ?? Buffer.of(0));
   }

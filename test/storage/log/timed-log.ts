@@ -15,7 +15,7 @@ import { logTimes } from "../../../src/storage/log/log-ports.ts";
 import { LogRequests } from "../../../src/storage/log/log-requests.ts";
 import { LogStandby } from "../../../src/storage/log/log-standby.ts";
 import { LogStore } from "../../../src/storage/log/log-store.ts";
-import { openLine } from "../../../src/storage/log/open-handle.ts";
+import { openHandle } from "../../../src/storage/log/open-handle.ts";
 import { MemoryReplica } from "../../../src/storage/log/replica.ts";
 import { Rng } from "../../sim/rng.ts";
 import { Scheduler } from "../../sim/scheduler.ts";
@@ -23,7 +23,7 @@ import { simRandom } from "../../sim/sim-random.ts";
 import { MemoryBlobs } from "../../support/memory-blobs.ts";
 
 const epochMs = 1_700_000_000_000;
-const founding = async (): Promise<undefined> => undefined;
+const beforeCreate = async (): Promise<undefined> => undefined;
 
 export class TimedLog {
   readonly rng = new Rng(1);
@@ -69,12 +69,12 @@ export class TimedLog {
     catchesUp = true,
     replica = new MemoryReplica(),
   ): Promise<LogStore> {
-    const line = await openLine({ ...this.#node(wallAheadMs), replica }, { founding });
-    return new LogStore(new CommandWriter(line, catchesUp), { onClosed: async () => {} });
+    const handle = await openHandle({ ...this.#node(wallAheadMs), replica }, { beforeCreate });
+    return new LogStore(new CommandWriter(handle, catchesUp), { onClosed: async () => {} });
   }
 
   standby(): LogStandby {
-    return new LogStandby(this.#node(0), founding);
+    return new LogStandby(this.#node(0), beforeCreate);
   }
 
   async owner(): Promise<LogStore> {

@@ -44,7 +44,7 @@ export class MoveQueue<Segment extends { readonly path: string }> {
     return this.#sealed.length === 0;
   }
 
-  /** True if `room` would resolve at once. */
+  /** True if `waitForCapacity` would resolve at once. */
   get hasRoom(): boolean {
     return this.#sealed.length < unmovedSegmentsMax && this.#failed === undefined;
   }
@@ -55,7 +55,7 @@ export class MoveQueue<Segment extends { readonly path: string }> {
   }
 
   /** Resolves when another segment may be added. @throws StoreFailure when the mover is stuck */
-  async room(): Promise<void> {
+  async waitForCapacity(): Promise<void> {
     while (this.#sealed.length >= unmovedSegmentsMax && this.#stuck === undefined) {
       await new Promise<void>((resolve) => this.#wake.push(resolve));
     }

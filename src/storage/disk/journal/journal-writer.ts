@@ -305,7 +305,7 @@ export class JournalWriter {
 
   /** Seals the current segment, switches to the next one, and queues the old one for moving. */
   async #roll(): Promise<void> {
-    await this.#sealed.room();
+    await this.#sealed.waitForCapacity();
     let next: SegmentFile;
     try {
       next = await this.#prepareNext();

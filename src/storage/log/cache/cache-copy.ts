@@ -14,19 +14,19 @@ import { hasMoverProgram, isTransient, MoveQueue, Mover } from "../../disk/journ
 import { JournaledRows, Overlay } from "../../disk/journal/overlay.ts";
 import { storeFailureOf, whenFree } from "../../disk/sqlite-failure.ts";
 import { SqliteRows } from "../../disk/sqlite-rows.ts";
-import type { LogMark } from "../log-frame.ts";
-import type { MadeCheckpoint, Replica, StillRecords } from "../replica.ts";
+import type { LogPosition } from "../log-frame.ts";
+import type { CheckpointBody, RecordsSnapshot, Replica } from "../replica.ts";
 import {
   type CacheJob,
   type CacheState,
-  checkedRows,
+  checksummedRows,
+  markCleanlyClosed,
   performJob,
-  stampCopy,
+  segmentJob,
   stateOf,
-  takeJob,
   type WrittenCheckpoint,
 } from "./cache-file.ts";
-import { cacheFull, removeCopy, sizeOfCopy } from "./cache-place.ts";
+import { cacheFullError, removeCopy, sizeOfCopy } from "./cache-place.ts";
 
 /** A segment is sealed at this weight, or this long after its first frame. */
 const segmentBytes = 2 * 1024 * 1024;
@@ -47,15 +47,15 @@ interface Segment {
 
 export class CacheCopy implements Omit<Replica, "replace"> {
   readonly cache: LogCache;
-  mark: LogMark;
+  position: LogPosition;
   readonly #rows: SqliteRows;
   readonly #overlay: Overlay;
-  readonly #stored: JournaledRows;
+  readonly #records: JournaledRows;
   readonly #queue: MoveQueue<Segment>;
   readonly #mover: Mover;
   /** A thread of its own: frames have to be moved while a checkpoint is made. */
   readonly #checkpointer: Mover;
-  readonly #lost: (cause: StoreFailure) => StoreFailure;
+  readonly #onDamage: (cause: StoreFailure) => StoreFailure;
   readonly #hasThreads = hasMoverProgram();
   /** The segment that is being filled: the last write of each name. */
   #open = new Map<string, JournalEntry>();
@@ -69,15 +69,15 @@ export class CacheCopy implements Omit<Replica, "replace"> {
   #isDiscarded = false;
   #closed: Promise<void> | undefined;
 
-  /** @param lost is called with damage, and returns what to throw */
-  constructor(rows: SqliteRows, lost: (cause: StoreFailure) => StoreFailure) {
-    this.cache = { directory: path.dirname(rows.path), saved: () => this.#saved() };
+  /** @param onDamage is called with damage, and returns what to throw */
+  constructor(rows: SqliteRows, onDamage: (cause: StoreFailure) => StoreFailure) {
+    this.cache = { directory: path.dirname(rows.path), saved: () => this.#save() };
     this.#rows = rows;
-    this.#lost = lost;
+    this.#onDamage = onDamage;
     this.#state = stateOf(rows);
-    this.mark = this.#state.mark;
-    this.#overlay = new Overlay(this.mark.seq);
-    this.#stored = new JournaledRows(checkedRows(rows), this.#overlay, "the shared log");
+    this.position = this.#state.mark;
+    this.#overlay = new Overlay(this.position.seq);
+    this.#records = new JournaledRows(checksummedRows(rows), this.#overlay, "the shared log");
     this.#mover = new Mover(rows.path);
     this.#checkpointer = new Mover(rows.path);
     this.#queue = new MoveQueue({
@@ -90,10 +90,10 @@ export class CacheCopy implements Omit<Replica, "replace"> {
     });
   }
 
-  get: Replica["get"] = (name) => this.#read(() => this.#stored.get(name));
-  getMany: Replica["getMany"] = (names) => this.#read(() => this.#stored.getMany(names));
-  list: Replica["list"] = (prefix, page) => this.#read(() => this.#stored.list(prefix, page));
-  scan: Replica["scan"] = (prefix, page) => this.#read(() => this.#stored.scan(prefix, page));
+  get: Replica["get"] = (name) => this.#read(() => this.#records.get(name));
+  getMany: Replica["getMany"] = (names) => this.#read(() => this.#records.getMany(names));
+  list: Replica["list"] = (prefix, page) => this.#read(() => this.#records.list(prefix, page));
+  scan: Replica["scan"] = (prefix, page) => this.#read(() => this.#records.scan(prefix, page));
 
   tagOf(name: string): VersionTag | undefined {
     const fresh = this.#overlay.get(name);
@@ -102,38 +102,38 @@ export class CacheCopy implements Omit<Replica, "replace"> {
 
   changesSince(cursor: string | undefined, limit: number): ReturnType<Replica["changesSince"]> {
     // A foreign cursor is "corrupt" too, but no fault of the file.
-    sequenceOf(cursor, this.mark.seq, "the shared log");
-    return this.#read(() => this.#stored.changesSince(cursor, limit));
+    sequenceOf(cursor, this.position.seq, "the shared log");
+    return this.#read(() => this.#records.changesSince(cursor, limit));
   }
 
   hasMoreKeysThan(count: number): boolean {
-    return this.mark.seq > count && this.#read(() => this.#rows.tracksMoreThan(count));
+    return this.position.seq > count && this.#read(() => this.#rows.tracksMoreThan(count));
   }
 
-  take(entries: readonly JournalEntry[], mark: LogMark): void {
+  applyFrame(entries: readonly JournalEntry[], position: LogPosition): void {
     if (this.#closed !== undefined) return;
-    const before = this.mark;
-    this.mark = mark;
+    const before = this.position;
+    this.position = position;
     for (const entry of entries) {
       this.#overlay.add(entry);
       this.#open.set(entry.name, entry);
       this.#openBytes += entryWeight + entry.name.length + (entry.bytes?.length ?? 0);
     }
-    const isRekeyed = before.keyNote !== mark.keyNote;
+    const isRekeyed = before.keyNote !== position.keyNote;
     if (isRekeyed) this.#isConverting = before.keyNote === undefined && before.seq > 0;
     if (isRekeyed || this.#openBytes >= segmentBytes) this.#seal();
     else this.#timer ??= setTimeout(() => this.#sealWhenIdle(), segmentMsMax).unref();
   }
 
-  room(): Promise<void> | undefined {
-    return this.#queue.hasRoom ? undefined : this.#explained(this.#queue.room());
+  waitForCapacity(): Promise<void> | undefined {
+    return this.#queue.hasRoom ? undefined : this.#translatingErrors(this.#queue.waitForCapacity());
   }
 
-  async still(): Promise<StillRecords> {
-    await this.#saved();
-    const rows = await this.#explained(whenFree(() => this.#openStill()));
-    const checked = checkedRows(rows);
-    const read = <T>(look: () => T): T => this.#checked(look);
+  async snapshot(): Promise<RecordsSnapshot> {
+    await this.#save();
+    const rows = await this.#translatingErrors(whenFree(() => this.#openSnapshot()));
+    const checked = checksummedRows(rows);
+    const read = <T>(use: () => T): T => this.#translatingSync(use);
     return {
       get: (name) => read(() => checked.get(name)),
       scan: (prefix, { after, limit }) => read(() => checked.scan(prefix, after, limit)),
@@ -141,10 +141,10 @@ export class CacheCopy implements Omit<Replica, "replace"> {
     };
   }
 
-  async checkpoint(signal?: AbortSignal): Promise<MadeCheckpoint> {
+  async checkpoint(signal?: AbortSignal): Promise<CheckpointBody> {
     const { openUnnamed, fileBody } = await import("../../../platform/body-spool.ts");
-    await this.#saved();
-    const file = await this.#explained(openUnnamed(this.cache.directory));
+    await this.#save();
+    const file = await this.#translatingErrors(openUnnamed(this.cache.directory));
     const isAborted = new Uint8Array(new SharedArrayBuffer(1));
     const abort = (): void => void Atomics.store(isAborted, 0, 1);
     signal?.addEventListener("abort", abort);
@@ -155,7 +155,7 @@ export class CacheCopy implements Omit<Replica, "replace"> {
       const isSmall = sizeOfCopy(this.cache.directory) < ownThreadBytesMin;
       const thread = isSmall ? this.#mover : this.#checkpointer;
       const writing = this.#hasThreads ? thread.perform(job) : this.#performHere(job);
-      const written = await this.#explained(writing);
+      const written = await this.#translatingErrors(writing);
       signal?.throwIfAborted();
       const { number, size } = written as WrittenCheckpoint;
       const body = fileBody(file, size, () => new Error("the checkpoint's file became shorter"));
@@ -186,16 +186,16 @@ export class CacheCopy implements Omit<Replica, "replace"> {
     await Promise.all([this.#queue.close(), this.#checkpointer.stop()]);
     this.#rows.close();
     if (this.#isDiscarded) await removeCopy(this.cache.directory);
-    else stampCopy(this.cache.directory);
+    else markCleanlyClosed(this.cache.directory);
   }
 
   #seal(): void {
-    if (this.#state.mark === this.mark) return;
+    if (this.#state.mark === this.position) return;
     clearTimeout(this.#timer);
     this.#timer = undefined;
     const from = this.#state;
     const entries = [...this.#open.values()];
-    this.#state = { moves: from.moves + 1, mark: this.mark };
+    this.#state = { moves: from.moves + 1, mark: this.position };
     this.#open = new Map();
     this.#openBytes = 0;
     this.#queue.add({ path: this.#rows.path, entries, from, to: this.#state });
@@ -207,32 +207,32 @@ export class CacheCopy implements Omit<Replica, "replace"> {
     else this.#timer?.refresh();
   }
 
-  async #saved(): Promise<void> {
+  async #save(): Promise<void> {
     this.#refuseWhenClosed();
-    if (!existsSync(this.#rows.path)) throw this.#lost(this.#replaced());
-    if (this.#state.mark !== this.mark) {
-      await this.room();
+    if (!existsSync(this.#rows.path)) throw this.#onDamage(this.#replacedError());
+    if (this.#state.mark !== this.position) {
+      await this.waitForCapacity();
       this.#refuseWhenClosed();
       this.#seal();
     }
-    await this.#explained(this.#queue.moved());
+    await this.#translatingErrors(this.#queue.moved());
     // The segments of a copy that was discarded meanwhile were skipped.
     this.#refuseWhenClosed();
   }
 
   async #move({ entries, from, to }: Segment): Promise<void> {
     if (this.#isDiscarded) return;
-    const job = takeJob(entries, { from, to });
+    const job = segmentJob(entries, { from, to });
     // Starting a thread takes longer than a short command's only segment.
     this.#isMoverStarted ||= this.#hasThreads && this.#closed === undefined;
     try {
       await (this.#isMoverStarted ? this.#mover.perform(job) : this.#performHere(job));
       // After a deletion, the mover may have written to another file than the one that is read.
       const isSame = existsSync(this.#rows.path) && stateOf(this.#rows).moves === to.moves;
-      if (!isSame) throw this.#replaced();
+      if (!isSame) throw this.#replacedError();
     } catch (error) {
       const failure = storeFailureOf(error, this.#rows.path);
-      throw isTransient(failure) ? failure : this.#lost(failure);
+      throw isTransient(failure) ? failure : this.#onDamage(failure);
     }
   }
 
@@ -240,7 +240,7 @@ export class CacheCopy implements Omit<Replica, "replace"> {
     return performJob(this.#rows, job);
   }
 
-  #openStill(): SqliteRows {
+  #openSnapshot(): SqliteRows {
     const rows = SqliteRows.open({ path: this.#rows.path, readonly: true });
     try {
       rows.standStill();
@@ -253,30 +253,30 @@ export class CacheCopy implements Omit<Replica, "replace"> {
     }
   }
 
-  #read<T>(look: () => T): T {
+  #read<T>(use: () => T): T {
     this.#refuseWhenClosed();
-    return this.#checked(look);
+    return this.#translatingSync(use);
   }
 
-  #checked<T>(look: () => T): T {
+  #translatingSync<T>(use: () => T): T {
     try {
-      return look();
+      return use();
     } catch (error) {
-      throw this.#explain(error);
+      throw this.#translate(error);
     }
   }
 
-  #explained<T>(work: Promise<T>): Promise<T> {
-    return work.catch((error: unknown) => Promise.reject(this.#explain(error)));
+  #translatingErrors<T>(work: Promise<T>): Promise<T> {
+    return work.catch((error: unknown) => Promise.reject(this.#translate(error)));
   }
 
-  #explain(error: unknown): StoreFailure {
+  #translate(error: unknown): StoreFailure {
     const failure = storeFailureOf(error, this.#rows.path);
     if (failure.kind === "outdated" || failure.kind === "unavailable") return failure;
-    return failure.kind === "full" ? cacheFull(failure) : this.#lost(failure);
+    return failure.kind === "full" ? cacheFullError(failure) : this.#onDamage(failure);
   }
 
-  #replaced(): StoreFailure {
+  #replacedError(): StoreFailure {
     return new StoreFailure("corrupt", `${this.#rows.path} was deleted or replaced`);
   }
 

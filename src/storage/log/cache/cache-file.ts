@@ -22,19 +22,19 @@ import { prepareForFilling } from "../../disk/rows-schema.ts";
 import { storeFailureOf } from "../../disk/sqlite-failure.ts";
 import { SqliteRows } from "../../disk/sqlite-rows.ts";
 import { encodeCheckpoint, recordsOf } from "../checkpoint.ts";
-import type { LogMark } from "../log-frame.ts";
+import type { LogPosition } from "../log-frame.ts";
 import type { RecordBlocks } from "../replica.ts";
 import { databaseOf, erasedFileOf, textOf } from "./cache-place.ts";
 
 /** Its value is a `CacheState` as JSON. A lockd that lays out its rows otherwise takes another. */
 const stateKey = "cache 1";
-const sumBytes = 4;
+const checksumBytes = 4;
 const salt = 1;
 
 /** Changes with every transaction. A copy without one was never finished. */
 export interface CacheState {
   readonly moves: number;
-  readonly mark: LogMark;
+  readonly mark: LogPosition;
 }
 
 /** What takes too long for the event loop. */
@@ -59,7 +59,7 @@ export interface WrittenCheckpoint {
   readonly size: number;
 }
 
-export function takeJob(
+export function segmentJob(
   entries: readonly JournalEntry[],
   states: { readonly from: CacheState; readonly to: CacheState },
 ): CacheJob {
@@ -71,10 +71,13 @@ export function performJob(rows: SqliteRows, job: CacheJob): WrittenCheckpoint |
   if (job.kind === "checkpoint") return rows.inOneView(() => writeCheckpoint(rows, job));
   const frame = Buffer.from(job.frame.buffer, job.frame.byteOffset, job.frame.length);
   const entries = decodeFrame(frame, 0, salt)?.entries;
-  if (entries === undefined) throw damaged(rows);
+  if (entries === undefined) throw damagedError(rows);
   const change = { key: stateKey, from: JSON.stringify(job.from), to: JSON.stringify(job.to) };
   if (rows.getMeta(stateKey) !== change.to) {
-    const summed = entries.map((one) => ({ ...one, bytes: one.bytes && withSum(one, one.bytes) }));
+    const summed = entries.map((one) => ({
+      ...one,
+      bytes: one.bytes && withChecksum(one, one.bytes),
+    }));
     rows.writeMoved(summed, job.to.mark.seq, change);
   }
   eraseOldData(rows, job.to.mark.keyNote);
@@ -84,7 +87,7 @@ export function performJob(rows: SqliteRows, job: CacheJob): WrittenCheckpoint |
 /** @throws StoreFailure */
 export function stateOf(rows: SqliteRows): CacheState {
   const text = rows.getMeta(stateKey);
-  if (text === undefined) throw damaged(rows);
+  if (text === undefined) throw damagedError(rows);
   return JSON.parse(text) as CacheState;
 }
 
@@ -95,16 +98,17 @@ export function stateOf(rows: SqliteRows): CacheState {
  */
 export async function createCopy(
   copy: string,
-  mark: LogMark,
+  position: LogPosition,
   blocks: RecordBlocks,
 ): Promise<SqliteRows> {
-  if (mark.keyNote !== undefined) writeFileSync(erasedFileOf(copy), mark.keyNote, { mode: 0o600 });
+  if (position.keyNote !== undefined)
+    writeFileSync(erasedFileOf(copy), position.keyNote, { mode: 0o600 });
   await fillRows(databaseOf(copy), rowsOf(blocks));
   const rows = SqliteRows.open({ path: databaseOf(copy) });
   try {
     noteWhereabouts(rows);
-    const to = JSON.stringify({ moves: 0, mark } satisfies CacheState);
-    rows.writeMoved([], mark.seq, { key: stateKey, from: undefined, to });
+    const to = JSON.stringify({ moves: 0, mark: position } satisfies CacheState);
+    rows.writeMoved([], position.seq, { key: stateKey, from: undefined, to });
     return rows;
   } catch (error) {
     rows.close();
@@ -129,7 +133,7 @@ export function reopenCopy(copy: string): SqliteRows | undefined {
 }
 
 /** To be called when the last connection has been closed. Never fails. */
-export function stampCopy(copy: string): void {
+export function markCleanlyClosed(copy: string): void {
   try {
     if (existsSync(`${databaseOf(copy)}-wal`)) return;
     writeFileSync(stampFileOf(copy), stampOf(copy), { mode: 0o600 });
@@ -139,12 +143,12 @@ export function stampCopy(copy: string): void {
 }
 
 /** The rows without their checksums. Reads throw StoreFailure "corrupt" where one does not fit. */
-export function checkedRows(rows: SqliteRows): ReadRows {
+export function checksummedRows(rows: SqliteRows): ReadRows {
   const checked = (name: string, { bytes, tag }: StoredObject): StoredObject => {
-    const end = bytes.length - sumBytes;
+    const end = bytes.length - checksumBytes;
     const value = bytes.subarray(0, end);
-    if (end < 0 || (bytes as Buffer).readUInt32LE(end) !== sumOf(name, Number(tag), value)) {
-      throw damaged(rows);
+    if (end < 0 || (bytes as Buffer).readUInt32LE(end) !== checksumOf(name, Number(tag), value)) {
+      throw damagedError(rows);
     }
     return { bytes: value, tag };
   };
@@ -158,9 +162,9 @@ export function checkedRows(rows: SqliteRows): ReadRows {
       return found && checked(name, found);
     },
     getMany: (names) => rows.getMany(names).map((one, at) => one && checked(names[at] ?? "", one)),
-    list: (...given) => rows.list(...given),
-    scan: (...given) => page(rows.scan(...given)),
-    changes: (...given) => page(rows.changes(...given)),
+    list: (...args) => rows.list(...args),
+    scan: (...args) => page(rows.scan(...args)),
+    changes: (...args) => page(rows.changes(...args)),
     lastSeq: () => rows.lastSeq(),
   };
 }
@@ -168,35 +172,36 @@ export function checkedRows(rows: SqliteRows): ReadRows {
 async function* rowsOf(blocks: RecordBlocks): AsyncGenerator<RowValues> {
   for await (const block of blocks) {
     const values = [];
-    for (const one of block) if (one.bytes) values.push(one.name, one.seq, withSum(one, one.bytes));
+    for (const one of block)
+      if (one.bytes) values.push(one.name, one.seq, withChecksum(one, one.bytes));
     yield values;
   }
 }
 
-function withSum({ name, seq }: JournalEntry, bytes: Uint8Array): Buffer {
-  const whole = Buffer.allocUnsafe(bytes.length + sumBytes);
+function withChecksum({ name, seq }: JournalEntry, bytes: Uint8Array): Buffer {
+  const whole = Buffer.allocUnsafe(bytes.length + checksumBytes);
   whole.set(bytes);
-  whole.writeUInt32LE(sumOf(name, seq, bytes), bytes.length);
+  whole.writeUInt32LE(checksumOf(name, seq, bytes), bytes.length);
   return whole;
 }
 
-function sumOf(name: string, seq: number, bytes: Uint8Array): number {
+function checksumOf(name: string, seq: number, bytes: Uint8Array): number {
   const ofName = crc32(name, seq >>> 0);
   // zlib takes an empty buffer without memory behind it for a request to start over.
   return bytes.length === 0 ? ofName : crc32(bytes, ofName);
 }
 
 function writeCheckpoint(rows: SqliteRows, job: CheckpointJob): WrittenCheckpoint | undefined {
-  const { mark } = stateOf(rows);
-  const checked = checkedRows(rows);
+  const position = stateOf(rows).mark;
+  const checked = checksummedRows(rows);
   const records = recordsOf((after) => checked.scan("", after, listLimitMax));
   let size = 0;
-  for (const chunk of encodeCheckpoint(mark, records)) {
+  for (const chunk of encodeCheckpoint(position, records)) {
     if (Atomics.load(job.isAborted, 0) !== 0) return undefined;
     writeFileSync(job.descriptor, chunk);
     size += chunk.length;
   }
-  return { number: mark.number, size };
+  return { number: position.number, size };
 }
 
 /** After the store's keys have changed. What a reader or a full disk prevents is tried again. */
@@ -224,7 +229,7 @@ function stampOf(copy: string): string {
   return `${ino}:${size}:${ctimeNs}`;
 }
 
-function damaged(rows: SqliteRows): StoreFailure {
+function damagedError(rows: SqliteRows): StoreFailure {
   return new StoreFailure("corrupt", `${rows.path} is damaged`);
 }
 

@@ -75,7 +75,7 @@ export function slotsWithOldData(store: string, keyNote: string): string[] {
   return slotsIn(store).filter((slot) => copiesIn(slot).some(isOld));
 }
 
-export function cacheFull(cause: StoreFailure): StoreFailure {
+export function cacheFullError(cause: StoreFailure): StoreFailure {
   const advice = "the store has lost nothing; free some space, or set LOCKD_CACHE_DIR";
   const detail = `no room for the local cache (${cause.message}); ${advice}`;
   return new StoreFailure("full", detail, { cause });

@@ -7,11 +7,11 @@ import type { LogCache } from "../../../engine/ports/shared-log.ts";
 import { StoreFailure } from "../../../engine/ports/store.ts";
 import type { OpenLastingOptions } from "../../lasting-store.ts";
 import type { LogUrl } from "../../store-url.ts";
-import type { LogMark } from "../log-frame.ts";
+import type { LogPosition } from "../log-frame.ts";
 import { MemoryReplica, type RecordBlocks, type Replica } from "../replica.ts";
 import type { CacheCopy } from "./cache-copy.ts";
 import {
-  cacheFull,
+  cacheFullError,
   cacheRoot,
   copiesIn,
   sizeOfCopy,
@@ -35,7 +35,7 @@ export async function openReplica(url: LogUrl, options: OpenLastingOptions): Pro
   if (cacheDirectory === undefined && ports?.blobs !== undefined) return new MemoryReplica();
   const root = cacheDirectory ?? cacheRoot(settings?.env ?? process.env);
   if (root === undefined) {
-    noteUnusable(options, "there is no home directory");
+    reportUnusable(options, "there is no home directory");
     return new MemoryReplica();
   }
   const replica = new CachedReplica(storeDirectory(root, url), options);
@@ -51,7 +51,7 @@ class CachedReplica implements Replica {
   #records: Omit<Replica, "replace"> = new MemoryReplica();
   #files: FileCache | undefined;
   #replacing: Promise<unknown> = Promise.resolve();
-  #sweeping: Promise<void> = Promise.resolve();
+  #erasing: Promise<void> = Promise.resolve();
   #closed: Promise<void> | undefined;
 
   constructor(store: string, options: OpenLastingOptions) {
@@ -60,8 +60,8 @@ class CachedReplica implements Replica {
     this.#isCommand = options.gear === "shared";
   }
 
-  get mark(): LogMark {
-    return this.#records.mark;
+  get position(): LogPosition {
+    return this.#records.position;
   }
 
   get cache(): LogCache | undefined {
@@ -73,16 +73,16 @@ class CachedReplica implements Replica {
   tagOf: Replica["tagOf"] = (name) => this.#records.tagOf(name);
   list: Replica["list"] = (prefix, options) => this.#records.list(prefix, options);
   scan: Replica["scan"] = (prefix, options) => this.#records.scan(prefix, options);
-  changesSince: Replica["changesSince"] = (...given) => this.#records.changesSince(...given);
+  changesSince: Replica["changesSince"] = (...args) => this.#records.changesSince(...args);
   hasMoreKeysThan: Replica["hasMoreKeysThan"] = (count) => this.#records.hasMoreKeysThan(count);
-  room: Replica["room"] = () => this.#records.room();
-  still: Replica["still"] = () => this.#records.still();
+  waitForCapacity: Replica["waitForCapacity"] = () => this.#records.waitForCapacity();
+  snapshot: Replica["snapshot"] = () => this.#records.snapshot();
   checkpoint: Replica["checkpoint"] = (signal) => this.#records.checkpoint(signal);
 
-  take(...[entries, mark]: Parameters<Replica["take"]>): void {
-    const isRekeyed = mark.keyNote !== this.mark.keyNote;
-    this.#records.take(entries, mark);
-    if (isRekeyed) this.#sweep(mark.keyNote);
+  applyFrame(...[entries, position]: Parameters<Replica["applyFrame"]>): void {
+    const isRekeyed = position.keyNote !== this.position.keyNote;
+    this.#records.applyFrame(entries, position);
+    if (isRekeyed) this.#eraseOutdatedSlots(position.keyNote);
   }
 
   async reopen(): Promise<void> {
@@ -97,7 +97,7 @@ class CachedReplica implements Replica {
     const memory = new MemoryReplica();
     this.#records = memory;
     const replacing = this.#newCopy(checkpoint, blocks).then(async (copy) => {
-      this.#sweep(checkpoint.mark.keyNote);
+      this.#eraseOutdatedSlots(checkpoint.position.keyNote);
       if (copy === undefined) await memory.replace(checkpoint, blocks);
       else this.#records = copy;
     });
@@ -110,34 +110,34 @@ class CachedReplica implements Replica {
     this.#closed ??= (async () => {
       await this.#replacing;
       await this.#files?.close();
-      this.#sweep(this.mark.keyNote);
-      await this.#sweeping;
+      this.#eraseOutdatedSlots(this.position.keyNote);
+      await this.#erasing;
     })();
     return this.#closed;
   }
 
   /** Undefined if the records are to be kept in memory. */
-  async #newCopy({ mark, size }: Parameters<Replica["replace"]>[0], blocks: RecordBlocks) {
+  async #newCopy({ position, size }: Parameters<Replica["replace"]>[0], blocks: RecordBlocks) {
     const isLarge = size >= checkpointBytesMin;
     const isWanted = !this.#isCommand || isLarge || this.#files !== undefined;
     if (!isWanted || this.#closed !== undefined) return undefined;
-    let unread: unknown;
+    let sourceError: unknown;
     async function* read() {
       try {
         yield* blocks;
       } catch (error) {
-        unread = error;
+        sourceError = error;
         throw error;
       }
     }
     try {
-      return await this.#withFiles((files) => files.renew(mark, read()));
+      return await this.#withFiles((files) => files.renew(position, read()));
     } catch (error) {
-      if (unread !== undefined) throw unread;
+      if (sourceError !== undefined) throw sourceError;
       // What is too large for a server's disk is hardly fit for its memory.
       const isFull = error instanceof StoreFailure && error.kind === "full";
-      if (isFull && isLarge && !this.#isCommand) throw cacheFull(error);
-      noteUnusable(this.#options, error instanceof Error ? error.message : String(error));
+      if (isFull && isLarge && !this.#isCommand) throw cacheFullError(error);
+      reportUnusable(this.#options, error instanceof Error ? error.message : String(error));
       await this.#files?.close();
       return undefined;
     }
@@ -149,12 +149,12 @@ class CachedReplica implements Replica {
     this.#files ??= new FileCache({
       store: this.#store,
       slots: this.#isCommand ? 1 : slotsMax,
-      lost: (copy, cause) => this.#lost(copy, cause),
+      onDamage: (copy, cause) => this.#onDamage(copy, cause),
     });
     return use(this.#files);
   }
 
-  #lost(copy: CacheCopy, cause: StoreFailure): StoreFailure {
+  #onDamage(copy: CacheCopy, cause: StoreFailure): StoreFailure {
     const detail = `the local cache was thrown away: ${cause.message}`;
     const reason = new StoreFailure("outdated", detail, { cause });
     if (copy === this.#records) {
@@ -166,18 +166,18 @@ class CachedReplica implements Replica {
   }
 
   /** Empties the caches of this store that nobody holds and that are older than its keys. */
-  #sweep(keyNote: string | undefined): void {
+  #eraseOutdatedSlots(keyNote: string | undefined): void {
     if (keyNote === undefined) return;
-    const sweep = async (): Promise<void> => {
+    const erase = async (): Promise<void> => {
       const slots = slotsWithOldData(this.#store, keyNote);
       if (slots.length > 0) await (await import("./file-cache.ts")).emptySlots(slots);
     };
-    this.#sweeping = this.#sweeping.then(sweep).catch(() => {});
+    this.#erasing = this.#erasing.then(erase).catch(() => {});
   }
 }
 
 /** Only worth saying for a server, which then needs memory for the whole store. */
-function noteUnusable({ gear, onNotice }: OpenLastingOptions, reason: string): void {
+function reportUnusable({ gear, onNotice }: OpenLastingOptions, reason: string): void {
   if (gear === "shared") return;
   const advice = "all records are kept in memory; set LOCKD_CACHE_DIR to a local directory";
   onNotice?.("storage.log.cache_unusable", { reason, advice });

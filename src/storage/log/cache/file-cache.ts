@@ -11,32 +11,32 @@ import { OwnerLock } from "../../disk/ownership.ts";
 import { storeFailureOf } from "../../disk/sqlite-failure.ts";
 import type { SqliteRows } from "../../disk/sqlite-rows.ts";
 import { makeDirectory } from "../../make-directory.ts";
-import type { LogMark } from "../log-frame.ts";
+import type { LogPosition } from "../log-frame.ts";
 import type { RecordBlocks } from "../replica.ts";
 import { CacheCopy } from "./cache-copy.ts";
 import { createCopy, reopenCopy } from "./cache-file.ts";
 import { copiesIn, removeCopy, slotOf, slotsIn, storesIn } from "./cache-place.ts";
 
-interface FileCacheParts {
+interface FileCacheOptions {
   readonly store: string;
   /** How many of the store's slots may be tried. */
   readonly slots: number;
   /** Called when a copy turns out to be damaged; returns what to throw. */
-  lost(copy: CacheCopy, cause: StoreFailure): StoreFailure;
+  onDamage(copy: CacheCopy, cause: StoreFailure): StoreFailure;
 }
 
 export class FileCache {
-  readonly #parts: FileCacheParts;
+  readonly #options: FileCacheOptions;
   #slot: CacheSlot | undefined;
   #copy: CacheCopy | undefined;
 
-  constructor(parts: FileCacheParts) {
-    this.#parts = parts;
+  constructor(options: FileCacheOptions) {
+    this.#options = options;
   }
 
   /** The copy that an earlier process has left, if it is sound. @throws StoreFailure */
   async reopen(): Promise<CacheCopy | undefined> {
-    const slot = await this.#held();
+    const slot = await this.#holdSlot();
     const [copy, ...others] = copiesIn(slot.directory);
     const rows = copy === undefined || others.length > 0 ? undefined : reopenCopy(copy);
     if (rows !== undefined) return this.#use(rows);
@@ -45,13 +45,13 @@ export class FileCache {
   }
 
   /** A copy of a checkpoint in place of the last. @throws StoreFailure */
-  async renew(mark: LogMark, blocks: RecordBlocks): Promise<CacheCopy> {
+  async renew(position: LogPosition, blocks: RecordBlocks): Promise<CacheCopy> {
     await this.#copy?.discard();
-    const slot = await this.#held();
+    const slot = await this.#holdSlot();
     await slot.empty();
-    await emptyUnusedSlots(path.dirname(this.#parts.store));
+    await emptyUnusedSlots(path.dirname(this.#options.store));
     try {
-      return this.#use(await createCopy(slot.newCopy(), mark, blocks));
+      return this.#use(await createCopy(slot.newCopy(), position, blocks));
     } catch (error) {
       await slot.empty();
       throw storeFailureOf(error, slot.directory);
@@ -65,11 +65,11 @@ export class FileCache {
     this.#slot = undefined;
   }
 
-  async #held(): Promise<CacheSlot> {
+  async #holdSlot(): Promise<CacheSlot> {
     if (this.#slot?.isHeld === true) return this.#slot;
     this.#slot?.release();
     this.#slot = undefined;
-    const { store, slots } = this.#parts;
+    const { store, slots } = this.#options;
     const slot = await CacheSlot.take(store, slots);
     // Outside Linux the check starts a process, which only a server can afford.
     if ((slots > 1 || process.platform === "linux") && (await isLockIgnored(slot.directory))) {
@@ -81,11 +81,11 @@ export class FileCache {
   }
 
   #use(rows: SqliteRows): CacheCopy {
-    const lost = (cause: StoreFailure): StoreFailure => {
+    const onDamage = (cause: StoreFailure): StoreFailure => {
       void copy.discard();
-      return this.#parts.lost(copy, cause);
+      return this.#options.onDamage(copy, cause);
     };
-    const copy = new CacheCopy(rows, lost);
+    const copy = new CacheCopy(rows, onDamage);
     this.#copy = copy;
     return copy;
   }
