@@ -23,7 +23,7 @@ interface Rate {
   readonly perSecond: number;
   /** CPU of this thread for one record, in microseconds. */
   readonly threadMicros: number;
-  /** CPU of all threads: syncs and the mover included. */
+  /** CPU of all threads: syncs and the checkpointer included. */
   readonly processMicros: number;
 }
 
@@ -114,7 +114,7 @@ async function sqlite(batch: number): Promise<Rate> {
       n += 1;
       return [{ kind: "put", name: `k/${lane}`, bytes: changed(n), when: any } as const];
     });
-    rows.applyPlans(plans, () => undefined);
+    rows.applyBatches(plans, () => undefined);
     return batch;
   });
   rows.close();

@@ -24,7 +24,7 @@ export interface LogOptions {
   readonly catchesUp?: boolean | undefined;
 }
 
-export interface OpenLastingOptions {
+export interface PersistentStoreOptions {
   readonly gear: AccessMode;
   readonly log?: LogOptions | undefined;
   /** Called with a stable event name for what an operator should know (copied directory, ...). */
@@ -51,7 +51,7 @@ export interface OpenLastingOptions {
  * and every `putStream` fails with "rekeyed", so nothing is written in plaintext or under a key
  * that is being retired.
  */
-export interface LastingStore extends Store {
+export interface PersistentStore extends Store {
   /** Undefined for a plaintext store. */
   readonly keyNote: string | undefined;
   /** Of a log opened with `erasesOldData`: nothing is left of the frames before this one. */

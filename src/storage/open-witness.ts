@@ -13,18 +13,18 @@ import { votingPlace } from "./voting-place.ts";
  * @throws invalid_voters, and as `openStore`
  */
 export async function openWitness(
-  given: string,
+  text: string,
   { settings, onNotice }: Pick<OpenStoreOptions, "onNotice"> & { readonly settings: BlobSettings },
 ): Promise<Witness> {
-  const url = witnessUrl(given, settings);
+  const url = witnessUrl(text, settings);
   const parsed = parseStoreUrl(url);
   // The region and KMS key of the server's own bucket would win over those in the URL.
   const awsRegion = "region" in parsed ? parsed.region : undefined;
-  const elsewhere = { awsRegion, s3KmsKeyId: undefined, awsKmsKeyId: undefined };
+  const overrides = { awsRegion, s3KmsKeyId: undefined, awsKmsKeyId: undefined };
   const store = await openStore(url, {
     gear: "shared",
     encryption: { disabled: true },
-    log: { settings: { ...settings, ...elsewhere }, catchesUp: true },
+    log: { settings: { ...settings, ...overrides }, catchesUp: true },
     ...(onNotice && { onNotice }),
   }).catch((error: unknown) => {
     if (!(error instanceof LockdError && error.code === "store_encrypted")) throw error;
@@ -34,7 +34,7 @@ export async function openWitness(
     return {
       store,
       url,
-      place: await votingPlace(await locationOf(url), { ...settings, ...elsewhere }),
+      place: await votingPlace(await locationOf(url), { ...settings, ...overrides }),
     };
   } catch (error) {
     await store.close();
@@ -46,8 +46,8 @@ export async function openWitness(
  * One spelling for each store, with what this server's settings add to it, so that all islands
  * reach the same. @throws invalid_store, invalid_voters
  */
-export function witnessUrl(given: string, settings: BlobSettings): string {
-  const url = parseStoreUrl(given);
+export function witnessUrl(text: string, settings: BlobSettings): string {
+  const url = parseStoreUrl(text);
   const refuse = (why: string): Error => failure("invalid_voters", why);
   if (url.kind === "memory") throw refuse("a witness must outlive the servers; mem:// does not");
   if (url.kind === "azure" && url.sas !== undefined) {
@@ -55,9 +55,9 @@ export function witnessUrl(given: string, settings: BlobSettings): string {
   }
   const { names, options } = partsOf(url, settings);
   const query = Object.entries(options).flatMap(([name, value]) =>
-    value === undefined ? [] : [`${name}=${escaped(String(value))}`],
+    value === undefined ? [] : [`${name}=${escapeUrlPart(String(value))}`],
   );
-  return `${url.kind}://${escaped(names)}${query.length === 0 ? "" : "?"}${query.join("&")}`;
+  return `${url.kind}://${escapeUrlPart(names)}${query.length === 0 ? "" : "?"}${query.join("&")}`;
 }
 
 function partsOf(url: LogUrl, settings: BlobSettings) {
@@ -82,6 +82,6 @@ function awsRegionOf({ awsRegion, env = process.env }: BlobSettings): string | u
   return awsRegion || env.AWS_REGION || env.AWS_DEFAULT_REGION || undefined;
 }
 
-function escaped(text: string): string {
+function escapeUrlPart(text: string): string {
   return text.replace(/[%?#&+\s]/g, encodeURIComponent);
 }

@@ -5,7 +5,7 @@ import { hash } from "../platform/bytes/checksums.ts";
 import { kindHeldIn } from "./disk/directory-layout.ts";
 import type { EncryptionMetadata } from "./encryption/encryption-metadata.ts";
 import type { EncryptionOptions } from "./encryption/encryption-options.ts";
-import type { LastingStore, LogOptions, OpenLastingOptions } from "./lasting-store.ts";
+import type { LogOptions, PersistentStore, PersistentStoreOptions } from "./lasting-store.ts";
 import { locationOf, type StoreLocation, wantsLog } from "./store-place.ts";
 import { parseStoreUrl, storeLabel } from "./store-url.ts";
 
@@ -13,7 +13,7 @@ export type { AccessMode } from "./lasting-store.ts";
 export { networkNotice } from "./store-place.ts";
 
 export interface OpenStoreOptions
-  extends Pick<OpenLastingOptions, "gear" | "log" | "onNotice" | "cas" | "node"> {
+  extends Pick<PersistentStoreOptions, "gear" | "log" | "onNotice" | "cas" | "node"> {
   readonly encryption?: EncryptionOptions | undefined;
 }
 
@@ -34,13 +34,13 @@ export async function openStore(url: string, options: OpenStoreOptions): Promise
   const { encryption = {} } = options;
   const foundingNote = () => foundingNoteOf(encryption);
   for (let attempt = 1; ; attempt += 1) {
-    const bare = await openLastingStore(url, { ...options, foundingNote });
+    const inner = await openLastingStore(url, { ...options, foundingNote });
     try {
-      return await withEncryption(bare, encryption);
+      return await withEncryption(inner, encryption);
     } catch (error) {
       if (!(error instanceof StoreFailure)) throw error;
       if (error.kind === "rekeyed" && attempt < openAttemptsMax) continue;
-      throw failure("store_unusable", `${bare.label} cannot be used: ${error.message}`, {
+      throw failure("store_unusable", `${inner.label} cannot be used: ${error.message}`, {
         cause: error,
       });
     }
@@ -55,15 +55,15 @@ export async function foundingNoteOf(encryption: EncryptionOptions): Promise<str
 
 /** Adds the encryption that the store's note asks for; closes the store if that fails. */
 export async function withEncryption(
-  bare: LastingStore,
+  inner: PersistentStore,
   encryption: EncryptionOptions,
 ): Promise<Store> {
-  if (bare.keyNote === undefined) return bare;
+  if (inner.keyNote === undefined) return inner;
   try {
     const { openEncrypted } = await import("./encryption/encrypted-store.ts");
-    return await openEncrypted(bare, encryption);
+    return await openEncrypted(inner, encryption);
   } catch (error) {
-    await bare.close();
+    await inner.close();
     throw error;
   }
 }
@@ -74,23 +74,23 @@ export async function withEncryption(
  */
 export async function openLastingStore(
   url: string,
-  options: OpenLastingOptions,
-): Promise<LastingStore> {
-  const place = await locationOf(url);
+  options: PersistentStoreOptions,
+): Promise<PersistentStore> {
+  const location = await locationOf(url);
   try {
-    return await openPlace(place, options);
+    return await openLocation(location, options);
   } catch (error) {
     // Another process may have founded the other kind of store in the directory, or converted it.
     const now = await locationOf(url);
-    if (now.kind === place.kind) throw error;
-    return openPlace(now, options);
+    if (now.kind === location.kind) throw error;
+    return openLocation(now, options);
   }
 }
 
-async function openPlace(
+async function openLocation(
   parsed: StoreLocation,
-  options: OpenLastingOptions,
-): Promise<LastingStore> {
+  options: PersistentStoreOptions,
+): Promise<PersistentStore> {
   if (parsed.kind === "memory") throw failure("invalid_store", "mem:// is never encrypted");
   if (parsed.kind === "log") {
     const { openLogStore, openError } = await import("./log/open-log.ts");
@@ -104,16 +104,17 @@ async function openPlace(
  * The place of a server's store. A SQLite store that several machines share is first turned into a
  * shared log. @throws invalid_store, store_unusable, store_owned, store_version_unknown
  */
-export async function settledPlace(
+export async function prepareLocation(
   url: string,
-  options: Pick<OpenLastingOptions, "log" | "onNotice">,
+  options: Pick<PersistentStoreOptions, "log" | "onNotice">,
 ): Promise<StoreLocation> {
-  const place = await locationOf(url);
+  const location = await locationOf(url);
   const parsed = parseStoreUrl(url);
-  if (place.kind !== "sqlite" || parsed.kind !== "disk" || !(await wantsLog(parsed))) return place;
+  if (location.kind !== "sqlite" || parsed.kind !== "disk" || !(await wantsLog(parsed)))
+    return location;
   const { convertToLog } = await import("./disk/convert-to-log.ts").catch(databaseMissing);
   try {
-    await convertToLog(place.directory, options);
+    await convertToLog(location.directory, options);
   } catch (error) {
     // Another server may have been faster.
     if ((await locationOf(url)).kind !== "log") throw error;
@@ -123,11 +124,11 @@ export async function settledPlace(
 
 /** False also for a memory store. Changes nothing. @throws invalid_store, store_unusable */
 export async function storeExists(url: string, log?: LogOptions): Promise<boolean> {
-  const place = await locationOf(url);
-  if (place.kind === "memory") return false;
-  if (place.kind === "sqlite") return kindHeldIn(place.directory) !== undefined;
+  const location = await locationOf(url);
+  if (location.kind === "memory") return false;
+  if (location.kind === "sqlite") return kindHeldIn(location.directory) !== undefined;
   const { logExists, openError } = await import("./log/open-log.ts");
-  return logExists(place.url, log).catch((error) => Promise.reject(openError(error)));
+  return logExists(location.url, log).catch((error) => Promise.reject(openError(error)));
 }
 
 /**
@@ -144,14 +145,14 @@ export async function storeEncryption(
 }
 
 export async function storedKeyNote(url: string, log?: LogOptions): Promise<string | undefined> {
-  const place = await locationOf(url);
-  if (place.kind === "memory") return undefined;
-  if (place.kind === "log") {
+  const location = await locationOf(url);
+  if (location.kind === "memory") return undefined;
+  if (location.kind === "log") {
     const { readLogKeyNote, openError } = await import("./log/open-log.ts");
-    return readLogKeyNote(place.url, log).catch((error) => Promise.reject(openError(error)));
+    return readLogKeyNote(location.url, log).catch((error) => Promise.reject(openError(error)));
   }
   const { readKeyNote } = await import("./disk/open-disk-store.ts").catch(databaseMissing);
-  return readKeyNote(place.directory);
+  return readKeyNote(location.directory);
 }
 
 /** better-sqlite3 has native code, which bundlers leave out. @throws store_unusable */
@@ -180,18 +181,18 @@ export async function backendHash(
 ): Promise<string> {
   const { store, random, onNotice } = options;
   const url = parseStoreUrl(options.storeUrl);
-  const place = url.kind === "disk" ? hash("sha256", `disk|${url.directory}`) : undefined;
-  const proposal = place ?? random.uuid();
+  const pathHash = url.kind === "disk" ? hash("sha256", `disk|${url.directory}`) : undefined;
+  const proposal = pathHash ?? random.uuid();
   try {
-    return (await storedHash(store)) ?? (await keepHash(store, proposal));
+    return (await storedHash(store)) ?? (await saveHash(store, proposal));
   } catch (error) {
     onNotice?.("backend.hash.unkept", { hash: proposal, error: String(error) });
-    return place ?? "";
+    return pathHash ?? "";
   }
 }
 
 /** If two processes open an empty store at once, the second adopts the first one's hash. */
-async function keepHash(store: Store, proposal: string): Promise<string> {
+async function saveHash(store: Store, proposal: string): Promise<string> {
   const put = { kind: "put", name: backendIdName, bytes: Buffer.from(proposal) } as const;
   const result = await store.apply([{ ...put, when: { kind: "absent" } }]);
   if (result.kind === "applied") return proposal;

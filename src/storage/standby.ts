@@ -8,7 +8,7 @@ import {
   foundingNoteOf,
   type OpenStoreOptions,
   openStore,
-  settledPlace,
+  prepareLocation,
   storedKeyNote,
   withEncryption,
 } from "./open.ts";
@@ -62,32 +62,32 @@ function isOwned(error: unknown): error is LockdApiError {
   return error instanceof LockdApiError && error.code === "store_owned";
 }
 
-async function startingPlace(url: string, options: StandbyOptions): Promise<StoreLocation> {
+async function locationAtStart(url: string, options: StandbyOptions): Promise<StoreLocation> {
   for (let waitedMs = 0; ; waitedMs += convertEveryMs) {
     try {
-      return await settledPlace(url, options);
+      return await prepareLocation(url, options);
     } catch (error) {
       if (!isOwned(error)) throw error;
       if (waitedMs >= convertWaitMs) {
-        const wayOut = "once that has stopped, a start turns the store into a shared log";
-        throw failure("store_owned", `${error.message}; ${wayOut}`, { cause: error });
+        const advice = "once that has stopped, a start turns the store into a shared log";
+        throw failure("store_owned", `${error.message}; ${advice}`, { cause: error });
       }
     }
     await sleep(convertEveryMs);
   }
 }
 
-/** @throws what `settledPlace` throws */
+/** @throws what `prepareLocation` throws */
 export async function openStandby(url: string, options: StandbyOptions): Promise<Standby> {
-  const place = await startingPlace(url, options);
-  if (place.kind === "log") return { place, ...(await atLog(place.url, options)) };
-  const sign =
+  const place = await locationAtStart(url, options);
+  if (place.kind === "log") return { place, ...(await openLogStandby(place.url, options)) };
+  const indicator =
     place.kind === "sqlite"
-      ? new (await import("./disk/ownership.ts")).StandbySign(place.directory)
+      ? new (await import("./disk/ownership.ts")).StandbyIndicator(place.directory)
       : undefined;
   return {
     place,
-    check: async () => refuseLocked(storeLabel(url), await storedKeyNote(url), options),
+    check: async () => refuseWithoutKeys(storeLabel(url), await storedKeyNote(url), options),
     async take({ cas, node }) {
       if ((await locationOf(url)).kind === "log") {
         const detail = `${storeLabel(url)} has become a shared log; start this server again`;
@@ -95,23 +95,26 @@ export async function openStandby(url: string, options: StandbyOptions): Promise
       }
       try {
         const store = await openStore(url, { ...options, gear: "exclusive", cas, node });
-        sign?.lower();
+        indicator?.clear();
         return { store };
       } catch (error) {
         if (!isOwned(error)) throw error;
-        sign?.raise();
+        indicator?.set();
         const claim = error.cause as OwnerClaim | undefined;
         return { detail: error.detail, cas: claim?.cas, node: claim?.node };
       }
     },
     status: () => undefined,
-    hasSuccessor: () => sign?.isRaisedElsewhere() === true,
+    hasSuccessor: () => indicator?.isSetElsewhere() === true,
     interrupt() {},
-    close: async () => sign?.lower(),
+    close: async () => indicator?.clear(),
   };
 }
 
-async function atLog(url: LogUrl, options: StandbyOptions): Promise<Omit<Standby, "place">> {
+async function openLogStandby(
+  url: LogUrl,
+  options: StandbyOptions,
+): Promise<Omit<Standby, "place">> {
   const [{ openNode, openError }, { LogStandby }, { verifyAtStart }, { hasFrame }] =
     await Promise.all([
       import("./log/open-log.ts"),
@@ -134,7 +137,7 @@ async function atLog(url: LogUrl, options: StandbyOptions): Promise<Omit<Standby
 
   async function readAndUnlock(): Promise<void> {
     const { label, position } = await standby.follow();
-    await refuseLocked(label, position.keyNote, options);
+    await refuseWithoutKeys(label, position.keyNote, options);
     unlockedNote = position.keyNote;
   }
 
@@ -169,7 +172,7 @@ async function atLog(url: LogUrl, options: StandbyOptions): Promise<Omit<Standby
 }
 
 /** @throws what `unlock` throws */
-async function refuseLocked(
+async function refuseWithoutKeys(
   label: string,
   keyNote: string | undefined,
   { encryption = {} }: StandbyOptions,

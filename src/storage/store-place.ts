@@ -57,7 +57,7 @@ export async function networkNotice(text: string) {
     const message = `${directory} is on ${system.name}, ${made}; see lockd verify store`;
     return { message, isUnsafe: false };
   }
-  const wayOut = "see lockd doctor, or add ?shared=0 to the URL if only this machine uses it";
+  const advice = "see lockd doctor, or add ?shared=0 to the URL if only this machine uses it";
   const risk = "a key may be held twice";
-  return { message: `${whyNoDatabase(directory, system)}; ${risk}: ${wayOut}`, isUnsafe: true };
+  return { message: `${whyNoDatabase(directory, system)}; ${risk}: ${advice}`, isUnsafe: true };
 }

@@ -17,16 +17,16 @@ export type { StoreCheck, StoreReport, VerifyOptions } from "./checks/report.ts"
  * @throws invalid_store, the signal's reason
  */
 export async function verifyStore(url: string, options: VerifyOptions = {}): Promise<StoreReport> {
-  const place = await locationOf(url);
+  const location = await locationOf(url);
   const store = storeLabel(url);
-  if (place.kind === "memory") return { store, provider: "mem", checks: [], passed: true };
-  if (place.kind === "log") {
-    const found = await (await import("./checks/log-checks.ts")).logChecks(place.url, options);
+  if (location.kind === "memory") return { store, provider: "mem", checks: [], passed: true };
+  if (location.kind === "log") {
+    const found = await (await import("./checks/log-checks.ts")).logChecks(location.url, options);
     const passed = found.checks.every(({ ok }) => ok);
-    return { store, provider: place.url.kind, ...found, passed };
+    return { store, provider: location.url.kind, ...found, passed };
   }
   const { diskChecks } = await import("./checks/disk-checks.ts");
-  const checks = await diskChecks(place.directory);
+  const checks = await diskChecks(location.directory);
   options.signal?.throwIfAborted();
   const isReadable = checks.some(({ name, ok }) => name === "StoredData" && ok);
   if (isReadable) checks.push(...(await cryptoChecks(url, options.encryption ?? {})));
@@ -39,9 +39,9 @@ async function cryptoChecks(url: string, encryption: EncryptionOptions): Promise
   try {
     if ((await storeEncryption(url)) === undefined) return [];
     const { checkCrypto } = await import("./checks/encryption-check.ts");
-    const bare = await openLastingStore(url, { gear: "shared" });
+    const inner = await openLastingStore(url, { gear: "shared" });
     return [
-      { name, ok: true, info: await checkCrypto(bare, encryption).finally(() => bare.close()) },
+      { name, ok: true, info: await checkCrypto(inner, encryption).finally(() => inner.close()) },
     ];
   } catch (error) {
     return [{ name, ok: false, error: messageOf(error) }];

@@ -11,15 +11,18 @@ import type { StoreLocation } from "./store-place.ts";
 const s3OfAws = /^(?!.*\.elb\.)(.*\.)?s3([.-].*)?\.amazonaws\.com(\.cn)?$/;
 
 /** Of a store that exists. @throws invalid_store, errors of the file system */
-export async function votingPlace(place: StoreLocation, settings: BlobSettings): Promise<string> {
-  if (place.kind === "memory") return `mem|${randomUUID()}`;
-  if (place.kind === "sqlite") {
-    const directory = realpathSync(place.directory);
+export async function votingPlace(
+  location: StoreLocation,
+  settings: BlobSettings,
+): Promise<string> {
+  if (location.kind === "memory") return `mem|${randomUUID()}`;
+  if (location.kind === "sqlite") {
+    const directory = realpathSync(location.directory);
     const database = path.join(directory, "lockd.db");
     const { ino, birthtimeNs } = statSync(database, { bigint: true });
-    return `disk|${directory}|inode=${ino}|born=${knowsBirths(database) ? birthtimeNs : 0}`;
+    return `disk|${directory}|inode=${ino}|born=${reportsBirthTimes(database) ? birthtimeNs : 0}`;
   }
-  const { url } = place;
+  const { url } = location;
   if (url.kind === "disk") return `disk|${url.directory}`;
   const prefix = `prefix=${url.prefix.slice(0, -1)}`;
   if (url.kind !== "azure") {
@@ -37,8 +40,8 @@ export async function votingPlace(place: StoreLocation, settings: BlobSettings):
  * Where Node may not call `statx`, it reports every file's last change as its birth. That would
  * cost the store its vote at each restart.
  */
-function knowsBirths(file: string): boolean {
+function reportsBirthTimes(file: string): boolean {
   const times = orUndefined(() => statSync(file, { bigint: true }));
   if (times !== undefined && times.birthtimeNs !== times.ctimeNs) return true;
-  return path.dirname(file) !== file && knowsBirths(path.dirname(file));
+  return path.dirname(file) !== file && reportsBirthTimes(path.dirname(file));
 }

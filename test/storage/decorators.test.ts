@@ -9,7 +9,7 @@ import {
 } from "../../src/storage/decorators/observed-store.ts";
 import { MemoryStore } from "../../src/storage/memory/memory-store.ts";
 
-const plan: WriteBatch = [
+const batch: WriteBatch = [
   { kind: "put", name: "a", bytes: Buffer.from("1"), when: { kind: "absent" } },
   { kind: "put", name: "b", bytes: Buffer.from("22"), when: { kind: "absent" } },
 ];
@@ -20,7 +20,7 @@ test("observed: every read and write is wrapped, including getMany", async () =>
     calls.push(call);
     return run();
   });
-  await store.apply(plan);
+  await store.apply(batch);
   const found = await store.getMany(["b", "a", "c"]);
   expect(found.map((one) => one?.bytes.length)).toEqual([2, 1, undefined]);
   await store.getMany([]);

@@ -13,7 +13,7 @@ import { Engine } from "../../src/engine/engine.ts";
 import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
 import { systemRandom } from "../../src/platform/random.ts";
 import { codeOf } from "../../src/storage/disk/sqlite-failure.ts";
-import { openStore, settledPlace } from "../../src/storage/open.ts";
+import { openStore, prepareLocation } from "../../src/storage/open.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 
 /** Written by the killed server, whose clock showed the start time of our test clock. */
@@ -43,7 +43,7 @@ describe.each([
     directory = mkdtempSync(path.join(tmpdir(), "lockd-first-format-"));
     execFileSync("tar", ["-xzf", archive, "-C", directory]);
     const url = `disk://${directory}?shared=${kind === "log"}`;
-    expect(await settledPlace(url, {})).toMatchObject({ kind });
+    expect(await prepareLocation(url, {})).toMatchObject({ kind });
     clock = new ManualClock();
     engine = new Engine({
       store: await openStore(`disk://${directory}`, { gear }),

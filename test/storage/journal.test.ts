@@ -150,7 +150,10 @@ describe("recovery", () => {
     await recoverJournal({ directory, rows });
     expect(segmentsIn(directory)).toEqual([]);
     expect(rows.get("b")).toBeUndefined();
-    rows.applyPlans([[{ kind: "put", name: "b", bytes: Buffer.from("new"), when: any }]], () => {});
+    rows.applyBatches(
+      [[{ kind: "put", name: "b", bytes: Buffer.from("new"), when: any }]],
+      () => {},
+    );
     write();
     await recoverJournal({ directory, rows });
     expect(rows.get("b")?.bytes.toString()).toBe("new");

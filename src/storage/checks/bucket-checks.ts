@@ -9,12 +9,12 @@ import { checkReachable } from "../log/open-handle.ts";
 import type { LogCheckContext, LogCheckReport } from "../log/stored-log.ts";
 import { type AzureUrl, hostnameOf, type S3Url } from "../store-url.ts";
 import {
+  type CheckWarning,
   messageOf,
   type NamedCheck,
   runChecks,
   type StoreCheck,
   StoreUnfitError,
-  type Warning,
 } from "./report.ts";
 
 const logFolders = [framePrefix, checkpointPrefix, contentPrefix];
@@ -80,7 +80,7 @@ async function objectChecks(
   const sinceUpMs = requests.clock.upMs();
   const leftovers: string[] = [];
   let isUnreached = false;
-  const reaches = async (): Promise<undefined> => {
+  const checkAccess = async (): Promise<undefined> => {
     await checkReachable({ requests }, signal).catch((error: unknown) => {
       // A right that is missing says nothing about the other rights.
       isUnreached = !/ needs s3:|has the rights/.test(messageOf(error));
@@ -114,7 +114,7 @@ async function objectChecks(
   const needPut = ["GetObject", "ConditionalPut", "ClockSkew"];
   return runChecks(
     [
-      [exists, reaches],
+      [exists, checkAccess],
       [lists, list],
       ["PutObject", () => requests.ensure(name, body, signal).then(() => undefined)],
       ["GetObject", get],
@@ -132,7 +132,7 @@ async function objectChecks(
 async function lifecycleRules(
   s3: S3Blobs,
   { signal }: LogCheckContext,
-): Promise<Warning | undefined> {
+): Promise<CheckWarning | undefined> {
   let rules: string[];
   try {
     rules = await s3.expiringRules(logFolders, signal);
@@ -187,7 +187,7 @@ function iamPolicy({ place }: S3Blobs, checks: readonly StoreCheck[]): object {
 const twice = "so two machines can hold one lease";
 
 /** The patterns are matched against `hostname/bucket`. */
-const byName: readonly (readonly [RegExp, warning: string, fix: string])[] = [
+const unsafeServices: readonly (readonly [RegExp, warning: string, fix: string])[] = [
   [
     /^([^/]*\.)?(tigris\.dev|tigrisfiles\.io|t3\.storage(api)?\.dev)\//,
     `Tigris keeps conditions only per region in Global and Dual-region buckets, ${twice}`,
@@ -215,7 +215,7 @@ interface Service {
 /** The check `Service`, which is only there to warn. */
 export async function serviceWarning({ origin, bucket, isMinio }: Service): Promise<StoreCheck[]> {
   const check = { name: "Service", ok: true };
-  const named = byName.find(([pattern]) => pattern.test(`${hostnameOf(origin)}/${bucket}`));
+  const named = unsafeServices.find(([pattern]) => pattern.test(`${hostnameOf(origin)}/${bucket}`));
   if (named !== undefined) return [{ ...check, warning: named[1], fix: named[2] }];
   if (!isMinio) return [];
   // This needs no rights. Only a single drive has a quorum of 1; without an answer, lockd warns.

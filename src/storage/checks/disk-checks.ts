@@ -9,23 +9,23 @@ import Database from "better-sqlite3";
 import { tagOf } from "../common/entry-frame.ts";
 import { programFile } from "../common/worker-thread.ts";
 import { syncDirectory } from "../disk/content-files.ts";
-import { fileSystemOf, hasRoom, smallRoom, whyNoDatabase } from "../disk/file-systems.ts";
+import { fileSystemOf, freeBytesMin, hasFreeSpace, whyNoDatabase } from "../disk/file-systems.ts";
 import { refuseGaps } from "../disk/journal/recovery.ts";
 import { segmentsIn } from "../disk/journal/segment-format.ts";
 import { OwnerLock } from "../disk/ownership.ts";
 import { checkVersion } from "../disk/rows-schema.ts";
 import { storeFailureOf, whenFree } from "../disk/sqlite-failure.ts";
 import { SqliteRows } from "../disk/sqlite-rows.ts";
-import type { ContenderAnswer, ContenderRequest, ContenderValue } from "./lock-contender.ts";
+import type { ContenderRequest, ContenderResponse, ContenderValue } from "./lock-contender.ts";
 import { type NamedCheck, runChecks, type StoreCheck } from "./report.ts";
 
 /** A larger difference between the file system's clock and ours is reported. */
 const clockSkewMs = 2_000;
 
-const wayOut = "start lockd serve on it once, which makes it a shared log, or use a local disk";
+const advice = "start lockd serve on it once, which makes it a shared log, or use a local disk";
 
 /** If one of these fails, the checks that write are skipped. */
-const firstOfAll = new Set(["RootExists", "RootWritable"]);
+const prerequisites = new Set(["RootExists", "RootWritable"]);
 
 /** Checks that always run. */
 const independent = new Set(["NFS", "StoredData", "Cleanup"]);
@@ -47,11 +47,11 @@ export async function diskChecks(directory: string): Promise<StoreCheck[]> {
     ["ConcurrentStateCAS", () => checkSwap(other, database, 100_000)],
     ["ClockSkew", () => clockSkew(probe)],
     ["StoredData", async () => checkStoredData(directory)],
-    ["Cleanup", () => cleanUp(probe)],
+    ["Cleanup", () => removeProbe(probe)],
   ];
   return await runChecks(
     checks,
-    (name, failed) => firstOfAll.has(failed) && !independent.has(name),
+    (name, failed) => prerequisites.has(failed) && !independent.has(name),
   );
 }
 
@@ -90,7 +90,7 @@ async function fsyncSupport(probe: string): Promise<undefined> {
 async function networkFileSystem(directory: string): Promise<string> {
   const system = await fileSystemOf(directory);
   const reason = whyNoDatabase(directory, system);
-  if (reason !== undefined) throw new Error(`${reason}; ${wayOut}`);
+  if (reason !== undefined) throw new Error(`${reason}; ${advice}`);
   return system.trait === "fuse"
     ? `${system.name} is not known here; the other checks tell whether its locks hold`
     : "not a network file system";
@@ -108,7 +108,7 @@ async function clockSkew(probe: string): Promise<string | undefined> {
   return skewMs < clockSkewMs ? undefined : `files are ${Math.round(skewMs)} ms off our clock`;
 }
 
-export async function cleanUp(probe: string): Promise<undefined> {
+export async function removeProbe(probe: string): Promise<undefined> {
   await rm(probe, { recursive: true, force: true });
 }
 
@@ -142,7 +142,7 @@ export function checkStoredData(directory: string): string | undefined {
 function checkDatabase(file: string): number {
   let db: Database.Database | undefined;
   try {
-    const isFull = !hasRoom(file, smallRoom);
+    const isFull = !hasFreeSpace(file, freeBytesMin);
     db = new Database(file, { readonly: !isFull, timeout: busyMs });
     // Exclusive locking needs no shared memory, for which a full disk may have no room.
     if (isFull) db.pragma("locking_mode = EXCLUSIVE");
@@ -161,7 +161,7 @@ function checkDatabase(file: string): number {
 }
 
 /** Milliseconds within which the other process has to answer, its start included. */
-const answerMsMax = 15_000;
+const responseMsMax = 15_000;
 
 /** Milliseconds within which the lock of a killed process has to be free. */
 const releaseMsMax = 5_000;
@@ -170,21 +170,21 @@ const releaseMsMax = 5_000;
 class Contender {
   #child: ChildProcess | undefined;
 
-  async ask(request: ContenderRequest): Promise<ContenderValue> {
+  async call(request: ContenderRequest): Promise<ContenderValue> {
     this.#child ??= fork(programFile("lock-contender", import.meta.url), {
       stdio: ["ignore", "ignore", "ignore", "ipc"],
       execArgv: ["--no-warnings"],
     });
-    const signal = AbortSignal.timeout(answerMsMax);
-    const answered = once(this.#child, "message", { signal });
+    const signal = AbortSignal.timeout(responseMsMax);
+    const responded = once(this.#child, "message", { signal });
     const ended = once(this.#child, "exit", { signal }).then(() => {
       throw new Error("the second process ended by itself");
     });
     ended.catch(() => {});
     this.#child.send(request);
-    const [answer] = (await Promise.race([answered, ended])) as [ContenderAnswer];
-    if ("error" in answer) throw new Error(`in a second process: ${answer.error}`);
-    return answer.value;
+    const [response] = (await Promise.race([responded, ended])) as [ContenderResponse];
+    if ("error" in response) throw new Error(`in a second process: ${response.error}`);
+    return response.value;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -199,7 +199,7 @@ class Contender {
 /** For a caller that holds the owner's lock of the directory. */
 export async function anotherProcessGetsLock(directory: string): Promise<boolean> {
   await using other = new Contender();
-  return (await other.ask({ kind: "take", directory })) === true;
+  return (await other.call({ kind: "take", directory })) === true;
 }
 
 /** Checks that a lock excludes a second process, and is freed on release and on a kill. */
@@ -209,12 +209,12 @@ async function checkLocks(directory: string): Promise<undefined> {
   {
     await using other = new Contender();
     try {
-      const both = await other.ask({ kind: "take", directory });
+      const both = await other.call({ kind: "take", directory });
       if (both === true) throw new Error("two processes got the same lock: locks do nothing here");
     } finally {
       first.release();
     }
-    const taken = await other.ask({ kind: "take", directory });
+    const taken = await other.call({ kind: "take", directory });
     if (taken !== true) throw new Error("a released lock could not be taken by another process");
     if (isFree(directory)) throw new Error("a lock that another process holds was taken");
   }
@@ -237,14 +237,14 @@ async function checkSwap(other: Contender, database: string, length: number): Pr
   try {
     const name = `x/lockd-diagnostics/${randomUUID()}`;
     const put = { kind: "put", name, bytes: Buffer.alloc(length, 1) } as const;
-    await whenFree(() => rows.applyPlans([[{ ...put, when: { kind: "absent" } }]], () => {}));
+    await whenFree(() => rows.applyBatches([[{ ...put, when: { kind: "absent" } }]], () => {}));
     const tag = rows.tagOf(name) ?? tagOf(0);
-    if ((await other.ask({ kind: "look", database, name })) !== tag) {
+    if ((await other.call({ kind: "look", database, name })) !== tag) {
       throw new Error("a write of one process is invisible to another: no shared memory here");
     }
-    const theirs = other.ask({ kind: "replace", database, name, tag, length });
+    const theirs = other.call({ kind: "replace", database, name, tag, length });
     const when = { kind: "tag", tag } as const;
-    const [mine] = await whenFree(() => rows.applyPlans([[{ ...put, when }]], () => {}));
+    const [mine] = await whenFree(() => rows.applyBatches([[{ ...put, when }]], () => {}));
     const wins = [mine?.kind === "applied", await theirs].filter((won) => won === true).length;
     if (wins !== 1) throw new Error(`${wins} of 2 processes won one compare-and-swap`);
   } finally {

@@ -7,7 +7,7 @@ import { encryptedStore, unlock } from "../encryption/encrypted-store.ts";
 import type { EncryptionOptions } from "../encryption/encryption-options.ts";
 import { keysOfStore } from "../encryption/find-keys.ts";
 import { ValueCipher } from "../encryption/value-cipher.ts";
-import type { LastingStore } from "../lasting-store.ts";
+import type { PersistentStore } from "../lasting-store.ts";
 
 /** Milliseconds of reading records, and as many of reading bodies; a large store is sampled. */
 const readMsDefault = 10_000;
@@ -28,18 +28,18 @@ interface Findings {
  * @returns a remark for the report @throws what is wrong
  */
 export async function checkCrypto(
-  bare: LastingStore,
+  inner: PersistentStore,
   options: EncryptionOptions,
   readMsMax = readMsDefault,
 ): Promise<string> {
-  const { note, rootKeys } = unlock(bare, options);
+  const { note, rootKeys } = unlock(inner, options);
   const keys = keysOfStore(rootKeys, note);
   const probe = randomBytes(100);
   const encrypted = new ValueCipher(keys, options).encrypt("probe", probe);
   if (!new ValueCipher(keys).decrypt("probe", encrypted).equals(probe)) {
     throw new Error("a probe came back changed");
   }
-  const store = encryptedStore(bare, { keys, rootKeys });
+  const store = encryptedStore(inner, { keys, rootKeys });
   const records = await checkEach(recordChecks(store), readMsMax);
   const bodies = await checkEach(bodyChecks(store), readMsMax);
   const damage = [...records.damage, ...bodies.damage];

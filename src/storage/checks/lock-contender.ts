@@ -23,7 +23,7 @@ export type ContenderRequest =
 
 export type ContenderValue = boolean | VersionTag | undefined;
 
-export type ContenderAnswer = { readonly value: ContenderValue } | { readonly error: string };
+export type ContenderResponse = { readonly value: ContenderValue } | { readonly error: string };
 
 async function perform(request: ContenderRequest): Promise<ContenderValue> {
   if (request.kind === "take") return OwnerLock.tryTake(request.directory) !== undefined;
@@ -33,7 +33,7 @@ async function perform(request: ContenderRequest): Promise<ContenderValue> {
     if (request.kind === "look") return await whenFree(() => rows.tagOf(name));
     const when = { kind: "tag", tag: request.tag } as const;
     const step = { kind: "put", name, bytes: Buffer.alloc(request.length, 2), when } as const;
-    const [result] = await whenFree(() => rows.applyPlans([[step]], () => {}));
+    const [result] = await whenFree(() => rows.applyBatches([[step]], () => {}));
     return result?.kind === "applied";
   } finally {
     rows.close();
@@ -41,12 +41,12 @@ async function perform(request: ContenderRequest): Promise<ContenderValue> {
 }
 
 process.on("message", async (request: ContenderRequest) => {
-  let answer: ContenderAnswer;
+  let response: ContenderResponse;
   try {
-    answer = { value: await perform(request) };
+    response = { value: await perform(request) };
   } catch (error) {
-    answer = { error: error instanceof Error ? error.message : String(error) };
+    response = { error: error instanceof Error ? error.message : String(error) };
   }
-  process.send?.(answer);
+  process.send?.(response);
 });
 process.on("disconnect", () => process.exit());

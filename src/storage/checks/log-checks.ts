@@ -9,7 +9,7 @@ import { openBlobs } from "../blobs/open-blobs.ts";
 import { openNode } from "../log/open-log.ts";
 import { type LogCheckReport, StoredLog } from "../log/stored-log.ts";
 import type { LogUrl } from "../store-url.ts";
-import { outcome, type StoreCheck, type VerifyOptions } from "./report.ts";
+import { runCheck, type StoreCheck, type VerifyOptions } from "./report.ts";
 
 /** Of the whole time, the last quarter is kept for deleting the probes. */
 const wholeMsMax = 20_000;
@@ -37,16 +37,16 @@ export async function logChecks(url: LogUrl, options: VerifyOptions): Promise<Lo
   try {
     const stored = new StoredLog(node);
     const run = { requests, stored, leaseMs, signal: first.signal };
-    const checked =
+    const report =
       url.kind === "disk"
         ? await (await import("./shared-directory-checks.ts")).directoryChecks(url.directory, run)
         : await (await import("./bucket-checks.ts")).bucketChecks(url, settings, run);
     options.signal?.throwIfAborted();
-    const facts = stored.facts();
+    const info = stored.info();
     const leftMs = endsMs - requests.clock.monotonicMs();
     const crypto = await cryptoChecks(stored, { ...options, signal: whole.signal, leftMs });
     options.signal?.throwIfAborted();
-    return { ...checked, ...(facts && { log: facts }), checks: [...checked.checks, ...crypto] };
+    return { ...report, ...(info && { log: info }), checks: [...report.checks, ...crypto] };
   } finally {
     for (const { timer } of [first, whole]) timer.cancel();
     await node.close();
@@ -59,9 +59,9 @@ async function cryptoChecks(
   stored: StoredLog,
   options: VerifyOptions & { readonly signal: AbortSignal; readonly leftMs: number },
 ): Promise<StoreCheck[]> {
-  const bare = stored.store(options.signal);
-  if (bare?.keyNote === undefined) return [];
+  const inner = stored.store(options.signal);
+  if (inner?.keyNote === undefined) return [];
   const { checkCrypto } = await import("./encryption-check.ts");
-  const check = () => checkCrypto(bare, options.encryption ?? {}, options.leftMs / 3);
-  return [await outcome("CryptoRoundTrip", check).finally(() => bare.close())];
+  const check = () => checkCrypto(inner, options.encryption ?? {}, options.leftMs / 3);
+  return [await runCheck("CryptoRoundTrip", check).finally(() => inner.close())];
 }

@@ -14,13 +14,13 @@ export interface StoreCheck {
   readonly fix?: string;
 }
 
-export interface Warning {
+export interface CheckWarning {
   readonly warning: string;
   readonly fix: string;
 }
 
 /** Throws to fail, and may return a remark. */
-export type Check = () => Promise<string | Warning | undefined>;
+export type Check = () => Promise<string | CheckWarning | undefined>;
 
 export type NamedCheck = readonly [name: string, check: Check];
 
@@ -35,7 +35,7 @@ export class StoreUnfitError extends Error {
   }
 }
 
-export async function outcome(name: string, check: Check): Promise<StoreCheck> {
+export async function runCheck(name: string, check: Check): Promise<StoreCheck> {
   try {
     const remark = await check();
     return { name, ok: true, ...(typeof remark === "string" ? { info: remark } : remark) };
@@ -60,7 +60,7 @@ export async function runChecks(
   const results: StoreCheck[] = [];
   for (const [name, check] of checks) {
     const broken = results.find((one) => !one.ok && needs(name, one.name));
-    if (broken === undefined) results.push(await outcome(name, check));
+    if (broken === undefined) results.push(await runCheck(name, check));
     else results.push({ name, ok: false, error: `not tried, as ${broken.name} failed` });
   }
   return results;

@@ -8,8 +8,8 @@ import { FileBlobs } from "../blobs/file-blobs.ts";
 import { leftoverMs, StoreProbe } from "../log/create-once.ts";
 import { LogRequests } from "../log/log-requests.ts";
 import type { LogCheckContext, LogCheckReport } from "../log/stored-log.ts";
-import { cleanUp, rootExists, rootWritable } from "./disk-checks.ts";
-import { runChecks, StoreUnfitError, type Warning } from "./report.ts";
+import { removeProbe, rootExists, rootWritable } from "./disk-checks.ts";
+import { type CheckWarning, runChecks, StoreUnfitError } from "./report.ts";
 
 const probeStart = ".lockd-verify-";
 
@@ -57,13 +57,13 @@ export async function directoryChecks(
 
 /** Also those of checks that were killed; one of another user may have to stay. */
 async function removeProbes(own: string): Promise<undefined> {
-  await cleanUp(own);
+  await removeProbe(own);
   const directory = path.dirname(own);
   const names = orUndefined(() => readdirSync(directory)) ?? [];
   for (const name of names.filter((one) => one.startsWith(probeStart))) {
     const probe = path.join(directory, name);
     const ageMs = orUndefined(() => Date.now() - statSync(probe).mtimeMs) ?? 0;
-    if (ageMs > leftoverMs) await cleanUp(probe).catch(() => {});
+    if (ageMs > leftoverMs) await removeProbe(probe).catch(() => {});
   }
 }
 
@@ -72,7 +72,7 @@ async function removeProbes(own: string): Promise<undefined> {
  * was missing; the adapter gets past that by opening the directory, unless `nocto` is set.
  * @throws StoreUnfitError
  */
-export function mountOptions(mounts: string, directory: string): string | Warning {
+export function mountOptions(mounts: string, directory: string): string | CheckWarning {
   const above = mounts.split("\n").flatMap((line) => {
     const [own = "", ofSystem = ""] = line.split(" - ");
     const [type = "", , options = ""] = ofSystem.split(" ");

@@ -31,9 +31,9 @@ export function tagAfter({ bytes, seq }: JournalEntry): VersionTag | undefined {
 }
 
 /** An upper bound of the size of a frame that holds the plan. */
-export function bytesOfPlan(plan: WriteBatch): number {
+export function bytesOfBatch(batch: WriteBatch): number {
   let bytes = frameHeaderBytes;
-  for (const step of plan) {
+  for (const step of batch) {
     bytes += entryLengthMax(step.name, step.kind === "put" ? step.bytes.length : 0);
   }
   return bytes;
@@ -85,19 +85,19 @@ function writeFrame(frame: Buffer, entries: readonly JournalEntry[], salt: numbe
 }
 
 /** The error for content that no lockd has written, although its checksum fits. */
-export function malformedError(place: string): StoreFailure {
-  return new StoreFailure("corrupt", `${place} is damaged: its content is malformed`);
+export function malformedError(label: string): StoreFailure {
+  return new StoreFailure("corrupt", `${label} is damaged: its content is malformed`);
 }
 
 /**
  * The frame at an offset; undefined when there is none whose checksum fits.
- * @throws StoreFailure "corrupt" naming `place`, if its entries do not fill it exactly
+ * @throws StoreFailure "corrupt" naming `label`, if its entries do not fill it exactly
  */
 export function decodeFrame(
   segment: Buffer,
   at: number,
   salt: number,
-  place = "a frame",
+  label = "a frame",
 ): { readonly entries: readonly JournalEntry[]; readonly end: number } | undefined {
   if (at + frameHeaderBytes > segment.length) return undefined;
   if (segment.readUInt32LE(at) !== salt) return undefined;
@@ -107,7 +107,7 @@ export function decodeFrame(
   const entries: JournalEntry[] = [];
   let from = at + frameHeaderBytes;
   for (let left = segment.readUInt32LE(at + 12); left > 0; left -= 1) {
-    if (from + entryHeaderBytes > end) throw malformedError(place);
+    if (from + entryHeaderBytes > end) throw malformedError(label);
     const kind = segment[from];
     const nameAt = from + entryHeaderBytes;
     const bytesAt = nameAt + segment.readUInt16LE(from + 1);
@@ -119,6 +119,6 @@ export function decodeFrame(
     });
     from = next;
   }
-  if (from !== end) throw malformedError(place);
+  if (from !== end) throw malformedError(label);
   return { entries, end };
 }

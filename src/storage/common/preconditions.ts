@@ -1,22 +1,22 @@
 import type { Precondition, VersionTag, WriteBatch } from "../../engine/ports/store.ts";
 
 /** Stands for the tag that an earlier step of the same plan will assign; equals no real tag. */
-const tagToCome = "?" as VersionTag;
+const pendingTag = "?" as VersionTag;
 
 /**
  * The first step whose precondition does not hold after the steps before it, -1 when all do.
  * `stored` knows the tag of a name before the plan, undefined when it is absent.
  */
 export function firstFailingStep(
-  plan: WriteBatch,
+  batch: WriteBatch,
   stored: (name: string) => VersionTag | undefined,
 ): number {
-  const only = plan.length === 1 ? plan[0] : undefined;
+  const only = batch.length === 1 ? batch[0] : undefined;
   if (only !== undefined) return holds(only.when, () => stored(only.name)) ? -1 : 0;
   const changed = new Map<string, VersionTag | undefined>();
-  return plan.findIndex(({ name, when, kind }) => {
+  return batch.findIndex(({ name, when, kind }) => {
     const held = holds(when, () => (changed.has(name) ? changed.get(name) : stored(name)));
-    changed.set(name, kind === "put" ? tagToCome : undefined);
+    changed.set(name, kind === "put" ? pendingTag : undefined);
     return !held;
   });
 }

@@ -27,8 +27,8 @@ export abstract class RecordStore {
     this.label = label;
   }
 
-  /** Runs `look` on a consistent view of all acknowledged writes. */
-  protected abstract read<T>(look: (records: Records) => T): T | Promise<T>;
+  /** Runs `use` on a consistent view of all acknowledged writes. */
+  protected abstract read<T>(use: (records: Records) => T): T | Promise<T>;
 
   /** Called once, by the first `close`. */
   protected abstract finish(): Promise<void>;

@@ -5,43 +5,43 @@ import type { MessagePort, Worker } from "node:worker_threads";
 import { StoreFailure, type StoreFailureKind } from "../../engine/ports/store.ts";
 import { storeFailureOf } from "../disk/sqlite-failure.ts";
 
-interface Asked {
+interface RequestMessage {
   readonly id: number;
   readonly request: unknown;
 }
 
-type Answered =
+type ResponseMessage =
   | { readonly id: number; readonly value: unknown }
   | { readonly id: number; readonly why: StoreFailureKind; readonly message: string };
 
 /** The part of `Worker` that is used; an in-thread message channel can stand in for it. */
 export interface ThreadPort extends Pick<Worker, "postMessage" | "ref" | "unref"> {
-  on(event: "message", heard: (message: Answered) => void): unknown;
+  on(event: "message", listener: (message: ResponseMessage) => void): unknown;
   terminate(): unknown;
 }
 
 /**
  * The worker's side: answers each request with the result or the error of `perform`. A request
- * starts when the previous one has ended, unless `overtakes` says that it need not wait.
+ * starts when the previous one has ended, unless `skipsQueue` says that it need not wait.
  */
-export function answerRequests<R>(
+export function serveRequests<R>(
   port: MessagePort,
-  place: string,
+  label: string,
   perform: (request: R) => unknown,
-  overtakes: (request: R) => boolean = () => false,
+  skipsQueue: (request: R) => boolean = () => false,
 ): void {
-  const answer = async ({ id, request }: Asked): Promise<void> => {
+  const respond = async ({ id, request }: RequestMessage): Promise<void> => {
     try {
       port.postMessage({ id, value: await perform(request as R) });
     } catch (error) {
-      const { kind, message } = storeFailureOf(error, place);
+      const { kind, message } = storeFailureOf(error, label);
       port.postMessage({ id, why: kind, message });
     }
   };
   let last: Promise<void> = Promise.resolve();
-  port.on("message", (asked: Asked) => {
-    if (overtakes(asked.request as R)) void answer(asked);
-    else last = last.then(() => answer(asked));
+  port.on("message", (message: RequestMessage) => {
+    if (skipsQueue(message.request as R)) void respond(message);
+    else last = last.then(() => respond(message));
   });
 }
 
@@ -50,30 +50,30 @@ export function answerRequests<R>(
  * keeps the process alive only while an answer is pending: a caller that closes a store may be
  * waiting for nothing else, and the process would otherwise exit.
  */
-export class AskedThread<R> {
-  readonly #open: (died: (reason: string) => void) => ThreadPort;
-  readonly #death: (reason: string) => StoreFailure;
+export class WorkerClient<R> {
+  readonly #open: (onDeath: (reason: string) => void) => ThreadPort;
+  readonly #deathError: (reason: string) => StoreFailure;
   readonly #waiting = new Map<number, PromiseWithResolvers<unknown>>();
   #port: ThreadPort | undefined;
   #requests = 0;
 
-  /** `death` creates the error for requests whose thread died. */
+  /** `deathError` creates the error for requests whose thread died. */
   constructor(
-    open: (died: (reason: string) => void) => ThreadPort,
-    death: (reason: string) => StoreFailure,
+    open: (onDeath: (reason: string) => void) => ThreadPort,
+    deathError: (reason: string) => StoreFailure,
   ) {
     this.#open = open;
-    this.#death = death;
+    this.#deathError = deathError;
   }
 
   /** @throws StoreFailure */
-  async ask(request: R, transfer: ArrayBuffer[] = []): Promise<unknown> {
+  async call(request: R, transfer: ArrayBuffer[] = []): Promise<unknown> {
     this.#port ??= this.#start();
     this.#port.ref();
     this.#requests += 1;
     const waiting = Promise.withResolvers<unknown>();
     this.#waiting.set(this.#requests, waiting);
-    this.#port.postMessage({ id: this.#requests, request } satisfies Asked, transfer);
+    this.#port.postMessage({ id: this.#requests, request } satisfies RequestMessage, transfer);
     return waiting.promise;
   }
 
@@ -81,7 +81,7 @@ export class AskedThread<R> {
   async stop(last: R): Promise<void> {
     const port = this.#port;
     if (port === undefined) return;
-    await this.ask(last).catch(() => undefined);
+    await this.call(last).catch(() => undefined);
     this.#port = undefined;
     await port.terminate();
   }
@@ -90,15 +90,15 @@ export class AskedThread<R> {
     const port = this.#open((reason) => {
       if (this.#port !== port) return;
       this.#port = undefined;
-      for (const { reject } of this.#waiting.values()) reject(this.#death(reason));
+      for (const { reject } of this.#waiting.values()) reject(this.#deathError(reason));
       this.#waiting.clear();
     });
-    port.on("message", (answer) => {
-      const waiting = this.#waiting.get(answer.id);
-      this.#waiting.delete(answer.id);
+    port.on("message", (response) => {
+      const waiting = this.#waiting.get(response.id);
+      this.#waiting.delete(response.id);
       if (this.#waiting.size === 0) port.unref();
-      if ("why" in answer) waiting?.reject(new StoreFailure(answer.why, answer.message));
-      else waiting?.resolve(answer.value);
+      if ("why" in response) waiting?.reject(new StoreFailure(response.why, response.message));
+      else waiting?.resolve(response.value);
     });
     return port;
   }
@@ -112,14 +112,14 @@ export function openThread(
     /** The ports in `data`. */
     readonly transferList?: MessagePort[];
   },
-  died: (reason: string) => void,
+  onDeath: (reason: string) => void,
 ): ThreadPort {
   const { data: workerData, heapMegabytes: maxOldGenerationSizeMb, transferList = [] } = options;
   const resourceLimits = { maxOldGenerationSizeMb };
   const threads = process.getBuiltinModule("node:worker_threads");
   const worker = new threads.Worker(file, { workerData, transferList, resourceLimits });
-  worker.on("error", (error) => died(error.message));
-  worker.on("exit", (code) => died(`it ended with code ${code}`));
+  worker.on("error", (error) => onDeath(error.message));
+  worker.on("exit", (code) => onDeath(`it ended with code ${code}`));
   return worker;
 }
 

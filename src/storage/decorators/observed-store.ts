@@ -30,7 +30,8 @@ export function observedStore(inner: Store, around: AroundStoreCall): Store {
       around({ verb: "getMany", name: names[0] ?? "" }, () => inner.getMany(names, ...more)),
     getStream: (name, ...more) =>
       around({ verb: "getStream", name }, () => inner.getStream(name, ...more)),
-    apply: (plan) => around({ verb: "apply", name: plan[0]?.name ?? "" }, () => inner.apply(plan)),
+    apply: (batch) =>
+      around({ verb: "apply", name: batch[0]?.name ?? "" }, () => inner.apply(batch)),
     putStream: (name, ...more) =>
       around({ verb: "putStream", name }, () => inner.putStream(name, ...more)),
     deleteStream: (name) => around({ verb: "deleteStream", name }, () => inner.deleteStream(name)),
@@ -39,8 +40,8 @@ export function observedStore(inner: Store, around: AroundStoreCall): Store {
     listStreams: (name, page) =>
       around({ verb: "listStreams", name }, () => inner.listStreams(name, page)),
     ...(changesSince && {
-      changesSince: (...given) =>
-        around({ verb: "changes", name: "" }, () => changesSince.apply(inner, given)),
+      changesSince: (...args) =>
+        around({ verb: "changes", name: "" }, () => changesSince.apply(inner, args)),
     }),
   });
 }

@@ -1,26 +1,26 @@
 import { type Store, StoreFailure } from "../../engine/ports/store.ts";
 
 /** The store with some methods overridden; all others are delegated. */
-export function storeWith(inner: Store, calls: Partial<Store>): Store {
+export function storeWith(inner: Store, overrides: Partial<Store>): Store {
   return {
     label: inner.label,
     capabilities: inner.capabilities,
     encryption: inner.encryption,
     log: inner.log,
-    get: (...given) => inner.get(...given),
-    getMany: (...given) => inner.getMany(...given),
-    getStream: (...given) => inner.getStream(...given),
-    apply: (plan) => inner.apply(plan),
-    putStream: (...given) => inner.putStream(...given),
+    get: (...args) => inner.get(...args),
+    getMany: (...args) => inner.getMany(...args),
+    getStream: (...args) => inner.getStream(...args),
+    apply: (batch) => inner.apply(batch),
+    putStream: (...args) => inner.putStream(...args),
     deleteStream: (name) => inner.deleteStream(name),
-    list: (...given) => inner.list(...given),
-    scan: (...given) => inner.scan(...given),
-    listStreams: (...given) => inner.listStreams(...given),
+    list: (...args) => inner.list(...args),
+    scan: (...args) => inner.scan(...args),
+    listStreams: (...args) => inner.listStreams(...args),
     snapshot: () => inner.snapshot(),
     close: () => inner.close(),
     ...(inner.changesSince && { changesSince: inner.changesSince.bind(inner) }),
     ...(inner.watch && { watch: inner.watch.bind(inner) }),
-    ...calls,
+    ...overrides,
   };
 }
 
@@ -32,8 +32,8 @@ export function keptOpen(inner: Store): Store {
   let isClosed = false;
   const refused = () => Promise.reject(new StoreFailure("closed", `${inner.label} was closed`));
   return storeWith(inner, {
-    apply: (plan) => (isClosed ? refused() : inner.apply(plan)),
-    putStream: (...given) => (isClosed ? refused() : inner.putStream(...given)),
+    apply: (batch) => (isClosed ? refused() : inner.apply(batch)),
+    putStream: (...args) => (isClosed ? refused() : inner.putStream(...args)),
     /** Waits for earlier writes by applying a no-op plan: plans are applied in order. */
     async close() {
       if (isClosed) return;

@@ -14,7 +14,7 @@ import type {
 } from "../../engine/ports/store.ts";
 import { byBytes } from "../../platform/bytes/byte-order.ts";
 import { crc32, hash } from "../../platform/bytes/checksums.ts";
-import { entriesOf, isAlive, removeAbandoned, writeWhole } from "../files/atomic-file.ts";
+import { entriesOf, isAlive, removeAbandoned, writeAtomically } from "../files/atomic-file.ts";
 import { makeStorePart } from "../make-directory.ts";
 import { codeOf, storeFailureOf } from "./sqlite-failure.ts";
 
@@ -26,12 +26,12 @@ const shards = 256;
 export class ContentFiles {
   readonly #root: string;
   readonly #temporary: string;
-  readonly #kept: string;
+  readonly #retained: string;
 
   constructor(directory: string) {
     this.#root = path.join(directory, "content");
     this.#temporary = path.join(this.#root, "tmp");
-    this.#kept = path.join(this.#root, "kept");
+    this.#retained = path.join(this.#root, "kept");
   }
 
   /** Writes a new body; durable when it resolves. Nothing is left when it rejects. */
@@ -43,7 +43,7 @@ export class ContentFiles {
     const target = this.#pathOf(name);
     await this.#call(async () => makeStorePart(this.#temporary));
     await this.#ensureDirectory(path.dirname(target));
-    const size = await writeWhole({ target, temporaries: this.#temporary }, source, signal);
+    const size = await writeAtomically({ target, temporaries: this.#temporary }, source, signal);
     await this.#call(() => syncDirectory(path.dirname(target)));
     return { size };
   }
@@ -56,14 +56,14 @@ export class ContentFiles {
   async delete(name: string): Promise<void> {
     const file = this.#pathOf(name);
     await this.#call(async () => {
-      await keepForReaders(this.#kept, name, file);
+      await retainForSnapshots(this.#retained, name, file);
       await rm(file, { force: true });
     });
   }
 
   /** Keeps bodies deleted from now on readable through the result, until it is closed. */
-  async keepDeleted(): Promise<KeptBodies> {
-    return this.#call(() => keepDeleted(this.#kept));
+  async retainDeleted(): Promise<RetainedBodies> {
+    return this.#call(() => retainDeleted(this.#retained));
   }
 
   /**
@@ -168,39 +168,39 @@ function encodeName(name: string): string {
 }
 
 /** Suffix of the directory of a closed snapshot. */
-const over = ".over";
+const closedSuffix = ".over";
 
-interface KeptBodies {
+interface RetainedBodies {
   read(name: string): Promise<ObjectStream | undefined>;
   close(): Promise<void>;
 }
 
 /** Keeps bodies deleted from now on in a directory below `root`, until the result is closed. */
-export async function keepDeleted(root: string): Promise<KeptBodies> {
+export async function retainDeleted(root: string): Promise<RetainedBodies> {
   const directory = path.join(root, `${process.pid}-${randomUUID()}`);
   makeStorePart(directory);
   return {
     read: (name) => openBody(path.join(directory, hash("sha256", name))),
     // Rename first: a concurrent link into the directory would make its removal fail.
     async close() {
-      await rename(directory, directory + over);
-      await rm(directory + over, { recursive: true, force: true });
+      await rename(directory, directory + closedSuffix);
+      await rm(directory + closedSuffix, { recursive: true, force: true });
     },
   };
 }
 
 /** To be called before the file of a body is deleted. */
-async function keepForReaders(root: string, name: string, file: string): Promise<void> {
+async function retainForSnapshots(root: string, name: string, file: string): Promise<void> {
   for (const snapshot of await entriesOf(root)) {
     const directory = path.join(root, snapshot);
     if (!isAlive(Number(snapshot.split("-")[0]))) {
       await rm(directory, { recursive: true, force: true });
       continue;
     }
-    if (snapshot.endsWith(over)) continue;
-    const kept = path.join(directory, hash("sha256", name));
+    if (snapshot.endsWith(closedSuffix)) continue;
+    const retained = path.join(directory, hash("sha256", name));
     try {
-      await link(file, kept).catch(() => copyFile(file, kept));
+      await link(file, retained).catch(() => copyFile(file, retained));
     } catch (error) {
       // The body is deleted already, or the snapshot was closed.
       if (codeOf(error) !== "ENOENT") throw error;

@@ -16,12 +16,12 @@ import { listLimitMax, type Store, StoreFailure } from "../../engine/ports/store
 import { FileBlobs } from "../blobs/file-blobs.ts";
 import { entriesOf } from "../files/atomic-file.ts";
 import { writeNewFile } from "../inherited-access.ts";
-import type { OpenLastingOptions } from "../lasting-store.ts";
+import type { PersistentStoreOptions } from "../lasting-store.ts";
 import { openError, openLogStore } from "../log/open-log.ts";
 import { makeStorePart } from "../make-directory.ts";
 import { ContentFiles, syncDirectory } from "./content-files.ts";
 import { convertingDirectoryOf, logDirectoryOf } from "./directory-layout.ts";
-import { whileOwning } from "./open-disk-store.ts";
+import { withOwnership } from "./open-disk-store.ts";
 import { retiredDatabase, successorIn, successorKey } from "./rows-schema.ts";
 import { codeOf, storeFailureOf, whenFree } from "./sqlite-failure.ts";
 import type { SqliteRows } from "./sqlite-rows.ts";
@@ -29,14 +29,14 @@ import type { SqliteRows } from "./sqlite-rows.ts";
 /** What only the SQLite store used. */
 const leftovers = ["lockd.db-wal", "lockd.db-shm", "lockd.sock", "journal", "content", "index"];
 
-type ConvertOptions = Pick<OpenLastingOptions, "log" | "onNotice">;
+type ConvertOptions = Pick<PersistentStoreOptions, "log" | "onNotice">;
 
 /** @throws store_owned, store_unusable, store_version_unknown, store errors */
 export async function convertToLog(directory: string, options: ConvertOptions): Promise<void> {
-  await whileOwning(directory, async (rows) => {
+  await withOwnership(directory, async (rows) => {
     const name = randomUUID();
     // From here on an earlier converter cannot retire the database, so its copy may go.
-    await whenFree(() => rows.nameSuccessor(name));
+    await whenFree(() => rows.setSuccessor(name));
     options.onNotice?.("storage.disk.converting", { directory });
     const converting = convertingDirectoryOf(directory);
     const remove = (one: string) =>
@@ -140,8 +140,8 @@ export async function finishConversion(directory: string): Promise<void> {
     const fresh = path.join(converting, randomUUID());
     await writeNewFile(fresh, retiredDatabase());
     await rename(fresh, file);
-    for (const place of [...leftovers.map((name) => path.join(directory, name)), converting]) {
-      await rm(place, { recursive: true, force: true });
+    for (const target of [...leftovers.map((name) => path.join(directory, name)), converting]) {
+      await rm(target, { recursive: true, force: true });
     }
   } catch (error) {
     // With the log in place, the rest only frees space, and the next process tries again.

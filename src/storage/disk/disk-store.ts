@@ -8,7 +8,7 @@ import type {
 } from "../../engine/ports/store.ts";
 import { type Snapshot, StoreFailure } from "../../engine/ports/store.ts";
 import { RecordStore } from "../common/record-store.ts";
-import type { LastingStore } from "../lasting-store.ts";
+import type { PersistentStore } from "../lasting-store.ts";
 import type { ContentFiles } from "./content-files.ts";
 import { whenFree } from "./sqlite-failure.ts";
 import { SqliteRows } from "./sqlite-rows.ts";
@@ -16,18 +16,22 @@ import { SqliteRows } from "./sqlite-rows.ts";
 type Rows = { refuseIfReplaced(): void };
 
 /** The base of the shared and the exclusive disk store: their large bodies. */
-export abstract class DiskStore extends RecordStore implements LastingStore {
+export abstract class DiskStore extends RecordStore implements PersistentStore {
   abstract readonly capabilities: StoreCapabilities;
   protected readonly content: ContentFiles;
   readonly #rows: Rows;
 
-  constructor(parts: { readonly directory: string; readonly content: ContentFiles; rows: Rows }) {
-    super(`disk://${parts.directory}`);
-    this.content = parts.content;
-    this.#rows = parts.rows;
+  constructor(dependencies: {
+    readonly directory: string;
+    readonly content: ContentFiles;
+    rows: Rows;
+  }) {
+    super(`disk://${dependencies.directory}`);
+    this.content = dependencies.content;
+    this.#rows = dependencies.rows;
   }
 
-  abstract apply(plan: WriteBatch): Promise<ApplyResult>;
+  abstract apply(batch: WriteBatch): Promise<ApplyResult>;
   abstract snapshot(): Promise<Snapshot>;
   abstract get keyNote(): string | undefined;
   abstract replaceKeyNote(note: string): Promise<void>;
@@ -62,28 +66,28 @@ export abstract class DiskStore extends RecordStore implements LastingStore {
  * A read transaction on a connection of its own, and the bodies that its records point at.
  * @throws StoreFailure
  */
-export async function takeSnapshot(moment: {
+export async function takeSnapshot(options: {
   readonly file: string;
   readonly content: ContentFiles;
   /** Resolves when the database contains every acknowledged write. */
-  readonly before: () => Promise<void>;
+  readonly drain: () => Promise<void>;
   /** Checks the database as the snapshot sees it; throws to refuse. */
   readonly check?: (rows: SqliteRows) => void;
 }): Promise<Snapshot> {
-  const { file, content, before, check } = moment;
+  const { file, content, drain, check } = options;
   // Must come first: a body deleted from now on may still be referenced by the snapshot.
-  const kept = await content.keepDeleted();
+  const retained = await content.retainDeleted();
   let rows: SqliteRows;
   try {
-    await before();
-    rows = await whenFree(() => openStill(file, check));
+    await drain();
+    rows = await whenFree(() => openSnapshot(file, check));
   } catch (error) {
-    await kept.close();
+    await retained.close();
     throw error;
   }
   const close = async (): Promise<void> => {
     rows.close();
-    await kept.close();
+    await retained.close();
   };
   let closed: Promise<void> | undefined;
   const refuseWhenClosed = (): void => {
@@ -96,7 +100,7 @@ export async function takeSnapshot(moment: {
     },
     async getStream(name) {
       refuseWhenClosed();
-      return (await content.read(name)) ?? (await kept.read(name));
+      return (await content.read(name)) ?? (await retained.read(name));
     },
     close() {
       closed ??= close();
@@ -105,10 +109,10 @@ export async function takeSnapshot(moment: {
   };
 }
 
-function openStill(path: string, check?: (rows: SqliteRows) => void): SqliteRows {
+function openSnapshot(path: string, check?: (rows: SqliteRows) => void): SqliteRows {
   const rows = SqliteRows.open({ path, readonly: true });
   try {
-    rows.standStill();
+    rows.beginSnapshot();
     check?.(rows);
     return rows;
   } catch (error) {

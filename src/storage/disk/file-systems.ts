@@ -40,32 +40,32 @@ export interface FileSystem {
   readonly freeFiles: number | undefined;
 }
 
-type Kind = Pick<FileSystem, "name" | "trait" | "fault">;
+type FileSystemKind = Pick<FileSystem, "name" | "trait" | "fault">;
 
-const remote = "locks may be lost with the connection, and machines share no memory";
-const cluster = "machines share no memory, which SQLite needs between its processes";
-const ofTheHost = "the host's programs see neither its locks nor its shared memory";
-const objects = "it has no locks between machines, and uploads files whole and later";
-const oneSided = "its locks hold on one machine only";
+const remoteFault = "locks may be lost with the connection, and machines share no memory";
+const clusterFault = "machines share no memory, which SQLite needs between its processes";
+const hostShareFault = "the host's programs see neither its locks nor its shared memory";
+const objectStoreFault = "it has no locks between machines, and uploads files whole and later";
+const localLocksFault = "its locks hold on one machine only";
 
 const fuseType = 0x65735546;
 
 /** `statfs` type -> name, trait and what goes wrong. */
-const known: ReadonlyMap<number, readonly [string, FileSystemTrait, string?]> = new Map([
-  [0x6969, ["NFS", "network", remote]],
-  [0x517b, ["SMB", "network", remote]],
-  [0xff534d42, ["CIFS", "network", remote]],
-  [0xfe534d42, ["SMB2", "network", remote]],
-  [0x00c36400, ["Ceph", "network", cluster]],
-  [0x01021997, ["9p", "network", ofTheHost]],
-  [0x786f4256, ["vboxsf", "network", ofTheHost]],
-  [0x19830326, ["BeeGFS", "network", oneSided]],
-  [0x5346414f, ["AFS", "network", remote]],
-  [0x6b414653, ["AFS", "network", remote]],
-  [0x01161970, ["GFS2", "network", cluster]],
-  [0x7461636f, ["OCFS2", "network", cluster]],
-  [0x0bd00bd0, ["Lustre", "network", cluster]],
-  [0x47504653, ["GPFS", "network", cluster]],
+const knownTypes: ReadonlyMap<number, readonly [string, FileSystemTrait, string?]> = new Map([
+  [0x6969, ["NFS", "network", remoteFault]],
+  [0x517b, ["SMB", "network", remoteFault]],
+  [0xff534d42, ["CIFS", "network", remoteFault]],
+  [0xfe534d42, ["SMB2", "network", remoteFault]],
+  [0x00c36400, ["Ceph", "network", clusterFault]],
+  [0x01021997, ["9p", "network", hostShareFault]],
+  [0x786f4256, ["vboxsf", "network", hostShareFault]],
+  [0x19830326, ["BeeGFS", "network", localLocksFault]],
+  [0x5346414f, ["AFS", "network", remoteFault]],
+  [0x6b414653, ["AFS", "network", remoteFault]],
+  [0x01161970, ["GFS2", "network", clusterFault]],
+  [0x7461636f, ["OCFS2", "network", clusterFault]],
+  [0x0bd00bd0, ["Lustre", "network", clusterFault]],
+  [0x47504653, ["GPFS", "network", clusterFault]],
   [0x01021994, ["tmpfs", "memory"]],
   [0x858458f6, ["ramfs", "memory"]],
   [0x794c7630, ["overlayfs", "container"]],
@@ -77,11 +77,11 @@ const known: ReadonlyMap<number, readonly [string, FileSystemTrait, string?]> = 
 
 /** Names of FUSE drivers -> trait and what goes wrong; the first match wins. */
 const fusePrograms: readonly (readonly [RegExp, FileSystemTrait, string?])[] = [
-  [/^(s3fs|rclone|goofys|geesefs|gcsfuse|blobfuse2?|mountpoint-s3)$/, "network", objects],
-  [/^(google-drive-ocamlfuse|onedriver|davfs2?|https?:.*)$/, "network", objects],
-  [/^(sshfs|curlftpfs|gvfsd-fuse|afpfs|smbnetfs)$/, "network", oneSided],
-  [/^(vmhgfs-fuse|prl_fsd|osxfs|grpcfuse)$/, "network", ofTheHost],
-  [/^(glusterfs|ceph(-fuse)?|juicefs|seaweedfs|mfs|moosefs|lizardfs)$/, "network", cluster],
+  [/^(s3fs|rclone|goofys|geesefs|gcsfuse|blobfuse2?|mountpoint-s3)$/, "network", objectStoreFault],
+  [/^(google-drive-ocamlfuse|onedriver|davfs2?|https?:.*)$/, "network", objectStoreFault],
+  [/^(sshfs|curlftpfs|gvfsd-fuse|afpfs|smbnetfs)$/, "network", localLocksFault],
+  [/^(vmhgfs-fuse|prl_fsd|osxfs|grpcfuse)$/, "network", hostShareFault],
+  [/^(glusterfs|ceph(-fuse)?|juicefs|seaweedfs|mfs|moosefs|lizardfs)$/, "network", clusterFault],
   [/^fuse-overlayfs$/, "container"],
   [/^(fuseblk|ntfs(-3g)?|exfat|(fuse-)?ext2|zfs|bindfs|encfs|gocryptfs|cryfs)$/, "local"],
 ];
@@ -96,28 +96,28 @@ export async function fileSystemOf(directory: string): Promise<FileSystem> {
   };
 }
 
-function kindOf(directory: string, signed: number): Kind {
+function kindOf(directory: string, signed: number): FileSystemKind {
   // The type is an unsigned 32-bit word that some systems report as signed.
   const type = signed >>> 0;
   if (type === fuseType) return fuseOf(directory);
-  const [name, trait, fault] = known.get(type) ?? [`type 0x${type.toString(16)}`, "local"];
+  const [name, trait, fault] = knownTypes.get(type) ?? [`type 0x${type.toString(16)}`, "local"];
   return { name, trait, fault };
 }
 
-function fuseOf(directory: string): Kind {
+function fuseOf(directory: string): FileSystemKind {
   try {
     const mounts = readFileSync("/proc/self/mountinfo", "utf8");
-    return fuseMounted(mounts, statSync(directory).dev);
+    return classifyFuseMount(mounts, statSync(directory).dev);
   } catch {
     return { name: "FUSE", trait: "fuse", fault: undefined };
   }
 }
 
 /** Classifies the FUSE mount of a device number in `mountinfo`; exported for its test. */
-export function fuseMounted(mounts: string, device: number): Kind {
+export function classifyFuseMount(mounts: string, device: number): FileSystemKind {
   const minor = (device & 0xff) | ((device >>> 12) & ~0xff);
-  const place = `${(device >>> 8) & 0xfff}:${minor}`;
-  const line = mounts.split("\n").find((one) => one.split(" ")[2] === place) ?? "";
+  const deviceId = `${(device >>> 8) & 0xfff}:${minor}`;
+  const line = mounts.split("\n").find((one) => one.split(" ")[2] === deviceId) ?? "";
   // `… - fuse.sshfs host:/path options`; some drivers put their name in the second field.
   const [type = "", source = ""] = (line.split(" - ")[1] ?? "").split(" ");
   const program = type === "fuse" ? source : type.replace(/^fuse\./, "");
@@ -127,7 +127,7 @@ export function fuseMounted(mounts: string, device: number): Kind {
 }
 
 /** The directory need not exist yet. @throws file system errors */
-export function kindAt(directory: string): Kind {
+export function kindAt(directory: string): FileSystemKind {
   const found = existingAbove(directory);
   return kindOf(found, statfsSync(found).type);
 }
@@ -158,7 +158,10 @@ export function suitsLog(directory: string): boolean {
 }
 
 /** Why the directory is unsafe for a database; undefined when it is safe. */
-export function whyNoDatabase(directory: string, { name, fault }: Kind): string | undefined {
+export function whyNoDatabase(
+  directory: string,
+  { name, fault }: FileSystemKind,
+): string | undefined {
   if (fault === undefined) return undefined;
   return `${directory} is on ${name}: ${fault}`;
 }
@@ -169,29 +172,29 @@ export function whyNoDatabase(directory: string, { name, fault }: Kind): string 
  * mapped page needs free space there; without it no call fails, but the kernel kills the process
  * (SIGBUS). So free space has to be checked beforehand.
  */
-const copying: ReadonlySet<number> = new Set([0x9123683e, 0xca451a4e]);
+const copyOnWriteTypes: ReadonlySet<number> = new Set([0x9123683e, 0xca451a4e]);
 
 /** Free bytes that a small transaction and its checkpoint need on such a file system. */
-export const smallRoom = 4 * 1024 * 1024;
+export const freeBytesMin = 4 * 1024 * 1024;
 
 /** True on a copy-on-write file system, where writing to a mapped file can raise SIGBUS. */
 export function copiesOnWrite(directory: string): boolean {
-  return copying.has(statfsSync(directory).type >>> 0);
+  return copyOnWriteTypes.has(statfsSync(directory).type >>> 0);
 }
 
 /** False only on a copy-on-write file system with less than `bytes` free; true if it is gone. */
-export function hasRoom(file: string, bytes: number): boolean {
+export function hasFreeSpace(file: string, bytes: number): boolean {
   try {
     const { type, bavail, bsize } = statfsSync(path.dirname(file));
-    return !copying.has(type >>> 0) || bavail * bsize >= bytes;
+    return !copyOnWriteTypes.has(type >>> 0) || bavail * bsize >= bytes;
   } catch {
     return true;
   }
 }
 
 /** To be called before SQLite writes. @throws StoreFailure "full" */
-export function refuseWithoutRoom(file: string, bytes: number): void {
-  if (hasRoom(file, bytes)) return;
+export function requireFreeSpace(file: string, bytes: number): void {
+  if (hasFreeSpace(file, bytes)) return;
   const mebibytes = bytes / 1024 / 1024;
   throw new StoreFailure("full", `${path.dirname(file)}: less than ${mebibytes} MiB are free`);
 }

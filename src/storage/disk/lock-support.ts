@@ -3,7 +3,7 @@ import { readdirSync, readFileSync, readlinkSync, realpathSync } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { StoreFailure } from "../../engine/ports/store.ts";
-import type { OpenLastingOptions } from "../lasting-store.ts";
+import type { PersistentStoreOptions } from "../lasting-store.ts";
 import { OwnerLock } from "./ownership.ts";
 
 /**
@@ -12,7 +12,7 @@ import { OwnerLock } from "./ownership.ts";
  */
 export async function refuseWithoutLocks(
   directory: string,
-  onNotice: OpenLastingOptions["onNotice"],
+  onNotice: PersistentStoreOptions["onNotice"],
 ): Promise<void> {
   const lock = OwnerLock.tryTake(directory);
   // A lock that somebody else holds has just worked.
@@ -29,7 +29,7 @@ export async function refuseWithoutLocks(
 /** True if a second process gets the directory's lock, which the caller holds. Never rejects. */
 export async function isLockIgnored(
   directory: string,
-  onNotice?: OpenLastingOptions["onNotice"],
+  onNotice?: PersistentStoreOptions["onNotice"],
 ): Promise<boolean> {
   try {
     if (kernelListsLock(path.join(directory, "owner.db"))) return false;

@@ -5,17 +5,17 @@ import { failure } from "../../api/errors.ts";
 import { StoreFailure } from "../../engine/ports/store.ts";
 import { entriesOf } from "../files/atomic-file.ts";
 import { writeNewFile } from "../inherited-access.ts";
-import type { LastingStore, OpenLastingOptions } from "../lasting-store.ts";
+import type { PersistentStore, PersistentStoreOptions } from "../lasting-store.ts";
 import { ContentFiles, syncDirectory } from "./content-files.ts";
-import { fileSystemOf, hasRoom, smallRoom, whyNoDatabase } from "./file-systems.ts";
+import { fileSystemOf, freeBytesMin, hasFreeSpace, whyNoDatabase } from "./file-systems.ts";
 import { segmentsIn } from "./journal/segment-format.ts";
 import { refuseWithoutLocks } from "./lock-support.ts";
 import {
   clearClaim,
-  noteWhereabouts,
   OwnerLock,
-  ownedElsewhere,
   readClaim,
+  recordFileIdentity,
+  storeOwnedError,
   writeClaim,
 } from "./ownership.ts";
 import { SharedRows, SharedStore } from "./shared-store.ts";
@@ -23,29 +23,29 @@ import { codeOf, storeFailureOf, whenFree } from "./sqlite-failure.ts";
 import { SqliteRows } from "./sqlite-rows.ts";
 import { makeStoreDirectory, whyDenied } from "./store-directory.ts";
 
-type OpenDiskOptions = OpenLastingOptions & { readonly directory: string };
+type OpenDiskOptions = PersistentStoreOptions & { readonly directory: string };
 
 /**
  * Opens a disk store, shared or exclusive, after recovering what a dead owner left behind.
  * @throws store_unusable, store_owned, store_version_unknown
  */
-export async function openDiskStore(options: OpenDiskOptions): Promise<LastingStore> {
+export async function openDiskStore(options: OpenDiskOptions): Promise<PersistentStore> {
   const { directory } = options;
   try {
-    const isMade = existsSync(path.join(directory, markName));
-    const keyNote = isMade ? undefined : await options.foundingNote?.();
+    const exists = existsSync(path.join(directory, markerName));
+    const keyNote = exists ? undefined : await options.foundingNote?.();
     makeStoreDirectory(directory);
     refuseLostDatabase(directory);
     if (options.gear === "exclusive") await refuseWithoutLocks(directory, options.onNotice);
     const file = path.join(directory, "lockd.db");
-    if (options.gear === "shared" && existsSync(file) && !hasRoom(file, smallRoom)) {
+    if (options.gear === "shared" && existsSync(file) && !hasFreeSpace(file, freeBytesMin)) {
       return await sharedStore(directory, new SharedRows(file, undefined));
     }
     // Others may be creating, closing or recovering it at this very moment.
     const rows = await openRows({ path: file, keyNote });
     try {
-      await markDatabaseMade(directory);
-      const copied = await whenFree(() => noteWhereabouts(rows));
+      await writeMarker(directory);
+      const copied = await whenFree(() => recordFileIdentity(rows));
       if (copied) options.onNotice?.("storage.disk.copied", { directory });
       return options.gear === "exclusive"
         ? await openOwned(options, rows)
@@ -55,23 +55,23 @@ export async function openDiskStore(options: OpenDiskOptions): Promise<LastingSt
       throw error;
     }
   } catch (error) {
-    throw unusable(directory, error);
+    throw unusableError(directory, error);
   }
 }
 
 /** How long the side files that another user's SQLite has just made may stay closed to us. */
-const closedMsMax = 1_000;
+const deniedMsMax = 1_000;
 
 /** SQLite makes `-wal` and `-shm` first, and then gives them the database's mode and owner. */
 function openRows(options: Parameters<typeof SqliteRows.open>[0]): Promise<SqliteRows> {
   return whenFree(
     () => SqliteRows.open(options),
     ({ kind, cause }, elapsedMs) =>
-      kind === "read_only" && codeOf(cause).startsWith("SQLITE_") && elapsedMs < closedMsMax,
+      kind === "read_only" && codeOf(cause).startsWith("SQLITE_") && elapsedMs < deniedMsMax,
   );
 }
 
-function unusable(directory: string, error: unknown): unknown {
+function unusableError(directory: string, error: unknown): unknown {
   if (!(error instanceof StoreFailure)) return error;
   const reason = (error.kind === "read_only" && whyDenied(directory)) || error.message;
   const detail = `${directory} cannot be used: ${reason}`;
@@ -83,29 +83,32 @@ export async function readKeyNote(directory: string): Promise<string | undefined
   const file = path.join(directory, "lockd.db");
   try {
     if (!sizeOf(file)) return undefined;
-    const alone = !hasRoom(file, smallRoom);
-    const rows = await openRows({ path: file, alone });
+    const locksExclusively = !hasFreeSpace(file, freeBytesMin);
+    const rows = await openRows({ path: file, locksExclusively });
     try {
       return await whenFree(() => rows.keyNote());
     } finally {
       rows.close();
     }
   } catch (error) {
-    throw unusable(directory, error);
+    throw unusableError(directory, error);
   }
 }
 
-async function openShared({ directory }: OpenDiskOptions, rows: SqliteRows): Promise<LastingStore> {
+async function openShared(
+  { directory }: OpenDiskOptions,
+  rows: SqliteRows,
+): Promise<PersistentStore> {
   // A live owner is no reason to refuse: reading works, writing will say who owns the store.
   if (readClaim(rows) !== undefined || segmentsIn(directory).length > 0) {
-    await finishForDeadOwner(directory, rows).catch(unlessFull);
+    await recoverFromDeadOwner(directory, rows).catch(unlessFull);
   }
   return sharedStore(directory, new SharedRows(rows.path, rows));
 }
 
-async function sharedStore(directory: string, rows: SharedRows): Promise<LastingStore> {
+async function sharedStore(directory: string, rows: SharedRows): Promise<PersistentStore> {
   const content = new ContentFiles(directory);
-  const takeOver = async (): Promise<boolean> => finishForDeadOwner(directory, rows.open());
+  const takeOver = async (): Promise<boolean> => recoverFromDeadOwner(directory, rows.open());
   const keyNote = await whenFree(() => rows.read((some) => some.keyNote()));
   return new SharedStore({ directory, rows, content, keyNote, takeOver });
 }
@@ -116,7 +119,7 @@ function unlessFull(error: unknown): void {
 }
 
 /** Replays a dead owner's journal and clears its claim; false when the owner lives. */
-async function finishForDeadOwner(directory: string, rows: SqliteRows): Promise<boolean> {
+async function recoverFromDeadOwner(directory: string, rows: SqliteRows): Promise<boolean> {
   const lock = OwnerLock.tryTake(directory);
   if (lock === undefined) return false;
   try {
@@ -136,7 +139,7 @@ async function recover(directory: string, rows: SqliteRows): Promise<void> {
 async function recoverAndClaim(
   directory: string,
   rows: SqliteRows,
-  { cas, node }: Pick<OpenLastingOptions, "cas" | "node"> = {},
+  { cas, node }: Pick<PersistentStoreOptions, "cas" | "node"> = {},
 ): Promise<void> {
   await whenFree(() => recover(directory, rows));
   const claim = { pid: process.pid, startedAtUnix: Math.floor(Date.now() / 1000), cas, node };
@@ -147,7 +150,7 @@ async function recoverAndClaim(
  * Owns an existing store while `use` runs, with all its records in the database. The claim stays;
  * the next opener clears it. @throws store_unusable, store_owned, store_version_unknown
  */
-export async function whileOwning(
+export async function withOwnership(
   directory: string,
   use: (rows: SqliteRows) => Promise<void>,
 ): Promise<void> {
@@ -156,28 +159,28 @@ export async function whileOwning(
   try {
     refuseLostDatabase(directory);
     rows = await openRows({ path: path.join(directory, "lockd.db") });
-    await markDatabaseMade(directory);
+    await writeMarker(directory);
     lock = OwnerLock.tryTake(directory);
-    if (lock === undefined) throw ownedElsewhere(directory, readClaim(rows));
+    if (lock === undefined) throw storeOwnedError(directory, readClaim(rows));
     await recoverAndClaim(directory, rows);
     await use(rows);
   } catch (error) {
-    throw unusable(directory, error);
+    throw unusableError(directory, error);
   } finally {
     rows?.close();
     lock?.release();
   }
 }
 
-async function openOwned(options: OpenDiskOptions, rows: SqliteRows): Promise<LastingStore> {
+async function openOwned(options: OpenDiskOptions, rows: SqliteRows): Promise<PersistentStore> {
   const { directory } = options;
   const lock = OwnerLock.tryTake(directory);
-  if (lock === undefined) throw ownedElsewhere(directory, readClaim(rows));
+  if (lock === undefined) throw storeOwnedError(directory, readClaim(rows));
   try {
     const reason = whyNoDatabase(directory, await fileSystemOf(directory));
     if (reason !== undefined) options.onNotice?.("storage.disk.unreliable", { directory, reason });
     await recoverAndClaim(directory, rows, options);
-    rows.checkpoint();
+    rows.checkpointWal();
     if (options.erasesOldData === true) await eraseOldData(directory, rows);
     const content = new ContentFiles(directory);
     await content.clean(Date.now());
@@ -205,9 +208,9 @@ async function openOwned(options: OpenDiskOptions, rows: SqliteRows): Promise<La
   }
 }
 
-const markName = "lockd.made";
+const markerName = "lockd.made";
 
-const markText =
+const markerText =
   "A lockd store was made in this directory. If lockd.db is gone, restore it from a backup;\n" +
   "delete this file only to start anew, with fencing tokens that begin at 1 again.\n";
 
@@ -217,23 +220,23 @@ const markText =
  * @throws StoreFailure "corrupt" when the marker exists but the database does not
  */
 function refuseLostDatabase(directory: string): void {
-  if (sizeOf(path.join(directory, markName)) === undefined) return;
+  if (sizeOf(path.join(directory, markerName)) === undefined) return;
   const size = sizeOf(path.join(directory, "lockd.db"));
   if (size !== undefined && size > 0) return;
   const found = size === undefined ? "is missing" : "is empty";
   throw new StoreFailure(
     "corrupt",
     `lockd.db ${found}, but a store was made here before; restore it from a backup, or delete ` +
-      `${path.join(directory, markName)} to start anew (fencing tokens begin at 1 again)`,
+      `${path.join(directory, markerName)} to start anew (fencing tokens begin at 1 again)`,
   );
 }
 
 /** Writes the marker file if it is missing. Call only once the database exists. */
-async function markDatabaseMade(directory: string): Promise<void> {
-  const file = path.join(directory, markName);
+async function writeMarker(directory: string): Promise<void> {
+  const file = path.join(directory, markerName);
   if (sizeOf(file) !== undefined) return;
   try {
-    await writeNewFile(file, markText);
+    await writeNewFile(file, markerText);
     await syncDirectory(directory);
   } catch (error) {
     // Another process was faster, or the disk is full and the next opener writes it.
@@ -254,7 +257,7 @@ function sizeOf(file: string): number | undefined {
  * What may hold old data beside the database: journal files kept for reuse, the query index,
  * unfinished uploads, and bodies kept for snapshots. All are made again when they are needed.
  */
-const derived = ["journal", "index", "content/tmp", "content/kept"];
+const derivedDirectories = ["journal", "index", "content/tmp", "content/kept"];
 
 /**
  * Leaves nothing in a store's files but its current records and bodies. The caller owns the store
@@ -263,11 +266,11 @@ const derived = ["journal", "index", "content/tmp", "content/kept"];
 export async function eraseOldData(directory: string, rows: SqliteRows): Promise<void> {
   // This fails while a snapshot is open, so nobody needs the kept bodies afterwards.
   await whenFree(() => rows.eraseOldData());
-  for (const place of derived.map((name) => path.join(directory, name))) {
+  for (const target of derivedDirectories.map((name) => path.join(directory, name))) {
     try {
-      await rm(place, { recursive: true, force: true, maxRetries: 3 });
+      await rm(target, { recursive: true, force: true, maxRetries: 3 });
     } catch (error) {
-      throw storeFailureOf(error, place);
+      throw storeFailureOf(error, target);
     }
   }
   // Deletions are lazy; these must not be undone by a power cut.

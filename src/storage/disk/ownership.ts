@@ -15,7 +15,7 @@ import { codeOf, storeFailureOf } from "./sqlite-failure.ts";
 import type { SqliteRows } from "./sqlite-rows.ts";
 
 const claimKey = "owner";
-const placeKey = "place";
+const fileIdentityKey = "place";
 const standbyFile = "standby.db";
 
 export interface OwnerClaim {
@@ -55,7 +55,7 @@ export class OwnerLock {
 }
 
 /** A lock that a standby holds, so that the owner can tell that one waits. It is only a hint. */
-export class StandbySign {
+export class StandbyIndicator {
   readonly #directory: string;
   #lock: OwnerLock | undefined;
 
@@ -64,16 +64,16 @@ export class StandbySign {
   }
 
   /** Of several standbys one holds it; the others try again at their next look. */
-  raise(): void {
+  set(): void {
     this.#lock ??= orUndefined(() => OwnerLock.tryTake(this.#directory, standbyFile));
   }
 
-  lower(): void {
+  clear(): void {
     this.#lock?.release();
     this.#lock = undefined;
   }
 
-  isRaisedElsewhere(): boolean {
+  isSetElsewhere(): boolean {
     if (!existsSync(path.join(this.#directory, standbyFile))) return false;
     try {
       const lock = OwnerLock.tryTake(this.#directory, standbyFile);
@@ -106,7 +106,7 @@ export function refuseWhenOwned(rows: SqliteRows): void {
 }
 
 /** A store_owned, with the claim as its cause. */
-export function ownedElsewhere(directory: string, claim: OwnerClaim | undefined): Error {
+export function storeOwnedError(directory: string, claim: OwnerClaim | undefined): Error {
   const who = claim === undefined ? "another process" : `the server with process id ${claim.pid}`;
   return failure("store_owned", `${directory} is owned by ${who}`, { cause: claim });
 }
@@ -115,11 +115,11 @@ export function ownedElsewhere(directory: string, claim: OwnerClaim | undefined)
  * Records the database file's device and inode. True if they changed: the directory was copied or
  * restored, so its claim and journal come from the original's owner.
  */
-export function noteWhereabouts(rows: SqliteRows): boolean {
+export function recordFileIdentity(rows: SqliteRows): boolean {
   const { dev, ino } = statSync(rows.path);
-  const here = `${dev}:${ino}`;
-  const known = rows.getMeta(placeKey);
-  if (known === here) return false;
-  rows.setMeta(placeKey, here);
+  const identity = `${dev}:${ino}`;
+  const known = rows.getMeta(fileIdentityKey);
+  if (known === identity) return false;
+  rows.setMeta(fileIdentityKey, identity);
   return known !== undefined;
 }

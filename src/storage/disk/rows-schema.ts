@@ -140,9 +140,9 @@ const prefixEnd = "@prefix || x'ff'";
  */
 const isBoundedSeq = `seq <= ${Number.MAX_SAFE_INTEGER}`;
 
-const texts = (objects: string) => ({
+const statementTexts = (objects: string) => ({
   begin: "BEGIN IMMEDIATE",
-  view: "BEGIN",
+  beginRead: "BEGIN",
   commit: "COMMIT",
   rollback: "ROLLBACK",
   get: `SELECT bytes, seq FROM ${objects} WHERE name = ?`,
@@ -164,10 +164,12 @@ const texts = (objects: string) => ({
   deleteMeta: "DELETE FROM meta WHERE key = ?",
 });
 
-export type Statements = Readonly<Record<keyof ReturnType<typeof texts>, Database.Statement>>;
+export type Statements = Readonly<
+  Record<keyof ReturnType<typeof statementTexts>, Database.Statement>
+>;
 
 export function prepareStatements(db: Database.Database, format: Format): Statements {
-  const all = Object.entries(texts(tables[format]));
+  const all = Object.entries(statementTexts(tables[format]));
   const prepared = all.map(([name, text]) => [name, db.prepare(text)]);
   const statements = Object.fromEntries(prepared) as Statements;
   statements.seq.pluck();

@@ -14,8 +14,8 @@ import {
 } from "../../engine/ports/store.ts";
 import type { ContentFiles } from "./content-files.ts";
 import { DiskStore, takeSnapshot } from "./disk-store.ts";
-import { JournalReader, lackingAfter } from "./journal/journal-reader.ts";
-import { JournaledRows } from "./journal/overlay.ts";
+import { JournalReader, overlayAfter } from "./journal/journal-reader.ts";
+import { OverlaidRows } from "./journal/overlay.ts";
 import { readClaim, refuseWhenOwned } from "./ownership.ts";
 import { busyMsMax, whenFree } from "./sqlite-failure.ts";
 import { CommitOutcomeUnknown, SqliteRows } from "./sqlite-rows.ts";
@@ -26,13 +26,13 @@ const ownedMsMax = 500;
 /** Milliseconds between two reports of changes. */
 const watchPauseMs = 50;
 
-interface QueuedPlan {
-  readonly plan: WriteBatch;
+interface QueuedBatch {
+  readonly batch: WriteBatch;
   resolve(result: ApplyResult): void;
   reject(error: unknown): void;
 }
 
-interface SharedStoreParts {
+interface SharedStoreDependencies {
   readonly directory: string;
   readonly rows: SharedRows;
   readonly content: ContentFiles;
@@ -44,25 +44,25 @@ interface SharedStoreParts {
 
 export class SharedStore extends DiskStore {
   readonly capabilities: StoreCapabilities = { exclusive: false, watch: true };
-  readonly #parts: SharedStoreParts;
+  readonly #dependencies: SharedStoreDependencies;
   readonly #journal: JournalReader;
   #keyNote: string | undefined;
-  #queue: QueuedPlan[] = [];
+  #queue: QueuedBatch[] = [];
   #flushing: Promise<void> | undefined;
   #failed: StoreFailure | undefined;
 
-  constructor(parts: SharedStoreParts) {
-    super(parts);
-    this.#parts = parts;
-    this.#keyNote = parts.keyNote;
-    this.#journal = new JournalReader(parts.directory);
+  constructor(dependencies: SharedStoreDependencies) {
+    super(dependencies);
+    this.#dependencies = dependencies;
+    this.#keyNote = dependencies.keyNote;
+    this.#journal = new JournalReader(dependencies.directory);
   }
 
-  apply(plan: WriteBatch): Promise<ApplyResult> {
+  apply(batch: WriteBatch): Promise<ApplyResult> {
     return new Promise((resolve, reject) => {
       this.refuseWhenClosed();
       if (this.#failed !== undefined) throw this.#failed;
-      this.#queue.push({ plan, resolve, reject });
+      this.#queue.push({ batch, resolve, reject });
       this.#flushing ??= this.#flushSoon();
     });
   }
@@ -70,12 +70,12 @@ export class SharedStore extends DiskStore {
   /** @throws StoreFailure "owned": only the owner knows what its journal holds */
   async snapshot(): Promise<Snapshot> {
     this.refuseWhenClosed();
-    const { rows, content } = this.#parts;
+    const { rows, content } = this.#dependencies;
     return takeSnapshot({
       file: rows.path,
       content,
-      before: () => this.#whenFree(() => rows.read(refuseWhenOwned)),
-      check: (still) => this.#refuseUnlessOurs(still),
+      drain: () => this.#retrying(() => rows.read(refuseWhenOwned)),
+      check: (view) => this.#refuseRekeyedOrOwned(view),
     });
   }
 
@@ -84,16 +84,16 @@ export class SharedStore extends DiskStore {
     source: AsyncIterable<Uint8Array>,
     signal?: AbortSignal,
   ): Promise<{ readonly size: number }> {
-    return super.putStream(name, this.#underOurKeys(source), signal);
+    return super.putStream(name, this.#checkingKeys(source), signal);
   }
 
   /**
    * The source is first read when its temporary file exists. So either the check fails, or whoever
    * changes the keys afterwards finds that file.
    */
-  async *#underOurKeys(source: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-    await this.#whenFree(() =>
-      this.#parts.rows.read((rows) => rows.refuseOtherKeyNote(this.#keyNote)),
+  async *#checkingKeys(source: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+    await this.#retrying(() =>
+      this.#dependencies.rows.read((rows) => rows.refuseOtherKeyNote(this.#keyNote)),
     );
     yield* source;
   }
@@ -104,15 +104,15 @@ export class SharedStore extends DiskStore {
 
   async replaceKeyNote(note: string): Promise<void> {
     this.refuseWhenClosed();
-    await this.#whenFree(() => {
-      const rows = this.#parts.rows.open();
-      rows.setKeyNote(note, () => this.#refuseUnlessOurs(rows));
+    await this.#retrying(() => {
+      const rows = this.#dependencies.rows.open();
+      rows.setKeyNote(note, () => this.#refuseRekeyedOrOwned(rows));
       this.#keyNote = note;
     });
   }
 
   /** For use inside a transaction. @throws StoreFailure "rekeyed", "owned" */
-  #refuseUnlessOurs(rows: SqliteRows): void {
+  #refuseRekeyedOrOwned(rows: SqliteRows): void {
     rows.refuseOtherKeyNote(this.#keyNote);
     refuseWhenOwned(rows);
   }
@@ -121,7 +121,7 @@ export class SharedStore extends DiskStore {
     let pending: NodeJS.Timeout | undefined;
     let watcher: FSWatcher | undefined;
     try {
-      watcher = watch(this.#parts.directory, { persistent: false }, (_event, file) => {
+      watcher = watch(this.#dependencies.directory, { persistent: false }, (_event, file) => {
         if (file === null || path.basename(file) !== "lockd.db-wal") return;
         pending ??= setTimeout(() => {
           pending = undefined;
@@ -143,30 +143,30 @@ export class SharedStore extends DiskStore {
 
   protected async finish(): Promise<void> {
     await this.#flushing;
-    this.#parts.rows.close();
+    this.#dependencies.rows.close();
   }
 
   /** If the store has an owner, its newest writes are read from its journal. */
-  protected async read<T>(look: (stored: JournaledRows) => T): Promise<T> {
-    const { rows } = this.#parts;
-    return this.#whenFree(async () => {
-      const isOwned = rows.read(readClaim) !== undefined && !(await this.#takenOver());
+  protected async read<T>(use: (records: OverlaidRows) => T): Promise<T> {
+    const { rows } = this.#dependencies;
+    return this.#retrying(async () => {
+      const isOwned = rows.read(readClaim) !== undefined && !(await this.#tryTakeOver());
       const journal = isOwned ? this.#journal.read() : [];
-      return rows.read((some) =>
-        some.inOneView(() => {
-          some.refuseOtherKeyNote(this.#keyNote);
-          const lacking = lackingAfter(some.lastSeq(), journal);
-          return look(new JournaledRows(some, lacking, this.label));
+      return rows.read((view) =>
+        view.inReadTransaction(() => {
+          view.refuseOtherKeyNote(this.#keyNote);
+          const overlay = overlayAfter(view.lastSeq(), journal);
+          return use(new OverlaidRows(view, overlay, this.label));
         }),
       );
     });
   }
 
   /** Like `takeOver`, but false on a full disk: the journal is then read in place. */
-  async #takenOver(): Promise<boolean> {
+  async #tryTakeOver(): Promise<boolean> {
     try {
-      this.#parts.rows.read((rows) => rows.refuseOtherKeyNote(this.#keyNote));
-      return await this.#parts.takeOver();
+      this.#dependencies.rows.read((rows) => rows.refuseOtherKeyNote(this.#keyNote));
+      return await this.#dependencies.takeOver();
     } catch (error) {
       if (error instanceof StoreFailure && error.kind === "full") return false;
       throw error;
@@ -177,45 +177,45 @@ export class SharedStore extends DiskStore {
   async #flushSoon(): Promise<void> {
     await new Promise((resolve) => setImmediate(resolve));
     while (this.#queue.length > 0) {
-      const batch = this.#queue;
+      const group = this.#queue;
       this.#queue = [];
-      await this.#commitBatch(batch);
+      await this.#commitGroup(group);
     }
     this.#flushing = undefined;
   }
 
-  async #commitBatch(batch: readonly QueuedPlan[]): Promise<void> {
+  async #commitGroup(group: readonly QueuedBatch[]): Promise<void> {
     try {
-      const results = await this.#whenFree(() => {
-        const rows = this.#parts.rows.open();
-        const plans = batch.map(({ plan }) => plan);
-        return rows.applyPlans(plans, () => this.#refuseUnlessOurs(rows));
+      const results = await this.#retrying(() => {
+        const rows = this.#dependencies.rows.open();
+        const batches = group.map(({ batch }) => batch);
+        return rows.applyBatches(batches, () => this.#refuseRekeyedOrOwned(rows));
       });
-      for (const [at, { resolve, reject }] of batch.entries()) {
+      for (const [at, { resolve, reject }] of group.entries()) {
         const result = results[at];
         if (result === undefined) reject(new StoreFailure("failed", `${this.label}: no result`));
         else resolve(result);
       }
     } catch (error) {
       if (!(error instanceof CommitOutcomeUnknown)) {
-        for (const { reject } of batch) reject(error);
+        for (const { reject } of group) reject(error);
         return;
       }
       // The device failed and can no longer be trusted.
       this.#failed = error.failure;
-      for (const { resolve } of batch) resolve({ kind: "unknown", cause: error });
+      for (const { resolve } of group) resolve({ kind: "unknown", cause: error });
     }
   }
 
   /** Retries while the database is busy, or is claimed by an owner that turns out to be dead. */
-  #whenFree<T>(run: () => T): Promise<T> {
+  #retrying<T>(run: () => T): Promise<T> {
     const checked = (): T => {
-      this.#parts.rows.refuseIfReplaced();
+      this.#dependencies.rows.refuseIfReplaced();
       return run();
     };
     return whenFree(checked, async ({ kind }, elapsedMs) => {
       if (kind !== "owned") return false;
-      return (await this.#parts.takeOver()) ? elapsedMs < busyMsMax : elapsedMs < ownedMsMax;
+      return (await this.#dependencies.takeOver()) ? elapsedMs < busyMsMax : elapsedMs < ownedMsMax;
     });
   }
 }
@@ -241,13 +241,13 @@ export class SharedRows {
   }
 
   /** @throws StoreFailure */
-  read<T>(look: (rows: SqliteRows) => T): T {
-    if (this.#rows !== undefined) return look(this.#rows);
-    const alone = SqliteRows.open({ path: this.path, alone: true });
+  read<T>(use: (rows: SqliteRows) => T): T {
+    if (this.#rows !== undefined) return use(this.#rows);
+    const locksExclusively = SqliteRows.open({ path: this.path, locksExclusively: true });
     try {
-      return look(alone);
+      return use(locksExclusively);
     } finally {
-      alone.close();
+      locksExclusively.close();
     }
   }
 

@@ -36,8 +36,8 @@ export function storeFailureOf(error: unknown, what: string): StoreFailure {
   const reason = error instanceof Error ? error.message : String(error);
   // Its native part is loaded with the first database, and is not where a bundled copy looks.
   const isBundled = code === "MODULE_NOT_FOUND";
-  const said = isBundled ? `${bundledAdvice} (${reason.split("\n")[0]})` : `${what}: ${reason}`;
-  return new StoreFailure(kind, said, { cause: error });
+  const message = isBundled ? `${bundledAdvice} (${reason.split("\n")[0]})` : `${what}: ${reason}`;
+  return new StoreFailure(kind, message, { cause: error });
 }
 
 const bundledAdvice =
@@ -54,11 +54,12 @@ const busyPauseMsMax = 40;
  * Retries `run` while the database is busy. SQLite's own busy timeout would block the event loop,
  * and does not cover some locks (the switch to WAL, the last close).
  *
- * `mayRepeat` decides whether other failures are retried, given the time since the first attempt.
+ * `shouldRetry` decides whether other failures are retried, given the time since the first attempt.
  */
 export async function whenFree<T>(
   run: () => T | Promise<T>,
-  mayRepeat: (failure: StoreFailure, elapsedMs: number) => boolean | Promise<boolean> = () => false,
+  shouldRetry: (failure: StoreFailure, elapsedMs: number) => boolean | Promise<boolean> = () =>
+    false,
 ): Promise<T> {
   const startedAt = performance.now();
   for (let pauseMs = busyPauseMsMin; ; pauseMs = Math.min(pauseMs * 2, busyPauseMsMax)) {
@@ -68,7 +69,7 @@ export async function whenFree<T>(
       if (!(error instanceof StoreFailure)) throw error;
       const elapsedMs = performance.now() - startedAt;
       const busy = error.kind === "unavailable" && elapsedMs < busyMsMax;
-      if (!busy && !(await mayRepeat(error, elapsedMs))) throw error;
+      if (!busy && !(await shouldRetry(error, elapsedMs))) throw error;
     }
     await sleep(pauseMs * (0.5 + Math.random() / 2));
   }

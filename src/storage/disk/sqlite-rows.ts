@@ -20,7 +20,7 @@ import { byBytes } from "../../platform/bytes/byte-order.ts";
 import { type JournalEntry, tagOf } from "../common/entry-frame.ts";
 import { firstFailingStep } from "../common/preconditions.ts";
 import { scanPage } from "../common/record-store.ts";
-import { hasRoom, refuseWithoutRoom, smallRoom } from "./file-systems.ts";
+import { freeBytesMin, hasFreeSpace, requireFreeSpace } from "./file-systems.ts";
 import { openPrivate, refuseReadOnly, sameFileCheck } from "./private-database.ts";
 import {
   changeToEncrypted,
@@ -36,9 +36,9 @@ import {
 import { codeOf, storeFailureOf } from "./sqlite-failure.ts";
 
 /** Free bytes needed to move a journal segment: in the log and the database, with overhead. */
-const segmentRoom = 32 * 1024 * 1024;
+const segmentFreeBytes = 32 * 1024 * 1024;
 
-interface Row {
+interface ObjectRow {
   readonly bytes: Buffer;
   readonly seq: number;
 }
@@ -54,21 +54,21 @@ export class SqliteRows {
   /** @throws StoreFailure "replaced" once `path` no longer leads to this database */
   readonly refuseIfReplaced: () => void;
   readonly #db: Database.Database;
-  readonly #isAlone: boolean;
+  readonly #locksExclusively: boolean;
   #format: Format;
   #statements: Statements;
 
-  private constructor(path: string, db: Database.Database, isAlone = false) {
+  private constructor(path: string, db: Database.Database, locksExclusively = false) {
     this.path = path;
     this.refuseIfReplaced = sameFileCheck(path);
     this.#db = db;
-    this.#isAlone = isAlone;
+    this.#locksExclusively = locksExclusively;
     this.#format = checkVersion(db, path);
     this.#statements = prepareStatements(db, this.#format);
   }
 
   /**
-   * Opens or creates the database. `alone` opens it for reading under an exclusive lock, which
+   * Opens or creates the database. `locksExclusively` opens it for reading under an exclusive lock, which
    * needs no shared memory and therefore no free space. With `keyNote`, a database that this call
    * creates is that of an encrypted store.
    * @throws StoreFailure, store_version_unknown
@@ -76,17 +76,17 @@ export class SqliteRows {
   static open(options: {
     readonly path: string;
     readonly readonly?: boolean;
-    readonly alone?: boolean;
+    readonly locksExclusively?: boolean;
     readonly keyNote?: string | undefined;
   }): SqliteRows {
-    const { path, alone = false } = options;
+    const { path, locksExclusively = false } = options;
     let db: Database.Database | undefined;
     try {
-      if (alone) {
+      if (locksExclusively) {
         db = new Database(path, { fileMustExist: true, timeout: 0 });
         db.pragma("locking_mode = EXCLUSIVE");
       } else {
-        refuseWithoutRoom(path, smallRoom);
+        requireFreeSpace(path, freeBytesMin);
         if (options.readonly === true) db = new Database(path, { readonly: true, timeout: 0 });
         else {
           db = openPrivate(path, { timeout: 0 });
@@ -94,7 +94,7 @@ export class SqliteRows {
           refuseReadOnly(db);
         }
       }
-      return new SqliteRows(path, db, alone);
+      return new SqliteRows(path, db, locksExclusively);
     } catch (error) {
       db?.close();
       throw codeOf(error) === "store_version_unknown" ? error : storeFailureOf(error, path);
@@ -105,7 +105,7 @@ export class SqliteRows {
    * Checkpoints the log into the database, so that closing needs no free space. What cannot be
    * checkpointed now stays in the log, where it is durable. @throws StoreFailure "failed"
    */
-  checkpoint(): void {
+  checkpointWal(): void {
     try {
       this.#db.pragma("wal_checkpoint(PASSIVE)");
     } catch (error) {
@@ -114,18 +114,18 @@ export class SqliteRows {
     }
   }
 
-  /** Runs `look` in one read transaction. */
-  inOneView<T>(look: () => T): T {
-    this.#call(() => this.#statements.view.run());
+  /** Runs `use` in one read transaction. */
+  inReadTransaction<T>(use: () => T): T {
+    this.#call(() => this.#statements.beginRead.run());
     try {
-      return look();
+      return use();
     } finally {
       this.#rollBack();
     }
   }
 
   get(name: string): StoredObject | undefined {
-    const row = this.#call(() => this.#statements.get.get(name) as Row | undefined);
+    const row = this.#call(() => this.#statements.get.get(name) as ObjectRow | undefined);
     return row === undefined ? undefined : { bytes: row.bytes, tag: tagOf(row.seq) };
   }
 
@@ -140,7 +140,7 @@ export class SqliteRows {
     const found = new Array<StoredObject | undefined>(names.length).fill(undefined);
     if (names.length === 0) return found;
     const rows = this.#call(() => this.#statements.getMany.all(JSON.stringify(names)));
-    for (const { at, bytes, seq } of rows as (Row & { readonly at: number })[]) {
+    for (const { at, bytes, seq } of rows as (ObjectRow & { readonly at: number })[]) {
       found[at] = { bytes, tag: tagOf(seq) };
     }
     return found;
@@ -151,14 +151,14 @@ export class SqliteRows {
    * @param guard throws to refuse them, inside the transaction
    * @throws StoreFailure when certainly nothing was written; what `guard` throws
    */
-  applyPlans(plans: readonly WriteBatch[], guard: () => void): ApplyResult[] {
+  applyBatches(batches: readonly WriteBatch[], guard: () => void): ApplyResult[] {
     return this.#write(() => {
       guard();
       let seq = this.lastSeq();
-      const results = plans.map((plan): ApplyResult => {
-        const step = firstFailingStep(plan, (name) => this.tagOf(name));
+      const results = batches.map((batch): ApplyResult => {
+        const step = firstFailingStep(batch, (name) => this.tagOf(name));
         if (step !== -1) return { kind: "conflict", step };
-        const tags = plan.map((one) => this.#perform(one, ++seq));
+        const tags = batch.map((one) => this.#perform(one, ++seq));
         return { kind: "applied", tags };
       });
       this.#statements.setMeta.run("seq", seq);
@@ -171,7 +171,7 @@ export class SqliteRows {
    * them again could bring back what was changed or deleted since.
    * @param change made in the same transaction, which fails as "corrupt" if the value is another
    */
-  writeMoved(rows: Iterable<JournalEntry>, lastSeq: number, change?: MetaChange): void {
+  writeEntries(rows: Iterable<JournalEntry>, lastSeq: number, change?: MetaChange): void {
     this.#write(() => {
       if (change !== undefined) this.#changeMeta(change);
       const known = this.lastSeq();
@@ -181,8 +181,8 @@ export class SqliteRows {
         else this.#statements.put.run(name, seq, bytes);
       }
       this.#statements.setMeta.run("seq", Math.max(lastSeq, known));
-    }, segmentRoom);
-    this.checkpoint();
+    }, segmentFreeBytes);
+    this.checkpointWal();
   }
 
   lastSeq(): number {
@@ -190,15 +190,15 @@ export class SqliteRows {
   }
 
   list(prefix: string, after: string | undefined, limit: number): NamePage {
-    const place = pagePlace(prefix, after, limit);
-    const rows = this.#call(() => this.#statements.list.all(place) as { name: string }[]);
+    const parameters = pageParameters(prefix, after, limit);
+    const rows = this.#call(() => this.#statements.list.all(parameters) as { name: string }[]);
     const names = rows.slice(0, limit).map(({ name }) => name);
     return { names, more: rows.length > limit };
   }
 
   scan(prefix: string, after: string | undefined, limit: number): ObjectPage {
-    const place = pagePlace(prefix, after, limit);
-    return this.#call(() => scanPage(objectsOf(this.#statements.scan.iterate(place)), limit));
+    const parameters = pageParameters(prefix, after, limit);
+    return this.#call(() => scanPage(objectsOf(this.#statements.scan.iterate(parameters)), limit));
   }
 
   /** Tracked objects written after a sequence, in the order of their sequences. */
@@ -255,7 +255,7 @@ export class SqliteRows {
   }
 
   /** Names the log that is to replace the database. @throws store_version_unknown if one has */
-  nameSuccessor(name: string): void {
+  setSuccessor(name: string): void {
     this.#write(() => {
       checkVersion(this.#db, this.path);
       this.#statements.setMeta.run(successorKey, name);
@@ -277,27 +277,28 @@ export class SqliteRows {
    */
   eraseOldData(): void {
     // The first round finds a reader before the work is done, not after.
-    this.#emptyLog();
+    this.#truncateWal();
     this.#call(() => this.#db.exec("VACUUM"));
-    this.#emptyLog();
+    this.#truncateWal();
   }
 
-  #emptyLog(): void {
+  #truncateWal(): void {
     const busy = this.#call(() => this.#db.pragma("wal_checkpoint(TRUNCATE)", { simple: true }));
     if (busy === 0) return;
     throw new StoreFailure("unavailable", `${this.path}: another process reads it; a backup?`);
   }
 
   /** Starts a read transaction that lasts until `close`; needs a dedicated connection. */
-  standStill(): void {
-    this.#call(() => this.#statements.view.run());
+  beginSnapshot(): void {
+    this.#call(() => this.#statements.beginRead.run());
     this.lastSeq();
   }
 
   /** If closing might need free space that is missing, the database stays open until exit. */
   close(): void {
     const isThread = () => !process.getBuiltinModule("node:worker_threads").isMainThread;
-    if (this.#isAlone || hasRoom(this.path, smallRoom) || isThread()) this.#db.close();
+    if (this.#locksExclusively || hasFreeSpace(this.path, freeBytesMin) || isThread())
+      this.#db.close();
     // Exit before Node.js's clean-up closes the database; the log is durable as it is.
     else process.once("exit", () => process.exit());
   }
@@ -319,9 +320,9 @@ export class SqliteRows {
   }
 
   /** One durable transaction; what `run` throws undoes it. */
-  #write<T>(run: () => T, roomBytes = smallRoom): T {
+  #write<T>(run: () => T, roomBytes = freeBytesMin): T {
     this.#call(() => {
-      refuseWithoutRoom(this.path, roomBytes);
+      requireFreeSpace(this.path, roomBytes);
       this.#statements.begin.run();
     });
     let result: T;
@@ -379,13 +380,13 @@ export class CommitOutcomeUnknown extends Error {
 }
 
 /** Parameters of a page query. One extra row shows whether more follow. */
-function pagePlace(prefix: string, after = "", limit: number) {
+function pageParameters(prefix: string, after = "", limit: number) {
   return { from: byBytes(after, prefix) < 0 ? prefix : after, after, prefix, limit: limit + 1 };
 }
 
 function* objectsOf(rows: Iterable<unknown>): Generator<NamedObject> {
   for (const found of rows) {
-    const { name, bytes, seq } = found as Row & { readonly name: string };
+    const { name, bytes, seq } = found as ObjectRow & { readonly name: string };
     yield { name, bytes, tag: tagOf(seq) };
   }
 }

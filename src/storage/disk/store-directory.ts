@@ -16,8 +16,8 @@ export function makeStoreDirectory(directory: string): void {
   if (existsSync(directory) && statSync(directory).isDirectory()) return;
   const mistake = mistakeInName(directory);
   if (mistake !== undefined) {
-    const wayOut = "write the real path, or make the directory first if that is its name";
-    throw new StoreFailure("failed", `${mistake}; ${wayOut}`);
+    const advice = "write the real path, or make the directory first if that is its name";
+    throw new StoreFailure("failed", `${mistake}; ${advice}`);
   }
   try {
     // Never for a group: that takes a directory which somebody has set up for this store.

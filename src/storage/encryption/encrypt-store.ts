@@ -6,7 +6,7 @@
 import { failure } from "../../api/errors.ts";
 import { listLimitMax } from "../../engine/ports/store.ts";
 import type { StorageKeys } from "../../security/storage-keys.ts";
-import type { LastingStore, LogOptions } from "../lasting-store.ts";
+import type { LogOptions, PersistentStore } from "../lasting-store.ts";
 import { openLastingStore, storeEncryption } from "../open.ts";
 import { parseStoreUrl, storeLabel } from "../store-url.ts";
 import {
@@ -109,7 +109,7 @@ export async function encryptStore(url: string, options: EncryptOptions): Promis
  * before their keep time is over would let a stalled process write to their numbers again.
  */
 function oldFramesEnd(
-  { log, oldestFrame = 0 }: LastingStore,
+  { log, oldestFrame = 0 }: PersistentStore,
   note: EncryptionMetadata,
 ): number | undefined {
   if (log === undefined) return undefined;
@@ -125,12 +125,12 @@ function rootKeysOf(
   if (note !== undefined) return keysFor(url, note.keyIds, from);
   const { keys, report } = searchKeys(from);
   if (keys !== undefined) return keys;
-  const wayOut = "run 'lockd auth new ca' and 'lockd auth new server', or name one with --bundle";
-  throw failure("invalid_bundle", `encrypting needs a server bundle: ${report}; ${wayOut}`);
+  const advice = "run 'lockd auth new ca' and 'lockd auth new server', or name one with --bundle";
+  throw failure("invalid_bundle", `encrypting needs a server bundle: ${report}; ${advice}`);
 }
 
 /** Lists the active key, and marks a plaintext store as being converted. */
-async function begin(store: LastingStore, roots: StorageKeys): Promise<EncryptionMetadata> {
+async function begin(store: PersistentStore, roots: StorageKeys): Promise<EncryptionMetadata> {
   const { keyNote, label } = store;
   const note =
     keyNote === undefined

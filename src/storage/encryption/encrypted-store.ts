@@ -12,7 +12,7 @@ import {
 import type { StorageKeys } from "../../security/storage-keys.ts";
 import { scanPage } from "../common/record-store.ts";
 import { storeWith } from "../decorators/store-with.ts";
-import type { LastingStore } from "../lasting-store.ts";
+import type { PersistentStore } from "../lasting-store.ts";
 import { isCorrupt } from "./data-keys.ts";
 import { EncryptedBodies } from "./encrypted-bodies.ts";
 import {
@@ -37,7 +37,7 @@ export async function foundingNote(options: EncryptionOptions): Promise<string |
 
 /** @throws what `unlock` throws, StoreFailure */
 export async function openEncrypted(
-  bare: LastingStore,
+  bare: PersistentStore,
   options: EncryptionOptions,
 ): Promise<Store> {
   const { note: found, rootKeys } = unlock(bare, options);
@@ -56,7 +56,7 @@ export async function openEncrypted(
  * @throws encrypt_unfinished, store_encrypted, store_unusable, invalid_bundle
  */
 export function unlock(
-  { label, keyNote = "" }: Pick<LastingStore, "label" | "keyNote">,
+  { label, keyNote = "" }: Pick<PersistentStore, "label" | "keyNote">,
   options: EncryptionOptions,
 ) {
   const note = decodeKeyNote(keyNote, label);
@@ -78,7 +78,7 @@ export function unlock(
  * written with it. If that cannot be written now, the store keeps its key, so that reading works.
  */
 async function withKeyOfBundle(
-  bare: LastingStore,
+  bare: PersistentStore,
   note: EncryptionMetadata,
   roots: StorageKeys,
 ): Promise<EncryptionMetadata> {
@@ -133,7 +133,7 @@ export function encryptedStore(inner: Store, options: EncryptedStoreOptions): St
       const found = await inner.getMany(names, signal);
       return names.map((name, at) => decrypted(name, found[at]));
     },
-    apply: (plan) => inner.apply(plan.map(encrypted)),
+    apply: (batch) => inner.apply(batch.map(encrypted)),
     scan: async (prefix, page) => decryptedPage(await inner.scan(prefix, page)),
     ...(changesSince && {
       async changesSince(cursor, limit) {

@@ -40,8 +40,8 @@ export async function foundingKeys(options: EncryptionOptions): Promise<StorageK
     const { storageKeys, leaf } = parseServerBundle(content, source);
     if (storageKeys !== undefined) return storageKeys;
     if (leaf.keyUsage?.includes(usages.serverAuth) !== true) continue;
-    const wayOut = "reissue with 'lockd auth new server', or say --disable-storage-encryption";
-    throw invalidBundle(source, `it has no storage key; ${wayOut}`);
+    const advice = "reissue with 'lockd auth new server', or say --disable-storage-encryption";
+    throw invalidBundle(source, `it has no storage key; ${advice}`);
   }
   return undefined;
 }
@@ -92,11 +92,11 @@ export function keysFor(
   const missing = keyIds.filter((id) => keys === undefined || keyById(keys, id) === undefined);
   if (keys !== undefined && missing.length === 0) return keys;
   const needs = `${what} was written with encryption and needs ${keysText(missing)}`;
-  throw failure("store_encrypted", `${needs}; ${report}${wayOut(missing, source, options)}`);
+  throw failure("store_encrypted", `${needs}; ${report}${advice(missing, source, options)}`);
 }
 
 /** Names the command that mends the bundle, if a `ca.pem` nearby has the missing keys. */
-function wayOut(
+function advice(
   missing: readonly string[],
   source: string | undefined,
   options: EncryptionOptions,

@@ -33,7 +33,7 @@ export interface FenceCheck {
   readonly replacement?: string | undefined;
 }
 
-interface FenceVerdict {
+interface FenceResult {
   readonly file: string;
   readonly guard: string;
   readonly token: number;
@@ -42,7 +42,7 @@ interface FenceVerdict {
   readonly replaced: boolean;
 }
 
-interface Row {
+interface GuardRow {
   readonly key: string | null;
   readonly token: number;
   readonly raised_at: string;
@@ -84,7 +84,7 @@ export function guardedFile(file: string): string {
  * Passes when no newer token was seen, and remembers this one.
  * @throws fencing_token_stale, fence_key_mismatch, fence_unusable
  */
-export async function checkFence(check: FenceCheck, now: Date): Promise<FenceVerdict> {
+export async function checkFence(check: FenceCheck, now: Date): Promise<FenceResult> {
   try {
     const file = guardedFile(check.file);
     const directory = path.dirname(file);
@@ -110,11 +110,11 @@ interface OpenGuard {
   readonly now: Date;
 }
 
-async function checkAt(check: FenceCheck, open: OpenGuard): Promise<FenceVerdict> {
+async function checkAt(check: FenceCheck, open: OpenGuard): Promise<FenceResult> {
   const { file, token, replacement } = check;
   // The directory entry of the rollback journal counts too, hence EXTRA.
   open.db.pragma("synchronous = EXTRA");
-  const before = locked(open, () => {
+  const before = inTransaction(open, () => {
     open.db.exec(schema);
     const row = seenToken(open.db);
     refuse(check, row);
@@ -124,8 +124,8 @@ async function checkAt(check: FenceCheck, open: OpenGuard): Promise<FenceVerdict
     }
     return row;
   });
-  const verdict = { file, guard: open.guard, token, seen: before?.token };
-  if (replacement === undefined) return { ...verdict, replaced: false };
+  const result = { file, guard: open.guard, token, seen: before?.token };
+  if (replacement === undefined) return { ...result, replaced: false };
   begin(open);
   try {
     refuse(check, seenToken(open.db));
@@ -134,15 +134,15 @@ async function checkAt(check: FenceCheck, open: OpenGuard): Promise<FenceVerdict
   } finally {
     open.db.exec("ROLLBACK");
   }
-  return { ...verdict, replaced: true };
+  return { ...result, replaced: true };
 }
 
-function seenToken(db: Database.Database): Row | undefined {
-  return db.prepare("SELECT key, token, raised_at FROM fence").get() as Row | undefined;
+function seenToken(db: Database.Database): GuardRow | undefined {
+  return db.prepare("SELECT key, token, raised_at FROM fence").get() as GuardRow | undefined;
 }
 
 /** @throws fencing_token_stale, fence_key_mismatch */
-function refuse({ file, token, key }: FenceCheck, row: Row | undefined): void {
+function refuse({ file, token, key }: FenceCheck, row: GuardRow | undefined): void {
   if (row === undefined) return;
   if (row.key !== null && key !== undefined && row.key !== key) {
     const detail = `${file} is guarded by tokens of ${row.key}, and this one is of ${key}`;
@@ -153,7 +153,7 @@ function refuse({ file, token, key }: FenceCheck, row: Row | undefined): void {
   throw failure("fencing_token_stale", detail);
 }
 
-function locked<T>(open: OpenGuard, use: () => T): T {
+function inTransaction<T>(open: OpenGuard, use: () => T): T {
   begin(open);
   try {
     const result = use();

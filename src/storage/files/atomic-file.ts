@@ -10,7 +10,7 @@ import { inherit } from "../inherited-access.ts";
 /** A temporary file unmodified for this long cannot belong to a running write. */
 const temporaryAgeMs = 60 * 60_000;
 
-interface Places {
+interface AtomicFilePaths {
   readonly target: string;
   /** An existing directory on the target's file system that holds nothing but temporary files. */
   readonly temporaries: string;
@@ -20,8 +20,8 @@ interface Places {
  * Returns the size. Nothing is left when it rejects. The new name is durable only after its
  * directory is synced. @throws StoreFailure, or what the source threw
  */
-export async function writeWhole(
-  { target, temporaries }: Places,
+export async function writeAtomically(
+  { target, temporaries }: AtomicFilePaths,
   source: AsyncIterable<Uint8Array>,
   signal?: AbortSignal,
 ): Promise<number> {
@@ -48,7 +48,7 @@ async function fill(
   failed: (error: unknown) => never,
   signal: AbortSignal | undefined,
 ): Promise<number> {
-  const writes = new GatheredWrites(handle);
+  const writes = new BufferedFileWriter(handle);
   let size = 0;
   try {
     for await (const chunk of source) {
@@ -90,7 +90,7 @@ const syncAheadBytes = 4 * 1024 * 1024;
  * chunks are copied. Both buffers are freed explicitly at the end, because a series of uploads
  * would otherwise leave two megabytes each to the garbage collector.
  */
-class GatheredWrites {
+class BufferedFileWriter {
   readonly #handle: FileHandle;
   #buffer: Buffer = Buffer.allocUnsafe(writeBytes);
   #spare: Buffer | undefined;

@@ -9,7 +9,7 @@ import { totalmem } from "node:os";
 import type { MessagePort } from "node:worker_threads";
 import { StoreFailure } from "../../engine/ports/store.ts";
 import { type LogFields, type Telemetry, telemetryOf } from "../../engine/ports/telemetry.ts";
-import { answerRequests } from "../common/worker-thread.ts";
+import { serveRequests } from "../common/worker-thread.ts";
 import { ContentFiles } from "../disk/content-files.ts";
 import { EncryptedBodies } from "../encryption/encrypted-bodies.ts";
 import type { OpenState } from "./document-terms.ts";
@@ -294,7 +294,5 @@ export function serveSealed(
       if (request.method === "apply") freeBatch(request.given[0]);
     }
   };
-  answerRequests(port, `the index of ${directory}`, perform, ({ method }) =>
-    overtaking.has(method),
-  );
+  serveRequests(port, `the index of ${directory}`, perform, ({ method }) => overtaking.has(method));
 }

@@ -136,7 +136,7 @@ export class SealedTermStore implements TermStore {
     transfer?: ArrayBuffer[],
   ): Promise<Awaited<ReturnType<SealedIndex[M]>>> {
     this.#isStarted = true;
-    const { value, position, log } = await this.#thread.ask(method, given, transfer);
+    const { value, position, log } = await this.#thread.call(method, given, transfer);
     for (const [level, ...line] of log) this.#parts.telemetry[level](...line);
     const wasServing = this.position.isServing;
     this.position = position;

@@ -65,7 +65,7 @@ export class IndexReader {
 
   async find(lookup: KeyLookup): Promise<Extract<FoundKeys, { kind: "keys" }>> {
     const { namespace, after = "", limit, signal } = lookup;
-    const { row, found } = this.#inOneView(() => {
+    const { row, found } = this.#inReadTransaction(() => {
       const row = this.#namespace(namespace);
       return { row, found: row === undefined ? { keys: [] } : this.#collect(row, lookup, after) };
     });
@@ -96,7 +96,7 @@ export class IndexReader {
    * Runs statements in one read transaction. Otherwise an update between two of them could move a
    * document from the second one's result to the first one's, and both would miss it.
    */
-  #inOneView<T>(look: () => T): T {
+  #inReadTransaction<T>(look: () => T): T {
     // A writer on the same connection has paused between two documents.
     if (this.#db.inTransaction) return look();
     const { begin, end } = this.#statements;

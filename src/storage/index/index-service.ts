@@ -2,16 +2,16 @@
 import path from "node:path";
 import type { MessagePort } from "node:worker_threads";
 import { StoreFailure } from "../../engine/ports/store.ts";
-import { AskedThread, answerRequests } from "../common/worker-thread.ts";
+import { serveRequests, WorkerClient } from "../common/worker-thread.ts";
 import { ContentFiles } from "../disk/content-files.ts";
-import { refuseWithoutRoom } from "../disk/file-systems.ts";
+import { requireFreeSpace } from "../disk/file-systems.ts";
 import { storeFailureOf, whenFree } from "../disk/sqlite-failure.ts";
 import type { OpenState } from "./document-terms.ts";
 import { freeBatch, type IndexData, type RequestTo } from "./index-messages.ts";
 import { IndexWriter } from "./index-writer.ts";
 
 /** Free bytes that a batch may need for the WAL and the index file. */
-const indexRoom = 32 * 1024 * 1024;
+const indexFreeBytes = 32 * 1024 * 1024;
 
 /**
  * Serves the index of a store directory until the port closes. The thread may block for `busyMs`
@@ -31,12 +31,12 @@ export async function serveIndex(
 
 /** States that only the store's own thread can read. They arrive decrypted. */
 function askedStates(port: MessagePort): OpenState {
-  const thread = new AskedThread<string>(
+  const thread = new WorkerClient<string>(
     () => Object.assign(port, { terminate: () => port.close() }),
     (reason) => new StoreFailure("unavailable", reason),
   );
   return async (name) => {
-    const bytes = (await thread.ask(name)) as Uint8Array | undefined;
+    const bytes = (await thread.call(name)) as Uint8Array | undefined;
     if (bytes === undefined) return undefined;
     const body = {
       async *[Symbol.asyncIterator]() {
@@ -52,14 +52,14 @@ function serveFile(port: MessagePort, directory: string, busyMs: number, asked?:
   const content = new ContentFiles(directory);
   const writer = new IndexWriter(directory, asked ?? ((name) => content.read(name)), busyMs);
   // Requests run one at a time: a batch keeps its transaction open while it reads large states.
-  answerRequests(port, directory, async (request: RequestTo<IndexWriter>) => {
+  serveRequests(port, directory, async (request: RequestTo<IndexWriter>) => {
     const { method, given } = request;
     const call = writer[method] as (...given: readonly unknown[]) => unknown;
     try {
       return await whenFree(async () => {
         try {
           // Closing needs no disk space.
-          if (method !== "close") refuseWithoutRoom(path.join(directory, "index"), indexRoom);
+          if (method !== "close") requireFreeSpace(path.join(directory, "index"), indexFreeBytes);
           return await call.apply(writer, given);
         } catch (error) {
           throw storeFailureOf(error, `the index of ${directory}`);

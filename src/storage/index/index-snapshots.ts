@@ -17,7 +17,7 @@ import { openBody } from "../disk/content-files.ts";
 import { fileSystemOf } from "../disk/file-systems.ts";
 import { storeFailureOf } from "../disk/sqlite-failure.ts";
 import { BodyCipher } from "../encryption/body-cipher.ts";
-import { removeAbandoned, writeWhole } from "../files/atomic-file.ts";
+import { removeAbandoned, writeAtomically } from "../files/atomic-file.ts";
 import { makeStorePart } from "../make-directory.ts";
 import { placeOfStore } from "./index-database.ts";
 import {
@@ -142,7 +142,7 @@ export class IndexSnapshots {
     const place = placeOfStore(directory);
     const header: Header = { ...summary, format, place, keyId: keys.active.id, bytesMax };
     const sealed = this.#cipher.encrypt(contextOf(number), framed(header, images));
-    await writeWhole({ target: this.file(number), temporaries }, sealed);
+    await writeAtomically({ target: this.file(number), temporaries }, sealed);
     this.#known = this.#versionOf(number);
     deleteOlder(directory, number, "sealed");
   }

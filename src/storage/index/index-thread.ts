@@ -2,11 +2,11 @@
 import type { MessagePort } from "node:worker_threads";
 import { StoreFailure } from "../../engine/ports/store.ts";
 import {
-  AskedThread,
-  answerRequests,
   findProgram,
   openThread,
+  serveRequests,
   type ThreadPort,
+  WorkerClient,
 } from "../common/worker-thread.ts";
 import type { OpenState } from "./document-terms.ts";
 import type { IndexData, Methods } from "./index-messages.ts";
@@ -15,11 +15,11 @@ import type { IndexData, Methods } from "./index-messages.ts";
 const heapMegabytes = 256;
 
 export class IndexThread<Service extends Methods<Service>> {
-  readonly #thread: AskedThread<unknown>;
+  readonly #thread: WorkerClient<unknown>;
 
   /** @param openState reads large states in this thread, for the worker */
   constructor(given: IndexData, openState?: OpenState) {
-    this.#thread = new AskedThread(
+    this.#thread = new WorkerClient(
       (died) => {
         const states = openState && serveStates(openState);
         const data = { ...given, ...(states && { states }) };
@@ -36,12 +36,14 @@ export class IndexThread<Service extends Methods<Service>> {
   }
 
   /** Starts the thread if it is not running. @throws StoreFailure */
-  async ask<M extends keyof Service>(
+  async call<M extends keyof Service>(
     method: M,
     given: Parameters<Service[M]>,
     transfer?: ArrayBuffer[],
   ): Promise<Awaited<ReturnType<Service[M]>>> {
-    return (await this.#thread.ask({ method, given }, transfer)) as Awaited<ReturnType<Service[M]>>;
+    return (await this.#thread.call({ method, given }, transfer)) as Awaited<
+      ReturnType<Service[M]>
+    >;
   }
 
   /** Closes the service and ends the thread, if there is one. */
@@ -53,7 +55,7 @@ export class IndexThread<Service extends Methods<Service>> {
 /** The port closes with the thread that it is given to. */
 function serveStates(openState: OpenState): MessagePort {
   const { port1: here, port2: there } = new MessageChannel();
-  answerRequests(here, "a state", async (name: string) =>
+  serveRequests(here, "a state", async (name: string) =>
     (await import("./document-terms.ts")).readWhole(name, openState),
   );
   here.unref();

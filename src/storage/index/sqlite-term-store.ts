@@ -38,12 +38,12 @@ export class SqliteTermStore implements TermStore {
   }
 
   cursor(): Promise<string | undefined> {
-    return this.#thread.ask("cursor", []);
+    return this.#thread.call("cursor", []);
   }
 
   apply(batch: RecordBatch): Promise<BatchOutcome> {
     const { packed, buffer } = packBatch(batch);
-    return this.#thread.ask("apply", [packed], [buffer]);
+    return this.#thread.call("apply", [packed], [buffer]);
   }
 
   async find(lookup: KeyLookup): Promise<FoundKeys> {
@@ -56,16 +56,16 @@ export class SqliteTermStore implements TermStore {
   }
 
   async renew(): Promise<void> {
-    await this.#thread.ask("renew", []);
+    await this.#thread.call("renew", []);
     this.#closeReader();
   }
 
   claimRebuild(namespace: string, nowMs: number, untilMs: number): Promise<boolean> {
-    return this.#thread.ask("claimRebuild", [namespace, nowMs, untilMs]);
+    return this.#thread.call("claimRebuild", [namespace, nowMs, untilMs]);
   }
 
   endRebuild(namespace: string): Promise<void> {
-    return this.#thread.ask("endRebuild", [namespace]);
+    return this.#thread.call("endRebuild", [namespace]);
   }
 
   async close(): Promise<void> {

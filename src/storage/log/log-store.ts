@@ -13,7 +13,7 @@ import {
   type WriteBatch,
 } from "../../engine/ports/store.ts";
 import { RecordStore, type Records } from "../common/record-store.ts";
-import type { LastingStore } from "../lasting-store.ts";
+import type { PersistentStore } from "../lasting-store.ts";
 import { internalPrefix, LogBodies } from "./log-bodies.ts";
 import type { LogFrame, LogPosition } from "./log-frame.ts";
 import { LogMaintenance } from "./log-maintenance.ts";
@@ -23,7 +23,7 @@ import type { RecordsSnapshot, Replica } from "./replica.ts";
 /** How long closing waits for a checkpoint or clean-up, each time. */
 const maintenanceWaitMs = 10_000;
 
-export class LogStore extends RecordStore implements LastingStore {
+export class LogStore extends RecordStore implements PersistentStore {
   readonly capabilities: StoreCapabilities;
   readonly log: SharedLog;
   oldestFrame: number | undefined;

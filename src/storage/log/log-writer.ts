@@ -1,6 +1,6 @@
 /** What an owner and a command share: plans go through one queue, and one frame is on its way. */
 import { type ApplyResult, StoreFailure, type WriteBatch } from "../../engine/ports/store.ts";
-import { bytesOfPlan, type JournalEntry, tagAfter } from "../common/entry-frame.ts";
+import { bytesOfBatch, type JournalEntry, tagAfter } from "../common/entry-frame.ts";
 import { firstFailingStep } from "../common/preconditions.ts";
 import type { FrameDraft, LogPosition } from "./log-frame.ts";
 import { type LogHandle, OutcomeUnknown } from "./log-handle.ts";
@@ -147,7 +147,7 @@ class WriteQueue {
 
   /** @throws StoreFailure "unavailable" */
   add(batch: WriteBatch, options?: FrameOptions): Promise<ApplyResult> {
-    const bytes = bytesOfPlan(batch);
+    const bytes = bytesOfBatch(batch);
     if (this.#queuedBytes + bytes > queuedBytesMax && batch.length > 0) {
       throw new StoreFailure("unavailable", `${this.#handle.label}: too many waiting writes`);
     }

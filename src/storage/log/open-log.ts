@@ -4,7 +4,7 @@ import { LogOwned, StoreFailure } from "../../engine/ports/store.ts";
 import { silentTelemetry } from "../../engine/ports/telemetry.ts";
 import type { RetryPolicy } from "../blobs/blob-settings.ts";
 import { openBlobs } from "../blobs/open-blobs.ts";
-import type { LastingStore, OpenLastingOptions } from "../lasting-store.ts";
+import type { PersistentStore, PersistentStoreOptions } from "../lasting-store.ts";
 import type { LogUrl } from "../store-url.ts";
 import { openReplica } from "./cache/cached-replica.ts";
 import { CommandWriter } from "./command-writer.ts";
@@ -38,7 +38,10 @@ export interface OpenNode extends LogNode {
   close(): Promise<void>;
 }
 
-async function openRequests(url: LogUrl, options: OpenLastingOptions["log"]): Promise<LogRequests> {
+async function openRequests(
+  url: LogUrl,
+  options: PersistentStoreOptions["log"],
+): Promise<LogRequests> {
   const { settings = {}, ports: overrides } = options ?? {};
   const [{ SystemClock }, { systemRandom }, { pause }] = await Promise.all([
     import("../../platform/clock.ts"),
@@ -61,7 +64,7 @@ async function openRequests(url: LogUrl, options: OpenLastingOptions["log"]): Pr
 }
 
 /** Sends no request yet. @throws invalid_store */
-export async function openNode(url: LogUrl, options: OpenLastingOptions): Promise<OpenNode> {
+export async function openNode(url: LogUrl, options: PersistentStoreOptions): Promise<OpenNode> {
   const requests = await openRequests(url, options.log);
   const { ports } = requests;
   const host = ports.blobs.chosenEndpoint;
@@ -86,7 +89,7 @@ export async function openNode(url: LogUrl, options: OpenLastingOptions): Promis
 function warnOfLostFrames(
   store: string,
   lost: LogPosition,
-  { onNotice }: OpenLastingOptions,
+  { onNotice }: PersistentStoreOptions,
 ): void {
   const message =
     `${store} has lost frame ${lost.number}, which this machine has read (written ` +
@@ -99,8 +102,8 @@ function warnOfLostFrames(
 /** @throws StoreFailure; LogOwned if a server is in the way */
 export async function openLogStore(
   url: LogUrl,
-  options: OpenLastingOptions,
-): Promise<LastingStore> {
+  options: PersistentStoreOptions,
+): Promise<PersistentStore> {
   const node = await openNode(url, options);
   try {
     if (options.gear === "shared") return await openAsCommand(node, options);
@@ -117,7 +120,7 @@ export async function openLogStore(
   }
 }
 
-async function openAsCommand(node: OpenNode, options: OpenLastingOptions): Promise<LogStore> {
+async function openAsCommand(node: OpenNode, options: PersistentStoreOptions): Promise<LogStore> {
   const { stopsAtOwner, isCrowded, catchesUp = false } = options.log ?? {};
   const store = node.requests.ports.blobs.label;
   let isAdvised = false;
@@ -166,7 +169,7 @@ async function openExclusively(node: OpenNode): Promise<LogStore> {
 }
 
 /** Undefined for a plaintext store, and where there is none. @throws StoreFailure */
-export async function readLogKeyNote(url: LogUrl, options: OpenLastingOptions["log"]) {
+export async function readLogKeyNote(url: LogUrl, options: PersistentStoreOptions["log"]) {
   const node = await openNode(url, { gear: "shared", log: options });
   try {
     return (await retryIfOutdated(() => openHandle(node, {}))).position.keyNote;
@@ -176,7 +179,7 @@ export async function readLogKeyNote(url: LogUrl, options: OpenLastingOptions["l
 }
 
 /** Changes nothing. @throws StoreFailure */
-export async function logExists(url: LogUrl, options: OpenLastingOptions["log"]) {
+export async function logExists(url: LogUrl, options: PersistentStoreOptions["log"]) {
   const node = await openNode(url, { gear: "shared", log: options });
   try {
     if ((await checkReachable(node, undefined)).newest > 0) return true;
@@ -191,7 +194,7 @@ export async function logExists(url: LogUrl, options: OpenLastingOptions["log"])
 /** `hasFrame` for a log that is not open. @throws StoreFailure */
 export async function logHasFrame(
   url: LogUrl,
-  options: OpenLastingOptions["log"],
+  options: PersistentStoreOptions["log"],
   frame: Pick<LogFrame, "number" | "writer">,
   signal: AbortSignal,
 ): Promise<boolean> {

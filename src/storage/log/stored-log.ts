@@ -1,13 +1,13 @@
 /** Reads a log for `verify store`: from the store alone, without a write, and beside its owner. */
 import { StoreFailure } from "../../engine/ports/store.ts";
 import {
+  type CheckWarning,
   type LogFacts,
   messageOf,
   type StoreReport,
   StoreUnfitError,
-  type Warning,
 } from "../checks/report.ts";
-import type { LastingStore } from "../lasting-store.ts";
+import type { PersistentStore } from "../lasting-store.ts";
 import type { LogHandle, LogNode } from "./log-handle.ts";
 import type { LogRequests } from "./log-requests.ts";
 import { LogStore } from "./log-store.ts";
@@ -25,7 +25,7 @@ export class StoredLog {
   }
 
   /** The check `StoredData`. A log that is too large for the time is not a damaged one. */
-  async check(signal: AbortSignal): Promise<string | Warning> {
+  async check(signal: AbortSignal): Promise<string | CheckWarning> {
     signal.throwIfAborted();
     try {
       this.#handle = await openHandle(this.#node, { signal });
@@ -40,14 +40,14 @@ export class StoredLog {
         "or restore a backup into a new store";
       throw new StoreUnfitError(messageOf(error), fix);
     }
-    const { frame = 0, checkpoint, owner } = this.facts() ?? {};
+    const { frame = 0, checkpoint, owner } = this.info() ?? {};
     if (frame === 0) return "nothing is stored yet";
     const owned = owner?.alive ? `, owned by ${owner.node}` : "";
     return `frame ${frame}, checkpoint ${checkpoint || "none"}${owned}`;
   }
 
   /** Undefined unless the whole log was read. */
-  facts(): LogFacts | undefined {
+  info(): LogFacts | undefined {
     if (this.#handle === undefined) return undefined;
     const { frame, checkpoint, owner } = this.#handle.status();
     if (owner === undefined) return { frame, checkpoint };
@@ -56,7 +56,7 @@ export class StoredLog {
   }
 
   /** What was read, as a store that cannot be written. `signal` ends its reads of bodies. */
-  store(signal: AbortSignal): LastingStore | undefined {
+  store(signal: AbortSignal): PersistentStore | undefined {
     const handle = this.#handle;
     if (handle === undefined) return undefined;
     const end = (): void => void handle.end(new StoreFailure("closed", messageOf(signal.reason)));

@@ -48,11 +48,11 @@ export class MemoryStore extends RecordStore implements Store {
     return { size: totalLength(chunks), body: bodyOf(chunks) };
   }
 
-  async apply(plan: WriteBatch): Promise<ApplyResult> {
+  async apply(batch: WriteBatch): Promise<ApplyResult> {
     this.refuseWhenClosed();
-    const step = firstFailingStep(plan, (name) => this.#backend.objects.get(name)?.tag);
+    const step = firstFailingStep(batch, (name) => this.#backend.objects.get(name)?.tag);
     if (step !== -1) return { kind: "conflict", step };
-    return { kind: "applied", tags: plan.map((one) => this.#perform(one)) };
+    return { kind: "applied", tags: batch.map((one) => this.#perform(one)) };
   }
 
   #perform(step: BatchStep): VersionTag | undefined {

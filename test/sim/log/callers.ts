@@ -146,8 +146,8 @@ export class Callers {
     const { store, oracle, note } = this.#parts;
     const since = await this.#begin();
     const attempt = oracle.attempt(make, store.capabilities.exclusive);
-    note(`sends ${attempt.id}: ${attempt.plan.map(({ name, when }) => `${name} ${when.kind}`)}`);
-    const result = await store.apply(attempt.plan).catch((error: unknown) => {
+    note(`sends ${attempt.id}: ${attempt.batch.map(({ name, when }) => `${name} ${when.kind}`)}`);
+    const result = await store.apply(attempt.batch).catch((error: unknown) => {
       oracle.answered(attempt, undefined, since());
       throw error;
     });

@@ -91,16 +91,16 @@ export class LogCluster {
   }
 
   async #mirror({ entries }: TrueFrame): Promise<void> {
-    const plan: BatchStep[] = [];
+    const batch: BatchStep[] = [];
     const when = { kind: "any" } as const;
     for (const { name, bytes: stored } of entries) {
       if (name.startsWith(bodyPrefix))
         await this.#mirrorBody(name.slice(bodyPrefix.length), stored);
       if (name.startsWith(internalPrefix)) continue;
       const bytes = stored && this.#isEncrypted ? this.#values.decrypt(name, stored) : stored;
-      plan.push(bytes ? { kind: "put", name, bytes, when } : { kind: "delete", name, when });
+      batch.push(bytes ? { kind: "put", name, bytes, when } : { kind: "delete", name, when });
     }
-    this.#truth.stage(plan);
+    this.#truth.stage(batch);
     this.#truth.sync();
   }
 

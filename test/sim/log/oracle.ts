@@ -20,7 +20,7 @@ type Version = ReadonlyMap<string, { readonly tag: string; readonly text: string
 
 export interface Attempt {
   readonly id: string;
-  readonly plan: WriteBatch;
+  readonly batch: WriteBatch;
   /** Made on a store which says that nobody else writes. */
   readonly isExclusive: boolean;
   /** The version that it made. */
@@ -74,7 +74,7 @@ export class Oracle {
   /** @param make is given the new plan's id */
   attempt(make: (id: string) => WriteBatch, isExclusive: boolean): Attempt {
     const id = `p${this.#attempts.size}`;
-    const attempt = { id, plan: make(id), isExclusive };
+    const attempt = { id, batch: make(id), isExclusive };
     this.#attempts.set(id, attempt);
     return attempt;
   }
@@ -92,12 +92,12 @@ export class Oracle {
 
   /** @param result undefined for a failure, which promises that nothing happened */
   answered(attempt: Attempt, result: ApplyResult | undefined, since: number): void {
-    const { id, plan, landed } = attempt;
+    const { id, batch, landed } = attempt;
     if (result?.kind === "unknown") return;
     if (result?.kind === "applied") {
       this.counts.acknowledged += 1;
       const version = this.#versions[landed ?? -1];
-      const isThere = plan.every(({ name }, at) => version?.get(name)?.tag === result.tags[at]);
+      const isThere = batch.every(({ name }, at) => version?.get(name)?.tag === result.tags[at]);
       if (!isThere) this.#violate("L04 acknowledged", `${id} is not in the log as it was told`);
       this.#heard(landed ?? 0);
       return;
@@ -105,7 +105,7 @@ export class Oracle {
     attempt.isRefused = true;
     if (landed !== undefined) this.#violate("L04 acknowledged", `${id} counts, and was refused`);
     if (result === undefined) return;
-    const fits = (version: Version): boolean => firstUnmet(plan, version) === result.step;
+    const fits = (version: Version): boolean => firstUnmet(batch, version) === result.step;
     this.#tell(`the conflict of ${id}`, since, fits);
   }
 
@@ -142,8 +142,8 @@ export class Oracle {
     const entries = frame.entries.filter(({ name }) => keys.some((key) => key === name));
     while (entries.length > 0) {
       const attempt = this.#attempts.get(textOf(entries[0]?.bytes).split(" ")[0] ?? "");
-      const own = entries.splice(0, attempt?.plan.length ?? 1);
-      if (attempt?.plan.every(({ name }, at) => own[at]?.name === name)) {
+      const own = entries.splice(0, attempt?.batch.length ?? 1);
+      if (attempt?.batch.every(({ name }, at) => own[at]?.name === name)) {
         this.#take(attempt, own, frame);
       } else this.#violate("L02 once", `frame ${frame.number} holds a part of a plan`);
     }
@@ -154,7 +154,7 @@ export class Oracle {
     const version = new Map(this.#versions.at(-1));
     if (attempt.landed !== undefined) this.#violate("L02 once", `${what} counts again`);
     if (attempt.isRefused) this.#violate("L04 acknowledged", `${what} was refused before`);
-    if (firstUnmet(attempt.plan, version) !== -1) {
+    if (firstUnmet(attempt.batch, version) !== -1) {
       this.#violate("L03 decided", `${what} does not fit what stands before it`);
     }
     if (attempt.isExclusive && frame.owner === undefined) {
@@ -184,8 +184,8 @@ function bodyOf({ name, bytes }: Held): string | undefined {
 }
 
 /** No plan of this world has a name twice. */
-function firstUnmet(plan: WriteBatch, version: Version): number {
-  return plan.findIndex(({ name, when }) => {
+function firstUnmet(batch: WriteBatch, version: Version): number {
+  return batch.findIndex(({ name, when }) => {
     const wanted = when.kind === "tag" ? when.tag : undefined;
     return when.kind !== "any" && version.get(name)?.tag !== wanted;
   });

@@ -5,7 +5,7 @@ import { describe, expect, test } from "vitest";
 import type { Store } from "../../../src/engine/ports/store.ts";
 import { openDiskStore } from "../../../src/storage/disk/open-disk-store.ts";
 import { SqliteRows } from "../../../src/storage/disk/sqlite-rows.ts";
-import { openLastingStore, openStore, settledPlace } from "../../../src/storage/open.ts";
+import { openLastingStore, openStore, prepareLocation } from "../../../src/storage/open.ts";
 import { locationOf } from "../../../src/storage/store-place.ts";
 import { bytesOf, inPieces } from "../../engine/backup/restored-store.ts";
 import { ownDirectory } from "../../support/test-blobs.ts";
@@ -45,8 +45,8 @@ describe("a conversion", () => {
     const directory = ownDirectory(context);
     await filled(directory, "a note");
     expect(await locationOf(`disk://${directory}?shared=1`)).toMatchObject({ kind: "sqlite" });
-    expect(await settledPlace(`disk://${directory}`, {})).toMatchObject({ kind: "sqlite" });
-    await settledPlace(`disk://${directory}?shared=1`, {});
+    expect(await prepareLocation(`disk://${directory}`, {})).toMatchObject({ kind: "sqlite" });
+    await prepareLocation(`disk://${directory}?shared=1`, {});
 
     const store = await openLastingStore(`disk://${directory}`, { gear: "shared" });
     expect([store.keyNote, store.log?.status().owner]).toEqual(["a note", undefined]);
@@ -60,7 +60,7 @@ describe("a conversion", () => {
     const directory = ownDirectory(context);
     await filled(directory);
     const earlier = await openStore(`disk://${directory}`, { gear: "shared" });
-    await settledPlace(`disk://${directory}?shared=1`, {});
+    await prepareLocation(`disk://${directory}?shared=1`, {});
 
     await expect(earlier.apply([put("late")])).rejects.toThrow();
     await expect(earlier.get("k/1000")).rejects.toThrow();
@@ -72,7 +72,7 @@ describe("a conversion", () => {
   test("is refused while a server owns the database", async (context) => {
     const url = `disk://${ownDirectory(context)}`;
     const owner = await openStore(url, { gear: "exclusive" });
-    await expect(settledPlace(`${url}?shared=1`, {})).rejects.toMatchObject({
+    await expect(prepareLocation(`${url}?shared=1`, {})).rejects.toMatchObject({
       code: "store_owned",
     });
     expect(await owner.apply([put("on")])).toMatchObject({ kind: "applied" });
@@ -86,10 +86,10 @@ describe("a conversion", () => {
     const rows = SqliteRows.open({ path: path.join(directory, "lockd.db") });
     const onNotice = () => void setImmediate(write);
     const write = (): void => {
-      if (existsSync(path.join(directory, "converting"))) rows.applyPlans([[put("z")]], () => {});
+      if (existsSync(path.join(directory, "converting"))) rows.applyBatches([[put("z")]], () => {});
       else onNotice();
     };
-    const converting = settledPlace(`disk://${directory}?shared=1`, { onNotice });
+    const converting = prepareLocation(`disk://${directory}?shared=1`, { onNotice });
     await expect(converting).rejects.toThrow("another machine used it");
     rows.close();
     expect(await locationOf(`disk://${directory}`)).toMatchObject({ kind: "sqlite" });
@@ -101,7 +101,7 @@ describe("a conversion", () => {
     const onNotice = (event: string): void => {
       if (event.endsWith("converted")) cpSync(directory, crashed, { recursive: true });
     };
-    await settledPlace(`disk://${directory}?shared=1`, { onNotice });
+    await prepareLocation(`disk://${directory}?shared=1`, { onNotice });
 
     expect(existsSync(path.join(crashed, "shared-log"))).toBe(false);
     const open = () => openStore(`disk://${crashed}`, { gear: "shared" });

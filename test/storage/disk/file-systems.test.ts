@@ -1,6 +1,6 @@
 /** FUSE file systems are classified by their driver. */
 import { expect, test } from "vitest";
-import { fuseMounted, whyNoDatabase } from "../../../src/storage/disk/file-systems.ts";
+import { classifyFuseMount, whyNoDatabase } from "../../../src/storage/disk/file-systems.ts";
 
 const options = "rw,nosuid,nodev,relatime";
 const mounts = [
@@ -31,7 +31,7 @@ test.each([
   [0, 51, "virtiofs (FUSE)", "fuse"],
   [0, 99, "FUSE", "fuse"],
 ])("device %i:%i is %s, %s", (major, minor, name, trait) => {
-  const found = fuseMounted(mounts, device(major, minor));
+  const found = classifyFuseMount(mounts, device(major, minor));
   expect(found).toMatchObject({ name, trait });
   const reason = whyNoDatabase("/d", found);
   expect(reason === undefined).toBe(trait !== "network");

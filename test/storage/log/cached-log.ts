@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { onTestFinished } from "vitest";
 import type { Store } from "../../../src/engine/ports/store.ts";
-import type { LastingStore } from "../../../src/storage/lasting-store.ts";
+import type { PersistentStore } from "../../../src/storage/lasting-store.ts";
 import { type OpenStoreOptions, openLastingStore } from "../../../src/storage/open.ts";
 import { MemoryBlobs } from "../../support/memory-blobs.ts";
 
@@ -26,16 +26,16 @@ export class CachedLog {
     return { gear, log, onNotice: (event) => void this.notices.push(event) };
   }
 
-  server(cacheDirectory?: string): Promise<LastingStore> {
+  server(cacheDirectory?: string): Promise<PersistentStore> {
     return openLastingStore(logUrl, this.options("exclusive", cacheDirectory));
   }
 
-  command(cacheDirectory?: string): Promise<LastingStore> {
+  command(cacheDirectory?: string): Promise<PersistentStore> {
     return openLastingStore(logUrl, this.options("shared", cacheDirectory));
   }
 
   /** A process on another machine. */
-  elsewhere(gear: OpenStoreOptions["gear"]): Promise<LastingStore> {
+  elsewhere(gear: OpenStoreOptions["gear"]): Promise<PersistentStore> {
     return openLastingStore(logUrl, { gear, log: { ports: { blobs: this.blobs } } });
   }
 

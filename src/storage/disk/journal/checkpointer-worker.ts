@@ -1,20 +1,20 @@
 /** Worker thread: moves sealed segments into SQLite, so that the event loop need not wait. */
 import { type MessagePort, parentPort, workerData } from "node:worker_threads";
-import { answerRequests } from "../../common/worker-thread.ts";
+import { serveRequests } from "../../common/worker-thread.ts";
 import { SqliteRows } from "../sqlite-rows.ts";
-import type { MoveRequest } from "./checkpointer.ts";
-import { moveSegment } from "./recovery.ts";
+import type { CheckpointerRequest } from "./checkpointer.ts";
+import { checkpointSegment } from "./recovery.ts";
 
 const { databasePath } = workerData as { readonly databasePath: string };
-if (parentPort !== null) moveSegments(parentPort);
+if (parentPort !== null) serve(parentPort);
 
-function moveSegments(port: MessagePort): void {
+function serve(port: MessagePort): void {
   // Opened by the first request, so that a busy database fails that request and it is retried.
   let rows: SqliteRows | undefined;
-  answerRequests(port, databasePath, async (request: MoveRequest) => {
+  serveRequests(port, databasePath, async (request: CheckpointerRequest) => {
     if (request.kind === "stop") return rows?.close();
     rows ??= SqliteRows.open({ path: databasePath });
-    if (request.kind === "move") return moveSegment(request.file, rows);
+    if (request.kind === "move") return checkpointSegment(request.file, rows);
     return (await import("../../log/cache/cache-file.ts")).performJob(rows, request.job);
   });
 }

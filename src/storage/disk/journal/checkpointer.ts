@@ -2,37 +2,37 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { StoreFailure } from "../../../engine/ports/store.ts";
-import { AskedThread, findProgram, openThread, programFile } from "../../common/worker-thread.ts";
+import { findProgram, openThread, programFile, WorkerClient } from "../../common/worker-thread.ts";
 import type { CacheJob } from "../../log/cache/cache-file.ts";
 import { storeFailureOf } from "../sqlite-failure.ts";
-import { type JournalFiles, retire } from "./segment-file.ts";
+import { type JournalFiles, recycleSegment } from "./segment-file.ts";
 
 /** Sealed segments that wait for the mover, beyond which writers wait. Bounds the overlay. */
-export const unmovedSegmentsMax = 4;
+export const pendingSegmentsMax = 4;
 
-const moveRetryMs = 250;
+const retryMs = 250;
 
-interface MoveQueueParts<Segment> {
+interface CheckpointQueueDependencies<Segment> {
   /** Called again with the same segment after a transient failure. */
-  move(segment: Segment): Promise<void>;
+  checkpoint(segment: Segment): Promise<void>;
   /** Called with each segment that SQLite has now. */
-  moved(segment: Segment): void;
+  onCheckpointed(segment: Segment): void;
   stop(): Promise<void>;
 }
 
 /** A segment's `path` names it in errors. */
-export class MoveQueue<Segment extends { readonly path: string }> {
-  readonly #parts: MoveQueueParts<Segment>;
+export class CheckpointQueue<Segment extends { readonly path: string }> {
+  readonly #dependencies: CheckpointQueueDependencies<Segment>;
   readonly #sealed: Segment[] = [];
-  #moving: Promise<void> | undefined;
+  #running: Promise<void> | undefined;
   #closing: AbortController = new AbortController();
   /** The mover's last error, until it succeeds again; writers do not wait for a stuck mover. */
-  #stuck: StoreFailure | undefined;
+  #lastError: StoreFailure | undefined;
   #failed: StoreFailure | undefined;
   #wake: (() => void)[] = [];
 
-  constructor(parts: MoveQueueParts<Segment>) {
-    this.#parts = parts;
+  constructor(dependencies: CheckpointQueueDependencies<Segment>) {
+    this.#dependencies = dependencies;
   }
 
   /** The permanent failure that stopped the mover, if any. */
@@ -45,29 +45,29 @@ export class MoveQueue<Segment extends { readonly path: string }> {
   }
 
   /** True if `waitForCapacity` would resolve at once. */
-  get hasRoom(): boolean {
-    return this.#sealed.length < unmovedSegmentsMax && this.#failed === undefined;
+  get hasCapacity(): boolean {
+    return this.#sealed.length < pendingSegmentsMax && this.#failed === undefined;
   }
 
   add(segment: Segment): void {
     this.#sealed.push(segment);
-    this.#moving ??= this.#moveAll();
+    this.#running ??= this.#checkpointAll();
   }
 
   /** Resolves when another segment may be added. @throws StoreFailure when the mover is stuck */
   async waitForCapacity(): Promise<void> {
-    while (this.#sealed.length >= unmovedSegmentsMax && this.#stuck === undefined) {
+    while (this.#sealed.length >= pendingSegmentsMax && this.#lastError === undefined) {
       await new Promise<void>((resolve) => this.#wake.push(resolve));
     }
     if (this.#failed !== undefined) throw this.#failed;
-    if (this.#sealed.length >= unmovedSegmentsMax && this.#stuck) throw this.#stuck;
+    if (this.#sealed.length >= pendingSegmentsMax && this.#lastError) throw this.#lastError;
   }
 
   /** Resolves when all segments added so far are moved. @throws StoreFailure if that is stuck */
-  async moved(): Promise<void> {
+  async drain(): Promise<void> {
     const last = this.#sealed.at(-1);
     while (last !== undefined && this.#sealed.includes(last)) {
-      if (this.#stuck !== undefined) throw this.#stuck;
+      if (this.#lastError !== undefined) throw this.#lastError;
       await new Promise<void>((resolve) => this.#wake.push(resolve));
     }
   }
@@ -75,34 +75,34 @@ export class MoveQueue<Segment extends { readonly path: string }> {
   /** Moves what can be moved; true when nothing is left. */
   async close(): Promise<boolean> {
     this.#closing.abort();
-    await this.#moving;
-    await this.#parts.stop();
+    await this.#running;
+    await this.#dependencies.stop();
     return this.#sealed.length === 0;
   }
 
-  async #moveAll(): Promise<void> {
+  async #checkpointAll(): Promise<void> {
     for (let oldest = this.#sealed[0]; oldest !== undefined; oldest = this.#sealed[0]) {
       try {
-        await this.#parts.move(oldest);
-        this.#stuck = undefined;
+        await this.#dependencies.checkpoint(oldest);
+        this.#lastError = undefined;
         this.#sealed.shift();
-        this.#parts.moved(oldest);
+        this.#dependencies.onCheckpointed(oldest);
         this.#wakeAll();
       } catch (error) {
-        if (!(await this.#mayTryAgain(storeFailureOf(error, oldest.path)))) break;
+        if (!(await this.#waitToRetry(storeFailureOf(error, oldest.path)))) break;
       }
     }
-    this.#moving = undefined;
+    this.#running = undefined;
   }
 
-  async #mayTryAgain(error: StoreFailure): Promise<boolean> {
-    this.#stuck = error;
+  async #waitToRetry(error: StoreFailure): Promise<boolean> {
+    this.#lastError = error;
     const transient = isTransient(error);
     if (!transient) this.#failed = error;
     this.#wakeAll();
     if (!transient || this.#closing.signal.aborted) return false;
     const { signal } = this.#closing;
-    await sleep(moveRetryMs, undefined, { ref: false, signal }).catch(() => undefined);
+    await sleep(retryMs, undefined, { ref: false, signal }).catch(() => undefined);
     return true;
   }
 
@@ -116,14 +116,14 @@ export function isTransient({ kind }: StoreFailure): boolean {
   return kind === "full" || kind === "unavailable";
 }
 
-export type MoveRequest =
+export type CheckpointerRequest =
   | { readonly kind: "move"; readonly file: string }
   | { readonly kind: "cache"; readonly job: CacheJob }
   | { readonly kind: "stop" };
 
-export interface SegmentMover {
+export interface SegmentCheckpointer {
   /** Resolves when the segment is durable in SQLite. One call at a time. @throws StoreFailure */
-  move(file: string): Promise<void>;
+  checkpoint(file: string): Promise<void>;
   stop(): Promise<void>;
 }
 
@@ -133,30 +133,30 @@ const heapMegabytes = 96;
 const program = "checkpointer-worker";
 
 /** False in an application that has bundled lockd into one file. */
-export function hasMoverProgram(): boolean {
+export function hasCheckpointerProgram(): boolean {
   return findProgram(program, import.meta.url) !== undefined;
 }
 
 /** Moves segments one after the other in a thread of its own. */
-export class Mover implements SegmentMover {
-  readonly #thread: AskedThread<MoveRequest>;
+export class Checkpointer implements SegmentCheckpointer {
+  readonly #thread: WorkerClient<CheckpointerRequest>;
 
   constructor(databasePath: string) {
     const options = { data: { databasePath }, heapMegabytes };
-    this.#thread = new AskedThread(
+    this.#thread = new WorkerClient(
       (died) => openThread(programFile(program, import.meta.url), options, died),
       (reason) => new StoreFailure("failed", `the journal's worker failed: ${reason}`),
     );
   }
 
-  async move(file: string): Promise<void> {
-    await this.#thread.ask({ kind: "move", file });
+  async checkpoint(file: string): Promise<void> {
+    await this.#thread.call({ kind: "move", file });
   }
 
   /** For a database that is the cache of a shared log. @throws StoreFailure */
   perform(job: CacheJob): Promise<unknown> {
     const transfer = job.kind === "take" ? [job.frame.buffer as ArrayBuffer] : [];
-    return this.#thread.ask({ kind: "cache", job }, transfer);
+    return this.#thread.call({ kind: "cache", job }, transfer);
   }
 
   stop(): Promise<void> {
@@ -171,16 +171,20 @@ interface SealedSegment {
   readonly lastSeq: number;
 }
 
-export class SealedSegments extends MoveQueue<SealedSegment> {
-  /** @param moved is called with each segment that SQLite has now */
-  constructor(files: JournalFiles, mover: SegmentMover, moved: (segment: SealedSegment) => void) {
-    // If only `retire` failed, do not move the segment again: its file may be renamed already.
+export class SealedSegments extends CheckpointQueue<SealedSegment> {
+  /** @param onCheckpointed is called with each segment that SQLite has now */
+  constructor(
+    files: JournalFiles,
+    checkpointer: SegmentCheckpointer,
+    onCheckpointed: (segment: SealedSegment) => void,
+  ) {
+    // If only `recycleSegment` failed, do not move the segment again: its file may be renamed already.
     let last: SealedSegment | undefined;
-    const move = async (segment: SealedSegment): Promise<void> => {
-      if (last !== segment) await mover.move(segment.path);
+    const checkpoint = async (segment: SealedSegment): Promise<void> => {
+      if (last !== segment) await checkpointer.checkpoint(segment.path);
       last = segment;
-      await retire(files, segment);
+      await recycleSegment(files, segment);
     };
-    super({ move, moved, stop: () => mover.stop() });
+    super({ checkpoint, onCheckpointed, stop: () => checkpointer.stop() });
   }
 }

@@ -9,14 +9,14 @@ import type {
   StoreCapabilities,
   WriteBatch,
 } from "../../../engine/ports/store.ts";
-import type { LastingStore } from "../../lasting-store.ts";
+import type { PersistentStore } from "../../lasting-store.ts";
 import type { ContentFiles } from "../content-files.ts";
 import { DiskStore, takeSnapshot } from "../disk-store.ts";
 import { whenFree } from "../sqlite-failure.ts";
-import { type JournalParts, JournalWriter } from "./journal-writer.ts";
-import { JournaledRows } from "./overlay.ts";
+import { type JournalDependencies, JournalWriter } from "./journal-writer.ts";
+import { OverlaidRows } from "./overlay.ts";
 
-interface ExclusiveStoreParts extends JournalParts {
+interface ExclusiveStoreDependencies extends JournalDependencies {
   readonly content: ContentFiles;
   /**
    * Called last on close, to give up ownership. If `clean` is false, the journal still holds writes
@@ -25,51 +25,53 @@ interface ExclusiveStoreParts extends JournalParts {
   readonly onClosed: (clean: boolean) => void;
 }
 
-export async function openExclusiveStore(parts: ExclusiveStoreParts): Promise<LastingStore> {
-  const writer = await JournalWriter.open(parts);
-  return new ExclusiveStore(parts, writer);
+export async function openExclusiveStore(
+  dependencies: ExclusiveStoreDependencies,
+): Promise<PersistentStore> {
+  const writer = await JournalWriter.open(dependencies);
+  return new ExclusiveStore(dependencies, writer);
 }
 
 class ExclusiveStore extends DiskStore {
   readonly capabilities: StoreCapabilities = { exclusive: true, watch: false };
-  readonly #parts: ExclusiveStoreParts;
+  readonly #dependencies: ExclusiveStoreDependencies;
   readonly #writer: JournalWriter;
-  readonly #stored: JournaledRows;
+  readonly #records: OverlaidRows;
 
-  constructor(parts: ExclusiveStoreParts, writer: JournalWriter) {
-    super(parts);
-    this.#parts = parts;
+  constructor(dependencies: ExclusiveStoreDependencies, writer: JournalWriter) {
+    super(dependencies);
+    this.#dependencies = dependencies;
     this.#writer = writer;
-    this.#stored = new JournaledRows(parts.rows, writer.overlay, this.label);
+    this.#records = new OverlaidRows(dependencies.rows, writer.overlay, this.label);
   }
 
-  apply(plan: WriteBatch): Promise<ApplyResult> {
+  apply(batch: WriteBatch): Promise<ApplyResult> {
     return new Promise((resolve, reject) => {
       this.refuseWhenClosed();
-      this.#writer.apply(plan, { resolve, reject });
+      this.#writer.apply(batch, { resolve, reject });
     });
   }
 
   /** SQLite always holds a prefix of the journal in whole frames, so any moment is consistent. */
   async snapshot(): Promise<Snapshot> {
     this.refuseWhenClosed();
-    const { rows, content } = this.#parts;
-    return takeSnapshot({ file: rows.path, content, before: () => this.#writer.moved() });
+    const { rows, content } = this.#dependencies;
+    return takeSnapshot({ file: rows.path, content, drain: () => this.#writer.drain() });
   }
 
   get keyNote(): string | undefined {
-    return this.#parts.rows.keyNote();
+    return this.#dependencies.rows.keyNote();
   }
 
   /** Waits for the mover, so that the database never holds a record whose key it does not name. */
   async replaceKeyNote(note: string): Promise<void> {
     this.refuseWhenClosed();
-    await this.#writer.moved();
-    await whenFree(() => this.#parts.rows.setKeyNote(note, () => {}));
+    await this.#writer.drain();
+    await whenFree(() => this.#dependencies.rows.setKeyNote(note, () => {}));
   }
 
-  protected read<T>(look: (stored: JournaledRows) => T): T {
-    return look(this.#stored);
+  protected read<T>(use: (records: OverlaidRows) => T): T {
+    return use(this.#records);
   }
 
   protected async finish(): Promise<void> {
@@ -77,7 +79,7 @@ class ExclusiveStore extends DiskStore {
     try {
       clean = await this.#writer.close();
     } finally {
-      this.#parts.onClosed(clean);
+      this.#dependencies.onClosed(clean);
     }
   }
 }

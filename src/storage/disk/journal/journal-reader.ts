@@ -10,12 +10,12 @@ import { Overlay } from "./overlay.ts";
 import { readSegment, segmentsIn } from "./segment-format.ts";
 
 /** Attempts to read segments that keep changing, before an error counts as damage. */
-const looksMax = 10;
+const attemptsMax = 10;
 
 /** Resolution of file times: a write within this time may leave the mtime unchanged. */
 const sameTimeMs = 50;
 
-interface SeenSegment {
+interface CachedSegment {
   /** Inode and mtime; undefined while another write could still leave both unchanged. */
   readonly state: string | undefined;
   readonly entries: readonly JournalEntry[];
@@ -23,7 +23,7 @@ interface SeenSegment {
 
 export class JournalReader {
   readonly #directory: string;
-  #seen: ReadonlyMap<string, SeenSegment> = new Map();
+  #cache: ReadonlyMap<string, CachedSegment> = new Map();
 
   constructor(directory: string) {
     this.#directory = directory;
@@ -31,25 +31,25 @@ export class JournalReader {
 
   /** All entries as of one moment, oldest first. @throws StoreFailure */
   read(): readonly JournalEntry[] {
-    for (let look = 1; ; look += 1) {
+    for (let attempt = 1; ; attempt += 1) {
       try {
         // Newest first: the owner finishes a segment before it starts the next, so this order
         // leaves no gap between two segments.
         const files = segmentsIn(this.#directory).reverse();
-        this.#seen = new Map(files.map((file) => [file, this.#segment(file)]));
-        return [...this.#seen.values()].reverse().flatMap(({ entries }) => entries);
+        this.#cache = new Map(files.map((file) => [file, this.#segment(file)]));
+        return [...this.#cache.values()].reverse().flatMap(({ entries }) => entries);
       } catch (error) {
         // Retry: a segment may have been written, moved or reused while it was read.
-        if (!(error instanceof StoreFailure) || look >= looksMax) throw error;
+        if (!(error instanceof StoreFailure) || attempt >= attemptsMax) throw error;
       }
     }
   }
 
-  #segment(file: string): SeenSegment {
+  #segment(file: string): CachedSegment {
     const { ino = 0, mtimeMs = 0 } = statSync(file, { throwIfNoEntry: false }) ?? {};
     const state = `${ino} ${mtimeMs}`;
-    const known = this.#seen.get(file);
-    if (known?.state === state) return known;
+    const cached = this.#cache.get(file);
+    if (cached?.state === state) return cached;
     const isSettled = Date.now() - mtimeMs > sameTimeMs;
     const { entries, sealed } = readSegment(file);
     return { state: sealed || isSettled ? state : undefined, entries };
@@ -57,7 +57,7 @@ export class JournalReader {
 }
 
 /** An overlay of the journal entries after `lastSeq`, the last sequence that SQLite has. */
-export function lackingAfter(lastSeq: number, journal: readonly JournalEntry[]): Overlay {
+export function overlayAfter(lastSeq: number, journal: readonly JournalEntry[]): Overlay {
   const overlay = new Overlay(lastSeq);
   for (const entry of journal) if (entry.seq > lastSeq) overlay.add(entry);
   return overlay;

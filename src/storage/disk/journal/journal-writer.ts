@@ -14,7 +14,7 @@ import {
 } from "../../../engine/ports/store.ts";
 import { BusyMap } from "../../../platform/bytes/busy-map.ts";
 import {
-  bytesOfPlan,
+  bytesOfBatch,
   encodeFrame,
   FrameEncoder,
   type JournalEntry,
@@ -23,14 +23,19 @@ import {
 import { firstFailingStep } from "../../common/preconditions.ts";
 import { storeFailureOf } from "../sqlite-failure.ts";
 import type { SqliteRows } from "../sqlite-rows.ts";
-import { isTransient, Mover, SealedSegments, type SegmentMover } from "./checkpointer.ts";
+import {
+  Checkpointer,
+  isTransient,
+  SealedSegments,
+  type SegmentCheckpointer,
+} from "./checkpointer.ts";
 import { Overlay } from "./overlay.ts";
-import { moveSegment } from "./recovery.ts";
+import { checkpointSegment } from "./recovery.ts";
 import {
   frameBytesLimit,
   type JournalFiles,
-  type JournalPlace,
-  retire,
+  type JournalLayout,
+  recycleSegment,
   SegmentFile,
   segmentBytesDefault,
   systemFiles,
@@ -43,11 +48,11 @@ const frameBytesMax = 1024 * 1024;
 export const queuedBytesMax = 64 * 1024 * 1024;
 
 /** The journal's dependencies; tests replace the optional ones. */
-export interface JournalParts {
+export interface JournalDependencies {
   readonly directory: string;
   readonly rows: SqliteRows;
   readonly files?: JournalFiles;
-  readonly mover?: SegmentMover;
+  readonly checkpointer?: SegmentCheckpointer;
   readonly segmentBytes?: number;
 }
 
@@ -56,7 +61,7 @@ interface Waiter<Result> {
   reject(error: unknown): void;
 }
 
-interface QueuedPlan extends Waiter<ApplyResult> {
+interface QueuedBatch extends Waiter<ApplyResult> {
   /** Empty for a conflict that only waits until the writes it conflicts with are durable. */
   readonly entries: readonly JournalEntry[];
   readonly bytes: number;
@@ -66,7 +71,7 @@ interface QueuedPlan extends Waiter<ApplyResult> {
 export class JournalWriter {
   /** What SQLite does not have yet, durable in the journal. */
   readonly overlay: Overlay;
-  readonly #place: JournalPlace;
+  readonly #layout: JournalLayout;
   readonly #rows: SqliteRows;
   readonly #encoder = new FrameEncoder();
   /** The newest entry of each name that has a queued or running write. */
@@ -76,90 +81,94 @@ export class JournalWriter {
   #segmentNames = new Set<string>();
   #segmentLastSeq = 0;
   #next: Promise<SegmentFile> | undefined;
-  #queue: QueuedPlan[] = [];
+  #queue: QueuedBatch[] = [];
   #queuedBytes = 0;
   #writing: Promise<void> | undefined;
   #seq: number;
   #failed: StoreFailure | undefined;
   /** Callers waiting for the current segment to be sealed. */
-  #sealing: Waiter<void>[] = [];
+  #sealWaiters: Waiter<void>[] = [];
 
-  private constructor(parts: JournalParts, place: JournalPlace, segment: SegmentFile) {
-    this.#place = place;
-    this.#rows = parts.rows;
+  private constructor(
+    dependencies: JournalDependencies,
+    layout: JournalLayout,
+    segment: SegmentFile,
+  ) {
+    this.#layout = layout;
+    this.#rows = dependencies.rows;
     this.#segment = segment;
-    this.#seq = parts.rows.lastSeq();
+    this.#seq = dependencies.rows.lastSeq();
     this.overlay = new Overlay(this.#seq);
-    const mover = parts.mover ?? new Mover(parts.rows.path);
-    this.#sealed = new SealedSegments(place.files, mover, ({ names, lastSeq }) => {
+    const checkpointer = dependencies.checkpointer ?? new Checkpointer(dependencies.rows.path);
+    this.#sealed = new SealedSegments(layout.files, checkpointer, ({ names, lastSeq }) => {
       this.overlay.drop(names, lastSeq);
       // The first read after a write dirties SQLite's mapped file: do it while there is room.
-      parts.rows.lastSeq();
+      dependencies.rows.lastSeq();
     });
   }
 
   /** Requires an empty journal: recover it first. */
-  static async open(parts: JournalParts): Promise<JournalWriter> {
-    const { directory, files = systemFiles, segmentBytes = segmentBytesDefault } = parts;
-    const place = { directory, files, segmentBytes };
-    const first = await SegmentFile.prepare(place, { generation: 1, salt: newSalt() });
-    return new JournalWriter(parts, place, first);
+  static async open(dependencies: JournalDependencies): Promise<JournalWriter> {
+    const { directory, files = systemFiles, segmentBytes = segmentBytesDefault } = dependencies;
+    const layout = { directory, files, segmentBytes };
+    const first = await SegmentFile.prepare(layout, { generation: 1, salt: newSalt() });
+    return new JournalWriter(dependencies, layout, first);
   }
 
   /** @throws StoreFailure if the plan is refused at once; otherwise the waiter is told */
-  apply(plan: WriteBatch, { resolve, reject }: Waiter<ApplyResult>): void {
+  apply(batch: WriteBatch, { resolve, reject }: Waiter<ApplyResult>): void {
     const failed = this.#failed ?? this.#sealed.failed;
     if (failed !== undefined) throw failed;
     // A frame without entries would seal the segment, and there is nothing to make durable.
-    if (plan.length === 0) {
+    if (batch.length === 0) {
       resolve({ kind: "applied", tags: [] });
       return;
     }
-    const bytes = bytesOfPlan(plan);
-    if (bytes > frameBytesLimit(this.#place)) {
+    const bytes = bytesOfBatch(batch);
+    if (bytes > frameBytesLimit(this.#layout)) {
       const detail = `a write of ${bytes} bytes does not fit into a segment of the journal`;
-      throw new StoreFailure("too_large", `${this.#place.directory}: ${detail}`);
+      throw new StoreFailure("too_large", `${this.#layout.directory}: ${detail}`);
     }
     if (this.#queuedBytes + bytes > queuedBytesMax) {
-      throw new StoreFailure("unavailable", `${this.#place.directory}: too many waiting writes`);
+      throw new StoreFailure("unavailable", `${this.#layout.directory}: too many waiting writes`);
     }
-    const step = firstFailingStep(plan, (name) => this.#tagOf(name));
+    const step = firstFailingStep(batch, (name) => this.#tagOf(name));
     if (step === -1) {
-      const entries = this.#entriesOf(plan);
+      const entries = this.#entriesOf(batch);
       const result = { kind: "applied", tags: entries.map(tagAfter) } as const;
       this.#enqueue({ entries, bytes, result, resolve, reject });
       return;
     }
-    const decided = plan.slice(0, step + 1).every(({ name }) => !this.#pending.get(name));
+    const isFinal = batch.slice(0, step + 1).every(({ name }) => !this.#pending.get(name));
     const result = { kind: "conflict", step } as const;
     // A conflict with a pending write is reported only once that write is durable: it may fail.
-    if (decided) resolve(result);
+    if (isFinal) resolve(result);
     else this.#enqueue({ entries: [], bytes: 0, result, resolve, reject });
   }
 
   /** Resolves when SQLite has all writes durable so far. @throws StoreFailure if moving is stuck */
-  async moved(): Promise<void> {
+  async drain(): Promise<void> {
     await new Promise<void>((resolve, reject) => {
-      this.#sealing.push({ resolve, reject });
+      this.#sealWaiters.push({ resolve, reject });
       this.#writing ??= this.#writeAll();
     });
-    await this.#sealed.moved();
+    await this.#sealed.drain();
   }
 
   /** True when everything is in SQLite now and the journal is empty. */
   async close(): Promise<boolean> {
     await this.#writing;
-    const moved = await this.#sealed.close();
+    const isDrained = await this.#sealed.close();
     const next = await this.#next?.catch(() => undefined);
     await next?.close();
     await this.#segment.close();
-    if (this.#failed !== undefined || !moved) return false;
+    if (this.#failed !== undefined || !isDrained) return false;
     try {
       this.#rows.refuseIfReplaced();
-      moveSegment(this.#segment.path, this.#rows);
+      checkpointSegment(this.#segment.path, this.#rows);
       // Oldest first, so that a crash in between leaves no gap.
-      await retire(this.#place.files, this.#segment);
-      if (next !== undefined) await retire(this.#place.files, next);
+      await recycleSegment(this.#layout.files, this.#segment);
+      if (next !== undefined) await recycleSegment(this.#layout.files, next);
     } catch (error) {
       // Nothing is lost: what is left of the journal stays, and the next opener moves it.
       if (error instanceof StoreFailure) return false;
@@ -168,8 +177,8 @@ export class JournalWriter {
     return true;
   }
 
-  #entriesOf(plan: WriteBatch): JournalEntry[] {
-    return plan.map((step): JournalEntry => {
+  #entriesOf(batch: WriteBatch): JournalEntry[] {
+    return batch.map((step): JournalEntry => {
       this.#seq += 1;
       const bytes = step.kind === "put" ? step.bytes : undefined;
       const entry = { name: step.name, seq: this.#seq, bytes };
@@ -178,9 +187,9 @@ export class JournalWriter {
     });
   }
 
-  #enqueue(plan: QueuedPlan): void {
-    this.#queuedBytes += plan.bytes;
-    this.#queue.push(plan);
+  #enqueue(batch: QueuedBatch): void {
+    this.#queuedBytes += batch.bytes;
+    this.#queue.push(batch);
     this.#writing ??= this.#writeAll();
   }
 
@@ -194,17 +203,17 @@ export class JournalWriter {
   async #writeAll(): Promise<void> {
     // The rest of this turn of the event loop joins the first frame.
     await new Promise((resolve) => setImmediate(resolve));
-    while (this.#queue.length > 0 || this.#sealing.length > 0) {
-      if (this.#sealing.length > 0) await this.#seal();
-      if (this.#queue.length > 0) await this.#writeFrame(this.#takeBatch());
+    while (this.#queue.length > 0 || this.#sealWaiters.length > 0) {
+      if (this.#sealWaiters.length > 0) await this.#seal();
+      if (this.#queue.length > 0) await this.#writeFrame(this.#takeGroup());
     }
     this.#writing = undefined;
   }
 
   /** Seals the current segment early, so that its entries are moved. */
   async #seal(): Promise<void> {
-    const waiting = this.#sealing;
-    this.#sealing = [];
+    const waiting = this.#sealWaiters;
+    this.#sealWaiters = [];
     try {
       if (this.#failed !== undefined) throw this.#failed;
       this.#rows.refuseIfReplaced();
@@ -212,27 +221,27 @@ export class JournalWriter {
       for (const { resolve } of waiting) resolve();
     } catch (caught) {
       const error = storeFailureOf(caught, this.#segment.path);
-      if (!mayPass(error)) await this.#frameFailed([], error, false);
+      if (!isRecoverable(error)) await this.#failFrame([], error, false);
       for (const { reject } of waiting) reject(error);
     }
   }
 
-  #takeBatch(): QueuedPlan[] {
-    const bytesMax = Math.min(frameBytesMax, frameBytesLimit(this.#place));
+  #takeGroup(): QueuedBatch[] {
+    const bytesMax = Math.min(frameBytesMax, frameBytesLimit(this.#layout));
     let bytes = 0;
     let taken = 0;
-    for (const plan of this.#queue) {
-      if (taken > 0 && bytes + plan.bytes > bytesMax) break;
-      bytes += plan.bytes;
+    for (const batch of this.#queue) {
+      if (taken > 0 && bytes + batch.bytes > bytesMax) break;
+      bytes += batch.bytes;
       taken += 1;
     }
     this.#queuedBytes -= bytes;
     return this.#queue.splice(0, taken);
   }
 
-  async #writeFrame(batch: readonly QueuedPlan[]): Promise<void> {
+  async #writeFrame(group: readonly QueuedBatch[]): Promise<void> {
     const entries: JournalEntry[] = [];
-    for (const plan of batch) entries.push(...plan.entries);
+    for (const batch of group) entries.push(...batch.entries);
     let wrote = false;
     try {
       if (entries.length > 0) {
@@ -246,15 +255,15 @@ export class JournalWriter {
         await this.#segment.append(frame);
       }
     } catch (error) {
-      await this.#frameFailed(batch, storeFailureOf(error, this.#segment.path), wrote);
+      await this.#failFrame(group, storeFailureOf(error, this.#segment.path), wrote);
       return;
     }
-    for (const entry of entries) this.#becameDurable(entry);
+    for (const entry of entries) this.#markDurable(entry);
     if (this.#segment.isHalfFull) void this.#prepareNext();
-    for (const plan of batch) plan.resolve(plan.result);
+    for (const batch of group) batch.resolve(batch.result);
   }
 
-  #becameDurable(entry: JournalEntry): void {
+  #markDurable(entry: JournalEntry): void {
     this.overlay.add(entry);
     this.#segmentNames.add(entry.name);
     this.#segmentLastSeq = entry.seq;
@@ -265,8 +274,8 @@ export class JournalWriter {
    * Fails the batch and all queued plans, which were checked against it. On a full disk the frame
    * is erased, so certainly nothing happened; after any other write error the outcome is unknown.
    */
-  async #frameFailed(
-    batch: readonly QueuedPlan[],
+  async #failFrame(
+    group: readonly QueuedBatch[],
     error: StoreFailure,
     wrote: boolean,
   ): Promise<void> {
@@ -276,26 +285,26 @@ export class JournalWriter {
         () => false,
       );
     };
-    const certain = wrote ? error.kind === "full" && (await erased()) : mayPass(error);
-    if (!certain) this.#failed ??= new StoreFailure("failed", error.message, { cause: error });
+    const isCertain = wrote ? error.kind === "full" && (await erased()) : isRecoverable(error);
+    if (!isCertain) this.#failed ??= new StoreFailure("failed", error.message, { cause: error });
     const later = this.#queue;
     this.#queue = [];
     this.#queuedBytes = 0;
     this.#pending = new BusyMap();
     // Recovery takes a skipped sequence for a lost write.
     this.#seq = this.overlay.lastSeq;
-    for (const plan of batch) {
+    for (const batch of group) {
       // A plan without entries wrote nothing, whatever became of the others.
-      if (wrote && !certain && plan.entries.length > 0) {
-        plan.resolve({ kind: "unknown", cause: error });
-      } else plan.reject(this.#failed ?? error);
+      if (wrote && !isCertain && batch.entries.length > 0) {
+        batch.resolve({ kind: "unknown", cause: error });
+      } else batch.reject(this.#failed ?? error);
     }
-    for (const plan of later) plan.reject(this.#failed ?? error);
+    for (const batch of later) batch.reject(this.#failed ?? error);
   }
 
   /** Prepares the next segment ahead of time; a failure surfaces when the segment is needed. */
   #prepareNext(): Promise<SegmentFile> {
-    this.#next ??= SegmentFile.prepare(this.#place, {
+    this.#next ??= SegmentFile.prepare(this.#layout, {
       generation: this.#segment.generation + 1,
       salt: newSalt(),
     });
@@ -330,7 +339,7 @@ export class JournalWriter {
 }
 
 /** A directory that was moved away may be moved back. */
-function mayPass(error: StoreFailure): boolean {
+function isRecoverable(error: StoreFailure): boolean {
   return isTransient(error) || error.kind === "replaced";
 }
 

@@ -113,7 +113,7 @@ export type ReadRows = Pick<
   "get" | "getMany" | "list" | "scan" | "changes" | "lastSeq"
 >;
 
-export class JournaledRows {
+export class OverlaidRows {
   readonly #rows: ReadRows;
   readonly #overlay: Overlay;
   readonly #label: string;
@@ -125,20 +125,22 @@ export class JournaledRows {
   }
 
   get(name: string): StoredObject | undefined {
-    const fresh = this.#overlay.get(name);
-    if (fresh !== undefined) return objectOf(fresh);
+    const overlaid = this.#overlay.get(name);
+    if (overlaid !== undefined) return objectOf(overlaid);
     const row = this.#rows.get(name);
     if (row === undefined) this.#overlay.noteAbsent(name);
     return row;
   }
 
   getMany(names: readonly string[]): readonly (StoredObject | undefined)[] {
-    const moved = this.#rows.getMany(names.filter((name) => this.#overlay.get(name) === undefined));
-    if (moved.length === names.length) return moved;
-    const rest = moved.values();
+    const fromRows = this.#rows.getMany(
+      names.filter((name) => this.#overlay.get(name) === undefined),
+    );
+    if (fromRows.length === names.length) return fromRows;
+    const rest = fromRows.values();
     return names.map((name) => {
-      const fresh = this.#overlay.get(name);
-      return fresh === undefined ? rest.next().value : objectOf(fresh);
+      const overlaid = this.#overlay.get(name);
+      return overlaid === undefined ? rest.next().value : objectOf(overlaid);
     });
   }
 
@@ -148,7 +150,7 @@ export class JournaledRows {
         const { names, more } = this.#rows.list(prefix, after, limit);
         return { objects: names.map((name) => ({ name })), more };
       },
-      fresh: (name) => ({ name }),
+      overlaid: (name) => ({ name }),
     });
     return { names: objects.map(({ name }) => name), more };
   }
@@ -156,7 +158,7 @@ export class JournaledRows {
   scan(prefix: string, options: PageOptions): ObjectPage {
     const { objects, more } = this.#page<NamedObject>(prefix, options, {
       rows: (after, limit) => this.#rows.scan(prefix, after, limit),
-      fresh: (name, object) => ({ name, ...object }),
+      overlaid: (name, object) => ({ name, ...object }),
     });
     return scanPage(objects, options.limit, more);
   }
@@ -165,22 +167,22 @@ export class JournaledRows {
   #page<T extends { readonly name: string }>(
     prefix: string,
     options: PageOptions,
-    places: {
+    sources: {
       readonly rows: (after: string | undefined, limit: number) => PageOf<T>;
-      readonly fresh: (name: string, object: StoredObject) => T;
+      readonly overlaid: (name: string, object: StoredObject) => T;
     },
   ): PageOf<T> {
     const limit = Math.min(options.limit, listLimitMax);
     // Each round walks the whole overlay, so a long run of deleted names is crossed in long steps.
     for (let { after } = options, step = limit; ; step = Math.min(8 * step, listLimitMax)) {
-      const rows = places.rows(after, step);
+      const rows = sources.rows(after, step);
       const { names, more } = this.#overlay.page(prefix, { after, limit: step });
       if (names.length === 0 && step === limit) return rows;
       const stored = rows.objects.filter(({ name }) => this.#overlay.get(name) === undefined);
-      const fresh = names.flatMap((name) => {
+      const overlaid = names.flatMap((name) => {
         const entry = this.#overlay.get(name);
         const object = entry && objectOf(entry);
-        return object === undefined ? [] : [places.fresh(name, object)];
+        return object === undefined ? [] : [sources.overlaid(name, object)];
       });
       // The merge is complete only up to the last name of a source that has more pages.
       const ends = [
@@ -188,7 +190,7 @@ export class JournaledRows {
         more ? names.at(-1) : undefined,
       ];
       const [end] = ends.filter((name) => name !== undefined).sort(byBytes);
-      const objects = [...stored, ...fresh]
+      const objects = [...stored, ...overlaid]
         .filter(({ name }) => end === undefined || byBytes(name, end) <= 0)
         .sort((a, b) => byBytes(a.name, b.name));
       if (objects.length > limit) return { objects: objects.slice(0, limit), more: true };
@@ -203,18 +205,18 @@ export class JournaledRows {
     const { lastSeq } = this.#overlay;
     const since = sequenceOf(cursor, lastSeq, this.#label);
     // Read first: whatever the mover commits later stays in the overlay during this call.
-    const inRows = this.#rows.lastSeq();
-    const moved = this.#rows.changes(since, limit);
-    const objects = moved.objects.filter(({ name, tag }) => {
+    const rowsSeq = this.#rows.lastSeq();
+    const fromRows = this.#rows.changes(since, limit);
+    const objects = fromRows.objects.filter(({ name, tag }) => {
       // Skip rows that the overlay has a newer version of; that version follows later.
       const newest = this.#overlay.get(name)?.seq ?? Number(tag);
-      return newest === Number(tag) && newest <= inRows;
+      return newest === Number(tag) && newest <= rowsSeq;
     });
-    const end = moved.objects.at(-1);
-    if (moved.more && end !== undefined && Number(end.tag) <= inRows) {
+    const end = fromRows.objects.at(-1);
+    if (fromRows.more && end !== undefined && Number(end.tag) <= rowsSeq) {
       return { objects, more: true, cursor: end.tag };
     }
-    for (const entry of this.#overlay.changesAfter(Math.max(since, inRows))) {
+    for (const entry of this.#overlay.changesAfter(Math.max(since, rowsSeq))) {
       const { name, bytes = new Uint8Array(0), seq } = entry;
       objects.push({ name, bytes, tag: tagOf(seq) });
       if (objects.length > limit) break;

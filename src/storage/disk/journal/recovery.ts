@@ -14,15 +14,15 @@ import { journalDirectory, readSegment, segmentsIn } from "./segment-format.ts";
  * The caller holds the owner's lock.
  * @throws StoreFailure "corrupt" naming file and offset
  */
-export async function recoverJournal(parts: {
+export async function recoverJournal(dependencies: {
   readonly directory: string;
   readonly rows: SqliteRows;
 }): Promise<void> {
-  const segments = segmentsIn(parts.directory);
-  refuseGaps(segments, parts.rows.lastSeq());
-  for (const file of segments) moveSegment(file, parts.rows);
+  const segments = segmentsIn(dependencies.directory);
+  refuseGaps(segments, dependencies.rows.lastSeq());
+  for (const file of segments) checkpointSegment(file, dependencies.rows);
   if (segments.length === 0) return;
-  await remove(parts.directory, segments);
+  await remove(dependencies.directory, segments);
 }
 
 /**
@@ -39,11 +39,11 @@ export function refuseGaps(segments: readonly string[], knownSeq: number): void 
     if (generation !== Number(path.basename(file, ".seg"))) {
       throw new StoreFailure("corrupt", `${file}: holds segment ${generation}`);
     }
-    const isNews = (entries.at(-1)?.seq ?? 0) > knownSeq;
-    if (before !== undefined && isNews && !before.sealed) {
+    const hasNewEntries = (entries.at(-1)?.seq ?? 0) > knownSeq;
+    if (before !== undefined && hasNewEntries && !before.sealed) {
       throw new StoreFailure("corrupt", `${before.file}: not finished, but ${file} follows`);
     }
-    if (before !== undefined && isNews && generation !== before.generation + 1) {
+    if (before !== undefined && hasNewEntries && generation !== before.generation + 1) {
       throw new StoreFailure("corrupt", `${file}: segment ${generation - 1} before it is missing`);
     }
     if (isConsecutive && (entries[0]?.seq ?? 0) > lastSeq + 1) {
@@ -51,7 +51,7 @@ export function refuseGaps(segments: readonly string[], knownSeq: number): void 
       throw new StoreFailure("corrupt", `${file}: the writes before it are missing: ${why}`);
     }
     // A segment is sealed only once its successor is durable.
-    if (isNews && sealed && file === segments.at(-1)) {
+    if (hasNewEntries && sealed && file === segments.at(-1)) {
       throw new StoreFailure("corrupt", `${file}: segment ${generation + 1} after it is missing`);
     }
     lastSeq = Math.max(lastSeq, entries.at(-1)?.seq ?? 0);
@@ -60,12 +60,12 @@ export function refuseGaps(segments: readonly string[], knownSeq: number): void 
 }
 
 async function remove(directory: string, files: readonly string[]): Promise<void> {
-  const place = journalDirectory(directory);
+  const journal = journalDirectory(directory);
   try {
     for (const file of files) unlinkSync(file);
-    await syncDirectory(place);
+    await syncDirectory(journal);
   } catch (error) {
-    if (codeOf(error) !== "ENOENT") throw storeFailureOf(error, place);
+    if (codeOf(error) !== "ENOENT") throw storeFailureOf(error, journal);
   }
 }
 
@@ -73,13 +73,13 @@ async function remove(directory: string, files: readonly string[]): Promise<void
  * Moves a segment into SQLite in one durable transaction; may be repeated.
  * @throws StoreFailure
  */
-export function moveSegment(file: string, rows: SqliteRows): void {
-  const { entries, whole } = readSegment(file);
+export function checkpointSegment(file: string, rows: SqliteRows): void {
+  const { entries, buffer } = readSegment(file);
   const lastSeq = entries.at(-1)?.seq ?? 0;
   // Only the last write of a name has to reach SQLite. The map is filled in a loop: an array of
   // pairs for a segment full of tiny entries would not fit into the worker's heap.
   const last = new Map<string, JournalEntry>();
   for (const entry of entries) last.set(entry.name, entry);
-  if (lastSeq > 0) rows.writeMoved(last.values(), lastSeq);
-  freeBytes(whole);
+  if (lastSeq > 0) rows.writeEntries(last.values(), lastSeq);
+  freeBytes(buffer);
 }

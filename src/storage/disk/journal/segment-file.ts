@@ -86,7 +86,7 @@ const freeFilesMax = 2;
 const fillBytes = 1024 * 1024;
 
 /** Where a journal is kept, and the size of its segments. */
-export interface JournalPlace {
+export interface JournalLayout {
   /** The store's directory; the segments are in a directory inside it. */
   readonly directory: string;
   readonly files: JournalFiles;
@@ -94,8 +94,8 @@ export interface JournalPlace {
 }
 
 /** Bytes of the largest frame that fits into an empty segment, with a seal behind it. */
-export function frameBytesLimit(place: JournalPlace): number {
-  return place.segmentBytes - segmentHeaderBytes - 2 * frameHeaderBytes;
+export function frameBytesLimit(layout: JournalLayout): number {
+  return layout.segmentBytes - segmentHeaderBytes - 2 * frameHeaderBytes;
 }
 
 export class SegmentFile {
@@ -118,14 +118,14 @@ export class SegmentFile {
    * Makes a segment ready for writing: durable, zeroed or used before, under its final name.
    * @throws StoreFailure "full" and others; nothing is left behind then
    */
-  static async prepare(place: JournalPlace, header: SegmentHeader): Promise<SegmentFile> {
-    const { files, directory, segmentBytes } = place;
+  static async prepare(layout: JournalLayout, header: SegmentHeader): Promise<SegmentFile> {
+    const { files, directory, segmentBytes } = layout;
     const journal = journalDirectory(directory);
     const target = segmentPath(directory, header.generation);
     const fresh = path.join(journal, `new-${header.generation}`);
     try {
       if (await files.makeDirectory(journal)) await files.syncDirectory(directory);
-      if (!(await takeFreeFile(files, journal, fresh))) await fillWithZeros(place, fresh);
+      if (!(await takeFreeFile(files, journal, fresh))) await fillWithZeros(layout, fresh);
       const file = await files.openSynced(fresh);
       try {
         await writeAll(file, encodeSegmentHeader(header), 0);
@@ -178,12 +178,12 @@ async function writeAll(file: JournalFile, bytes: Uint8Array, at: number): Promi
   for (let from = 0; from < bytes.length; ) from += await file.write(bytes, from, at + from);
 }
 
-async function fillWithZeros(place: JournalPlace, target: string): Promise<void> {
-  const zeros = Buffer.alloc(Math.min(fillBytes, place.segmentBytes));
-  const file = await place.files.create(target);
+async function fillWithZeros(layout: JournalLayout, target: string): Promise<void> {
+  const zeros = Buffer.alloc(Math.min(fillBytes, layout.segmentBytes));
+  const file = await layout.files.create(target);
   try {
-    for (let at = 0; at < place.segmentBytes; ) {
-      const length = Math.min(zeros.length, place.segmentBytes - at);
+    for (let at = 0; at < layout.segmentBytes; ) {
+      const length = Math.min(zeros.length, layout.segmentBytes - at);
       at += await file.write(zeros.subarray(0, length), 0, at);
     }
     await file.sync();
@@ -207,7 +207,7 @@ async function takeFreeFile(
  * Removes a moved segment from the journal, keeping the file for reuse if few are kept. Safe to
  * retry after a failure.
  */
-export async function retire(
+export async function recycleSegment(
   files: JournalFiles,
   segment: { readonly path: string; readonly generation: number },
 ): Promise<void> {

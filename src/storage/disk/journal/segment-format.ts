@@ -50,7 +50,7 @@ interface SegmentContent {
   /** True if its first entry directly follows the last write before this segment. */
   readonly isConsecutive: boolean;
   /** The buffer that the entries' bytes are views of. */
-  readonly whole: Uint8Array;
+  readonly buffer: Uint8Array;
 }
 
 export function journalDirectory(directory: string): string {
@@ -64,13 +64,13 @@ export function segmentPath(directory: string, generation: number): string {
 
 /** Paths of the segments in use, oldest first. */
 export function segmentsIn(directory: string): string[] {
-  const place = journalDirectory(directory);
+  const journal = journalDirectory(directory);
   try {
-    const names = readdirSync(place).filter((name) => name.endsWith(".seg"));
-    return names.sort().map((name) => path.join(place, name));
+    const names = readdirSync(journal).filter((name) => name.endsWith(".seg"));
+    return names.sort().map((name) => path.join(journal, name));
   } catch (error) {
     if (codeOf(error) === "ENOENT") return [];
-    throw storeFailureOf(error, place);
+    throw storeFailureOf(error, journal);
   }
 }
 
@@ -90,7 +90,7 @@ export function readSegment(file: string): SegmentContent {
   if (header === undefined) throw new StoreFailure("corrupt", `${file}: bad segment header`);
   const entries: JournalEntry[] = [];
   const isConsecutive = (segment.readUInt8(consecutiveFlag.at) & consecutiveFlag.bit) !== 0;
-  const content = { generation: header.generation, entries, isConsecutive, whole: segment };
+  const content = { generation: header.generation, entries, isConsecutive, buffer: segment };
   let at = segmentHeaderBytes;
   for (;;) {
     const frame = decodeFrame(segment, at, header.salt, file);
@@ -106,10 +106,10 @@ export function readSegment(file: string): SegmentContent {
 
 /** Throws if a valid frame follows the bad one. Candidates are found by searching for the salt. */
 function refuseHiddenFrames(file: string, segment: Buffer, from: number, salt: number): void {
-  const mark = Buffer.alloc(4);
-  mark.writeUInt32LE(salt);
-  let at = segment.indexOf(mark, from + 1);
-  for (; at !== -1; at = segment.indexOf(mark, at + 1)) {
+  const saltBytes = Buffer.alloc(4);
+  saltBytes.writeUInt32LE(salt);
+  let at = segment.indexOf(saltBytes, from + 1);
+  for (; at !== -1; at = segment.indexOf(saltBytes, at + 1)) {
     if (decodeFrame(segment, at, salt, file) === undefined) continue;
     throw new StoreFailure("corrupt", `${file}: damaged at offset ${from}, data follows`);
   }

@@ -10,8 +10,13 @@ import type { LogCache } from "../../../engine/ports/shared-log.ts";
 import { StoreFailure, type VersionTag } from "../../../engine/ports/store.ts";
 import { type JournalEntry, tagAfter } from "../../common/entry-frame.ts";
 import { sequenceOf } from "../../common/record-store.ts";
-import { hasMoverProgram, isTransient, MoveQueue, Mover } from "../../disk/journal/checkpointer.ts";
-import { JournaledRows, Overlay } from "../../disk/journal/overlay.ts";
+import {
+  Checkpointer,
+  CheckpointQueue,
+  hasCheckpointerProgram,
+  isTransient,
+} from "../../disk/journal/checkpointer.ts";
+import { OverlaidRows, Overlay } from "../../disk/journal/overlay.ts";
 import { storeFailureOf, whenFree } from "../../disk/sqlite-failure.ts";
 import { SqliteRows } from "../../disk/sqlite-rows.ts";
 import type { LogPosition } from "../log-frame.ts";
@@ -50,20 +55,20 @@ export class CacheCopy implements Omit<Replica, "replace"> {
   position: LogPosition;
   readonly #rows: SqliteRows;
   readonly #overlay: Overlay;
-  readonly #records: JournaledRows;
-  readonly #queue: MoveQueue<Segment>;
-  readonly #mover: Mover;
+  readonly #records: OverlaidRows;
+  readonly #queue: CheckpointQueue<Segment>;
+  readonly #segmentWorker: Checkpointer;
   /** A thread of its own: frames have to be moved while a checkpoint is made. */
-  readonly #checkpointer: Mover;
+  readonly #checkpointWorker: Checkpointer;
   readonly #onDamage: (cause: StoreFailure) => StoreFailure;
-  readonly #hasThreads = hasMoverProgram();
+  readonly #hasThreads = hasCheckpointerProgram();
   /** The segment that is being filled: the last write of each name. */
   #open = new Map<string, JournalEntry>();
   #openBytes = 0;
   /** After the last sealed segment. */
   #state: CacheState;
   #timer: NodeJS.Timeout | undefined;
-  #isMoverStarted = false;
+  #isWorkerStarted = false;
   /** True from the store's first key note to its second, while plaintext is being replaced. */
   #isConverting = false;
   #isDiscarded = false;
@@ -77,16 +82,16 @@ export class CacheCopy implements Omit<Replica, "replace"> {
     this.#state = stateOf(rows);
     this.position = this.#state.mark;
     this.#overlay = new Overlay(this.position.seq);
-    this.#records = new JournaledRows(checksummedRows(rows), this.#overlay, "the shared log");
-    this.#mover = new Mover(rows.path);
-    this.#checkpointer = new Mover(rows.path);
-    this.#queue = new MoveQueue({
-      move: (segment) => this.#move(segment),
-      moved: ({ entries, to }) => {
+    this.#records = new OverlaidRows(checksummedRows(rows), this.#overlay, "the shared log");
+    this.#segmentWorker = new Checkpointer(rows.path);
+    this.#checkpointWorker = new Checkpointer(rows.path);
+    this.#queue = new CheckpointQueue({
+      checkpoint: (segment) => this.#writeSegment(segment),
+      onCheckpointed: ({ entries, to }) => {
         const names = entries.map(({ name }) => name);
         this.#overlay.drop(names, to.mark.seq);
       },
-      stop: () => this.#mover.stop(),
+      stop: () => this.#segmentWorker.stop(),
     });
   }
 
@@ -126,7 +131,9 @@ export class CacheCopy implements Omit<Replica, "replace"> {
   }
 
   waitForCapacity(): Promise<void> | undefined {
-    return this.#queue.hasRoom ? undefined : this.#translatingErrors(this.#queue.waitForCapacity());
+    return this.#queue.hasCapacity
+      ? undefined
+      : this.#translatingErrors(this.#queue.waitForCapacity());
   }
 
   async snapshot(): Promise<RecordsSnapshot> {
@@ -153,7 +160,7 @@ export class CacheCopy implements Omit<Replica, "replace"> {
       this.#refuseWhenClosed();
       const job: CacheJob = { kind: "checkpoint", descriptor: file.fd, isAborted };
       const isSmall = sizeOfCopy(this.cache.directory) < ownThreadBytesMin;
-      const thread = isSmall ? this.#mover : this.#checkpointer;
+      const thread = isSmall ? this.#segmentWorker : this.#checkpointWorker;
       const writing = this.#hasThreads ? thread.perform(job) : this.#performHere(job);
       const written = await this.#translatingErrors(writing);
       signal?.throwIfAborted();
@@ -183,7 +190,7 @@ export class CacheCopy implements Omit<Replica, "replace"> {
 
   async #close(): Promise<void> {
     this.#seal();
-    await Promise.all([this.#queue.close(), this.#checkpointer.stop()]);
+    await Promise.all([this.#queue.close(), this.#checkpointWorker.stop()]);
     this.#rows.close();
     if (this.#isDiscarded) await removeCopy(this.cache.directory);
     else markCleanlyClosed(this.cache.directory);
@@ -215,18 +222,18 @@ export class CacheCopy implements Omit<Replica, "replace"> {
       this.#refuseWhenClosed();
       this.#seal();
     }
-    await this.#translatingErrors(this.#queue.moved());
+    await this.#translatingErrors(this.#queue.drain());
     // The segments of a copy that was discarded meanwhile were skipped.
     this.#refuseWhenClosed();
   }
 
-  async #move({ entries, from, to }: Segment): Promise<void> {
+  async #writeSegment({ entries, from, to }: Segment): Promise<void> {
     if (this.#isDiscarded) return;
     const job = segmentJob(entries, { from, to });
     // Starting a thread takes longer than a short command's only segment.
-    this.#isMoverStarted ||= this.#hasThreads && this.#closed === undefined;
+    this.#isWorkerStarted ||= this.#hasThreads && this.#closed === undefined;
     try {
-      await (this.#isMoverStarted ? this.#mover.perform(job) : this.#performHere(job));
+      await (this.#isWorkerStarted ? this.#segmentWorker.perform(job) : this.#performHere(job));
       // After a deletion, the mover may have written to another file than the one that is read.
       const isSame = existsSync(this.#rows.path) && stateOf(this.#rows).moves === to.moves;
       if (!isSame) throw this.#replacedError();
@@ -243,7 +250,7 @@ export class CacheCopy implements Omit<Replica, "replace"> {
   #openSnapshot(): SqliteRows {
     const rows = SqliteRows.open({ path: this.#rows.path, readonly: true });
     try {
-      rows.standStill();
+      rows.beginSnapshot();
       // Fails for a file that has taken the place of this one.
       stateOf(rows);
       return rows;

@@ -16,7 +16,7 @@ import {
 import { crc32 } from "../../../platform/bytes/checksums.ts";
 import { decodeFrame, encodeFrame, type JournalEntry } from "../../common/entry-frame.ts";
 import type { ReadRows } from "../../disk/journal/overlay.ts";
-import { noteWhereabouts } from "../../disk/ownership.ts";
+import { recordFileIdentity } from "../../disk/ownership.ts";
 import { openPrivate } from "../../disk/private-database.ts";
 import { prepareForFilling } from "../../disk/rows-schema.ts";
 import { storeFailureOf } from "../../disk/sqlite-failure.ts";
@@ -68,7 +68,7 @@ export function segmentJob(
 
 /** May be repeated after a failure. @throws StoreFailure, file system errors */
 export function performJob(rows: SqliteRows, job: CacheJob): WrittenCheckpoint | undefined {
-  if (job.kind === "checkpoint") return rows.inOneView(() => writeCheckpoint(rows, job));
+  if (job.kind === "checkpoint") return rows.inReadTransaction(() => writeCheckpoint(rows, job));
   const frame = Buffer.from(job.frame.buffer, job.frame.byteOffset, job.frame.length);
   const entries = decodeFrame(frame, 0, salt)?.entries;
   if (entries === undefined) throw damagedError(rows);
@@ -78,7 +78,7 @@ export function performJob(rows: SqliteRows, job: CacheJob): WrittenCheckpoint |
       ...one,
       bytes: one.bytes && withChecksum(one, one.bytes),
     }));
-    rows.writeMoved(summed, job.to.mark.seq, change);
+    rows.writeEntries(summed, job.to.mark.seq, change);
   }
   eraseOldData(rows, job.to.mark.keyNote);
   return undefined;
@@ -106,9 +106,9 @@ export async function createCopy(
   await fillRows(databaseOf(copy), rowsOf(blocks));
   const rows = SqliteRows.open({ path: databaseOf(copy) });
   try {
-    noteWhereabouts(rows);
+    recordFileIdentity(rows);
     const to = JSON.stringify({ moves: 0, mark: position } satisfies CacheState);
-    rows.writeMoved([], position.seq, { key: stateKey, from: undefined, to });
+    rows.writeEntries([], position.seq, { key: stateKey, from: undefined, to });
     return rows;
   } catch (error) {
     rows.close();
@@ -124,7 +124,7 @@ export function reopenCopy(copy: string): SqliteRows | undefined {
     if ((textOf(stampFileOf(copy)) ?? stamp) !== stamp) return undefined;
     rmSync(stampFileOf(copy), { force: true });
     rows = SqliteRows.open({ path: databaseOf(copy) });
-    if (!noteWhereabouts(rows) && stateOf(rows).mark.seq === rows.lastSeq()) return rows;
+    if (!recordFileIdentity(rows) && stateOf(rows).mark.seq === rows.lastSeq()) return rows;
   } catch {
     // Whatever is wrong with it, the log has the same records.
   }

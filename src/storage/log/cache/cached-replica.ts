@@ -5,7 +5,7 @@
  */
 import type { LogCache } from "../../../engine/ports/shared-log.ts";
 import { StoreFailure } from "../../../engine/ports/store.ts";
-import type { OpenLastingOptions } from "../../lasting-store.ts";
+import type { PersistentStoreOptions } from "../../lasting-store.ts";
 import type { LogUrl } from "../../store-url.ts";
 import type { LogPosition } from "../log-frame.ts";
 import { MemoryReplica, type RecordBlocks, type Replica } from "../replica.ts";
@@ -29,7 +29,7 @@ const databaseBytesMin = 256 * 1024;
 const slotsMax = 16;
 
 /** Never fails: a cache that cannot be had is done without. */
-export async function openReplica(url: LogUrl, options: OpenLastingOptions): Promise<Replica> {
+export async function openReplica(url: LogUrl, options: PersistentStoreOptions): Promise<Replica> {
   const { cacheDirectory, ports, settings } = options.log ?? {};
   // The URL says nothing about blobs that the caller brings along.
   if (cacheDirectory === undefined && ports?.blobs !== undefined) return new MemoryReplica();
@@ -46,7 +46,7 @@ export async function openReplica(url: LogUrl, options: OpenLastingOptions): Pro
 class CachedReplica implements Replica {
   onLost: Replica["onLost"];
   readonly #store: string;
-  readonly #options: OpenLastingOptions;
+  readonly #options: PersistentStoreOptions;
   readonly #isCommand: boolean;
   #records: Omit<Replica, "replace"> = new MemoryReplica();
   #files: FileCache | undefined;
@@ -54,7 +54,7 @@ class CachedReplica implements Replica {
   #erasing: Promise<void> = Promise.resolve();
   #closed: Promise<void> | undefined;
 
-  constructor(store: string, options: OpenLastingOptions) {
+  constructor(store: string, options: PersistentStoreOptions) {
     this.#store = store;
     this.#options = options;
     this.#isCommand = options.gear === "shared";
@@ -177,7 +177,7 @@ class CachedReplica implements Replica {
 }
 
 /** Only worth saying for a server, which then needs memory for the whole store. */
-function reportUnusable({ gear, onNotice }: OpenLastingOptions, reason: string): void {
+function reportUnusable({ gear, onNotice }: PersistentStoreOptions, reason: string): void {
   if (gear === "shared") return;
   const advice = "all records are kept in memory; set LOCKD_CACHE_DIR to a local directory";
   onNotice?.("storage.log.cache_unusable", { reason, advice });

@@ -1,9 +1,9 @@
 /** The order of changes while segments move from the overlay into SQLite between any two reads. */
 import { setImmediate as turn } from "node:timers/promises";
 import { afterEach, expect, test } from "vitest";
-import type { SegmentMover } from "../../../../src/storage/disk/journal/checkpointer.ts";
+import type { SegmentCheckpointer } from "../../../../src/storage/disk/journal/checkpointer.ts";
 import { Overlay } from "../../../../src/storage/disk/journal/overlay.ts";
-import { moveSegment } from "../../../../src/storage/disk/journal/recovery.ts";
+import { checkpointSegment } from "../../../../src/storage/disk/journal/recovery.ts";
 import { CleanUps, openJournal, put } from "./journal-fixture.ts";
 
 const cleanUps = new CleanUps();
@@ -13,16 +13,16 @@ test("a reader that follows the changes misses none while segments move", async 
   const directory = cleanUps.directory("changes");
   const rows = cleanUps.rows(directory);
   let moved = 0;
-  const mover: SegmentMover = {
-    move: async (file) => {
+  const checkpointer: SegmentCheckpointer = {
+    checkpoint: async (file) => {
       // Into SQLite first, out of the overlay some turns later: reads in between see both.
-      moveSegment(file, rows);
+      checkpointSegment(file, rows);
       moved += 1;
       for (let turns = 0; turns < moved % 4; turns += 1) await turn();
     },
     stop: async () => undefined,
   };
-  const { store } = await openJournal({ directory, rows, mover, segmentBytes: 4_096 });
+  const { store } = await openJournal({ directory, rows, checkpointer, segmentBytes: 4_096 });
   const truth = new Map<string, string>();
   const seen = new Map<string, string>();
   let cursor: string | undefined;

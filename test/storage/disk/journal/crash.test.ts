@@ -3,7 +3,10 @@ import { copyFileSync, readdirSync, rmSync } from "node:fs";
 import path from "node:path";
 import { afterEach, expect, test } from "vitest";
 import type { Store, WriteBatch } from "../../../../src/engine/ports/store.ts";
-import { moveSegment, recoverJournal } from "../../../../src/storage/disk/journal/recovery.ts";
+import {
+  checkpointSegment,
+  recoverJournal,
+} from "../../../../src/storage/disk/journal/recovery.ts";
 import { segmentsIn } from "../../../../src/storage/disk/journal/segment-format.ts";
 import { SqliteRows } from "../../../../src/storage/disk/sqlite-rows.ts";
 import { any, CleanUps, openJournal, putStep, textOf } from "./journal-fixture.ts";
@@ -24,7 +27,7 @@ interface Note {
 const names = ["a", "b", "c", "d"];
 
 /** Changes two names, sometimes by a delete, so that a mix of two plans is detectable. */
-function planOf(n: number): WriteBatch {
+function batchOf(n: number): WriteBatch {
   const [one = "", other = ""] = [names[n % 4], names[(n + 1) % 4]];
   const text = `${n}:${"x".repeat((n * 37) % 700)}`;
   if (n % 5 === 4) return [{ kind: "delete", name: one, when: any }, putStep(other, text)];
@@ -36,7 +39,7 @@ function contentsAfter(count: number): Record<string, string | undefined> {
   const contents: Record<string, string | undefined> = {};
   for (const name of names) contents[name] = undefined;
   for (let n = 0; n < count; n += 1) {
-    for (const step of planOf(n)) {
+    for (const step of batchOf(n)) {
       contents[step.name] = step.kind === "put" ? Buffer.from(step.bytes).toString() : undefined;
     }
   }
@@ -54,12 +57,15 @@ class Workload {
   acknowledged = 0;
 
   /** Plans one after the other, `together` of them in one frame. */
-  async run(store: Store, { plans, together }: { plans: number; together: number }): Promise<void> {
-    for (let done = 0; done < plans; done += together) {
+  async run(
+    store: Store,
+    { batches, together }: { batches: number; together: number },
+  ): Promise<void> {
+    for (let done = 0; done < batches; done += together) {
       const applied = Array.from({ length: together }, async () => {
-        const plan = planOf(this.submitted);
+        const batch = batchOf(this.submitted);
         this.submitted += 1;
-        expect((await store.apply(plan)).kind).toBe("applied");
+        expect((await store.apply(batch)).kind).toBe("applied");
         this.acknowledged += 1;
       });
       await Promise.all(applied);
@@ -76,8 +82,8 @@ async function recordedLife(): Promise<{ directory: string; log: readonly Logged
     return { submitted, acknowledged, movedSeq: rows.lastSeq() };
   });
   const { store, closedClean } = await openJournal({ directory, rows, files, segmentBytes: 9_000 });
-  await work.run(store, { plans: 45, together: 1 });
-  await work.run(store, { plans: 60, together: 4 });
+  await work.run(store, { batches: 45, together: 1 });
+  await work.run(store, { batches: 60, together: 4 });
   await store.close();
   expect(closedClean()).toBe(true);
   expect(await contentsOf(rows)).toEqual(contentsAfter(105));
@@ -102,7 +108,7 @@ class Databases {
     const moved = Object.entries(contents).map(([name, text]) => {
       return { name, seq, bytes: text === undefined ? undefined : Buffer.from(text) };
     });
-    rows.writeMoved(moved, seq);
+    rows.writeEntries(moved, seq);
     rows.close();
     return file;
   }
@@ -182,7 +188,7 @@ test("recovery killed anywhere inside may be run again", async () => {
     const rows = SqliteRows.open({ path: path.join(target, "lockd.db") });
     const segments = segmentsIn(target);
     expect(segments.length).toBeGreaterThan(1);
-    for (const file of segments.slice(0, moved)) moveSegment(file, rows);
+    for (const file of segments.slice(0, moved)) checkpointSegment(file, rows);
     for (const file of segments.slice(0, removed)) rmSync(file);
     await recoverJournal({ directory: target, rows });
     await recoverJournal({ directory: target, rows });

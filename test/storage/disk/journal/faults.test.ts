@@ -323,7 +323,7 @@ describe("segments that do not fit together", () => {
       kind: "corrupt",
       message: expect.stringContaining("segment 2 before it is missing"),
     });
-    rows.writeMoved([{ name: "a", bytes: Buffer.from("3"), seq: 3 }], 3);
+    rows.writeEntries([{ name: "a", bytes: Buffer.from("3"), seq: 3 }], 3);
     await recoverJournal({ directory, rows });
     expect(await textOf(rows, "a")).toBe("3");
   });
@@ -334,7 +334,7 @@ describe("segments that do not fit together", () => {
     lay(directory, 2, 2, false);
     await expect(recoverJournal({ directory, rows })).rejects.toThrow("before it are missing");
     expect(() => checkStoredData(directory)).toThrow("before it are missing");
-    rows.writeMoved([{ name: "a", bytes: Buffer.from("1"), seq: 1 }], 1);
+    rows.writeEntries([{ name: "a", bytes: Buffer.from("1"), seq: 1 }], 1);
     expect(checkStoredData(directory)).toBeUndefined();
     await recoverJournal({ directory, rows });
     expect(await textOf(rows, "a")).toBe("2");

@@ -4,10 +4,13 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import type { ApplyResult, Store, WriteBatch } from "../../../../src/engine/ports/store.ts";
 import { ContentFiles } from "../../../../src/storage/disk/content-files.ts";
-import type { SegmentMover } from "../../../../src/storage/disk/journal/checkpointer.ts";
+import type { SegmentCheckpointer } from "../../../../src/storage/disk/journal/checkpointer.ts";
 import { openExclusiveStore } from "../../../../src/storage/disk/journal/exclusive-store.ts";
-import type { JournalParts } from "../../../../src/storage/disk/journal/journal-writer.ts";
-import { moveSegment, recoverJournal } from "../../../../src/storage/disk/journal/recovery.ts";
+import type { JournalDependencies } from "../../../../src/storage/disk/journal/journal-writer.ts";
+import {
+  checkpointSegment,
+  recoverJournal,
+} from "../../../../src/storage/disk/journal/recovery.ts";
 import { SqliteRows } from "../../../../src/storage/disk/sqlite-rows.ts";
 
 export const any = { kind: "any" } as const;
@@ -48,13 +51,13 @@ export interface OpenedJournal {
 
 /** Recovers and opens; moves segments in this thread unless the test brings a mover. */
 export async function openJournal(
-  parts: JournalParts & { readonly content?: ContentFiles },
+  parts: JournalDependencies & { readonly content?: ContentFiles },
 ): Promise<OpenedJournal> {
   const { directory, rows } = parts;
   await recoverJournal({ directory, rows });
   let clean: boolean | undefined;
   const store = await openExclusiveStore({
-    mover: moverInThread(rows),
+    checkpointer: checkpointerInThread(rows),
     content: new ContentFiles(directory),
     ...parts,
     onClosed: (isClean) => {
@@ -64,9 +67,9 @@ export async function openJournal(
   return { store, rows, directory, closedClean: () => clean };
 }
 
-function moverInThread(rows: SqliteRows): SegmentMover {
+function checkpointerInThread(rows: SqliteRows): SegmentCheckpointer {
   return {
-    move: async (file) => moveSegment(file, rows),
+    checkpoint: async (file) => checkpointSegment(file, rows),
     stop: async () => undefined,
   };
 }

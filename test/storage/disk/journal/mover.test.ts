@@ -11,13 +11,13 @@ import { type Store, StoreFailure } from "../../../../src/engine/ports/store.ts"
 import { byBytes } from "../../../../src/platform/bytes/byte-order.ts";
 import { encodeFrame } from "../../../../src/storage/common/entry-frame.ts";
 import {
-  Mover,
-  type SegmentMover,
-  unmovedSegmentsMax,
+  Checkpointer,
+  pendingSegmentsMax,
+  type SegmentCheckpointer,
 } from "../../../../src/storage/disk/journal/checkpointer.ts";
 import { queuedBytesMax } from "../../../../src/storage/disk/journal/journal-writer.ts";
 import { Overlay } from "../../../../src/storage/disk/journal/overlay.ts";
-import { moveSegment } from "../../../../src/storage/disk/journal/recovery.ts";
+import { checkpointSegment } from "../../../../src/storage/disk/journal/recovery.ts";
 import { segmentBytesDefault } from "../../../../src/storage/disk/journal/segment-file.ts";
 import {
   encodeSegmentHeader,
@@ -32,7 +32,7 @@ const cleanUps = new CleanUps();
 afterEach(() => cleanUps.run());
 
 /** Moves a segment when the test says so, or fails as it says. */
-class HeldMover implements SegmentMover {
+class ManualCheckpointer implements SegmentCheckpointer {
   readonly #rows: SqliteRows;
   #asked: { readonly file: string; resolve(): void; reject(error: Error): void } | undefined;
 
@@ -40,7 +40,7 @@ class HeldMover implements SegmentMover {
     this.#rows = rows;
   }
 
-  move(file: string): Promise<void> {
+  checkpoint(file: string): Promise<void> {
     return new Promise((resolve, reject) => {
       this.#asked = { file, resolve, reject };
     });
@@ -54,7 +54,7 @@ class HeldMover implements SegmentMover {
 
   async next(): Promise<void> {
     const asked = await this.#taken();
-    moveSegment(asked.file, this.#rows);
+    checkpointSegment(asked.file, this.#rows);
     asked.resolve();
   }
 
@@ -75,9 +75,9 @@ class HeldMover implements SegmentMover {
 async function held() {
   const directory = cleanUps.directory("held");
   const rows = cleanUps.rows(directory);
-  const mover = new HeldMover(rows);
-  const opened = await openJournal({ directory, rows, mover, segmentBytes: 8_192 });
-  return { ...opened, mover };
+  const checkpointer = new ManualCheckpointer(rows);
+  const opened = await openJournal({ directory, rows, checkpointer, segmentBytes: 8_192 });
+  return { ...opened, checkpointer };
 }
 
 /** Waits for a few unrelated disk writes, by which time an earlier write is done too. */
@@ -102,53 +102,56 @@ async function fillUp(
       isAnswered = true;
     });
     // Tell a slow disk from a full journal: a write blocks only once all segments are in use.
-    await until(() => isAnswered || segmentsIn(directory).length >= unmovedSegmentsMax + 2);
+    await until(() => isAnswered || segmentsIn(directory).length >= pendingSegmentsMax + 2);
     if (!isAnswered) await othersWritten(directory);
     if (!isAnswered) return { count, waiting };
   }
 }
 
-async function moveAll(mover: HeldMover, closing: Promise<void>): Promise<void> {
+async function checkpointAll(
+  checkpointer: ManualCheckpointer,
+  closing: Promise<void>,
+): Promise<void> {
   let open = true;
   const closed = closing.then(() => {
     open = false;
   });
-  while (open) await Promise.race([closed, mover.next().catch(() => undefined)]);
+  while (open) await Promise.race([closed, checkpointer.next().catch(() => undefined)]);
 }
 
 describe("a mover that lags", () => {
   test("writers wait when too much is unmoved, and resume when it catches up", async () => {
-    const { store, mover, directory, rows } = await held();
+    const { store, checkpointer, directory, rows } = await held();
     const { count, waiting } = await fillUp(store, directory);
-    expect(count).toBeGreaterThan(unmovedSegmentsMax * 6);
-    expect(count).toBeLessThan((unmovedSegmentsMax + 1) * 8);
-    expect(segmentsIn(directory).length).toBeLessThanOrEqual(unmovedSegmentsMax + 2);
+    expect(count).toBeGreaterThan(pendingSegmentsMax * 6);
+    expect(count).toBeLessThan((pendingSegmentsMax + 1) * 8);
+    expect(segmentsIn(directory).length).toBeLessThanOrEqual(pendingSegmentsMax + 2);
     expect(await textOf(store, "n/0")).toBeDefined();
-    await mover.next();
+    await checkpointer.next();
     expect(await waiting).toBe("applied");
     const closing = store.close();
-    await moveAll(mover, closing);
+    await checkpointAll(checkpointer, closing);
     expect(await textOf(rows, `n/${count % 50}`)).toContain(`${count}:`);
   });
 
   test("a transient mover failure fails a waiting writer; later writes work", async () => {
-    const { store, mover, directory } = await held();
+    const { store, checkpointer, directory } = await held();
     const { waiting } = await fillUp(store, directory);
-    await mover.fail(new StoreFailure("full", "no space for the database"));
+    await checkpointer.fail(new StoreFailure("full", "no space for the database"));
     expect(await waiting).toBe("full");
     expect(await outcomeOf(put(store, "later", "x".repeat(2_000)))).toBe("full");
     expect(await textOf(store, "n/0")).toBeDefined();
-    await mover.next();
+    await checkpointer.next();
     await until(async () =>
       expect(await outcomeOf(put(store, "later", "x".repeat(2_000)))).toBe("applied"),
     );
-    await moveAll(mover, store.close());
+    await checkpointAll(checkpointer, store.close());
   });
 
   test("a mover that failed for good stops writes, loses nothing", async () => {
-    const { store, mover, directory, rows, closedClean } = await held();
+    const { store, checkpointer, directory, rows, closedClean } = await held();
     const { count, waiting } = await fillUp(store, directory);
-    await mover.fail(new StoreFailure("failed", "the worker broke"));
+    await checkpointer.fail(new StoreFailure("failed", "the worker broke"));
     expect(await waiting).toBe("failed");
     expect(await outcomeOf(put(store, "more", "1"))).toBe("failed");
     expect(await textOf(store, `n/${(count - 1) % 50}`)).toContain(`${count - 1}:`);
@@ -160,21 +163,21 @@ describe("a mover that lags", () => {
   });
 
   test("what waits in memory is bounded: beyond it a write is refused at once", async () => {
-    const { store, mover, directory } = await held();
+    const { store, checkpointer, directory } = await held();
     const { waiting } = await fillUp(store, directory);
     const text = "y".repeat(7_000);
     const outcomes: Promise<string>[] = [];
     const enough = Math.ceil(queuedBytesMax / text.length) + 10;
     for (let n = 0; n < enough; n += 1) outcomes.push(outcomeOf(put(store, `q/${n}`, text)));
     expect(await outcomes.at(-1)).toBe("unavailable");
-    await mover.fail(new StoreFailure("full", "no space"));
+    await checkpointer.fail(new StoreFailure("full", "no space"));
     expect(await waiting).toBe("full");
     const kinds = await Promise.all(outcomes);
     expect(new Set(kinds)).toEqual(new Set(["full", "unavailable"]));
     // Refused plans no longer count.
-    await mover.next();
+    await checkpointer.next();
     await until(async () => expect(await outcomeOf(put(store, "z", text))).toBe("applied"));
-    await moveAll(mover, store.close());
+    await checkpointAll(checkpointer, store.close());
   });
 });
 
@@ -182,12 +185,12 @@ describe("listing", () => {
   test("a change in the overlay is listed before and after it is moved", async () => {
     const directory = cleanUps.directory("tombstone");
     const rows = cleanUps.rows(directory);
-    rows.writeMoved(
+    rows.writeEntries(
       ["k/2", "k/3", "k/5"].map((name) => ({ name, bytes: Buffer.from("old"), seq: 1 })),
       1,
     );
-    const mover = new HeldMover(rows);
-    const { store } = await openJournal({ directory, rows, mover, segmentBytes: 8_192 });
+    const checkpointer = new ManualCheckpointer(rows);
+    const { store } = await openJournal({ directory, rows, checkpointer, segmentBytes: 8_192 });
     await put(store, "k/1", "new");
     await store.apply([{ kind: "delete", name: "k/2", when: any }]);
     await put(store, "k/3", "new");
@@ -203,11 +206,11 @@ describe("listing", () => {
     const expected = ["k/1=new", "k/3=new", "k/5=old"];
     expect(await look()).toEqual(expected);
     await fillUp(store, directory);
-    await mover.next();
-    await until(() => expect(mover.isAsked).toBe(true));
+    await checkpointer.next();
+    await until(() => expect(checkpointer.isAsked).toBe(true));
     expect(rows.get("k/2")).toBeUndefined();
     expect(await look()).toEqual(expected);
-    await moveAll(mover, store.close());
+    await checkpointAll(checkpointer, store.close());
   });
 
   const name = fc.string({ unit: "grapheme", minLength: 1, maxLength: 6 });
@@ -250,17 +253,19 @@ describe("listing", () => {
 
 describe("the worker", () => {
   test("reports that it cannot work, and can still be stopped", async () => {
-    const mover = new Mover("/nonexistent/lockd.db");
-    await expect(mover.move("/nonexistent/1.seg")).rejects.toBeInstanceOf(StoreFailure);
-    await mover.stop();
-    await mover.stop();
+    const checkpointer = new Checkpointer("/nonexistent/lockd.db");
+    await expect(checkpointer.checkpoint("/nonexistent/1.seg")).rejects.toBeInstanceOf(
+      StoreFailure,
+    );
+    await checkpointer.stop();
+    await checkpointer.stop();
   });
 
   test("is delayed by a busy database; writes fail, then work again", async () => {
     const directory = cleanUps.directory("busy");
     const rows = cleanUps.rows(directory);
-    const mover = new Mover(rows.path);
-    const { store } = await openJournal({ directory, rows, mover, segmentBytes: 8_192 });
+    const checkpointer = new Checkpointer(rows.path);
+    const { store } = await openJournal({ directory, rows, checkpointer, segmentBytes: 8_192 });
     const other = new Database(rows.path, { timeout: 0 });
     other.exec("BEGIN IMMEDIATE");
     let outcome = "applied";
@@ -291,8 +296,8 @@ describe("the worker", () => {
   test("has memory for a whole segment of the smallest records", async () => {
     const directory = cleanUps.directory("small");
     const rows = cleanUps.rows(directory);
-    const mover = new Mover(rows.path);
-    cleanUps.add(() => mover.stop());
+    const checkpointer = new Checkpointer(rows.path);
+    cleanUps.add(() => checkpointer.stop());
     const frames = [encodeSegmentHeader({ generation: 1, salt: 3 })];
     let seq = 0;
     for (let bytes = 0; bytes < segmentBytesDefault; bytes += frames.at(-1)?.length ?? 0) {
@@ -304,7 +309,7 @@ describe("the worker", () => {
     }
     const file = path.join(directory, "1.seg");
     writeFileSync(file, Buffer.concat(frames));
-    await mover.move(file);
+    await checkpointer.checkpoint(file);
     expect(rows.lastSeq()).toBe(seq);
   });
 });
