@@ -53,7 +53,7 @@ export interface PersistentStoreOptions {
  */
 export interface PersistentStore extends Store {
   /** Undefined for a plaintext store. */
-  readonly keyNote: string | undefined;
+  readonly encryptionMetadata: string | undefined;
   /** Of a log opened with `erasesOldData`: nothing is left of the frames before this one. */
   readonly oldestFrame?: number | undefined;
   /** Durable when it resolves. @throws StoreFailure */

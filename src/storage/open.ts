@@ -32,7 +32,7 @@ export async function openStore(url: string, options: OpenStoreOptions): Promise
     return new MemoryStore();
   }
   const { encryption = {} } = options;
-  const foundingNote = () => foundingNoteOf(encryption);
+  const foundingNote = () => initialMetadataOf(encryption);
   for (let attempt = 1; ; attempt += 1) {
     const inner = await openLastingStore(url, { ...options, foundingNote });
     try {
@@ -48,9 +48,11 @@ export async function openStore(url: string, options: OpenStoreOptions): Promise
 }
 
 /** The key note that a new store gets; undefined for plaintext. @throws invalid_bundle */
-export async function foundingNoteOf(encryption: EncryptionOptions): Promise<string | undefined> {
+export async function initialMetadataOf(
+  encryption: EncryptionOptions,
+): Promise<string | undefined> {
   if (encryption.disabled === true || !encryption.bundle?.length) return undefined;
-  return (await import("./encryption/encrypted-store.ts")).foundingNote(encryption);
+  return (await import("./encryption/encrypted-store.ts")).metadataForNewStore(encryption);
 }
 
 /** Adds the encryption that the store's note asks for; closes the store if that fails. */
@@ -58,7 +60,7 @@ export async function withEncryption(
   inner: PersistentStore,
   encryption: EncryptionOptions,
 ): Promise<Store> {
-  if (inner.keyNote === undefined) return inner;
+  if (inner.encryptionMetadata === undefined) return inner;
   try {
     const { openEncrypted } = await import("./encryption/encrypted-store.ts");
     return await openEncrypted(inner, encryption);
@@ -139,20 +141,26 @@ export async function storeEncryption(
   url: string,
   log?: LogOptions,
 ): Promise<EncryptionMetadata | undefined> {
-  const note = await storedKeyNote(url, log);
-  if (note === undefined) return undefined;
-  return (await import("./encryption/encryption-metadata.ts")).decodeKeyNote(note, storeLabel(url));
+  const metadata = await readEncryptionMetadata(url, log);
+  if (metadata === undefined) return undefined;
+  return (await import("./encryption/encryption-metadata.ts")).decodeMetadata(
+    metadata,
+    storeLabel(url),
+  );
 }
 
-export async function storedKeyNote(url: string, log?: LogOptions): Promise<string | undefined> {
+export async function readEncryptionMetadata(
+  url: string,
+  log?: LogOptions,
+): Promise<string | undefined> {
   const location = await locationOf(url);
   if (location.kind === "memory") return undefined;
   if (location.kind === "log") {
-    const { readLogKeyNote, openError } = await import("./log/open-log.ts");
-    return readLogKeyNote(location.url, log).catch((error) => Promise.reject(openError(error)));
+    const { readLogMetadata, openError } = await import("./log/open-log.ts");
+    return readLogMetadata(location.url, log).catch((error) => Promise.reject(openError(error)));
   }
-  const { readKeyNote } = await import("./disk/open-disk-store.ts").catch(databaseMissing);
-  return readKeyNote(location.directory);
+  const { readDiskMetadata } = await import("./disk/open-disk-store.ts").catch(databaseMissing);
+  return readDiskMetadata(location.directory);
 }
 
 /** better-sqlite3 has native code, which bundlers leave out. @throws store_unusable */

@@ -5,11 +5,11 @@ import type { LogClaim, LogOwner, LogStatus } from "../engine/ports/shared-log.t
 import { LogOwned, type Store } from "../engine/ports/store.ts";
 import type { OwnerClaim } from "./disk/ownership.ts";
 import {
-  foundingNoteOf,
+  initialMetadataOf,
   type OpenStoreOptions,
   openStore,
   prepareLocation,
-  storedKeyNote,
+  readEncryptionMetadata,
   withEncryption,
 } from "./open.ts";
 import { locationOf, type StoreLocation } from "./store-place.ts";
@@ -87,7 +87,8 @@ export async function openStandby(url: string, options: StandbyOptions): Promise
       : undefined;
   return {
     place,
-    check: async () => refuseWithoutKeys(storeLabel(url), await storedKeyNote(url), options),
+    check: async () =>
+      refuseWithoutKeys(storeLabel(url), await readEncryptionMetadata(url), options),
     async take({ cas, node }) {
       if ((await locationOf(url)).kind === "log") {
         const detail = `${storeLabel(url)} has become a shared log; start this server again`;
@@ -123,12 +124,12 @@ async function openLogStandby(
       import("./log/log-handle.ts"),
     ]);
   const { encryption = {} } = options;
-  const foundingNote = () => foundingNoteOf(encryption);
+  const foundingNote = () => initialMetadataOf(encryption);
   const node = await openNode(url, { ...options, gear: "exclusive", foundingNote });
   const standby = new LogStandby(node, node.founding);
   const failed = (error: unknown) => Promise.reject(openError(error));
   const interrupted = new AbortController();
-  let unlockedNote: string | undefined;
+  let unlockedMetadata: string | undefined;
 
   function interrupt(): void {
     interrupted.abort();
@@ -138,12 +139,12 @@ async function openLogStandby(
   async function readAndUnlock(): Promise<void> {
     const { label, position } = await standby.follow();
     await refuseWithoutKeys(label, position.keyNote, options);
-    unlockedNote = position.keyNote;
+    unlockedMetadata = position.keyNote;
   }
 
   async function take(claim: LogClaim) {
     // A server that lacks a new key must not keep the log from those that have it.
-    if (node.replica.position.keyNote !== unlockedNote) await readAndUnlock();
+    if (node.replica.position.keyNote !== unlockedMetadata) await readAndUnlock();
     const taken = await standby.take(claim);
     if (!(taken instanceof LogOwned)) return { store: await withEncryption(taken, encryption) };
     const { message: detail, seen } = taken;
@@ -174,9 +175,12 @@ async function openLogStandby(
 /** @throws what `unlock` throws */
 async function refuseWithoutKeys(
   label: string,
-  keyNote: string | undefined,
+  encryptionMetadata: string | undefined,
   { encryption = {} }: StandbyOptions,
 ): Promise<void> {
-  if (keyNote === undefined) return;
-  (await import("./encryption/encrypted-store.ts")).unlock({ label, keyNote }, encryption);
+  if (encryptionMetadata === undefined) return;
+  (await import("./encryption/encrypted-store.ts")).unlock(
+    { label, encryptionMetadata },
+    encryption,
+  );
 }

@@ -17,9 +17,9 @@ const pageSize = 256;
 /** This many damaged objects are named; the rest are only counted. */
 const namedMax = 20;
 
-interface Findings {
+interface DecryptionFindings {
   count: number;
-  isWhole: boolean;
+  isComplete: boolean;
   readonly damage: string[];
 }
 
@@ -32,8 +32,8 @@ export async function checkCrypto(
   options: EncryptionOptions,
   readMsMax = readMsDefault,
 ): Promise<string> {
-  const { note, rootKeys } = unlock(inner, options);
-  const keys = keysOfStore(rootKeys, note);
+  const { metadata, rootKeys } = unlock(inner, options);
+  const keys = keysOfStore(rootKeys, metadata);
   const probe = randomBytes(100);
   const encrypted = new ValueCipher(keys, options).encrypt("probe", probe);
   if (!new ValueCipher(keys).decrypt("probe", encrypted).equals(probe)) {
@@ -45,16 +45,19 @@ export async function checkCrypto(
   const damage = [...records.damage, ...bodies.damage];
   const more = damage.length > namedMax ? `; and ${damage.length - namedMax} more` : "";
   if (damage.length > 0) throw new Error(damage.slice(0, namedMax).join("; ") + more);
-  const rest = records.isWhole && bodies.isWhole ? "" : "; there was no time for the rest";
+  const rest = records.isComplete && bodies.isComplete ? "" : "; there was no time for the rest";
   return `key ${keys.active.id}, records: ${records.count}, bodies: ${bodies.count}${rest}`;
 }
 
 type Check = (isLate: () => boolean) => void | Promise<void>;
 
-async function checkEach(checks: AsyncIterable<Check>, readMsMax: number): Promise<Findings> {
+async function checkEach(
+  checks: AsyncIterable<Check>,
+  readMsMax: number,
+): Promise<DecryptionFindings> {
   const endsAt = performance.now() + readMsMax;
   const isLate = (): boolean => performance.now() > endsAt;
-  const found: Findings = { count: 0, isWhole: true, damage: [] };
+  const found: DecryptionFindings = { count: 0, isComplete: true, damage: [] };
   for await (const check of checks) {
     try {
       await check(isLate);
@@ -63,7 +66,7 @@ async function checkEach(checks: AsyncIterable<Check>, readMsMax: number): Promi
       if (!isCorrupt(cause)) throw error;
       found.damage.push(cause.message);
     }
-    if (isLate()) return { ...found, isWhole: false };
+    if (isLate()) return { ...found, isComplete: false };
     found.count += 1;
   }
   return found;

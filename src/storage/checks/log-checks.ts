@@ -60,7 +60,7 @@ async function cryptoChecks(
   options: VerifyOptions & { readonly signal: AbortSignal; readonly leftMs: number },
 ): Promise<StoreCheck[]> {
   const inner = stored.store(options.signal);
-  if (inner?.keyNote === undefined) return [];
+  if (inner?.encryptionMetadata === undefined) return [];
   const { checkCrypto } = await import("./encryption-check.ts");
   const check = () => checkCrypto(inner, options.encryption ?? {}, options.leftMs / 3);
   return [await runCheck("CryptoRoundTrip", check).finally(() => inner.close())];

@@ -43,7 +43,7 @@ export async function convertToLog(directory: string, options: ConvertOptions): 
       rm(path.join(converting, one), { recursive: true, force: true });
     for (const earlier of await entriesOf(converting)) await remove(earlier);
     const seq = rows.lastSeq();
-    const keyNote = rows.keyNote();
+    const encryptionMetadata = rows.encryptionMetadata();
     const counts = await writeLog({ directory, name, rows }, options).catch(async (error) => {
       await remove(name)
         .then(() => rmdir(converting))
@@ -52,7 +52,8 @@ export async function convertToLog(directory: string, options: ConvertOptions): 
     });
     await whenFree(() =>
       rows.retire(() => {
-        const isOurs = rows.getMeta(successorKey) === name && rows.keyNote() === keyNote;
+        const isOurs =
+          rows.getMeta(successorKey) === name && rows.encryptionMetadata() === encryptionMetadata;
         if (isOurs && rows.lastSeq() === seq) return;
         const detail = "another machine used it during its conversion; stop all that use it";
         throw new StoreFailure("failed", detail);
@@ -78,7 +79,7 @@ async function writeLog(
     { kind: "disk", directory },
     {
       gear: "shared",
-      foundingNote: async () => rows.keyNote(),
+      foundingNote: async () => rows.encryptionMetadata(),
       log: { ...options.log, catchesUp: true, ports: { ...options.log?.ports, blobs } },
     },
   );

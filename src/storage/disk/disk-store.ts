@@ -33,8 +33,8 @@ export abstract class DiskStore extends RecordStore implements PersistentStore {
 
   abstract apply(batch: WriteBatch): Promise<ApplyResult>;
   abstract snapshot(): Promise<Snapshot>;
-  abstract get keyNote(): string | undefined;
-  abstract replaceKeyNote(note: string): Promise<void>;
+  abstract get encryptionMetadata(): string | undefined;
+  abstract replaceKeyNote(metadata: string): Promise<void>;
 
   async getStream(name: string): Promise<ObjectStream | undefined> {
     this.refuseWhenClosed();

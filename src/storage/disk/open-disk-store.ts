@@ -33,7 +33,7 @@ export async function openDiskStore(options: OpenDiskOptions): Promise<Persisten
   const { directory } = options;
   try {
     const exists = existsSync(path.join(directory, markerName));
-    const keyNote = exists ? undefined : await options.foundingNote?.();
+    const encryptionMetadata = exists ? undefined : await options.foundingNote?.();
     makeStoreDirectory(directory);
     refuseLostDatabase(directory);
     if (options.gear === "exclusive") await refuseWithoutLocks(directory, options.onNotice);
@@ -42,7 +42,7 @@ export async function openDiskStore(options: OpenDiskOptions): Promise<Persisten
       return await sharedStore(directory, new SharedRows(file, undefined));
     }
     // Others may be creating, closing or recovering it at this very moment.
-    const rows = await openRows({ path: file, keyNote });
+    const rows = await openRows({ path: file, encryptionMetadata });
     try {
       await writeMarker(directory);
       const copied = await whenFree(() => recordFileIdentity(rows));
@@ -79,14 +79,14 @@ function unusableError(directory: string, error: unknown): unknown {
 }
 
 /** Undefined for a plaintext store, and where there is none. @throws store_unusable */
-export async function readKeyNote(directory: string): Promise<string | undefined> {
+export async function readDiskMetadata(directory: string): Promise<string | undefined> {
   const file = path.join(directory, "lockd.db");
   try {
     if (!sizeOf(file)) return undefined;
     const locksExclusively = !hasFreeSpace(file, freeBytesMin);
     const rows = await openRows({ path: file, locksExclusively });
     try {
-      return await whenFree(() => rows.keyNote());
+      return await whenFree(() => rows.encryptionMetadata());
     } finally {
       rows.close();
     }
@@ -109,8 +109,8 @@ async function openShared(
 async function sharedStore(directory: string, rows: SharedRows): Promise<PersistentStore> {
   const content = new ContentFiles(directory);
   const takeOver = async (): Promise<boolean> => recoverFromDeadOwner(directory, rows.open());
-  const keyNote = await whenFree(() => rows.read((some) => some.keyNote()));
-  return new SharedStore({ directory, rows, content, keyNote, takeOver });
+  const encryptionMetadata = await whenFree(() => rows.read((some) => some.encryptionMetadata()));
+  return new SharedStore({ directory, rows, content, encryptionMetadata, takeOver });
 }
 
 /** Ignores a full disk: a dead owner's journal is then read in place instead of recovered. */

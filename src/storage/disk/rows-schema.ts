@@ -18,7 +18,7 @@ const tables = { 1: "objects", 2: "encrypted_objects" } as const;
 export type Format = keyof typeof tables;
 
 /** The row of `meta` that holds the key note of an encrypted store. */
-export const keyNoteKey = "encryption";
+export const encryptionMetaKey = "encryption";
 
 /** The condition of the partial index below; a statement must repeat it to use the index. */
 const isTracked = `name >= '${changesPrefix}' AND name < '${changesPrefix}' || char(1114111)`;
@@ -41,7 +41,11 @@ const schema = (objects: string): string => `${tablesOf(objects)}
 `;
 
 /** A database that has no tables yet gets them: those of an encrypted store if there is a note. */
-export function prepareForWriting(db: Database.Database, path: string, keyNote?: string): void {
+export function prepareForWriting(
+  db: Database.Database,
+  path: string,
+  encryptionMetadata?: string,
+): void {
   db.pragma("journal_mode = WAL");
   // better-sqlite3 opens an existing WAL database with NORMAL, which may lose acknowledged writes;
   // so FULL is set and verified every time.
@@ -53,10 +57,11 @@ export function prepareForWriting(db: Database.Database, path: string, keyNote?:
   db.exec("BEGIN IMMEDIATE");
   // Of two processes that found a store at once, the first decides what kind it is.
   const isNew = !has(db, "meta");
-  const format = isNew ? (keyNote === undefined ? 1 : 2) : checkVersion(db, path);
+  const format = isNew ? (encryptionMetadata === undefined ? 1 : 2) : checkVersion(db, path);
   db.exec(schema(tables[format]));
   if (isNew) db.prepare(setMeta).run("format", format);
-  if (isNew && keyNote !== undefined) db.prepare(setMeta).run(keyNoteKey, keyNote);
+  if (isNew && encryptionMetadata !== undefined)
+    db.prepare(setMeta).run(encryptionMetaKey, encryptionMetadata);
   db.exec("COMMIT");
 }
 

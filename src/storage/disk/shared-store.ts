@@ -37,7 +37,7 @@ interface SharedStoreDependencies {
   readonly rows: SharedRows;
   readonly content: ContentFiles;
   /** As it was when the store was opened. */
-  readonly keyNote: string | undefined;
+  readonly encryptionMetadata: string | undefined;
   /** Called when an owner's claim is in the way; true if the owner was dead and it is cleared. */
   readonly takeOver: () => Promise<boolean>;
 }
@@ -46,7 +46,7 @@ export class SharedStore extends DiskStore {
   readonly capabilities: StoreCapabilities = { exclusive: false, watch: true };
   readonly #dependencies: SharedStoreDependencies;
   readonly #journal: JournalReader;
-  #keyNote: string | undefined;
+  #encryptionMetadata: string | undefined;
   #queue: QueuedBatch[] = [];
   #flushing: Promise<void> | undefined;
   #failed: StoreFailure | undefined;
@@ -54,7 +54,7 @@ export class SharedStore extends DiskStore {
   constructor(dependencies: SharedStoreDependencies) {
     super(dependencies);
     this.#dependencies = dependencies;
-    this.#keyNote = dependencies.keyNote;
+    this.#encryptionMetadata = dependencies.encryptionMetadata;
     this.#journal = new JournalReader(dependencies.directory);
   }
 
@@ -93,27 +93,27 @@ export class SharedStore extends DiskStore {
    */
   async *#checkingKeys(source: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
     await this.#retrying(() =>
-      this.#dependencies.rows.read((rows) => rows.refuseOtherKeyNote(this.#keyNote)),
+      this.#dependencies.rows.read((rows) => rows.refuseRekeyed(this.#encryptionMetadata)),
     );
     yield* source;
   }
 
-  get keyNote(): string | undefined {
-    return this.#keyNote;
+  get encryptionMetadata(): string | undefined {
+    return this.#encryptionMetadata;
   }
 
-  async replaceKeyNote(note: string): Promise<void> {
+  async replaceKeyNote(metadata: string): Promise<void> {
     this.refuseWhenClosed();
     await this.#retrying(() => {
       const rows = this.#dependencies.rows.open();
-      rows.setKeyNote(note, () => this.#refuseRekeyedOrOwned(rows));
-      this.#keyNote = note;
+      rows.setEncryptionMetadata(metadata, () => this.#refuseRekeyedOrOwned(rows));
+      this.#encryptionMetadata = metadata;
     });
   }
 
   /** For use inside a transaction. @throws StoreFailure "rekeyed", "owned" */
   #refuseRekeyedOrOwned(rows: SqliteRows): void {
-    rows.refuseOtherKeyNote(this.#keyNote);
+    rows.refuseRekeyed(this.#encryptionMetadata);
     refuseWhenOwned(rows);
   }
 
@@ -154,7 +154,7 @@ export class SharedStore extends DiskStore {
       const journal = isOwned ? this.#journal.read() : [];
       return rows.read((view) =>
         view.inReadTransaction(() => {
-          view.refuseOtherKeyNote(this.#keyNote);
+          view.refuseRekeyed(this.#encryptionMetadata);
           const overlay = overlayAfter(view.lastSeq(), journal);
           return use(new OverlaidRows(view, overlay, this.label));
         }),
@@ -165,7 +165,7 @@ export class SharedStore extends DiskStore {
   /** Like `takeOver`, but false on a full disk: the journal is then read in place. */
   async #tryTakeOver(): Promise<boolean> {
     try {
-      this.#dependencies.rows.read((rows) => rows.refuseOtherKeyNote(this.#keyNote));
+      this.#dependencies.rows.read((rows) => rows.refuseRekeyed(this.#encryptionMetadata));
       return await this.#dependencies.takeOver();
     } catch (error) {
       if (error instanceof StoreFailure && error.kind === "full") return false;

@@ -26,8 +26,8 @@ import {
   changeToEncrypted,
   changeToRetired,
   checkVersion,
+  encryptionMetaKey,
   type Format,
-  keyNoteKey,
   prepareForWriting,
   prepareStatements,
   type Statements,
@@ -69,7 +69,7 @@ export class SqliteRows {
 
   /**
    * Opens or creates the database. `locksExclusively` opens it for reading under an exclusive lock, which
-   * needs no shared memory and therefore no free space. With `keyNote`, a database that this call
+   * needs no shared memory and therefore no free space. With `encryptionMetadata`, a database that this call
    * creates is that of an encrypted store.
    * @throws StoreFailure, store_version_unknown
    */
@@ -77,7 +77,7 @@ export class SqliteRows {
     readonly path: string;
     readonly readonly?: boolean;
     readonly locksExclusively?: boolean;
-    readonly keyNote?: string | undefined;
+    readonly encryptionMetadata?: string | undefined;
   }): SqliteRows {
     const { path, locksExclusively = false } = options;
     let db: Database.Database | undefined;
@@ -90,7 +90,7 @@ export class SqliteRows {
         if (options.readonly === true) db = new Database(path, { readonly: true, timeout: 0 });
         else {
           db = openPrivate(path, { timeout: 0 });
-          prepareForWriting(db, path, options.keyNote);
+          prepareForWriting(db, path, options.encryptionMetadata);
           refuseReadOnly(db);
         }
       }
@@ -226,16 +226,16 @@ export class SqliteRows {
   }
 
   /** The key note as it is now; undefined for a plaintext store. @throws StoreFailure */
-  keyNote(): string | undefined {
-    const note = this.getMeta(keyNoteKey);
-    if (note !== undefined || this.#format === 1) return note;
+  encryptionMetadata(): string | undefined {
+    const metadata = this.getMeta(encryptionMetaKey);
+    if (metadata !== undefined || this.#format === 1) return metadata;
     throw new StoreFailure("corrupt", `${this.path} is encrypted, but does not name its keys`);
   }
 
   /** @throws StoreFailure "rekeyed" unless the key note is still the known one */
-  refuseOtherKeyNote(known: string | undefined): void {
+  refuseRekeyed(known: string | undefined): void {
     const isStale = known !== undefined && this.#format === 1;
-    if (this.keyNote() === known && !isStale) return;
+    if (this.encryptionMetadata() === known && !isStale) return;
     const change = this.#format === 1 ? "was encrypted" : "got other storage keys";
     throw new StoreFailure("rekeyed", `${this.path} ${change} after this process opened it`);
   }
@@ -244,11 +244,11 @@ export class SqliteRows {
    * Writes the key note durably. The first one changes the database's format.
    * @param guard throws to refuse it, inside the transaction
    */
-  setKeyNote(note: string, guard: () => void): void {
+  setEncryptionMetadata(metadata: string, guard: () => void): void {
     this.#write(() => {
       guard();
       if (this.#format === 1) changeToEncrypted(this.#db);
-      this.#statements.setMeta.run(keyNoteKey, note);
+      this.#statements.setMeta.run(encryptionMetaKey, metadata);
     });
     this.#format = 2;
     this.#statements = this.#call(() => prepareStatements(this.#db, this.#format));

@@ -17,7 +17,7 @@ import {
   isCompressed,
   keyIdAt,
   markCompressed,
-  notAuthentic,
+  notAuthenticError,
   tagBytes,
 } from "./data-keys.ts";
 
@@ -46,16 +46,16 @@ export class BodyCipher {
       const { key, header } = this.#dataKeys.make("B");
       const aheadBytes = this.#compression.isOn ? compressedBodyBytesMax : chunkBytes;
       let ahead = await reads.take(aheadBytes);
-      let isWhole = ahead.length < aheadBytes;
-      const packed = isWhole ? this.#compression.pack(ahead) : undefined;
-      if (packed !== undefined) markCompressed(header);
-      ahead = packed ?? ahead;
+      let isComplete = ahead.length < aheadBytes;
+      const compressed = isComplete ? this.#compression.compress(ahead) : undefined;
+      if (compressed !== undefined) markCompressed(header);
+      ahead = compressed ?? ahead;
       const message = messages(key, header, context);
       yield header;
       for (;;) {
-        if (ahead.length === 0 && !isWhole) {
+        if (ahead.length === 0 && !isComplete) {
           ahead = await reads.take(chunkBytes);
-          isWhole = ahead.length < chunkBytes;
+          isComplete = ahead.length < chunkBytes;
         }
         const plain = ahead.subarray(0, chunkBytes);
         ahead = ahead.subarray(plain.length);
@@ -84,14 +84,14 @@ export class BodyCipher {
       const message = messages(this.#dataKeys.unwrap(context, header), header, context);
       const fullChunks = Math.floor((stored.size - headerBytes) / storedChunkBytes);
       const size = stored.size - headerBytes - (fullChunks + 1) * tagBytes;
-      if (size < fullChunks * chunkBytes) throw notAuthentic(context);
+      if (size < fullChunks * chunkBytes) throw notAuthenticError(context);
       const next = async (): Promise<Buffer> => {
         const chunk = await reads.take(storedChunkBytes);
         return decryptMessage(message(chunk.length < storedChunkBytes), context, chunk);
       };
       const plain = plainBody(await next(), next, () => body.close());
       return isCompressed(header)
-        ? await unpacked(plain, this.#compression)
+        ? await decompressBody(plain, this.#compression)
         : { size, body: plain };
     } catch (error) {
       await body.close();
@@ -126,14 +126,14 @@ function encryptMessage({ key, nonce, associated }: Message, plain: Uint8Array) 
 
 /** Takes the ciphertext with its tag behind it. @throws StoreFailure "corrupt" */
 function decryptMessage(message: Message, context: string, bytes: Buffer): Buffer {
-  if (bytes.length < tagBytes) throw notAuthentic(context);
+  if (bytes.length < tagBytes) throw notAuthenticError(context);
   const decipher = createDecipheriv("aes-256-gcm", message.key, message.nonce);
   decipher.setAAD(message.associated).setAuthTag(bytes.subarray(-tagBytes));
   const plain = decipher.update(bytes.subarray(0, -tagBytes));
   try {
     decipher.final();
   } catch {
-    throw notAuthentic(context);
+    throw notAuthenticError(context);
   }
   return plain;
 }
@@ -173,10 +173,13 @@ function plainBody(
   return { [Symbol.asyncIterator]: () => iterate(() => {}), lent: () => iterate(freeBytes), close };
 }
 
-async function unpacked(packed: BodyStream, compression: Compression): Promise<ObjectStream> {
+async function decompressBody(
+  compressed: BodyStream,
+  compression: Compression,
+): Promise<ObjectStream> {
   const chunks: Uint8Array[] = [];
-  for await (const chunk of packed) chunks.push(chunk);
-  const plain = compression.unpack(Buffer.concat(chunks));
+  for await (const chunk of compressed) chunks.push(chunk);
+  const plain = compression.decompress(Buffer.concat(chunks));
   async function* iterate(): AsyncGenerator<Uint8Array> {
     yield plain;
   }

@@ -15,14 +15,14 @@ export class Compression {
   }
 
   /** Undefined if it is off, or gains nothing. */
-  pack(plain: Uint8Array): Buffer | undefined {
-    const packed = this.isOn ? this.#load().compressSync(plain) : undefined;
-    return packed !== undefined && packed.length < plain.length ? packed : undefined;
+  compress(plain: Uint8Array): Buffer | undefined {
+    const compressed = this.isOn ? this.#load().compressSync(plain) : undefined;
+    return compressed !== undefined && compressed.length < plain.length ? compressed : undefined;
   }
 
   /** Only for authenticated bytes: the size that they claim is trusted. */
-  unpack(packed: Uint8Array): Buffer {
-    return this.#load().uncompressSync(packed, { asBuffer: true }) as Buffer;
+  decompress(compressed: Uint8Array): Buffer {
+    return this.#load().uncompressSync(compressed, { asBuffer: true }) as Buffer;
   }
 
   /** The package has native code, which bundlers leave out. */

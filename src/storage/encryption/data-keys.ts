@@ -30,7 +30,7 @@ const wrappedAt = 12;
 /** The initial value that RFC 3394 prescribes for AES key wrap. */
 const wrapIv = Buffer.alloc(8, 0xa6);
 
-type Kind = "V" | "B";
+type ContentKind = "V" | "B";
 
 interface DataKey {
   readonly key: KeyObject;
@@ -54,7 +54,7 @@ export class DataKeys {
     );
   }
 
-  make(kind: Kind): DataKey {
+  make(kind: ContentKind): DataKey {
     const bytes = randomBytes(32);
     const wrap = createCipheriv("id-aes256-wrap", this.#wrapper(this.#activeId, "a key"), wrapIv);
     const header = Buffer.concat([
@@ -73,7 +73,7 @@ export class DataKeys {
     try {
       return secret(unwrap.update(header.subarray(wrappedAt, headerBytes)));
     } catch {
-      throw notAuthentic(context);
+      throw notAuthenticError(context);
     }
   }
 
@@ -92,9 +92,10 @@ export function secret(bytes: Buffer): KeyObject {
 }
 
 /** @throws StoreFailure "corrupt" */
-export function checkHeader(context: string, kind: Kind, bytes: Buffer): void {
+export function checkHeader(context: string, kind: ContentKind, bytes: Buffer): void {
   if (bytes[0] !== magic) throw new StoreFailure("corrupt", `${context}: not encrypted`);
-  if (bytes.length < headerBytes || bytes[1] !== kind.charCodeAt(0)) throw notAuthentic(context);
+  if (bytes.length < headerBytes || bytes[1] !== kind.charCodeAt(0))
+    throw notAuthenticError(context);
   if (bytes[2] !== formatVersion) {
     const known = `is unknown to this lockd (it knows ${formatVersion})`;
     throw new StoreFailure("corrupt", `${context}: encryption format ${bytes[2]} ${known}`);
@@ -114,7 +115,7 @@ export function markCompressed(header: Buffer): void {
   header[compressedAt] = 1;
 }
 
-export function notAuthentic(context: string): StoreFailure {
+export function notAuthenticError(context: string): StoreFailure {
   const why = "it was changed, cut short, or written under another name";
   return new StoreFailure("corrupt", `${context}: cannot be decrypted; ${why}`);
 }

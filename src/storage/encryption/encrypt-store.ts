@@ -10,13 +10,13 @@ import type { LogOptions, PersistentStore } from "../lasting-store.ts";
 import { openLastingStore, storeEncryption } from "../open.ts";
 import { parseStoreUrl, storeLabel } from "../store-url.ts";
 import {
-  decodeKeyNote,
+  decodeMetadata,
   type EncryptionMetadata,
   encodeKeyNote,
   newKeyNote,
-  refuseForgedNote,
-  settled,
+  refuseForgedMetadata,
   withActiveKey,
+  withOnlyActiveKey,
 } from "./encryption-metadata.ts";
 import type { EncryptionOptions } from "./encryption-options.ts";
 import { keyById, keysFor, keysOfStore, searchKeys } from "./find-keys.ts";
@@ -56,10 +56,10 @@ export async function encryptStore(url: string, options: EncryptOptions): Promis
     throw failure("invalid_store", `${url} is never encrypted: it ends with its process`);
   }
   const { log } = options;
-  const note = await storeEncryption(url, log);
-  const roots = rootKeysOf(storeLabel(url), note, options.encryption);
+  const metadata = await storeEncryption(url, log);
+  const roots = rootKeysOf(storeLabel(url), metadata, options.encryption);
   const keyId = roots.active.id;
-  const changed = note?.keyIds.join() !== keyId || note.isConverting || note.hasOldData;
+  const changed = metadata?.keyIds.join() !== keyId || metadata.isConverting || metadata.hasOldData;
   const done = { records: 0, bodies: 0, bodyBytes: 0 };
   const damage = new Set<string>();
   let oldData: Encrypted["oldData"];
@@ -67,11 +67,11 @@ export async function encryptStore(url: string, options: EncryptOptions): Promis
   for (const erasesOldData of changed ? [false, true] : []) {
     const store = await openLastingStore(url, { gear: "exclusive", erasesOldData, log });
     try {
-      const begun = await begin(store, roots);
+      const target = await writeStartMetadata(store, roots);
       const work = new Reencryption(store, {
-        keys: keysOfStore(roots, begun),
+        keys: keysOfStore(roots, target),
         compress: options.encryption.compress,
-        acceptsPlaintext: begun.isConverting,
+        acceptsPlaintext: target.isConverting,
         signal: options.signal,
         done,
       });
@@ -82,10 +82,10 @@ export async function encryptStore(url: string, options: EncryptOptions): Promis
         isLast = page.isLast;
       }
       if (!erasesOldData) continue;
-      const oldDataBefore = options.isEmpty === true ? undefined : oldFramesEnd(store, begun);
+      const oldDataBefore = options.isEmpty === true ? undefined : oldFramesEnd(store, target);
       const hasOldData = oldDataBefore !== undefined;
       await store.replaceKeyNote(
-        encodeKeyNote(settled(begun, { hasOldData, oldDataBefore }), roots),
+        encodeKeyNote(withOnlyActiveKey(target, { hasOldData, oldDataBefore }), roots),
       );
       oldData = store.log && (hasOldData ? "kept" : "gone");
     } finally {
@@ -110,19 +110,19 @@ export async function encryptStore(url: string, options: EncryptOptions): Promis
  */
 function oldFramesEnd(
   { log, oldestFrame = 0 }: PersistentStore,
-  note: EncryptionMetadata,
+  metadata: EncryptionMetadata,
 ): number | undefined {
   if (log === undefined) return undefined;
-  const end = note.oldDataBefore ?? log.status().frame + 1;
+  const end = metadata.oldDataBefore ?? log.status().frame + 1;
   return oldestFrame < end ? end : undefined;
 }
 
 function rootKeysOf(
   url: string,
-  note: EncryptionMetadata | undefined,
+  metadata: EncryptionMetadata | undefined,
   from: EncryptionOptions,
 ): StorageKeys {
-  if (note !== undefined) return keysFor(url, note.keyIds, from);
+  if (metadata !== undefined) return keysFor(url, metadata.keyIds, from);
   const { keys, report } = searchKeys(from);
   if (keys !== undefined) return keys;
   const advice = "run 'lockd auth new ca' and 'lockd auth new server', or name one with --bundle";
@@ -130,17 +130,20 @@ function rootKeysOf(
 }
 
 /** Lists the active key, and marks a plaintext store as being converted. */
-async function begin(store: PersistentStore, roots: StorageKeys): Promise<EncryptionMetadata> {
-  const { keyNote, label } = store;
-  const note =
-    keyNote === undefined
+async function writeStartMetadata(
+  store: PersistentStore,
+  roots: StorageKeys,
+): Promise<EncryptionMetadata> {
+  const { encryptionMetadata, label } = store;
+  const metadata =
+    encryptionMetadata === undefined
       ? newKeyNote(roots.active.id, { isConverting: true })
-      : withActiveKey(decodeKeyNote(keyNote, label), roots.active.id);
-  if (note.keyIds.some((id) => keyById(roots, id) === undefined)) {
+      : withActiveKey(decodeMetadata(encryptionMetadata, label), roots.active.id);
+  if (metadata.keyIds.some((id) => keyById(roots, id) === undefined)) {
     throw failure("store_encrypted", `${label} has just been encrypted with another key`);
   }
-  if (keyNote !== undefined) refuseForgedNote(keyNote, label, roots);
-  const text = encodeKeyNote(note, roots);
-  if (text !== keyNote) await store.replaceKeyNote(text);
-  return note;
+  if (encryptionMetadata !== undefined) refuseForgedMetadata(encryptionMetadata, label, roots);
+  const text = encodeKeyNote(metadata, roots);
+  if (text !== encryptionMetadata) await store.replaceKeyNote(text);
+  return metadata;
 }

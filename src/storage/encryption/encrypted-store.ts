@@ -16,13 +16,13 @@ import type { PersistentStore } from "../lasting-store.ts";
 import { isCorrupt } from "./data-keys.ts";
 import { EncryptedBodies } from "./encrypted-bodies.ts";
 import {
-  decodeKeyNote,
+  decodeMetadata,
   type EncryptionMetadata,
   encodeKeyNote,
   newKeyNote,
-  refuseForgedNote,
-  settled,
+  refuseForgedMetadata,
   withActiveKey,
+  withOnlyActiveKey,
 } from "./encryption-metadata.ts";
 import type { EncryptionOptions } from "./encryption-options.ts";
 import { foundingKeys, keyById, keysFor, keysOfStore } from "./find-keys.ts";
@@ -30,24 +30,26 @@ import { Reencryption } from "./reencryption.ts";
 import { ValueCipher } from "./value-cipher.ts";
 
 /** Undefined if no server bundle is named. @throws invalid_bundle */
-export async function foundingNote(options: EncryptionOptions): Promise<string | undefined> {
+export async function metadataForNewStore(options: EncryptionOptions): Promise<string | undefined> {
   const roots = await foundingKeys(options);
   return roots && encodeKeyNote(newKeyNote(roots.active.id, { isConverting: false }), roots);
 }
 
 /** @throws what `unlock` throws, StoreFailure */
 export async function openEncrypted(
-  bare: PersistentStore,
+  inner: PersistentStore,
   options: EncryptionOptions,
 ): Promise<Store> {
-  const { note: found, rootKeys } = unlock(bare, options);
-  const note = await withKeyOfBundle(bare, found, rootKeys);
-  return encryptedStore(bare, {
-    keys: keysOfStore(rootKeys, note),
+  const { metadata: found, rootKeys } = unlock(inner, options);
+  const metadata = await adoptActiveKey(inner, found, rootKeys);
+  return encryptedStore(inner, {
+    keys: keysOfStore(rootKeys, metadata),
     rootKeys,
     compress: options.compress,
     onReencrypted: () =>
-      bare.replaceKeyNote(encodeKeyNote(settled(note, { hasOldData: true }), rootKeys)),
+      inner.replaceKeyNote(
+        encodeKeyNote(withOnlyActiveKey(metadata, { hasOldData: true }), rootKeys),
+      ),
   });
 }
 
@@ -56,40 +58,40 @@ export async function openEncrypted(
  * @throws encrypt_unfinished, store_encrypted, store_unusable, invalid_bundle
  */
 export function unlock(
-  { label, keyNote = "" }: Pick<PersistentStore, "label" | "keyNote">,
+  { label, encryptionMetadata = "" }: Pick<PersistentStore, "label" | "encryptionMetadata">,
   options: EncryptionOptions,
 ) {
-  const note = decodeKeyNote(keyNote, label);
-  if (note.isConverting) {
+  const metadata = decodeMetadata(encryptionMetadata, label);
+  if (metadata.isConverting) {
     const detail = `${label} is only partly encrypted; \`lockd encrypt\` has to finish first`;
     throw failure("encrypt_unfinished", detail);
   }
   if (options.disabled === true) {
-    const detail = `${label} was written with encryption (storage key ${note.keyIds[0]})`;
+    const detail = `${label} was written with encryption (storage key ${metadata.keyIds[0]})`;
     throw failure("store_encrypted", `${detail}; leave out disable-storage-encryption`);
   }
-  const rootKeys = keysFor(label, note.keyIds, options);
-  refuseForgedNote(keyNote, label, rootKeys);
-  return { note, rootKeys };
+  const rootKeys = keysFor(label, metadata.keyIds, options);
+  refuseForgedMetadata(encryptionMetadata, label, rootKeys);
+  return { metadata, rootKeys };
 }
 
 /**
  * After a rotation the store moves on to the bundle's active key, which it lists before anything is
  * written with it. If that cannot be written now, the store keeps its key, so that reading works.
  */
-async function withKeyOfBundle(
-  bare: PersistentStore,
-  note: EncryptionMetadata,
+async function adoptActiveKey(
+  inner: PersistentStore,
+  metadata: EncryptionMetadata,
   roots: StorageKeys,
 ): Promise<EncryptionMetadata> {
-  if (note.keyIds[0] === roots.active.id) return note;
-  const next = withActiveKey(note, roots.active.id);
+  if (metadata.keyIds[0] === roots.active.id) return metadata;
+  const next = withActiveKey(metadata, roots.active.id);
   try {
-    await bare.replaceKeyNote(encodeKeyNote(next, roots));
+    await inner.replaceKeyNote(encodeKeyNote(next, roots));
     return next;
   } catch (error) {
     const unwritable = ["owned", "full", "read_only"];
-    if (error instanceof StoreFailure && unwritable.includes(error.kind)) return note;
+    if (error instanceof StoreFailure && unwritable.includes(error.kind)) return metadata;
     throw error;
   }
 }
@@ -145,7 +147,7 @@ export function encryptedStore(inner: Store, options: EncryptedStoreOptions): St
         return { ...shorter, objects: [...decryptedObjects(shorter)] };
       },
     }),
-    getStream: async (name, signal) => forCallers(await bodies.read(inner, name, signal)),
+    getStream: async (name, signal) => withPublicErrors(await bodies.read(inner, name, signal)),
     putStream: (name, source, signal) => bodies.write(inner, name, source, signal),
     deleteStream: (name) => bodies.delete(inner, name),
     async listStreams(prefix, page) {
@@ -153,11 +155,11 @@ export function encryptedStore(inner: Store, options: EncryptedStoreOptions): St
       return { names: bodies.namesOf(names).filter((name) => name.startsWith(prefix)), next };
     },
     async snapshot() {
-      const still = await inner.snapshot();
+      const snapshot = await inner.snapshot();
       return {
-        scan: async (prefix, page) => decryptedPage(await still.scan(prefix, page)),
-        getStream: async (name) => forCallers(await bodies.read(still, name)),
-        close: () => still.close(),
+        scan: async (prefix, page) => decryptedPage(await snapshot.scan(prefix, page)),
+        getStream: async (name) => withPublicErrors(await bodies.read(snapshot, name)),
+        close: () => snapshot.close(),
       };
     },
     close() {
@@ -177,7 +179,7 @@ function plainBytes(values: ValueCipher, name: string, stored: Uint8Array): Uint
 }
 
 /** A body is handed to callers as it is, so damage in its middle has to have their error code. */
-function forCallers(found: ObjectStream | undefined): ObjectStream | undefined {
+function withPublicErrors(found: ObjectStream | undefined): ObjectStream | undefined {
   if (found === undefined) return undefined;
   const { size, body } = found;
   async function* iterate(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {

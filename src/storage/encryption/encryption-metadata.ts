@@ -30,13 +30,17 @@ export function newKeyNote(
 }
 
 /** The note once new data is encrypted with this key. */
-export function withActiveKey(note: EncryptionMetadata, keyId: string): EncryptionMetadata {
-  if (note.keyIds[0] === keyId) return note;
-  return { ...note, keyIds: [...new Set([keyId, ...note.keyIds])], oldDataBefore: undefined };
+export function withActiveKey(metadata: EncryptionMetadata, keyId: string): EncryptionMetadata {
+  if (metadata.keyIds[0] === keyId) return metadata;
+  return {
+    ...metadata,
+    keyIds: [...new Set([keyId, ...metadata.keyIds])],
+    oldDataBefore: undefined,
+  };
 }
 
 /** The note once everything is encrypted with the active key. */
-export function settled(
+export function withOnlyActiveKey(
   { salt, keyIds }: EncryptionMetadata,
   oldData: Pick<EncryptionMetadata, "hasOldData" | "oldDataBefore">,
 ): EncryptionMetadata {
@@ -47,43 +51,43 @@ export function settled(
  * Ends with a MAC under the active key, so that nobody else can declare a conversion and have
  * plaintext of theirs encrypted, and with a checksum for readers that have no key.
  */
-export function encodeKeyNote(note: EncryptionMetadata, roots: StorageKeys): string {
-  const { salt, keyIds, isConverting, hasOldData, oldDataBefore } = note;
+export function encodeKeyNote(metadata: EncryptionMetadata, roots: StorageKeys): string {
+  const { salt, keyIds, isConverting, hasOldData, oldDataBefore } = metadata;
   const root = [roots.active, ...roots.retired].find(({ id }) => id === keyIds[0]);
   assert(root !== undefined, "the keys of a note were found before");
-  const members = { v: formatVersion, salt, keyIds, isConverting, hasOldData, oldDataBefore };
+  const fields = { v: formatVersion, salt, keyIds, isConverting, hasOldData, oldDataBefore };
   const key = derivedKey(root.bytes, "lockd/note/v1", salt);
-  const mac = createHmac("sha256", key).update(JSON.stringify(members)).digest("hex");
-  return withChecksum({ ...members, mac });
+  const mac = createHmac("sha256", key).update(JSON.stringify(fields)).digest("hex");
+  return withChecksum({ ...fields, mac });
 }
 
-function withChecksum(members: object): string {
-  return JSON.stringify({ ...members, crc: crc32(JSON.stringify(members)) });
+function withChecksum(fields: object): string {
+  return JSON.stringify({ ...fields, crc: crc32(JSON.stringify(fields)) });
 }
 
 /** Needs no key, and so cannot tell a forgery. @throws store_version_unknown, store_unusable */
-export function decodeKeyNote(text: string, label: string): EncryptionMetadata {
-  const { crc: _crc, ...members } = parsed(text);
-  const { v, mac: _mac, ...note } = members;
+export function decodeMetadata(text: string, label: string): EncryptionMetadata {
+  const { crc: _crc, ...fields } = parseObject(text);
+  const { v, mac: _mac, ...metadata } = fields;
   if (typeof v === "number" && v !== formatVersion) {
     const known = `this lockd knows format ${formatVersion}`;
     throw failure("store_version_unknown", `${label} is encrypted in format ${v}; ${known}`);
   }
-  const hasKeys = Array.isArray(note.keyIds) && /^[0-9a-f,]+$/.test(note.keyIds.join());
-  if (!hasKeys || withChecksum(members) !== text) throw damagedNote(label);
-  return note as unknown as EncryptionMetadata;
+  const hasKeys = Array.isArray(metadata.keyIds) && /^[0-9a-f,]+$/.test(metadata.keyIds.join());
+  if (!hasKeys || withChecksum(fields) !== text) throw damagedMetadataError(label);
+  return metadata as unknown as EncryptionMetadata;
 }
 
 /** `roots` must hold the note's keys. @throws store_unusable */
-export function refuseForgedNote(text: string, label: string, roots: StorageKeys): void {
-  if (encodeKeyNote(decodeKeyNote(text, label), roots) !== text) throw damagedNote(label);
+export function refuseForgedMetadata(text: string, label: string, roots: StorageKeys): void {
+  if (encodeKeyNote(decodeMetadata(text, label), roots) !== text) throw damagedMetadataError(label);
 }
 
-function damagedNote(label: string): Error {
+function damagedMetadataError(label: string): Error {
   const problem = "its note of keys is damaged or was changed; restore it from a backup";
   return failure("store_unusable", `${label} is encrypted, and ${problem}`);
 }
 
-function parsed(text: string): Readonly<Record<string, unknown>> {
+function parseObject(text: string): Readonly<Record<string, unknown>> {
   return { ...orUndefined(() => JSON.parse(text)) };
 }

@@ -12,19 +12,19 @@ import { derivedKey } from "./data-keys.ts";
 import type { EncryptionMetadata } from "./encryption-metadata.ts";
 import type { EncryptionOptions } from "./encryption-options.ts";
 
-interface ReadBundle {
+interface BundleContent {
   readonly source: string;
   readonly content: string | Uint8Array;
 }
 
-function* namedBundles({ bundle = [] }: EncryptionOptions): Generator<ReadBundle> {
+function* namedBundles({ bundle = [] }: EncryptionOptions): Generator<BundleContent> {
   for (const named of [bundle].flat()) {
     if (named.includes("-----BEGIN")) yield { source: "(given as PEM)", content: named };
     else yield fromFile(expandPath(named, process.env));
   }
 }
 
-function fromFile(source: string): ReadBundle {
+function fromFile(source: string): BundleContent {
   return { source, content: readBundleFile(source, "server") };
 }
 
@@ -52,7 +52,7 @@ function defaultBundleOf({ defaultBundle: file }: EncryptionOptions): string | u
   return orUndefined(() => expandPath(file, process.env));
 }
 
-interface Search {
+interface KeySearch {
   /** Of the first bundle that has any. */
   readonly keys: StorageKeys | undefined;
   readonly source?: string;
@@ -61,10 +61,10 @@ interface Search {
 }
 
 /** Looks in the named bundles, then in the default one. @throws invalid_bundle */
-export function searchKeys(options: EncryptionOptions): Search {
+export function searchKeys(options: EncryptionOptions): KeySearch {
   const defaultBundle = defaultBundleOf(options);
   const findings: string[] = [];
-  function* bundles(): Generator<ReadBundle> {
+  function* bundles(): Generator<BundleContent> {
     yield* namedBundles(options);
     if (defaultBundle === undefined) return;
     if (existsSync(defaultBundle)) yield fromFile(defaultBundle);
@@ -92,11 +92,14 @@ export function keysFor(
   const missing = keyIds.filter((id) => keys === undefined || keyById(keys, id) === undefined);
   if (keys !== undefined && missing.length === 0) return keys;
   const needs = `${what} was written with encryption and needs ${keysText(missing)}`;
-  throw failure("store_encrypted", `${needs}; ${report}${advice(missing, source, options)}`);
+  throw failure(
+    "store_encrypted",
+    `${needs}; ${report}${adviceOnMissingKeys(missing, source, options)}`,
+  );
 }
 
 /** Names the command that mends the bundle, if a `ca.pem` nearby has the missing keys. */
-function advice(
+function adviceOnMissingKeys(
   missing: readonly string[],
   source: string | undefined,
   options: EncryptionOptions,
@@ -110,9 +113,9 @@ function advice(
     return keys !== undefined && missing.every((id) => keyById(keys, id) !== undefined);
   });
   if (ca === undefined) return "";
-  const places = bundle === defaultBundle ? "" : ` --ca-in ${ca} --out ${bundle}`;
+  const flags = bundle === defaultBundle ? "" : ` --ca-in ${ca} --out ${bundle}`;
   const force = existsSync(bundle) ? " --force" : "";
-  return `; ${ca} has it: run 'lockd auth new server${places}${force}'`;
+  return `; ${ca} has it: run 'lockd auth new server${flags}${force}'`;
 }
 
 /** A store's own keys, derived from the root keys that its note lists; all must be there. */

@@ -20,7 +20,7 @@ import { isCorrupt, keyIdIn } from "./data-keys.ts";
 import { EncryptedBodies, partsOfStoredName, storedBodyName } from "./encrypted-bodies.ts";
 import { ValueCipher } from "./value-cipher.ts";
 
-interface Counts {
+interface ReencryptionCounts {
   records: number;
   bodies: number;
   bodyBytes: number;
@@ -33,11 +33,11 @@ interface ReencryptionOptions {
   readonly acceptsPlaintext?: boolean;
   readonly signal?: AbortSignal | undefined;
   /** What gets encrypted is added to these. */
-  readonly done?: Counts;
+  readonly done?: ReencryptionCounts;
 }
 
 export class Reencryption {
-  readonly #done: Counts;
+  readonly #done: ReencryptionCounts;
   readonly #store: Store;
   readonly #options: ReencryptionOptions;
   readonly #values: ValueCipher;
@@ -59,21 +59,21 @@ export class Reencryption {
     this.#options.signal?.throwIfAborted();
     const damage: string[] = [];
     if (this.#phase === "records") {
-      const looked = await this.#recordPage(Math.min(limit, batchStepsMax), damage);
+      const looked = await this.#reencryptRecordPage(Math.min(limit, batchStepsMax), damage);
       return { looked, damage, isLast: false };
     }
     const { names, next } = await this.#store.listStreams("", { after: this.#after, limit });
     for (const [looked, name] of names.entries()) {
       if (isOver()) return { looked, damage, isLast: false };
-      await this.#body(name, damage);
+      await this.#reencryptBody(name, damage);
     }
     this.#after = next;
     return { looked: names.length, damage, isLast: next === undefined };
   }
 
-  async #recordPage(limit: number, damage: string[]): Promise<number> {
+  async #reencryptRecordPage(limit: number, damage: string[]): Promise<number> {
     const { objects, more } = await this.#store.scan("", { after: this.#after, limit });
-    let left = objects.flatMap((object) => this.#record(object, damage) ?? []);
+    let left = objects.flatMap((object) => this.#reencryptRecord(object, damage) ?? []);
     while (left.length > 0) {
       // The records have grown, and a plan has the same limit of bytes as a page.
       const some = scanPage(left, batchStepsMax).objects;
@@ -86,7 +86,7 @@ export class Reencryption {
   }
 
   /** The record under the active key; undefined if it stays as it is. */
-  #record({ name, bytes, tag }: NamedObject, damage: string[]): NamedObject | undefined {
+  #reencryptRecord({ name, bytes, tag }: NamedObject, damage: string[]): NamedObject | undefined {
     let plain = bytes;
     try {
       plain = this.#values.decrypt(name, bytes);
@@ -126,7 +126,7 @@ export class Reencryption {
   }
 
   /** Writes the new copy before it deletes the old one. */
-  async #body(stored: string, damage: string[]): Promise<void> {
+  async #reencryptBody(stored: string, damage: string[]): Promise<void> {
     const { keys, acceptsPlaintext = false } = this.#options;
     const { name, keyId } = partsOfStoredName(stored);
     if (keyId !== undefined && !keys.retired.some(({ id }) => id === keyId)) return;
@@ -145,7 +145,7 @@ export class Reencryption {
     const { keys, signal } = this.#options;
     const { name, keyId } = partsOfStoredName(stored);
     try {
-      await this.#reading(stored, async (found) => {
+      await this.#withBody(stored, async (found) => {
         const plain = keyId === undefined ? found : await this.#bodies.cipher.decrypt(name, found);
         await this.#bodies.write(this.#store, name, chunksOf(plain), signal);
         this.#done.bodies += 1;
@@ -156,18 +156,21 @@ export class Reencryption {
       damage.push(error.message);
       // Moved as it is, so that it is still reported when read, and deleted with its record.
       const target = storedBodyName(name, keys.active.id);
-      await this.#reading(stored, (found) =>
+      await this.#withBody(stored, (found) =>
         this.#store.putStream(target, chunksOf(found), signal),
       );
     }
   }
 
   #has(stored: string): Promise<boolean> {
-    return this.#reading(stored, async () => {});
+    return this.#withBody(stored, async () => {});
   }
 
   /** False when the body is absent. */
-  async #reading(stored: string, use: (found: ObjectStream) => Promise<unknown>): Promise<boolean> {
+  async #withBody(
+    stored: string,
+    use: (found: ObjectStream) => Promise<unknown>,
+  ): Promise<boolean> {
     const found = await this.#store.getStream(stored);
     if (found === undefined) return false;
     try {

@@ -24,7 +24,7 @@ import {
   isCompressed,
   keyIdAt,
   markCompressed,
-  notAuthentic,
+  notAuthenticError,
   secret,
   tagBytes,
 } from "./data-keys.ts";
@@ -39,7 +39,7 @@ export const valueOverheadBytes = textAt + tagBytes;
 const blocksPerKeyMax = 2 ** 31;
 
 /** Unwrapped data keys kept for reading; every process that ever wrote has left one. */
-const knownKeysMax = 256;
+const cachedKeysMax = 256;
 
 /** Small values share a buffer of this size. */
 const slabBytes = 32 * 1024;
@@ -51,7 +51,7 @@ interface ValueKey {
 }
 
 /** The data key that this instance encrypts with. */
-interface OwnKey extends ValueKey {
+interface EncryptingKey extends ValueKey {
   readonly header: Buffer;
   readonly cipher: ReturnType<typeof createCipheriv>;
   /** Blocks of key stream used so far. */
@@ -74,9 +74,9 @@ function tagOf({ macKey }: ValueKey, context: string, bytes: Buffer): Buffer {
 export class ValueCipher {
   readonly #dataKeys: DataKeys;
   readonly #compression: Compression;
-  readonly #known = new Map<string, ValueKey>();
+  readonly #keyCache = new Map<string, ValueKey>();
   readonly #counter = Buffer.alloc(blockBytes);
-  #own: OwnKey | undefined;
+  #encryptingKey: EncryptingKey | undefined;
   #slab = new ArrayBuffer(0);
   #slabUsed = 0;
 
@@ -86,13 +86,14 @@ export class ValueCipher {
   }
 
   encrypt(context: string, plain: Uint8Array): Buffer {
-    if (this.#own === undefined || this.#own.blocks > blocksPerKeyMax) this.#own = this.#makeKey();
-    const own = this.#own;
-    const packed = this.#compression.pack(plain);
-    const content = packed ?? plain;
+    if (this.#encryptingKey === undefined || this.#encryptingKey.blocks > blocksPerKeyMax)
+      this.#encryptingKey = this.#makeKey();
+    const own = this.#encryptingKey;
+    const compressed = this.#compression.compress(plain);
+    const content = compressed ?? plain;
     const bytes = this.#allocate(content.length + valueOverheadBytes);
     bytes.set(own.header);
-    if (packed !== undefined) markCompressed(bytes);
+    if (compressed !== undefined) markCompressed(bytes);
     bytes.writeUInt32BE(own.blocks, headerBytes);
     // Each value starts at a block, so the bytes where the tag will go use up the last one.
     const blocks = Math.ceil(content.length / blockBytes);
@@ -112,14 +113,14 @@ export class ValueCipher {
     const isAuthentic =
       bytes.length >= valueOverheadBytes &&
       timingSafeEqual(tagOf(key, context, bytes), bytes.subarray(-tagBytes));
-    if (!isAuthentic) throw notAuthentic(context);
+    if (!isAuthentic) throw notAuthenticError(context);
     bytes.copy(this.#counter, 12, headerBytes, textAt);
     const decipher = createDecipheriv("aes-256-ctr", key.cipherKey, this.#counter);
     const content = decipher.update(bytes.subarray(textAt, -tagBytes));
-    return isCompressed(bytes) ? this.#compression.unpack(content) : content;
+    return isCompressed(bytes) ? this.#compression.decompress(content) : content;
   }
 
-  #makeKey(): OwnKey {
+  #makeKey(): EncryptingKey {
     const { key: dataKey, header } = this.#dataKeys.make("V");
     const key = deriveValueKey(dataKey);
     const cipher = createCipheriv("aes-256-ctr", key.cipherKey, Buffer.alloc(blockBytes));
@@ -140,12 +141,12 @@ export class ValueCipher {
 
   #keyOf(context: string, bytes: Buffer): ValueKey {
     const wrapped = bytes.toString("latin1", keyIdAt, headerBytes);
-    const known = this.#known.get(wrapped);
-    if (known !== undefined) return known;
+    const cached = this.#keyCache.get(wrapped);
+    if (cached !== undefined) return cached;
     const key = deriveValueKey(this.#dataKeys.unwrap(context, bytes));
     // Unwrapping takes microseconds, so which keys stay hardly matters.
-    if (this.#known.size === knownKeysMax) this.#known.clear();
-    this.#known.set(wrapped, key);
+    if (this.#keyCache.size === cachedKeysMax) this.#keyCache.clear();
+    this.#keyCache.set(wrapped, key);
     return key;
   }
 }

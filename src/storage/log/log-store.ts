@@ -33,7 +33,7 @@ export class LogStore extends RecordStore implements PersistentStore {
   readonly #bodies: LogBodies;
   readonly #maintenance: LogMaintenance;
   readonly #onClosed: () => Promise<void>;
-  #keyNote: string | undefined;
+  #encryptionMetadata: string | undefined;
 
   /** @param options `beforeClaim` is the mark before an owner's claim */
   constructor(
@@ -57,20 +57,20 @@ export class LogStore extends RecordStore implements PersistentStore {
     this.#bodies = new LogBodies(writer);
     this.#maintenance = new LogMaintenance(handle, this.#bodies);
     this.#onClosed = options.onClosed;
-    this.#keyNote = handle.position.keyNote;
+    this.#encryptionMetadata = handle.position.keyNote;
     handle.onForeignFrame = (frame) => this.#onForeignFrame(frame);
     writer.onAppended = (before) => this.#maintenance.afterAppend(before);
     if (options.beforeClaim !== undefined) this.#maintenance.afterAppend(options.beforeClaim);
   }
 
-  get keyNote(): string | undefined {
-    return this.#keyNote;
+  get encryptionMetadata(): string | undefined {
+    return this.#encryptionMetadata;
   }
 
-  async replaceKeyNote(keyNote: string): Promise<void> {
+  async replaceKeyNote(encryptionMetadata: string): Promise<void> {
     this.refuseWhenClosed();
-    await this.#writer.flush({ keyNote });
-    this.#keyNote = keyNote;
+    await this.#writer.flush({ encryptionMetadata });
+    this.#encryptionMetadata = encryptionMetadata;
   }
 
   /** Deletes now what has outlived the keep time. @throws StoreFailure */
@@ -168,7 +168,8 @@ export class LogStore extends RecordStore implements PersistentStore {
 
   #onForeignFrame(frame: LogFrame): void {
     if (frame.keyNote !== undefined) {
-      const change = this.#keyNote === undefined ? "was encrypted" : "got other storage keys";
+      const change =
+        this.#encryptionMetadata === undefined ? "was encrypted" : "got other storage keys";
       const detail = `${this.label} ${change} after this process opened it`;
       this.#writer.handle.end(new StoreFailure("rekeyed", detail));
     }

@@ -104,7 +104,7 @@ const groupQuietMs = 2;
 interface FrameOptions {
   /** A frame is appended even if no plan changes anything. */
   readonly forcesFrame?: boolean;
-  readonly keyNote?: string;
+  readonly encryptionMetadata?: string;
 }
 
 interface QueuedBatch extends FrameOptions {
@@ -194,7 +194,7 @@ class WriteQueue {
     for (const [name, bytes] of this.deferredWrites) write(name, bytes);
     const results: ApplyResult[] = [];
     let [size, needsFrame] = [0, false];
-    let keyNote: string | undefined;
+    let encryptionMetadata: string | undefined;
     for (const queued of this.#queued) {
       size += queued.bytes;
       if (size > frameBytesMax && results.length > 0) break;
@@ -204,9 +204,9 @@ class WriteQueue {
       );
       results.push(step === -1 ? { kind: "applied", tags } : { kind: "conflict", step });
       needsFrame ||= tags.length > 0 || queued.forcesFrame === true;
-      keyNote = queued.keyNote ?? keyNote;
+      encryptionMetadata = queued.encryptionMetadata ?? encryptionMetadata;
     }
-    return { draft: { kind: "plans", entries, keyNote }, needsFrame, results };
+    return { draft: { kind: "plans", entries, keyNote: encryptionMetadata }, needsFrame, results };
   }
 
   /** Answers a batch that needs no frame. */

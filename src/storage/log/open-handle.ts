@@ -174,6 +174,7 @@ async function createLog(
   handle: LogHandle,
   beforeCreate: () => Promise<string | undefined>,
 ): Promise<void> {
-  const keyNote = await beforeCreate();
-  if (!(await handle.append({ kind: "found", entries: [], keyNote }))) await handle.follow();
+  const encryptionMetadata = await beforeCreate();
+  if (!(await handle.append({ kind: "found", entries: [], keyNote: encryptionMetadata })))
+    await handle.follow();
 }

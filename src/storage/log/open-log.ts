@@ -169,7 +169,7 @@ async function openExclusively(node: OpenNode): Promise<LogStore> {
 }
 
 /** Undefined for a plaintext store, and where there is none. @throws StoreFailure */
-export async function readLogKeyNote(url: LogUrl, options: PersistentStoreOptions["log"]) {
+export async function readLogMetadata(url: LogUrl, options: PersistentStoreOptions["log"]) {
   const node = await openNode(url, { gear: "shared", log: options });
   try {
     return (await retryIfOutdated(() => openHandle(node, {}))).position.keyNote;

@@ -16,8 +16,8 @@ const put = (name: string, text = name) =>
 const bodies = { small: Buffer.alloc(9_000, "s"), large: Buffer.alloc(1_200_000, "l") };
 const names = Array.from({ length: 1_250 }, (_, at) => `k/${1000 + at}`);
 
-async function filled(directory: string, keyNote?: string): Promise<void> {
-  const foundingNote = async () => keyNote;
+async function filled(directory: string, encryptionMetadata?: string): Promise<void> {
+  const foundingNote = async () => encryptionMetadata;
   const store = await openLastingStore(`disk://${directory}`, { gear: "shared", foundingNote });
   for (let at = 0; at < names.length; at += 250) {
     await store.apply(names.slice(at, at + 250).map((name) => put(name)));
@@ -49,7 +49,7 @@ describe("a conversion", () => {
     await prepareLocation(`disk://${directory}?shared=1`, {});
 
     const store = await openLastingStore(`disk://${directory}`, { gear: "shared" });
-    expect([store.keyNote, store.log?.status().owner]).toEqual(["a note", undefined]);
+    expect([store.encryptionMetadata, store.log?.status().owner]).toEqual(["a note", undefined]);
     await expectWhole(store);
     const left = readdirSync(directory).filter((name) => !name.startsWith("owner.db"));
     expect(left.sort()).toEqual(["lockd.db", "lockd.made", "shared-log"]);

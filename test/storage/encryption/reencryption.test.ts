@@ -269,7 +269,10 @@ describe("converting a plaintext store", () => {
     const encryption = { bundle: place.bundle("old") };
     await place.using(encryption, (lockd) => setState(lockd, "a"));
     const bare = await openLastingStore(place.url, { gear: "shared" });
-    const { crc: _crc, ...members } = { ...JSON.parse(bare.keyNote ?? ""), isConverting: true };
+    const { crc: _crc, ...members } = {
+      ...JSON.parse(bare.encryptionMetadata ?? ""),
+      isConverting: true,
+    };
     await bare.replaceKeyNote(JSON.stringify({ ...members, crc: crc32(JSON.stringify(members)) }));
     await bare.close();
     expect(await storeEncryption(place.url)).toMatchObject({ isConverting: true });

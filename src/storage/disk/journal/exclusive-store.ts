@@ -59,15 +59,15 @@ class ExclusiveStore extends DiskStore {
     return takeSnapshot({ file: rows.path, content, drain: () => this.#writer.drain() });
   }
 
-  get keyNote(): string | undefined {
-    return this.#dependencies.rows.keyNote();
+  get encryptionMetadata(): string | undefined {
+    return this.#dependencies.rows.encryptionMetadata();
   }
 
   /** Waits for the mover, so that the database never holds a record whose key it does not name. */
-  async replaceKeyNote(note: string): Promise<void> {
+  async replaceKeyNote(metadata: string): Promise<void> {
     this.refuseWhenClosed();
     await this.#writer.drain();
-    await whenFree(() => this.#dependencies.rows.setKeyNote(note, () => {}));
+    await whenFree(() => this.#dependencies.rows.setEncryptionMetadata(metadata, () => {}));
   }
 
   protected read<T>(use: (records: OverlaidRows) => T): T {

@@ -205,16 +205,16 @@ function writeCheckpoint(rows: SqliteRows, job: CheckpointJob): WrittenCheckpoin
 }
 
 /** After the store's keys have changed. What a reader or a full disk prevents is tried again. */
-function eraseOldData(rows: SqliteRows, keyNote: string | undefined): void {
-  if (keyNote === undefined) return;
+function eraseOldData(rows: SqliteRows, encryptionMetadata: string | undefined): void {
+  if (encryptionMetadata === undefined) return;
   const copy = path.dirname(rows.path);
   const erased = textOf(erasedFileOf(copy));
-  if (erased === keyNote) return;
+  if (erased === encryptionMetadata) return;
   try {
     // Only an index from before the first key note is plaintext.
     if (erased === undefined) rmSync(path.join(copy, "index"), { recursive: true, force: true });
     rows.eraseOldData();
-    writeFileSync(erasedFileOf(copy), keyNote, { mode: 0o600 });
+    writeFileSync(erasedFileOf(copy), encryptionMetadata, { mode: 0o600 });
   } catch (error) {
     if (storeFailureOf(error, copy).kind === "corrupt") throw error;
   }

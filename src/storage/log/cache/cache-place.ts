@@ -70,8 +70,8 @@ export function sizeOfCopy(copy: string | undefined): number {
 }
 
 /** The slots that may hold plaintext, or data under keys that the store has given up. */
-export function slotsWithOldData(store: string, keyNote: string): string[] {
-  const isOld = (copy: string): boolean => textOf(erasedFileOf(copy)) !== keyNote;
+export function slotsWithOldData(store: string, encryptionMetadata: string): string[] {
+  const isOld = (copy: string): boolean => textOf(erasedFileOf(copy)) !== encryptionMetadata;
   return slotsIn(store).filter((slot) => copiesIn(slot).some(isOld));
 }
 

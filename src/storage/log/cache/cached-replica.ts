@@ -166,10 +166,10 @@ class CachedReplica implements Replica {
   }
 
   /** Empties the caches of this store that nobody holds and that are older than its keys. */
-  #eraseOutdatedSlots(keyNote: string | undefined): void {
-    if (keyNote === undefined) return;
+  #eraseOutdatedSlots(encryptionMetadata: string | undefined): void {
+    if (encryptionMetadata === undefined) return;
     const erase = async (): Promise<void> => {
-      const slots = slotsWithOldData(this.#store, keyNote);
+      const slots = slotsWithOldData(this.#store, encryptionMetadata);
       if (slots.length > 0) await (await import("./file-cache.ts")).emptySlots(slots);
     };
     this.#erasing = this.#erasing.then(erase).catch(() => {});
