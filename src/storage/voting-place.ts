@@ -26,8 +26,8 @@ export async function votingPlace(
   if (url.kind === "disk") return `disk|${url.directory}`;
   const prefix = `prefix=${url.prefix.slice(0, -1)}`;
   if (url.kind !== "azure") {
-    const { s3Place } = await import("./blobs/s3-location.ts");
-    const chosen = url.host ? undefined : await s3Place({ ...url, region: "any" }, settings);
+    const { s3Location } = await import("./blobs/s3-location.ts");
+    const chosen = url.host ? undefined : await s3Location({ ...url, region: "any" }, settings);
     const { host = "", pathname = "/" } = chosen?.url ?? {};
     const other = s3OfAws.test(host) ? "" : host + pathname.replace(/\/$/, "");
     return `${url.kind}|endpoint=${url.host ?? other}|bucket=${url.bucket}|${prefix}`;

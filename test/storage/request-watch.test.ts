@@ -1,7 +1,7 @@
 /** Time limits that go by progress. */
 import { PassThrough } from "node:stream";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import { type Watch, watched } from "../../src/storage/blobs/request-timeouts.ts";
+import { type RequestProgress, withTimeouts } from "../../src/storage/blobs/request-timeouts.ts";
 
 beforeEach(() => {
   vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout", "performance"] });
@@ -12,11 +12,11 @@ afterEach(() => void vi.useRealTimers());
 async function trickle(count: number) {
   const stream = new PassThrough();
   const run = { outcome: "", signal: AbortSignal.abort() };
-  const send = (watch: Watch): Promise<Buffer> => {
+  const send = (watch: RequestProgress): Promise<Buffer> => {
     run.signal = watch.signal;
     return watch.download(stream);
   };
-  watched({}, send).catch((error: Error) => {
+  withTimeouts({}, send).catch((error: Error) => {
     run.outcome = error.message;
   });
   for (let sent = 0; sent < count; sent += 1) {
@@ -41,7 +41,7 @@ test("no request lasts longer than ten minutes", async () => {
 
 test("an abort ends a request that does not listen to it", async () => {
   const abort = new AbortController();
-  const request = watched({ signal: abort.signal }, () => new Promise(() => {}));
+  const request = withTimeouts({ signal: abort.signal }, () => new Promise(() => {}));
   abort.abort("enough");
   await expect(request).rejects.toBe("enough");
   expect(vi.getTimerCount()).toBe(0);

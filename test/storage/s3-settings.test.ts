@@ -104,7 +104,7 @@ describe("the host", () => {
       "s3.r.amazonaws.com",
     ],
   ] as const)("of %s with %j is %s", async ([url, env, host]) => {
-    expect((await open(url, env)).place.endpoint).toBe(host);
+    expect((await open(url, env)).location.endpoint).toBe(host);
   });
 
   it.for([
@@ -155,8 +155,8 @@ describe("the host", () => {
     expect(onEndpoint.mock.calls).toEqual([
       [`aws://bucket/store is at http://${s3.host}/, as endpoint_url of the AWS profile lab says`],
     ]);
-    expect((await open("aws://b", env)).place).toMatchObject({ region: "us-west-1" });
-    expect((await open("aws://b?region=url", env)).place).toMatchObject({ region: "url" });
+    expect((await open("aws://b", env)).location).toMatchObject({ region: "us-west-1" });
+    expect((await open("aws://b?region=url", env)).location).toMatchObject({ region: "url" });
     await expect(open("aws://b", { ...env, AWS_PROFILE: "broken" })).rejects.toThrow("gone]");
   });
 
@@ -177,7 +177,7 @@ describe("the host", () => {
   it("takes the region from the flag, the environment, the URL or the host", async () => {
     const env = { AWS_REGION: "env", AWS_DEFAULT_REGION: "default" };
     const regionOf = async (url: string, settings?: BlobSettings) =>
-      (await open(url, env, settings)).place.region;
+      (await open(url, env, settings)).location.region;
     expect(await regionOf("aws://b?region=url", { awsRegion: "flag" })).toBe("flag");
     expect(await regionOf("aws://b?region=url")).toBe("env");
     expect(await regionOf("s3://s3.test/b")).toBe("us-east-1");
@@ -237,8 +237,8 @@ describe("proxies and CAs", () => {
     ["https://127.0.0.1:9000", https, undefined],
     ["https://localhost", { HTTPS_PROXY: "127.0.0.1:3128" }, "127.0.0.1:3128"],
   ] as const)("%s with %j goes through %s", async ([url, env, expected]) => {
-    const { place } = await open("s3://s3.test/bucket");
-    expect(proxyFor(new URL(url), { ...place, env })?.host).toBe(expected);
+    const { location } = await open("s3://s3.test/bucket");
+    expect(proxyFor(new URL(url), { ...location, env })?.host).toBe(expected);
   });
 
   it("a tunnel is logged in, kept, and checked with AWS_CA_BUNDLE", async (context) => {

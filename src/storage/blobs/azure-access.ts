@@ -64,23 +64,24 @@ export function azureAccess(
     ["the URL's option sas", url.sas],
     ...variables(["LOCKD_AZURE_SAS_TOKEN_FILE", ...sasVariables]),
   ]);
-  const given = sas ?? firstOf([["--azure-key", settings.azureKey], ...variables(keyVariables)]);
-  const place = { label, account, endpoint };
-  if (given === undefined) {
+  const chosen = sas ?? firstOf([["--azure-key", settings.azureKey], ...variables(keyVariables)]);
+  const location = { label, account, endpoint };
+  if (chosen === undefined) {
     if (endpoint.startsWith("http:")) throw refuse(`${noCredentials}; Entra ID needs https://`);
-    return { access: { ...place, source: "entra_id", origin: "Entra ID" }, secret: "" };
+    return { access: { ...location, source: "entra_id", origin: "Entra ID" }, secret: "" };
   }
-  if (/file$/i.test(given.origin)) {
-    if (/sig(=|%3D)/i.test(given.value)) throw refuse(`${given.origin} holds a token, not a path`);
-    const file = path.resolve(given.value);
+  if (/file$/i.test(chosen.origin)) {
+    if (/sig(=|%3D)/i.test(chosen.value))
+      throw refuse(`${chosen.origin} holds a token, not a path`);
+    const file = path.resolve(chosen.value);
     const origin = `the file ${file}`;
-    return { access: { ...place, source: "sas_token", origin, file }, secret: "" };
+    return { access: { ...location, source: "sas_token", origin, file }, secret: "" };
   }
   const source = sas === undefined ? "account_key" : "sas_token";
-  const secret = (sas === undefined ? keyOf : tokenOf)(given.value, (why) =>
-    refuse(`${given.origin} ${why}`),
+  const secret = (sas === undefined ? keyOf : tokenOf)(chosen.value, (why) =>
+    refuse(`${chosen.origin} ${why}`),
   );
-  return { access: { ...place, source, origin: given.origin }, secret };
+  return { access: { ...location, source, origin: chosen.origin }, secret };
 }
 
 function firstOf(candidates: readonly Candidate[]) {

@@ -8,7 +8,7 @@ import { failure } from "../../api/errors.ts";
 import { StoreFailure } from "../../engine/ports/store.ts";
 import { type AzureUrl, hostnameOf } from "../store-url.ts";
 import { type AzureAccess, azureAccess } from "./azure-access.ts";
-import { type AzureVerb, azureFailure, refusalOf, whyOf } from "./azure-failures.ts";
+import { type AzureVerb, azureFailure, errorResponseOf, whyOf } from "./azure-failures.ts";
 import { type AzureSecret, entraId, tokenFile } from "./azure-secret.ts";
 import type { BlobSettings } from "./blob-settings.ts";
 import {
@@ -22,13 +22,13 @@ import {
 } from "./blobs.ts";
 import { BucketAgents, proxyFor } from "./bucket-agents.ts";
 import {
-  NoAnswer,
-  noAnswerOf,
+  NoResponseError,
+  noResponseErrorOf,
   pieceBytes,
+  type RequestProgress,
   stallMsDefault,
   uploadStallMs,
-  type Watch,
-  watched,
+  withTimeouts,
 } from "./request-timeouts.ts";
 
 /** Has all that lockd uses. The SDK's own version is newer than Azurite, and some regions, know. */
@@ -67,7 +67,7 @@ class AzureBlobs implements Blobs {
   readonly #hostname: string;
   readonly #prefix: string;
   readonly #credentials: Credentials;
-  #hasAnswered = false;
+  #hasResponded = false;
   #hasSeenContainer = false;
 
   constructor(
@@ -103,14 +103,14 @@ class AzureBlobs implements Blobs {
     const mayBeMissing = !this.#hasSeenContainer;
     try {
       return await this.#put(name, body, signal).catch(async (error: unknown) => {
-        if (!mayBeMissing || refusalOf(error)?.code !== "ContainerNotFound") throw error;
+        if (!mayBeMissing || errorResponseOf(error)?.code !== "ContainerNotFound") throw error;
         await this.#makeContainer(signal);
         return this.#put(name, body, signal);
       });
     } catch (error) {
       if (signal?.aborted) return { made: false, why: "the request was given up" };
       if (error instanceof StoreFailure) throw error;
-      const isTaken = takenCodes.includes(refusalOf(error)?.code ?? "");
+      const isTaken = takenCodes.includes(errorResponseOf(error)?.code ?? "");
       const failed = azureFailure(error, "write", this.#credentials);
       if (!isTaken && failed.kind !== "unavailable") throw failed;
       return { made: false, why: whyOf(error), retryAfterMs: failed.retryAfterMs };
@@ -119,22 +119,22 @@ class AzureBlobs implements Blobs {
 
   async get(name: string, range?: ByteRange, signal?: AbortSignal): Promise<Got> {
     const blob = this.#container.getBlobClient(this.#prefix + name);
-    const read = async (watch: Watch): Promise<Got> => {
-      const options = { abortSignal: watch.signal, maxRetryRequests: 0 };
-      const answer = await blob.download(range?.from, range?.length, options);
-      const { contentRange, readableStreamBody } = answer;
-      const bytes = await watch.download(readableStreamBody as AsyncIterable<Buffer>);
+    const read = async (progress: RequestProgress): Promise<Got> => {
+      const options = { abortSignal: progress.signal, maxRetryRequests: 0 };
+      const result = await blob.download(range?.from, range?.length, options);
+      const { contentRange, readableStreamBody } = result;
+      const bytes = await progress.download(readableStreamBody as AsyncIterable<Buffer>);
       const size = range === undefined ? bytes.length : Number(contentRange?.split("/")[1]);
-      if (Number.isNaN(size)) throw new NoAnswer("the answer ignores the range");
-      const written = timeOf(answer.createdOn ?? answer.lastModified);
-      return { at: timeOf(answer.date), blob: { bytes, size, written } };
+      if (Number.isNaN(size)) throw new NoResponseError("the answer ignores the range");
+      const written = timeOf(result.createdOn ?? result.lastModified);
+      return { at: timeOf(result.date), blob: { bytes, size, written } };
     };
-    return this.#ask("read", read, (at) => ({ at, blob: undefined }), signal);
+    return this.#request("read", read, (at) => ({ at, blob: undefined }), signal);
   }
 
   list(prefix: string, next?: string, signal?: AbortSignal, after?: string): Promise<BlobPage> {
     const start = !next && after ? { startFrom: this.#prefix + after } : {};
-    const read = async ({ signal: abortSignal }: Watch): Promise<BlobPage> => {
+    const read = async ({ signal: abortSignal }: RequestProgress): Promise<BlobPage> => {
       const pages = this.#container
         .listBlobsFlat({ prefix: this.#prefix + prefix, ...start, abortSignal })
         .byPage({ maxPageSize: 1000, ...(next === undefined ? {} : { continuationToken: next }) });
@@ -148,16 +148,16 @@ class AzureBlobs implements Blobs {
           }));
         return { at: timeOf(date), blobs, next: continuationToken || undefined };
       }
-      throw new NoAnswer("the answer holds no list");
+      throw new NoResponseError("the answer holds no list");
     };
-    return this.#ask("list", read, (at) => ({ at, blobs: [], next: undefined }), signal);
+    return this.#request("list", read, (at) => ({ at, blobs: [], next: undefined }), signal);
   }
 
   async delete(names: readonly string[], signal?: AbortSignal): Promise<void> {
     const remove = (name: string): Promise<unknown> => {
       const blob = this.#container.getBlobClient(this.#prefix + name);
-      const request = (watch: Watch) => blob.delete({ abortSignal: watch.signal });
-      return this.#ask<unknown>("delete", request, () => {}, signal);
+      const request = (progress: RequestProgress) => blob.delete({ abortSignal: progress.signal });
+      return this.#request<unknown>("delete", request, () => {}, signal);
     };
     for (let at = 0; at < names.length; at += deletesAtOnce) {
       await Promise.all(names.slice(at, at + deletesAtOnce).map(remove));
@@ -182,36 +182,40 @@ class AzureBlobs implements Blobs {
     return request;
   }
 
-  /** One request. @throws NoAnswer, the signal's reason, or the SDK's error for an answer */
-  async #send<Answer>(
-    request: (watch: Watch) => Promise<Answer>,
+  /** One request. @throws NoResponseError, the signal's reason, or the SDK's error for an answer */
+  async #send<Result>(
+    request: (progress: RequestProgress) => Promise<Result>,
     signal: AbortSignal | undefined,
     stallMs = stallMsDefault,
-  ): Promise<Answer> {
+  ): Promise<Result> {
     await this.#credentials.secret.refresh?.(signal);
     try {
-      const answer = await watched({ stallMs, signal }, request);
-      this.#hasAnswered = true;
-      return answer;
+      const result = await withTimeouts({ stallMs, signal }, request);
+      this.#hasResponded = true;
+      return result;
     } catch (error) {
       signal?.throwIfAborted();
       const { response, code, message } = error as NodeJS.ErrnoException & { response?: unknown };
-      this.#hasAnswered ||= response !== undefined;
+      this.#hasResponded ||= response !== undefined;
       if (response !== undefined) throw error;
       this.#agents.closeIdle();
-      const noAnswer = noAnswerOf({ code, message }, this.#hostname, "NODE_EXTRA_CA_CERTS");
-      noAnswer.isMisaddressed &&= !this.#hasAnswered;
-      throw noAnswer;
+      const noResponse = noResponseErrorOf(
+        { code, message },
+        this.#hostname,
+        "NODE_EXTRA_CA_CERTS",
+      );
+      noResponse.isMisaddressed &&= !this.#hasResponded;
+      throw noResponse;
     }
   }
 
   async #put(name: string, body: BlobBody, signal: AbortSignal | undefined): Promise<Created> {
     const blob = this.#container.getBlockBlobClient(this.#prefix + name);
     const size = sizeOfBody(body);
-    const upload = (watch: Watch) => {
+    const upload = (progress: RequestProgress) => {
       const isSmall = body instanceof Uint8Array && size <= pieceBytes;
-      const options = { abortSignal: watch.signal, conditions: { ifNoneMatch: "*" } };
-      return blob.upload(isSmall ? body : () => watch.upload(body), size, options);
+      const options = { abortSignal: progress.signal, conditions: { ifNoneMatch: "*" } };
+      return blob.upload(isSmall ? body : () => progress.upload(body), size, options);
     };
     const { date } = await this.#send(upload, signal, uploadStallMs(size));
     this.#hasSeenContainer = true;
@@ -220,11 +224,11 @@ class AzureBlobs implements Blobs {
 
   async #makeContainer(signal: AbortSignal | undefined): Promise<void> {
     try {
-      const make = (watch: Watch) =>
-        this.#container.createIfNotExists({ abortSignal: watch.signal });
+      const make = (progress: RequestProgress) =>
+        this.#container.createIfNotExists({ abortSignal: progress.signal });
       await this.#send(make, signal);
     } catch (error) {
-      if (refusalOf(error)?.status !== 403) throw error;
+      if (errorResponseOf(error)?.status !== 403) throw error;
       const { endpoint, origin } = this.#credentials.access;
       throw new StoreFailure(
         "read_only",
@@ -235,20 +239,20 @@ class AzureBlobs implements Blobs {
   }
 
   /** Only Azure's own word counts as absence: a bare 404 may come from anything on the way. */
-  async #ask<Answer>(
+  async #request<Result>(
     verb: AzureVerb,
-    request: (watch: Watch) => Promise<Answer>,
-    absent: (at: number) => Answer,
+    request: (progress: RequestProgress) => Promise<Result>,
+    absent: (at: number) => Result,
     signal: AbortSignal | undefined,
-  ): Promise<Answer> {
+  ): Promise<Result> {
     const mayBeMissing = !this.#hasSeenContainer;
     try {
-      const answer = await this.#send(request, signal, verb === "list" ? listStallMs : undefined);
+      const result = await this.#send(request, signal, verb === "list" ? listStallMs : undefined);
       this.#hasSeenContainer = true;
-      return answer;
+      return result;
     } catch (error) {
       signal?.throwIfAborted();
-      const { code, at = Number.NaN } = refusalOf(error) ?? {};
+      const { code, at = Number.NaN } = errorResponseOf(error) ?? {};
       if (code === "BlobNotFound") this.#hasSeenContainer = true;
       const isAbsent = code === "BlobNotFound" || (code === "ContainerNotFound" && mayBeMissing);
       if (isAbsent && !Number.isNaN(at)) return absent(at);
@@ -259,6 +263,6 @@ class AzureBlobs implements Blobs {
 
 function timeOf(date: Date | undefined): number {
   const ms = date?.getTime() ?? Number.NaN;
-  if (Number.isNaN(ms)) throw new NoAnswer("the answer tells no time");
+  if (Number.isNaN(ms)) throw new NoResponseError("the answer tells no time");
   return ms;
 }

@@ -5,10 +5,10 @@
 import { StoreFailure } from "../../engine/ports/store.ts";
 import type { AzureAccess } from "./azure-access.ts";
 import type { AzureSecret } from "./azure-secret.ts";
-import { NoAnswer } from "./request-timeouts.ts";
+import { NoResponseError } from "./request-timeouts.ts";
 
 /** An answer with an error status. */
-interface AzureRefusal {
+interface AzureErrorResponse {
   readonly status: number;
   /** Such as `BlobNotFound`; empty if whatever answered is not Azure. */
   readonly code: string;
@@ -48,7 +48,7 @@ const fixOfCode: Readonly<Record<string, string>> = {
   SnapshotsPresent: "delete the blob's snapshots, and take none in this container",
 };
 
-export function refusalOf(error: unknown): AzureRefusal | undefined {
+export function errorResponseOf(error: unknown): AzureErrorResponse | undefined {
   const { response, code } = (error ?? {}) as SdkError;
   if (response === undefined || response.status < 300) return undefined;
   const at = Date.parse(response.headers.get("date") ?? "");
@@ -63,9 +63,9 @@ export function refusalOf(error: unknown): AzureRefusal | undefined {
 
 /** For messages: a status, or what became of the connection. */
 export function whyOf(error: unknown): string {
-  if (error instanceof NoAnswer) return error.message;
-  const refusal = refusalOf(error);
-  if (refusal !== undefined) return `${refusal.status} ${refusal.code}`.trim();
+  if (error instanceof NoResponseError) return error.message;
+  const response = errorResponseOf(error);
+  if (response !== undefined) return `${response.status} ${response.code}`.trim();
   return wordOf((error as SdkError | undefined)?.code) || "the request or its answer was malformed";
 }
 
@@ -75,34 +75,35 @@ export function azureFailure(
   verb: AzureVerb,
   { access, secret }: { readonly access: AzureAccess; readonly secret: AzureSecret },
 ): StoreFailure {
-  const refusal = refusalOf(error);
+  const response = errorResponseOf(error);
   const what = `cannot ${verb} ${access.label} at ${access.endpoint}: ${whyOf(error)}`;
-  if (error instanceof NoAnswer && error.isMisaddressed) return new StoreFailure("failed", what);
+  if (error instanceof NoResponseError && error.isMisaddressed)
+    return new StoreFailure("failed", what);
   // A gateway's 502 or 504 does not show that there is an account behind it.
-  if (refusal === undefined || /^50[24]$/.test(whyOf(error))) {
+  if (response === undefined || /^50[24]$/.test(whyOf(error))) {
     return new StoreFailure("unavailable", what);
   }
-  const isDenied = refusal.status === 401 || refusal.status === 403;
+  const isDenied = response.status === 401 || response.status === 403;
   if (isDenied && access.file !== undefined) secret.refresh?.();
   const isRenewing = isDenied && performance.now() - (secret.changedMs ?? -Infinity) < renewalMs;
-  if (mayPass(refusal) || isRenewing) {
-    return new StoreFailure("unavailable", what, { retryAfterMs: refusal.retryAfterMs });
+  if (isTransient(response) || isRenewing) {
+    return new StoreFailure("unavailable", what, { retryAfterMs: response.retryAfterMs });
   }
   const denial = { sas_token: tokenFix, account_key: keyFix, entra_id: roleFix }[access.source];
   const fix =
-    fixOfCode[refusal.code] ??
-    (isDenied ? denial(refusal, access, secret) : "check the endpoint, account and container");
+    fixOfCode[response.code] ??
+    (isDenied ? denial(response, access, secret) : "check the endpoint, account and container");
   const changes = verb === "write" || verb === "delete";
   const text = [what, fix, isDenied && secret.problem].filter(Boolean).join("; ");
   return new StoreFailure(isDenied && changes ? "read_only" : "failed", text);
 }
 
-function mayPass({ status, code }: AzureRefusal): boolean {
+function isTransient({ status, code }: AzureErrorResponse): boolean {
   if (code === "ContainerBeingDeleted") return true;
   return status === 408 || status === 429 || (status >= 500 && status !== 501);
 }
 
-function keyFix({ at }: AzureRefusal, { origin, account }: AzureAccess): string {
+function keyFix({ at }: AzureErrorResponse, { origin, account }: AzureAccess): string {
   const offMs = Math.abs(Date.now() - at);
   if (offMs > skewMsMax) {
     return `this machine's clock is ${Math.round(offMs / 60_000)} minutes off; set it right`;
@@ -115,8 +116,12 @@ function roleFix(): string {
   return `check that the identity from Entra ID has ${role}, and the account's firewall`;
 }
 
-function tokenFix(refusal: AzureRefusal, { origin }: AzureAccess, secret: AzureSecret): string {
-  const at = refusal.at || Date.now();
+function tokenFix(
+  response: AzureErrorResponse,
+  { origin }: AzureAccess,
+  secret: AzureSecret,
+): string {
+  const at = response.at || Date.now();
   const fields = new URLSearchParams(secret.value);
   const token = `the token in ${origin}`;
   const start = Date.parse(fields.get("st") ?? "");

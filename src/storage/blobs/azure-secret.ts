@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { failure } from "../../api/errors.ts";
 import { lenientText } from "../../platform/bytes/text-encoding.ts";
 import { type AzureAccess, noCredentials, tokenOf } from "./azure-access.ts";
-import { NoAnswer, type Watch, watched } from "./request-timeouts.ts";
+import { NoResponseError, type RequestProgress, withTimeouts } from "./request-timeouts.ts";
 
 export interface AzureSecret {
   value: string;
@@ -65,27 +65,31 @@ export async function entraId({ label }: AzureAccess): Promise<AzureSecret> {
     const why = code.endsWith("MODULE_NOT_FOUND") ? fix : message;
     throw failure("invalid_store", `${label}: ${noCredentials}; ${why}`);
   }
-  let [endsAt, askedAt] = [0, 0];
-  let asking: Promise<void> | undefined;
-  const ask = async ({ signal: abortSignal }: Watch): Promise<void> => {
+  let [endsAt, fetchedAt] = [0, 0];
+  let fetching: Promise<void> | undefined;
+  const fetchToken = async ({ signal: abortSignal }: RequestProgress): Promise<void> => {
     const token = await credential.getToken(scope, { abortSignal }).catch((error: Error) => {
       const why = `${error.name}: ${error.message}`.replace(/\s+/g, " ").slice(0, 1_500);
-      throw new NoAnswer(why);
+      throw new NoResponseError(why);
     });
     [secret.value, endsAt] = [token?.token ?? "", token?.expiresOnTimestamp ?? 0];
   };
   const refresh = async (signal?: AbortSignal): Promise<void> => {
     const now = Date.now();
     const isOver = now > endsAt - renewEveryMs;
-    if (!isOver && (now < endsAt - renewBeforeMs || now < askedAt + renewEveryMs)) return;
-    askedAt = now;
-    asking ??= watched({ stallMs: signInMsMax }, ask).finally(() => (asking = undefined));
-    asking.catch(() => {});
+    if (!isOver && (now < endsAt - renewBeforeMs || now < fetchedAt + renewEveryMs)) return;
+    fetchedAt = now;
+    fetching ??= withTimeouts({ stallMs: signInMsMax }, fetchToken).finally(
+      () => (fetching = undefined),
+    );
+    fetching.catch(() => {});
     // While the token in hand works, no request waits for the next one, or fails with it.
     if (!isOver) return;
-    await watched({ stallMs: signInMsMax, signal }, async () => asking).catch(({ message }) => {
-      throw new NoAnswer(`Entra ID gave no token: ${message}`);
-    });
+    await withTimeouts({ stallMs: signInMsMax, signal }, async () => fetching).catch(
+      ({ message }) => {
+        throw new NoResponseError(`Entra ID gave no token: ${message}`);
+      },
+    );
   };
   const secret: AzureSecret = { value: "", refresh };
   await refresh().catch(({ message }: Error) => {

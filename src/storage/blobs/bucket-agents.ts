@@ -6,7 +6,7 @@ import type { SecureContext } from "node:tls";
 import { HttpProxyAgent } from "http-proxy-agent";
 import { HttpsProxyAgent } from "https-proxy-agent";
 
-type Target = Pick<URL, "protocol" | "hostname"> & { readonly port?: string | number };
+type RequestTarget = Pick<URL, "protocol" | "hostname"> & { readonly port?: string | number };
 
 interface ProxySettings {
   readonly env: Readonly<Record<string, string | undefined>>;
@@ -26,7 +26,7 @@ export class BucketAgents {
     this.#options = { keepAlive: true, timeout: idleMsMax, noDelay: true, ...trust };
   }
 
-  agentFor({ protocol }: Target, proxy: URL | undefined): http.Agent {
+  agentFor({ protocol }: RequestTarget, proxy: URL | undefined): http.Agent {
     const name = `${protocol}${proxy}`;
     const agent = this.#agents.get(name) ?? this.#newAgent(protocol === "https:", proxy);
     this.#agents.set(name, agent);
@@ -50,12 +50,12 @@ export class BucketAgents {
     if (proxy === undefined) return new (isSecure ? https : http).Agent(options);
     const Base = (isSecure ? HttpsProxyAgent : HttpProxyAgent) as typeof HttpsProxyAgent<string>;
     const agent = new (class extends Base {
-      override async connect(...words: Parameters<HttpsProxyAgent<string>["connect"]>) {
+      override async connect(...args: Parameters<HttpsProxyAgent<string>["connect"]>) {
         const attempt = new AbortController();
         const timer = setTimeout(() => attempt.abort(), idleMsMax).unref();
         connecting.add(attempt);
         Object.assign(this.connectOpts, { signal: attempt.signal });
-        return await super.connect(...words).finally(() => {
+        return await super.connect(...args).finally(() => {
           clearTimeout(timer);
           connecting.delete(attempt);
         });
@@ -70,7 +70,7 @@ export class BucketAgents {
 
 /** As the AWS CLI chooses it; but to a proxy on another machine, loopback is another place. */
 export function proxyFor(
-  { protocol, hostname, port }: Target,
+  { protocol, hostname, port }: RequestTarget,
   { env, refuse }: ProxySettings,
 ): URL | undefined {
   const read = (name: string): string => (env[name.toLowerCase()] ?? env[name] ?? "").trim();

@@ -42,10 +42,10 @@ const pageNamesMax = 1000;
 const syncedDirectoriesMax = 64;
 
 /** Ends the directories that only spread names out; no name contains it. */
-const groupMark = "_";
+const groupSuffix = "_";
 
 /** Errors of a network or a file server, which may pass. */
-const passing =
+const transientCodes =
   /^E(STALE|IO|TIMEDOUT|AGAIN|INTR|BUSY|NOTCONN|CONN\w+|HOST\w+|NET\w+|REMOTEIO|[MN]FILE)$/;
 
 interface FileBlobsOptions {
@@ -87,13 +87,13 @@ export class FileBlobs implements Blobs {
   get(name: string, range?: ByteRange, signal?: AbortSignal): Promise<Got> {
     return this.#call(async () => {
       const file = this.#pathOf(name);
-      const before = await this.#clock.passed();
+      const before = await this.#clock.lowerBound();
       const blob = (await readBlob(file, range)) ?? (await this.#readAgain(file, range));
       const after = await this.#clock.now();
       this.#hadRoot ||= blob !== undefined;
       if (blob !== undefined) return { at: after, blob };
       // An owner's silence must not be overstated, nor a pause of this machine be hidden.
-      if (after - before > callMsMax) throw this.#late(callMsMax);
+      if (after - before > callMsMax) throw this.#timeoutError(callMsMax);
       return { at: before, blob };
     }, signal);
   }
@@ -106,7 +106,7 @@ export class FileBlobs implements Blobs {
       const blobs: ListedBlob[] = [];
       const start = next ?? (after && path.relative(directory, this.#pathOf(after)));
       for await (const { parts, written } of filesBelow(directory, start?.split("/") ?? [])) {
-        const name = prefix + parts.filter((part) => !part.endsWith(groupMark)).join("/");
+        const name = prefix + parts.filter((part) => !part.endsWith(groupSuffix)).join("/");
         blobs.push({ name, written });
         if (blobs.length === pageNamesMax) return { at, blobs, next: parts.join("/") };
       }
@@ -152,7 +152,7 @@ export class FileBlobs implements Blobs {
       }
     }
     try {
-      const at = this.#clock.saw(timeOf(await stat(temporary)));
+      const at = this.#clock.observe(timeOf(await stat(temporary)));
       await syncDirectory(path.dirname(target));
       // Only now: the second link tells readers that the name may not be durable yet.
       await rm(temporary, { force: true });
@@ -223,7 +223,7 @@ export class FileBlobs implements Blobs {
   }
 
   async #removeAbandoned(): Promise<void> {
-    const nowMs = await this.#clock.passed();
+    const nowMs = await this.#clock.lowerBound();
     for (const name of (await readdir(this.#temporaries).catch(unless("ENOENT"))) ?? []) {
       const file = path.join(this.#temporaries, name);
       const found = await stat(file).catch(unless("ENOENT"));
@@ -234,8 +234,8 @@ export class FileBlobs implements Blobs {
   /** Numbers are grouped by the thousand, and ids by their last two characters. */
   #pathOf(name: string): string {
     const parts = name.split("/").flatMap((part) => {
-      if (/^\d{4,}$/.test(part)) return [part.slice(0, -3) + groupMark, part];
-      if (part.length >= 32) return [part.slice(-2) + groupMark, part];
+      if (/^\d{4,}$/.test(part)) return [part.slice(0, -3) + groupSuffix, part];
+      if (part.length >= 32) return [part.slice(-2) + groupSuffix, part];
       return [part];
     });
     return path.join(this.#options.root, ...parts);
@@ -249,7 +249,7 @@ export class FileBlobs implements Blobs {
   ): Promise<T> {
     const ending = new AbortController();
     const abort = (): void => ending.abort(signal?.reason);
-    const timer = setTimeout(() => ending.abort(this.#late(limitMs)), limitMs);
+    const timer = setTimeout(() => ending.abort(this.#timeoutError(limitMs)), limitMs);
     signal?.addEventListener("abort", abort);
     return new Promise<T>((resolve, reject) => {
       signal?.throwIfAborted();
@@ -261,13 +261,13 @@ export class FileBlobs implements Blobs {
     });
   }
 
-  #late(limitMs: number): StoreFailure {
+  #timeoutError(limitMs: number): StoreFailure {
     return new StoreFailure("unavailable", `${this.label} did not answer in ${limitMs / 1000} s`);
   }
 
   #failure(error: unknown): StoreFailure {
     const failure = storeFailureOf(error, this.label);
-    if (!passing.test(codeOf(error))) return failure;
+    if (!transientCodes.test(codeOf(error))) return failure;
     return new StoreFailure("unavailable", failure.message, { cause: error });
   }
 }
@@ -317,8 +317,8 @@ async function* filesBelow(
 }
 
 async function isSameFile(one: string, other: string): Promise<boolean> {
-  const look = (file: string) => stat(file, { bigint: true }).catch(() => undefined);
-  const [a, b] = await Promise.all([look(one), look(other)]);
+  const statOf = (file: string) => stat(file, { bigint: true }).catch(() => undefined);
+  const [a, b] = await Promise.all([statOf(one), statOf(other)]);
   return a !== undefined && a.nlink > 1n && a.ino === b?.ino;
 }
 

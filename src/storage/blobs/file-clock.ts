@@ -38,12 +38,12 @@ export class FileClock {
   }
 
   /** A time that has certainly passed. */
-  async passed(): Promise<number> {
+  async lowerBound(): Promise<number> {
     return performance.now() - this.#last.steadyMs < recentMs ? this.#last.at : this.now();
   }
 
   /** The server has just shown this time. */
-  saw(at: number): number {
+  observe(at: number): number {
     this.#last = { at, steadyMs: performance.now() };
     return at;
   }
@@ -52,7 +52,7 @@ export class FileClock {
     // A directory that does not exist yet will be on the file system of the nearest that does.
     for (let directory = this.#directory; ; directory = path.dirname(directory)) {
       try {
-        return this.saw(await this.#readIn(directory));
+        return this.observe(await this.#readIn(directory));
       } catch (error) {
         if (codeOf(error) !== "ENOENT" || directory === path.dirname(directory)) throw error;
       }

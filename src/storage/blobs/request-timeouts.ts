@@ -16,26 +16,30 @@ export const uploadStallMs = (size: number): number =>
 export const pieceBytes = 256 * 1024;
 
 /** The request may have landed, or may still land. */
-export class NoAnswer extends Error {
+export class NoResponseError extends Error {
   override readonly name = "NoAnswer";
   /** The address or its certificate is wrong, unless the host has answered before. */
   isMisaddressed = false;
 }
 
 /** Explains an error of the connection. `caVariable` names a file with further CAs. */
-export function noAnswerOf(cause: unknown, hostname: string, caVariable: string): NoAnswer {
+export function noResponseErrorOf(
+  cause: unknown,
+  hostname: string,
+  caVariable: string,
+): NoResponseError {
   const { code = "", message } = cause as NodeJS.ErrnoException;
-  const wrong = (why: string) => Object.assign(new NoAnswer(why), { isMisaddressed: true });
+  const wrong = (why: string) => Object.assign(new NoResponseError(why), { isMisaddressed: true });
   if (code === "ENOTFOUND") return wrong(`the host ${hostname} is unknown`);
   if (/wrong version number|packet length too long/.test(message)) {
     return wrong(`${hostname} does not speak TLS on this port`);
   }
-  if (!/CERT|UNABLE_TO_VERIFY/.test(code)) return new NoAnswer(message || code, { cause });
+  if (!/CERT|UNABLE_TO_VERIFY/.test(code)) return new NoResponseError(message || code, { cause });
   const fix = `${caVariable} names a file with further CAs`;
   return wrong(`its certificate is not trusted (${message}); ${fix}`);
 }
 
-export interface Watch {
+export interface RequestProgress {
   /** For the SDK. It is aborted when the request is given up, and when it is over. */
   readonly signal: AbortSignal;
   /** If the body cannot be read or has another size, the request fails and nothing lands. */
@@ -43,34 +47,34 @@ export interface Watch {
   download(stream: AsyncIterable<Uint8Array>): Promise<Buffer>;
 }
 
-/** Ends at once when it is given up. @throws NoAnswer, the signal's reason, or what `send` threw */
-export function watched<T>(
+/** Ends at once when it is given up. @throws NoResponseError, the signal's reason, or what `send` threw */
+export function withTimeouts<T>(
   { stallMs = stallMsDefault, signal }: { stallMs?: number; signal?: AbortSignal | undefined },
-  send: (watch: Watch) => Promise<T>,
+  send: (progress: RequestProgress) => Promise<T>,
 ): Promise<T> {
   const ended = new AbortController();
   const { promise, resolve, reject } = Promise.withResolvers<T>();
   const abort = (): void => reject(signal?.reason);
   const endsMs = performance.now() + requestMsMax - stallMs;
-  let verdict: NodeJS.Immediate | undefined;
+  let timeoutCheck: NodeJS.Immediate | undefined;
   // After this process has stood still, timers fire before the answer that is waiting gets read.
   const timer = setTimeout(() => {
     const why = `no answer for ${Math.round(stallMs / 100) / 10} s`;
-    verdict = setImmediate(() => reject(new NoAnswer(why)));
+    timeoutCheck = setImmediate(() => reject(new NoResponseError(why)));
   }, stallMs);
-  const moved = (): void => {
-    clearImmediate(verdict);
+  const onProgress = (): void => {
+    clearImmediate(timeoutCheck);
     if (performance.now() < endsMs) timer.refresh();
-    else reject(new NoAnswer(`not finished after ${requestMsMax / 60_000} minutes`));
+    else reject(new NoResponseError(`not finished after ${requestMsMax / 60_000} minutes`));
   };
   const upload = (body: BlobBody): Readable =>
-    addAbortSignal(ended.signal, Readable.from(piecesOf(body, moved)).on("error", reject));
+    addAbortSignal(ended.signal, Readable.from(piecesOf(body, onProgress)).on("error", reject));
   const download = async (stream: AsyncIterable<Uint8Array>): Promise<Buffer> => {
     const chunks: Uint8Array[] = [];
-    moved();
+    onProgress();
     for await (const chunk of stream) {
       chunks.push(chunk);
-      moved();
+      onProgress();
     }
     return Buffer.concat(chunks);
   };
@@ -85,7 +89,7 @@ export function watched<T>(
 }
 
 /** Holds the last piece back until the length has proved right. A source may reuse its buffer. */
-async function* piecesOf(body: BlobBody, moved: () => void): AsyncGenerator<Buffer> {
+async function* piecesOf(body: BlobBody, onProgress: () => void): AsyncGenerator<Buffer> {
   const size = sizeOfBody(body);
   let count = 0;
   let last: Buffer | undefined;
@@ -95,7 +99,7 @@ async function* piecesOf(body: BlobBody, moved: () => void): AsyncGenerator<Buff
       count += last.length;
       if (count > size) throw new Error(`a body of ${size} bytes has more`);
       if (count < size) yield last;
-      moved();
+      onProgress();
     }
   }
   if (count < size) throw new Error(`a body of ${size} bytes ended after ${count}`);

@@ -19,77 +19,90 @@ import {
   type Got,
   sizeOfBody,
 } from "./blobs.ts";
-import { NoAnswer, pieceBytes, uploadStallMs, type Watch, watched } from "./request-timeouts.ts";
+import {
+  NoResponseError,
+  pieceBytes,
+  type RequestProgress,
+  uploadStallMs,
+  withTimeouts,
+} from "./request-timeouts.ts";
 import { connectS3, type HttpResponse, type S3Connection } from "./s3-client.ts";
-import { refusalOf, rejectsKey, rightRegionOf, type S3Answer, type Verb } from "./s3-failures.ts";
-import { s3Place } from "./s3-location.ts";
+import {
+  explainError,
+  rejectsKey,
+  rightRegionOf,
+  type S3Response,
+  type S3Verb,
+} from "./s3-failures.ts";
+import { s3Location } from "./s3-location.ts";
 import * as sdk from "./s3-sdk.ts";
 
 /** For services that delete one name a request. */
 const deletesAtOnce = 16;
 
 /** The region, the clock and the key may each have to be corrected. */
-const repeatsMax = 3;
+const retriesMax = 3;
 
 interface S3Request<Input extends In, Output extends Out> {
-  readonly verb: Verb;
+  readonly verb: S3Verb;
   /** Called for each attempt, since a stream can be sent only once. */
-  command(watch: Watch): $Command<Input, Output, sdk.S3Client["config"], In, Out>;
+  command(progress: RequestProgress): $Command<Input, Output, sdk.S3Client["config"], In, Out>;
   /** The XML element that a whole answer consists of. */
   readonly root?: string;
   /** Errors that the caller handles. */
-  readonly expected?: (answer: S3Answer) => boolean;
+  readonly expected?: (response: S3Response) => boolean;
   readonly stallMs?: number;
   readonly signal: AbortSignal | undefined;
 }
 
-type Answer<Output> = S3Answer & { readonly output?: Output };
+type ParsedResponse<Output> = S3Response & { readonly output?: Output };
 
-const isAbsent = ({ error }: S3Answer): boolean => error?.Code === "NoSuchKey";
+const isAbsent = ({ error }: S3Response): boolean => error?.Code === "NoSuchKey";
 
 /** A process may open a store many times. */
 const warned = new Set<string>();
 
 /** @throws invalid_store */
 export async function openS3Blobs(url: S3Url, settings: BlobSettings): Promise<S3Blobs> {
-  const place = await s3Place(url, settings);
-  const chosen = place.chosenBy && `${place.label} is at ${place.url}, as ${place.chosenBy} says`;
-  const message = [place.ignored, chosen].filter(Boolean).join("; ");
+  const location = await s3Location(url, settings);
+  const chosen =
+    location.chosenBy && `${location.label} is at ${location.url}, as ${location.chosenBy} says`;
+  const message = [location.ignored, chosen].filter(Boolean).join("; ");
   if (message && settings.onEndpoint) settings.onEndpoint(message);
   else if (message && !warned.has(message)) process.emitWarning(message);
   warned.add(message);
-  return new S3Blobs(await connectS3(place));
+  return new S3Blobs(await connectS3(location));
 }
 
 export class S3Blobs implements Blobs {
   readonly label: string;
   readonly chosenEndpoint: string | undefined;
-  readonly place: S3Connection["place"];
+  readonly location: S3Connection["location"];
   readonly keys: S3Connection["keys"];
   /** What the service called itself in its last answer, such as "MinIO". */
   serverName: string | undefined;
   readonly #s3: S3Connection;
-  #hasAnswered = false;
+  #hasResponded = false;
   #deletesMany = true;
 
   constructor(s3: S3Connection) {
     this.#s3 = s3;
-    this.place = s3.place;
+    this.location = s3.location;
     this.keys = s3.keys;
-    this.label = s3.place.label;
-    this.chosenEndpoint = s3.place.chosenBy && s3.place.url?.href;
+    this.label = s3.location.label;
+    this.chosenEndpoint = s3.location.chosenBy && s3.location.url?.href;
   }
 
   async create(name: string, body: BlobBody, signal?: AbortSignal): Promise<Created> {
     const size = sizeOfBody(body);
     try {
-      const about = { ...this.#object(name), ...this.place.encryption, ContentLength: size };
+      const about = { ...this.#object(name), ...this.location.encryption, ContentLength: size };
       const input = { ...about, ...(await checksumOf(body, signal)), IfNoneMatch: "*" };
       const whole = body instanceof Uint8Array && size <= pieceBytes ? body : undefined;
-      const command = (watch: Watch) =>
-        new sdk.PutObjectCommand({ ...input, Body: whole ?? watch.upload(body) });
+      const command = (progress: RequestProgress) =>
+        new sdk.PutObjectCommand({ ...input, Body: whole ?? progress.upload(body) });
       const stallMs = uploadStallMs(size);
-      const { status, headers } = await this.#ask({ verb: "create", command, stallMs, signal });
+      const { status, headers } = await this.#request({ verb: "create", command, stallMs, signal });
       const at = Date.parse(headers.date ?? "");
       // Another kind of success promises too little, but the object may be there.
       if (status !== 200) return { made: false, why: `the status ${status}` };
@@ -105,8 +118,8 @@ export class S3Blobs implements Blobs {
   async get(name: string, range?: ByteRange, signal?: AbortSignal): Promise<Got> {
     const Range = range && `bytes=${range.from}-${range.from + range.length - 1}`;
     const command = () => new sdk.GetObjectCommand({ ...this.#object(name), Range });
-    const answer = await this.#ask({ verb: "get", command, expected: isAbsent, signal });
-    const { status, headers, body } = answer;
+    const response = await this.#request({ verb: "get", command, expected: isAbsent, signal });
+    const { status, headers, body } = response;
     const at = this.#time(headers.date, "Date header");
     if (status >= 300) return { at, blob: undefined };
     const written = this.#time(headers["last-modified"], "Last-Modified header");
@@ -135,12 +148,12 @@ export class S3Blobs implements Blobs {
     const command = () =>
       new sdk.ListObjectsV2Command({ Bucket, Prefix, StartAfter, ContinuationToken: next });
     const request = { verb: "list", command, root: "ListBucketResult", stallMs: 10_000 } as const;
-    const { headers, output } = await this.#ask({ ...request, signal });
+    const { headers, output } = await this.#request({ ...request, signal });
     const { Contents = [], IsTruncated, NextContinuationToken: token } = output ?? {};
     if (IsTruncated && !token) throw this.#malformed("a token for the next page");
     // Consoles make an empty object for a folder.
     const blobs = Contents.filter(({ Key }) => !Key?.endsWith("/")).map((entry) => ({
-      name: (entry.Key ?? "").slice(this.place.prefix.length),
+      name: (entry.Key ?? "").slice(this.location.prefix.length),
       written: this.#time(entry.LastModified, "LastModified"),
     }));
     return {
@@ -155,7 +168,7 @@ export class S3Blobs implements Blobs {
     if (names.length > 1 && this.#deletesMany && (await this.#deleteMany(names, signal))) return;
     const deleteOne = (name: string): Promise<unknown> => {
       const command = () => new sdk.DeleteObjectCommand(this.#object(name));
-      return this.#ask({ verb: "delete", command, expected: isAbsent, signal });
+      return this.#request({ verb: "delete", command, expected: isAbsent, signal });
     };
     for (let at = 0; at < names.length; at += deletesAtOnce) {
       await Promise.all(names.slice(at, at + deletesAtOnce).map(deleteOne));
@@ -178,10 +191,10 @@ export class S3Blobs implements Blobs {
 
   /** What deleting leaves for ever: old versions, or delete markers. @throws StoreFailure */
   async keepsOldVersions(folders: readonly string[], signal?: AbortSignal) {
-    const command = () => new sdk.GetBucketVersioningCommand({ Bucket: this.place.bucket });
+    const command = () => new sdk.GetBucketVersioningCommand({ Bucket: this.location.bucket });
     const request = { verb: "versioning", command, root: "VersioningConfiguration" } as const;
-    const expected = ({ status }: S3Answer): boolean => [404, 405, 501].includes(status);
-    const { output } = await this.#ask({ ...request, expected, signal });
+    const expected = ({ status }: S3Response): boolean => [404, 405, 501].includes(status);
+    const { output } = await this.#request({ ...request, expected, signal });
     if (output?.Status !== "Enabled") return undefined;
     const rules = await this.#rules(folders, signal);
     if (!rules.some((rule) => rule.NoncurrentVersionExpiration)) return "versions";
@@ -193,17 +206,18 @@ export class S3Blobs implements Blobs {
   }
 
   #object(name: string) {
-    return { Bucket: this.place.bucket, Key: this.place.prefix + name };
+    return { Bucket: this.location.bucket, Key: this.location.prefix + name };
   }
 
   /** The enabled lifecycle rules that apply to objects in these folders. */
   async #rules(folders: readonly string[], signal: AbortSignal | undefined) {
-    const { output } = await this.#ask({
+    const { output } = await this.#request({
       ...{ verb: "lifecycle", root: "LifecycleConfiguration", signal },
-      command: () => new sdk.GetBucketLifecycleConfigurationCommand({ Bucket: this.place.bucket }),
+      command: () =>
+        new sdk.GetBucketLifecycleConfigurationCommand({ Bucket: this.location.bucket }),
       expected: ({ error }) => error?.Code === "NoSuchLifecycleConfiguration",
     });
-    const paths = folders.map((folder) => this.place.prefix + folder);
+    const paths = folders.map((folder) => this.location.prefix + folder);
     return (output?.Rules ?? []).filter(({ Status, Filter, Prefix }) => {
       const below = Filter?.And?.Prefix ?? Filter?.Prefix ?? Prefix ?? "";
       // No object of a store has tags.
@@ -216,52 +230,54 @@ export class S3Blobs implements Blobs {
   async #deleteMany(names: readonly string[], signal: AbortSignal | undefined): Promise<boolean> {
     const Delete = {
       Quiet: true,
-      Objects: names.map((name) => ({ Key: this.place.prefix + name })),
+      Objects: names.map((name) => ({ Key: this.location.prefix + name })),
     };
-    const { status, output } = await this.#ask({
+    const { status, output } = await this.#request({
       ...{ verb: "delete", root: "DeleteResult", stallMs: 60_000, signal },
-      command: () => new sdk.DeleteObjectsCommand({ Bucket: this.place.bucket, Delete }),
+      command: () => new sdk.DeleteObjectsCommand({ Bucket: this.location.bucket, Delete }),
       // A timeout or an expired token is a 400 too, and says nothing about the service.
-      expected: (answer) =>
-        answer.status < 300 ||
-        ([400, 405, 501].includes(answer.status) &&
-          refusalOf(answer, "delete", this).kind !== "unavailable"),
+      expected: (response) =>
+        response.status < 300 ||
+        ([400, 405, 501].includes(response.status) &&
+          explainError(response, "delete", this).kind !== "unavailable"),
     });
     if (status >= 300) this.#deletesMany = false;
     return output !== undefined && !output.Errors?.length;
   }
 
   /** A success, or an error that the caller expects. @throws StoreFailure, the signal's reason */
-  async #ask<Input extends In, Output extends Out>(
+  async #request<Input extends In, Output extends Out>(
     request: S3Request<Input, Output>,
-  ): Promise<Answer<Output>> {
-    const { keys, place } = this;
-    const attempt = async (watch: Watch): Promise<Answer<Output> & { mayRepeat: boolean }> => {
-      const [key, { region }] = [await keys.current(), place];
-      const answer = await this.#send(request, watch);
-      const code = answer.error?.Code;
-      place.region = rightRegionOf(answer) ?? place.region;
+  ): Promise<ParsedResponse<Output>> {
+    const { keys, location } = this;
+    const attempt = async (
+      progress: RequestProgress,
+    ): Promise<ParsedResponse<Output> & { shouldRetry: boolean }> => {
+      const [key, { region }] = [await keys.current(), location];
+      const response = await this.#send(request, progress);
+      const code = response.error?.Code;
+      location.region = rightRegionOf(response) ?? location.region;
       const isOtherKey = rejectsKey(code) && (await keys.renew(key));
       // The SDK sets its clock by every answer.
       const isSkewed = code === "RequestTimeTooSkewed";
-      const isMoved = (rightRegionOf(answer) ?? region) !== region;
-      return { ...answer, mayRepeat: isOtherKey || isSkewed || isMoved };
+      const isMoved = (rightRegionOf(response) ?? region) !== region;
+      return { ...response, shouldRetry: isOtherKey || isSkewed || isMoved };
     };
     try {
-      let answer = await watched(request, attempt);
+      let response = await withTimeouts(request, attempt);
       // Only a refusal is repeated here, so the first attempt has written nothing.
-      for (let count = 0; answer.mayRepeat && count < repeatsMax; count += 1) {
-        answer = await watched(request, attempt);
+      for (let count = 0; response.shouldRetry && count < retriesMax; count += 1) {
+        response = await withTimeouts(request, attempt);
       }
-      if (answer.output !== undefined || request.expected?.(answer)) return answer;
-      const { kind, why, retryAfterMs } = refusalOf(answer, request.verb, this);
+      if (response.output !== undefined || request.expected?.(response)) return response;
+      const { kind, why, retryAfterMs } = explainError(response, request.verb, this);
       throw new StoreFailure(kind, `${this.label}: ${why}`, { retryAfterMs });
     } catch (error) {
-      if (!(error instanceof NoAnswer)) throw error;
+      if (!(error instanceof NoResponseError)) throw error;
       this.#s3.handler.closeIdle();
       const isPlain = error.message.includes("speak TLS") && !this.chosenEndpoint;
       const fix = isPlain ? "; add ?insecure=1 to the URL for plain HTTP" : "";
-      const kind = error.isMisaddressed && !this.#hasAnswered ? "failed" : "unavailable";
+      const kind = error.isMisaddressed && !this.#hasResponded ? "failed" : "unavailable";
       throw new StoreFailure(kind, `${this.label} cannot be reached: ${error.message}${fix}`);
     }
   }
@@ -269,35 +285,35 @@ export class S3Blobs implements Blobs {
   /** Reads the whole answer before the SDK does, which would take half a listing for all of it. */
   async #send<Input extends In, Output extends Out>(
     request: S3Request<Input, Output>,
-    watch: Watch,
-  ): Promise<Answer<Output>> {
-    const sent = request.command(watch);
-    let answer: S3Answer | undefined;
+    progress: RequestProgress,
+  ): Promise<ParsedResponse<Output>> {
+    const sent = request.command(progress);
+    let response: S3Response | undefined;
     sent.middlewareStack.add(
       (next) => async (args) => {
         const result = await next(args);
-        const response = result.response as HttpResponse;
-        const { statusCode: status, headers, body: stream } = response;
+        const raw = result.response as HttpResponse;
+        const { statusCode: status, headers, body: stream } = raw;
         const { socket } = stream;
-        this.#hasAnswered = true;
+        this.#hasResponded = true;
         this.serverName = headers.server;
         // MinIO closes the connection after it has refused a body, and does not say so.
         if (status >= 300 && request.verb === "create") stream.once("end", () => socket.destroy());
-        const body = await watch.download(stream);
-        answer = { status, headers, body };
-        if (status < 300 && !isWhole(answer, request)) throw new Error("no success");
-        response.body = Readable.from([body]);
+        const body = await progress.download(stream);
+        response = { status, headers, body };
+        if (status < 300 && !isComplete(response, request)) throw new Error("no success");
+        raw.body = Readable.from([body]);
         return result;
       },
       { step: "deserialize", priority: "low" },
     );
     try {
-      const output = await this.#s3.client.send(sent, { abortSignal: watch.signal });
-      return { ...(answer as S3Answer), output };
+      const output = await this.#s3.client.send(sent, { abortSignal: progress.signal });
+      return { ...(response as S3Response), output };
     } catch (error) {
-      if (answer !== undefined) return { ...answer, error: error as Error };
-      if (error instanceof NoAnswer) throw error;
-      throw new NoAnswer(`no whole answer (${(error as Error).message})`);
+      if (response !== undefined) return { ...response, error: error as Error };
+      if (error instanceof NoResponseError) throw error;
+      throw new NoResponseError(`no whole answer (${(error as Error).message})`);
     }
   }
 
@@ -308,13 +324,16 @@ export class S3Blobs implements Blobs {
   }
 
   #malformed(lacking: string): StoreFailure {
-    const why = `${this.place.endpoint} answered without ${lacking}; check that it serves S3`;
+    const why = `${this.location.endpoint} answered without ${lacking}; check that it serves S3`;
     return new StoreFailure("failed", `${this.label}: ${why}`);
   }
 }
 
 /** S3 may send the status 200 before it knows the outcome, and an error or nothing after it. */
-function isWhole({ headers, body }: S3Answer, { verb, root }: { verb: Verb; root?: string }) {
+function isComplete(
+  { headers, body }: S3Response,
+  { verb, root }: { verb: S3Verb; root?: string },
+) {
   const end = body.subarray(Math.max(0, body.lastIndexOf("<")));
   if (root) return new RegExp(`^<(/${root}\\s*|${root}\\b[^>]*/)>\\s*$`).test(end.toString());
   if (verb !== "get") return body.toString().trim() === "";

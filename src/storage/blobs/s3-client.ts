@@ -6,8 +6,8 @@ import tls from "node:tls";
 import { isDeepStrictEqual } from "node:util";
 import { parsePem } from "../../security/pem.ts";
 import { BucketAgents, proxyFor } from "./bucket-agents.ts";
-import { NoAnswer, noAnswerOf } from "./request-timeouts.ts";
-import type { S3Place } from "./s3-location.ts";
+import { NoResponseError, noResponseErrorOf } from "./request-timeouts.ts";
+import type { S3Location } from "./s3-location.ts";
 import * as sdk from "./s3-sdk.ts";
 import { NodeHttpHandler } from "./s3-sdk.ts";
 
@@ -30,12 +30,12 @@ const variablesOf = {
 } as const;
 
 /** Sends no request to the bucket. @throws invalid_store, also for missing credentials */
-export async function connectS3(given: S3Place) {
+export async function connectS3(initial: S3Location) {
   /** `endpoint` is the service's host. The service may correct `region`. */
-  const place = { ...given, region: given.region ?? "us-east-1", endpoint: "" };
-  const { url, isFips, isDualStack, pathStyle, refuse } = place;
-  const handler = handlerOf(place);
-  const { source, credentials } = credentialsOf(place, {
+  const location = { ...initial, region: initial.region ?? "us-east-1", endpoint: "" };
+  const { url, isFips, isDualStack, pathStyle, refuse } = location;
+  const handler = handlerOf(location);
+  const { source, credentials } = credentialsOf(location, {
     handle: (request: HttpRequest) => handler.handle(request),
   });
   const client = new sdk.S3Client({
@@ -44,7 +44,7 @@ export async function connectS3(given: S3Place) {
     requestHandler: handler,
     ...(url && { endpoint: url.href }),
     forcePathStyle: pathStyle,
-    region: async () => place.region.replaceAll("_", "x"),
+    region: async () => location.region.replaceAll("_", "x"),
     ignoreConfiguredEndpointUrls: true,
     useFipsEndpoint: isFips,
     useDualstackEndpoint: isDualStack,
@@ -57,32 +57,32 @@ export async function connectS3(given: S3Place) {
     requestChecksumCalculation: "WHEN_REQUIRED",
     responseChecksumValidation: "WHEN_REQUIRED",
   });
-  adaptRequests(client, place, source === "anonymous");
+  adaptRequests(client, location, source === "anonymous");
   const rules = {
     Region: await client.config.region(),
     UseFIPS: isFips,
     UseDualStack: isDualStack,
   };
   try {
-    place.endpoint = client.config.endpointProvider({ ...rules, Endpoint: url?.href }).url.host;
+    location.endpoint = client.config.endpointProvider({ ...rules, Endpoint: url?.href }).url.host;
   } catch (error) {
     throw refuse(`the AWS settings do not fit together: ${firstLine(error)}`);
   }
   // Refuses a proxy setting that cannot work.
-  proxyFor(new URL(`${place.isSecure ? "https" : "http"}://${place.endpoint}`), place);
+  proxyFor(new URL(`${location.isSecure ? "https" : "http"}://${location.endpoint}`), location);
   await client.config.credentials().catch((error: unknown) => {
     client.destroy();
     const fix = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE, or use a role";
     throw refuse(`no AWS credentials (${firstLine(error)}); ${fix}`);
   });
-  return { client, place, handler, keys: keysOf(client, source) };
+  return { client, location, handler, keys: keysOf(client, source) };
 }
 
 function keysOf({ config }: sdk.S3Client, source: string) {
   const read = async (forceRefresh: boolean) => {
     if (source === "anonymous") return undefined;
     return await config.credentials({ forceRefresh }).catch((error: unknown) => {
-      throw new NoAnswer(`the AWS credentials could not be renewed: ${firstLine(error)}`);
+      throw new NoResponseError(`the AWS credentials could not be renewed: ${firstLine(error)}`);
     });
   };
   return {
@@ -95,13 +95,13 @@ function keysOf({ config }: sdk.S3Client, source: string) {
 }
 
 /** For services that differ from AWS. */
-function adaptRequests(client: sdk.S3Client, place: S3Place, isAnonymous: boolean): void {
+function adaptRequests(client: sdk.S3Client, location: S3Location, isAnonymous: boolean): void {
   // The SDK knows neither anonymous requests nor regions with an underscore, which MinIO allows.
   // Its `signer` option cannot wrap the default signer, and S3's rules override `signingRegion`.
   const { signer } = client.config;
   client.config.signer = async (scheme) => ({
     async sign(request, options) {
-      const own = place.region?.includes("_") && { signingRegion: place.region };
+      const own = location.region?.includes("_") && { signingRegion: location.region };
       return isAnonymous ? request : (await signer(scheme)).sign(request, { ...options, ...own });
     },
   });
@@ -109,7 +109,7 @@ function adaptRequests(client: sdk.S3Client, place: S3Place, isAnonymous: boolea
     (next) => (args) => {
       const request = args.request as HttpRequest;
       const { method, hostname, headers, body } = request;
-      if (!place.isSecure) request.protocol = "http:";
+      if (!location.isSecure) request.protocol = "http:";
       // Older services delete many names only with this checksum.
       if (method === "POST" && !getFips()) {
         headers["content-md5"] = createHash("md5").update(body).digest("base64");
@@ -124,7 +124,7 @@ function adaptRequests(client: sdk.S3Client, place: S3Place, isAnonymous: boolea
   );
 }
 
-function credentialsOf({ kind, env, files, refuse }: S3Place, requestHandler: object) {
+function credentialsOf({ kind, env, files, refuse }: S3Location, requestHandler: object) {
   for (const names of variablesOf[kind]) {
     const [accessKeyId, secretAccessKey, sessionToken] = names.map((name) => env[name]?.trim());
     if (!accessKeyId && !secretAccessKey) continue;
@@ -150,29 +150,31 @@ export type HttpResponse = Awaited<ReturnType<NodeHttpHandler["handle"]>>["respo
 const loginMsMax = 15_000;
 
 /** Also for STS and SSO, whose hosts may take another route than the bucket's. */
-function handlerOf(place: S3Place) {
-  const agents = new BucketAgents(trustOf(place));
+function handlerOf(location: S3Location) {
+  const agents = new BucketAgents(certificateOptionsOf(location));
   const handlers = new Map<object, NodeHttpHandler>();
   let isClosed = false;
   return {
     async handle(request: HttpRequest, { abortSignal = AbortSignal.timeout(loginMsMax) } = {}) {
-      if (isClosed) throw new NoAnswer("the store was closed");
-      const proxy = proxyFor(request, place);
+      if (isClosed) throw new NoResponseError("the store was closed");
+      const proxy = proxyFor(request, location);
       const agent = agents.agentFor(request, proxy);
       const handler =
         handlers.get(agent) ?? new NodeHttpHandler({ httpAgent: agent, httpsAgent: agent });
       handlers.set(agent, handler);
       const result = await handler.handle(request, { abortSignal }).catch((error: unknown) => {
         const failed = abortSignal.aborted
-          ? new NoAnswer(`${request.hostname} did not answer`)
-          : noAnswerOf(error, proxy?.hostname ?? request.hostname, "AWS_CA_BUNDLE");
+          ? new NoResponseError(`${request.hostname} did not answer`)
+          : noResponseErrorOf(error, proxy?.hostname ?? request.hostname, "AWS_CA_BUNDLE");
         if (proxy) failed.message += ` (through the proxy ${proxy.host})`;
         throw failed;
       });
       const { statusCode, body } = result.response;
       // The agent hands on a proxy's refusal of the tunnel as if the host had answered.
       if (request.protocol !== "https:" || body.socket.encrypted) return result;
-      const refused = new NoAnswer(`the proxy ${proxy?.host} refuses the tunnel (${statusCode})`);
+      const refused = new NoResponseError(
+        `the proxy ${proxy?.host} refuses the tunnel (${statusCode})`,
+      );
       throw Object.assign(refused, { isMisaddressed: statusCode < 500 });
     },
     closeIdle: (): void => agents.closeIdle(),
@@ -184,7 +186,7 @@ function handlerOf(place: S3Place) {
 }
 
 /** The bundle's CAs are trusted beside those of Node.js. */
-function trustOf({ caBundle, refuse }: S3Place) {
+function certificateOptionsOf({ caBundle, refuse }: S3Location) {
   if (caBundle === undefined) return {};
   const { value: file, source } = caBundle;
   try {

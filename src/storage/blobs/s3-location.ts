@@ -7,13 +7,13 @@ import { refuseGoogle, type S3Url } from "../store-url.ts";
 import type { BlobSettings } from "./blob-settings.ts";
 import { loadSharedConfigFiles } from "./s3-sdk.ts";
 
-export type S3Place = Awaited<ReturnType<typeof s3Place>>;
+export type S3Location = Awaited<ReturnType<typeof s3Location>>;
 
 /** A setting of the AWS CLI, and the variable or the profile that gave it. */
 type Setting = { readonly value: string; readonly source: string } | undefined;
 
 /** @throws invalid_store */
-export async function s3Place(url: S3Url, settings: BlobSettings) {
+export async function s3Location(url: S3Url, settings: BlobSettings) {
   const { env = process.env } = settings;
   const { kind, bucket, prefix } = url;
   const label = `${kind}://${kind === "s3" ? `${url.host}/` : ""}${bucket}/${prefix}`.slice(0, -1);
@@ -33,8 +33,10 @@ export async function s3Place(url: S3Url, settings: BlobSettings) {
   }
   const isFixed = url.host !== undefined || isOn("ignore_configured_endpoint_urls");
   const chosen = isFixed ? undefined : setting("endpoint_url", "AWS_ENDPOINT_URL_S3");
-  const given = url.host ? `${url.isSecure ? "https" : "http"}://${url.host}` : chosen?.value;
-  const endpoint = given === undefined ? undefined : URL.parse(given);
+  const endpointText = url.host
+    ? `${url.isSecure ? "https" : "http"}://${url.host}`
+    : chosen?.value;
+  const endpoint = endpointText === undefined ? undefined : URL.parse(endpointText);
   // Only the AWS CLI's settings may have a path. The text is not quoted: it may hold a password.
   const whole = `${endpoint?.origin}${chosen ? endpoint?.pathname : "/"}`;
   if (endpoint === null || (endpoint && !(endpoint.href === whole && /^https?:/.test(whole)))) {

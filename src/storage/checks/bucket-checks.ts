@@ -54,7 +54,7 @@ export async function bucketChecks(
   const lifecycle: NamedCheck = ["LifecycleRules", () => lifecycleRules(s3, run)];
   const checks = await objectChecks(run, ["BucketExists", "ListObjects"], [lifecycle]);
   const needsPolicy = url.kind === "aws" && checks.some(({ ok }) => !ok);
-  const { endpoint, isSecure, bucket } = s3.place;
+  const { endpoint, isSecure, bucket } = s3.location;
   const isMinio = /^minio/i.test(s3.serverName ?? "");
   const origin = `${isSecure ? "https" : "http"}://${endpoint}`;
   return {
@@ -164,8 +164,8 @@ async function lifecycleRules(
 }
 
 /** A refusal may show that the bucket encrypts with KMS by default. */
-function iamPolicy({ place }: S3Blobs, checks: readonly StoreCheck[]): object {
-  const { bucket, prefix, region = "", encryption } = place;
+function iamPolicy({ location }: S3Blobs, checks: readonly StoreCheck[]): object {
+  const { bucket, prefix, region = "", encryption } = location;
   const partition = /^(cn|us-gov|eusc)-/.exec(region)?.[1];
   const arn = `arn:${partition ? `aws-${partition}` : "aws"}`;
   const allow = (Resource: string, Action: string[]) => ({ Effect: "Allow", Action, Resource });

@@ -3,10 +3,10 @@ import { isJsonObject } from "../../api/json-text.ts";
 import type { StoredState } from "../../engine/keys/key-record.ts";
 import type { ObjectStream } from "../../engine/ports/store.ts";
 import { parseTemporal } from "../../lql/temporal.ts";
-import { elementStep, memberStep, type StoredPaths } from "./stored-paths.ts";
+import { elementStep, fieldStep, type StoredPaths } from "./stored-paths.ts";
 import {
   foldText,
-  isCutText,
+  mayBeTruncated,
   numericTextOf,
   roundedNumber,
   type Term,
@@ -25,10 +25,10 @@ export const termsPerDocumentMax = 4_096;
 export const depthIndexedMax = 64;
 
 /** UTF-16 units. A document with a longer member name is a candidate for every query. */
-export const memberNameUnitsMax = 256;
+export const fieldNameUnitsMax = 256;
 
 /** UTF-16 units for substring search. A document with more text is always a candidate. */
-export const partsUnitsMax = 256 * 1024;
+export const searchTextUnitsMax = 256 * 1024;
 
 export interface DocumentTerms {
   readonly terms: readonly Term[];
@@ -37,10 +37,10 @@ export interface DocumentTerms {
    * they are expensive to index and seldom change along with the others. Undefined when the
    * document exceeds a limit, which makes it a candidate for every query.
    */
-  readonly parts: { readonly short: string; readonly long: string } | undefined;
+  readonly searchText: { readonly short: string; readonly long: string } | undefined;
 }
 
-export const beyondLimits: DocumentTerms = { terms: [], parts: undefined };
+export const beyondLimits: DocumentTerms = { terms: [], searchText: undefined };
 
 class BeyondLimit extends Error {}
 
@@ -60,12 +60,12 @@ export async function stateTerms(
   try {
     const value: unknown = JSON.parse(text);
     // Only the match-all selector lists documents whose root is not an object.
-    if (!isJsonObject(value)) return { terms: [], parts: { short: "", long: "" } };
+    if (!isJsonObject(value)) return { terms: [], searchText: { short: "", long: "" } };
     const walk = new DocumentWalk(paths);
     walk.object(value, root, 0);
     // The matcher sees both values of a duplicate member, but JSON.parse keeps only the last.
-    if (walk.members !== memberCount(text, walk.members)) return beyondLimits;
-    return { terms: walk.terms, parts: walk.parts() };
+    if (walk.fieldCount !== countFields(text, walk.fieldCount)) return beyondLimits;
+    return { terms: walk.terms, searchText: walk.searchText() };
   } catch (error) {
     if (error instanceof BeyondLimit || error instanceof SyntaxError) return beyondLimits;
     throw error;
@@ -77,9 +77,9 @@ export async function readWhole(name: string, open: OpenState): Promise<Uint8Arr
   try {
     const stream = await open(name);
     if (stream === undefined) return undefined;
-    const parts: Uint8Array[] = [];
-    for await (const part of stream.body) parts.push(Uint8Array.prototype.slice.call(part));
-    return Buffer.concat(parts);
+    const chunks: Uint8Array[] = [];
+    for await (const chunk of stream.body) chunks.push(Uint8Array.prototype.slice.call(chunk));
+    return Buffer.concat(chunks);
   } catch {
     return undefined;
   }
@@ -89,7 +89,7 @@ type JsonObject = Readonly<Record<string, unknown>>;
 
 class DocumentWalk {
   readonly terms: Term[] = [];
-  members = 0;
+  fieldCount = 0;
   readonly #paths: StoredPaths;
   readonly #short = new Set<string>();
   readonly #long = new Set<string>();
@@ -101,18 +101,18 @@ class DocumentWalk {
     this.#paths = paths;
   }
 
-  /** The distinct strings; undefined when they exceed `partsUnitsMax`. */
-  parts(): DocumentTerms["parts"] {
-    if (this.#textUnits > partsUnitsMax) return undefined;
+  /** The distinct strings; undefined when they exceed `searchTextUnitsMax`. */
+  searchText(): DocumentTerms["searchText"] {
+    if (this.#textUnits > searchTextUnitsMax) return undefined;
     return { short: [...this.#short].join("\n"), long: [...this.#long].join("\n") };
   }
 
   object(value: JsonObject, path: number, depth: number): void {
     if (depth > depthIndexedMax) throw new BeyondLimit();
     for (const name of Object.keys(value)) {
-      this.members += 1;
-      if (name.length > memberNameUnitsMax) throw new BeyondLimit();
-      this.#value(value[name], this.#paths.child(path, memberStep(name)), depth + 1);
+      this.fieldCount += 1;
+      if (name.length > fieldNameUnitsMax) throw new BeyondLimit();
+      this.#value(value[name], this.#paths.child(path, fieldStep(name)), depth + 1);
     }
   }
 
@@ -145,8 +145,8 @@ class DocumentWalk {
       const kind = time.kind === "date" ? termKinds.date : termKinds.instant;
       this.#add([path, kind, termSeconds(time)]);
     }
-    if (this.#textUnits > partsUnitsMax) return;
-    const isLong = isCutText(text);
+    if (this.#textUnits > searchTextUnitsMax) return;
+    const isLong = mayBeTruncated(text);
     const folded = isLong ? foldText(value) : text;
     const texts = isLong ? this.#long : this.#short;
     if (texts.has(folded)) return;
@@ -164,7 +164,7 @@ class DocumentWalk {
 }
 
 /** Counts the members in JSON text; scans it fully only if a quick count is not `expected`. */
-function memberCount(text: string, expected: number): number {
+function countFields(text: string, expected: number): number {
   let quick = 0;
   for (let at = text.indexOf('":'); at !== -1; at = text.indexOf('":', at + 2)) quick += 1;
   if (quick === expected) return quick;

@@ -15,16 +15,16 @@ import { EncryptedBodies } from "../encryption/encrypted-bodies.ts";
 import type { OpenState } from "./document-terms.ts";
 import {
   freeBatch,
+  type IndexEncryption,
   type IndexLimits,
-  type IndexSealing,
   type RequestTo,
 } from "./index-messages.ts";
 import { IndexSnapshots } from "./index-snapshots.ts";
 import { MemoryIndex } from "./memory-index.ts";
 import {
   type BatchOutcome,
-  type FoundKeys,
   type KeyLookup,
+  type LookupResult,
   type Publication,
   type RecordBatch,
   unpublished,
@@ -39,7 +39,7 @@ const savedBytesPerMs = 400_000;
  */
 const newIndexShare = 0.8;
 
-interface SealedIndexParts {
+interface EncryptedIndexDependencies {
   readonly snapshots: IndexSnapshots;
   readonly openState: OpenState;
   readonly limits: IndexLimits;
@@ -48,45 +48,45 @@ interface SealedIndexParts {
 
 const log = "query.index.core";
 
-export class SealedIndex {
-  readonly #parts: SealedIndexParts;
+export class EncryptedIndex {
+  readonly #dependencies: EncryptedIndexDependencies;
   readonly #interruption = new AbortController();
   /** The index that batches go to; undefined before the first call. */
-  #written: MemoryIndex | undefined;
+  #writable: MemoryIndex | undefined;
   /** The index that lookups use: the written one, or its predecessor until it is complete. */
-  #served: MemoryIndex | undefined;
+  #serving: MemoryIndex | undefined;
   /** Number of the snapshot that this index began from and is saved as. */
   #number = 0;
   /** Time spent on indexing that the snapshot lacks; infinite when it has to be replaced. */
   #unsavedMs = 0;
   #saving: Promise<unknown> = Promise.resolve();
 
-  constructor(parts: SealedIndexParts) {
-    this.#parts = parts;
+  constructor(dependencies: EncryptedIndexDependencies) {
+    this.#dependencies = dependencies;
   }
 
   /** Whether lookups are answered; with a cursor unless that is by an index being replaced. */
   position(): { readonly isServing: boolean; readonly cursor: string | undefined } {
-    const served = this.#served;
-    const cursor = served === this.#written ? served?.cursor : undefined;
-    return { isServing: served !== undefined, cursor };
+    const serving = this.#serving;
+    const cursor = serving === this.#writable ? serving?.cursor : undefined;
+    return { isServing: serving !== undefined, cursor };
   }
 
   /** Begins from the newest snapshot: at first, and after another process has rebuilt the index. */
   async cursor(): Promise<string | undefined> {
-    const newest = this.#parts.snapshots.newest();
-    if (this.#written === undefined || newest > this.#number) await this.#load(newest || 1);
-    return this.#written?.cursor;
+    const newest = this.#dependencies.snapshots.newest();
+    if (this.#writable === undefined || newest > this.#number) await this.#load(newest || 1);
+    return this.#writable?.cursor;
   }
 
   async apply(batch: RecordBatch): Promise<BatchOutcome> {
-    const index = this.#written;
+    const index = this.#writable;
     if (index === undefined || index.cursor !== batch.since) return "overtaken";
-    const { openState, limits } = this.#parts;
+    const { openState, limits } = this.#dependencies;
     const bytesMax = limits.bytesMax * (index.wasComplete ? 1 : newIndexShare);
-    const writing = { ...limits, bytesMax, openState, signal: this.#interruption.signal };
+    const options = { ...limits, bytesMax, openState, signal: this.#interruption.signal };
     const startedMs = performance.now();
-    const fits = await index.apply(batch, writing).finally(() => {
+    const fits = await index.apply(batch, options).finally(() => {
       if (batch.records.length > 0) this.#unsavedMs += performance.now() - startedMs;
     });
     if (!fits) {
@@ -94,23 +94,23 @@ export class SealedIndex {
       return "overtaken";
     }
     if (batch.complete) this.#replace(index, index);
-    if (index.isWorn) {
+    if (index.needsReplacing) {
       // The old index keeps answering if there is room for both.
-      const served = index.bytes <= limits.bytesMax / 2 ? this.#served : undefined;
-      this.#replace(new MemoryIndex({ leftOut: [...index.leftOut] }), served);
+      const serving = index.bytes <= limits.bytesMax / 2 ? this.#serving : undefined;
+      this.#replace(new MemoryIndex({ leftOut: [...index.leftOut] }), serving);
     }
     return "applied";
   }
 
   renew(): void {
-    this.#beginAnew([]);
+    this.#startEmpty([]);
   }
 
   /** To be called before a rebuild: a namespace that was left out gets another chance. */
   async admit(namespace: string): Promise<void> {
     await this.cursor();
-    const leftOut = [...(this.#written?.leftOut ?? [])];
-    if (leftOut.includes(namespace)) this.#beginAnew(leftOut.filter((one) => one !== namespace));
+    const leftOut = [...(this.#writable?.leftOut ?? [])];
+    if (leftOut.includes(namespace)) this.#startEmpty(leftOut.filter((one) => one !== namespace));
   }
 
   /**
@@ -118,14 +118,14 @@ export class SealedIndex {
    * the namespace did not fit.
    */
   async handOver(namespace: string): Promise<boolean> {
-    this.#number = Math.max(this.#number, this.#parts.snapshots.newest()) + 1;
+    this.#number = Math.max(this.#number, this.#dependencies.snapshots.newest()) + 1;
     await this.#save(0);
-    return this.#written?.leftOut.has(namespace) !== true;
+    return this.#writable?.leftOut.has(namespace) !== true;
   }
 
   /** Undefined when the index has not caught up with the store yet. */
-  async find(lookup: KeyLookup): Promise<FoundKeys | undefined> {
-    const index = this.#served;
+  async find(lookup: KeyLookup): Promise<LookupResult | undefined> {
+    const index = this.#serving;
     try {
       return await index?.find(lookup);
     } catch (error) {
@@ -135,7 +135,7 @@ export class SealedIndex {
   }
 
   status(namespace: string): Publication {
-    return this.#served?.status(namespace) ?? unpublished;
+    return this.#serving?.status(namespace) ?? unpublished;
   }
 
   /**
@@ -144,7 +144,7 @@ export class SealedIndex {
    */
   async save(gainMin: number): Promise<void> {
     await this.#save(gainMin).catch((error: unknown) => {
-      this.#parts.telemetry.warn(log, "index.snapshot_failed", { error: String(error) });
+      this.#dependencies.telemetry.warn(log, "index.snapshot_failed", { error: String(error) });
     });
   }
 
@@ -159,7 +159,7 @@ export class SealedIndex {
   }
 
   async #load(number: number): Promise<void> {
-    const { snapshots, telemetry } = this.#parts;
+    const { snapshots, telemetry } = this.#dependencies;
     const { signal } = this.#interruption;
     this.#replace(undefined, undefined);
     await snapshots.tidy().catch((error: unknown) => {
@@ -172,7 +172,7 @@ export class SealedIndex {
       telemetry.warn(log, "index.snapshot_refused", { file: snapshots.file(number), reason });
     });
     this.#number = number;
-    if (loaded === undefined) return this.#beginAnew([]);
+    if (loaded === undefined) return this.#startEmpty([]);
     this.#replace(loaded.index, undefined);
     this.#unsavedMs = loaded.hasRetiredKey ? Number.POSITIVE_INFINITY : 0;
     const ms = Math.round(performance.now() - startedMs);
@@ -184,27 +184,27 @@ export class SealedIndex {
   #shrink(index: MemoryIndex): void {
     const largest = index.wasComplete ? [] : index.largest();
     this.#reportLeftOut(largest);
-    this.#beginAnew([...index.leftOut, ...largest]);
+    this.#startEmpty([...index.leftOut, ...largest]);
   }
 
   #reportLeftOut(namespaces: Iterable<string>): void {
-    const { telemetry, limits } = this.#parts;
+    const { telemetry, limits } = this.#dependencies;
     for (const namespace of namespaces) {
       telemetry.warn(log, "index.namespace_left_out", { namespace, bytes_max: limits.bytesMax });
     }
   }
 
-  #beginAnew(leftOut: readonly string[]): void {
+  #startEmpty(leftOut: readonly string[]): void {
     this.#replace(new MemoryIndex({ leftOut }), undefined);
     this.#unsavedMs = Number.POSITIVE_INFINITY;
   }
 
-  #replace(written: MemoryIndex | undefined, served: MemoryIndex | undefined): void {
-    for (const old of [this.#written, this.#served]) {
-      if (old !== written && old !== served) old?.close();
+  #replace(writable: MemoryIndex | undefined, serving: MemoryIndex | undefined): void {
+    for (const old of [this.#writable, this.#serving]) {
+      if (old !== writable && old !== serving) old?.close();
     }
-    this.#written = written;
-    this.#served = served;
+    this.#writable = writable;
+    this.#serving = serving;
   }
 
   /** One snapshot is written at a time; batches and lookups go on meanwhile. */
@@ -215,8 +215,8 @@ export class SealedIndex {
   }
 
   async #saveNow(gainMin: number): Promise<void> {
-    const { snapshots, telemetry } = this.#parts;
-    const index = this.#written;
+    const { snapshots, telemetry } = this.#dependencies;
+    const index = this.#writable;
     if (index === undefined) return;
     const { bytes } = index;
     const unsavedMs = this.#unsavedMs;
@@ -224,7 +224,7 @@ export class SealedIndex {
     const isWorthIt = unsavedMs > (gainMin * bytes) / savedBytesPerMs;
     if (newest > this.#number || (newest === this.#number && !isWorthIt)) return;
     // What another process saved meanwhile is probably further along than an unfinished index.
-    if (index !== this.#served && snapshots.wasReplaced(this.#number)) return;
+    if (index !== this.#serving && snapshots.wasReplaced(this.#number)) return;
     this.#unsavedMs = 0;
     const startedMs = performance.now();
     try {
@@ -246,29 +246,34 @@ const memoryShare = 1 / 4;
 /** Lookups wait about 0.1 s while a part of this size is copied for a snapshot. */
 const partBytesDefault = 128 * 1024 * 1024;
 
-type LogHandle = readonly [level: keyof Telemetry, sys: string, event: string, fields?: LogFields];
+type LogRecord = readonly [level: keyof Telemetry, sys: string, event: string, fields?: LogFields];
 
 /** Every answer brings along where the index stands, and what it has logged since the last one. */
-interface SealedAnswer<Value> {
+interface EncryptedIndexResponse<Value> {
   readonly value: Value;
-  readonly position: ReturnType<SealedIndex["position"]>;
-  readonly log: readonly LogHandle[];
+  readonly position: ReturnType<EncryptedIndex["position"]>;
+  readonly log: readonly LogRecord[];
 }
 
-export type SealedService = {
-  [M in keyof SealedIndex]: (
-    ...given: Parameters<SealedIndex[M]>
-  ) => SealedAnswer<Awaited<ReturnType<SealedIndex[M]>>>;
+export type EncryptedIndexService = {
+  [M in keyof EncryptedIndex]: (
+    ...given: Parameters<EncryptedIndex[M]>
+  ) => EncryptedIndexResponse<Awaited<ReturnType<EncryptedIndex[M]>>>;
 };
 
 /** These do not wait for a load or a batch to end. */
-const overtaking: ReadonlySet<keyof SealedIndex> = new Set(["find", "status", "save", "interrupt"]);
+const skipQueue: ReadonlySet<keyof EncryptedIndex> = new Set([
+  "find",
+  "status",
+  "save",
+  "interrupt",
+]);
 
-export function serveSealed(
+export function serveEncryptedIndex(
   port: MessagePort,
   directory: string,
-  sealing: IndexSealing,
-  asked?: OpenState,
+  sealing: IndexEncryption,
+  openRemoteState?: OpenState,
 ): void {
   const memory = Math.min(process.constrainedMemory() || totalmem(), totalmem());
   const bytesMax = Math.floor(memory * memoryShare);
@@ -276,16 +281,18 @@ export function serveSealed(
   const content = new ContentFiles(directory);
   const files = { getStream: (name: string) => content.read(name) };
   const bodies = new EncryptedBodies(sealing.keys);
-  const log: LogHandle[] = [];
-  const index = new SealedIndex({
+  const log: LogRecord[] = [];
+  const index = new EncryptedIndex({
     snapshots: new IndexSnapshots({ ...sealing, directory, bytesMax: limits.bytesMax }),
-    openState: asked ?? ((name) => bodies.read(files, name)),
+    openState: openRemoteState ?? ((name) => bodies.read(files, name)),
     limits,
     telemetry: telemetryOf((level) => (sys, event, fields = {}) => {
       log.push([level, sys, event, fields]);
     }),
   });
-  const perform = async (request: RequestTo<SealedIndex>): Promise<SealedAnswer<unknown>> => {
+  const perform = async (
+    request: RequestTo<EncryptedIndex>,
+  ): Promise<EncryptedIndexResponse<unknown>> => {
     const call = index[request.method] as (...given: readonly unknown[]) => unknown;
     try {
       const value = await call.apply(index, request.given);
@@ -294,5 +301,5 @@ export function serveSealed(
       if (request.method === "apply") freeBatch(request.given[0]);
     }
   };
-  serveRequests(port, `the index of ${directory}`, perform, ({ method }) => overtaking.has(method));
+  serveRequests(port, `the index of ${directory}`, perform, ({ method }) => skipQueue.has(method));
 }

@@ -9,7 +9,7 @@ import Database from "better-sqlite3";
 import { copiesOnWrite } from "../disk/file-systems.ts";
 import { openPrivate } from "../disk/private-database.ts";
 import { codeOf } from "../disk/sqlite-failure.ts";
-import { formatVersion, isDamage } from "./index-files.ts";
+import { formatVersion, isCorruption } from "./index-files.ts";
 
 /** Page cache sizes of the writer and of each reader. */
 const writerCacheKib = 24 * 1024;
@@ -75,21 +75,21 @@ type MetaKey =
   | "texts";
 
 /** The file is unusable and must be replaced; the message says why. */
-export class UnusableIndex extends Error {}
+export class UnusableIndexError extends Error {}
 
 /** Identifies the store file by device and inode, so a copied directory counts as another store. */
-export function placeOfStore(directory: string): string {
+export function storeFileIdentity(directory: string): string {
   const { dev, ino } = statSync(path.join(directory, "lockd.db"));
   return `${dev}:${ino}`;
 }
 
 /**
  * Opens for writing and creates the tables if the file is new. Blocks for up to `busyMs` while
- * another writer holds the lock. @throws UnusableIndex
+ * another writer holds the lock. @throws UnusableIndexError
  */
-export function openForWriting(file: string, place: string, busyMs = 0): Database.Database {
+export function openForWriting(file: string, identity: string, busyMs = 0): Database.Database {
   const open = () => openPrivate(file, { timeout: busyMs });
-  return opened(file, open, isDamage, (db) => {
+  return openChecked(file, open, isCorruption, (db) => {
     useJournal(db, copiesOnWrite(path.dirname(file)) ? "truncate" : "wal");
     db.pragma("synchronous = NORMAL");
     db.pragma(`cache_size = -${writerCacheKib}`);
@@ -97,32 +97,32 @@ export function openForWriting(file: string, place: string, busyMs = 0): Databas
     db.transaction(() => {
       if (db.prepare("SELECT 1 FROM sqlite_master").get() !== undefined) return;
       createTables(db);
-      setMeta(db, "place", place);
+      setMeta(db, "place", identity);
     }).immediate();
-    check(db, place);
+    check(db, identity);
     if (metaOf(db, "dirty") !== 1) return;
     // The last writer did not close cleanly, so check every page once.
     const found = db.pragma("quick_check(1)", { simple: true });
-    if (found !== "ok") throw new UnusableIndex(`${file}: ${String(found)}`);
+    if (found !== "ok") throw new UnusableIndexError(`${file}: ${String(found)}`);
   });
 }
 
 /**
  * Opens for reading. Any SQLite error counts as unusable, since queries work without an index.
- * @throws UnusableIndex, also while the index is still being built
+ * @throws UnusableIndexError, also while the index is still being built
  */
-export function openForReading(file: string, place: string): Database.Database {
+export function openForReading(file: string, identity: string): Database.Database {
   const isUnusable = (error: unknown): boolean => codeOf(error).startsWith("SQLITE_");
   const open = () => new Database(file, { fileMustExist: true, timeout: 0 });
-  return opened(file, open, isUnusable, (db) => {
+  return openChecked(file, open, isUnusable, (db) => {
     db.pragma("query_only = ON");
     const isMapped = db.pragma("journal_mode", { simple: true }) === "wal";
     if (isMapped && copiesOnWrite(path.dirname(file))) {
-      throw new UnusableIndex(`${file} would be mapped, where a full disk forbids that`);
+      throw new UnusableIndexError(`${file} would be mapped, where a full disk forbids that`);
     }
     db.pragma(`cache_size = -${readerCacheKib}`);
-    check(db, place);
-    if (metaOf(db, "ready") !== 1) throw new UnusableIndex(`${file} is not complete`);
+    check(db, identity);
+    if (metaOf(db, "ready") !== 1) throw new UnusableIndexError(`${file} is not complete`);
   });
 }
 
@@ -143,7 +143,7 @@ function createTables(db: Database.Database): void {
   setMeta(db, "format", formatVersion);
 }
 
-function opened(
+function openChecked(
   file: string,
   open: () => Database.Database,
   isUnusable: (error: unknown) => boolean,
@@ -157,14 +157,15 @@ function opened(
   } catch (error) {
     db?.close();
     if (!isUnusable(error)) throw error;
-    throw new UnusableIndex(`${file}: ${String(error)}`, { cause: error });
+    throw new UnusableIndexError(`${file}: ${String(error)}`, { cause: error });
   }
 }
 
-function check(db: Database.Database, place: string): void {
+function check(db: Database.Database, identity: string): void {
   const format = metaOf(db, "format");
-  if (format !== formatVersion) throw new UnusableIndex(`${db.name} has format ${format}`);
-  if (metaOf(db, "place") !== place) throw new UnusableIndex(`${db.name} is of another store`);
+  if (format !== formatVersion) throw new UnusableIndexError(`${db.name} has format ${format}`);
+  if (metaOf(db, "place") !== identity)
+    throw new UnusableIndexError(`${db.name} is of another store`);
 }
 
 /**
@@ -174,14 +175,14 @@ function check(db: Database.Database, place: string): void {
  */
 function useJournal(db: Database.Database, mode: "wal" | "truncate"): void {
   const used = db.pragma(`journal_mode = ${mode}`, { simple: true });
-  if (used !== mode) throw new UnusableIndex(`${db.name} has the journal mode ${used}`);
+  if (used !== mode) throw new UnusableIndexError(`${db.name} has the journal mode ${used}`);
 }
 
 /**
  * Prepares a statement that SQLite compiles only once. It compiles a statement again at each call
  * if a plain parameter might change the plan, as in a join or a limit; `+?` hides the value.
  */
-export function plannedOnce<Row>(
+export function prepareOnce<Row>(
   db: Database.Database,
   sql: string,
 ): Database.Statement<unknown[], Row> {

@@ -71,6 +71,6 @@ export function deleteOlder(directory: string, than: number, kind: FileKind = "d
 }
 
 /** True for SQLite errors that mean the file is torn, corrupt or not a database. */
-export function isDamage(error: unknown): boolean {
+export function isCorruption(error: unknown): boolean {
   return /^SQLITE_(CORRUPT|NOTADB|FORMAT|ERROR|IOERR_SHORT_READ)/.test(codeOf(error));
 }

@@ -8,15 +8,15 @@ import type { StorageKeys } from "../../security/storage-keys.ts";
 import type { RecordBatch } from "./term-store.ts";
 
 /** What the worker is started with. */
-export interface IndexData {
+export interface IndexWorkerData {
   readonly directory: string;
   /** Present for an encrypted store. */
-  readonly sealing?: IndexSealing;
+  readonly sealing?: IndexEncryption;
   /** Answers a name with a large state's bytes, if the states are not files in the directory. */
   readonly states?: MessagePort;
 }
 
-export interface IndexSealing {
+export interface IndexEncryption {
   readonly keys: StorageKeys;
   readonly limits: Partial<IndexLimits> | undefined;
 }

@@ -147,7 +147,7 @@ function textPlan(clause: TextClause): IndexPlan {
     const probes = values.length === 0 ? presentAnything : presentScalars;
     return { kind: "lookup", path, probes };
   }
-  const toProbes = clause.kind === "prefix" ? prefixProbes : partProbes;
+  const toProbes = clause.kind === "prefix" ? prefixProbes : substringProbes;
   return { kind: "lookup", path, probes: values.flatMap((value) => toProbes(foldText(value))) };
 }
 
@@ -155,7 +155,7 @@ function prefixProbes(folded: string): Probe[] {
   return [{ kind: "prefix", text: termText(folded) }, ...numbersWith(folded)];
 }
 
-function partProbes(folded: string): Probe[] {
+function substringProbes(folded: string): Probe[] {
   if (folded === "") return [...presentScalars];
   const words = ["true", "false"].filter((word) => word.includes(folded));
   return [

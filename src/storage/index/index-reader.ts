@@ -1,12 +1,17 @@
 /** Finds candidates in an index database. Does not need a thread: a lookup takes microseconds. */
 
-import { setImmediate as turn } from "node:timers/promises";
+import { setImmediate as yieldToEventLoop } from "node:timers/promises";
 import type Database from "better-sqlite3";
-import { openForReading, placeOfStore, plannedOnce, UnusableIndex } from "./index-database.ts";
+import {
+  openForReading,
+  prepareOnce,
+  storeFileIdentity,
+  UnusableIndexError,
+} from "./index-database.ts";
 import { indexFile, indexNumbers } from "./index-files.ts";
 import { PlanLookup } from "./plan-lookup.ts";
 import { StoredPaths } from "./stored-paths.ts";
-import type { FoundKeys, KeyLookup, Publication } from "./term-store.ts";
+import type { KeyLookup, LookupResult, Publication } from "./term-store.ts";
 
 /**
  * Bounds on the candidates collected for one page. Within them the limit is the break-even point
@@ -32,7 +37,7 @@ interface NamespaceRow {
   readonly loose: number;
 }
 
-type Found =
+type CollectedCandidates =
   /** Keys after `after` in byte order: a full page plus one, if there are that many. */
   | { readonly keys: readonly string[] }
   /** Unordered document ids that still have to be resolved to keys. */
@@ -55,15 +60,18 @@ export class IndexReader {
     for (const number of indexNumbers(directory)) {
       const file = indexFile(directory, number);
       try {
-        return { file, reader: new IndexReader(openForReading(file, placeOfStore(directory))) };
+        return {
+          file,
+          reader: new IndexReader(openForReading(file, storeFileIdentity(directory))),
+        };
       } catch (error) {
-        if (!(error instanceof UnusableIndex)) throw error;
+        if (!(error instanceof UnusableIndexError)) throw error;
       }
     }
     return undefined;
   }
 
-  async find(lookup: KeyLookup): Promise<Extract<FoundKeys, { kind: "keys" }>> {
+  async find(lookup: KeyLookup): Promise<Extract<LookupResult, { kind: "keys" }>> {
     const { namespace, after = "", limit, signal } = lookup;
     const { row, found } = this.#inReadTransaction(() => {
       const row = this.#namespace(namespace);
@@ -74,11 +82,11 @@ export class IndexReader {
     return { kind: "keys", keys: keys.slice(0, limit), more: keys.length > limit, publication };
   }
 
-  #collect(row: NamespaceRow, { plan, limit }: KeyLookup, after: string): Found {
+  #collect(row: NamespaceRow, { plan, limit }: KeyLookup, after: string): CollectedCandidates {
     const few = row.loose === 1 ? undefined : this.#lookup.fewKeys(plan, row);
     if (few !== undefined) return { keys: few.filter((key) => key > after) };
-    const worthIt = Math.round(Math.sqrt(checkCost * limit * row.docs));
-    const documentsMax = Math.min(Math.max(worthIt, collectedMin), collectedMax);
+    const breakEven = Math.round(Math.sqrt(checkCost * limit * row.docs));
+    const documentsMax = Math.min(Math.max(breakEven, collectedMin), collectedMax);
     const found = this.#lookup.documents(plan, {
       ns: row.id,
       root: row.root,
@@ -96,13 +104,13 @@ export class IndexReader {
    * Runs statements in one read transaction. Otherwise an update between two of them could move a
    * document from the second one's result to the first one's, and both would miss it.
    */
-  #inReadTransaction<T>(look: () => T): T {
+  #inReadTransaction<T>(read: () => T): T {
     // A writer on the same connection has paused between two documents.
-    if (this.#db.inTransaction) return look();
+    if (this.#db.inTransaction) return read();
     const { begin, end } = this.#statements;
     begin.run();
     try {
-      return look();
+      return read();
     } finally {
       // An I/O error may have ended the transaction; a failing COMMIT would mask that error.
       if (this.#db.inTransaction) end.run();
@@ -130,7 +138,7 @@ export class IndexReader {
   ): Promise<readonly string[]> {
     let keys: string[] = [];
     for (let at = 0; at < ids.length; at += keySliceMax) {
-      if (at > 0) await turn();
+      if (at > 0) await yieldToEventLoop();
       signal?.throwIfAborted();
       const slice = JSON.stringify(ids.slice(at, at + keySliceMax));
       const some = this.#statements.keys.all(slice, after, limit + 1);
@@ -146,7 +154,7 @@ function publicationOf(row: NamespaceRow | undefined): Publication {
 }
 
 function prepare(db: Database.Database) {
-  const column = <Value>(sql: string) => plannedOnce<Value>(db, sql).pluck();
+  const column = <Value>(sql: string) => prepareOnce<Value>(db, sql).pluck();
   return {
     begin: db.prepare("BEGIN"),
     end: db.prepare("COMMIT"),

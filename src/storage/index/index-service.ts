@@ -7,7 +7,7 @@ import { ContentFiles } from "../disk/content-files.ts";
 import { requireFreeSpace } from "../disk/file-systems.ts";
 import { storeFailureOf, whenFree } from "../disk/sqlite-failure.ts";
 import type { OpenState } from "./document-terms.ts";
-import { freeBatch, type IndexData, type RequestTo } from "./index-messages.ts";
+import { freeBatch, type IndexWorkerData, type RequestTo } from "./index-messages.ts";
 import { IndexWriter } from "./index-writer.ts";
 
 /** Free bytes that a batch may need for the WAL and the index file. */
@@ -19,18 +19,18 @@ const indexFreeBytes = 32 * 1024 * 1024;
  */
 export async function serveIndex(
   port: MessagePort,
-  data: IndexData,
+  data: IndexWorkerData,
   busyMs: number,
 ): Promise<void> {
   const { directory, sealing } = data;
-  const asked = data.states && askedStates(data.states);
-  if (sealing === undefined) return serveFile(port, directory, busyMs, asked);
-  const { serveSealed } = await import("./encrypted-index.ts");
-  serveSealed(port, directory, sealing, asked);
+  const openRemoteState = data.states && remoteStates(data.states);
+  if (sealing === undefined) return serveFile(port, directory, busyMs, openRemoteState);
+  const { serveEncryptedIndex } = await import("./encrypted-index.ts");
+  serveEncryptedIndex(port, directory, sealing, openRemoteState);
 }
 
 /** States that only the store's own thread can read. They arrive decrypted. */
-function askedStates(port: MessagePort): OpenState {
+function remoteStates(port: MessagePort): OpenState {
   const thread = new WorkerClient<string>(
     () => Object.assign(port, { terminate: () => port.close() }),
     (reason) => new StoreFailure("unavailable", reason),
@@ -48,9 +48,18 @@ function askedStates(port: MessagePort): OpenState {
   };
 }
 
-function serveFile(port: MessagePort, directory: string, busyMs: number, asked?: OpenState): void {
+function serveFile(
+  port: MessagePort,
+  directory: string,
+  busyMs: number,
+  openRemoteState?: OpenState,
+): void {
   const content = new ContentFiles(directory);
-  const writer = new IndexWriter(directory, asked ?? ((name) => content.read(name)), busyMs);
+  const writer = new IndexWriter(
+    directory,
+    openRemoteState ?? ((name) => content.read(name)),
+    busyMs,
+  );
   // Requests run one at a time: a batch keeps its transaction open while it reads large states.
   serveRequests(port, directory, async (request: RequestTo<IndexWriter>) => {
     const { method, given } = request;

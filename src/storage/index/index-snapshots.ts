@@ -19,7 +19,7 @@ import { storeFailureOf } from "../disk/sqlite-failure.ts";
 import { BodyCipher } from "../encryption/body-cipher.ts";
 import { removeAbandoned, writeAtomically } from "../files/atomic-file.ts";
 import { makeStorePart } from "../make-directory.ts";
-import { placeOfStore } from "./index-database.ts";
+import { storeFileIdentity } from "./index-database.ts";
 import {
   deleteFormerFormat,
   deleteOlder,
@@ -43,7 +43,7 @@ const moreMemoryFactor = 1.25;
 /** A frame is read in pieces of this size, between which the reading can be interrupted. */
 const pieceBytes = 16 * 1024;
 
-interface Header extends IndexSummary {
+interface SnapshotHeader extends IndexSummary {
   readonly format: string;
   readonly place: string;
   readonly keyId: string;
@@ -51,55 +51,55 @@ interface Header extends IndexSummary {
   readonly bytesMax: number;
 }
 
-interface SnapshotParts {
+interface SnapshotOptions {
   readonly directory: string;
   readonly keys: StorageKeys;
   readonly bytesMax: number;
 }
 
-interface Loaded {
+interface LoadedSnapshot {
   readonly index: MemoryIndex;
   readonly hasRetiredKey: boolean;
 }
 
 export class IndexSnapshots {
-  readonly #parts: SnapshotParts;
+  readonly #options: SnapshotOptions;
   readonly #cipher: BodyCipher;
   readonly #temporaries: string;
   /** The version of the file that this process last read or wrote. */
-  #known: string | undefined;
+  #knownVersion: string | undefined;
 
-  constructor(parts: SnapshotParts) {
-    this.#parts = parts;
-    this.#cipher = new BodyCipher(parts.keys);
-    this.#temporaries = path.join(indexDirectory(parts.directory), "tmp");
+  constructor(options: SnapshotOptions) {
+    this.#options = options;
+    this.#cipher = new BodyCipher(options.keys);
+    this.#temporaries = path.join(indexDirectory(options.directory), "tmp");
   }
 
   /** Deletes the index files from before the store was encrypted, and half-written snapshots. */
   async tidy(): Promise<void> {
-    deletePlaintext(this.#parts.directory);
+    deletePlaintext(this.#options.directory);
     await removeAbandoned(this.#temporaries, Date.now());
   }
 
   /** The highest number; 0 when there is no snapshot. */
   newest(): number {
-    return indexNumbers(this.#parts.directory, "sealed")[0] ?? 0;
+    return indexNumbers(this.#options.directory, "sealed")[0] ?? 0;
   }
 
   file(number: number): string {
-    return indexFile(this.#parts.directory, number, "sealed");
+    return indexFile(this.#options.directory, number, "sealed");
   }
 
   /** True when another process has written the snapshot since this one read or wrote it. */
   wasReplaced(number: number): boolean {
     const version = this.#versionOf(number);
-    return version !== undefined && version !== this.#known;
+    return version !== undefined && version !== this.#knownVersion;
   }
 
   /** Undefined when there is none. @throws when it cannot be used; the message says why */
-  async read(number: number, signal: AbortSignal): Promise<Loaded | undefined> {
-    const { keys, bytesMax } = this.#parts;
-    this.#known = this.#versionOf(number);
+  async read(number: number, signal: AbortSignal): Promise<LoadedSnapshot | undefined> {
+    const { keys, bytesMax } = this.#options;
+    this.#knownVersion = this.#versionOf(number);
     const stored = await openBody(this.file(number));
     if (stored === undefined) return undefined;
     let index: MemoryIndex | undefined;
@@ -107,12 +107,12 @@ export class IndexSnapshots {
     try {
       const plain = await this.#cipher.decrypt(contextOf(number), stored);
       if (plain.size > bytesMax) throw new Error(`it needs more than ${bytesMax} bytes of memory`);
-      for await (const frame of framesOf(plain.body.lent?.() ?? plain.body, signal)) {
+      for await (const section of decodeSections(plain.body.lent?.() ?? plain.body, signal)) {
         if (index === undefined) {
-          const header = this.#checked(JSON.parse(frame.toString()) as Header);
+          const header = this.#checkHeader(JSON.parse(section.toString()) as SnapshotHeader);
           hasRetiredKey = header.keyId !== keys.active.id;
           index = new MemoryIndex(header);
-        } else index.addPart(frame);
+        } else index.addShard(section);
       }
       return index && { index, hasRetiredKey };
     } catch (error) {
@@ -125,7 +125,7 @@ export class IndexSnapshots {
 
   /** The snapshot may be lost in a power failure; then the one before it is used. */
   async write(number: number, index: MemoryIndex): Promise<void> {
-    const { directory, keys, bytesMax } = this.#parts;
+    const { directory, keys, bytesMax } = this.#options;
     const temporaries = this.#temporaries;
     try {
       makeStorePart(temporaries);
@@ -139,19 +139,19 @@ export class IndexSnapshots {
       throw new StoreFailure("full", `${this.file(number)} needs ${needed} free bytes`);
     }
     const { summary, images } = index.serialize();
-    const place = placeOfStore(directory);
-    const header: Header = { ...summary, format, place, keyId: keys.active.id, bytesMax };
-    const sealed = this.#cipher.encrypt(contextOf(number), framed(header, images));
-    await writeAtomically({ target: this.file(number), temporaries }, sealed);
-    this.#known = this.#versionOf(number);
+    const place = storeFileIdentity(directory);
+    const header: SnapshotHeader = { ...summary, format, place, keyId: keys.active.id, bytesMax };
+    const encrypted = this.#cipher.encrypt(contextOf(number), encodeSections(header, images));
+    await writeAtomically({ target: this.file(number), temporaries }, encrypted);
+    this.#knownVersion = this.#versionOf(number);
     deleteOlder(directory, number, "sealed");
   }
 
-  #checked(header: Header): Header {
-    const { directory, bytesMax } = this.#parts;
+  #checkHeader(header: SnapshotHeader): SnapshotHeader {
+    const { directory, bytesMax } = this.#options;
     if (header.format !== format) throw new Error(`it has format ${header.format}`);
     // A copy of the directory has the same keys, and its records may have diverged since.
-    if (header.place !== placeOfStore(directory)) throw new Error("it is of another store");
+    if (header.place !== storeFileIdentity(directory)) throw new Error("it is of another store");
     if (header.leftOut.length > 0 && bytesMax > header.bytesMax * moreMemoryFactor) {
       throw new Error("it leaves out namespaces that may fit into memory now");
     }
@@ -169,31 +169,34 @@ function contextOf(number: number): string {
   return `index/${number}.sealed`;
 }
 
-async function* framed(header: Header, images: AsyncIterable<Buffer>): AsyncGenerator<Uint8Array> {
-  function* frame(content: Buffer): Generator<Uint8Array> {
+async function* encodeSections(
+  header: SnapshotHeader,
+  images: AsyncIterable<Buffer>,
+): AsyncGenerator<Uint8Array> {
+  function* section(content: Buffer): Generator<Uint8Array> {
     const length = Buffer.alloc(4);
     length.writeUInt32LE(content.length);
     yield length;
     yield content;
     freeBytes(content);
   }
-  yield* frame(Buffer.from(JSON.stringify(header)));
-  for await (const image of images) yield* frame(image);
+  yield* section(Buffer.from(JSON.stringify(header)));
+  for await (const image of images) yield* section(image);
 }
 
 /** Each is valid until the next is asked for. The source is authenticated, so lengths are right. */
-async function* framesOf(
+async function* decodeSections(
   source: AsyncIterable<Uint8Array>,
   signal: AbortSignal,
 ): AsyncGenerator<Buffer> {
   const reads = new ExactReads(source);
   for (let length = await reads.take(4); length.length > 0; length = await reads.take(4)) {
-    const frame = Buffer.allocUnsafeSlow(length.readUInt32LE());
-    for (let at = 0; at < frame.length; at += pieceBytes) {
+    const section = Buffer.allocUnsafeSlow(length.readUInt32LE());
+    for (let at = 0; at < section.length; at += pieceBytes) {
       signal.throwIfAborted();
-      (await reads.take(Math.min(pieceBytes, frame.length - at))).copy(frame, at);
+      (await reads.take(Math.min(pieceBytes, section.length - at))).copy(section, at);
     }
-    yield frame;
-    freeBytes(frame);
+    yield section;
+    freeBytes(section);
   }
 }

@@ -6,13 +6,13 @@ import type { NamedObject } from "../../engine/ports/store.ts";
 import { unlessDamaged } from "../../engine/store-failure.ts";
 import { hash } from "../../platform/bytes/checksums.ts";
 import { beyondLimits, type DocumentTerms, type OpenState, stateTerms } from "./document-terms.ts";
-import { metaOf, plannedOnce, setMeta } from "./index-database.ts";
+import { metaOf, prepareOnce, setMeta } from "./index-database.ts";
 import type { StoredPaths } from "./stored-paths.ts";
-import { isSearchable, searchableParts, type Term } from "./term.ts";
+import { isSearchable, type Term, withoutNul } from "./term.ts";
 
 /** An index is rebuilt when its orphaned trigram entries exceed this minimum plus ratio * docs. */
-const deadTextsMin = 50_000;
-const deadTextsRatio = 2;
+const orphanedTextsMin = 50_000;
+const orphanedTextsRatio = 2;
 
 export interface IndexTables {
   readonly db: Database.Database;
@@ -91,13 +91,13 @@ export async function writeRecords(
 }
 
 /** True when the databases of an index hold enough orphaned entries to be replaced. */
-export function isWasteful(databases: readonly Database.Database[]): boolean {
+export function isBloated(databases: readonly Database.Database[]): boolean {
   let excess = 0;
   for (const db of databases) {
     const docs = db.prepare("SELECT total(docs) FROM namespaces").pluck().get() as number;
-    excess += textsOf(db) - (1 + deadTextsRatio) * docs;
+    excess += textsOf(db) - (1 + orphanedTextsRatio) * docs;
   }
-  return excess > deadTextsMin;
+  return excess > orphanedTextsMin;
 }
 
 function textsOf(db: Database.Database): number {
@@ -155,41 +155,41 @@ export class DocumentRows {
   }
 
   write(
-    place: { readonly ns: number; readonly key: string; readonly stamp: string },
+    document: { readonly ns: number; readonly key: string; readonly stamp: string },
     row: DocumentRow | undefined,
-    { terms, parts }: DocumentTerms,
+    { terms, searchText }: DocumentTerms,
   ): void {
-    const { ns, key, stamp } = place;
+    const { ns, key, stamp } = document;
     const statements = this.#statements;
     const termsText = JSON.stringify(terms);
-    const loose = parts === undefined ? 1 : 0;
+    const loose = searchText === undefined ? 1 : 0;
     const id = row?.id ?? Number(statements.insertDoc.run(ns, key, loose).lastInsertRowid);
     if (row !== undefined) statements.loosen.run(loose, id, loose);
     if (row?.terms !== termsText) this.#replaceTerms(id, row?.terms ?? "[]", terms);
     const oldShort = row === undefined ? noText : { id: row.short, digest: row.short_digest };
     const oldLong = row === undefined ? noText : { id: row.long, digest: row.long_digest };
-    const short = this.#replaceText(oldShort, { ns, id, parts: parts?.short ?? "" });
-    const long = this.#replaceText(oldLong, { ns, id, parts: parts?.long ?? "" });
+    const short = this.#replaceText(oldShort, { ns, id, searchText: searchText?.short ?? "" });
+    const long = this.#replaceText(oldLong, { ns, id, searchText: searchText?.long ?? "" });
     statements.putState.run(id, stamp, termsText, short.id, short.digest, long.id, long.digest);
   }
 
   #replaceTerms(doc: number, before: string, after: readonly Term[]): void {
-    const { gone, fresh } = termChanges(JSON.parse(before) as Term[], after);
+    const { removed, added } = termChanges(JSON.parse(before) as Term[], after);
     const { insertTerm, deleteTerm } = this.#statements;
-    for (const [path, kind, value] of gone) deleteTerm.run(path, kind, value, doc);
-    for (const [path, kind, value] of fresh) insertTerm.run(path, kind, value, doc);
+    for (const [path, kind, value] of removed) deleteTerm.run(path, kind, value, doc);
+    for (const [path, kind, value] of added) insertTerm.run(path, kind, value, doc);
   }
 
   #replaceText(
     before: TextEntry,
-    next: { readonly ns: number; readonly id: number; readonly parts: string },
+    next: { readonly ns: number; readonly id: number; readonly searchText: string },
   ): TextEntry {
-    const digest = isSearchable(next.parts) ? hash("sha256", next.parts, "base64") : "";
+    const digest = isSearchable(next.searchText) ? hash("sha256", next.searchText, "base64") : "";
     if (before.digest === digest) return before;
     if (before.id !== 0) this.#statements.deleteText.run(before.id);
     if (digest === "") return noText;
     this.texts += 1;
-    this.#statements.insertGrams.run(this.texts, searchableParts(next.parts));
+    this.#statements.insertGrams.run(this.texts, withoutNul(next.searchText));
     this.#statements.insertText.run(this.texts, next.ns, next.id);
     return { id: this.texts, digest };
   }
@@ -197,29 +197,29 @@ export class DocumentRows {
 
 interface TermChanges {
   /** Delete these first: a term may be in both lists. */
-  readonly gone: readonly Term[];
-  readonly fresh: readonly Term[];
+  readonly removed: readonly Term[];
+  readonly added: readonly Term[];
 }
 
 /** A document usually keeps its shape, and then its terms can be compared by position. */
 function termChanges(before: readonly Term[], after: readonly Term[]): TermChanges {
-  if (before.length === 0) return { gone: [], fresh: after };
-  if (after.length === 0) return { gone: before, fresh: [] };
+  if (before.length === 0) return { removed: [], added: after };
+  if (after.length === 0) return { removed: before, added: [] };
   const isSameShape =
     before.length === after.length &&
     before.every(([path, kind], at) => after[at]?.[0] === path && after[at][1] === kind);
   if (isSameShape) {
     const isChanged = (_: Term, at: number): boolean => before[at]?.[2] !== after[at]?.[2];
-    return { gone: before.filter(isChanged), fresh: after.filter(isChanged) };
+    return { removed: before.filter(isChanged), added: after.filter(isChanged) };
   }
-  const gone = new Map(before.map((term) => [term.join(" "), term]));
-  const fresh = after.filter((term) => !gone.delete(term.join(" ")));
-  return { gone: [...gone.values()], fresh };
+  const removed = new Map(before.map((term) => [term.join(" "), term]));
+  const added = after.filter((term) => !removed.delete(term.join(" ")));
+  return { removed: [...removed.values()], added };
 }
 
 function prepare(db: Database.Database) {
   return {
-    find: plannedOnce(
+    find: prepareOnce(
       db,
       "SELECT docs.id, stamp, terms, short, short_digest, long, long_digest FROM docs " +
         "JOIN doc_state ON doc = docs.id WHERE ns = ? AND key = ?",

@@ -9,7 +9,7 @@ import {
   WorkerClient,
 } from "../common/worker-thread.ts";
 import type { OpenState } from "./document-terms.ts";
-import type { IndexData, Methods } from "./index-messages.ts";
+import type { IndexWorkerData, Methods } from "./index-messages.ts";
 
 /** Heap of the worker in MiB: enough to index the largest batch, with headroom. */
 const heapMegabytes = 256;
@@ -18,17 +18,17 @@ export class IndexThread<Service extends Methods<Service>> {
   readonly #thread: WorkerClient<unknown>;
 
   /** @param openState reads large states in this thread, for the worker */
-  constructor(given: IndexData, openState?: OpenState) {
+  constructor(given: IndexWorkerData, openState?: OpenState) {
     this.#thread = new WorkerClient(
-      (died) => {
+      (onDeath) => {
         const states = openState && serveStates(openState);
         const data = { ...given, ...(states && { states }) };
         const file = findProgram("index-worker", import.meta.url);
-        if (file === undefined) return openHere(data, died);
+        if (file === undefined) return openInThisThread(data, onDeath);
         return openThread(
           file,
           { data, heapMegabytes, transferList: states ? [states] : [] },
-          died,
+          onDeath,
         );
       },
       (reason) => new StoreFailure("unavailable", `the index's worker failed: ${reason}`),
@@ -63,14 +63,14 @@ function serveStates(openState: OpenState): MessagePort {
 }
 
 /** Fallback for programs bundled into one file, which have no worker script to start. */
-function openHere(data: IndexData, died: (reason: string) => void): ThreadPort {
+function openInThisThread(data: IndexWorkerData, onDeath: (reason: string) => void): ThreadPort {
   const { port1: here, port2: service } = new MessageChannel();
   import("./index-service.ts")
     // Never block this thread: it renews leases, and may itself hold the lock for another index.
     .then(({ serveIndex }) => serveIndex(service, data, 0))
     .then(
       () => service.unref(),
-      (error: unknown) => died(String(error)),
+      (error: unknown) => onDeath(String(error)),
     );
   const terminate = (): void => {
     here.close();

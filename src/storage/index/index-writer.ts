@@ -3,15 +3,21 @@
 import { existsSync } from "node:fs";
 import type Database from "better-sqlite3";
 import type { OpenState } from "./document-terms.ts";
-import { metaOf, openForWriting, placeOfStore, setMeta, UnusableIndex } from "./index-database.ts";
+import {
+  metaOf,
+  openForWriting,
+  setMeta,
+  storeFileIdentity,
+  UnusableIndexError,
+} from "./index-database.ts";
 import {
   deleteOlder,
   indexFile,
   indexNumbers,
-  isDamage,
+  isCorruption,
   makeIndexDirectory,
 } from "./index-files.ts";
-import { type IndexTables, inTransaction, isWasteful, writeRecords } from "./index-tables.ts";
+import { type IndexTables, inTransaction, isBloated, writeRecords } from "./index-tables.ts";
 import { StoredPaths } from "./stored-paths.ts";
 import type { BatchOutcome, RecordBatch } from "./term-store.ts";
 
@@ -42,7 +48,7 @@ export class IndexWriter {
     try {
       return await this.#applyTo(this.#use(), batch);
     } catch (error) {
-      if (!isDamage(error)) throw error;
+      if (!isCorruption(error)) throw error;
       this.renew();
       return "overtaken";
     }
@@ -91,7 +97,7 @@ export class IndexWriter {
     try {
       this.#open = this.#openNumber(newest);
     } catch (error) {
-      if (!(error instanceof UnusableIndex)) throw error;
+      if (!(error instanceof UnusableIndexError)) throw error;
       this.#open = this.#openNumber(newest + 1);
     }
     return this.#open;
@@ -99,7 +105,7 @@ export class IndexWriter {
 
   #openNumber(number: number): OpenIndex {
     const file = indexFile(this.#directory, number);
-    const db = openForWriting(file, placeOfStore(this.#directory), this.#busyMs);
+    const db = openForWriting(file, storeFileIdentity(this.#directory), this.#busyMs);
     return { number, file, db, paths: new StoredPaths(db) };
   }
 
@@ -120,7 +126,7 @@ export class IndexWriter {
     });
     if (!isApplied) return "overtaken";
     if (batch.complete) deleteOlder(this.#directory, number);
-    if (isWasteful([db])) this.renew();
+    if (isBloated([db])) this.renew();
     return "applied";
   }
 }

@@ -8,25 +8,25 @@
  * part of a batch. That is harmless: these documents are committed already.
  */
 
-import { setImmediate as turn } from "node:timers/promises";
+import { setImmediate as yieldToEventLoop } from "node:timers/promises";
 import type Database from "better-sqlite3";
 import { keyOfRecordName, namespaceOfRecord } from "../../engine/keys/key-record.ts";
 import type { NamedObject } from "../../engine/ports/store.ts";
 import type { OpenState } from "./document-terms.ts";
 import { openInMemory } from "./index-database.ts";
 import { IndexReader } from "./index-reader.ts";
-import { type IndexTables, inTransaction, isWasteful, writeRecords } from "./index-tables.ts";
+import { type IndexTables, inTransaction, isBloated, writeRecords } from "./index-tables.ts";
 import { StoredPaths } from "./stored-paths.ts";
-import { type FoundKeys, type KeyLookup, type RecordBatch, unpublished } from "./term-store.ts";
+import { type KeyLookup, type LookupResult, type RecordBatch, unpublished } from "./term-store.ts";
 
 /** A part whose documents have grown to this size is too close to SQLite's limit. */
-const grownPartBytesMax = 768 * 1024 * 1024;
+const shardBytesMax = 768 * 1024 * 1024;
 
 /** Records per transaction. Lookups wait during a commit, which takes longer the more it holds. */
 const sliceRecords = 256;
 
 /** The writer lets lookups in after working for this long. */
-const writerTurnMs = 0.5;
+const writerSliceMs = 0.5;
 
 interface NamespaceState {
   /**
@@ -49,7 +49,7 @@ export interface IndexSummary {
   readonly leftOut: readonly string[];
 }
 
-interface Writing {
+interface ApplyOptions {
   readonly openState: OpenState;
   /** A part takes new documents until it has this size. */
   readonly partBytes: number;
@@ -58,7 +58,7 @@ interface Writing {
   readonly signal: AbortSignal;
 }
 
-class Part implements IndexTables {
+class Shard implements IndexTables {
   readonly db: Database.Database;
   readonly paths: StoredPaths;
   readonly reader: IndexReader;
@@ -98,9 +98,9 @@ export class MemoryIndex {
   wasComplete: boolean;
   readonly leftOut: ReadonlySet<string>;
   readonly #namespaces: Map<string, NamespaceState>;
-  readonly #parts: Part[] = [];
+  readonly #shards: Shard[] = [];
   #transaction: Promise<unknown> = Promise.resolve();
-  #turnStartedMs = 0;
+  #sliceStartedMs = 0;
   #isClosed = false;
 
   constructor({ cursor, wasComplete = false, namespaces, leftOut }: IndexSummary) {
@@ -111,12 +111,12 @@ export class MemoryIndex {
   }
 
   /** Adds a copy of a serialized part. */
-  addPart(image: Buffer): void {
-    this.#parts.push(new Part(image));
+  addShard(image: Buffer): void {
+    this.#shards.push(new Shard(image));
   }
 
   get bytes(): number {
-    return this.#parts.reduce((sum, { bytes }) => sum + bytes, 0);
+    return this.#shards.reduce((sum, { bytes }) => sum + bytes, 0);
   }
 
   get isClosed(): boolean {
@@ -124,9 +124,9 @@ export class MemoryIndex {
   }
 
   /** True when the index should be replaced by a new one of the same documents. */
-  get isWorn(): boolean {
-    const isOvergrown = this.#parts.some(({ bytes }) => bytes > grownPartBytesMax);
-    return isOvergrown || isWasteful(this.#parts.map(({ db }) => db));
+  get needsReplacing(): boolean {
+    const isOvergrown = this.#shards.some(({ bytes }) => bytes > shardBytesMax);
+    return isOvergrown || isBloated(this.#shards.map(({ db }) => db));
   }
 
   /** The largest namespaces that together take at least a third of the index. */
@@ -143,23 +143,23 @@ export class MemoryIndex {
   }
 
   /** False when the index became too large: the cursor stays, and it has to be replaced. */
-  async apply(batch: RecordBatch, writing: Writing): Promise<boolean> {
-    const byPart = new Map<Part | undefined, NamedObject[]>();
-    for await (const record of this.#paced(batch.records, writing.signal)) {
+  async apply(batch: RecordBatch, options: ApplyOptions): Promise<boolean> {
+    const byShard = new Map<Shard | undefined, NamedObject[]>();
+    for await (const record of this.#yielding(batch.records, options.signal)) {
       if (this.leftOut.has(namespaceOfRecord(record.name))) continue;
-      const part = this.#parts.find((one) => one.has(record.name));
-      if (byPart.get(part)?.push(record) === undefined) byPart.set(part, [record]);
+      const shard = this.#shards.find((one) => one.has(record.name));
+      if (byShard.get(shard)?.push(record) === undefined) byShard.set(shard, [record]);
     }
-    for (const [own, records] of byPart) {
+    for (const [own, records] of byShard) {
       for (let at = 0; at < records.length; at += sliceRecords) {
-        const part = own ?? this.#partWithRoom(writing.partBytes);
+        const shard = own ?? this.#shardWithSpace(options.partBytes);
         await this.#write(
-          part,
+          shard,
           { ...batch, records: records.slice(at, at + sliceRecords) },
-          writing,
+          options,
         );
-        if (this.bytes > writing.bytesMax || part.bytes > grownPartBytesMax) return false;
-        await turn();
+        if (this.bytes > options.bytesMax || shard.bytes > shardBytesMax) return false;
+        await yieldToEventLoop();
       }
     }
     for (const { name, tag } of batch.records) {
@@ -171,12 +171,12 @@ export class MemoryIndex {
     return true;
   }
 
-  async find(lookup: KeyLookup): Promise<FoundKeys> {
+  async find(lookup: KeyLookup): Promise<LookupResult> {
     const publication = this.status(lookup.namespace);
     if (this.leftOut.has(lookup.namespace)) return { kind: "incomplete", publication };
     const all = new Set<string>();
     let more = false;
-    for (const { reader } of this.#parts) {
+    for (const { reader } of this.#shards) {
       const found = await reader.find(lookup);
       for (const key of found.keys) all.add(key);
       more ||= found.more;
@@ -186,7 +186,7 @@ export class MemoryIndex {
     return { kind: "keys", keys, more: more || all.size > keys.length, publication };
   }
 
-  status(namespace: string): FoundKeys["publication"] {
+  status(namespace: string): LookupResult["publication"] {
     const { seq, updatedAtMs } = this.#namespaces.get(namespace) ?? unpublished;
     return { seq, updatedAtMs };
   }
@@ -199,48 +199,55 @@ export class MemoryIndex {
     const { cursor, wasComplete } = this;
     const namespaces = structuredClone([...this.#namespaces]);
     const summary = { cursor, wasComplete, namespaces, leftOut: [...this.leftOut] };
-    return { summary, images: this.#images([...this.#parts]) };
+    return { summary, images: this.#images([...this.#shards]) };
   }
 
   close(): void {
     this.#isClosed = true;
-    for (const { db } of this.#parts) db.close();
+    for (const { db } of this.#shards) db.close();
   }
 
-  async *#images(parts: readonly Part[]): AsyncGenerator<Buffer> {
-    for (const { db } of parts) {
+  async *#images(shards: readonly Shard[]): AsyncGenerator<Buffer> {
+    for (const { db } of shards) {
       while (db.inTransaction) await this.#transaction;
       yield db.serialize();
     }
   }
 
-  async #write(part: Part, slice: RecordBatch, { openState, signal }: Writing): Promise<void> {
+  async #write(
+    shard: Shard,
+    slice: RecordBatch,
+    { openState, signal }: ApplyOptions,
+  ): Promise<void> {
     const { records, force, nowMs } = slice;
-    const bytesBefore = part.usedBytes;
-    const transaction = inTransaction(part, () =>
-      writeRecords(part, this.#paced(records, signal), { force, openState }),
+    const bytesBefore = shard.usedBytes;
+    const transaction = inTransaction(shard, () =>
+      writeRecords(shard, this.#yielding(records, signal), { force, openState }),
     );
     this.#transaction = transaction.catch(() => {});
     for (const namespace of await transaction) this.#stateOf(namespace).updatedAtMs = nowMs;
-    const share = (part.usedBytes - bytesBefore) / records.length;
+    const share = (shard.usedBytes - bytesBefore) / records.length;
     for (const { name } of records) this.#stateOf(namespaceOfRecord(name)).bytes += share;
   }
 
-  async *#paced(records: readonly NamedObject[], signal: AbortSignal): AsyncGenerator<NamedObject> {
+  async *#yielding(
+    records: readonly NamedObject[],
+    signal: AbortSignal,
+  ): AsyncGenerator<NamedObject> {
     for (const record of records) {
-      if (performance.now() - this.#turnStartedMs > writerTurnMs) {
-        await turn();
-        this.#turnStartedMs = performance.now();
+      if (performance.now() - this.#sliceStartedMs > writerSliceMs) {
+        await yieldToEventLoop();
+        this.#sliceStartedMs = performance.now();
       }
       signal.throwIfAborted();
       yield record;
     }
   }
 
-  #partWithRoom(partBytes: number): Part {
-    const part = this.#parts.find(({ usedBytes }) => usedBytes < partBytes) ?? new Part();
-    if (!this.#parts.includes(part)) this.#parts.push(part);
-    return part;
+  #shardWithSpace(partBytes: number): Shard {
+    const shard = this.#shards.find(({ usedBytes }) => usedBytes < partBytes) ?? new Shard();
+    if (!this.#shards.includes(shard)) this.#shards.push(shard);
+    return shard;
   }
 
   #stateOf(namespace: string): NamespaceState {

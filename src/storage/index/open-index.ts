@@ -1,20 +1,20 @@
 import { namespaceOfRecord } from "../../engine/keys/key-record.ts";
 import type { CandidatePage, CandidateQuery } from "../../engine/query/candidates.ts";
 import { parseStoreUrl } from "../store-url.ts";
-import { SealedTermStore } from "./encrypted-term-store.ts";
+import { EncryptedTermStore } from "./encrypted-term-store.ts";
 import type { IndexLimits } from "./index-messages.ts";
 import { SqliteTermStore } from "./sqlite-term-store.ts";
-import { StoreIndex, type StoreIndexParts } from "./store-index.ts";
+import { StoreIndex, type StoreIndexDependencies } from "./store-index.ts";
 import {
   type BatchOutcome,
-  type FoundKeys,
+  type LookupResult,
   type Publication,
   type RecordBatch,
   type TermStore,
   unpublished,
 } from "./term-store.ts";
 
-interface OpenIndexOptions extends Omit<StoreIndexParts, "terms"> {
+interface OpenIndexOptions extends Omit<StoreIndexDependencies, "terms"> {
   /** The index of a disk store lives in its directory. */
   readonly storeUrl: string;
   /** For the index of an encrypted store; the defaults suit the machine. */
@@ -38,15 +38,15 @@ function directoryOf({ store, storeUrl, publishes }: OpenIndexOptions): string |
   return url.kind === "disk" ? url.directory : undefined;
 }
 
-function indexOnDisk(options: OpenIndexOptions, directory: string, lost: () => void): StoreIndex {
+function indexOnDisk(options: OpenIndexOptions, directory: string, onLost: () => void): StoreIndex {
   const { store, limits, publishes } = options;
   const openState = store.log && ((name: string) => store.getStream(name));
   if (store.encryption === undefined) {
-    return new StoreIndex({ ...options, terms: new SqliteTermStore(directory, lost, openState) });
+    return new StoreIndex({ ...options, terms: new SqliteTermStore(directory, onLost, openState) });
   }
   const { keys } = store.encryption;
   const sealing = { keys, limits };
-  const terms = new SealedTermStore({ ...options, directory, lost, sealing, openState });
+  const terms = new EncryptedTermStore({ ...options, directory, onLost, sealing, openState });
   return new (publishes ? StoreIndex : OnDemandIndex)({ ...options, terms });
 }
 
@@ -78,7 +78,7 @@ export class EveryKey implements TermStore {
     return "applied";
   }
 
-  async find({ namespace }: { readonly namespace: string }): Promise<FoundKeys> {
+  async find({ namespace }: { readonly namespace: string }): Promise<LookupResult> {
     return { kind: "incomplete", publication: await this.status(namespace) };
   }
 
@@ -109,22 +109,22 @@ export const scannedKeysMax = 5_000;
 /** A lookup waits for at most this many changes to be indexed; with more, it scans meanwhile. */
 const awaitedChangesMax = 256;
 
-type Parts = StoreIndexParts & { readonly terms: SealedTermStore };
+type OnDemandIndexDependencies = StoreIndexDependencies & { readonly terms: EncryptedTermStore };
 
 class OnDemandIndex extends StoreIndex {
   readonly isAlwaysCurrent = true;
-  readonly #parts: Parts;
+  readonly #dependencies: OnDemandIndexDependencies;
   /** Since the last attempt to catch up in the background. */
   #scannedKeys = 0;
   #isCatchingUp = false;
 
-  constructor(parts: Parts) {
-    super(parts);
-    this.#parts = parts;
+  constructor(dependencies: OnDemandIndexDependencies) {
+    super(dependencies);
+    this.#dependencies = dependencies;
   }
 
   override async candidates(query: CandidateQuery): Promise<CandidatePage> {
-    if (await this.#caughtUp(query)) return super.candidates(query);
+    if (await this.#tryCatchUp(query)) return super.candidates(query);
     const page = await this.everyKey(query, { ...unpublished, pending: 0 });
     this.#scannedKeys += page.keys.length;
     if (this.#scannedKeys > scannedKeysMax && !this.#isCatchingUp) {
@@ -135,13 +135,13 @@ class OnDemandIndex extends StoreIndex {
 
   /** Does not wait for the background work; the next process continues from its snapshot. */
   override async close(): Promise<void> {
-    await this.#parts.terms.interrupt();
+    await this.#dependencies.terms.interrupt();
     await super.close();
   }
 
   /** Catches up if that is quick. */
-  async #caughtUp({ namespace, signal }: CandidateQuery): Promise<boolean> {
-    const { store, terms } = this.#parts;
+  async #tryCatchUp({ namespace, signal }: CandidateQuery): Promise<boolean> {
+    const { store, terms } = this.#dependencies;
     const { cursor } = terms.position;
     if (cursor === undefined || this.#isCatchingUp) return false;
     try {

@@ -1,9 +1,9 @@
 /** Executes an index plan against the terms; gives up when it finds too many documents. */
 import type Database from "better-sqlite3";
-import { plannedOnce } from "./index-database.ts";
+import { prepareOnce } from "./index-database.ts";
 import type { IndexPlan, Probe } from "./index-plan.ts";
 import { pathsOf, type StoredPaths } from "./stored-paths.ts";
-import { isCutText, termKinds, trigramQuery } from "./term.ts";
+import { mayBeTruncated, termKinds, trigramQuery } from "./term.ts";
 
 /** Clauses looked up per selector; the rest are left to the matcher. */
 const clausesLookedUpMax = 64;
@@ -152,7 +152,7 @@ export class PlanLookup {
         const rows = texts.all(path, limit);
         if (rows.length === limit) return undefined;
         return rows
-          .filter(([, value]) => value.includes(probe.text) || isCutText(value))
+          .filter(([, value]) => value.includes(probe.text) || mayBeTruncated(value))
           .map(([doc]) => doc);
       }
     }
@@ -169,7 +169,7 @@ function isEquality(probe: Probe): boolean {
 }
 
 function prepare(db: Database.Database) {
-  const column = <Value>(sql: string) => plannedOnce<Value>(db, `${sql} LIMIT ?`).pluck();
+  const column = <Value>(sql: string) => prepareOnce<Value>(db, `${sql} LIMIT ?`).pluck();
   const documents = "SELECT doc FROM terms WHERE path = ?";
   const ofText = `kind = ${termKinds.text}`;
   const keys = "SELECT key FROM terms CROSS JOIN docs ON docs.id = doc WHERE path = ?";
@@ -180,7 +180,7 @@ function prepare(db: Database.Database) {
     between: column<number>(`${documents} AND ${ofText} AND value >= ? AND value < ?`),
     range: column<number>(`${documents} AND kind = ? AND value >= ? AND value <= ?`),
     present: column<number>(`${documents} AND kind = ?`),
-    texts: plannedOnce<[number, string]>(
+    texts: prepareOnce<[number, string]>(
       db,
       `SELECT doc, value FROM terms WHERE path = ? AND ${ofText} LIMIT ?`,
     ).raw(),

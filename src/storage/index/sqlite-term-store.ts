@@ -5,15 +5,15 @@
 import { existsSync } from "node:fs";
 import { codeOf } from "../disk/sqlite-failure.ts";
 import type { OpenState } from "./document-terms.ts";
-import { isDamage } from "./index-files.ts";
+import { isCorruption } from "./index-files.ts";
 import { packBatch } from "./index-messages.ts";
 import type { IndexReader } from "./index-reader.ts";
 import { IndexThread } from "./index-thread.ts";
 import type { IndexWriter } from "./index-writer.ts";
 import {
   type BatchOutcome,
-  type FoundKeys,
   type KeyLookup,
+  type LookupResult,
   type Publication,
   type RecordBatch,
   type TermStore,
@@ -22,18 +22,18 @@ import {
 
 export class SqliteTermStore implements TermStore {
   readonly #directory: string;
-  readonly #damaged: () => void;
+  readonly #onDamage: () => void;
   readonly #thread: IndexThread<IndexWriter>;
   #newest: typeof IndexReader.newest | undefined;
   #open: ReturnType<typeof IndexReader.newest>;
 
   /**
-   * @param damaged called when the index file turns out to be damaged or deleted
+   * @param onDamage called when the index file turns out to be damaged or deleted
    * @param openState for large states that are not files in the directory
    */
-  constructor(directory: string, damaged: () => void, openState?: OpenState) {
+  constructor(directory: string, onDamage: () => void, openState?: OpenState) {
     this.#directory = directory;
-    this.#damaged = damaged;
+    this.#onDamage = onDamage;
     this.#thread = new IndexThread({ directory }, openState);
   }
 
@@ -46,7 +46,7 @@ export class SqliteTermStore implements TermStore {
     return this.#thread.call("apply", [packed], [buffer]);
   }
 
-  async find(lookup: KeyLookup): Promise<FoundKeys> {
+  async find(lookup: KeyLookup): Promise<LookupResult> {
     const found = await this.#read((reader) => reader.find(lookup));
     return found ?? { kind: "incomplete", publication: unpublished };
   }
@@ -84,9 +84,9 @@ export class SqliteTermStore implements TermStore {
     } catch (error) {
       // Another process is opening or closing the file; do without the index for this call.
       if (codeOf(error).startsWith("SQLITE_BUSY")) return undefined;
-      if (!isDamage(error)) throw error;
+      if (!isCorruption(error)) throw error;
       this.#closeReader();
-      this.#damaged();
+      this.#onDamage();
       return undefined;
     }
   }
@@ -96,7 +96,7 @@ export class SqliteTermStore implements TermStore {
     const wasOpen = this.#open !== undefined;
     this.#closeReader();
     this.#open = newest(this.#directory);
-    if (wasOpen && this.#open === undefined) this.#damaged();
+    if (wasOpen && this.#open === undefined) this.#onDamage();
     return this.#open?.reader;
   }
 

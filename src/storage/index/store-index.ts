@@ -41,7 +41,7 @@ const overtakenMax = 200;
 /** Pages of changes still applied while closing; the rest waits for the next start. */
 const closingPagesMax = 6;
 
-export interface StoreIndexParts {
+export interface StoreIndexDependencies {
   readonly store: Store;
   readonly terms: TermStore;
   readonly clock: Clock;
@@ -52,7 +52,7 @@ export interface StoreIndexParts {
 }
 
 /** Commits of this process in one namespace since the last publication. */
-interface Pending {
+interface PendingCommits {
   readonly count: number;
   /** When the oldest of them was made. */
   readonly sinceMs: number;
@@ -61,8 +61,8 @@ interface Pending {
 const log = "query.index.core";
 
 export class StoreIndex implements NamespaceIndex {
-  readonly #parts: StoreIndexParts;
-  readonly #pending = new Map<string, Pending>();
+  readonly #dependencies: StoreIndexDependencies;
+  readonly #pending = new Map<string, PendingCommits>();
   #pendingCount = 0;
   #timer: ScheduledCall | undefined;
   #running: Promise<void> | undefined;
@@ -71,15 +71,15 @@ export class StoreIndex implements NamespaceIndex {
   #isComplete = false;
   #closed = false;
 
-  constructor(parts: StoreIndexParts) {
-    this.#parts = parts;
+  constructor(dependencies: StoreIndexDependencies) {
+    this.#dependencies = dependencies;
     // Catch up on commits from before a crash or from other processes.
-    if (parts.publishes) this.#publishSoon(0);
+    if (dependencies.publishes) this.#publishSoon(0);
   }
 
   async candidates(query: CandidateQuery): Promise<CandidatePage> {
     const { namespace, selector, after, limit, signal } = query;
-    const { terms, clock } = this.#parts;
+    const { terms, clock } = this.#dependencies;
     // Every commit loads this file, but only a query needs LQL.
     const { indexPlanOf } = await import("./index-plan.ts");
     const plan = indexPlanOf(selector, clock.wallMs());
@@ -88,41 +88,41 @@ export class StoreIndex implements NamespaceIndex {
     const found = await terms.find({ namespace, plan, after, limit, signal });
     signal?.throwIfAborted();
     const { seq, updatedAtMs } = found.publication;
-    const stand = { seq, updatedAtMs, pending };
-    if (found.kind === "keys") return { keys: found.keys, more: found.more, stand };
-    return this.everyKey(query, stand);
+    const status = { seq, updatedAtMs, pending };
+    if (found.kind === "keys") return { keys: found.keys, more: found.more, stand: status };
+    return this.everyKey(query, status);
   }
 
   /** Without a complete index every key is a candidate. */
-  protected async everyKey(query: CandidateQuery, stand: IndexStand): Promise<CandidatePage> {
+  protected async everyKey(query: CandidateQuery, status: IndexStand): Promise<CandidatePage> {
     const { namespace, after = "", limit } = query;
     const prefix = recordName(namespace, "");
-    const page = await this.#parts.store.scan(prefix, { after: prefix + after, limit });
+    const page = await this.#dependencies.store.scan(prefix, { after: prefix + after, limit });
     const records = new Map(page.objects.map((one) => [one.name.slice(prefix.length), one.bytes]));
-    return { keys: [...records.keys()], records, more: page.more, stand };
+    return { keys: [...records.keys()], records, more: page.more, stand: status };
   }
 
   async status(namespace: string): Promise<IndexStand> {
-    const publication = await this.#parts.terms.status(namespace);
+    const publication = await this.#dependencies.terms.status(namespace);
     return { ...publication, pending: this.#pendingOf(namespace) };
   }
 
   async flush(namespace: string, signal?: AbortSignal): Promise<{ readonly seq: number }> {
     await untilAborted(this.#publish(), signal);
-    return this.#parts.terms.status(namespace);
+    return this.#dependencies.terms.status(namespace);
   }
 
   async rebuild(
     namespace: string,
     options: RebuildOptions,
   ): Promise<{ readonly seq: number; readonly rebuilt: boolean }> {
-    const { terms, clock } = this.#parts;
+    const { terms, clock } = this.#dependencies;
     const nowMs = clock.wallMs();
     const claimed = await terms.claimRebuild(namespace, nowMs, nowMs + rebuildClaimMs);
     if (!claimed) return { ...(await terms.status(namespace)), rebuilt: false };
     try {
       await this.#publish();
-      await this.#takeApartAgain(namespace, options);
+      await this.#reindex(namespace, options);
       const { seq } = await this.flush(namespace, options.signal);
       return { seq, rebuilt: true };
     } finally {
@@ -133,11 +133,11 @@ export class StoreIndex implements NamespaceIndex {
   /** Schedules an immediate run to rebuild an index that is damaged or deleted. */
   noteDamage(): void {
     this.#isComplete = false;
-    if (this.#parts.publishes && !this.#closed) this.#publishSoon(0);
+    if (this.#dependencies.publishes && !this.#closed) this.#publishSoon(0);
   }
 
   noteCommit(namespace: string): void {
-    const { clock, publishes } = this.#parts;
+    const { clock, publishes } = this.#dependencies;
     const { sinceMs = clock.monotonicMs() } = this.#pending.get(namespace) ?? {};
     this.#pending.set(namespace, { count: this.#pendingOf(namespace) + 1, sinceMs });
     this.#pendingCount += 1;
@@ -148,7 +148,7 @@ export class StoreIndex implements NamespaceIndex {
 
   /** Unpublished commits per namespace; `lagMs` is the age of the oldest. */
   backlog(): readonly { namespace: string; depth: number; lagMs: number }[] {
-    const nowMs = this.#parts.clock.monotonicMs();
+    const nowMs = this.#dependencies.clock.monotonicMs();
     return [...this.#pending].map(([namespace, { count, sinceMs }]) => ({
       namespace,
       depth: count,
@@ -161,9 +161,10 @@ export class StoreIndex implements NamespaceIndex {
     if (this.#closed) return;
     this.#closed = true;
     this.#timer?.cancel();
-    if (this.#parts.publishes && this.#pendingCount > 0) await this.#publish().catch(() => {});
+    if (this.#dependencies.publishes && this.#pendingCount > 0)
+      await this.#publish().catch(() => {});
     await this.#running?.catch(() => {});
-    await this.#parts.terms.close();
+    await this.#dependencies.terms.close();
   }
 
   #pendingOf(namespace: string): number {
@@ -172,10 +173,10 @@ export class StoreIndex implements NamespaceIndex {
 
   #publishSoon(delayMs: number): void {
     this.#timer?.cancel();
-    this.#timer = this.#parts.clock.schedule(delayMs, () => {
+    this.#timer = this.#dependencies.clock.schedule(delayMs, () => {
       this.#timer = undefined;
       this.#publish().catch((error: unknown) => {
-        this.#parts.telemetry.warn(log, "index.publish_failed", { error: String(error) });
+        this.#dependencies.telemetry.warn(log, "index.publish_failed", { error: String(error) });
         // Nothing is lost: the cursor has not moved past these changes.
         if (!this.#closed && this.#timer === undefined) this.#publishSoon(publishIntervalMs);
       });
@@ -195,7 +196,7 @@ export class StoreIndex implements NamespaceIndex {
   }
 
   #run(): Promise<void> {
-    const run = this.#measured().finally(() => {
+    const run = this.#catchUpMeasured().finally(() => {
       this.#running = undefined;
     });
     this.#running = run;
@@ -203,8 +204,8 @@ export class StoreIndex implements NamespaceIndex {
   }
 
   /** Records a run in the metrics as one flush per namespace with pending commits. */
-  async #measured(): Promise<void> {
-    const { measures, clock } = this.#parts;
+  async #catchUpMeasured(): Promise<void> {
+    const { measures, clock } = this.#dependencies;
     if (measures === undefined) return this.#catchUp();
     const namespaces = [...this.#pending.keys()];
     const startedMs = clock.monotonicMs();
@@ -228,7 +229,7 @@ export class StoreIndex implements NamespaceIndex {
    * the run catches up even under a steady write load.
    */
   async #catchUp(): Promise<void> {
-    const { store, terms, clock } = this.#parts;
+    const { store, terms, clock } = this.#dependencies;
     // Notices a cache that was deleted, and the index with it.
     if (store.log !== undefined) await store.log.cache?.saved();
     let since = await terms.cursor();
@@ -239,8 +240,8 @@ export class StoreIndex implements NamespaceIndex {
       if (pagesWhileClosing > closingPagesMax) throw failure("index_unavailable", "closing");
       const covered = new Map(this.#pending);
       const page = await this.#changes(since, limit);
-      const isNews = page !== undefined && (page.cursor !== since || !this.#isComplete);
-      if (page === undefined || (isNews && !(await this.#apply(page, since, clock.wallMs())))) {
+      const isNeeded = page !== undefined && (page.cursor !== since || !this.#isComplete);
+      if (page === undefined || (isNeeded && !(await this.#apply(page, since, clock.wallMs())))) {
         since = await terms.cursor();
         overtaken += 1;
         continue;
@@ -248,7 +249,7 @@ export class StoreIndex implements NamespaceIndex {
       since = page.cursor;
       limit = Math.min(limit * 2, changesPageMax);
       if (!page.more) {
-        this.#covered(covered);
+        this.#markPublished(covered);
         return;
       }
     }
@@ -257,7 +258,7 @@ export class StoreIndex implements NamespaceIndex {
 
   /** Returns false when the index is no longer at `since`. */
   async #apply(page: ChangePage, since: string | undefined, nowMs: number): Promise<boolean> {
-    const { measures } = this.#parts;
+    const { measures } = this.#dependencies;
     const { objects: records, cursor, more } = page;
     const batch = { records, since, cursor, nowMs, complete: !more, force: false };
     const isApplied = (await this.#write(batch)) === "applied";
@@ -271,14 +272,14 @@ export class StoreIndex implements NamespaceIndex {
    * the log at the next start, and the log may have been set back to a point between the two.
    */
   async #write(batch: RecordBatch): Promise<BatchOutcome> {
-    const { store, terms } = this.#parts;
+    const { store, terms } = this.#dependencies;
     if (store.log !== undefined) await store.log.cache?.saved();
     return terms.apply(batch);
   }
 
   /** Undefined when the cursor belongs to another store; the index is then reset. */
   async #changes(since: string | undefined, limit: number): Promise<ChangePage | undefined> {
-    const { store, terms, telemetry } = this.#parts;
+    const { store, terms, telemetry } = this.#dependencies;
     if (store.changesSince === undefined) {
       throw failure("index_unavailable", `${store.label} keeps no order of changes`);
     }
@@ -293,8 +294,8 @@ export class StoreIndex implements NamespaceIndex {
     }
   }
 
-  #covered(pending: ReadonlyMap<string, Pending>): void {
-    const sinceMs = this.#parts.clock.monotonicMs();
+  #markPublished(pending: ReadonlyMap<string, PendingCommits>): void {
+    const sinceMs = this.#dependencies.clock.monotonicMs();
     for (const [namespace, { count }] of pending) {
       const left = this.#pendingOf(namespace) - count;
       if (left > 0) this.#pending.set(namespace, { count: left, sinceMs });
@@ -307,8 +308,8 @@ export class StoreIndex implements NamespaceIndex {
    * Rereads every record of the namespace and replaces its terms in place, so queries see old or
    * new terms, never none. The cursor does not move; the next run picks up concurrent changes.
    */
-  async #takeApartAgain(namespace: string, options: RebuildOptions): Promise<void> {
-    const { store, terms, clock } = this.#parts;
+  async #reindex(namespace: string, options: RebuildOptions): Promise<void> {
+    const { store, terms, clock } = this.#dependencies;
     const prefix = recordName(namespace, "");
     let after: string | undefined;
     let documents = 0;
@@ -331,11 +332,11 @@ export class StoreIndex implements NamespaceIndex {
 /** A batch is what other indexes call a segment: documents written to the index together. */
 function countBatch(measures: IndexMeasures, { records }: RecordBatch): void {
   const byNamespace = Map.groupBy(records, ({ name }) => namespaceOfRecord(name));
-  for (const [namespace, own] of byNamespace) {
+  for (const [namespace, ofNamespace] of byNamespace) {
     const labels = { lockd_namespace: namespace, lockd_index_flush_result: "success" };
-    const size = own.reduce((sum, { bytes }) => sum + bytes.length, 0);
+    const size = ofNamespace.reduce((sum, { bytes }) => sum + bytes.length, 0);
     measures.count("lockd.index.segment.written", 1, labels);
-    measures.observe("lockd.index.segment.docs", own.length, labels);
+    measures.observe("lockd.index.segment.docs", ofNamespace.length, labels);
     measures.observe("lockd.index.segment.size", size, labels);
   }
 }

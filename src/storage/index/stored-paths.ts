@@ -4,7 +4,7 @@
  */
 import type Database from "better-sqlite3";
 import { indexOfName, type Path, type PathSegment } from "../../lql/path.ts";
-import { plannedOnce } from "./index-database.ts";
+import { prepareOnce } from "./index-database.ts";
 
 /** Size of the path cache, which is cleared when full. */
 const knownPathsMax = 50_000;
@@ -22,7 +22,7 @@ const noPath = 0;
 export const elementStep = "[";
 
 /** The step from an object to a member. */
-export function memberStep(name: string): string {
+export function fieldStep(name: string): string {
   return `.${name.toWellFormed()}`;
 }
 
@@ -35,7 +35,7 @@ export class StoredPaths {
   constructor(db: Database.Database) {
     this.#find = db.prepare("SELECT id FROM paths WHERE parent = ? AND step = ?");
     this.#insert = db.prepare("INSERT INTO paths(parent, step) VALUES(?, ?)");
-    this.#children = plannedOnce(db, "SELECT step, id FROM paths WHERE parent = ? LIMIT ?");
+    this.#children = prepareOnce(db, "SELECT step, id FROM paths WHERE parent = ? LIMIT ?");
   }
 
   find(path: number, step: string): number | undefined {
@@ -90,7 +90,7 @@ export function pathsOf(path: Path, root: number, stored: StoredPaths): number[]
       return found.size <= pathsPerClauseMax;
     }
     if (segment.kind === "name") {
-      const below = [stored.find(node, memberStep(segment.name))];
+      const below = [stored.find(node, fieldStep(segment.name))];
       if (indexOfName(segment.name) !== undefined) below.push(stored.find(node, elementStep));
       return below.every((id) => id === undefined || visit(id, at + 1));
     }

@@ -16,7 +16,7 @@ export interface TermStore {
    */
   apply(batch: RecordBatch): Promise<BatchOutcome>;
   /** Candidate keys after `after`, in byte order: a superset of the keys that match. */
-  find(lookup: KeyLookup): Promise<FoundKeys>;
+  find(lookup: KeyLookup): Promise<LookupResult>;
   status(namespace: string): Promise<Publication>;
   /** Discards the index; used when it was built from another store. */
   renew(): Promise<void>;
@@ -49,7 +49,7 @@ export interface KeyLookup extends Omit<CandidateQuery, "selector"> {
 }
 
 /** Keys in byte order; `incomplete` when the index has not seen all records yet. */
-export type FoundKeys = (
+export type LookupResult = (
   | { readonly kind: "keys"; readonly keys: readonly string[]; readonly more: boolean }
   | { readonly kind: "incomplete" }
 ) & {

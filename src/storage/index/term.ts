@@ -12,7 +12,7 @@ import { secondsPerDay, type Temporal } from "../../lql/temporal.ts";
 const termUnitsMax = 64;
 
 /** Shortest substring that trigrams can find; shorter ones are searched for in the terms. */
-const partCharactersMin = 3;
+const substringCharactersMin = 3;
 
 /** Trigrams looked up per substring; the matcher checks the rest. */
 const trigramsLookedUpMax = 24;
@@ -48,11 +48,11 @@ export function termText(text: string): string {
   // Folding changes lengths, so truncate after it; the first cut only saves work on long texts.
   const head = text.length > 4 * termUnitsMax ? text.slice(0, 4 * termUnitsMax) : text;
   const folded = foldText(head);
-  return isCutText(folded) ? folded.slice(0, termUnitsMax).toWellFormed() : folded;
+  return mayBeTruncated(folded) ? folded.slice(0, termUnitsMax).toWellFormed() : folded;
 }
 
 /** True when a term's text may have been truncated. */
-export function isCutText(text: string): boolean {
+export function mayBeTruncated(text: string): boolean {
   return text.length >= termUnitsMax;
 }
 
@@ -81,22 +81,22 @@ export function termSeconds(time: Temporal): number {
 }
 
 /** Replaces NUL characters, which FTS5 takes for the end of the text. */
-export function searchableParts(parts: string): string {
-  return parts.includes("\0") ? parts.replaceAll("\0", " ") : parts;
+export function withoutNul(text: string): string {
+  return text.includes("\0") ? text.replaceAll("\0", " ") : text;
 }
 
 /** True when a text is long enough to have a trigram. */
-export function isSearchable(parts: string): boolean {
-  return parts.length >= partCharactersMin;
+export function isSearchable(text: string): boolean {
+  return text.length >= substringCharactersMin;
 }
 
 /** An FTS5 query for the trigrams of a substring; undefined when it is too short. */
-export function trigramQuery(part: string): string | undefined {
-  const characters = [...searchableParts(part)];
+export function trigramQuery(substring: string): string | undefined {
+  const characters = [...withoutNul(substring)];
   const trigrams = new Set<string>();
-  for (let at = 0; at + partCharactersMin <= characters.length; at += 1) {
+  for (let at = 0; at + substringCharactersMin <= characters.length; at += 1) {
     if (trigrams.size === trigramsLookedUpMax) break;
-    trigrams.add(characters.slice(at, at + partCharactersMin).join(""));
+    trigrams.add(characters.slice(at, at + substringCharactersMin).join(""));
   }
   if (trigrams.size === 0) return undefined;
   return [...trigrams].map((trigram) => `"${trigram.replaceAll('"', '""')}"`).join(" AND ");

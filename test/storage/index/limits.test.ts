@@ -6,8 +6,8 @@ import { parseSelector } from "../../../src/lql/selector/parse-selector.ts";
 import {
   depthIndexedMax,
   documentBytesIndexedMax,
-  memberNameUnitsMax,
-  partsUnitsMax,
+  fieldNameUnitsMax,
+  searchTextUnitsMax,
   termsPerDocumentMax,
 } from "../../../src/storage/index/document-terms.ts";
 import { pathsPerClauseMax } from "../../../src/storage/index/stored-paths.ts";
@@ -23,14 +23,14 @@ const beyond: Readonly<Record<string, string>> = {
   "too many bytes": JSON.stringify({ pad: "x".repeat(documentBytesIndexedMax) }),
   "too many terms": list(termsPerDocumentMax + 1),
   "too deep": nested(depthIndexedMax + 2),
-  "too long a name": JSON.stringify({ ["n".repeat(memberNameUnitsMax + 1)]: 1 }),
+  "too long a name": JSON.stringify({ ["n".repeat(fieldNameUnitsMax + 1)]: 1 }),
   "a member twice": '{"a":1,"a":2}',
 };
 
 const within: Readonly<Record<string, string>> = {
   "many terms": list(termsPerDocumentMax - 2),
   deep: nested(depthIndexedMax),
-  "a long name": JSON.stringify({ ["n".repeat(memberNameUnitsMax)]: 1 }),
+  "a long name": JSON.stringify({ ["n".repeat(fieldNameUnitsMax)]: 1 }),
   "a quote before a colon": '{"a":"\\":","b":"x\\\\","c:":1}',
 };
 
@@ -60,7 +60,7 @@ describe.each(Object.entries(indexKinds))("an index on disk, %s", (_kind, open) 
 
   test("a document with too much text is a candidate for every substring search", async () => {
     indexed = await open();
-    const pad = "x".repeat(partsUnitsMax + 1);
+    const pad = "x".repeat(searchTextUnitsMax + 1);
     await indexed.put("default:large", JSON.stringify({ pad, a: 1 }), { apart: true });
     await indexed.index.flush("default");
     const part = await indexed.candidates("default", selector("contains{f=/pad,v=missing}"));

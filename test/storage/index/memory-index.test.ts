@@ -7,7 +7,7 @@ import { silentTelemetry } from "../../../src/engine/ports/telemetry.ts";
 import { checkSelector } from "../../../src/lql/selector/check-selector.ts";
 import { parseSelector } from "../../../src/lql/selector/parse-selector.ts";
 import type { OpenState } from "../../../src/storage/index/document-terms.ts";
-import { SealedIndex } from "../../../src/storage/index/encrypted-index.ts";
+import { EncryptedIndex } from "../../../src/storage/index/encrypted-index.ts";
 import { indexPlanOf } from "../../../src/storage/index/index-plan.ts";
 import type { IndexSnapshots } from "../../../src/storage/index/index-snapshots.ts";
 import { MemoryIndex } from "../../../src/storage/index/memory-index.ts";
@@ -33,7 +33,7 @@ function batch(records: NamedObject[], since?: string, complete = true): RecordB
   return { records, since, cursor: String(sequence), nowMs: 0, complete, force: false };
 }
 
-async function found(index: Pick<SealedIndex, "find">, text: string): Promise<unknown> {
+async function found(index: Pick<EncryptedIndex, "find">, text: string): Promise<unknown> {
   const plan = indexPlanOf(checkSelector(parseSelector(text)), 0);
   const page = await index.find({ namespace: "default", plan, after: undefined, limit: 10 });
   return page?.kind === "keys" ? page.keys : page;
@@ -63,7 +63,7 @@ test("lookups are answered during a batch, and a snapshot waits for its commit",
   const serialized = images[Symbol.asyncIterator]().next();
   await resume();
   const copy = new MemoryIndex(summary);
-  copy.addPart((await serialized).value);
+  copy.addShard((await serialized).value);
   expect(copy.cursor).toBeUndefined();
   expect(await found(copy, "contains{f=/text,v=lat}")).toEqual(["large", "z"]);
 });
@@ -84,7 +84,7 @@ test("lookups forget the paths of a batch that was rolled back", async () => {
 
 test("an index full of outdated texts answers until its successor is complete", async () => {
   const snapshots = { newest: () => 0, tidy: async () => {}, read: async () => undefined };
-  const index = new SealedIndex({
+  const index = new EncryptedIndex({
     snapshots: snapshots as unknown as IndexSnapshots,
     openState: async () => undefined,
     limits,
