@@ -1,9 +1,9 @@
 /**
- * The engine: `Lockd` over a store in this process. Knows no transport, clock or process; all of
- * them come in through `EngineOptions`.
+ * The engine: `Lockd` over a store in this process. It knows no transport, clock or process; they
+ * come in through `EngineOptions`. This file only creates the parts and wires them together.
  *
- * Its parts are created on first use, because a shell command makes one call and exits. A process
- * that owns its store is long-lived, so it creates them all at startup.
+ * Parts are created on first use, because a shell command makes one call and exits. A process that
+ * owns its store is long-running, so it creates them all at startup.
  */
 
 import type { Cluster } from "../api/cluster.ts";
@@ -121,7 +121,7 @@ export class Engine implements api.ServedLockd {
     const faces = [this.#attachments, this.#backups, this.#observation, this.#queries];
     const helpers = [this.#garbage, this.#index, this.#room, this.#sweeper, this.#writer];
     for (const part of [...faces, ...helpers]) part.get();
-    // Ends the transactions that the last owner left undecided.
+    // Resolves the transactions that the previous owner left undecided.
     this.transactions.recovery.start();
   }
 
@@ -197,7 +197,9 @@ export class Engine implements api.ServedLockd {
     return this.transactions.across.islands;
   }
 
-  /** With `EngineOptions.island`: to be awaited before the first call. @throws store errors */
+  /**
+   * An engine with `EngineOptions.island` awaits this before its first call. @throws store errors
+   */
   startIsland(code: IslandCode): Promise<void> {
     return this.transactions.across.start(code);
   }
@@ -267,7 +269,7 @@ export class Engine implements api.ServedLockd {
     return keyStatus(this.#deps, request);
   }
 
-  /** With `reason`, calls fail with that in place of `shutdown_draining`. */
+  /** Refuses new leases from now on, with `reason` if given and otherwise `shutdown_draining`. */
   beginDrain(graceMs: number, reason?: () => LockdError): void {
     if (this.#drainUntil !== undefined) return;
     this.#drainReason = reason;

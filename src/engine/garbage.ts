@@ -9,7 +9,7 @@ import type { EnginePorts } from "./ports/engine-ports.ts";
 /** Milliseconds a superseded content object stays readable before it is deleted. */
 export const garbageDelayMs = 1_000;
 
-/** Milliseconds. Least pause between two rounds of deleting. */
+/** Milliseconds. Shortest pause between two rounds of deletions. */
 const garbagePauseMsMin = 1;
 
 /** Superseded objects waiting for deletion; beyond it they are left to the sweeper. */
@@ -37,7 +37,7 @@ export class GarbageCollector {
     this.#running ??= this.#deleteAll();
   }
 
-  /** Deletes everything that is queued, due or not; for closing. */
+  /** Deletes everything that is queued without further delay. Called on close. */
   async flush(): Promise<void> {
     this.#closing.abort();
     await this.#running;
@@ -72,7 +72,7 @@ export class GarbageCollector {
 }
 
 /**
- * Runs `record`, which may store a reference to `object`, and discards the object if it did not.
+ * Runs `write`, which may store a reference to `object`, and discards the object if it did not.
  * After an unknown outcome the reference may exist, so the object is left to the sweeper.
  */
 export function recording<Answer>(

@@ -31,7 +31,10 @@ export interface EngineOptions extends EnginePorts {
   readonly queues?: Partial<QueueSettings> | undefined;
   /** Opens the query index; called once. Without it queries scan. */
   readonly index?: (() => NamespaceIndex) | undefined;
-  /** Opens the board of a shared store; called once. Without it, waiters there are unknown. */
+  /**
+   * Opens the file in which processes list their waiters; called once. Without it, the waiters of
+   * other processes are unknown.
+   */
   readonly waitBoard?: (() => Promise<WaitBoard>) | undefined;
   /** Replaces the store's content from a backup; absent if restoring is not possible here. */
   readonly restore?: RestoreStore | undefined;

@@ -1,9 +1,10 @@
 /**
- * A limit on what the callers of one process hold at once, such as waits or streams.
+ * A counting semaphore that limits what the callers of one process hold at once, such as waits or
+ * streams. A call that gets no permit is refused; it does not wait.
  *
- * One certificate may hold three quarters of the places that the others leave, so no certificate
- * can take them all, and many certificates together can. Callers without a certificate cannot be
- * told apart, and may use the whole pool.
+ * One certificate may hold three quarters of the permits that the others leave. So no certificate
+ * can take them all, but many certificates together can. Callers without a certificate are
+ * indistinguishable, and may use the whole pool.
  */
 import { failure } from "../api/errors.ts";
 import type { LockdCall } from "../api/lockd.ts";
@@ -11,18 +12,20 @@ import { BusySet } from "../platform/bytes/busy-map.ts";
 
 const certificateShare = 0.75;
 
-/** A reader that has taken nothing for this long loses its place to a call that needs it. */
+/**
+ * A stream whose client has read nothing for this long loses its permit to a call that needs it.
+ */
 const stalledMsMax = 30_000;
 
 export interface PoolLimit {
   readonly size: number;
-  /** Plural, for the refusal: "waiting consumers". */
+  /** What is limited, as a plural for the error message: "waiting consumers". */
   readonly what: string;
   readonly code: "overloaded" | "queue_busy" | "throttled" | "index_flush_busy";
   readonly details?: { readonly retryAfterMs: number; readonly qrfState?: string };
 }
 
-/** With `reader`, the place is one that a stalled reader can lose. */
+/** A call with `reader` is a stream, which can lose its permit if the client stalls. */
 type Taker = Pick<LockdCall, "caller" | "reader">;
 
 interface StreamPlace extends Taker {
@@ -31,7 +34,7 @@ interface StreamPlace extends Taker {
 
 export class Pool {
   readonly #limit: PoolLimit;
-  /** Places by certificate; undefined stands for all callers without one. */
+  /** Permits held by each certificate; undefined stands for all callers without one. */
   readonly #held = new Map<string | undefined, number>();
   readonly #streams = new BusySet<StreamPlace>();
   #used = 0;
@@ -44,7 +47,7 @@ export class Pool {
     return this.#used;
   }
 
-  /** Takes a place. @returns an idempotent function that frees it @throws the limit's code */
+  /** Takes a permit. @returns an idempotent function that frees it @throws the limit's code */
   take({ caller, reader }: Taker): () => void {
     const identity = caller?.identity;
     if (!this.#hasRoom(identity)) this.#makeRoom(identity);
@@ -61,7 +64,7 @@ export class Pool {
     return leave;
   }
 
-  /** Takes a place until `items` end or the call is aborted, even if nobody ever reads them. */
+  /** Holds a permit until `items` end or the call is aborted, even if the items are never read. */
   takeFor<Item>(items: AsyncIterable<Item>, call: LockdCall) {
     const { signal } = call;
     const free = this.take(call);
@@ -99,7 +102,7 @@ export class Pool {
     return own + 1 <= certificateShare * (own + free);
   }
 
-  /** Cuts stalled readers, but none whose certificate holds fewer places than this one. */
+  /** Ends stalled streams, except those of certificates with fewer permits than `identity`. */
   #makeRoom(identity: string | undefined): void {
     for (const { caller, reader, leave } of this.#streams) {
       if (reader === undefined || reader.stalledMs() < stalledMsMax) continue;

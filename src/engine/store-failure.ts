@@ -1,3 +1,4 @@
+/** Helpers for calling a store, which turn its failures into the errors that callers see. */
 import type { ErrorCode } from "../api/error-registry.ts";
 import { failure, LockdError } from "../api/errors.ts";
 import {
@@ -73,7 +74,9 @@ export async function openUnlessLost(
   }
 }
 
-/** Deletes records in one plan if all of them are as they were read; false when one is not. */
+/**
+ * Deletes records in one write batch if all of them are as they were read; false when one is not.
+ */
 export async function deleteUnchanged(
   store: Pick<Store, "apply">,
   records: readonly NamedObject[],

@@ -1,10 +1,11 @@
+/** Transitions of a key: pure functions from its record to the next one. */
 import type { LockdApiError } from "../api/errors.ts";
 import type { KeyRecord } from "./keys/key-record.ts";
 import type { View, Write } from "./records/decision.ts";
 
 /**
- * What a pure transition decided. The shell (`record-shell.ts`) carries it out: it writes `next`
- * with compare-and-swap and re-decides on the fresh record when somebody else was faster.
+ * What a transition wants done. `KeyRepository` carries it out: it writes `next` with
+ * compare-and-swap, and runs the transition again on the fresh record if another writer was faster.
  */
 export type Decision<Answer> =
   | { readonly kind: "keep"; readonly answer: Answer }
@@ -15,7 +16,7 @@ export type Decision<Answer> =
       /** State objects that nothing points at once `next` is durable. */
       readonly garbage: readonly string[];
     }
-  /** Refuse; with `next` the record is cleaned first (an expired lease is cleared either way). */
+  /** Fail with `error`. If `next` is set, it is written first, which clears an expired lease. */
   | {
       readonly kind: "refuse";
       readonly error: LockdApiError;
@@ -41,7 +42,7 @@ export function refuse(error: LockdApiError, cleaned?: Cleaned): Decision<never>
   return { kind: "refuse", error, next: cleaned?.record, garbage: cleaned?.garbage ?? noGarbage };
 }
 
-/** A record after its expired lease was cleared. */
+/** The next version of a record, and the objects that it no longer references. */
 export interface Cleaned {
   readonly record: KeyRecord;
   readonly garbage: readonly string[];
@@ -64,8 +65,8 @@ export interface ShellObserver {
   /** A record was deleted; whatever it pointed at is garbage. */
   erased(name: string, last: KeyRecord | undefined): void;
   /**
-   * Finds out the outcome of an expired lease's joint transaction and applies it. Called outside
-   * the key's turn; the record is read again afterwards.
+   * Finds out the outcome of an expired lease's explicit transaction and applies it. The key is not
+   * locked meanwhile, and its record is read again afterwards.
    */
   resolve(name: string, undecided: KeyRecord): Promise<void>;
 }
@@ -77,11 +78,11 @@ export interface ChangeExtras {
    * it: the change is then not retried, and its outcome stays unknown.
    */
   readonly object?: string | undefined;
-  /** Further writes for the same plan as the next record. */
+  /** Further writes for the same batch as the next record. */
   readonly also?: (view: View, next: KeyRecord) => readonly Write[];
   /**
-   * Writes that follow in the same plan, and see what it has written so far. Left out if the key's
-   * lease has ended, or if they do not fit.
+   * Writes at the end of the same batch, computed from a view that includes its earlier writes.
+   * They are left out if the key's lease has ended, or if the batch would become too large.
    */
   readonly sequel?: ((plan: View) => readonly Write[]) | undefined;
   /** "never" skips the in-doubt check. Only the simulator sets it, to seed a bug. */

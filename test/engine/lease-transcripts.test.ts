@@ -1,4 +1,4 @@
-/** The pure transitions of one key, told as stories (test/transcripts/lease). */
+/** The pure transitions of one key, as transcripts (test/transcripts/lease). */
 import { createHash } from "node:crypto";
 import path from "node:path";
 import { LockdApiError } from "../../src/api/errors.ts";

@@ -1,4 +1,4 @@
-/** Mutate with concurrent writers, lost answers and limits. */
+/** Mutate with concurrent writers, lost responses and limits. */
 
 import { describe, expect, test } from "vitest";
 import type { AcquireResult } from "../../src/api/lockd.ts";
@@ -54,7 +54,7 @@ describe.each([
     if (!exclusive) expect(text).toContain('"n":101');
   });
 
-  test("after a lost answer the mutation is applied once", async () => {
+  test("after a lost response the mutation is applied once", async () => {
     const { engine, store, lease, read } = await held(new ScriptedStore({ exclusive }));
     await engine.update(lease, Buffer.from('{"n":1}'));
     for (const kind of ["lose-answer", "lose-request", "land-late"] as const) {

@@ -23,7 +23,7 @@ import { describeTranscripts, type Interpreter, parseCommand } from "../support/
 type Args = ReadonlyMap<string, string>;
 
 const queue = "jobs";
-/** Milliseconds a call is waited for before the story goes on without its answer. */
+/** Milliseconds a call is waited for before the transcript goes on without its response. */
 const patienceMs = 2_000;
 const down = new StoreFailure("unavailable", "down");
 
@@ -98,7 +98,7 @@ class Stage {
     return this.#printed.splice(0);
   }
 
-  /** A delayed answer is printed under the command that released it. */
+  /** A delayed response is printed under the command that released it. */
   async #call(verb: string, args: Args): Promise<void> {
     const answer = Promise.withResolvers<void>();
     const words = args.get("store")?.split(",") ?? [];

@@ -9,7 +9,7 @@ const as = (identity: string): LockdCall => ({ caller: { identity, require: () =
 const [a, b] = [as("a"), as("b")];
 const poolOf = (size: number) => new Pool({ size, what: "things", code: "overloaded" });
 
-/** Takes places until the pool refuses. */
+/** Takes permits until the pool refuses. */
 function fill(pool: Pool, call: LockdCall): (() => void)[] {
   const places: (() => void)[] = [];
   expect(() => {
@@ -42,7 +42,7 @@ describe("a pool", () => {
     expect(fill(pool, b)).toHaveLength(1);
   });
 
-  test("is whole for callers without a certificate, and counts a place as freed once", () => {
+  test("is whole for callers without a certificate, and counts a permit as freed once", () => {
     const pool = poolOf(128);
     const places = fill(pool, {});
     expect(places).toHaveLength(128);
@@ -59,7 +59,7 @@ describe("a pool", () => {
     expect(() => pool.take(b)).toThrow("the limit of 4 things is reached");
   });
 
-  test("cuts a stalled reader only when its place is needed, and no more than needed", () => {
+  test("cuts a stalled reader only when its permit is needed, and no more than needed", () => {
     const pool = poolOf(3);
     const readers = [readerOf(29_999), readerOf(30_000), readerOf(60_000)];
     for (const reader of readers) pool.take({ reader });
@@ -78,7 +78,7 @@ describe("a pool", () => {
     expect(reader.cuts).toBe(0);
   });
 
-  test("frees the place of a stream that is aborted before anybody reads it", () => {
+  test("frees the permit of a stream that is aborted before anybody reads it", () => {
     const pool = poolOf(2);
     const abort = new AbortController();
     async function* nothing() {}
@@ -95,7 +95,7 @@ describe("one certificate leaves room for another", () => {
     Array.from({ length: count }, (_, at) => open(at));
   const idle = { queue: "idle", owner: "w", waitSeconds: 0 };
 
-  test("among consumers; a dequeue that need not wait takes no place", async () => {
+  test("among consumers; a dequeue that need not wait takes no permit", async () => {
     const { queues } = testEngine({ queues: { consumersMax: 4 } }).engine;
     void times(3, () => queues.dequeue(idle, a));
     await settled();

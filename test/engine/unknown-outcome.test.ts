@@ -47,7 +47,7 @@ describe.each([
     expect(status.fencingToken).toBe(1);
   });
 
-  test("an update whose answer was lost is staged once and commits", async () => {
+  test("an update whose response was lost is staged once and commits", async () => {
     const { engine, store } = open();
     const lease = await engine.acquire({ key: "k", ...noWait });
     store.scripts.push({ kind: "lose-answer" });

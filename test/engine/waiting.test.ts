@@ -114,7 +114,7 @@ describe.each([
     expect(lease.fencingToken).toBe(3);
   });
 
-  test("nobody overtakes the line", async () => {
+  test("nobody overtakes a waiter", async () => {
     const parts = open();
     const served: string[] = [];
     const holder = await parts.engine.acquire(noWait);
@@ -128,7 +128,7 @@ describe.each([
     expect(served).toEqual(["first"]);
   });
 
-  test("create-only never waits, not even behind a line", async () => {
+  test("create-only never waits, not even behind waiters", async () => {
     const parts = open();
     await parts.engine.acquire(noWait);
     void queueUp(parts, [], "a").catch(() => {});

@@ -3,12 +3,12 @@
  * who write a reader of their own.
  *
  *     preamble:  0  "LOCKDBAK"    8  format version (u32 LE)    12  zero (4 bytes)
- *     frame:     0  kind, a letter, and zero (3 bytes)    4  length of the content (u32 LE)
+ *     section:   0  kind, a letter, and zero (3 bytes)    4  length of the content (u32 LE)
  *                8  crc32 (u32 LE) of the 8 bytes before and of the content    12  content
  *
- * A lower-case kind marks an optional part, which readers skip if they do not know it.
+ * A lower-case kind marks an optional section, which readers skip if they do not know it.
  *
- * In an encrypted backup the content of every frame between header and end is encrypted, bound to
+ * In an encrypted backup the content of every section between header and end is encrypted, bound to
  * its kind and to the SHA-256 of all bytes before it. Checksums cover the encrypted bytes, so a
  * file can be checked without its key.
  */
@@ -28,7 +28,7 @@ const formatVersion = 1;
 const preambleBytes = 16;
 const headBytes = 12;
 
-/** Longest frame content in bytes: far above any record, far below most corrupt lengths. */
+/** Longest section content in bytes: far above any record, far below most corrupt lengths. */
 const contentBytesMax = 256 * 1024 * 1024;
 
 /** Output is buffered into blocks of at least this many bytes. */
@@ -38,9 +38,9 @@ const blockBytesMin = 256 * 1024;
 type FrameKind = "H" | "R" | "B" | "C" | "X" | "E";
 
 interface Frame {
-  /** Always a known kind: unknown optional frames are skipped. */
+  /** Always a known kind: unknown optional sections are skipped. */
   readonly kind: FrameKind;
-  /** Valid until the next frame is asked for. */
+  /** Valid until the next section is asked for. */
   readonly content: Buffer;
 }
 
@@ -89,7 +89,7 @@ function checkedJson<Type>(part: string, content: Buffer, checks: MemberChecks<T
   return json as Type;
 }
 
-/** Encodes frames and buffers them into blocks. */
+/** Encodes sections and buffers them into blocks. */
 export class FrameWriter {
   readonly #hash = createHash("sha256");
   #pieces: Uint8Array[] = [];
@@ -117,7 +117,7 @@ export class FrameWriter {
     for (const piece of [head, ...content]) this.#add(piece);
   }
 
-  /** Adds the last frame. */
+  /** Adds the last section. */
   end(counts: BackupCounts): void {
     const end = { ...counts, sha256: this.#sha256() };
     const proof = this.#cipher?.encrypt(proofContext(end), new Uint8Array()).toString("base64");
@@ -148,9 +148,9 @@ export class FrameWriter {
   }
 }
 
-/** Parses a backup into frames, verifying checksums; skips unknown optional frames. */
+/** Parses a backup into sections, verifying checksums; skips unknown optional sections. */
 export class FrameReader {
-  /** Set after the header of an encrypted backup; "missing" if it is only checked. */
+  /** Set after the header of an encrypted backup; "missing" if it is verified without its key. */
   cipher: Cipher | "missing" | undefined;
   readonly #reads: ExactReads;
   readonly #hash = createHash("sha256");
@@ -159,7 +159,7 @@ export class FrameReader {
     this.#reads = new ExactReads(source);
   }
 
-  /** To be called first. @throws backup_damaged, backup_version_unknown */
+  /** Call this first. @throws backup_damaged, backup_version_unknown */
   async preamble(): Promise<void> {
     const bytes = await this.#take(preambleBytes);
     if (bytes?.toString("latin1", 0, 8) !== magic)
@@ -172,10 +172,10 @@ export class FrameReader {
     this.#hash.update(bytes);
   }
 
-  /** SHA-256 of all bytes before the end frame, or an encrypted one; set when that is read. */
+  /** SHA-256 of all bytes before the end section, or an encrypted one; set when that is read. */
   #before = "";
 
-  /** The next frame of a known kind. @throws backup_damaged, also at the end of the source */
+  /** The next section of a known kind. @throws backup_damaged, also at the end of the source */
   async next(): Promise<Frame> {
     for (;;) {
       const head = Buffer.from((await this.#take(headBytes)) ?? throwEnd());
@@ -203,7 +203,7 @@ export class FrameReader {
     }
   }
 
-  /** Checks the content of the end frame, and that nothing follows. @throws backup_damaged */
+  /** Checks the content of the end section, and that nothing follows. @throws backup_damaged */
   async end(content: Buffer): Promise<BackupEnd> {
     const { proof = "", ...end } = checkedJson("end", content, endChecks);
     if (end.sha256 !== this.#before) throw damaged("its checksum is wrong");
@@ -251,13 +251,13 @@ function throwEnd(): never {
   throw damaged("it is truncated");
 }
 
-/** The first part. Readers ignore members that they do not know. */
+/** The first section. Readers ignore fields that they do not know. */
 export interface BackupHeader {
   /** When the snapshot was taken, by the same clock as all timestamps in the backup. */
   readonly createdAtMs: number;
   /** Version of the lockd that wrote it, if known. */
   readonly lockd?: string;
-  /** How the other parts are written; this lockd knows `plain` and `encrypted`. */
+  /** How the other sections are written; this lockd knows `plain` and `encrypted`. */
   readonly encoding: string;
   /** The root key of an encrypted backup. */
   readonly keyId?: string;
@@ -271,9 +271,9 @@ export interface BackupHeader {
   readonly tokenFloor: number;
 }
 
-/** The last part. */
+/** The last section. */
 export interface BackupEnd extends BackupCounts {
-  /** Of all bytes before this part. */
+  /** The hash of all bytes before this section. */
   readonly sha256: string;
 }
 
@@ -288,7 +288,7 @@ type BackupPart =
     }
   | { readonly kind: "end"; readonly end: BackupEnd };
 
-/** Encodes a name with its length prefix, for the start of a frame's content. */
+/** Encodes a name with its length prefix, for the start of a section's content. */
 export function named(name: string): Uint8Array {
   const length = Buffer.byteLength(name);
   const bytes = Buffer.alloc(2 + length);
@@ -321,9 +321,9 @@ export async function readHeader(frames: FrameReader): Promise<BackupHeader> {
 }
 
 /**
- * All parts after the header; without the key of an encrypted backup, only the end. The backup is
- * known to be intact only once the end part is yielded.
- * Bytes are valid until the next part or chunk is requested. @throws backup_damaged
+ * All sections after the header; without the key of an encrypted backup, only the end. The backup
+ * is known to be intact only once the end section is yielded. Bytes are valid until the next
+ * section or chunk is requested. @throws backup_damaged
  */
 export async function* readParts(frames: FrameReader): AsyncGenerator<BackupPart> {
   for (;;) {
@@ -353,7 +353,7 @@ class BodyAbandoned extends Error {
   override readonly name = "BodyAbandoned";
 }
 
-/** Runs what reads the chunks of a body, which may turn out to be missing. */
+/** Runs `read` on the chunks of a body, and ignores a body that the backup abandoned. */
 export async function unlessAbandoned(read: () => Promise<unknown>): Promise<void> {
   try {
     await read();

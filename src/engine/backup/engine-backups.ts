@@ -91,7 +91,10 @@ export class EngineBackups implements Backups {
   }
 }
 
-/** True also while the store waits to be admitted, or cannot tell. @throws store errors */
+/**
+ * True also if the store is waiting to join a cluster, or its votes are damaged. @throws store
+ * errors
+ */
 async function hasOtherIslands(store: Store): Promise<boolean> {
   const stored = await callStore(() => store.get(acceptorStateName));
   if (stored === undefined) return false;
@@ -211,13 +214,13 @@ async function refuseEmpty(snapshot: Snapshot, namespace: string): Promise<void>
   throw failure("not_found", `there is no namespace ${namespace} here`);
 }
 
-/** How far it looks ahead; a larger body is read when its turn has come. */
+/** Limits of the read-ahead. A larger body is read only when it is written to the backup. */
 const recordsMax = 500;
 const bodiesMax = 16;
 const bodyBytesMax = 1024 * 1024;
 
 interface BackupSource extends Pick<Snapshot, "getStream"> {
-  /** The same records; the bodies of each have to be asked for before the next is taken. */
+  /** Yields the same records. Request the bodies of each before taking the next. */
   records(all: AsyncIterable<NamedObject>): AsyncIterable<NamedObject>;
 }
 
@@ -237,7 +240,7 @@ function readingAhead(inner: Snapshot): BackupSource {
 
   function fetchMore(): void {
     for (const name of toFetch.splice(0, bodiesMax - fetched.size)) {
-      // A failure comes again, and is reported, when the body is read in its turn.
+      // Ignore a failure here: the regular read of the body will repeat and report it.
       fetched.set(
         name,
         fetchSmall(name).catch(() => undefined),

@@ -38,8 +38,8 @@ interface RestorePorts {
 }
 
 /**
- * Nobody else may use the store meanwhile. @throws store_not_empty, backup_damaged,
- * backup_version_unknown, store_encrypted, store errors
+ * The store must have no other users meanwhile.
+ * @throws store_not_empty, backup_damaged, backup_version_unknown, store_encrypted, store errors
  */
 export async function restoreBackup(
   ports: RestorePorts,

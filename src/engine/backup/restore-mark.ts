@@ -47,7 +47,7 @@ export function unfinished(label: string, { restoredAtMs }: RestoreMark): Error 
   );
 }
 
-/** Where the tokens of new keys begin. */
+/** The fencing token above which the tokens of new keys start: 0 unless the store was restored. */
 export class TokenFloor {
   readonly #store: Pick<Store, "get" | "capabilities">;
   /** The cached floor; set only if no other process can change it. */
@@ -65,7 +65,7 @@ export class TokenFloor {
   }
 }
 
-/** Members that stay usable during an unfinished restore. */
+/** Properties that stay usable during an unfinished restore. */
 const allowed: ReadonlySet<PropertyKey> = new Set([
   "backups",
   "beginDrain",

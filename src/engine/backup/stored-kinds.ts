@@ -4,8 +4,8 @@
  *
  * A restore ends all leases and rolls back what was staged under them. Timestamps are shifted by
  * the age of the backup. The exception is a commit that was decided but not yet applied: its leases
- * and staged changes are kept, and the engine finishes it. A transaction over islands stays one, so
- * that whoever asks for its outcome hears the voters' and not this store's.
+ * and staged changes are kept, and the engine finishes it. A distributed transaction stays
+ * distributed, so that a request for its outcome is answered by the voters and not by this store.
  */
 
 import { type KeyRecord, recordPrefix, referencedObjects } from "../keys/key-record.ts";
@@ -118,7 +118,7 @@ function restoredTxn(record: TxnRecord, terms: RestoreTerms): TxnRecord | Decisi
   }
   const { retentionSeconds } = txnSettings();
   const nowUnix = Math.floor(terms.nowMs / 1000);
-  // The marker calls all its participants applied, which is not known of those on other islands.
+  // A marker lists all its participants as applied, which is not known of those on other islands.
   const participants = own.participants.filter((one) => one.applied || one.backendHash === "");
   const decided = { ...own, participants, state: "rollback" as const, decidedAtMs: terms.nowMs };
   return markerOf({ ...decided, expiresAtUnix: 0 }, { nowUnix, retentionSeconds });
@@ -134,7 +134,8 @@ function inNewStore<Txn extends TxnRecord | DecisionMarker>(txn: Txn, terms: Res
   const participants = txn.participants
     .filter(({ namespace }) => namespaces?.includes(namespace) ?? true)
     .map((one) => (one.backendHash === island ? { ...one, backendHash: "" } : one));
-  // An island that was alone had the only votes, and a backup holds none.
+  // An island without others had the only votes. A backup holds none, so the transaction is local
+  // now.
   return { ...txn, participants, shared: otherIslands === false ? undefined : txn.shared };
 }
 
@@ -191,7 +192,7 @@ function kind<T>(
         const next = restored(read(record), terms);
         if (next === undefined) return undefined;
         const written = { name: record.name, bytes: codec.encode(next, writeId) };
-        // Read back: a member of the wrong type must not reach the store as an unreadable record.
+        // Read back: a field of the wrong type must not reach the store as an unreadable record.
         return { ...written, bodies: bodies(read(written)) };
       }),
   };

@@ -1,6 +1,6 @@
 /**
- * Validates requests before anything is done. The order of the checks is the same for inline and
- * HTTP callers, so that both report the same mistake first.
+ * Validates the requests for keys. The order of the checks is the same for inline and HTTP callers,
+ * so that both report the same mistake first.
  */
 
 import { parseDecimal, parseEtag, parseQueryHidden } from "../../api/decimals.ts";
@@ -220,7 +220,7 @@ export function checkOwner(owner: string, caller: Caller | undefined): string {
   return caller === undefined ? owner : `${owner}/${caller.identity}`;
 }
 
-/** Whether a call says that its transaction may span islands; undefined if it says nothing. */
+/** Whether a call declares its transaction distributed; undefined if it does not say. */
 export function saysShared({ txnLocal }: { readonly txnLocal?: boolean | undefined }) {
   return txnLocal === undefined ? undefined : !txnLocal;
 }

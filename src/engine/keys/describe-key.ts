@@ -1,3 +1,4 @@
+/** The calls `describe` and `status`, which report on a key without its lease. */
 import type { DescribeResult, KeyAddress, KeyMetadata, StatusResult } from "../../api/lockd.ts";
 import type { EnginePorts } from "../ports/engine-ports.ts";
 import { requireKey } from "./checked-requests.ts";
@@ -28,7 +29,10 @@ export async function describeKey(
   return (await look(deps, request)).description;
 }
 
-/** The description of a key plus the status of its lease. Pass `known` if it was just read. */
+/**
+ * The description of a key plus the status of its lease. Pass `known` if the waiters were just
+ * read.
+ */
 export async function keyStatus(
   deps: DescribeDependencies,
   request: KeyAddress,
@@ -60,7 +64,7 @@ async function look({ defaultNamespace, keys }: DescribeDependencies, request: K
   const name = recordName(namespace, key);
   const record = (await keys.read(name)) ?? absentRecord;
   const nowUnix = keys.nowUnix();
-  // A lease keeps its key for as long as other islands may have committed what it has staged.
+  // An expired lease still holds its key while other islands may have committed its transaction.
   const isInDoubt = record.lease?.shared === true && isUndecided(name, record, nowUnix);
   const running = isInDoubt ? record.lease : runningLease(record, nowUnix);
   const { lease, staged } = record;

@@ -22,9 +22,12 @@ export interface Lease {
   readonly id: string;
   readonly owner: string;
   readonly txnId: string;
-  /** True when the caller chose the transaction id, which other keys may share: a joint one. */
+  /**
+   * True if the caller named the transaction, so that other keys and messages may take part in it.
+   * A lease without one gets an implicit transaction of its own, which its release commits.
+   */
   readonly explicit: boolean;
-  /** True if that transaction may span islands. */
+  /** True if that transaction is a distributed one. */
   readonly shared?: true;
   readonly fencingToken: number;
   readonly acquiredAtUnix: number;
@@ -46,7 +49,7 @@ export interface Staged {
   readonly attachments: StagedAttachments | undefined;
 }
 
-/** The last commit, so that a retried update-and-release gets the same answer (exactly once). */
+/** The last commit, so that a retried update-and-release gets the same response (exactly once). */
 interface LastCommit {
   readonly leaseId: string;
   readonly version: number;
@@ -54,7 +57,9 @@ interface LastCommit {
   readonly bytes: number;
 }
 
-/** Identifies the request that got the last lease, so that a retry gets the same lease. */
+/**
+ * Binds an idempotency key to the lease that its request got, so that a retry gets the same one.
+ */
 export interface AcquireBinding {
   readonly keyHash: string;
   readonly requestHash: string;
@@ -71,7 +76,7 @@ export interface KeyRecord {
   readonly updatedAtUnix: number;
   readonly state: StoredState | undefined;
   readonly queryHidden: boolean | undefined;
-  /** Committed ones, sorted by name. */
+  /** The committed attachments, sorted by name. */
   readonly attachments: readonly AttachmentEntry[];
   readonly lease: Lease | undefined;
   readonly staged: Staged | undefined;
@@ -84,7 +89,7 @@ export interface KeyRecord {
 
 export const noAttachments: readonly AttachmentEntry[] = [];
 
-/** What a key is before its first lease. Never stored. */
+/** The record of a key before its first lease. Never stored. */
 export const absentRecord: KeyRecord = {
   version: 0,
   fencingToken: 0,
@@ -98,7 +103,9 @@ export const absentRecord: KeyRecord = {
   binding: undefined,
 };
 
-/** True once the key was ever acquired; such a record is never deleted: its counter lives on. */
+/**
+ * True if the key was ever acquired. Its record is never deleted, as it holds the fencing token.
+ */
 export function exists(record: KeyRecord): boolean {
   return record.fencingToken > 0;
 }
@@ -172,7 +179,7 @@ export function stagedObjects(staged: Staged | undefined): readonly string[] {
   return attachments === undefined ? objects : [...objects, ...payloadObjects(attachments.upserts)];
 }
 
-/** Everything that must not be deleted while the record is as it is. */
+/** The objects that the record references, which must not be deleted. */
 export function referencedObjects(record: KeyRecord): readonly string[] {
   return [
     ...stateObjects(record.state),

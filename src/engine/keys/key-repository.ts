@@ -1,4 +1,4 @@
-/** Records of keys: pure transitions (`../transition.ts`), carried out by the record machine. */
+/** Reads and writes the records of keys, by running transitions through `Records`. */
 import { failure, LeaseLostError } from "../../api/errors.ts";
 import type { RecordPorts } from "../records/change.ts";
 import {
@@ -26,8 +26,9 @@ import { committedOf, datedByUs, endedExactly, isUndecided } from "./leases/leas
 import { keyCodec } from "./record-codec.ts";
 
 /**
- * Thrown for an expired lease of a joint transaction, whose outcome must be known before its staged
- * changes may be discarded. Reaches callers only if it stays unknown: the key then acts as held.
+ * Thrown for an expired lease of an explicit transaction, whose outcome must be known before its
+ * staged changes may be discarded. Callers see it only if the outcome stays unknown; the key then
+ * counts as held.
  */
 export class InDoubt extends LeaseLostError {
   readonly record: KeyRecord;
@@ -74,8 +75,8 @@ export class KeyRepository {
   }
 
   /**
-   * The record as last known durable: from memory when this process is the only writer, else from
-   * the store. Never waits for a turn unless the record has to be loaded.
+   * The last durable version of the record: from memory if this process is the only writer, else
+   * from the store. Waits for the record's lock only if the record has to be loaded.
    */
   async read(name: string): Promise<KeyRecord | undefined> {
     const dated = this.#dated(await this.records.known(this.ref(name)), this.nowUnix());
@@ -83,8 +84,8 @@ export class KeyRepository {
   }
 
   /**
-   * Runs a read-only transition without waiting for the record's turn. Falls back to `transact` if
-   * it refuses or has to write, for example to clear an expired lease. @throws as transact
+   * Runs a read-only transition without locking the record. Falls back to `transact` if the
+   * transition refuses or has to write, for example to clear an expired lease. @throws as transact
    */
   async look<Answer>(name: string, decide: Transition<Answer>): Promise<Answer> {
     const decision = decide((await this.read(name)) ?? absentRecord, this.nowUnix());
@@ -92,9 +93,9 @@ export class KeyRepository {
   }
 
   /**
-   * Runs `decide` on the current record and makes its decision durable. An expired lease whose
+   * Runs a transition on the current record and makes its effect durable. An expired lease whose
    * transaction may have committed is resolved first.
-   * @throws what the decision refuses with, cas_mismatch, store errors
+   * @throws the error of a refusal, cas_mismatch, store errors
    */
   async transact<Answer>(
     name: string,
@@ -125,7 +126,7 @@ export class KeyRepository {
     const dated = this.#dated(view.look(this.ref(name)), nowUnix);
     const record = dated && endedExactly(dated, view.nowMs);
     const isSeen = object === undefined || !view.isOvertaken || isReferenced(record, object);
-    // Somebody may have replaced and deleted the object since.
+    // Another writer may have replaced and deleted the object since.
     if (!isSeen) throw failure("cas_mismatch", `${name}: ${object} may be gone`);
     if (asks !== "never" && isUndecided(name, record, nowUnix)) throw new InDoubt(name, record);
     const decision = decide(record ?? absentRecord, nowUnix, view);
@@ -153,7 +154,7 @@ export class KeyRepository {
     return record && datedByUs(record, nowUnix, maxTtlSeconds);
   }
 
-  /** The next record of a key; observers are notified once it is durable. */
+  /** The write of a key's next record; the observer is notified once it is durable. */
   put(name: string, before: KeyRecord | undefined, { record, garbage }: Cleaned): Write {
     return put(this.ref(name), record, () => {
       this.#observer.changed(name, before, record);

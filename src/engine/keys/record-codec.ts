@@ -1,5 +1,5 @@
 /**
- * Bytes of a key record, format 1, in the usual frame (`../records/frame.ts`):
+ * Bytes of a key record, format 1, in the common envelope (`../records/envelope.ts`):
  *
  *     8  header length (u32 LE)
  *    12  header: compact JSON, then the inline bytes of the committed and of the staged state
@@ -170,7 +170,7 @@ export function publishedState(
   return { version, state: { etag, size, place } };
 }
 
-/** Verifies the frame and finds the header's JSON and the start of the inline bytes. */
+/** Verifies the envelope and finds the header's JSON and the start of the inline bytes. */
 function openRecord(
   name: string,
   stored: Uint8Array,
@@ -249,13 +249,17 @@ function isConsistent(record: KeyRecord): boolean {
 /** [id, name, size, sha256, content type, created, updated, last part of the object's name] */
 type EntryHeader = [string, string, number, string, string, number, number, string];
 
-/** Fields of the record's header; all are left out of records without attachments. */
+/**
+ * The header's fields for attachments; a record without attachments has none of them. Payloads are
+ * objects named after the key, so only the last part of each name is written. A list of a thousand
+ * then stays at a few hundred kilobytes.
+ */
 interface AttachmentHeader {
   /** committed */
   a?: EntryHeader[];
   /** staged: cleared, deleted names, upserts */
   ga?: [0 | 1, string[], EntryHeader[]];
-  /** what the names of all payload objects begin with */
+  /** the common prefix of the payloads' object names */
   p?: string;
 }
 

@@ -1,3 +1,4 @@
+/** What a change stream watches: the checked request, and the records and events that match it. */
 import { parseDecimal } from "../../api/decimals.ts";
 import { failure } from "../../api/errors.ts";
 import { isXidText, normalizeKey, normalizeNamespace } from "../../api/names.ts";

@@ -1,4 +1,4 @@
-/** The observation facet of one engine: overview, change streams and name listings. */
+/** The calls that observe an engine: overview, change streams and name listings. */
 import { failure } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import type * as api from "../../api/observation.ts";

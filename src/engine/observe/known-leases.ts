@@ -23,7 +23,7 @@ const everything = { name: recordPrefix, isPrefix: true };
 export interface HeldKey {
   readonly name: string;
   readonly lease: Lease;
-  /** That of the lease, repeated so that a walk over all keys need not load each lease. */
+  /** Copied from the lease, so that a pass over all keys need not load each lease. */
   readonly expiresAtUnix: number;
   readonly version: number;
   readonly staged: boolean;

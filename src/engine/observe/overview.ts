@@ -1,4 +1,7 @@
-/** A status overview of bounded size. A failed part is listed in `trouble`; the rest is valid. */
+/**
+ * A status overview of bounded size. If a section fails, the response lists it under `trouble` (a
+ * released field name), and the other sections are valid.
+ */
 import { failure, LockdError } from "../../api/errors.ts";
 import type { IslandsStatus } from "../../api/islands.ts";
 import type { LockdCall } from "../../api/lockd.ts";
@@ -40,7 +43,7 @@ export interface ObservedEngine {
   readonly islands: () => Promise<IslandsStatus> | IslandsStatus | undefined;
 }
 
-/** Max queues, and most transactions, in one overview. */
+/** Max queues, and max transactions, in one overview. */
 const overviewRowsMax = 100;
 
 /** Keys with waiters in one overview. */

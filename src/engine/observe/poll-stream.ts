@@ -32,7 +32,7 @@ const watchedKeysMax = 100_000;
 const pollPauseMsMin = 200;
 const pollPauseMsMax = 5_000;
 
-/** The least pause on a shared log, where each poll costs a request. */
+/** The shortest pause on a shared log, where each poll costs a request. */
 const logPollPauseMsMin = 1_000;
 
 /** The pause is this multiple of a poll's duration: polling takes a fifth of the time at most. */
@@ -116,7 +116,7 @@ export class PollStream {
       const changes = recordChanges(place, before, now).map(coalesced);
       const { fencingToken } = now;
       if (now.lease !== undefined || fencingToken <= before.fencingToken) return changes;
-      // A lease has come and gone. Once it is released, only its token is left of it.
+      // A lease began and ended between two polls. If it was released, only its token is left.
       const ended = lease && leaseChange(place, "lease_expired", lease);
       return [
         ...changes,

@@ -1,4 +1,4 @@
-/** Derives change events from two versions of a key's or a message's record. Pure. */
+/** Derives change events from two versions of a key's record. Pure. */
 import type { ChangeKind } from "../../api/observation.ts";
 import type { KeyRecord, Lease } from "../keys/key-record.ts";
 import { heldBy } from "../keys/key-record.ts";
@@ -10,7 +10,7 @@ export interface SeenKey {
   readonly version: number;
   readonly stateEtag: string | undefined;
   readonly lease: Lease | undefined;
-  /** Of the last lease, also if that is over. */
+  /** The token of the last lease, even if that has ended. */
   readonly fencingToken: number;
 }
 

@@ -1,6 +1,6 @@
 /**
- * Lists stored names for completion without a full scan: one page of names if they fit into the
- * answer, otherwise one lookup for each common prefix.
+ * Lists stored names for shell completion without a full scan: one page of names if they fit into
+ * the response, otherwise one lookup for each common prefix.
  */
 import { failure } from "../../api/errors.ts";
 import { normalizeNamespace } from "../../api/names.ts";

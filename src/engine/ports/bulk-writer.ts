@@ -1,4 +1,4 @@
-/** Fills a store that nobody else uses, with several writes on their way at once. */
+/** Fills a store that has no other users, with several writes in flight at once. */
 import {
   type BatchStep,
   batchBytesMax,
@@ -9,14 +9,14 @@ import {
   unknownOutcomeText,
 } from "./store.ts";
 
-/** Attempts to write a plan whose outcome is unknown; the steps are idempotent. */
+/** Attempts to write a batch whose outcome is unknown; the steps are idempotent. */
 const attemptsMax = 5;
 
-/** Writes on their way, and their bytes. */
+/** Max writes in flight, and max bytes in them. */
 const writesMax = 32;
 const bytesMax = 16 * 1024 * 1024;
 
-/** A larger body is streamed, alone: its bytes take longer than its round trip. */
+/** A larger body is streamed without concurrency: its transfer takes longer than the round trip. */
 const heldBodyBytesMax = 1024 * 1024;
 
 /** Between two flushes, writes may land in any order. A failure is thrown by a later call. */
@@ -64,7 +64,7 @@ export class BulkWriter {
     if (this.#failed !== undefined) throw this.#failed.error;
   }
 
-  /** To be awaited before the store is handed on, also after a failure. */
+  /** Waits for the writes in flight. Await it before others use the store, also after a failure. */
   async idle(): Promise<void> {
     await Promise.all(this.#running);
   }
@@ -105,7 +105,7 @@ export class BulkWriter {
   }
 }
 
-/** The names come from a file, and a store would write a far longer one as a damaged frame. */
+/** Names come from a backup file, and a store would write an overlong one as a damaged frame. */
 function checkName(name: string): void {
   if (Buffer.byteLength(name) <= nameBytesMax) return;
   throw new StoreFailure("too_large", `a name is longer than ${nameBytesMax} bytes`);

@@ -23,7 +23,7 @@ export interface Clock {
   wallMs(): Instant;
   /** Elapsed time. Used for deadlines that never leave this process. */
   monotonicMs(): Monotonic;
-  /** Recent jumps of `wallMs`, oldest first; kept while a term from before them may still run. */
+  /** Recent jumps of `wallMs`, oldest first; kept while a lease from before them may still run. */
   readonly steps?: readonly ClockStep[];
   /**
    * Calls `run` once after `delayMs` (>= 0). A scheduled call keeps no process alive by itself.

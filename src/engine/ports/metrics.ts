@@ -130,7 +130,7 @@ export interface IndexMeasures {
   ): void;
 }
 
-/** How the machine is doing. */
+/** The load of the machine at one moment. */
 export interface MachineSample {
   /** Of the control group's limit, if there is one. */
   readonly memoryPercent: number;

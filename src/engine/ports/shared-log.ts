@@ -5,16 +5,16 @@ import type { Clock } from "./clock.ts";
 export interface LogClaim {
   /** A server that starts under the name of the owner takes over at once. */
   readonly node: string;
-  /** Where others reach it; none for a command that needs the store to itself. */
+  /** Where others reach the server; empty for a command that needs the store to itself. */
   readonly endpoints: readonly string[];
-  /** How long it may be silent before others go on without it. */
+  /** How long the server may write nothing before another may take the log over. */
   readonly leaseMs: number;
-  /** Fingerprints of its CAs; none without TLS. Commands and older servers do not say. */
+  /** Fingerprints of its CAs; empty without TLS. Commands and older servers leave it out. */
   readonly cas?: readonly string[] | undefined;
 }
 
 export interface LogOwner extends LogClaim {
-  /** Identifies one life of one process. */
+  /** Identifies one run of one process. */
   readonly writer: string;
 }
 
@@ -45,13 +45,13 @@ export interface SharedLog {
   /** The time that all users of the store agree on. It never goes back. */
   readonly clock: Clock;
   /**
-   * To be awaited at the start of each call from outside. Afterwards the store, and all that an
-   * owner has cached from it, is at least as new as anything that anybody was told before.
-   * Undefined when that is so already.
+   * Await this at the start of each external call. Afterwards the store, and all that an owner has
+   * cached from it, reflects every write that was acknowledged to anybody before. Returns undefined
+   * if that is so already.
    * @throws StoreFailure, as a rejection; "passive" for an owner, LogOwned for a command
    */
   catchUp(): Promise<void> | undefined;
-  /** Appends a frame, even if it has nothing to carry. @throws StoreFailure, as a rejection */
+  /** Appends a frame, even an empty one. @throws StoreFailure, as a rejection */
   renew(): Promise<void>;
   /** Aborted, with a StoreFailure, when this instance can no longer be used. */
   readonly ended: AbortSignal;

@@ -18,12 +18,12 @@ export interface StoredObject {
   readonly tag: VersionTag;
 }
 
-/** Begins the bytes that `unreadable` makes; no record begins like this. */
+/** The prefix of the bytes that `unreadable` returns; no record has it. */
 const unreadableMark = "\0unreadable:";
 
 /**
- * The bytes that a store hands out for an object that it cannot read. So the damage shows where the
- * object is decoded, like any other, and does not fail the page that it is in.
+ * The placeholder that a store returns for an object that it cannot read. The damage then shows
+ * when the object is decoded, like any other damage, and does not fail the whole page of a scan.
  */
 export function unreadable(damage: StoreFailure): Uint8Array {
   return Buffer.from(unreadableMark + damage.message);
@@ -57,16 +57,16 @@ export type BatchStep =
   | { readonly kind: "delete"; readonly name: string; readonly when: Precondition };
 
 /**
- * Steps in the order in which they take effect, at most {@link batchStepsMax}. A plan is atomic on
+ * Steps in the order in which they take effect, at most {@link batchStepsMax}. A batch is atomic on
  * every store, for concurrent readers and across crashes.
  */
 export type WriteBatch = readonly BatchStep[];
 
-/** Max steps in a plan: enough for the largest transaction that the engine writes at once. */
+/** Max steps in a batch: enough for the largest transaction that the engine writes at once. */
 export const batchStepsMax = 256;
 
 /**
- * Max bytes of all records in a plan; a plan of one step may have {@link recordBytesMax}.
+ * Max bytes of all records in a batch; a batch of one step may have {@link recordBytesMax}.
  * Adapters take 128 bytes more for each step, which leaves room for encryption.
  */
 export const batchBytesMax = 4 * 1024 * 1024;
@@ -75,10 +75,10 @@ export const batchBytesMax = 4 * 1024 * 1024;
 export const recordBytesMax = 8 * 1024 * 1024 - 4 * 1024;
 
 /**
- * What became of a plan.
+ * The result of a write batch.
  * - `applied`: every step is durable; `tags[i]` is the new tag of step i (undefined for deletes).
  * - `conflict`: step `step` did not meet its precondition, and nothing happened.
- * - `unknown`: the store cannot say whether the plan took effect, as a whole or not at all; the
+ * - `unknown`: the batch took effect as a whole or not at all, and the store cannot say which. The
  *   caller must read back and recognise its own write.
  */
 export type ApplyResult =
@@ -156,7 +156,7 @@ export interface StoreCapabilities {
   readonly watch: boolean;
 }
 
-/** The store as it was at one moment, however long somebody reads it. */
+/** A consistent view of the store at one moment, however long it is read. */
 export interface Snapshot {
   /** As {@link Store.scan}. */
   scan(prefix: string, options: PageOptions): Promise<ObjectPage>;
@@ -187,7 +187,7 @@ export interface Cipher {
 /** One page of {@link StoreEncryption.reencrypt}. */
 export interface ReencryptedPage {
   readonly looked: number;
-  /** What did not decrypt, and why. */
+  /** One message for each object that could not be decrypted. */
   readonly damage: readonly string[];
   readonly isLast: boolean;
 }
@@ -210,7 +210,7 @@ export interface StoreEncryption {
    * @throws StoreFailure
    */
   reencrypt(limit: number, isOver: () => boolean): Promise<ReencryptedPage>;
-  /** The cipher of backups under this root key; undefined when the key is not at hand. */
+  /** The cipher of backups under this root key; undefined if the key is not available. */
   backupCipher(keyId: string): Cipher | undefined;
 }
 
@@ -247,9 +247,9 @@ export interface Store {
   getStream(name: string, signal?: AbortSignal): Promise<ObjectStream | undefined>;
 
   /**
-   * Applies a plan. Durable (synced, directory entries included) when it resolves with `applied`.
-   * Nothing of the plan is visible to `get` before that, except after `unknown`.
-   * @throws StoreFailure when certainly nothing of the plan took effect
+   * Applies a batch. Durable (synced, directory entries included) when it resolves with `applied`.
+   * Nothing of the batch is visible to `get` before that, except after `unknown`.
+   * @throws StoreFailure when certainly nothing of the batch took effect
    */
   apply(plan: WriteBatch): Promise<ApplyResult>;
 
@@ -303,7 +303,7 @@ export interface Store {
   listStreams(prefix: string, options: PageOptions): Promise<StreamPage>;
 
   /**
-   * A snapshot with every write acknowledged before the call, and only whole plans. Reads and
+   * A snapshot with every write acknowledged before the call, and only whole batches. Reads and
    * writes continue as usual; replaced data keeps its disk space until the snapshot is closed.
    * @throws StoreFailure
    */
@@ -325,7 +325,7 @@ export type StoreFailureKind =
   | "full"
   /** A record or its name is longer than this store can hold. */
   | "too_large"
-  /** The place is not writable (permissions, read-only mount). */
+  /** The location is not writable (permissions, read-only mount). */
   | "read_only"
   /** Another process owns the store; `retryable` through that owner's socket only. */
   | "owned"
@@ -376,8 +376,8 @@ export function unknownOutcomeText(store: string, ...causes: unknown[]): string 
 export class LogOwned extends StoreFailure {
   readonly owner: LogOwner;
   /**
-   * When the log is free if the owner stays silent, and the last frame that it wrote. Undefined if
-   * the owner is known only from a checkpoint, and may be long gone.
+   * When the log becomes free unless the owner renews its lease, and the owner's last frame.
+   * Undefined if the owner is known only from a checkpoint, and may have stopped long ago.
    */
   readonly seen: { readonly freeInMs: number; readonly frame: number } | undefined;
 

@@ -6,15 +6,15 @@ export interface PostedWaiter {
   readonly sinceUnixMs: number;
 }
 
-/** A post is repeated this often, and counts for a few times as long. */
+/** A process posts its waiters this often. A post stays valid for a few such intervals. */
 export const repostMs = 1_000;
 
 /**
- * Where the processes that share a store tell each other who waits in them. It only informs: no
- * grant depends on it, so no method rejects, and nothing on it is durable.
+ * Where the processes that share a store list their waiters, for `lockd status`. No grant depends
+ * on the list, so no method rejects, and nothing is durable.
  */
 export interface WaitBoard {
-  /** Replaces this process's post; an empty list takes it down. One call at a time. */
+  /** Replaces this process's list; an empty one removes it. Calls must not overlap. */
   post(waiters: readonly PostedWaiter[]): Promise<void>;
   /** The waiters of the other living processes; undefined if they cannot be read. */
   others(): Promise<readonly PostedWaiter[] | undefined>;

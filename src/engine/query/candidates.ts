@@ -1,3 +1,4 @@
+/** The port of the query index, which `src/storage/index` implements. */
 import type { CheckedSelector } from "../../lql/selector/selector.ts";
 
 export interface RebuildOptions {
@@ -58,6 +59,8 @@ export interface NamespaceIndex {
   /** Called after each commit of this process became durable. Must be cheap. */
   noteCommit?(namespace: string): void;
 
-  /** Publishes what is pending, if it publishes by itself, and frees its files; idempotent. */
+  /**
+   * Flushes pending documents if this index flushes by itself, and closes its files; idempotent.
+   */
   close?(): Promise<void>;
 }

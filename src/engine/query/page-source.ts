@@ -1,4 +1,4 @@
-/** Where a walk gets its keys from, a page at a time: the records themselves, or an index. */
+/** Where a query gets its keys from, a page at a time: the records themselves, or an index. */
 
 import { recordName } from "../keys/key-record.ts";
 import type { Store } from "../ports/store.ts";

@@ -22,7 +22,7 @@ export interface Match {
   readonly key: string;
   readonly version: number;
   readonly size: number;
-  /** Exactly the bytes that matched; present only when the plan has `opens`. */
+  /** Exactly the bytes that matched; present only with the option `opens`. */
   readonly body: BodyOut | undefined;
 }
 
@@ -168,7 +168,7 @@ export class Walk {
     return undefined;
   }
 
-  /** True for a document in its record that the selector gets through in one step. */
+  /** True for an inline document that is small enough to be matched without yielding. */
   #isQuick({ state }: Document): boolean {
     const stepBytes = this.#plan.matcher?.stepBytes ?? Infinity;
     return state.place.kind === "inline" && state.size <= stepBytes;
@@ -256,19 +256,20 @@ export class Walk {
   }
 }
 
-/** The time slice of a walk, after which it yields to leases, other calls and other walks. */
+/** The time slice of a query, after which it yields to leases, other calls and other queries. */
 const scanSliceMs = 5;
 
 type Place = "first" | "last";
 
 /**
- * Keeps long walks from blocking the event loop. A walk works in time slices, and only one walk of
- * the process gets a slice at a time, so other work (above all leases) waits for at most one slice
- * however many walks are running. Certificates take turns, and so do the walks of each.
+ * Keeps long queries from blocking the event loop. A query works in time slices, and only one query
+ * of the process gets a slice at a time, so other work (above all leases) waits for at most one
+ * slice however many queries are running. Slices go round-robin to certificates, and to the queries
+ * of each.
  */
 export class ScanTurns {
   readonly #clock: Clock;
-  /** By certificate, in the order of their turns. */
+  /** The waiting queries by certificate; the certificate that is served next comes first. */
   readonly #waiting = new Map<string | undefined, (() => void)[]>();
   #isArmed = false;
 
@@ -276,12 +277,12 @@ export class ScanTurns {
     this.#clock = clock;
   }
 
-  /** The pacer for a new walk, which gets a slice at once unless other walks are waiting. */
+  /** The pacer for a new query, which gets a slice at once unless other queries are waiting. */
   newPacer(identity?: string): Pacer {
     return new Pacer(this.#clock, (place) => this.#turn(identity, place), this.#waiting.size > 0);
   }
 
-  /** Resolves when it is the caller's turn, after others had theirs. */
+  /** Resolves when the caller gets its next slice. */
   #turn(identity: string | undefined, place: Place): Promise<void> {
     return new Promise((resolve) => {
       const line = this.#waiting.get(identity) ?? [];
@@ -307,7 +308,7 @@ export class ScanTurns {
   }
 }
 
-/** Tracks one walk's time slice. */
+/** Tracks one query's time slice. */
 class Pacer {
   readonly #clock: Clock;
   readonly #turn: (place: Place) => Promise<void>;
@@ -326,8 +327,8 @@ class Pacer {
   }
 
   /**
-   * If the slice is used up, yields to the event loop and waits for the next one. A new walk may be
-   * short, so it goes to the front of the line once.
+   * If the slice is used up, yields to the event loop and waits for the next one. A new query may
+   * be short, so it goes to the front once.
    */
   async restIfDue(): Promise<void> {
     if (!this.isDue(this.#clock.monotonicMs())) return;

@@ -9,7 +9,7 @@ export interface Patience {
 }
 
 interface Waiter {
-  /** Position in line; a consumer whose candidate could not be delivered keeps its position. */
+  /** The lowest is served first. A consumer whose candidate was undeliverable keeps its ticket. */
   readonly ticket: number;
   /** Ends the wait with a candidate, or with undefined on timeout. */
   serve(messageId: string | undefined): void;
@@ -22,7 +22,7 @@ export class ConsumerLine {
   readonly #waiters: Waiter[] = [];
   #tickets = 0;
 
-  /** `onLeave` is called whenever a consumer leaves the line, served or not. */
+  /** `onLeave` is called whenever a consumer stops waiting, served or not. */
   constructor(clock: Clock, onLeave: () => void) {
     this.#clock = clock;
     this.#onLeave = onLeave;
@@ -73,7 +73,7 @@ export class ConsumerLine {
     });
   }
 
-  /** Hands a candidate to the first consumer in line, which must exist. */
+  /** Hands a candidate to the first waiting consumer, which must exist. */
   serve(messageId: string): void {
     this.#waiters[0]?.serve(messageId);
   }

@@ -90,7 +90,9 @@ async function changeLetters(
   return { changed: done.filter(Boolean).length, damaged, more: cursor !== undefined, cursor };
 }
 
-/** Requeues the message and deletes the letter in one plan. False if another call was faster. */
+/**
+ * Requeues the message and deletes the letter in one write batch. False if another call was faster.
+ */
 function redrive(deps: DeadLetterDependencies, letter: Letter): Promise<boolean> {
   const { records } = deps;
   return takeLetter(deps, letter, (view) => {
@@ -103,7 +105,7 @@ function redrive(deps: DeadLetterDependencies, letter: Letter): Promise<boolean>
   });
 }
 
-/** Appends the message to its group under a new id: other members may refer to the old one. */
+/** Appends the message to its group under a new id: its successor may refer to the old one. */
 async function redriveInGroup(deps: DeadLetterDependencies, letter: Letter): Promise<boolean> {
   const { records, discard, ids } = deps;
   const { message } = letter;
@@ -141,7 +143,7 @@ function stateErased(
 
 const nothingToDo: Decision<boolean> = { kind: "keep", answer: false };
 
-/** Deletes the letter in one plan with `others`, unless it has changed since it was read. */
+/** Deletes the letter in one write batch with `others`, unless it has changed since it was read. */
 function takeLetter(
   { records }: DeadLetterDependencies,
   { at, etag }: Letter,

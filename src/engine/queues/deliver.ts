@@ -1,10 +1,10 @@
 /**
  * Delivers a candidate message, or removes it if it must no longer be delivered.
  *
- * `deliver` and `retired` (`transitions.ts`) make the decision. Most messages can be delivered at
- * once. Some need a lookup first: how the transaction of an expired delivery was decided, whether
- * the previous message of the group is gone, whether the payload exists. The decision is then
- * repeated with the result.
+ * The rules are `deliver` and `retired` in `transitions.ts`. Most messages can be delivered at
+ * once. Some need a lookup first: the outcome of an expired delivery's transaction, whether the
+ * previous message of the group is gone, whether the payload exists. The transition then runs again
+ * with what the lookup found.
  */
 
 import { failure } from "../../api/errors.ts";
@@ -56,7 +56,7 @@ export interface DeliveryDependencies
   readonly mintTxnId: () => string;
 }
 
-/** Decisions on one candidate before it is set aside so that others get a turn. */
+/** Attempts at one candidate before it is set aside, so that others are tried. */
 const decisionsMax = 64;
 
 /** Milliseconds for which a message is set aside while its transaction's outcome is not known. */
@@ -128,7 +128,7 @@ export function remove(deps: RemovalDependencies, at: MessageAt): Promise<Obstac
   });
 }
 
-/** Repeats `decide`, looking up the facts it reports as missing, until it needs no more. */
+/** Repeats `decide`, each time with the lookup that it asks for, until it needs no more. */
 async function whenFoundOut<Answer extends Delivered | Obstacle>(
   deps: RemovalDependencies,
   at: MessageAt,
@@ -159,7 +159,7 @@ async function whenFoundOut<Answer extends Delivered | Obstacle>(
   return { kind: "held", untilMs: deps.clock.wallMs() + candidateRetryMs };
 }
 
-/** Adds the missing fact to `found`, or returns an obstacle to delivery. @throws store errors */
+/** Adds the missing lookup to `found`, or returns an obstacle to delivery. @throws store errors */
 async function findOut(
   deps: RemovalDependencies,
   at: MessageAt,
@@ -209,7 +209,7 @@ interface Leasing {
 }
 
 /**
- * Leases the message. The same plan leases its state, if requested, and joins the consumer's
+ * Leases the message. The same batch leases its state, if requested, and joins the consumer's
  * transaction, if there is one. @throws txn_conflict, namespace_forbidden
  */
 function leased(
@@ -245,7 +245,8 @@ function leased(
     beside.push(...granted.writes);
   }
   if (joining !== undefined) {
-    // Another island may commit at any moment, and this one cannot see what is sent there.
+    // A distributed transaction may commit elsewhere at any moment, and this island cannot see what
+    // it has enqueued there. So the transaction must be resolved before the message is redelivered.
     const sends = terms.txnBound || shared ? { sends: true as const } : {};
     const { txnId, expiresAtUnix } = lease;
     const joined = { places, expiresAtUnix, shared, caller, ...sends };

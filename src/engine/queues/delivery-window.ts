@@ -12,7 +12,7 @@ interface Unsettled {
   endsAtMs: number;
 }
 
-/** The windows of one queue. A write concerns only those with its message, however many exist. */
+/** The windows of one queue's subscriptions, by message, so that a write visits only its own. */
 export class DeliveryWindows {
   /** A message is in several windows only until the older ones notice that their lease is over. */
   readonly #unsettled = new BusyMap<string, readonly Unsettled[]>();
@@ -31,7 +31,7 @@ export class DeliveryWindows {
   changed(messageId: string, message: Message | undefined): void {
     for (const one of this.#unsettled.get(messageId) ?? []) {
       if (message?.lease?.id === one.leaseId) one.endsAtMs = message.notVisibleUntilMs;
-      // With an older token it is the enqueue, reported after the delivery: nothing is settled.
+      // A lower token means that the enqueue is reported after the delivery: nothing is settled.
       else if (message === undefined || message.fencingToken >= one.fencingToken) {
         one.window.remove(messageId);
       }

@@ -1,6 +1,6 @@
 /**
- * Dequeue: a consumer gets the messages that are ready, or waits in line for the next one.
- * `deliver.ts` turns the candidates into deliveries.
+ * Dequeue: a consumer gets the messages that are ready, or waits for the next one. A candidate is a
+ * message that is ready as far as memory knows; `deliver.ts` tries to turn it into a delivery.
  */
 
 import { failure, LockdError } from "../../api/errors.ts";
@@ -27,7 +27,7 @@ export interface ConsumerDependencies extends DeliveryDependencies {
 /** Undeliverable candidates one call may try before it pauses to let other calls run. */
 const candidatesPerTurnMax = 64;
 
-/** Storage errors in a row before a dequeue answers `waiting`. */
+/** Storage errors in a row before a dequeue fails with `waiting`. */
 const failuresMax = 5;
 
 /** Milliseconds a damaged message is hidden from consumers. */
@@ -40,7 +40,7 @@ const overtimeMsMax = 2_000;
 const fillMsPerMessage = 5;
 const fillMsMax = 40;
 
-/** Returns a candidate to its place in the queue. */
+/** Returns a candidate to its position in the queue. */
 const untouched: Obstacle = { kind: "later", untilMs: 0 };
 
 export interface Consumer {
@@ -214,7 +214,7 @@ async function nextCandidate(
   }
   if (patience.waitMs === 0) return undefined;
   deps.refuseWhenDraining();
-  // Only the wait takes a place, so a ready message is delivered however many others wait.
+  // Only the wait takes a permit, so a ready message is delivered however many others wait.
   const leave = deps.directory.waits.take({ caller });
   try {
     const waiting = queue.line.wait(turn.ticket, patience);

@@ -1,16 +1,16 @@
 /**
  * The queues of one engine. A message passes through these files:
  *
- *     enqueue.ts             reads the payload and makes the message durable; in a transaction
- *                            it is staged: invisible until the commit
- *     live-queue.ts          knows what is ready, and in what order (ready-set.ts)
- *     dequeue.ts             gives candidates to the consumers that ask or wait (consumer-line.ts)
- *     deliver.ts             turns a candidate into a delivery: a lease on the message
- *     settle.ts              ends the delivery: ack, nack, extend
- *     dead-letters.ts        keeps messages that failed too often, until redrive or purge
+ *     enqueue.ts        reads the payload and makes the message durable; in a transaction it is
+ *                       staged: invisible until the commit
+ *     live-queue.ts     knows what is ready, and in what order (ready-set.ts)
+ *     dequeue.ts        gives candidates to consumers, which may wait (waiting-consumers.ts)
+ *     deliver.ts        turns a candidate into a delivery: a lease on the message
+ *     settle.ts         ends the delivery: ack, nack, extend
+ *     dead-letters.ts   keeps messages that failed too often, until redrive or purge
  *
- * Each step is a pure function in transitions.ts, written as one atomic plan by queue-records.ts,
- * which also keeps groups in order (groups-and-keys.ts).
+ * Each step is a pure function in transitions.ts. queue-records.ts writes its effect in one atomic
+ * batch, together with the records of groups and dedupe keys (groups-and-dedupe.ts).
  */
 import type { BodyIn, LockdCall } from "../../api/lockd.ts";
 import type * as api from "../../api/queues.ts";

@@ -1,6 +1,6 @@
 /**
  * Enqueue: reads the payload, then writes the message, its group's tail and its dedupe key in one
- * plan. In a transaction the message is staged instead, until the decision.
+ * batch. In a transaction the message is staged instead, until the transaction is decided.
  */
 
 import type { BodyIn, LockdCall } from "../../api/lockd.ts";
@@ -203,7 +203,7 @@ interface Staging {
 }
 
 /**
- * Writes the staged message and its entry in the transaction's record in one plan.
+ * Writes the staged message and its entry in the transaction's record in one write batch.
  * @throws txn_conflict, store errors
  */
 async function stage(

@@ -19,7 +19,7 @@ const keysLookedAtPerEntry = 2;
 /** Records checked when a process adds its first key. */
 const keysLookedAtFirst = 16;
 
-/** Records per page read, and per delete plan. */
+/** Records per page read, and per delete batch. */
 const keysPerLook = 128;
 const expiredKeysPerPlanMax = 64;
 
@@ -31,7 +31,7 @@ export class ExpiredKeys {
   #cursor: string | undefined;
   /** The earliest end of a window that this cycle has seen; the first cycle is not a whole one. */
   #earliestMs = Number.NEGATIVE_INFINITY;
-  /** The same of the last cycle and the keys added since. */
+  /** The earliest end of a window among the keys of the last cycle and those added since. */
   #noneEndsBeforeMs = Number.NEGATIVE_INFINITY;
   #hasLooked = false;
   #looking: Promise<void> | undefined;
@@ -85,7 +85,7 @@ export class ExpiredKeys {
         this.#earliestMs = Math.min(this.#earliestMs, read.value.untilMs);
         return isForgettable(read.value, nowMs);
       });
-      // If a key was renewed meanwhile, its whole plan fails and waits for the next cycle.
+      // If a key was renewed meanwhile, its whole batch fails and waits for the next cycle.
       for (let at = 0; at < expired.length; at += expiredKeysPerPlanMax) {
         await deleteUnchanged(store, expired.slice(at, at + expiredKeysPerPlanMax));
       }

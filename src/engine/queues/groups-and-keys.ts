@@ -29,7 +29,7 @@ export const dedupeKeyGraceMs = 60_000;
 /** Stored under `g/`: the predecessor for the group's next message. */
 interface GroupRecord {
   readonly writeId: string;
-  /** Id of the member that was enqueued last; it may be gone by now. */
+  /** Id of the group's newest message; it may be gone by now. */
   readonly tail: string;
 }
 

@@ -159,7 +159,7 @@ export async function listQueues(
     if (target === undefined) return { queues, cursor: undefined };
     const isReadable = isAllowed(caller, [{ access: "read", namespace: target.namespace }]);
     if (isReadable) await add(target);
-    // A namespace alone skips all its queues. It never becomes the cursor, which would show it.
+    // A bare namespace skips all its queues. It never becomes the cursor, which would reveal it.
     after = isReadable ? `${target.namespace}/${target.queue}` : target.namespace;
   }
   return { queues, cursor: after };

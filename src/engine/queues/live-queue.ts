@@ -79,7 +79,7 @@ export class LiveQueue {
   readonly #listeners = new Set<() => void>();
   /** Subscriptions and watches. */
   readonly #attendees = new Set<object>();
-  /** Calls that use the queue right now. */
+  /** The number of calls that use the queue right now. */
   users = 0;
   /** True when memory holds the whole queue, so that no scan is needed. */
   isComplete = false;

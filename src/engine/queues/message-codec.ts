@@ -1,5 +1,5 @@
 /**
- * Encoding of a message record, format 1, inside the common frame (`../records/frame.ts`):
+ * Encoding of a message record, format 1, inside the common envelope (`../records/envelope.ts`):
  *
  *     8  header length (u32 LE)
  *    12  not visible until (f64 LE, ms)    20  expires at (f64 LE, ms; 0 = never)
@@ -53,7 +53,7 @@ interface Header {
   e?: [lastError: unknown];
   g?: [group: string, previous: string | 0];
   k?: [dedupeKey: string, untilMs: number];
-  /** state marker */
+  /** etag of the state */
   s?: string;
   t?: [staged: string, delayMs: number, ttlMs: number, dedupeWindowMs: number];
   /** committed by */

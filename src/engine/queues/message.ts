@@ -57,7 +57,7 @@ export interface Message {
   readonly correlationId: string;
   readonly payload: Payload;
   readonly attributes: Readonly<Record<string, unknown>> | undefined;
-  /** Failure budget: nacks with intent failure. */
+  /** How many nacks with the intent "failure" make it a dead letter. */
   readonly maxAttempts: number;
   /** Deliveries at most; 0 = no limit. */
   readonly maxDeliveries: number;
@@ -80,7 +80,7 @@ export interface Message {
   /** Any JSON value. */
   readonly lastError?: unknown;
   readonly lease?: MessageLease | undefined;
-  /** Tag of the state marker, made at the first stateful delivery and never changed. */
+  /** The etag of the message's state, set at its first delivery with state and never changed. */
   readonly stateEtag?: string | undefined;
   /** Set until its transaction is decided; its delay and TTL do not run meanwhile. */
   readonly staged?: Staged | undefined;
@@ -141,7 +141,7 @@ export function keepMessageTime(message: Message, kept: Kept): Message {
   return next;
 }
 
-/** The fields that decide whether and when a message is delivered. */
+/** The fields that determine whether and when a message is delivered. */
 export interface MessageFacts {
   readonly dueMs: number;
   /** 0: never. */

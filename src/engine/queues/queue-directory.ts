@@ -7,7 +7,7 @@ import type { Message, MessageAt, QueueId } from "./message.ts";
 /** With this many queues in memory, idle ones are evicted. The pools bound those in use. */
 const trackedQueuesMax = 10_000;
 
-/** Queues that one eviction looks at, so that it stays cheap while most are in use. */
+/** Queues that one eviction examines, so that it stays cheap while most are in use. */
 const evictionLooksMax = 16;
 
 /** Open subscriptions and queue watches; each keeps its queue in memory. */

@@ -1,6 +1,6 @@
 /**
  * Reads and writes the records of queues. A message, its group's tail, its dedupe key and its state
- * change atomically, in one plan of the record machine.
+ * change atomically, in one write batch.
  */
 import { stateKeyOf } from "../../api/message-keys.ts";
 import type { Delivery } from "../../api/queues.ts";
@@ -106,13 +106,13 @@ export class QueueRecords {
     return { at, current: view.look(this.#message(at)) };
   }
 
-  /** @throws the error of a refusing decision, cas_mismatch, store errors */
+  /** @throws the error of a refusal, cas_mismatch, store errors */
   change<Answer>(decide: (view: View) => Decision<Answer>): Promise<Answer> {
     return this.#deps.keys.records.change(decide);
   }
 
   /**
-   * Applies a transition to one message. If it writes, the writes of `others` join the same plan.
+   * Applies a transition to one message. If it writes, the writes of `others` join the same batch.
    * @throws as change
    */
   transact<Answer>(
@@ -145,7 +145,7 @@ export class QueueRecords {
     );
   }
 
-  /** Turns a transition's decision into writes for a plan. */
+  /** Turns the effect of a message's transition into writes. */
   decided<Answer>(
     view: View,
     { at, current }: SeenMessage,

@@ -17,11 +17,11 @@ interface Group {
   readonly name: string;
   /** All members, oldest first. */
   readonly members: SlotHeap;
-  /** Slot of the active member, or -1. */
+  /** Row of the active member, or -1. */
   active: number;
 }
 
-/** `delayed`: waiting for their time, or for their turn in a group. */
+/** `delayed`: not due yet, or behind another message of their group. */
 export type ReadyCounts = Pick<QueueSummary, "ready" | "delayed" | "inFlight">;
 
 export class ReadySet {
@@ -29,7 +29,7 @@ export class ReadySet {
   readonly #ready: SlotHeap;
   readonly #timed: SlotHeap;
   readonly #groups = new Map<string, Group>();
-  /** By slot; only slots with a group. */
+  /** By row; only rows with a group. */
   readonly #groupOf = new Map<number, Group>();
   #nowMs = 0;
   #leasedTimed = 0;
@@ -196,7 +196,7 @@ export class ReadySet {
     return { ready, delayed: this.#slots.count - ready - inFlight, inFlight };
   }
 
-  /** Removes a slot from its heap or from the taken count. */
+  /** Removes a row from its heap or from the taken count. */
   #lift(slot: number): void {
     const { at, leased } = this.#slots;
     const where = at[slot];
@@ -209,14 +209,14 @@ export class ReadySet {
     at[slot] = place.free;
   }
 
-  /** Places a slot: through its group if it has one, else directly in a heap. */
+  /** Schedules a row: through its group if it has one, else directly in a heap. */
   #enter(slot: number): void {
     const group = this.#groupOf.get(slot);
     if (group === undefined) this.#line(slot);
     else this.#regroup(group);
   }
 
-  /** Pushes a slot onto the ready heap if it is due, else onto the timed heap. */
+  /** Pushes a row onto the ready heap if it is due, else onto the timed heap. */
   #line(slot: number): void {
     const { at, due, leased } = this.#slots;
     if ((due[slot] ?? 0) <= this.#nowMs) {

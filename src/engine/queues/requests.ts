@@ -113,7 +113,7 @@ export function checkDequeue(
   };
 }
 
-/** Identity of a delivery as its consumer presents it; a token of 0 never matches. */
+/** The ids of a delivery as its consumer presents them; a token of 0 never matches. */
 export type DeliveryClaim = MessageAt & Omit<LeaseClaim, "key">;
 
 export type CheckedSettle = ReturnType<typeof checkSettle>;

@@ -139,8 +139,8 @@ function extendState(at: MessageAt, claim: LeaseClaim, message: Message): Transi
 }
 
 /**
- * Ends the state's lease and keeps what it staged for the next delivery. A lease that is missing,
- * expired or somebody else's is left alone.
+ * Ends the state's lease and commits what it staged, for the next delivery. A lease that is
+ * missing, expired or another consumer's is left alone.
  */
 function keepState(claim: LeaseClaim): Transition<undefined> {
   return (current, nowUnix) => {

@@ -1,6 +1,6 @@
 /**
  * A table of messages in typed arrays: about 60 bytes each, and no objects for the garbage
- * collector to trace. Slots are looked up by message id and reused when freed.
+ * collector to trace. Rows are looked up by message id and reused when freed.
  */
 const wordsPerId = 4;
 const firstCapacity = 64;
@@ -11,7 +11,10 @@ const dash = 0x2d;
 const zero = 0x30;
 const letterA = 0x61;
 
-/** Where a slot is at the moment. */
+/**
+ * The state of a row: unused; in the ready heap; in the timed heap; being delivered; or behind
+ * another message of its group.
+ */
 export const place = { free: 0, ready: 1, timed: 2, taken: 3, parked: 4 } as const;
 
 export class Slots {
@@ -37,7 +40,7 @@ export class Slots {
   readonly #text = Buffer.from("00000000-0000-0000-0000-000000000000", "latin1");
   /** The words of the id being looked for. */
   readonly #probe = new Uint32Array(wordsPerId);
-  /** Open addressing: slot, or `empty`. At most half full. */
+  /** Open addressing: row, or `empty`. At most half full. */
   #table = new Int32Array(firstCapacity * 2).fill(empty);
   #freed: number[] = [];
   #used = 0;
@@ -47,12 +50,12 @@ export class Slots {
     return this.#count;
   }
 
-  /** One more than the highest slot ever used. */
+  /** One more than the highest row ever used. */
   get end(): number {
     return this.#used;
   }
 
-  /** The slot of an id, or -1, which reads as undefined in every array. */
+  /** The row of an id, or -1, which reads as undefined in every array. */
   find(id: string): number {
     const words = wordsOf(id, this.#probe);
     const mask = this.#table.length - 1;
@@ -62,7 +65,7 @@ export class Slots {
     }
   }
 
-  /** Allocates a slot for an id that has none. */
+  /** Allocates a row for an id that has none. */
   add(id: string): number {
     const slot = this.#freed.pop() ?? this.#used++;
     if (slot >= this.due.length) this.#grow();
@@ -164,11 +167,11 @@ export class Slots {
 
 interface HeapOrder {
   before(one: number, other: number): boolean;
-  /** Each slot's heap position. A function, because the array is replaced when the table grows. */
+  /** Each row's heap position. A function, because the array is replaced when the table grows. */
   index(): Int32Array;
 }
 
-/** A binary heap of slots that tracks their positions, so that any slot can be removed. */
+/** A binary heap of rows that tracks their positions, so that any row can be removed. */
 export class SlotHeap {
   readonly #order: HeapOrder;
   #slots: number[] = [];
@@ -191,7 +194,7 @@ export class SlotHeap {
     this.#rise(this.#slots.length - 1, slot);
   }
 
-  /** The slot must be in this heap. */
+  /** The row must be in this heap. */
   remove(slot: number): void {
     const at = this.#order.index()[slot] ?? -1;
     const last = this.#slots.pop();

@@ -101,7 +101,9 @@ export class QueueSweeper {
     if (isForgettable(key, this.#deps.clock.wallMs())) await this.#delete(object, run);
   }
 
-  /** Deletes a group's record once its tail is gone and a day old, which spares new enqueues. */
+  /**
+   * Deletes a group's record once its tail is gone and a day old, so that active groups keep it.
+   */
   async #group(object: NamedObject, run: SweepRun): Promise<void> {
     const { tail } = groupCodec.decode(object.name, object.bytes).value;
     const { records } = this.#deps;

@@ -7,8 +7,8 @@
  *                   └── nack, giveBack ────────┘
  *
  * Each takes the stored record and the time, and returns what to write or throws the caller's
- * error. `queue-records.ts` performs the write, and decides again on the fresh record if another
- * writer was faster.
+ * error. `queue-records.ts` performs the write, and runs the step again on the fresh record if
+ * another writer was faster.
  */
 
 import { failure, type LockdApiError } from "../../api/errors.ts";
@@ -80,24 +80,26 @@ export interface Found {
   payload?: ObjectStream | "lost";
 }
 
-/** A lookup that is still needed; the decision is repeated afterwards. */
+/** A lookup that is still needed; the transition runs again afterwards. */
 export interface Missing {
   readonly kind: "missing";
   readonly what: "decision of its transaction" | "turn in its group" | "payload";
   readonly message: Message;
 }
 
-/** The terms of a delivery, from the consumer's request and the server's limits. */
+/** The options of a delivery, from the consumer's request and the server's limits. */
 export interface DeliveryTerms extends TtlLimits {
   readonly lease: Pick<MessageLease, "id" | "owner" | "txnId" | "explicit">;
   /** If the delivery is lost, its transaction must roll back. */
   readonly txnBound: boolean;
-  /** Whether the consumer says that its transaction may span islands. */
+  /** Whether the consumer declares its transaction distributed. */
   readonly shared?: boolean | undefined;
   /** The requested lease length if > 0; else the message's or the server's default applies. */
   readonly visibilitySeconds: number;
   readonly exact?: boolean;
-  /** Set if the consumer wants the message's state: terms of that lease, and the initial etag. */
+  /**
+   * Set if the consumer wants the message's state: the ids for that lease, and the initial etag.
+   */
   readonly state: (Pick<GrantRequest, "leaseId" | "tokenFloor"> & { etag: string }) | undefined;
 }
 
@@ -162,11 +164,11 @@ export function retired(
   const { lease, previous } = message;
   // A leased message is left alone, and so is its transaction, which is still live.
   if (isLeased(message, nowMs)) return keep({ kind: "later", untilMs: message.notVisibleUntilMs });
-  // What a transaction has committed already must neither be delivered nor buried.
+  // A message whose ack has committed must be neither delivered nor dead-lettered.
   if (lease?.explicit === true && found.asked !== lease.id) {
     return keep({ kind: "missing", what: "decision of its transaction", message });
   }
-  // Removing a group member out of turn would break the group's chain.
+  // Removing a message before its predecessor would break the group's chain.
   if (previous !== undefined && found.passed !== previous) {
     return keep({ kind: "missing", what: "turn in its group", message });
   }

@@ -1,13 +1,13 @@
 /**
- * Carries out one change of records, from the first read to a definite answer.
+ * Carries out one change of records, from the first read to a definite result.
  *
- * When the store reports the outcome of a plan as unknown, the records are read back:
+ * When the store reports the outcome of a write batch as unknown, the records are read back:
  *
- * - One of them carries the write's id: the whole plan was applied.
- * - One still has the version the plan was based on: the plan is not applied yet, and cannot be
- *   applied as well as another plan with the same precondition. So it is safe to decide again.
- * - Others have written since: the plan can no longer be applied, but it may have been. The change
- *   decides again with `isOvertaken`; if it now refuses, the outcome is reported as unknown.
+ * - One of them carries the write's id: the whole batch was applied.
+ * - One still has the version that the batch was based on: the batch is not applied yet, and of two
+ *   batches with that precondition only one can be. So it is safe to try again.
+ * - Others have written since: the batch can no longer be applied, but it may have been. The change
+ *   runs again with `isOvertaken`; if it now refuses, the outcome is reported as unknown.
  * - A record to be created is absent: it may have been created and deleted, or may yet appear.
  *   After a few reads the outcome is reported as unknown. Nothing is ever written twice.
  */
@@ -52,26 +52,26 @@ interface Ended<Answer> {
   readonly answer: Answer;
 }
 
-/** What reading back showed about an attempt of unknown outcome; "counts" means applied. */
+/** What reading back showed about an attempt of unknown outcome: the four cases above. */
 type Fate = "counts" | "may count yet" | "overtaken" | "unseen";
 
-/** Thrown to abort a decision that needs a record that is busy or not loaded yet. */
+/** Thrown to interrupt a change function that needs a record that is locked or not loaded yet. */
 const notYet = Symbol("not yet");
 
 export class Change<Answer> implements View {
   nowMs = 0;
   isOvertaken = false;
   readonly #ports: RecordPorts;
-  /** Records whose turn this change holds until it ends. */
+  /** Records that this change has locked until it ends. */
   readonly #held: Cell<unknown>[] = [];
-  /** A record that somebody else is changing. */
+  /** A record that this change needs and another change has locked. */
   #busy: Cell<unknown> | undefined;
   #writeId: string | undefined;
-  /** Plans of unknown outcome. */
+  /** Attempts of unknown outcome. */
   #open: Attempt<Answer>[] | undefined;
-  /** Why the store could not tell the outcome of the last of them. */
+  /** Why the outcome of the last of them is unknown. */
   #whyOpen: unknown;
-  /** The open attempts that may still be applied. */
+  /** The attempts of unknown outcome that may still be applied. */
   #late: readonly Attempt<Answer>[] = [];
 
   constructor(ports: RecordPorts) {
@@ -111,13 +111,13 @@ export class Change<Answer> implements View {
       for (const { decision } of open) for (const write of decision.writes ?? []) write.unsure?.();
       throw this.#unknownOutcome(error);
     } finally {
-      // An open attempt may still change these records, so the next change must reread them.
+      // An attempt of unknown outcome may still change these records, so drop them from the cache.
       if (this.#open !== undefined) this.#forgetHeld();
       this.#leave();
     }
   }
 
-  /** The plan that was decided on, or the answer; undefined when a record is needed first. */
+  /** The batch to write, or the result; undefined if a record must be locked or loaded first. */
   #decided(decide: Decide<Answer>): Attempt<Answer> | Ended<Answer> | undefined {
     this.nowMs = this.#ports.clock.wallMs();
     this.#writeId = undefined;
@@ -130,7 +130,7 @@ export class Change<Answer> implements View {
       const steps: BatchStep[] = [];
       for (const write of writes) {
         const { ref, unseen } = write;
-        // A new record is not held: others may find it before this write is acknowledged.
+        // A new record is not locked: others may find it before this write is acknowledged.
         const cell = unseen === "new" ? ref.kind.cell(ref.name) : this.#hold(ref);
         if (unseen === undefined && !cell.loaded) throw notYet;
         cells.push(cell);
@@ -154,7 +154,7 @@ export class Change<Answer> implements View {
     }
   }
 
-  /** The answer if this attempt or an earlier one was applied; undefined: decide again. */
+  /** The result if this attempt or an earlier one was applied; undefined to try again. */
   async #carriedOut(attempt: Attempt<Answer>): Promise<Ended<Answer> | undefined> {
     let result: ApplyResult | undefined;
     try {
@@ -183,7 +183,7 @@ export class Change<Answer> implements View {
     return endedBy(decision);
   }
 
-  /** Reads back what became of the open attempts. */
+  /** Reads the records back to learn whether one of these attempts was applied. */
   async #findOut(open: readonly Attempt<Answer>[]): Promise<Ended<Answer> | undefined> {
     for (let look = 0; ; look += 1) {
       const fates: Fate[] = [];
@@ -226,7 +226,7 @@ export class Change<Answer> implements View {
     return cell;
   }
 
-  /** Takes the record's turn for this change. @throws notYet if another change has it */
+  /** Locks the record for this change. @throws notYet if another change has locked it */
   #hold<T>({ kind, name }: Ref<T>): Cell<T> {
     const cell = kind.cell(name);
     if (this.#held.includes(cell)) return cell;
@@ -239,7 +239,7 @@ export class Change<Answer> implements View {
     return cell;
   }
 
-  /** Gives up all turns and retakes them in name order, so that two changes cannot deadlock. */
+  /** Releases all locks and retakes them in name order, so that two changes cannot deadlock. */
   async #wait(busy: Cell<unknown>): Promise<void> {
     this.#busy = undefined;
     const wanted = [...this.#held, busy].sort((one, other) => (one.name < other.name ? -1 : 1));
@@ -284,7 +284,7 @@ export class Change<Answer> implements View {
   }
 
   #unknownOutcome(cause: unknown): Error {
-    // Any other error is a refusal that followed from the write, and would mislead.
+    // Name only store failures. Any other error may be a consequence of our own write.
     const ofStore = [cause, (cause as Error)?.cause].find((one) => one instanceof StoreFailure);
     const text = unknownOutcomeText(this.#ports.store.label, this.#whyOpen, ofStore);
     const detail = [this.#names(), text].filter(Boolean).join(": ");
@@ -299,7 +299,7 @@ function isUntouched({ kind }: Ref<unknown>, { tag }: Stored<unknown>, step?: Ba
   return step?.kind === "put" && step.when.kind === "absent" && tag === undefined && kind.isLasting;
 }
 
-/** True if at most one of the plans can be applied: both require the same version of a record. */
+/** True if at most one of the batches can be applied: both require the same version of a record. */
 function excludes(one: Attempt<unknown>, other: Attempt<unknown>): boolean {
   return other.steps.some(({ name, when }, at) => {
     const same = one.steps.find((step) => step.name === name)?.when;
@@ -342,7 +342,9 @@ function remember(
   }
 }
 
-/** Drops the cells of records that a plan was to create but is not known to have created. */
+/**
+ * Drops the cache entries of records that a batch was to create but is not known to have created.
+ */
 function forgetNew(cells: readonly Cell<unknown>[]): void {
   for (const cell of cells) if (!cell.busy) cell.kind.leave(cell, false);
 }

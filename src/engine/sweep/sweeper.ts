@@ -123,14 +123,14 @@ export class Sweeper {
       const limit = Math.min(pageSize, opsMax - run.looked);
       if (await this.#page(phase, run, limit, isOver)) this.#at += 1;
     }
-    // If it fails, perhaps for lack of space, the next run gives the other phases their turn.
+    // If re-encryption fails, perhaps for lack of space, the next run starts with the other phases.
     this.#at = 0;
     const isDone = await this.#reencrypt(run, opsMax, isOver);
     if (!isDone) this.#at = this.#phases.length;
     return isDone;
   }
 
-  /** The last phase: moves what depends on a retired storage key. True when nothing is left. */
+  /** The last phase: re-encrypts what depends on a retired storage key. True if nothing is left. */
   async #reencrypt(run: SweepRun, opsMax: number, isOver: () => boolean): Promise<boolean> {
     const { store, telemetry } = this.#ports;
     const { encryption } = store;

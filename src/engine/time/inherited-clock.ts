@@ -1,7 +1,7 @@
 /**
- * The clock of a shared log that was converted from a store with a clock of its own. The times in
- * its records are by that clock, which may have been ahead or behind, and may have stepped. Whoever
- * opens the log first writes down how the two differ, and everybody goes by that.
+ * The clock of a shared log that was converted from a directory with a clock of its own. The times
+ * in its records are by that clock, which may have been ahead or behind, and may have stepped. The
+ * first process to open the log stores the offset between the two clocks, and all processes use it.
  */
 import { failure } from "../../api/errors.ts";
 import type { Clock, Instant, MachineClock } from "../ports/clock.ts";
@@ -19,7 +19,7 @@ import {
   storeTimeName,
 } from "./time-line.ts";
 
-/** In place of a boot id: the reading's wall time is the log's. */
+/** Stored as the boot id of a reading whose wall time is that of the log. */
 const onTheLog = "log";
 
 const attemptsMax = 5;

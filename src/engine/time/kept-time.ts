@@ -1,6 +1,6 @@
 /**
- * When the clock jumps, whatever is running keeps its remaining time: leases, deliveries, TTLs, the
- * retention of transaction outcomes. Only what is waiting to start follows the new time.
+ * Shifts stored deadlines after a clock step. Whatever is running keeps its remaining time: leases,
+ * deliveries, TTLs, the retention of transaction outcomes. Only delays follow the new time.
  */
 import type { ClockStep } from "../ports/clock.ts";
 
@@ -14,7 +14,7 @@ export interface Term {
   readonly endsMs: number;
 }
 
-/** Translates a term to the current clock, undoing the steps since it was written. */
+/** Translates a period to the current clock, undoing the steps since it was written. */
 export type Kept = (term: Term) => Term;
 
 /** Applies `kept` to times in whole seconds. */

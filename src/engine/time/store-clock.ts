@@ -32,11 +32,11 @@ interface StoreClockOptions {
   readonly onStep?: ((byMs: number) => void) | undefined;
 }
 
-/** The clock that an engine on this store goes by. A shared log has a time of its own. */
+/** The clock for an engine on this store. A shared log brings its own. */
 export async function openClock(options: StoreClockOptions): Promise<Clock> {
   const { store, machine } = options;
   if (store.log === undefined) return StoreClock.open(options);
-  // Only a directory can have been a store of another kind.
+  // Only a directory can have been converted into a shared log.
   if (!store.label.startsWith("disk:")) return store.log.clock;
   const { inheritedClock } = await import("./inherited-clock.ts");
   return inheritedClock({ store, machine, log: store.log.clock });

@@ -1,5 +1,5 @@
 /**
- * Computes a store's current time from its clock's last reading. Pure.
+ * Computes a store's current time from the last saved reading of its clock.
  *
  * A machine's wall clock may be wrong or be set at any moment, so it cannot measure how long a
  * lease has run. The uptime, sleep included, can. So each reading of the store's clock is saved
@@ -11,8 +11,8 @@
  *
  * If the wall clock is further ahead than drift explains, the store's clock steps forward to it:
  * messages must not be hours late because a board booted with yesterday's time. Holders keep their
- * remaining time (`kept-time.ts`). A wall clock that is behind is only approached slowly, unless
- * nothing in the store depends on the order of time.
+ * remaining time (`../time/clock-steps.ts`). A wall clock that is behind is only approached slowly
+ * (slewed), unless nothing in the store depends on the order of time.
  */
 import type { ClockStep, MachineTime } from "../ports/clock.ts";
 import type { Store } from "../ports/store.ts";

@@ -41,7 +41,7 @@ test("leases between two polls show once, as the release of the last", async () 
   expect(await eventsUpTo("y")).toEqual([]);
 });
 
-test("one that has run out by the poll shows once, with its owner", async () => {
+test("a lease that has expired by the poll shows once, with its owner", async () => {
   const { engine, clock, eventsUpTo } = await watched();
   await engine.acquire({ ...taking, ttlSeconds: 1 });
   await clock.advance(3_000);
@@ -49,7 +49,7 @@ test("one that has run out by the poll shows once, with its owner", async () => 
   expect(await eventsUpTo("y")).toEqual([]);
 });
 
-test("those before the stream began do not show, and one that was seen ends once", async () => {
+test("leases before the stream began do not show, and one that was seen ends once", async () => {
   const { engine, eventsUpTo } = await watched(cycle);
   expect(await eventsUpTo("x")).toEqual([]);
   const lease = await engine.acquire(taking);

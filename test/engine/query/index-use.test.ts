@@ -52,7 +52,7 @@ describe("an index query", () => {
     expect(index.calls).toEqual(["candidates -", "flush", "candidates -"]);
   });
 
-  test("pages by its own cursors; the walk asks for more only when it needs more", async () => {
+  test("pages by its own cursors; it asks the index for more only when it needs more", async () => {
     const { engine, index, commit } = indexedEngine();
     const keys = Array.from({ length: 300 }, (_, n) => `k${String(n).padStart(3, "0")}`);
     for (const key of keys) await commit(key, {});

@@ -7,7 +7,7 @@ import { testEngine } from "../../support/test-engine.ts";
 const scan = { query: { preferredEngine: "scan" } };
 
 describe("a configuration", () => {
-  test("whose answer was lost is found to have been written, once", async () => {
+  test("whose response was lost is found to have been written, once", async () => {
     const { engine, store } = testEngine();
     store.scripts.push({ kind: "lose-answer" });
     const written = await engine.queries.setNamespaceConfig(scan);

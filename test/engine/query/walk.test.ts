@@ -91,7 +91,7 @@ describe("a scan", () => {
     for (const limit of [undefined, 0, -1]) expect(await pageOf(limit)).toEqual([100, true]);
   });
 
-  test("takes turns with other scans, so other work waits for one slice only", async () => {
+  test("alternates with other scans, so other work waits for one slice only", async () => {
     const { clock } = steppingClock(1);
     const fixture = testEngine({ clock });
     for (let n = 0; n < 100; n += 1) await commit(fixture, `k${n}`, { n });
@@ -117,7 +117,7 @@ describe("a scan", () => {
     running = false;
     expect(longestMs).toBeLessThan(3 * 5);
     expect(rounds).toBeGreaterThan(20 * 10);
-    // A short query does not stand in line behind the long ones.
+    // A short query does not wait behind the long ones.
     expect(shortRounds).toBeLessThan(10);
   });
 

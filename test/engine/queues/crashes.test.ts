@@ -12,7 +12,7 @@ import { ManualClock, settled } from "../../support/manual-clock.ts";
 import type { ScriptedStore } from "../../support/scripted-store.ts";
 import { countingRandom, testEngine } from "../../support/test-engine.ts";
 
-/** The results that a story's client received, and so may rely on. */
+/** The results that a scenario's client received, and so may rely on. */
 interface Told {
   readonly enqueued: string[];
   readonly acked: string[];

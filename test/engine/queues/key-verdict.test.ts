@@ -1,4 +1,4 @@
-/** Which of several messages with one dedupe key appears, however late a commit is applied. */
+/** Which of several messages with one dedupe key is enqueued, however late a commit is applied. */
 import { expect, test } from "vitest";
 import { keyVerdict } from "../../../src/engine/queues/groups-and-keys.ts";
 

@@ -146,7 +146,7 @@ describe("unknown outcomes", () => {
   const script = (store: ScriptedStore, kind: "lose-answer" | "lose-request" | "land-late"): void =>
     void store.scripts.push({ kind });
 
-  test("an enqueue survives a lost answer, and reports a lost request", async () => {
+  test("an enqueue survives a lost response, and reports a lost request", async () => {
     const world = testEngine();
     script(world.store, "lose-answer");
     const { messageId } = await put(world);
@@ -191,7 +191,7 @@ describe("unknown outcomes", () => {
     const slow = testEngine({ store: new ScriptedStore({ exclusive: false }) });
     await put(slow, { visibilityTimeoutSeconds: 1 });
     const delivery = await take(slow);
-    // The answer is lost, and the lease has expired by the time the record is read back.
+    // The response is lost, and the lease has expired by the time the record is read back.
     slow.store.scripts.push({ kind: "lose-answer" });
     const acking = slow.engine.queues.ack(identityOf(delivery)).catch((error: unknown) => error);
     const { get } = slow.store;

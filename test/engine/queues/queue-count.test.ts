@@ -26,7 +26,7 @@ test("all messages are counted, not only those that a scan has loaded", async ()
   for (let at = 0; at < 300; at += 1) await given.put();
   const held = await given.queues.dequeue({ queue, owner: "w", waitSeconds: -1, pageSize: 2 });
   for (let at = 0; at < 4; at += 1) await given.put({ delaySeconds: 60 });
-  // Of a group one is ready, the others wait for their turn.
+  // Of a group one is ready, the others wait behind it.
   for (let at = 0; at < 3; at += 1) await given.put({ group: "g" });
   const [first] = held;
   if (first === undefined) throw new Error("nothing there");

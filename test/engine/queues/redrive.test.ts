@@ -14,7 +14,7 @@ import { countingRandom } from "../../support/test-engine.ts";
 const queue = "jobs";
 
 class WatchedStore extends ScriptedStore {
-  /** Replaces the next plan of that shape, once. */
+  /** Replaces the next batch of that shape, once. */
   instead: { shape: string; run: (plan: WriteBatch) => Promise<ApplyResult> } | undefined;
 
   constructor(exclusive = false) {

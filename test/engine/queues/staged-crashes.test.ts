@@ -18,7 +18,7 @@ import { countingRandom, testEngine } from "../../support/test-engine.ts";
 const txnId = "00000000000000000tg0";
 const otherTxn = "00000000000000000vg0";
 
-/** The results that the story's client received before the crash. */
+/** The results that the scenario's client received before the crash. */
 interface Told {
   committed: boolean;
   rolledBack: boolean;

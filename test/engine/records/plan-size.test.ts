@@ -9,7 +9,7 @@ import { ManualClock } from "../../support/manual-clock.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { countingRandom } from "../../support/test-engine.ts";
 
-/** Writes records of these sizes in one plan. */
+/** Writes records of these sizes in one write batch. */
 async function written(...sizes: readonly number[]): Promise<unknown> {
   const store = new ScriptedStore();
   const records = new Records({ store, clock: new ManualClock(), random: countingRandom() });

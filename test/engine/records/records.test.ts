@@ -1,4 +1,4 @@
-/** The record machine by itself: turns, plans of several records, and unknown outcomes. */
+/** `Records` by itself: locks, batches of several records, and unknown outcomes. */
 import { describe, expect, test } from "vitest";
 import { StoreFailure } from "../../../src/engine/ports/store.ts";
 import {
@@ -64,7 +64,7 @@ describe.each([
   ["a store of its own", true],
   ["a store that others write", false],
 ])("records on %s", (_title, exclusive) => {
-  test("changes of one record take turns, and none is lost", async () => {
+  test("changes of one record are serialised, and none is lost", async () => {
     const { add, records, ref } = open({ exclusive });
     await Promise.all(Array.from({ length: 50 }, () => add("a")));
     expect(await records.read(ref("a"))).toBe(50);
@@ -98,7 +98,7 @@ describe.each([
     expect(store.gets).toBe(1);
   });
 
-  test("a plan whose answer was lost is recognised by any of its records", async () => {
+  test("a batch whose response was lost is recognised by any of its records", async () => {
     const { records, ref, add, store } = open({ exclusive });
     await add("a");
     store.scripts.push({ kind: "lose-answer" });
@@ -116,13 +116,13 @@ describe.each([
     expect([await records.read(ref("a")), await records.read(ref("b"))]).toEqual([undefined, 7]);
   });
 
-  test("a plan that was lost is written again, once", async () => {
+  test("a batch that was lost is written again, once", async () => {
     const { add, store } = open({ exclusive });
     store.scripts.push({ kind: "lose-request" }, { kind: "lose-request" });
     expect([await add("a"), store.applies]).toEqual([1, 3]);
   });
 
-  test("a plan that lands late replaces its retry", async () => {
+  test("a batch that lands late replaces its retry", async () => {
     const { add, records, ref, store } = open({ exclusive });
     store.scripts.push({ kind: "land-late" });
     expect(await add("a")).toBe(1);
@@ -188,7 +188,7 @@ describe.each([
     expect(await take(clock.wallMs() + 1_000)).toBe("mine");
   });
 
-  test("a plan that shares no condition with one that may still land is not written", async () => {
+  test("a batch that shares no condition with one that may still land is not written", async () => {
     const { records, ref, add, store } = open({ exclusive });
     await add("a");
     await add("b");
@@ -262,11 +262,11 @@ test("others can find a new record before its write is acknowledged", async () =
   expect(taken).toBe(1);
   answer();
   await made;
-  // The late answer does not bring it back.
+  // The late response does not bring it back.
   expect(await records.known(ref("new"))).toBeUndefined();
 });
 
-test("parts of one plan see what those before them write, and write each record once", async () => {
+test("steps of one write batch see what those before them write, and write each record once", async () => {
   const { records, ref, add, store } = open();
   await add("tail", 1);
   const told: string[] = [];

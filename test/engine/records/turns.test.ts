@@ -1,4 +1,4 @@
-/** Changes of one record take turns, even when the store delays the write that created it. */
+/** Changes of one record are serialised, even when the store delays the write that created it. */
 import { expect, test } from "vitest";
 import { create, put } from "../../../src/engine/records/decision.ts";
 import { RecordKind } from "../../../src/engine/records/record-kind.ts";

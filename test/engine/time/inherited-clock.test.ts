@@ -40,7 +40,7 @@ test.each([hourMs, -hourMs, 1_500, -1_500, 0])(
   },
 );
 
-test("a delay keeps its length if the old clock was ahead, and the lead melts", async () => {
+test("a delay keeps its length if the old clock was ahead, and the lead shrinks", async () => {
   const machine = new VirtualMachine();
   machine.setWall(hourMs);
   const before = await machine.start();

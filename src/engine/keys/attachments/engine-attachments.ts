@@ -199,8 +199,9 @@ function answerOf({ entry, version, noop }: UploadStaged, claim: LeaseClaim): ap
 }
 
 /**
- * A process that was paused for long must not reference a payload that another one's sweeper
- * deleted as an orphan. The lease does not rule that out, since it may have been renewed.
+ * A process that was paused for long must not reference a payload that another process's sweeper
+ * has deleted as an orphan. Holding the lease does not rule that out, since it may have been
+ * renewed.
  */
 function tooLate(name: string): Error {
   const seconds = payloadUnnamedMsMax / 1000;
@@ -280,7 +281,7 @@ function shown(name: string): string {
   return printable.length > 80 ? `${printable.slice(0, 77).toWellFormed()}...` : printable;
 }
 
-/** List and download: public when asked for and no lease id is given. */
+/** Checks a list or a download, which is public if it asks for that and names no lease. */
 function checkRead(request: ListAttachmentsRequest, defaultNamespace: string): CheckedRead {
   const text = requireKeyText(request);
   const open = publicTarget(request, text, defaultNamespace);

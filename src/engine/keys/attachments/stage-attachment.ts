@@ -41,9 +41,9 @@ export interface UploadStaged {
 const nothingStaged: StagedAttachments = { cleared: false, deleted: [], upserts: [] };
 
 /**
- * Checks an upload before its payload is read. Refuses it, answers at once if the name is taken and
- * must not be overwritten, or answers undefined: go ahead. Stages nothing; the checks are repeated
- * when the payload is recorded.
+ * Checks an upload before its payload is read. The result is the existing attachment if the name is
+ * taken and must not be overwritten, and undefined if the upload may proceed. Stages nothing; the
+ * checks are repeated when the payload is recorded.
  */
 export function admitUpload(
   record: KeyRecord,
@@ -107,7 +107,7 @@ export function stageUpload(
   return write(next, answer, payloadObjects(replaced));
 }
 
-/** Which attachment; an undefined part matches every one. */
+/** Selects an attachment; an undefined field matches every one. */
 export interface EntrySelector {
   readonly id: string | undefined;
   readonly name: string | undefined;
@@ -145,7 +145,10 @@ export function stageDeletion(
   return write(next, { deleted: 1, version: next.staged.version }, payloadObjects(dropped));
 }
 
-/** Stages deleting all attachments: a change even if there are none, unless a removal is staged. */
+/**
+ * Stages the deletion of all attachments. That counts as a change even if there are none, unless
+ * the removal of the key is staged already.
+ */
 export function stageClearing(
   record: KeyRecord,
   claim: LeaseClaim,

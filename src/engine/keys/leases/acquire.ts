@@ -1,4 +1,4 @@
-/** Acquire: try at once if nobody is waiting for the key, otherwise join its line. */
+/** Acquire: try at once if the key has no waiters, otherwise join its wait queue. */
 import { acceptedCorrelationId } from "../../../api/correlation-id.ts";
 import { failure, type LockdError } from "../../../api/errors.ts";
 import { msOfSeconds } from "../../../api/exact-seconds.ts";
@@ -69,7 +69,7 @@ export async function acquireLease(
   };
 }
 
-/** What a request gets without waiting, if others wait for its key already. */
+/** The immediate result of a request for a key that has waiters already. */
 async function behindOthers(
   deps: AcquireDependencies,
   request: CheckedAcquire,
@@ -87,7 +87,7 @@ function checked(deps: AcquireDependencies, raw: AcquireRequest, { caller }: Loc
   const namespace = normalizeNamespace(raw.namespace, deps.defaultNamespace);
   deps.refuseWhenDraining();
   const named = raw.owner ?? "";
-  // A certificate says who the owner is, so the caller need not.
+  // With a certificate the owner is optional, and defaults to the certificate's identity.
   const owner =
     named.trim() === "" && caller !== undefined ? caller.identity : checkOwner(named, caller);
   const txnId = raw.txnId?.trim() ?? "";
@@ -102,7 +102,7 @@ function checked(deps: AcquireDependencies, raw: AcquireRequest, { caller }: Loc
   return {
     namespace,
     key,
-    /** What the answer shows as the key. */
+    /** The key as the response shows it. */
     keyText,
     name: recordName(namespace, key),
     owner,
@@ -120,8 +120,9 @@ function checked(deps: AcquireDependencies, raw: AcquireRequest, { caller }: Loc
 }
 
 /**
- * The lease granted to an earlier attempt of this request, looked up only when others are waiting,
- * because the request then may not try the key itself. @throws idempotency_conflict
+ * The lease granted to an earlier attempt of this request. It is looked up separately only if the
+ * key has waiters, because the request may then not try the key itself. @throws
+ * idempotency_conflict
  */
 async function replay(
   { keys }: AcquireDependencies,
@@ -158,7 +159,7 @@ async function attempt(
     const result = await keys
       .transact<Granted | Held | { readonly kind: "overdue" }>(name, (record, nowUnix, view) => {
         const { expiresAtUnix, expiresAtMs } = leaseEnd(view.nowMs, ttlSeconds, request.exact);
-        // Written out, since a spread with further members is slow.
+        // Written out, since a spread with further fields is slow.
         const asked = {
           namespace: request.namespace,
           key: request.key,
@@ -194,7 +195,10 @@ async function attempt(
   );
 }
 
-/** True if a lease ended while it was written. One below a second may: the store is not stalled. */
+/**
+ * True if a lease ended while it was being written, which means that the store has stalled. A lease
+ * shorter than a second can do so on a healthy store, so it is judged as if it lasted a second.
+ */
 function isStale({ clock }: AcquireDependencies, lease: LeaseEnd, ttlSeconds: number): boolean {
   return leaseEndMs(lease) + Math.max(0, 1 - ttlSeconds) * 1000 <= clock.wallMs();
 }
@@ -239,7 +243,7 @@ async function wait(
   signal?.addEventListener("abort", onAbort, { once: true });
   const late = (): void => {
     isLate = true;
-    // Such a grant is never withdrawn, so its caller must hear of it.
+    // A grant with an idempotency key is never withdrawn, so wait for the running attempt.
     if (isTrying && request.binding !== undefined) return;
     leave(waitingError(deps, request, room.lastHeld(request.name) ?? seen));
   };

@@ -24,7 +24,7 @@ export interface GrantRequest extends LeaseEnd {
   readonly binding?: RequestBinding | undefined;
 }
 
-/** Somebody else holds the key; what a waiter needs to know about it. */
+/** The key is held under another lease. */
 export interface Held {
   readonly kind: "held";
   readonly lease: Lease;

@@ -1,6 +1,6 @@
 /**
- * Idempotent acquire: a repeated request gets the lease its first attempt was granted, so that a
- * lost answer costs nothing. Only hashes are stored.
+ * Idempotent acquire: a repeated request gets the lease that its first attempt was granted, so that
+ * a lost response does no harm. Only hashes are stored.
  */
 
 import { failure } from "../../../api/errors.ts";

@@ -115,8 +115,8 @@ export function runningLease(record: KeyRecord, nowUnix: number): Lease | undefi
 }
 
 /**
- * True when an expired lease has staged changes of a joint transaction: they must not be discarded
- * before its outcome is known. The states of queue messages follow their message instead.
+ * True if an expired lease has staged changes of an explicit transaction. They must not be
+ * discarded before its outcome is known. The states of queue messages follow their message instead.
  */
 export function isUndecided(
   name: string,

@@ -66,7 +66,7 @@ export function committed(record: KeyRecord, nowUnix: number): Cleaned {
 }
 
 export type Released =
-  /** `lost`: what was staged under the lease had been discarded before. */
+  /** `lost`: the changes staged under the lease had been discarded before this release. */
   | { readonly released: true; readonly lost?: true }
   /** Nothing was changed: the lease's transaction has to be decided first. */
   | { readonly released: false; readonly lease: Lease };
@@ -76,7 +76,7 @@ const released: Released = { released: true };
 /**
  * Commits or discards what the lease staged and clears it, in one step. A lease that is already
  * gone, expired, or held with another token is no error: the caller no longer holds it either way.
- * In a joint transaction only a commit with nothing staged ends the lease here.
+ * In an explicit transaction only a commit with nothing staged ends the lease here.
  */
 export function releaseLease(
   record: KeyRecord,

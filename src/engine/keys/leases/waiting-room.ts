@@ -1,11 +1,12 @@
 /**
- * Callers that wait for held keys, first in first out per key. Only the head of a line tries to
- * take the key; the others cost only memory.
+ * The wait queues of held keys, first in first out. Only the head of a queue tries to take the key;
+ * the other waiters cost only memory.
  *
- * Two races are handled: (1) lost wake-ups: a line woken during its head's attempt tries again; (2)
- * a head that gives up while its grant is being written withdraws the grant before the next waiter
- * tries, so a caller that has gone never ends up holding the key, unless it may come back for it
- * with an idempotency key.
+ * Two races are handled:
+ * 1. Lost wake-up: a queue that is woken during its head's attempt tries again.
+ * 2. A head that gives up while its grant is being written withdraws the grant before the next
+ *    waiter tries. So a caller that has gone never holds the key, unless it has an idempotency key
+ *    with which it can come back for the lease.
  */
 import { failure, type LockdError } from "../../../api/errors.ts";
 import type { KeyWaiter } from "../../../api/lockd.ts";
@@ -36,15 +37,18 @@ const waitLookMsMin = 2;
 /** A waiter checks the key at least this often, even if nothing wakes it. */
 const waitRecheckMs = 5_000;
 
-/** A shorter wait is not posted for other processes: it would only slow a busy key down. */
+/** A shorter wait is not reported to other processes: that would only slow a busy key down. */
 const postAfterMs = 250;
 
-/** So many places are kept, for so long, for waiters that a proxy's timeout has sent away. */
+/**
+ * A proxy's timeout can end a waiting request, which the client then repeats. The positions of so
+ * many departed waiters are saved, for so long.
+ */
 const keptPlaces = { countMax: 10_000, msMax: 10_000 };
 
-/** `join` sets a waiter's place. A repeated request gets that of the one before it. */
+/** A waiter's position, set by `join`. A repeated request gets that of its earlier attempt. */
 interface Place {
-  /** Of the request's idempotency key, if it has one. */
+  /** The hash of the request's idempotency key, if it has one. */
   readonly keyHash: string | undefined;
   /** The lowest is served first. */
   ticket: number;
@@ -54,7 +58,7 @@ interface Place {
 export interface Waiter extends Place {
   readonly owner: string;
   attempt(): Promise<Granted | Held>;
-  /** Takes a grant back that came too late. */
+  /** Ends a lease that was granted after the caller had gone. */
   withdraw(granted: Granted): Promise<void>;
   resolve(granted: Granted): void;
   reject(error: unknown): void;
@@ -77,13 +81,13 @@ interface RoomPorts extends Pick<EnginePorts, "clock" | "random" | "store"> {
   readonly waitBoard?: (() => Promise<WaitBoard>) | undefined;
 }
 
-/** By record name; in each line the longest wait comes first. */
+/** The waiters by record name, each list with the longest wait first. */
 export type WaitingLines = ReadonlyMap<string, readonly KeyWaiter[]>;
 
 export class WaitingRoom {
   /** Callers waiting for any key. */
   total = 0;
-  /** A caller holds a place for as long as it waits. */
+  /** A caller holds a permit for as long as it waits. */
   readonly places = new Pool({
     size: waitersMax,
     what: "waiting acquires",
@@ -93,9 +97,9 @@ export class WaitingRoom {
   readonly #ports: RoomPorts;
   readonly #lines = new Map<string, Line>();
   #tickets = 0;
-  /** By record name and `keyHash`, the oldest first. They outlast a line that has become empty. */
+  /** By record name and `keyHash`, oldest first. A position outlasts its queue. */
   readonly #kept = new Map<string, Place & { readonly untilMs: number }>();
-  /** They wait by watching for changes: they are reported, but have no place in a line. */
+  /** Callers that wait for a slot on a change stream. They are reported, but are in no queue. */
   readonly #watchers = new Set<PostedWaiter>();
   #board: Promise<WaitBoard> | undefined;
   #nextPost: ScheduledCall | undefined;
@@ -125,7 +129,7 @@ export class WaitingRoom {
     return all;
   }
 
-  /** Reports somebody as waiting until the result is called. */
+  /** Reports `owner` as waiting until the returned function is called. */
   addWatcher(name: string, owner: string): () => void {
     const watcher = { name, owner, sinceUnixMs: this.#ports.clock.wallMs() };
     this.#watchers.add(watcher);
@@ -135,20 +139,20 @@ export class WaitingRoom {
     };
   }
 
-  /** Takes this process's post down; call `failAll` first. */
+  /** Removes this process's waiters from the board; call `failAll` first. */
   async close(): Promise<void> {
     this.#nextPost?.cancel();
     if (this.#posted !== undefined) await this.#post(() => []);
   }
 
-  /** Who held the key at the line's last attempt; undefined without a line. */
+  /** Who held the key at the queue's last attempt; undefined if the key has no waiters. */
   lastHeld(name: string): Held | undefined {
     return this.#lines.get(name)?.lastHeld;
   }
 
   /**
-   * Joins the line of a key that was just seen held.
-   * @throws overloaded when too many wait already
+   * Adds a waiter to the queue of a key that was just found held.
+   * @throws overloaded if too many wait already
    */
   join(name: string, waiter: Waiter, seen: Held): void {
     const line = this.#lines.get(name);
@@ -175,12 +179,12 @@ export class WaitingRoom {
     void this.#advance(fresh);
   }
 
-  /** A caller leaves (abort, deadline); idempotent. Its place in line is taken by the next. */
+  /** Removes a waiter after an abort or its deadline; idempotent. */
   leave(name: string, waiter: Waiter): void {
     const line = this.#lines.get(name);
     const at = line?.waiters.indexOf(waiter) ?? -1;
     if (line === undefined || at === -1) return;
-    // A head that is trying stays in place until its attempt is over; `gone` tells it to withdraw.
+    // A head that is trying stays until its attempt is over; `gone` makes it withdraw a grant.
     if (at === 0 && line.trying) return;
     this.#removeAt(line, at);
   }
@@ -190,7 +194,7 @@ export class WaitingRoom {
     if (line !== undefined) this.#wakeLine(line);
   }
 
-  /** Wakes every line: another process wrote, so any key may have changed. */
+  /** Wakes every queue: another process wrote, so any key may have changed. */
   wakeAll(): void {
     for (const line of [...this.#lines.values()]) this.#wakeLine(line);
   }
@@ -205,7 +209,7 @@ export class WaitingRoom {
     }
   }
 
-  /** There is a post for as long as somebody waits. */
+  /** Counts a waiter in or out. The board lists this process for as long as it has waiters. */
   #count(change: 1 | -1): void {
     this.total += change;
     if (this.#ports.waitBoard === undefined) return;
@@ -233,7 +237,7 @@ export class WaitingRoom {
     });
   }
 
-  /** After the posts before it, so that none is left standing. Never rejects. */
+  /** Posts in order, so that an older list never replaces a newer one. Never rejects. */
   #post(waiters: () => readonly PostedWaiter[]): Promise<void> {
     const post = async (): Promise<void> => (await this.#openBoard())?.post(waiters());
     this.#posted = (this.#posted ?? Promise.resolve()).then(post).catch(() => {});
@@ -284,7 +288,7 @@ export class WaitingRoom {
     this.#lines.delete(line.name);
   }
 
-  /** Lets heads try until one finds the key held, or the line is empty. Never rejects. */
+  /** Lets each head try until one finds the key held, or the queue is empty. Never rejects. */
   async #advance(line: Line): Promise<void> {
     line.timer?.cancel();
     line.timer = undefined;
@@ -320,9 +324,9 @@ export class WaitingRoom {
   #lookAgainLater(line: Line): void {
     const { clock, random, store } = this.#ports;
     const untilExpiryMs = leaseEndMs(line.lastHeld.lease) - clock.wallMs();
-    // The wall clock and the timer may run at different rates: prefer checking early to late, but
-    // keep a minimum interval. A lease that stays overdue is in doubt, and is looked at less and
-    // less.
+    // The wall clock and the timer may run at different rates, so check early rather than late, but
+    // keep a minimum interval. A lease that stays overdue is in doubt, and is checked ever less
+    // often.
     let delayMs = Math.min(Math.max(waitLookMsMin, Math.abs(untilExpiryMs)), waitRecheckMs);
     // Other processes may free the key without waking us, so poll.
     if (!store.capabilities.exclusive) {

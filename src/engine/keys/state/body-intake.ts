@@ -25,7 +25,7 @@ const inlineStateBytesMax = 8 * 1024;
 type SmallBody = Uint8Array & { readonly __brand: "small" };
 
 interface IntakeTerms {
-  /** Of the raw bytes; undefined = not asked. */
+  /** What the caller announced about the raw bytes, if anything. */
   readonly expectedBytes?: number | undefined;
   readonly expectedSha256?: string | undefined;
   /**

@@ -18,7 +18,7 @@ export interface StateStaged {
   readonly etag: string;
   readonly bytes: number;
   readonly queryHidden: boolean;
-  /** False also when the release was asked for but a joint transaction has to be decided. */
+  /** False also if the release was requested but an explicit transaction must be decided first. */
   readonly released: boolean;
   /**
    * False when an earlier call already committed this state with its own object, so that this
@@ -81,7 +81,7 @@ export function stageState(
   if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowUnix));
   const queryHidden = request.queryHidden ?? record.staged?.queryHidden;
   const next = withStaged(record, claim, { state, removed: false, queryHidden }, nowUnix);
-  // A joint transaction is committed by its decision, not key by key.
+  // An explicit transaction is committed by its decision, not key by key.
   const release = request.release && record.lease?.explicit !== true;
   const answer: StateStaged = {
     version: next.staged.version,
@@ -98,8 +98,8 @@ export function stageState(
 }
 
 /**
- * Detects the retry of an update-and-release whose answer was lost: the record still shows that
- * this lease committed this state, so the same answer is given again.
+ * Detects the retry of an update-and-release whose response was lost: the record still shows that
+ * this lease committed this state, so the same result is returned again.
  */
 function repeatedCommit(
   record: KeyRecord,

@@ -1,8 +1,8 @@
 /**
- * Writes a state: an update replaces it, a mutation edits it. A mutation reads the holder's view,
- * computes the new document and stages it, as if in one step.
+ * The calls that stage a change of a state: update, mutate, remove and update of metadata.
  *
- * Another write under the same lease may arrive while the document is streaming. So the decision
+ * A mutation reads the holder's view, computes the new document and stages it, as if in one step.
+ * Another write under the same lease may arrive while the document is streaming. So the transition
  * that stages the result checks that the holder's view is still the one that was read; if not, the
  * mutation starts over.
  */
@@ -77,7 +77,7 @@ export class StateWriter {
     this.#deps = deps;
   }
 
-  /** @throws what the body is refused with, lease and CAS errors, store errors */
+  /** @throws errors of the body, lease and CAS errors, store errors */
   async update(
     request: api.UpdateRequest,
     body: api.BodyIn,
@@ -196,7 +196,7 @@ export class StateWriter {
     }
   }
 
-  /** Stages a stored state; with `release`, also commits its joint transaction if it has one. */
+  /** Stages a stored state; with `release`, also commits its explicit transaction if it has one. */
   #stage(
     { claim, state, release }: StageStateRequest,
     { caller }: api.LockdCall,
@@ -311,9 +311,9 @@ interface StageOnRequest extends CheckedMutate {
 }
 
 /**
- * Stages the result if the holder's view is still the one it was computed from. Pure. A changed
- * view is a refusal rather than an answer: after an attempt of unknown outcome the change may be
- * our own, and starting over would apply the mutation twice.
+ * Stages the new state if the holder's view is still the one it was computed from. Pure. A changed
+ * view is a refusal rather than a result: after an attempt of unknown outcome the change may be our
+ * own, and starting over would apply the mutation twice.
  */
 function stageOn(
   record: KeyRecord,
@@ -354,7 +354,7 @@ function mutatedOf(claim: LeaseClaim, seen: HolderView, staged: StateStaged): ap
   };
 }
 
-/** Runs the calls for each name one after the other, first come first served. */
+/** One mutex for each name, first come first served. */
 class SerialTurns {
   readonly #last = new Map<string, Promise<unknown>>();
 
