@@ -26,7 +26,7 @@ import {
 import { KeyRepository } from "./keys/key-repository.ts";
 import { acquireLease } from "./keys/leases/acquire.ts";
 import { keepAlive, release } from "./keys/leases/holder-calls.ts";
-import { WaitingRoom } from "./keys/leases/waiting-room.ts";
+import { WaitQueues } from "./keys/leases/waiting-room.ts";
 import { readState } from "./keys/state/read-state.ts";
 import { StateWriter } from "./keys/state/write-state.ts";
 import { EngineObservation } from "./observe/engine-observation.ts";
@@ -99,7 +99,7 @@ export class Engine implements api.ServedLockd {
     if (this.#drainUntil !== undefined) queues.drain(() => this.#drainingError());
     return queues;
   });
-  readonly #room = new Lazy(() => new WaitingRoom(this.#options));
+  readonly #waitQueues = new Lazy(() => new WaitQueues(this.#options));
   readonly #sweeper = new Lazy(() => this.#newSweeper());
   readonly #transactions = new Lazy(() => {
     const parts = { ...this.#deps, options: this.#options, shell: this.#deps.keys };
@@ -113,13 +113,13 @@ export class Engine implements api.ServedLockd {
     this.#startedAt = clock.monotonicMs();
     this.#deps = this.#dependencies();
     this.#watch = store.watch?.(() => {
-      this.#room.made?.wakeAll();
+      this.#waitQueues.made?.wakeAll();
       this.#queues.made?.storeChanged();
       this.#observation.made?.storeChanged();
     });
     if (!store.capabilities.exclusive) return;
     const faces = [this.#attachments, this.#backups, this.#observation, this.#queries];
-    const helpers = [this.#garbage, this.#index, this.#room, this.#sweeper, this.#writer];
+    const helpers = [this.#garbage, this.#index, this.#waitQueues, this.#sweeper, this.#writer];
     for (const part of [...faces, ...helpers]) part.get();
     // Resolves the transactions that the previous owner left undecided.
     this.transactions.recovery.start();
@@ -152,7 +152,7 @@ export class Engine implements api.ServedLockd {
       index: (): NamespaceIndex | undefined => this.#index.get(),
       transactions: (): EngineTransactions => this.transactions,
       queues: (): EngineQueues => this.queues,
-      room: (): WaitingRoom => this.#room.get(),
+      waitQueues: (): WaitQueues => this.#waitQueues.get(),
       lql: () => this.#lql.get(),
       discard,
       publish,
@@ -274,7 +274,7 @@ export class Engine implements api.ServedLockd {
     if (this.#drainUntil !== undefined) return;
     this.#drainReason = reason;
     this.#drainUntil = (this.#options.clock.monotonicMs() + graceMs) as Monotonic;
-    this.#room.made?.failAll(() => this.#drainingError());
+    this.#waitQueues.made?.failAll(() => this.#drainingError());
     this.#queues.made?.drain(() => this.#drainingError());
     this.#observation.made?.drain();
   }
@@ -308,7 +308,7 @@ export class Engine implements api.ServedLockd {
   async #close(): Promise<void> {
     this.beginDrain(0);
     this.#watch?.close();
-    await this.#room.made?.close();
+    await this.#waitQueues.made?.close();
     // First, since calls to other islands would keep the queues from closing.
     await this.#transactions.made?.across.stop();
     this.#observation.made?.close();
@@ -331,7 +331,7 @@ export class Engine implements api.ServedLockd {
       wasHeld !== undefined &&
       after.lease !== undefined &&
       after.lease.expiresAtUnix < wasHeld.expiresAtUnix;
-    if (freed || shortened) this.#room.made?.wake(name);
+    if (freed || shortened) this.#waitQueues.made?.wake(name);
   }
 
   #drainingError(): LockdError {

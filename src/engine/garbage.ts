@@ -75,21 +75,21 @@ export class GarbageCollector {
  * Runs `write`, which may store a reference to `object`, and discards the object if it did not.
  * After an unknown outcome the reference may exist, so the object is left to the sweeper.
  */
-export function recording<Answer>(
+export function recording<Result>(
   { discard }: { readonly discard: Discard },
   object: string | undefined,
-  record: () => Promise<Answer>,
-  isUsed: (answer: Answer) => boolean,
-): Promise<Answer> {
+  record: () => Promise<Result>,
+  isUsed: (answer: Result) => boolean,
+): Promise<Result> {
   // Small states are inline and have no object: spare the usual call an extra promise.
   return object === undefined ? record() : recorded(record, isUsed, () => discard([object]));
 }
 
-async function recorded<Answer>(
-  record: () => Promise<Answer>,
-  isUsed: (answer: Answer) => boolean,
+async function recorded<Result>(
+  record: () => Promise<Result>,
+  isUsed: (answer: Result) => boolean,
   discard: () => void,
-): Promise<Answer> {
+): Promise<Result> {
   let isKept = false;
   try {
     const answer = await record();

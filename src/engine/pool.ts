@@ -26,9 +26,9 @@ export interface PoolLimit {
 }
 
 /** A call with `reader` is a stream, which can lose its permit if the client stalls. */
-type Taker = Pick<LockdCall, "caller" | "reader">;
+type PermitRequest = Pick<LockdCall, "caller" | "reader">;
 
-interface StreamPlace extends Taker {
+interface StreamPermit extends PermitRequest {
   readonly leave: () => void;
 }
 
@@ -36,7 +36,7 @@ export class Pool {
   readonly #limit: PoolLimit;
   /** Permits held by each certificate; undefined stands for all callers without one. */
   readonly #held = new Map<string | undefined, number>();
-  readonly #streams = new BusySet<StreamPlace>();
+  readonly #streams = new BusySet<StreamPermit>();
   #used = 0;
 
   constructor(limit: PoolLimit) {
@@ -48,7 +48,7 @@ export class Pool {
   }
 
   /** Takes a permit. @returns an idempotent function that frees it @throws the limit's code */
-  take({ caller, reader }: Taker): () => void {
+  take({ caller, reader }: PermitRequest): () => void {
     const identity = caller?.identity;
     if (!this.#hasRoom(identity)) this.#makeRoom(identity);
     let isHeld = true;
@@ -56,10 +56,10 @@ export class Pool {
       if (!isHeld) return;
       isHeld = false;
       this.#count(identity, -1);
-      if (place !== undefined) this.#streams.delete(place);
+      if (permit !== undefined) this.#streams.delete(permit);
     };
-    const place = reader && { caller, reader, leave };
-    if (place !== undefined) this.#streams.add(place);
+    const permit = reader && { caller, reader, leave };
+    if (permit !== undefined) this.#streams.add(permit);
     this.#count(identity, 1);
     return leave;
   }

@@ -7,12 +7,12 @@ import type { View, Write } from "./records/decision.ts";
  * What a transition wants done. `KeyRepository` carries it out: it writes `next` with
  * compare-and-swap, and runs the transition again on the fresh record if another writer was faster.
  */
-export type Decision<Answer> =
-  | { readonly kind: "keep"; readonly answer: Answer }
+export type Decision<Result> =
+  | { readonly kind: "keep"; readonly answer: Result }
   | {
       readonly kind: "write";
       readonly next: KeyRecord;
-      readonly answer: Answer;
+      readonly answer: Result;
       /** State objects that nothing points at once `next` is durable. */
       readonly garbage: readonly string[];
     }
@@ -26,15 +26,15 @@ export type Decision<Answer> =
 
 const noGarbage: readonly string[] = [];
 
-export function keep<Answer>(answer: Answer): Decision<Answer> {
+export function keep<Result>(answer: Result): Decision<Result> {
   return { kind: "keep", answer };
 }
 
-export function write<Answer>(
+export function write<Result>(
   next: KeyRecord,
-  answer: Answer,
+  answer: Result,
   garbage: readonly string[] = noGarbage,
-): Decision<Answer> {
+): Decision<Result> {
   return { kind: "write", next, answer, garbage };
 }
 
@@ -49,13 +49,13 @@ export interface Cleaned {
 }
 
 /** A pure transition of a record at `nowUnix` seconds; a key that is new has `absentRecord`. */
-export type Transition<Answer> = (record: KeyRecord, nowUnix: number) => Decision<Answer>;
+export type Transition<Result> = (record: KeyRecord, nowUnix: number) => Decision<Result>;
 
-export type ViewTransition<Answer> = (
+export type ViewTransition<Result> = (
   record: KeyRecord,
   nowUnix: number,
   view: View,
-) => Decision<Answer>;
+) => Decision<Result>;
 
 export interface ShellObserver {
   /** A record changed from `before` to `after`, consecutive versions as this process saw them. */

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import type { LockdCall } from "../../src/api/lockd.ts";
 import { Pool } from "../../src/engine/pool.ts";
-import { ScanTurns } from "../../src/engine/query/walk.ts";
+import { ScanScheduler } from "../../src/engine/query/walk.ts";
 import { ManualClock, settled } from "../support/manual-clock.ts";
 import { testEngine } from "../support/test-engine.ts";
 
@@ -143,7 +143,7 @@ describe("one certificate leaves room for another", () => {
 
   test("in the time slices of long queries", async () => {
     const clock = new ManualClock();
-    const turns = new ScanTurns(clock);
+    const turns = new ScanScheduler(clock);
     const walks = [..."aaaab"].map((name) => ({ name, pacer: turns.newPacer(name) }));
     await clock.advance(5);
     const order: string[] = [];

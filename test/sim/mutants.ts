@@ -1,5 +1,5 @@
 /** The seeded bugs which the simulator must find within its usual budget. */
-import { WaitingRoom } from "../../src/engine/keys/leases/waiting-room.ts";
+import { WaitQueues } from "../../src/engine/keys/leases/waiting-room.ts";
 import type { Store, StoredObject, VersionTag, WriteBatch } from "../../src/engine/ports/store.ts";
 import { fileMutants } from "./file-mutants.ts";
 import type { Mutant } from "./mutant.ts";
@@ -40,12 +40,12 @@ function notDecidingAgain(store: Store): Store {
 }
 
 function withoutWaking(): () => void {
-  const { wake, wakeAll } = WaitingRoom.prototype;
-  WaitingRoom.prototype.wake = () => {};
-  WaitingRoom.prototype.wakeAll = () => {};
+  const { wake, wakeAll } = WaitQueues.prototype;
+  WaitQueues.prototype.wake = () => {};
+  WaitQueues.prototype.wakeAll = () => {};
   return () => {
-    WaitingRoom.prototype.wake = wake;
-    WaitingRoom.prototype.wakeAll = wakeAll;
+    WaitQueues.prototype.wake = wake;
+    WaitQueues.prototype.wakeAll = wakeAll;
   };
 }
 

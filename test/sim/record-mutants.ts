@@ -27,11 +27,11 @@ function givingUp(store: Store): Store {
   });
 }
 
-type Change<Answer> = Parameters<typeof Records.prototype.change<Answer>>;
+type Change<Result> = Parameters<typeof Records.prototype.change<Result>>;
 
 /** Passes every write of every change through `other`. */
 function writing(other: (write: Write) => Write): () => () => void {
-  function changed<Answer>(decision: Decision<Answer>): Decision<Answer> {
+  function changed<Result>(decision: Decision<Result>): Decision<Result> {
     if (decision.kind === "keep" || decision.writes === undefined) return decision;
     return { ...decision, writes: decision.writes.map(other) };
   }
@@ -40,8 +40,8 @@ function writing(other: (write: Write) => Write): () => () => void {
       Records.prototype,
       "change",
       (original) =>
-        function <Answer>(this: Records, ...[decide, ...rest]: Change<Answer>): Promise<Answer> {
-          const change = original.bind(this) as (...given: Change<Answer>) => Promise<Answer>;
+        function <Result>(this: Records, ...[decide, ...rest]: Change<Result>): Promise<Result> {
+          const change = original.bind(this) as (...given: Change<Result>) => Promise<Result>;
           return change((view) => changed(decide(view)), ...rest);
         },
     );
@@ -53,8 +53,8 @@ function refusing(): () => void {
     Records.prototype,
     "change",
     (original) =>
-      async function <Answer>(this: Records, ...given: Change<Answer>): Promise<Answer> {
-        const change = original.bind(this) as (...as: Change<Answer>) => Promise<Answer>;
+      async function <Result>(this: Records, ...given: Change<Result>): Promise<Result> {
+        const change = original.bind(this) as (...as: Change<Result>) => Promise<Result>;
         try {
           return await change(...given);
         } catch (error) {

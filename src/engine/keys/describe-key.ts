@@ -5,12 +5,12 @@ import { requireKey } from "./checked-requests.ts";
 import { absentRecord, recordName } from "./key-record.ts";
 import type { KeyRepository } from "./key-repository.ts";
 import { heldUntilUnix, isUndecided, leaseEndMs, runningLease } from "./leases/lease-rules.ts";
-import type { WaitingLines, WaitingRoom } from "./leases/waiting-room.ts";
+import type { WaitersByKey, WaitQueues } from "./leases/waiting-room.ts";
 
 export interface DescribeDependencies extends Pick<EnginePorts, "clock"> {
   readonly defaultNamespace: string;
   readonly keys: KeyRepository;
-  readonly room: () => WaitingRoom;
+  readonly waitQueues: () => WaitQueues;
 }
 
 /** Waiters that a status names; all are counted. */
@@ -36,13 +36,13 @@ export async function describeKey(
 export async function keyStatus(
   deps: DescribeDependencies,
   request: KeyAddress,
-  known?: WaitingLines,
+  known?: WaitersByKey,
 ): Promise<StatusResult> {
   const { clock } = deps;
   const { name, record, running, description, isInDoubt } = await look(deps, request);
-  const lines = known ?? (await deps.room().everybody(name));
-  const line = lines?.get(name) ?? [];
-  const waiting = line
+  const waitersByKey = known ?? (await deps.waitQueues().allWaiters(name));
+  const queue = waitersByKey?.get(name) ?? [];
+  const waiting = queue
     .slice(0, namedWaitersMax)
     .map(({ owner, sinceUnixMs }) => ({ owner, sinceUnixMs }));
   return {
@@ -52,7 +52,7 @@ export async function keyStatus(
     fencingToken: record.fencingToken,
     txnId: running?.txnId,
     remainingMs: running && Math.max(0, leaseEndMs(running) - clock.wallMs()),
-    waiters: lines && line.length,
+    waiters: waitersByKey && queue.length,
     ...(waiting.length > 0 && { waiting }),
     staged: record.staged !== undefined && running !== undefined,
     ...(isInDoubt && { inDoubt: true }),

@@ -87,7 +87,7 @@ export class KeyRepository {
    * Runs a read-only transition without locking the record. Falls back to `transact` if the
    * transition refuses or has to write, for example to clear an expired lease. @throws as transact
    */
-  async look<Answer>(name: string, decide: Transition<Answer>): Promise<Answer> {
+  async look<Result>(name: string, decide: Transition<Result>): Promise<Result> {
     const decision = decide((await this.read(name)) ?? absentRecord, this.nowUnix());
     return decision.kind === "keep" ? decision.answer : this.transact(name, decide);
   }
@@ -97,11 +97,11 @@ export class KeyRepository {
    * transaction may have committed is resolved first.
    * @throws the error of a refusal, cas_mismatch, store errors
    */
-  async transact<Answer>(
+  async transact<Result>(
     name: string,
-    decide: ViewTransition<Answer>,
+    decide: ViewTransition<Result>,
     extras: ChangeExtras = {},
-  ): Promise<Answer> {
+  ): Promise<Result> {
     for (let asked = 0; ; asked += 1) {
       try {
         return await this.records.change((view) => this.decide(view, name, decide, extras));
@@ -116,12 +116,12 @@ export class KeyRepository {
   }
 
   /** Runs a transition on the key as part of a change, and turns its result into writes. */
-  decide<Answer>(
+  decide<Result>(
     view: View,
     name: string,
-    decide: ViewTransition<Answer>,
+    decide: ViewTransition<Result>,
     { object, asks, also, sequel }: ChangeExtras = {},
-  ): Decision<Answer> {
+  ): Decision<Result> {
     const nowUnix = Math.floor(view.nowMs / 1000);
     const dated = this.#dated(view.look(this.ref(name)), nowUnix);
     const record = dated && endedExactly(dated, view.nowMs);

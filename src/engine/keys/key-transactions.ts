@@ -19,11 +19,11 @@ export interface KeyTransactions {
      * Changes a key under its lease. If the lease's transaction is explicit, the same write batch
      * records the key as a participant. @throws txn_conflict if the transaction is decided already
      */
-    transact<Answer>(
+    transact<Result>(
       claim: LeaseClaim,
-      decide: ViewTransition<Answer>,
+      decide: ViewTransition<Result>,
       options?: StagingOptions,
-    ): Promise<Answer>;
+    ): Promise<Result>;
     /** Whether a new lease may join the transaction, and whether that is a distributed one. */
     openness(
       view: View,
@@ -42,9 +42,9 @@ export interface KeyTransactions {
   /** Decides the transaction of a lease that is being released, and returns the actual outcome. */
   release(claim: LeaseClaim, outcome: Outcome, lease: Lease, caller?: Caller): Promise<Outcome>;
   /** Runs `stage`, the last change under a lease, and commits the lease's transaction. */
-  stageLast<Answer extends { readonly released: boolean }>(
+  stageLast<Result extends { readonly released: boolean }>(
     claim: LeaseClaim,
-    stage: (sequel: ChangeExtras["sequel"]) => Promise<Answer>,
+    stage: (sequel: ChangeExtras["sequel"]) => Promise<Result>,
     caller: Caller | undefined,
-  ): Promise<Answer>;
+  ): Promise<Result>;
 }

@@ -12,7 +12,7 @@ import { checkChanges } from "./change-filter.ts";
 import type { ObservedEngine, OverviewDependencies } from "./overview.ts";
 import { makeOverview } from "./overview.ts";
 import { PollStream } from "./poll-stream.ts";
-import { leaseChange, placeOf, recordChanges, seenKey } from "./record-changes.ts";
+import { leaseChange, subjectOf, recordChanges, snapshotOf } from "./record-changes.ts";
 import { ChangeRing, RingStream } from "./ring-stream.ts";
 import { storedNames } from "./stored-names.ts";
 
@@ -104,8 +104,8 @@ export class EngineObservation implements api.Observation {
     if (this.#ring === undefined) return;
     const { known } = this.#engine;
     const knownId = known.get(name)?.lease.id;
-    const place = placeOf(name, this.#deps.clock.wallMs());
-    for (const change of recordChanges(place, seenKey(before), seenKey(after))) {
+    const subject = subjectOf(name, this.#deps.clock.wallMs());
+    for (const change of recordChanges(subject, snapshotOf(before), snapshotOf(after))) {
       // If `known` has dropped the lease, its expiry was reported already.
       const repeats =
         change.kind === "lease_expired" && known.isComplete && knownId !== change.leaseId;
@@ -144,7 +144,7 @@ export class EngineObservation implements api.Observation {
     waiter?: { readonly name: string; readonly owner: string },
   ): AsyncGenerator<api.ChangeEvent> {
     this.#streams += 1;
-    const leave = waiter && this.#deps.room().addWatcher(waiter.name, waiter.owner);
+    const leave = waiter && this.#deps.waitQueues().addWatcher(waiter.name, waiter.owner);
     signal?.addEventListener("abort", end, { once: true });
     if (signal?.aborted === true) end();
     this.#tick ??= this.#nextTick();
@@ -176,7 +176,7 @@ export class EngineObservation implements api.Observation {
     const expired = await this.#engine.known.takeExpired(Math.floor(nowMs / 1000));
     if (!store.capabilities.exclusive) return;
     for (const { name, lease } of expired) {
-      this.#ring?.publish(leaseChange(placeOf(name, nowMs), "lease_expired", lease));
+      this.#ring?.publish(leaseChange(subjectOf(name, nowMs), "lease_expired", lease));
     }
   }
 }

@@ -20,11 +20,11 @@ import type { DescribeDependencies } from "../keys/describe-key.ts";
 import { keyStatus } from "../keys/describe-key.ts";
 import { recordName } from "../keys/key-record.ts";
 import { heldUntilUnix, leaseEndMs } from "../keys/leases/lease-rules.ts";
-import type { WaitingLines } from "../keys/leases/waiting-room.ts";
+import type { WaitersByKey } from "../keys/leases/waiting-room.ts";
 import type { Monotonic } from "../ports/clock.ts";
 import type { EnginePorts } from "../ports/engine-ports.ts";
 import type { HeldKey, KnownLeases } from "./known-leases.ts";
-import { placeOf } from "./record-changes.ts";
+import { subjectOf } from "./record-changes.ts";
 
 export interface OverviewDependencies extends DescribeDependencies, Pick<EnginePorts, "store"> {
   readonly version?: string | undefined;
@@ -68,16 +68,20 @@ export async function makeOverview(
   const trouble: OverviewTrouble[] = [];
   /** An expected failure leaves its part out; anything else is a bug and is rethrown. */
   const without =
-    <Answer>(part: OverviewTrouble["part"], otherwise: Answer) =>
-    (error: unknown): Answer => {
+    <Result>(part: OverviewTrouble["part"], otherwise: Result) =>
+    (error: unknown): Result => {
       if (!(error instanceof LockdError)) throw error;
       trouble.push({ part, code: error.code, detail: error.message });
       return otherwise;
     };
-  const lines = await deps.room().everybody();
-  const ownLines = [...(lines ?? [])].filter(([name]) => isWithin(window.prefixes, name));
+  const waitersByKey = await deps.waitQueues().allWaiters();
+  const visibleQueues = [...(waitersByKey ?? [])].filter(([name]) =>
+    isWithin(window.prefixes, name),
+  );
   const [awaited, complete, queues, transactions] = await Promise.all([
-    awaitedRows(deps, new Map(window.limit === 0 ? [] : ownLines)).catch(without("leases", [])),
+    awaitedRows(deps, new Map(window.limit === 0 ? [] : visibleQueues)).catch(
+      without("leases", []),
+    ),
     engine.known.visit((key) => selection.offer(key)).catch(without("leases", false)),
     queueRows(deps, namespaces).catch(without("queues", { queues: [], moreQueues: false })),
     txnRows(deps, call?.caller === undefined ? [] : namespaces, trouble).catch(
@@ -98,10 +102,10 @@ export async function makeOverview(
       keysMatching: selection.keysMatching,
       staged: selection.staged,
       liveLeases: engine.liveLeases(),
-      waiters: lines && ownLines.reduce((sum, [, line]) => sum + line.length, 0),
+      waiters: waitersByKey && visibleQueues.reduce((sum, [, queue]) => sum + queue.length, 0),
     },
     complete,
-    leases: keys.map((key) => leaseRow(deps, key, lines)),
+    leases: keys.map((key) => leaseRow(deps, key, waitersByKey)),
     cursor,
     ...(awaited.length > 0 && { awaited }),
     ...queues,
@@ -113,11 +117,11 @@ export async function makeOverview(
   };
 }
 
-function awaitedRows(deps: OverviewDependencies, lines: WaitingLines) {
-  const longest = [...lines]
+function awaitedRows(deps: OverviewDependencies, waitersByKey: WaitersByKey) {
+  const longest = [...waitersByKey]
     .sort(([, [one]], [, [other]]) => (one?.sinceUnixMs ?? 0) - (other?.sinceUnixMs ?? 0))
     .slice(0, awaitedKeysMax);
-  return Promise.all(longest.map(([name]) => keyStatus(deps, placeOf(name, 0), lines)));
+  return Promise.all(longest.map(([name]) => keyStatus(deps, subjectOf(name, 0), waitersByKey)));
 }
 
 function isWithin(prefixes: readonly string[], name: string): boolean {
@@ -127,11 +131,11 @@ function isWithin(prefixes: readonly string[], name: string): boolean {
 function leaseRow(
   { clock }: OverviewDependencies,
   held: HeldKey,
-  lines?: WaitingLines,
+  waitersByKey?: WaitersByKey,
 ): OverviewLease {
   const { name, lease, version, staged, ttlSeconds } = held;
 
-  const { namespace, key } = placeOf(name, 0);
+  const { namespace, key } = subjectOf(name, 0);
   return {
     namespace,
     key,
@@ -143,7 +147,7 @@ function leaseRow(
     expiresAtUnix: heldUntilUnix(lease),
     ttlMs: ttlSeconds === undefined ? undefined : ttlSeconds * 1000,
     remainingMs: Math.max(0, leaseEndMs(lease) - clock.wallMs()),
-    waiters: lines && (lines.get(name)?.length ?? 0),
+    waiters: waitersByKey && (waitersByKey.get(name)?.length ?? 0),
     version,
     staged,
   };
@@ -151,14 +155,16 @@ function leaseRow(
 
 /** Splits the limit among the namespaces, so that one with many queues hides no other. */
 async function queueRows({ queues }: OverviewDependencies, namespaces: readonly string[]) {
-  const asked: readonly (string | undefined)[] =
+  const requested: readonly (string | undefined)[] =
     namespaces.length === 0 ? [undefined] : namespaces.slice(0, overviewRowsMax);
-  const limit = Math.floor(overviewRowsMax / asked.length);
-  const pages = await Promise.all(asked.map((namespace) => queues().list({ namespace, limit })));
+  const limit = Math.floor(overviewRowsMax / requested.length);
+  const pages = await Promise.all(
+    requested.map((namespace) => queues().list({ namespace, limit })),
+  );
   const isMore = pages.some(({ cursor }) => cursor !== undefined);
   return {
     queues: pages.flatMap((page) => page.queues),
-    moreQueues: isMore || asked.length < namespaces.length,
+    moreQueues: isMore || requested.length < namespaces.length,
   };
 }
 
@@ -217,7 +223,7 @@ function checkWindow(request: OverviewRequest, namespaces: readonly string[]) {
 
 type WindowRequest = ReturnType<typeof checkWindow>;
 
-interface Place {
+interface SortKey {
   /** 0 when ordering by name. */
   readonly expiresAtUnix: number;
   readonly name: string;
@@ -230,14 +236,14 @@ class LeaseWindow {
   staged = 0;
   readonly #request: WindowRequest;
   readonly #nowUnix: number;
-  readonly #after: Place | undefined;
+  readonly #after: SortKey | undefined;
   /** Sorted; one more than the limit, to know whether there are more. */
-  readonly #kept: { readonly place: Place; readonly key: HeldKey }[] = [];
+  readonly #page: { readonly sortKey: SortKey; readonly key: HeldKey }[] = [];
 
   constructor(request: WindowRequest, nowUnix: number) {
     this.#request = request;
     this.#nowUnix = nowUnix;
-    this.#after = request.after === undefined ? undefined : placeOfCursor(request);
+    this.#after = request.after === undefined ? undefined : sortKeyOfCursor(request);
   }
 
   offer(key: HeldKey): void {
@@ -250,34 +256,35 @@ class LeaseWindow {
     if (filter !== "" && !name.includes(filter, 2) && !lease.owner.toLowerCase().includes(filter))
       return;
     this.keysMatching += 1;
-    const place = { expiresAtUnix: order === "expiry" ? expiresAtUnix : 0, name };
-    if (this.#after !== undefined && compare(place, this.#after) <= 0) return;
-    const last = this.#kept.at(-1);
-    if (last !== undefined && this.#kept.length > limit && compare(place, last.place) > 0) return;
-    const behind = this.#kept.findIndex((other) => compare(place, other.place) < 0);
-    this.#kept.splice(behind === -1 ? this.#kept.length : behind, 0, { place, key });
-    if (this.#kept.length > limit + 1) this.#kept.pop();
+    const sortKey = { expiresAtUnix: order === "expiry" ? expiresAtUnix : 0, name };
+    if (this.#after !== undefined && compare(sortKey, this.#after) <= 0) return;
+    const last = this.#page.at(-1);
+    if (last !== undefined && this.#page.length > limit && compare(sortKey, last.sortKey) > 0)
+      return;
+    const behind = this.#page.findIndex((other) => compare(sortKey, other.sortKey) < 0);
+    this.#page.splice(behind === -1 ? this.#page.length : behind, 0, { sortKey, key });
+    if (this.#page.length > limit + 1) this.#page.pop();
   }
 
   /** The rows, and the cursor of the next page if there is one. */
   get rows(): { readonly keys: readonly HeldKey[]; readonly cursor: string | undefined } {
     const { limit, order } = this.#request;
-    const shown = this.#kept.slice(0, limit);
+    const shown = this.#page.slice(0, limit);
     const last = shown.at(-1);
-    const more = this.#kept.length > limit && last !== undefined;
-    const { name = "", expiresAtUnix = 0 } = last?.place ?? {};
+    const more = this.#page.length > limit && last !== undefined;
+    const { name = "", expiresAtUnix = 0 } = last?.sortKey ?? {};
     const cursor = order === "expiry" ? `${expiresAtUnix}:${name}` : name;
     return { keys: shown.map(({ key }) => key), cursor: more ? cursor : undefined };
   }
 }
 
-function placeOfCursor({ after = "", order }: WindowRequest): Place {
+function sortKeyOfCursor({ after = "", order }: WindowRequest): SortKey {
   if (order === "name") return { expiresAtUnix: 0, name: after };
   const colon = after.indexOf(":");
   return { expiresAtUnix: Number(after.slice(0, colon)), name: after.slice(colon + 1) };
 }
 
-function compare(a: Place, b: Place): number {
+function compare(a: SortKey, b: SortKey): number {
   if (a.expiresAtUnix !== b.expiresAtUnix) return a.expiresAtUnix - b.expiresAtUnix;
   if (a.name === b.name) return 0;
   return a.name < b.name ? -1 : 1;

@@ -15,15 +15,15 @@ import { matches, walkRecords } from "./change-filter.ts";
 import {
   isStateChange,
   leaseChange,
-  placeOf,
+  subjectOf,
   recordChanges,
-  type SeenKey,
-  seenKey,
+  type KeySnapshot,
+  snapshotOf,
   stateChange,
   txnDecided,
-  unseenKey,
+  absentSnapshot,
 } from "./record-changes.ts";
-import { lookEventId, type StreamDependencies } from "./ring-stream.ts";
+import { scanEventId, type StreamDependencies } from "./ring-stream.ts";
 
 /** Max keys that a stream can compare from poll to poll. */
 const watchedKeysMax = 100_000;
@@ -40,7 +40,7 @@ const pollPauseShare = 4;
 
 export class PollStream {
   readonly #deps: StreamDependencies;
-  readonly #seen = new Map<string, SeenKey>();
+  readonly #seen = new Map<string, KeySnapshot>();
   /** True once the watched transaction's decision was seen. */
   #isDecided = false;
   /** False during the first poll, which only records the initial state. */
@@ -56,9 +56,9 @@ export class PollStream {
     for (;;) {
       const startedMs = clock.monotonicMs();
       for await (const change of this.#poll()) {
-        if (matches(filter, change)) yield { id: lookEventId, ...change };
+        if (matches(filter, change)) yield { id: scanEventId, ...change };
       }
-      if (!this.#begun) yield { id: lookEventId, kind: "ready", atUnixMs: clock.wallMs() };
+      if (!this.#begun) yield { id: scanEventId, kind: "ready", atUnixMs: clock.wallMs() };
       this.#begun = true;
       if (ended()) return;
       await this.#pause((clock.monotonicMs() - startedMs) * pollPauseShare);
@@ -69,13 +69,13 @@ export class PollStream {
   /** If polling is cheap, a change notification ends the pause early. */
   async #pause(busyMs: number): Promise<void> {
     const { clock, ring, store } = this.#deps;
-    const news = new AbortController();
+    const changed = new AbortController();
     const forget = ring.onNext(() => {
-      if (busyMs < pollPauseMsMin) news.abort();
+      if (busyMs < pollPauseMsMin) changed.abort();
     });
     const leastMs = store.log === undefined ? pollPauseMsMin : logPollPauseMsMin;
     const pauseMs = Math.min(Math.max(busyMs, leastMs), pollPauseMsMax);
-    await pause(clock, pauseMs, news.signal);
+    await pause(clock, pauseMs, changed.signal);
     forget();
   }
 
@@ -84,7 +84,7 @@ export class PollStream {
     for await (const page of walkRecords(this.#deps, filter.records)) {
       for (const { name, record } of page) {
         if (ended()) return;
-        yield* this.#compare(name, seenKey(record));
+        yield* this.#compare(name, snapshotOf(record));
       }
     }
     const { txnId } = filter;
@@ -98,11 +98,11 @@ export class PollStream {
     yield txnDecided({ txnId, outcome }, clock.wallMs());
   }
 
-  #compare(name: string, found: SeenKey): readonly ChangeDraft[] {
+  #compare(name: string, found: KeySnapshot): readonly ChangeDraft[] {
     const { clock, filter } = this.#deps;
     const nowMs = clock.wallMs();
-    const before = this.#seen.get(name) ?? unseenKey;
-    const place = placeOf(name, nowMs);
+    const before = this.#seen.get(name) ?? absentSnapshot;
+    const subject = subjectOf(name, nowMs);
     const { lease } = found;
     const isOver = lease !== undefined && leaseEndMs(lease) <= nowMs;
     const now = isOver ? { ...found, lease: undefined } : found;
@@ -110,24 +110,24 @@ export class PollStream {
     if (!this.#begun) {
       const seenVersion = filter.fromVersion ?? (filter.after === undefined ? undefined : 0);
       if (seenVersion === undefined || now.version <= seenVersion) return [];
-      return [coalesced(stateChange(place, unseenKey, now))];
+      return [coalesced(stateChange(subject, absentSnapshot, now))];
     }
     if (!isOver || lease.id !== before.lease?.id) {
-      const changes = recordChanges(place, before, now).map(coalesced);
+      const changes = recordChanges(subject, before, now).map(coalesced);
       const { fencingToken } = now;
       if (now.lease !== undefined || fencingToken <= before.fencingToken) return changes;
       // A lease began and ended between two polls. If it was released, only its token is left.
-      const ended = lease && leaseChange(place, "lease_expired", lease);
+      const ended = lease && leaseChange(subject, "lease_expired", lease);
       return [
         ...changes,
-        ended ?? { kind: "lease_released", ...place, fencingToken, coalesced: true },
+        ended ?? { kind: "lease_released", ...subject, fencingToken, coalesced: true },
       ];
     }
-    const changes = recordChanges(place, { ...before, lease: undefined }, now).map(coalesced);
-    return [...changes, leaseChange(place, "lease_expired", lease)];
+    const changes = recordChanges(subject, { ...before, lease: undefined }, now).map(coalesced);
+    return [...changes, leaseChange(subject, "lease_expired", lease)];
   }
 
-  #remember(name: string, seen: SeenKey): void {
+  #remember(name: string, seen: KeySnapshot): void {
     if (!this.#seen.has(name) && this.#seen.size >= watchedKeysMax) {
       const detail = `more than ${watchedKeysMax} keys to compare; watch a narrower prefix`;
       throw failure("overloaded", detail, { retryAfterMs: 60_000 });

@@ -6,7 +6,7 @@ import { heldUntilUnix, leaseEndMs } from "../keys/leases/lease-rules.ts";
 import type { ChangeDraft } from "../ports/engine-ports.ts";
 
 /** The fields that events are derived from; small enough to keep for many keys. */
-export interface SeenKey {
+export interface KeySnapshot {
   readonly version: number;
   readonly stateEtag: string | undefined;
   readonly lease: Lease | undefined;
@@ -14,24 +14,24 @@ export interface SeenKey {
   readonly fencingToken: number;
 }
 
-export const unseenKey: SeenKey = {
+export const absentSnapshot: KeySnapshot = {
   version: 0,
   stateEtag: undefined,
   lease: undefined,
   fencingToken: 0,
 };
 
-export function seenKey(record: KeyRecord | undefined): SeenKey {
-  if (record === undefined) return unseenKey;
+export function snapshotOf(record: KeyRecord | undefined): KeySnapshot {
+  if (record === undefined) return absentSnapshot;
   const { version, state, lease, fencingToken } = record;
   return { version, stateEtag: state?.etag, lease, fencingToken };
 }
 
 /** The fields that all events of a key share. */
-type ChangePlace = ReturnType<typeof placeOf>;
+type ChangeSubject = ReturnType<typeof subjectOf>;
 
 /** Splits `k/<namespace>/<key>`. */
-export function placeOf(recordName: string, atUnixMs: number) {
+export function subjectOf(recordName: string, atUnixMs: number) {
   const slash = recordName.indexOf("/", 2);
   const [namespace, key] = [recordName.slice(2, slash), recordName.slice(slash + 1)];
   return { atUnixMs, namespace, key };
@@ -42,22 +42,22 @@ export function placeOf(recordName: string, atUnixMs: number) {
  * then the next grant.
  */
 export function recordChanges(
-  place: ChangePlace,
-  before: SeenKey,
-  after: SeenKey,
+  subject: ChangeSubject,
+  before: KeySnapshot,
+  after: KeySnapshot,
 ): readonly ChangeDraft[] {
   const changes: ChangeDraft[] = [];
-  if (after.version !== before.version) changes.push(stateChange(place, before, after));
+  if (after.version !== before.version) changes.push(stateChange(subject, before, after));
   const { lease } = after;
   const isSame = before.lease?.id === lease?.id;
   if (before.lease !== undefined && !isSame) {
-    const ranOut = leaseEndMs(before.lease) <= place.atUnixMs;
-    changes.push(leaseChange(place, ranOut ? "lease_expired" : "lease_released", before.lease));
+    const ranOut = leaseEndMs(before.lease) <= subject.atUnixMs;
+    changes.push(leaseChange(subject, ranOut ? "lease_expired" : "lease_released", before.lease));
   }
   if (lease === undefined) return changes;
-  if (!isSame) changes.push(leaseChange(place, "lease_granted", lease));
+  if (!isSame) changes.push(leaseChange(subject, "lease_granted", lease));
   else if (lease.expiresAtUnix !== before.lease?.expiresAtUnix) {
-    changes.push(leaseChange(place, "lease_renewed", lease));
+    changes.push(leaseChange(subject, "lease_renewed", lease));
   }
   return changes;
 }
@@ -67,14 +67,18 @@ export function isStateChange({ kind }: ChangeDraft): boolean {
 }
 
 /** The event for the state in `after`, attributed to the lease in `before` that committed it. */
-export function stateChange(place: ChangePlace, before: SeenKey, after: SeenKey): ChangeDraft {
+export function stateChange(
+  subject: ChangeSubject,
+  before: KeySnapshot,
+  after: KeySnapshot,
+): ChangeDraft {
   const { version, stateEtag } = after;
   const kind = stateEtag === undefined ? "state_removed" : "state_committed";
-  return { kind, ...place, version, stateEtag, ...heldBy(before.lease) };
+  return { kind, ...subject, version, stateEtag, ...heldBy(before.lease) };
 }
 
-export function leaseChange(place: ChangePlace, kind: ChangeKind, lease: Lease): ChangeDraft {
-  return { kind, ...place, ...heldBy(lease), expiresAtUnix: heldUntilUnix(lease) };
+export function leaseChange(subject: ChangeSubject, kind: ChangeKind, lease: Lease): ChangeDraft {
+  return { kind, ...subject, ...heldBy(lease), expiresAtUnix: heldUntilUnix(lease) };
 }
 
 /** The event for a transaction whose decision became durable. */

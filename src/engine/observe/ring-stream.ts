@@ -9,7 +9,13 @@ import type { Clock } from "../ports/clock.ts";
 import type { ChangeDraft } from "../ports/engine-ports.ts";
 import type { Store } from "../ports/store.ts";
 import { type ChangeFilter, matches, walkRecords } from "./change-filter.ts";
-import { isStateChange, placeOf, seenKey, stateChange, unseenKey } from "./record-changes.ts";
+import {
+  isStateChange,
+  subjectOf,
+  snapshotOf,
+  stateChange,
+  absentSnapshot,
+} from "./record-changes.ts";
 
 /**
  * A ring buffer of this process's latest events, numbered. Readers pull from their own position and
@@ -86,7 +92,7 @@ export class ChangeRing {
 const sentKeysMax = 100_000;
 
 /** The id of events found by scanning the store; they have no ring position to resume from. */
-export const lookEventId = "look";
+export const scanEventId = "look";
 
 export interface StreamDependencies {
   readonly ring: ChangeRing;
@@ -114,7 +120,7 @@ export class RingStream {
     const { after, fromVersion } = filter;
     const resumed = after === undefined ? undefined : ring.positionAfter(after);
     if (resumed !== undefined) this.#position = resumed;
-    else if (after !== undefined && after !== lookEventId) yield this.#missed(undefined);
+    else if (after !== undefined && after !== scanEventId) yield this.#missed(undefined);
     if (resumed === undefined && (after ?? fromVersion) !== undefined) yield* this.#scan();
     yield this.#ready();
     while (!ended()) {
@@ -131,7 +137,7 @@ export class RingStream {
         this.#position += 1;
         if (change === undefined || !matches(filter, change)) continue;
         const { namespace, key, version } = change;
-        const repeats = isStateChange(change) && !this.#isNews(namespace, key, version);
+        const repeats = isStateChange(change) && !this.#markSent(namespace, key, version);
         if (!repeats) yield { id: ring.idBefore(this.#position), ...change };
       }
     }
@@ -145,16 +151,16 @@ export class RingStream {
       for (const { name, record } of page) {
         if (ended()) return;
         if (record.version <= (filter.fromVersion ?? 0)) continue;
-        const place = placeOf(name, clock.wallMs());
-        if (!this.#isNews(place.namespace, place.key, record.version)) continue;
-        const change = stateChange(place, unseenKey, seenKey(record));
-        yield { id: lookEventId, ...change, coalesced: true };
+        const subject = subjectOf(name, clock.wallMs());
+        if (!this.#markSent(subject.namespace, subject.key, record.version)) continue;
+        const change = stateChange(subject, absentSnapshot, snapshotOf(record));
+        yield { id: scanEventId, ...change, coalesced: true };
       }
     }
   }
 
   /** False when this version or a newer one was sent; remembers it otherwise. */
-  #isNews(namespace = "", key = "", version = 0): boolean {
+  #markSent(namespace = "", key = "", version = 0): boolean {
     if (!this.#deps.filter.followsStates) return true;
     const name = recordName(namespace, key);
     const sent = this.#sent.get(name);
@@ -171,7 +177,7 @@ export class RingStream {
   #missed(missed: number | undefined): ChangeEvent {
     const { ring, clock, filter } = this.#deps;
     // A client that resumes from this event must repeat the scan for states that follows it.
-    const id = filter.followsStates ? lookEventId : ring.idBefore(this.#position);
+    const id = filter.followsStates ? scanEventId : ring.idBefore(this.#position);
     return { id, kind: "missed", atUnixMs: clock.wallMs(), missed };
   }
 }

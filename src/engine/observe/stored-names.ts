@@ -24,7 +24,7 @@ const behindAllNames = "\u{10ffff}";
 /** Characters of a prefix; longer than any name. */
 const prefixLengthMax = 256;
 
-interface Look {
+interface Listing {
   readonly store: Store;
   /** The store prefixes of this kind of name. */
   readonly roots: readonly string[];
@@ -50,8 +50,8 @@ export async function storedNames(
     throw failure("invalid_observation", detail);
   }
   const namespace = normalizeNamespace(request.namespace, defaultNamespace);
-  const look = { store, roots: rootsOf(kind, namespace), prefix, limit, signal };
-  const found = kind === "key" ? await keysOf(look) : await firstSegments(look);
+  const listing = { store, roots: rootsOf(kind, namespace), prefix, limit, signal };
+  const found = kind === "key" ? await keysOf(listing) : await firstSegments(listing);
   return { names: found.sort().slice(0, limit), more: found.length > limit };
 }
 
@@ -69,11 +69,13 @@ function rootsOf(kind: NameKind, namespace: string): readonly string[] {
 }
 
 /** Whole keys if all fit within the limit, otherwise their common prefixes. */
-async function keysOf(look: Look): Promise<string[]> {
-  const { store, roots, prefix, limit } = look;
+async function keysOf(listing: Listing): Promise<string[]> {
+  const { store, roots, prefix, limit } = listing;
   const [root = ""] = roots;
   const page = await callStore(() => store.list(root + prefix, { limit }));
-  const keys = page.more ? await segments(look) : page.names.map((name) => name.slice(root.length));
+  const keys = page.more
+    ? await segments(listing)
+    : page.names.map((name) => name.slice(root.length));
   return keys.filter((key) => !isInternalKey(key));
 }
 
@@ -87,16 +89,16 @@ export async function storedNamespaces(
 }
 
 /** The distinct names up to their next slash, without the slash. */
-async function firstSegments(look: Look): Promise<string[]> {
-  return (await segments(look)).map((segment) => segment.replace(/\/$/, ""));
+async function firstSegments(listing: Listing): Promise<string[]> {
+  return (await segments(listing)).map((segment) => segment.replace(/\/$/, ""));
 }
 
 /** The distinct names up to and including their next slash; over `limit` if there are more. */
-async function segments({ store, roots, prefix, limit, signal }: Look): Promise<string[]> {
+async function segments({ store, roots, prefix, limit, signal }: Listing): Promise<string[]> {
   const found = new Set<string>();
   for (const root of roots) {
     let after: string | undefined;
-    for (let looks = 0; looks <= limit; looks += 1) {
+    for (let lookups = 0; lookups <= limit; lookups += 1) {
       signal?.throwIfAborted();
       const { names } = await callStore(() => store.list(root + prefix, { limit: 1, after }));
       const name = names[0]?.slice(root.length);

@@ -59,7 +59,7 @@ export class IndexSource implements PageSource {
   stand: IndexStand | undefined;
   readonly #index: NamespaceIndex;
   readonly #store: Store;
-  readonly #asked: Pick<CandidateQuery, "namespace" | "selector">;
+  readonly #query: Pick<CandidateQuery, "namespace" | "selector">;
   /** Candidate keys in byte order; they may be as stale as the index. */
   #keys: readonly string[] = [];
   #records: CandidatePage["records"];
@@ -71,12 +71,12 @@ export class IndexSource implements PageSource {
   constructor(
     index: NamespaceIndex,
     store: Store,
-    asked: Pick<CandidateQuery, "namespace" | "selector" | "limit">,
+    request: Pick<CandidateQuery, "namespace" | "selector" | "limit">,
   ) {
     this.#index = index;
     this.#store = store;
-    this.#asked = asked;
-    this.#count = Math.min(asked.limit + 1, candidateRecordsMax);
+    this.#query = request;
+    this.#count = Math.min(request.limit + 1, candidateRecordsMax);
   }
 
   async page(after: string | undefined, signal: AbortSignal | undefined): Promise<SourcePage> {
@@ -87,7 +87,7 @@ export class IndexSource implements PageSource {
       if (some.length === 0) return { entries: [], more: false };
       const more = keys.length > some.length || this.#moreKeys;
       const known = this.#records;
-      const names = known ? [] : some.map((key) => recordName(this.#asked.namespace, key));
+      const names = known ? [] : some.map((key) => recordName(this.#query.namespace, key));
       const found = known ? [] : await callStore(() => this.#store.getMany(names, signal));
       const entries = some
         .map((key, at) => ({ key, record: known ? known.get(key) : found[at]?.bytes }))
@@ -109,7 +109,7 @@ export class IndexSource implements PageSource {
       this.#keys = at === -1 ? [] : this.#keys.slice(at);
     }
     while (this.#keys.length === 0 && this.#moreKeys) {
-      const { namespace, selector } = this.#asked;
+      const { namespace, selector } = this.#query;
       const query = { namespace, selector, after, limit: candidatePageKeys, signal };
       const { keys, records, more, stand } = await callStore(() => this.#index.candidates(query));
       this.#records = records;

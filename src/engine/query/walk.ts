@@ -28,7 +28,7 @@ export interface Match {
 
 type Document = NonNullable<ReturnType<typeof publishedState>>;
 
-interface WalkPlan {
+interface ExecutorOptions {
   readonly engine: QueryEngine;
   readonly namespace: string;
   readonly source: PageSource;
@@ -42,11 +42,11 @@ interface WalkPlan {
   readonly signal: AbortSignal | undefined;
 }
 
-export class Walk {
+export class QueryExecutor {
   /** Set once {@link next} has reached the end of the query's page. */
   end: QueryEnd | undefined;
   readonly #ports: Pick<EnginePorts, "store" | "clock" | "telemetry">;
-  readonly #plan: WalkPlan;
+  readonly #options: ExecutorOptions;
   #entries: readonly PageEntry[] = [];
   #at = 0;
   #more = true;
@@ -57,21 +57,21 @@ export class Walk {
   #matched = 0;
   #damaged = 0;
 
-  constructor(ports: Pick<EnginePorts, "store" | "clock" | "telemetry">, plan: WalkPlan) {
+  constructor(ports: Pick<EnginePorts, "store" | "clock" | "telemetry">, options: ExecutorOptions) {
     this.#ports = ports;
-    this.#plan = plan;
-    this.#after = plan.after;
+    this.#options = options;
+    this.#after = options.after;
   }
 
   /** The next row if it needs no waiting. Undefined does not mean the end: call {@link next}. */
   ready(): Match | undefined {
-    if (this.end !== undefined || this.#matched === this.#plan.limit) return undefined;
+    if (this.end !== undefined || this.#matched === this.#options.limit) return undefined;
     for (let entry = this.#current(); entry !== undefined; entry = this.#current()) {
       const document = this.#published(entry.key, entry.record);
       if (document?.state.place.kind === "object") return undefined;
       this.#pass(entry, document);
-      const match = document && this.#judge(entry.key, document);
-      if (match !== undefined) return this.#counted(match);
+      const match = document && this.#matchInline(entry.key, document);
+      if (match !== undefined) return this.#count(match);
     }
     return undefined;
   }
@@ -79,10 +79,10 @@ export class Walk {
   /** The next row; undefined when the page is over. @throws the signal's reason, store errors */
   async next(): Promise<Match | undefined> {
     if (this.end !== undefined) return undefined;
-    const isFull = this.#matched === this.#plan.limit;
-    const match = await this.#find(this.#plan.opens && !isFull);
-    if (match !== undefined && !isFull) return this.#counted(match);
-    const { engine, source } = this.#plan;
+    const isFull = this.#matched === this.#options.limit;
+    const match = await this.#find(this.#options.opens && !isFull);
+    if (match !== undefined && !isFull) return this.#count(match);
+    const { engine, source } = this.#options;
     this.end = {
       cursor: match === undefined ? undefined : cursorAfter(engine, this.#lastMatch),
       indexSeq: source.stand?.seq || undefined,
@@ -91,14 +91,14 @@ export class Walk {
     return undefined;
   }
 
-  #counted(match: Match): Match {
+  #count(match: Match): Match {
     this.#matched += 1;
     this.#lastMatch = match.key;
     return match;
   }
 
   #metadata(): Readonly<Record<string, string>> {
-    const { engine, source } = this.#plan;
+    const { engine, source } = this.#options;
     const counts = {
       query_candidates_seen: String(this.#seen),
       query_candidates_matched: String(this.#matched),
@@ -116,14 +116,14 @@ export class Walk {
 
   async #find(opens: boolean): Promise<Match | undefined> {
     for (;;) {
-      const entry = this.#current() ?? (await this.#turnPage());
+      const entry = this.#current() ?? (await this.#nextPage());
       if (entry === undefined) return undefined;
       const document = this.#published(entry.key, entry.record);
       this.#pass(entry, document);
       const match =
         document !== undefined && !this.#isQuick(document)
-          ? await this.#judgeIntact(entry.key, document, opens)
-          : document && this.#judge(entry.key, document);
+          ? await this.#matchUnlessDamaged(entry.key, document, opens)
+          : document && this.#matchInline(entry.key, document);
       if (match !== undefined) return match;
     }
   }
@@ -137,13 +137,13 @@ export class Walk {
   /** The current entry; undefined if the page is exhausted or stale, or the time slice is over. */
   #current(): PageEntry | undefined {
     const nowMs = this.#ports.clock.monotonicMs();
-    const isOver = this.#plan.pacer.isDue(nowMs) || nowMs - this.#readAtMs > pageAgeMsMax;
+    const isOver = this.#options.pacer.isDue(nowMs) || nowMs - this.#readAtMs > pageAgeMsMax;
     return isOver ? undefined : this.#entries[this.#at];
   }
 
   /** Yields if the slice is over, then returns the current entry, reading a page if needed. */
-  async #turnPage(): Promise<PageEntry | undefined> {
-    const { source, signal, pacer } = this.#plan;
+  async #nextPage(): Promise<PageEntry | undefined> {
+    const { source, signal, pacer } = this.#options;
     const { clock } = this.#ports;
     await pacer.restIfDue();
     signal?.throwIfAborted();
@@ -161,7 +161,7 @@ export class Walk {
   /** A damaged record is logged and skipped instead of failing the query. */
   #published(key: string, record: Uint8Array): Document | undefined {
     if (isInternalKey(key)) return undefined;
-    const name = recordName(this.#plan.namespace, key);
+    const name = recordName(this.#options.namespace, key);
     const read = unlessDamaged(() => publishedState(name, record));
     if ("value" in read) return read.value;
     this.#unreadable(name, read.damage);
@@ -170,33 +170,37 @@ export class Walk {
 
   /** True for an inline document that is small enough to be matched without yielding. */
   #isQuick({ state }: Document): boolean {
-    const stepBytes = this.#plan.matcher?.stepBytes ?? Infinity;
+    const stepBytes = this.#options.matcher?.stepBytes ?? Infinity;
     return state.place.kind === "inline" && state.size <= stepBytes;
   }
 
   /** Matches a document that is stored inline in its record. */
-  #judge(key: string, { version, state }: Document): Match | undefined {
-    const { matcher, opens } = this.#plan;
+  #matchInline(key: string, { version, state }: Document): Match | undefined {
+    const { matcher, opens } = this.#options;
     const { size, place } = state;
     if (place.kind !== "inline" || matcher?.matches(place.bytes) === false) return undefined;
     return { key, version, size, body: opens ? place.bytes : undefined };
   }
 
   /** A document whose object does not decrypt is logged and skipped, like a damaged record. */
-  async #judgeIntact(key: string, found: Document, opens: boolean): Promise<Match | undefined> {
+  async #matchUnlessDamaged(
+    key: string,
+    found: Document,
+    opens: boolean,
+  ): Promise<Match | undefined> {
     try {
-      return await this.#judgeObject(key, found, opens);
+      return await this.#matchObject(key, found, opens);
     } catch (error) {
       if (!isDamage(error)) throw error;
-      this.#unreadable(recordName(this.#plan.namespace, key), String(error));
+      this.#unreadable(recordName(this.#options.namespace, key), String(error));
       return undefined;
     }
   }
 
   /** Matches and opens a document stored as an object; retries if it was replaced meanwhile. */
-  async #judgeObject(key: string, found: Document, opens: boolean): Promise<Match | undefined> {
+  async #matchObject(key: string, found: Document, opens: boolean): Promise<Match | undefined> {
     const { store } = this.#ports;
-    const { signal, namespace } = this.#plan;
+    const { signal, namespace } = this.#options;
     const recorded = recordName(namespace, key);
     let document: Document | undefined = found;
     for (let attempt = 0; attempt < stateOpenAttemptsMax; attempt += 1) {
@@ -223,7 +227,7 @@ export class Walk {
 
   /** Undefined when the object is gone. */
   async #matchesObject(name: string): Promise<boolean | undefined> {
-    const { matcher, signal } = this.#plan;
+    const { matcher, signal } = this.#options;
     if (matcher === undefined) return true;
     return await callStore(async () => {
       const opened = await this.#ports.store.getStream(name, signal);
@@ -237,7 +241,7 @@ export class Walk {
   }
 
   async #matchesInSteps(chunks: AsyncIterable<Uint8Array> | Uint8Array[]): Promise<boolean> {
-    const { matcher, signal, pacer } = this.#plan;
+    const { matcher, signal, pacer } = this.#options;
     if (matcher === undefined) return true;
     const running = matcher.start();
     for await (const chunk of chunks) {
@@ -259,7 +263,7 @@ export class Walk {
 /** The time slice of a query, after which it yields to leases, other calls and other queries. */
 const scanSliceMs = 5;
 
-type Place = "first" | "last";
+type SlicePosition = "first" | "last";
 
 /**
  * Keeps long queries from blocking the event loop. A query works in time slices, and only one query
@@ -267,7 +271,7 @@ type Place = "first" | "last";
  * slice however many queries are running. Slices go round-robin to certificates, and to the queries
  * of each.
  */
-export class ScanTurns {
+export class ScanScheduler {
   readonly #clock: Clock;
   /** The waiting queries by certificate; the certificate that is served next comes first. */
   readonly #waiting = new Map<string | undefined, (() => void)[]>();
@@ -279,16 +283,20 @@ export class ScanTurns {
 
   /** The pacer for a new query, which gets a slice at once unless other queries are waiting. */
   newPacer(identity?: string): Pacer {
-    return new Pacer(this.#clock, (place) => this.#turn(identity, place), this.#waiting.size > 0);
+    return new Pacer(
+      this.#clock,
+      (place) => this.#nextSlice(identity, place),
+      this.#waiting.size > 0,
+    );
   }
 
   /** Resolves when the caller gets its next slice. */
-  #turn(identity: string | undefined, place: Place): Promise<void> {
+  #nextSlice(identity: string | undefined, place: SlicePosition): Promise<void> {
     return new Promise((resolve) => {
-      const line = this.#waiting.get(identity) ?? [];
-      this.#waiting.set(identity, line);
-      if (place === "first") line.unshift(resolve);
-      else line.push(resolve);
+      const queue = this.#waiting.get(identity) ?? [];
+      this.#waiting.set(identity, queue);
+      if (place === "first") queue.unshift(resolve);
+      else queue.push(resolve);
       this.#arm();
     });
   }
@@ -298,10 +306,10 @@ export class ScanTurns {
     this.#isArmed = true;
     this.#clock.schedule(0, () => {
       this.#isArmed = false;
-      const [identity, line = []] = this.#waiting.entries().next().value ?? [];
-      const next = line.shift();
+      const [identity, queue = []] = this.#waiting.entries().next().value ?? [];
+      const next = queue.shift();
       this.#waiting.delete(identity);
-      if (line.length > 0) this.#waiting.set(identity, line);
+      if (queue.length > 0) this.#waiting.set(identity, queue);
       this.#arm();
       next?.();
     });
@@ -311,13 +319,13 @@ export class ScanTurns {
 /** Tracks one query's time slice. */
 class Pacer {
   readonly #clock: Clock;
-  readonly #turn: (place: Place) => Promise<void>;
+  readonly #nextSlice: (place: SlicePosition) => Promise<void>;
   #sliceBegan: Monotonic | undefined;
   #isNew = true;
 
-  constructor(clock: Clock, turn: (place: Place) => Promise<void>, waits: boolean) {
+  constructor(clock: Clock, nextSlice: (place: SlicePosition) => Promise<void>, waits: boolean) {
     this.#clock = clock;
-    this.#turn = turn;
+    this.#nextSlice = nextSlice;
     this.#sliceBegan = waits ? undefined : clock.monotonicMs();
   }
 
@@ -334,7 +342,7 @@ class Pacer {
     if (!this.isDue(this.#clock.monotonicMs())) return;
     const place = this.#isNew ? "first" : "last";
     this.#isNew = false;
-    await this.#turn(place);
+    await this.#nextSlice(place);
     this.#sliceBegan = this.#clock.monotonicMs();
   }
 }

@@ -2,7 +2,7 @@
 import type { Clock, ScheduledCall } from "../ports/clock.ts";
 
 /** How long a consumer waits for a message, and the signal that cancels the wait. */
-export interface Patience {
+export interface WaitOptions {
   /** Milliseconds; 0: do not wait; undefined: wait forever. */
   readonly waitMs: number | undefined;
   readonly signal: AbortSignal | undefined;
@@ -16,7 +16,7 @@ interface Waiter {
   fail(error: unknown): void;
 }
 
-export class ConsumerLine {
+export class WaitingConsumers {
   readonly #clock: Clock;
   readonly #onLeave: () => void;
   readonly #waiters: Waiter[] = [];
@@ -41,7 +41,7 @@ export class ConsumerLine {
    * Waits for a candidate message; undefined on timeout.
    * @throws the reason of an aborted signal, the error given to `failAll`
    */
-  wait(ticket: number, { waitMs, signal }: Patience): Promise<string | undefined> {
+  wait(ticket: number, { waitMs, signal }: WaitOptions): Promise<string | undefined> {
     return new Promise((resolve, reject) => {
       signal?.throwIfAborted();
       let deadline: ScheduledCall | undefined;

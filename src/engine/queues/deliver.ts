@@ -129,14 +129,14 @@ export function remove(deps: RemovalDependencies, at: MessageAt): Promise<Obstac
 }
 
 /** Repeats `decide`, each time with the lookup that it asks for, until it needs no more. */
-async function whenFoundOut<Answer extends Delivered | Obstacle>(
+async function whenFoundOut<Result extends Delivered | Obstacle>(
   deps: RemovalDependencies,
   at: MessageAt,
   found: Found,
-  decide: (view: View, seen: SeenMessage) => Decision<Answer | Missing>,
-): Promise<Answer | Obstacle> {
+  decide: (view: View, seen: SeenMessage) => Decision<Result | Missing>,
+): Promise<Result | Obstacle> {
   for (let count = 0; count < decisionsMax; count += 1) {
-    const result = await deps.records.change<Answer | Missing>((view) => {
+    const result = await deps.records.change<Result | Missing>((view) => {
       const seen = deps.records.look(view, at);
       const decision = decide(view, seen);
       const message = seen.current?.message;

@@ -7,7 +7,7 @@ import { failure, LockdError } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import type { Delivery, DequeueRequest } from "../../api/queues.ts";
 import { pause } from "../ports/clock.ts";
-import type { Patience } from "./consumer-line.ts";
+import type { WaitOptions } from "./consumer-line.ts";
 import type { DeliveryDependencies } from "./deliver.ts";
 import { deliverTo } from "./deliver.ts";
 import { candidateRetryMs, type LiveQueue } from "./live-queue.ts";
@@ -25,7 +25,7 @@ export interface ConsumerDependencies extends DeliveryDependencies {
 }
 
 /** Undeliverable candidates one call may try before it pauses to let other calls run. */
-const candidatesPerTurnMax = 64;
+const candidatesBetweenPausesMax = 64;
 
 /** Storage errors in a row before a dequeue fails with `waiting`. */
 const failuresMax = 5;
@@ -53,12 +53,12 @@ export interface Consumer {
 }
 
 /** Runs `use` for a consumer. @throws as checkDequeue, shutdown_draining */
-export async function withConsumer<Answer>(
+export async function withConsumer<Result>(
   deps: ConsumerDependencies,
   request: DequeueRequest,
   { caller, payloadBytesMax = Number.POSITIVE_INFINITY }: LockdCall,
-  use: (consumer: Consumer) => Promise<Answer>,
-): Promise<Answer> {
+  use: (consumer: Consumer) => Promise<Result>,
+): Promise<Result> {
   const checked = checkDequeue(request, deps.defaultNamespace, caller);
   if (checked.txnId !== undefined && caller !== undefined) await deps.loadLeases();
   await deps.transactions().recovery.messageTraffic();
@@ -83,12 +83,12 @@ export function dequeue(
     });
     const signal = call.waitSignal ?? call.signal;
     // After `waitSignal`, ready messages are still returned, but awaited ones are given back.
-    const given = page.length === 0 ? signal : call.signal;
+    const cancellation = page.length === 0 ? signal : call.signal;
     if (page.length === 0) page.push(await takeFirst(consumer, signal));
     if (page.length < count) await fill(consumer, page, count, signal);
-    if (given?.aborted === true) {
+    if (cancellation?.aborted === true) {
       await Promise.all(page.map((delivery) => deps.records.giveBack(delivery)));
-      throw given.reason;
+      throw cancellation.reason;
     }
     return page;
   });
@@ -110,22 +110,22 @@ export async function takeFirst(
  * One delivery, or undefined when there is none within the wait time.
  * @throws the reason of an aborted signal, queue_busy, shutdown_draining, use_http
  */
-export async function take(consumer: Consumer, patience: Patience): Promise<Delivery | undefined> {
+export async function take(consumer: Consumer, wait: WaitOptions): Promise<Delivery | undefined> {
   const { deps, queue } = consumer;
   const { clock } = deps;
-  const { signal, waitMs: wholeMs = Number.POSITIVE_INFINITY } = patience;
+  const { signal, waitMs: wholeMs = Number.POSITIVE_INFINITY } = wait;
   const hasLeft = (): boolean => signal?.aborted === true;
-  const turn = { ticket: queue.line.ticket(), hasLooked: false };
+  const position = { ticket: queue.consumers.ticket(), hasScanned: false };
   const until = clock.monotonicMs() + wholeMs;
-  for (let failures = 0, looked = 0; failures < failuresMax; looked += 1) {
+  for (let failures = 0, tries = 0; failures < failuresMax; tries += 1) {
     // A consumer that keeps losing candidates to others pauses, so that they can finish.
-    if (looked % candidatesPerTurnMax === candidatesPerTurnMax - 1) {
+    if (tries % candidatesBetweenPausesMax === candidatesBetweenPausesMax - 1) {
       await pause(clock, candidateRetryMs);
     }
     const leftMs = until - clock.monotonicMs();
     if (leftMs < -overtimeMsMax) return undefined;
-    const waitMs = patience.waitMs === undefined ? undefined : Math.max(0, leftMs);
-    const candidate = await nextCandidate(consumer, turn, { signal, waitMs });
+    const waitMs = wait.waitMs === undefined ? undefined : Math.max(0, leftMs);
+    const candidate = await nextCandidate(consumer, position, { signal, waitMs });
     if (candidate === undefined) return undefined;
     if (hasLeft() || queue.known.payloadBytes(candidate) > consumer.payloadBytesMax) {
       queue.setAside(candidate, untouched);
@@ -199,25 +199,25 @@ async function fill(
 
 async function nextCandidate(
   { deps, queue, caller }: Consumer,
-  turn: { readonly ticket: number; hasLooked: boolean },
-  patience: Patience,
+  position: { readonly ticket: number; hasScanned: boolean },
+  wait: WaitOptions,
 ): Promise<string | undefined> {
   if (!queue.isComplete) await queue.load();
   const known = queue.next();
   if (known !== undefined) return known;
   // Scan only once per call: after a failed candidate the consumer waits like any other.
-  if (!queue.isComplete && !turn.hasLooked) {
-    turn.hasLooked = true;
-    await queue.look();
+  if (!queue.isComplete && !position.hasScanned) {
+    position.hasScanned = true;
+    await queue.scan();
     const found = queue.next();
     if (found !== undefined) return found;
   }
-  if (patience.waitMs === 0) return undefined;
+  if (wait.waitMs === 0) return undefined;
   deps.refuseWhenDraining();
   // Only the wait takes a permit, so a ready message is delivered however many others wait.
   const leave = deps.directory.waits.take({ caller });
   try {
-    const waiting = queue.line.wait(turn.ticket, patience);
+    const waiting = queue.consumers.wait(position.ticket, wait);
     queue.serve();
     return await waiting;
   } finally {

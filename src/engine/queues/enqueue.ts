@@ -54,7 +54,7 @@ const inlinePayloadBytesMax = 8 * 1024;
  * Staged messages of the same transaction and queue that an enqueue checks for its dedupe key.
  * Duplicates among older ones are detected at commit.
  */
-const stagedKeyLooksMax = 100;
+const stagedKeyChecksMax = 100;
 
 /** @throws as checkEnqueue, txn_conflict, store errors */
 export async function enqueue(
@@ -248,7 +248,7 @@ async function holderOf(
 ): Promise<DedupeRecord | undefined> {
   const committed = await records.keyHolder(target, key);
   if (committed !== undefined) return committed;
-  for (const messageId of members.slice(-stagedKeyLooksMax)) {
+  for (const messageId of members.slice(-stagedKeyChecksMax)) {
     const other = (await records.read({ ...target, messageId }))?.message;
     if (!isStagedBy(other, txnId) || other.dedupe?.key !== key) continue;
     return dedupeRecordOf({ messageId }, other, other.enqueuedAtMs);

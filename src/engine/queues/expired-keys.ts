@@ -14,14 +14,14 @@ import { dedupeCodec, dedupeKeyGraceMs, dedupeName, isForgettable } from "./grou
 import { dedupePrefix, type QueueId } from "./message.ts";
 
 /** Records checked for each new key. */
-const keysLookedAtPerEntry = 2;
+const checksPerNewKey = 2;
 
 /** Records checked when a process adds its first key. */
-const keysLookedAtFirst = 16;
+const firstChecks = 16;
 
 /** Records per page read, and per delete batch. */
-const keysPerLook = 128;
-const expiredKeysPerPlanMax = 64;
+const keysPerPage = 128;
+const deletesPerBatchMax = 64;
 
 export class ExpiredKeys {
   readonly #ports: EnginePorts;
@@ -33,8 +33,8 @@ export class ExpiredKeys {
   #earliestMs = Number.NEGATIVE_INFINITY;
   /** The earliest end of a window among the keys of the last cycle and those added since. */
   #noneEndsBeforeMs = Number.NEGATIVE_INFINITY;
-  #hasLooked = false;
-  #looking: Promise<void> | undefined;
+  #hasScanned = false;
+  #scanning: Promise<void> | undefined;
   #isStopped = false;
 
   constructor(ports: EnginePorts) {
@@ -46,15 +46,15 @@ export class ExpiredKeys {
     this.#earliestMs = Math.min(this.#earliestMs, untilMs);
     this.#noneEndsBeforeMs = Math.min(this.#noneEndsBeforeMs, untilMs);
     if (this.#ports.clock.wallMs() < this.#noneEndsBeforeMs + dedupeKeyGraceMs) return;
-    this.#owed += keysLookedAtPerEntry;
-    if (!this.#hasLooked) {
+    this.#owed += checksPerNewKey;
+    if (!this.#hasScanned) {
       // Even a process that adds one key and exits checks some, starting at a random name.
-      this.#owed = Math.max(this.#owed, keysLookedAtFirst);
+      this.#owed = Math.max(this.#owed, firstChecks);
       this.#cursor = dedupeName(target, this.#ports.random.uuid());
-    } else if (this.#owed < keysPerLook) return;
-    if (this.#looking !== undefined || this.#isStopped) return;
-    this.#hasLooked = true;
-    this.#looking = this.#look()
+    } else if (this.#owed < keysPerPage) return;
+    if (this.#scanning !== undefined || this.#isStopped) return;
+    this.#hasScanned = true;
+    this.#scanning = this.#scan()
       .catch((error: unknown) => {
         // Reset, so that a failing store is not scanned again on every enqueue.
         this.#owed = 0;
@@ -62,20 +62,20 @@ export class ExpiredKeys {
         this.#ports.telemetry.warn("queue.dispatcher.core", "queue.dedupe_keys.failed", fields);
       })
       .finally(() => {
-        this.#looking = undefined;
+        this.#scanning = undefined;
       });
   }
 
   /** Starts no further page, and waits for the deletions of the current one. */
   async stop(): Promise<void> {
     this.#isStopped = true;
-    await this.#looking;
+    await this.#scanning;
   }
 
-  async #look(): Promise<void> {
+  async #scan(): Promise<void> {
     const { store, clock } = this.#ports;
     while (this.#owed > 0 && !this.#isStopped) {
-      const options = { after: this.#cursor, limit: Math.min(this.#owed, keysPerLook) };
+      const options = { after: this.#cursor, limit: Math.min(this.#owed, keysPerPage) };
       const { objects, more } = await callStore(() => store.scan(dedupePrefix, options));
       const nowMs = clock.wallMs();
       const expired = objects.filter(({ name, bytes }) => {
@@ -86,8 +86,8 @@ export class ExpiredKeys {
         return isForgettable(read.value, nowMs);
       });
       // If a key was renewed meanwhile, its whole batch fails and waits for the next cycle.
-      for (let at = 0; at < expired.length; at += expiredKeysPerPlanMax) {
-        await deleteUnchanged(store, expired.slice(at, at + expiredKeysPerPlanMax));
+      for (let at = 0; at < expired.length; at += deletesPerBatchMax) {
+        await deleteUnchanged(store, expired.slice(at, at + deletesPerBatchMax));
       }
       // One page held all keys, so there is nothing more to check.
       const areAll = this.#cursor === undefined && !more;

@@ -61,12 +61,12 @@ export async function queueStats(
   const { clock, store, random, defaultNamespace } = deps;
   const target = checkQueue(request, defaultNamespace);
   return deps.directory.with(target, async (queue) => {
-    await queue.look();
+    await queue.scan();
     const head = await headOf(deps, queue);
-    const pending = await new Count(deps).messages(queue);
+    const pending = await new QueueCounter(deps).messages(queue);
     return {
       ...target,
-      waitingConsumers: queue.line.length,
+      waitingConsumers: queue.consumers.length,
       pendingCandidates: pending.ready,
       ...(pending.isAll ? {} : { pendingAtLeast: true }),
       totalConsumers: deps.directory.consumers,
@@ -99,14 +99,14 @@ async function* changesOf(
   correlationId: string,
   ended: AbortSignal,
 ): AsyncGenerator<api.QueueWatchEvent> {
-  let news = Promise.withResolvers<void>();
-  const wake = (): void => news.resolve();
+  let change = Promise.withResolvers<void>();
+  const wake = (): void => change.resolve();
   ended.addEventListener("abort", wake, { once: true });
   const queue = await deps.directory.with(target, async (found) => found);
   const leave = queue.attend(wake);
   let last: string | undefined | null = null;
   try {
-    await queue.look();
+    await queue.scan();
     while (!ended.aborted) {
       const head = queue.head();
       if (head !== last) {
@@ -122,8 +122,8 @@ async function* changesOf(
       }
       // Arms the queue's timer, which also wakes watchers.
       queue.serve();
-      await news.promise;
-      news = Promise.withResolvers();
+      await change.promise;
+      change = Promise.withResolvers();
     }
   } finally {
     leave();
@@ -139,7 +139,7 @@ export async function listQueues(
 ): Promise<api.QueueListResult> {
   const { store, defaultNamespace } = deps;
   const limit = rowLimit(request.limit);
-  const count = new Count(deps);
+  const count = new QueueCounter(deps);
   const checksPayloads = request.checkPayloads === true;
   const queues: api.QueueSummary[] = [];
   const add = async (target: QueueId): Promise<void> => {
@@ -189,12 +189,12 @@ async function nextQueue(
 function summaryOf(
   deps: InspectionDependencies,
   target: QueueId,
-  count: Count,
+  count: QueueCounter,
   checksPayloads: boolean,
 ): Promise<api.QueueSummary> {
   const { clock, store } = deps;
   return deps.directory.with(target, async (queue) => {
-    await queue.look();
+    await queue.scan();
     const { isAll, ...messages } = await count.messages(queue);
     const dead = await count.dead(target);
     const head = await headOf(deps, queue);
@@ -238,7 +238,7 @@ function ageOf({ enqueuedAtMs }: Message, nowMs: number): number {
 }
 
 /** Counts for one call. All queues share one scan budget, but each gets at least one page. */
-class Count {
+class QueueCounter {
   readonly #ports: Pick<EnginePorts, "store" | "clock">;
   #left = queueCountScanMax;
 
@@ -246,7 +246,7 @@ class Count {
     this.#ports = ports;
   }
 
-  /** Call `queue.look()` first. @throws store errors */
+  /** Call `queue.scan()` first. @throws store errors */
   async messages(queue: LiveQueue): Promise<ReadyCounts & { readonly isAll: boolean }> {
     if (queue.knowsAll) return { ...queue.counts(), isAll: true };
     const found = new ReadySet();
@@ -277,11 +277,11 @@ class Count {
   }
 
   /** Reads pages until the end or until the budget is spent; true if it reached the end. */
-  async #pages(look: (options: PageOptions) => Promise<NamePage>): Promise<boolean> {
+  async #pages(read: (options: PageOptions) => Promise<NamePage>): Promise<boolean> {
     let after: string | undefined;
     for (let left = Math.max(this.#left, listLimitMax); left > 0; ) {
       const options = { limit: Math.min(left, listLimitMax), after };
-      const { names, more } = await callStore(() => look(options));
+      const { names, more } = await callStore(() => read(options));
       left -= names.length;
       this.#left -= names.length;
       after = names.at(-1);

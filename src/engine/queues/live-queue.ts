@@ -3,13 +3,13 @@
  * while the queue is in use and can be dropped and reloaded at any time.
  *
  * If this process is the only writer, the queue is read once. Otherwise the store is scanned
- * (`look`) before the queue is reported empty, and polled while consumers wait. A scan is paged and
+ * (`scan`) before the queue is reported empty, and polled while consumers wait. A scan is paged and
  * takes time, so this process's own writes during a scan take precedence over its pages.
  */
 import type { ScheduledCall } from "../ports/clock.ts";
 import type { EnginePorts } from "../ports/engine-ports.ts";
 import { callStore } from "../store-failure.ts";
-import { ConsumerLine } from "./consumer-line.ts";
+import { WaitingConsumers } from "./consumer-line.ts";
 import { DeliveryWindows } from "./delivery-window.ts";
 import {
   factsOf,
@@ -72,7 +72,7 @@ export interface LiveQueuePorts extends EnginePorts {
 export class LiveQueue {
   readonly target: QueueId;
   readonly known = new ReadySet();
-  readonly line: ConsumerLine;
+  readonly consumers: WaitingConsumers;
   readonly #ports: LiveQueuePorts;
   readonly windows = new DeliveryWindows();
   /** Called on every change, and when a timer or a scan has run. */
@@ -85,8 +85,8 @@ export class LiveQueue {
   isComplete = false;
   /** The last scan reached the end of the queue. */
   #sawEnd = false;
-  #looking: Promise<void> | undefined;
-  #looks = 1;
+  #scanning: Promise<void> | undefined;
+  #scanNumber = 1;
   /** Ids of the messages this process has written during the current scan. */
   #touched: Set<string> | undefined;
   #removals = 0;
@@ -98,7 +98,7 @@ export class LiveQueue {
   constructor(target: QueueId, ports: LiveQueuePorts) {
     this.target = target;
     this.#ports = ports;
-    this.line = new ConsumerLine(ports.clock, () => this.#arm());
+    this.consumers = new WaitingConsumers(ports.clock, () => this.#arm());
   }
 
   get isIdle(): boolean {
@@ -122,7 +122,7 @@ export class LiveQueue {
     this.#touched?.add(messageId);
     this.known.advance(this.#ports.clock.wallMs());
     if (message === undefined) this.known.remove(messageId);
-    else this.known.set(messageId, factsOf(message), this.#looks);
+    else this.known.set(messageId, factsOf(message), this.#scanNumber);
     this.windows.changed(messageId, message);
     this.#notify();
     this.serve();
@@ -130,13 +130,13 @@ export class LiveQueue {
 
   /** Called when another process may have written. */
   storeChanged(): void {
-    if (!this.isComplete && !this.isIdle) this.#lookAgain();
+    if (!this.isComplete && !this.isIdle) this.#rescan();
   }
 
   /** A write with unknown outcome may have created a message, so memory may be incomplete. */
   doubt(): void {
     this.isComplete = false;
-    if (this.#isWatched()) this.#lookAgain();
+    if (this.#isWatched()) this.#rescan();
   }
 
   /** Takes the next candidate; undefined when none is known to be ready. */
@@ -176,10 +176,10 @@ export class LiveQueue {
 
   /** Hands candidates to waiting consumers and re-arms the timer. */
   serve(): void {
-    while (this.line.length > 0) {
+    while (this.consumers.length > 0) {
       const candidate = this.next();
       if (candidate === undefined) break;
-      this.line.serve(candidate);
+      this.consumers.serve(candidate);
     }
     this.#arm();
   }
@@ -199,15 +199,15 @@ export class LiveQueue {
 
   /** Loads the whole queue if this process is the only writer; otherwise does nothing. */
   async load(): Promise<void> {
-    while (!this.isComplete && this.#ports.store.capabilities.exclusive) await this.#joinLook();
+    while (!this.isComplete && this.#ports.store.capabilities.exclusive) await this.#joinScan();
   }
 
   /** Waits for a scan that starts after this call. Does nothing once the queue is complete. */
-  async look(): Promise<void> {
+  async scan(): Promise<void> {
     if (this.#ports.store.capabilities.exclusive) return this.load();
     // A scan in progress may have missed writes made since it began.
-    if (this.#looking !== undefined) await this.#looking.catch(() => undefined);
-    return this.#joinLook();
+    if (this.#scanning !== undefined) await this.#scanning.catch(() => undefined);
+    return this.#joinScan();
   }
 
   close(): void {
@@ -217,17 +217,17 @@ export class LiveQueue {
     this.#attendees.clear();
   }
 
-  #joinLook(): Promise<void> {
-    this.#looking ??= this.#look().finally(() => {
-      this.#looking = undefined;
+  #joinScan(): Promise<void> {
+    this.#scanning ??= this.#scan().finally(() => {
+      this.#scanning = undefined;
     });
-    return this.#looking;
+    return this.#scanning;
   }
 
-  async #look(): Promise<void> {
+  async #scan(): Promise<void> {
     const { store, clock, settings } = this.#ports;
     const { exclusive } = store.capabilities;
-    this.#looks += 1;
+    this.#scanNumber += 1;
     this.#touched = new Set();
     const prefix = nameOf(messagePrefix, this.target);
     const limit = exclusive ? loadPageSize : settings.pageSize;
@@ -247,7 +247,10 @@ export class LiveQueue {
       this.#touched = undefined;
     }
     this.isComplete = exclusive;
-    this.known.forgetUnseen(this.#looks, this.#sawEnd ? undefined : after?.slice(prefix.length));
+    this.known.forgetUnseen(
+      this.#scanNumber,
+      this.#sawEnd ? undefined : after?.slice(prefix.length),
+    );
     this.#notify();
     this.serve();
   }
@@ -256,12 +259,12 @@ export class LiveQueue {
     const messageId = name.slice(nameOf(messagePrefix, this.target).length);
     if (!isMessageId(messageId)) return;
     if (this.#touched?.has(messageId) === true || this.known.isReserved(messageId)) {
-      this.known.markSeen(messageId, this.#looks);
+      this.known.markSeen(messageId, this.#scanNumber);
       return;
     }
     try {
       const facts = readFacts(name, bytes);
-      if (!facts.staged) this.known.set(messageId, facts, this.#looks);
+      if (!facts.staged) this.known.set(messageId, facts, this.#scanNumber);
     } catch (error) {
       // One damaged record must not keep the others from their consumers.
       this.#warn(error);
@@ -292,7 +295,7 @@ export class LiveQueue {
       this.setAside(messageId, obstacle);
     } else {
       // It is leased, or no longer expired after a clock change, or the store failed.
-      if (obstacle?.kind === "later") this.known.letLive(messageId);
+      if (obstacle?.kind === "later") this.known.clearExpiry(messageId);
       this.retryLater(messageId);
     }
     this.#notify();
@@ -309,7 +312,7 @@ export class LiveQueue {
   }
 
   #isWatched(): boolean {
-    return this.line.length > 0 || this.#attendees.size > 0;
+    return this.consumers.length > 0 || this.#attendees.size > 0;
   }
 
   /** Sets the timer for the next due message or poll, only while a consumer or watcher waits. */
@@ -339,14 +342,14 @@ export class LiveQueue {
     this.known.advance(nowMs);
     if (!this.isComplete && this.#pollAt <= nowMs) {
       this.#pollAt = 0;
-      if (this.#isWatched()) this.#lookAgain();
+      if (this.#isWatched()) this.#rescan();
     }
     this.#notify();
     this.serve();
   }
 
-  #lookAgain(): void {
-    this.look().catch((error: unknown) => this.#warn(error));
+  #rescan(): void {
+    this.scan().catch((error: unknown) => this.#warn(error));
   }
 
   #pollMs(): number {

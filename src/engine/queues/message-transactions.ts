@@ -34,7 +34,7 @@ type Membership =
 export interface MessageTransactions {
   readonly joining: {
     /** Wraps every change that calls `joined`. */
-    announcing<Answer>(change: () => Promise<Answer>): Promise<Answer>;
+    announcing<Result>(change: () => Promise<Result>): Promise<Result>;
     /**
      * Checks that the caller may join the transaction. @throws namespace_forbidden, txn_conflict
      */

@@ -8,7 +8,7 @@ import type { Message, MessageAt, QueueId } from "./message.ts";
 const trackedQueuesMax = 10_000;
 
 /** Queues that one eviction examines, so that it stays cheap while most are in use. */
-const evictionLooksMax = 16;
+const evictionChecksMax = 16;
 
 /** Open subscriptions and queue watches; each keeps its queue in memory. */
 const queueStreamsMax = 20_000;
@@ -41,8 +41,8 @@ export class QueueDirectory {
   /** The queues at which consumers wait right now, and how many. */
   waiting(): QueueConsumers["queues"] {
     return [...this.#queues.values()]
-      .filter(({ line }) => line.length > 0)
-      .map(({ target, line }) => ({ ...target, waiting: line.length }));
+      .filter(({ consumers }) => consumers.length > 0)
+      .map(({ target, consumers }) => ({ ...target, waiting: consumers.length }));
   }
 
   /** How many of this process's deliveries are still leased. */
@@ -54,7 +54,7 @@ export class QueueDirectory {
   }
 
   /** Runs `use` with the queue, which is not evicted meanwhile. */
-  async with<Answer>(target: QueueId, use: (queue: LiveQueue) => Promise<Answer>): Promise<Answer> {
+  async with<Result>(target: QueueId, use: (queue: LiveQueue) => Promise<Result>): Promise<Result> {
     const queue = this.#open(target);
     queue.users += 1;
     try {
@@ -82,7 +82,7 @@ export class QueueDirectory {
   }
 
   failAll(error: () => unknown): void {
-    for (const queue of this.#queues.values()) queue.line.failAll(error);
+    for (const queue of this.#queues.values()) queue.consumers.failAll(error);
   }
 
   close(): void {
@@ -100,13 +100,13 @@ export class QueueDirectory {
   }
 
   #makeRoom(): void {
-    let looks = 0;
+    let checks = 0;
     for (const [key, queue] of this.#queues) {
       this.#queues.delete(key);
       if (queue.isIdle) queue.close();
       else this.#queues.set(key, queue);
-      looks += 1;
-      if (looks === evictionLooksMax || this.#queues.size < trackedQueuesMax) return;
+      checks += 1;
+      if (checks === evictionChecksMax || this.#queues.size < trackedQueuesMax) return;
     }
   }
 }

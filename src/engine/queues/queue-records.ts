@@ -107,7 +107,7 @@ export class QueueRecords {
   }
 
   /** @throws the error of a refusal, cas_mismatch, store errors */
-  change<Answer>(decide: (view: View) => Decision<Answer>): Promise<Answer> {
+  change<Result>(decide: (view: View) => Decision<Result>): Promise<Result> {
     return this.#deps.keys.records.change(decide);
   }
 
@@ -115,11 +115,11 @@ export class QueueRecords {
    * Applies a transition to one message. If it writes, the writes of `others` join the same batch.
    * @throws as change
    */
-  transact<Answer>(
+  transact<Result>(
     at: MessageAt,
-    step: (current: StoredMessage | undefined, view: View) => MessageDecision<Answer>,
-    others?: (view: View, answer: Answer) => readonly Write[],
-  ): Promise<Answer> {
+    step: (current: StoredMessage | undefined, view: View) => MessageDecision<Result>,
+    others?: (view: View, answer: Result) => readonly Write[],
+  ): Promise<Result> {
     return this.change((view) => {
       const seen = this.look(view, at);
       const decision = this.decided(view, seen, step(seen.current, view));
@@ -146,11 +146,11 @@ export class QueueRecords {
   }
 
   /** Turns the effect of a message's transition into writes. */
-  decided<Answer>(
+  decided<Result>(
     view: View,
     { at, current }: SeenMessage,
-    decision: MessageDecision<Answer>,
-  ): Decision<Answer> {
+    decision: MessageDecision<Result>,
+  ): Decision<Result> {
     if (decision.kind === "keep") return decision;
     const { answer } = decision;
     const ref = this.#message(at);

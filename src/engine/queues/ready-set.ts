@@ -69,7 +69,7 @@ export class ReadySet {
     const slots = this.#slots;
     const known = slots.find(id);
     const slot = known === -1 ? slots.add(id) : known;
-    if (known !== -1) this.#lift(slot);
+    if (known !== -1) this.#unschedule(slot);
     slots.due[slot] = facts.dueMs;
     slots.expires[slot] = facts.exhausted ? 1 : facts.expiresMs;
     slots.priority[slot] = facts.priority;
@@ -78,7 +78,7 @@ export class ReadySet {
     slots.held[slot] = 0;
     slots.seen[slot] = seen;
     if (facts.group !== undefined) this.#joinGroup(slot, facts.group);
-    this.#enter(slot);
+    this.#schedule(slot);
   }
 
   remove(id: string): void {
@@ -112,8 +112,8 @@ export class ReadySet {
     const { due } = this.#slots;
     for (let slot = this.#timed.peek(); slot !== -1; slot = this.#timed.peek()) {
       if ((due[slot] ?? 0) > nowMs) return;
-      this.#lift(slot);
-      this.#enter(slot);
+      this.#unschedule(slot);
+      this.#schedule(slot);
     }
   }
 
@@ -127,7 +127,7 @@ export class ReadySet {
   take(): string | undefined {
     const slot = this.#ready.peek();
     if (slot === -1) return undefined;
-    this.#lift(slot);
+    this.#unschedule(slot);
     this.#slots.at[slot] = place.taken;
     this.#taken += 1;
     return this.#slots.idOf(slot);
@@ -140,7 +140,7 @@ export class ReadySet {
   }
 
   /** Clears an expiry that the record contradicts; the next delivery checks the record again. */
-  letLive(id: string): void {
+  clearExpiry(id: string): void {
     const slot = this.#slots.find(id);
     if (slot !== -1) this.#slots.expires[slot] = 0;
   }
@@ -149,10 +149,10 @@ export class ReadySet {
   putBack(id: string, dueMs: number): void {
     if (!this.isTaken(id)) return;
     const slot = this.#slots.find(id);
-    this.#lift(slot);
+    this.#unschedule(slot);
     this.#slots.due[slot] = Math.max(dueMs, this.#slots.due[slot] ?? 0);
     this.#slots.leased[slot] = 0;
-    this.#enter(slot);
+    this.#schedule(slot);
   }
 
   /** As `putBack`, but a scan cannot make the message ready before `untilMs`. */
@@ -172,11 +172,11 @@ export class ReadySet {
     const group = this.#groupOf.get(slot);
     if (!this.isTaken(id) || group === undefined) return false;
     if (this.#groupOf.get(other) !== group) return false;
-    this.#lift(slot);
+    this.#unschedule(slot);
     this.#slots.at[slot] = place.parked;
     if (this.#slots.at[other] === place.parked) {
       group.active = other;
-      this.#line(other);
+      this.#push(other);
     }
     return true;
   }
@@ -197,7 +197,7 @@ export class ReadySet {
   }
 
   /** Removes a row from its heap or from the taken count. */
-  #lift(slot: number): void {
+  #unschedule(slot: number): void {
     const { at, leased } = this.#slots;
     const where = at[slot];
     if (where === place.ready) this.#ready.remove(slot);
@@ -210,14 +210,14 @@ export class ReadySet {
   }
 
   /** Schedules a row: through its group if it has one, else directly in a heap. */
-  #enter(slot: number): void {
+  #schedule(slot: number): void {
     const group = this.#groupOf.get(slot);
-    if (group === undefined) this.#line(slot);
+    if (group === undefined) this.#push(slot);
     else this.#regroup(group);
   }
 
   /** Pushes a row onto the ready heap if it is due, else onto the timed heap. */
-  #line(slot: number): void {
+  #push(slot: number): void {
     const { at, due, leased } = this.#slots;
     if ((due[slot] ?? 0) <= this.#nowMs) {
       at[slot] = place.ready;
@@ -230,7 +230,7 @@ export class ReadySet {
   }
 
   #remove(slot: number): void {
-    this.#lift(slot);
+    this.#unschedule(slot);
     const group = this.#groupOf.get(slot);
     if (group !== undefined) {
       this.#groupOf.delete(slot);
@@ -268,11 +268,11 @@ export class ReadySet {
       at[active] === place.taken || (leased[active] === 1 && (due[active] ?? 0) > this.#nowMs);
     const next = isHeld ? active : head;
     if (active !== -1 && active !== next) {
-      this.#lift(active);
+      this.#unschedule(active);
       at[active] = place.parked;
     }
     group.active = next;
-    if (at[next] === place.parked || at[next] === place.free) this.#line(next);
+    if (at[next] === place.parked || at[next] === place.free) this.#push(next);
   }
 }
 

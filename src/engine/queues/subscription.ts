@@ -135,7 +135,7 @@ class Subscription implements DeliveryStream {
   }
 
   async #hasMore(): Promise<boolean> {
-    await this.#consumer.queue.look();
+    await this.#consumer.queue.scan();
     return this.#consumer.queue.head() !== undefined;
   }
 

@@ -32,16 +32,16 @@ import {
 } from "./message.ts";
 import type { CheckedExtend, CheckedNack, CheckedSettle, DeliveryClaim } from "./requests.ts";
 
-export type MessageDecision<Answer> =
+export type MessageDecision<Result> =
   /** Nothing to write. */
-  | { readonly kind: "keep"; readonly answer: Answer }
-  | { readonly kind: "put"; readonly next: Message; readonly answer: Answer }
+  | { readonly kind: "keep"; readonly answer: Result }
+  | { readonly kind: "put"; readonly next: Message; readonly answer: Result }
   /** Delete it with everything that belongs to it. */
-  | { readonly kind: "delete"; readonly answer: Answer }
+  | { readonly kind: "delete"; readonly answer: Result }
   /** Write the dead letter and delete the message. Payload and state are kept. */
-  | { readonly kind: "bury"; readonly letter: Message; readonly answer: Answer };
+  | { readonly kind: "bury"; readonly letter: Message; readonly answer: Result };
 
-export function keep<Answer>(answer: Answer): MessageDecision<Answer> {
+export function keep<Result>(answer: Result): MessageDecision<Result> {
   return { kind: "keep", answer };
 }
 

@@ -27,13 +27,13 @@ import {
 import { engineErrorOf } from "../store-failure.ts";
 import { BatchTooLarge, type Decide, type Decision, type View, type Write } from "./decision.ts";
 import {
-  type Cell,
-  looksMax,
+  type CacheEntry,
+  readAttemptsMax,
   type Ref,
   readRecord,
   readRecords,
-  type Stored,
-  untilNextLook,
+  type StoredRecord,
+  backOff,
 } from "./record-kind.ts";
 
 export type RecordPorts = Pick<EnginePorts, "store" | "clock" | "random">;
@@ -41,38 +41,38 @@ export type RecordPorts = Pick<EnginePorts, "store" | "clock" | "random">;
 /** Attempts against other writers before the change gives up. */
 const attemptsMax = 64;
 
-interface Attempt<Answer> {
+interface Attempt<Result> {
   readonly writeId: string;
-  readonly decision: Exclude<Decision<Answer>, { kind: "keep" }>;
+  readonly decision: Exclude<Decision<Result>, { kind: "keep" }>;
   readonly steps: readonly BatchStep[];
-  readonly cells: readonly Cell<unknown>[];
+  readonly entries: readonly CacheEntry<unknown>[];
 }
 
-interface Ended<Answer> {
-  readonly answer: Answer;
+interface Completion<Result> {
+  readonly answer: Result;
 }
 
 /** What reading back showed about an attempt of unknown outcome: the four cases above. */
-type Fate = "counts" | "may count yet" | "overtaken" | "unseen";
+type ReadBack = "applied" | "pending" | "overtaken" | "absent";
 
 /** Thrown to interrupt a change function that needs a record that is locked or not loaded yet. */
 const notYet = Symbol("not yet");
 
-export class Change<Answer> implements View {
+export class Change<Result> implements View {
   nowMs = 0;
   isOvertaken = false;
   readonly #ports: RecordPorts;
   /** Records that this change has locked until it ends. */
-  readonly #held: Cell<unknown>[] = [];
+  readonly #locked: CacheEntry<unknown>[] = [];
   /** A record that this change needs and another change has locked. */
-  #busy: Cell<unknown> | undefined;
+  #blockedOn: CacheEntry<unknown> | undefined;
   #writeId: string | undefined;
   /** Attempts of unknown outcome. */
-  #open: Attempt<Answer>[] | undefined;
+  #unknown: Attempt<Result>[] | undefined;
   /** Why the outcome of the last of them is unknown. */
-  #whyOpen: unknown;
+  #unknownCause: unknown;
   /** The attempts of unknown outcome that may still be applied. */
-  #late: readonly Attempt<Answer>[] = [];
+  #pending: readonly Attempt<Result>[] = [];
 
   constructor(ports: RecordPorts) {
     this.#ports = ports;
@@ -84,217 +84,227 @@ export class Change<Answer> implements View {
   }
 
   look<T>(ref: Ref<T>): T | undefined {
-    const cell = this.#hold(ref);
-    if (!cell.loaded) throw notYet;
-    if (cell.damage !== undefined) throw cell.damage;
-    return ref.kind.byClock(cell.value, this.#ports.clock);
+    const entry = this.#lock(ref);
+    if (!entry.loaded) throw notYet;
+    if (entry.damage !== undefined) throw entry.damage;
+    return ref.kind.byClock(entry.value, this.#ports.clock);
   }
 
   lookAll<T>(refs: readonly Ref<T>[]): readonly (T | undefined)[] {
-    for (const ref of refs) this.#hold(ref);
+    for (const ref of refs) this.#lock(ref);
     return refs.map((ref) => this.look(ref));
   }
 
-  async run(decide: Decide<Answer>): Promise<Answer> {
+  async run(decide: Decide<Result>): Promise<Result> {
     try {
       for (let attempt = 0; attempt < attemptsMax; attempt += 1) {
-        const next = this.#decided(decide) ?? (await this.#preparedAndDecided(decide));
-        const ended = "steps" in next ? await this.#carriedOut(next) : next;
-        if (ended !== undefined) return ended.answer;
+        const next = this.#prepare(decide) ?? (await this.#loadAndPrepare(decide));
+        const completion = "steps" in next ? await this.#apply(next) : next;
+        if (completion !== undefined) return completion.answer;
       }
       const detail = `${this.#names()}: other writers won ${attemptsMax} times in a row`;
       throw failure("cas_mismatch", detail);
     } catch (error) {
       // This error does not rule out that an earlier attempt of unknown outcome was applied.
-      const open = this.#open?.filter(hasAnswer) ?? [];
-      if (open.length === 0) throw engineErrorOf(error);
-      for (const { decision } of open) for (const write of decision.writes ?? []) write.unsure?.();
+      const unknown = this.#unknown?.filter(hasResult) ?? [];
+      if (unknown.length === 0) throw engineErrorOf(error);
+      for (const { decision } of unknown)
+        for (const write of decision.writes ?? []) write.unsure?.();
       throw this.#unknownOutcome(error);
     } finally {
       // An attempt of unknown outcome may still change these records, so drop them from the cache.
-      if (this.#open !== undefined) this.#forgetHeld();
-      this.#leave();
+      if (this.#unknown !== undefined) this.#invalidateLocked();
+      this.#unlockAll();
     }
   }
 
   /** The batch to write, or the result; undefined if a record must be locked or loaded first. */
-  #decided(decide: Decide<Answer>): Attempt<Answer> | Ended<Answer> | undefined {
+  #prepare(decide: Decide<Result>): Attempt<Result> | Completion<Result> | undefined {
     this.nowMs = this.#ports.clock.wallMs();
     this.#writeId = undefined;
-    const cells: Cell<unknown>[] = [];
+    const entries: CacheEntry<unknown>[] = [];
     try {
       const decision = decide(this);
       if (decision.kind === "keep") return decision;
       const { writes } = decision;
-      if (writes === undefined || writes.length === 0) return endedBy(decision);
+      if (writes === undefined || writes.length === 0) return complete(decision);
       const steps: BatchStep[] = [];
       for (const write of writes) {
         const { ref, unseen } = write;
         // A new record is not locked: others may find it before this write is acknowledged.
-        const cell = unseen === "new" ? ref.kind.cell(ref.name) : this.#hold(ref);
-        if (unseen === undefined && !cell.loaded) throw notYet;
-        cells.push(cell);
-        steps.push(this.#step(write, cell));
+        const entry = unseen === "new" ? ref.kind.entry(ref.name) : this.#lock(ref);
+        if (unseen === undefined && !entry.loaded) throw notYet;
+        entries.push(entry);
+        steps.push(this.#step(write, entry));
       }
       if (!isWithinBounds(steps)) throw new BatchTooLarge(this.#names());
-      return { writeId: this.writeId, decision, steps, cells };
+      return { writeId: this.writeId, decision, steps, entries };
     } catch (error) {
-      forgetNew(cells);
+      forgetNew(entries);
       if (error !== notYet) throw error;
       return undefined;
     }
   }
 
-  async #preparedAndDecided(decide: Decide<Answer>): Promise<Attempt<Answer> | Ended<Answer>> {
+  async #loadAndPrepare(decide: Decide<Result>): Promise<Attempt<Result> | Completion<Result>> {
     for (;;) {
-      if (this.#busy === undefined) await this.#load();
-      else await this.#wait(this.#busy);
-      const decided = this.#decided(decide);
-      if (decided !== undefined) return decided;
+      if (this.#blockedOn === undefined) await this.#load();
+      else await this.#relockInOrder(this.#blockedOn);
+      const prepared = this.#prepare(decide);
+      if (prepared !== undefined) return prepared;
     }
   }
 
   /** The result if this attempt or an earlier one was applied; undefined to try again. */
-  async #carriedOut(attempt: Attempt<Answer>): Promise<Ended<Answer> | undefined> {
+  async #apply(attempt: Attempt<Result>): Promise<Completion<Result> | undefined> {
     let result: ApplyResult | undefined;
     try {
-      if (!this.#late.every((one) => excludes(attempt, one))) throw this.#unknownOutcome(undefined);
+      if (!this.#pending.every((one) => excludes(attempt, one)))
+        throw this.#unknownOutcome(undefined);
       // If this throws, nothing was written, so the cached records stay valid.
       result = await this.#ports.store.apply(attempt.steps);
     } finally {
-      if (result?.kind !== "applied") forgetNew(attempt.cells);
+      if (result?.kind !== "applied") forgetNew(attempt.entries);
     }
     if (result.kind === "applied") {
-      remember(attempt, result.tags, this.#ports.store.capabilities.exclusive);
-      return this.#counted(attempt);
+      cacheWrites(attempt, result.tags, this.#ports.store.capabilities.exclusive);
+      return this.#finish(attempt);
     }
-    this.#forgetHeld();
+    this.#invalidateLocked();
     if (result.kind === "unknown") {
-      this.#open = [...(this.#open ?? []), attempt];
-      this.#whyOpen = result.cause;
+      this.#unknown = [...(this.#unknown ?? []), attempt];
+      this.#unknownCause = result.cause;
     }
-    return this.#open === undefined ? undefined : this.#findOut(this.#open);
+    return this.#unknown === undefined ? undefined : this.#resolveUnknown(this.#unknown);
   }
 
-  #counted({ decision }: Attempt<Answer>): Ended<Answer> {
+  #finish({ decision }: Attempt<Result>): Completion<Result> {
     for (const { done } of decision.writes ?? []) done?.();
     // Earlier attempts were based on the same versions, so they can no longer be applied.
-    if (decision.kind === "write" || !this.isOvertaken) this.#open = undefined;
-    return endedBy(decision);
+    if (decision.kind === "write" || !this.isOvertaken) this.#unknown = undefined;
+    return complete(decision);
   }
 
   /** Reads the records back to learn whether one of these attempts was applied. */
-  async #findOut(open: readonly Attempt<Answer>[]): Promise<Ended<Answer> | undefined> {
-    for (let look = 0; ; look += 1) {
-      const fates: Fate[] = [];
-      for (const attempt of open) {
-        const fate = await this.#fateOf(attempt);
-        if (fate === "counts" && hasAnswer(attempt)) return this.#counted(attempt);
-        fates.push(fate);
+  async #resolveUnknown(
+    unknown: readonly Attempt<Result>[],
+  ): Promise<Completion<Result> | undefined> {
+    for (let reads = 0; ; reads += 1) {
+      const findings: ReadBack[] = [];
+      for (const attempt of unknown) {
+        const finding = await this.#readBack(attempt);
+        if (finding === "applied" && hasResult(attempt)) return this.#finish(attempt);
+        findings.push(finding);
       }
-      this.isOvertaken = fates.includes("overtaken");
-      this.#late = open.filter((_, at) => fates[at] === "may count yet");
-      if (!fates.includes("unseen")) return undefined;
-      if (look >= looksMax) throw this.#unknownOutcome(undefined);
-      await untilNextLook(this.#ports, look);
-      this.#forgetHeld();
+      this.isOvertaken = findings.includes("overtaken");
+      this.#pending = unknown.filter((_, at) => findings[at] === "pending");
+      if (!findings.includes("absent")) return undefined;
+      if (reads >= readAttemptsMax) throw this.#unknownOutcome(undefined);
+      await backOff(this.#ports, reads);
+      this.#invalidateLocked();
     }
   }
 
-  async #fateOf({ steps, decision, writeId }: Attempt<Answer>): Promise<Fate> {
-    let fate: Fate = "overtaken";
+  async #readBack({ steps, decision, writeId }: Attempt<Result>): Promise<ReadBack> {
+    let finding: ReadBack = "overtaken";
     let isGone = true;
     for (const [at, write] of (decision.writes ?? []).entries()) {
       const { ref, next, unseen, oursUntilMs = 0 } = write;
-      const now = await this.#now(ref);
-      if (now.damage !== undefined) throw now.damage;
-      if (next !== undefined && now.writeId === writeId) return "counts";
+      const current = await this.#current(ref);
+      if (current.damage !== undefined) throw current.damage;
+      if (next !== undefined && current.writeId === writeId) return "applied";
       // Nobody else creates this name, so if the record exists at all, this attempt made it.
-      if (unseen === "new" && now.value !== undefined) return "counts";
-      if (unseen === "new" && fate === "overtaken") fate = "unseen";
-      if (unseen === undefined && isUntouched(ref, now, steps[at])) fate = "may count yet";
+      if (unseen === "new" && current.value !== undefined) return "applied";
+      if (unseen === "new" && finding === "overtaken") finding = "absent";
+      if (unseen === undefined && isUntouched(ref, current, steps[at])) finding = "pending";
       const isOurs = this.#ports.clock.wallMs() < oursUntilMs;
-      isGone &&= next === undefined && now.value === undefined && isOurs;
+      isGone &&= next === undefined && current.value === undefined && isOurs;
     }
-    return isGone ? "counts" : fate;
+    return isGone ? "applied" : finding;
   }
 
-  async #now(ref: Ref<unknown>): Promise<Stored<unknown>> {
-    const cell = this.#held.find(({ name }) => name === ref.name);
-    if (cell === undefined) return readRecord(this.#ports, ref);
-    if (!cell.loaded) cell.take(await readRecord(this.#ports, cell));
-    return cell;
+  async #current(ref: Ref<unknown>): Promise<StoredRecord<unknown>> {
+    const entry = this.#locked.find(({ name }) => name === ref.name);
+    if (entry === undefined) return readRecord(this.#ports, ref);
+    if (!entry.loaded) entry.set(await readRecord(this.#ports, entry));
+    return entry;
   }
 
   /** Locks the record for this change. @throws notYet if another change has locked it */
-  #hold<T>({ kind, name }: Ref<T>): Cell<T> {
-    const cell = kind.cell(name);
-    if (this.#held.includes(cell)) return cell;
-    if (cell.busy) {
-      this.#busy = cell;
+  #lock<T>({ kind, name }: Ref<T>): CacheEntry<T> {
+    const entry = kind.entry(name);
+    if (this.#locked.includes(entry)) return entry;
+    if (entry.isLocked) {
+      this.#blockedOn = entry;
       throw notYet;
     }
-    cell.busy = true;
-    this.#held.push(cell);
-    return cell;
+    entry.isLocked = true;
+    this.#locked.push(entry);
+    return entry;
   }
 
   /** Releases all locks and retakes them in name order, so that two changes cannot deadlock. */
-  async #wait(busy: Cell<unknown>): Promise<void> {
-    this.#busy = undefined;
-    const wanted = [...this.#held, busy].sort((one, other) => (one.name < other.name ? -1 : 1));
-    this.#leave();
+  async #relockInOrder(blocker: CacheEntry<unknown>): Promise<void> {
+    this.#blockedOn = undefined;
+    const wanted = [...this.#locked, blocker].sort((one, other) =>
+      one.name < other.name ? -1 : 1,
+    );
+    this.#unlockAll();
     for (const { kind, name } of wanted) {
-      const cell = kind.cell(name);
-      await cell.turn();
-      this.#held.push(cell);
+      const entry = kind.entry(name);
+      await entry.lock();
+      this.#locked.push(entry);
     }
   }
 
-  #leave(): void {
+  #unlockAll(): void {
     const { exclusive } = this.#ports.store.capabilities;
-    for (const cell of this.#held) cell.kind.leave(cell, exclusive);
-    this.#held.length = 0;
+    for (const entry of this.#locked) entry.kind.release(entry, exclusive);
+    this.#locked.length = 0;
   }
 
   async #load(): Promise<void> {
-    const cells = this.#held.filter(({ loaded }) => !loaded);
-    const [only] = cells;
-    if (only !== undefined && cells.length === 1) {
-      only.take(await readRecord(this.#ports, only));
+    const entries = this.#locked.filter(({ loaded }) => !loaded);
+    const [only] = entries;
+    if (only !== undefined && entries.length === 1) {
+      only.set(await readRecord(this.#ports, only));
       return;
     }
-    const records = await readRecords(this.#ports, cells);
-    for (const [at, record] of records.entries()) cells[at]?.take(record);
+    const records = await readRecords(this.#ports, entries);
+    for (const [at, record] of records.entries()) entries[at]?.set(record);
   }
 
-  #forgetHeld(): void {
-    for (const cell of this.#held) cell.loaded = false;
+  #invalidateLocked(): void {
+    for (const entry of this.#locked) entry.loaded = false;
   }
 
-  #step({ next, unseen }: Write, cell: Cell<unknown>): BatchStep {
-    const { kind, name } = cell;
-    const when = unseen === undefined ? asSeen(cell) : unseen === "new" ? absent : any;
+  #step({ next, unseen }: Write, entry: CacheEntry<unknown>): BatchStep {
+    const { kind, name } = entry;
+    const when = unseen === undefined ? unchangedSinceRead(entry) : unseen === "new" ? absent : any;
     if (next === undefined) return { kind: "delete", name, when };
     return { kind: "put", name, bytes: kind.codec.encode(next, this.writeId), when };
   }
 
   #names(): string {
-    return this.#held.map(({ name }) => name).join(", ");
+    return this.#locked.map(({ name }) => name).join(", ");
   }
 
   #unknownOutcome(cause: unknown): Error {
     // Name only store failures. Any other error may be a consequence of our own write.
     const ofStore = [cause, (cause as Error)?.cause].find((one) => one instanceof StoreFailure);
-    const text = unknownOutcomeText(this.#ports.store.label, this.#whyOpen, ofStore);
+    const text = unknownOutcomeText(this.#ports.store.label, this.#unknownCause, ofStore);
     const detail = [this.#names(), text].filter(Boolean).join(": ");
-    const details = { outcomeUnknown: true, cause: cause ?? this.#whyOpen };
+    const details = { outcomeUnknown: true, cause: cause ?? this.#unknownCause };
     return failure("store_unavailable", detail, details);
   }
 }
 
 /** True if the record still has the version that the step was based on. */
-function isUntouched({ kind }: Ref<unknown>, { tag }: Stored<unknown>, step?: BatchStep): boolean {
+function isUntouched(
+  { kind }: Ref<unknown>,
+  { tag }: StoredRecord<unknown>,
+  step?: BatchStep,
+): boolean {
   if (step?.when.kind === "tag") return step.when.tag === tag;
   return step?.kind === "put" && step.when.kind === "absent" && tag === undefined && kind.isLasting;
 }
@@ -304,7 +314,7 @@ function excludes(one: Attempt<unknown>, other: Attempt<unknown>): boolean {
   return other.steps.some(({ name, when }, at) => {
     const same = one.steps.find((step) => step.name === name)?.when;
     if (when.kind === "tag") return same?.kind === "tag" && same.tag === when.tag;
-    return when.kind === "absent" && same === when && other.cells[at]?.kind.isLasting === true;
+    return when.kind === "absent" && same === when && other.entries[at]?.kind.isLasting === true;
   });
 }
 
@@ -316,42 +326,42 @@ function isWithinBounds(steps: readonly BatchStep[]): boolean {
   );
 }
 
-function hasAnswer({ decision }: Attempt<unknown>): boolean {
+function hasResult({ decision }: Attempt<unknown>): boolean {
   return decision.kind === "write";
 }
 
-function endedBy<Answer>(decision: Attempt<Answer>["decision"]): Ended<Answer> {
+function complete<Result>(decision: Attempt<Result>["decision"]): Completion<Result> {
   if (decision.kind === "refuse") throw decision.error;
   return decision;
 }
 
-function remember(
-  { cells, steps, decision, writeId }: Attempt<unknown>,
+function cacheWrites(
+  { entries, steps, decision, writeId }: Attempt<unknown>,
   tags: readonly (VersionTag | undefined)[],
   isExclusive: boolean,
 ): void {
-  for (let at = 0; at < cells.length; at += 1) {
-    const cell = cells[at];
+  for (let at = 0; at < entries.length; at += 1) {
+    const entry = entries[at];
     const write = decision.writes?.[at];
     const isNew = write?.unseen === "new";
-    if (cell === undefined || (isNew && !cell.kind.isNews(cell))) continue;
+    if (entry === undefined || (isNew && !entry.kind.isUnused(entry))) continue;
     const step = steps[at];
     const size = step?.kind === "put" ? step.bytes.length : 0;
-    cell.take({ value: write?.next, tag: tags[at], writeId, damage: undefined, size });
-    if (isNew) cell.kind.leave(cell, isExclusive);
+    entry.set({ value: write?.next, tag: tags[at], writeId, damage: undefined, size });
+    if (isNew) entry.kind.release(entry, isExclusive);
   }
 }
 
 /**
  * Drops the cache entries of records that a batch was to create but is not known to have created.
  */
-function forgetNew(cells: readonly Cell<unknown>[]): void {
-  for (const cell of cells) if (!cell.busy) cell.kind.leave(cell, false);
+function forgetNew(entries: readonly CacheEntry<unknown>[]): void {
+  for (const entry of entries) if (!entry.isLocked) entry.kind.release(entry, false);
 }
 
 const absent: Precondition = { kind: "absent" };
 const any: Precondition = { kind: "any" };
 
-function asSeen({ tag }: Cell<unknown>): Precondition {
+function unchangedSinceRead({ tag }: CacheEntry<unknown>): Precondition {
   return tag === undefined ? absent : { kind: "tag", tag };
 }

@@ -5,7 +5,7 @@ import type { PageOptions, Store } from "../../../src/engine/ports/store.ts";
 
 /** A store whose names are computed, so that very many cost nothing; it counts what is read. */
 function vastStore(count: number) {
-  const read = { looks: 0, names: 0 };
+  const read = { lookups: 0, names: 0 };
   const nameAt = (at: number): string => {
     const digits = String(at).padStart(9, "0");
     return `k/default/${digits.slice(0, 3)}/${digits.slice(3, 6)}/${digits.slice(6)}`;
@@ -22,7 +22,7 @@ function vastStore(count: number) {
     return low;
   };
   const list = async (prefix: string, { after, limit }: PageOptions) => {
-    read.looks += 1;
+    read.lookups += 1;
     const first = behind(after !== undefined && after > prefix ? after : prefix);
     const names: string[] = [];
     for (let at = first; at < count && names.length <= limit; at += 1) {
@@ -48,7 +48,7 @@ test.each([
   const answer = await storedNames(options, { kind: "key", prefix, limit }, undefined);
   expect(answer.names).toEqual(names);
   expect(answer.more).toBe(prefix === "001/");
-  expect(read.looks).toBeLessThanOrEqual(limit + 2);
+  expect(read.lookups).toBeLessThanOrEqual(limit + 2);
   expect(read.names).toBeLessThanOrEqual(2 * limit + 2);
 });
 
@@ -57,5 +57,5 @@ test("an aborted call stops listing", async () => {
   const gone = AbortSignal.abort(new Error("gone"));
   const options = { store, defaultNamespace: "default" };
   await expect(storedNames(options, { kind: "key" }, gone)).rejects.toThrow("gone");
-  expect(read.looks).toBe(1);
+  expect(read.lookups).toBe(1);
 });

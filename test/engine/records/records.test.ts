@@ -56,7 +56,7 @@ function open({
 async function withTime<T>(clock: ManualClock, call: Promise<T>): Promise<T> {
   const ended = call.finally(() => undefined);
   ended.catch(() => undefined);
-  for (let turn = 0; turn < 20; turn += 1) await clock.advance(1_000);
+  for (let lock = 0; lock < 20; lock += 1) await clock.advance(1_000);
   return ended;
 }
 

@@ -86,7 +86,7 @@ export class EngineAttachments implements api.Attachments {
     const taken = await keys.look(nameOf(claim), (record, nowUnix) =>
       admitUpload(record, checked, nowUnix),
     );
-    if (taken !== undefined) return answerOf(taken, claim);
+    if (taken !== undefined) return responseOf(taken, claim);
     const object = stateObjectName(claim.namespace, claim.key, random.xid());
     // Only a stream can block, and reading `call.signal` may allocate one.
     const signal = body instanceof Uint8Array ? undefined : call.signal;
@@ -103,7 +103,7 @@ export class EngineAttachments implements api.Attachments {
       () => transactions().joining.transact(claim, decide, { object, caller: call.caller }),
       ({ noop }) => !noop,
     );
-    return answerOf(staged, claim);
+    return responseOf(staged, claim);
   }
 
   /**
@@ -194,7 +194,7 @@ export class EngineAttachments implements api.Attachments {
   }
 }
 
-function answerOf({ entry, version, noop }: UploadStaged, claim: LeaseClaim): api.AttachResult {
+function responseOf({ entry, version, noop }: UploadStaged, claim: LeaseClaim): api.AttachResult {
   return { attachment: infoOf(entry), noop, version, fencingToken: claim.fencingToken };
 }
 

@@ -17,14 +17,14 @@ import { type Granted, grantLease, type Held, withdrawGrant } from "./grant.ts";
 import { bindingOf, derivedKey, earlierAttempt } from "./idempotency.ts";
 import type { TtlLimits } from "./lease-rules.ts";
 import { committedOf, heldUntilUnix, type LeaseEnd, leaseEnd, leaseEndMs } from "./lease-rules.ts";
-import type { Waiter, WaitingRoom } from "./waiting-room.ts";
+import type { Waiter, WaitQueues } from "./waiting-room.ts";
 
 export interface AcquireDependencies extends Pick<EnginePorts, "clock" | "random">, TtlLimits {
   readonly defaultNamespace: string;
   readonly acquireBlockSeconds: number;
   readonly keys: KeyRepository;
   readonly tokenFloor: TokenFloor;
-  readonly room: () => WaitingRoom;
+  readonly waitQueues: () => WaitQueues;
   readonly transactions: () => KeyTransactions;
   /** An id for the transaction of a call that names none. */
   readonly mintTxnId: () => string;
@@ -47,8 +47,8 @@ export async function acquireLease(
 ): Promise<AcquireResult> {
   const request = checked(deps, raw, call);
   if (request.explicit && call.caller !== undefined) await deps.loadLeases();
-  const hasLine = deps.room().waiting(request.name) > 0;
-  const seen = await (hasLine ? behindOthers(deps, request) : attempt(deps, request));
+  const hasWaiters = deps.waitQueues().waiting(request.name) > 0;
+  const seen = await (hasWaiters ? behindOthers(deps, request) : attempt(deps, request));
   const { lease, record, isReplay } =
     seen.kind === "granted" ? seen : await wait(deps, request, call, seen);
   if (request.explicit) await deps.transactions().join(lease, request.name, call.caller);
@@ -74,12 +74,12 @@ async function behindOthers(
   deps: AcquireDependencies,
   request: CheckedAcquire,
 ): Promise<Granted | Held> {
-  const room = deps.room();
+  const waitQueues = deps.waitQueues();
   const replayed = await replay(deps, request);
   if (replayed !== undefined) return replayed;
   // Waiters are never overtaken, except by create-only requests, which do not wait.
-  const mayTry = request.ifNotExists || room.waiting(request.name) === 0;
-  const held = mayTry ? undefined : room.lastHeld(request.name);
+  const mayTry = request.ifNotExists || waitQueues.waiting(request.name) === 0;
+  const held = mayTry ? undefined : waitQueues.lastHeld(request.name);
   return held ?? attempt(deps, request);
 }
 
@@ -210,10 +210,10 @@ async function wait(
   seen: Held,
 ): Promise<Granted> {
   if (request.waitSeconds === 0) throw waitingError(deps, request, seen);
-  const room = deps.room();
+  const waitQueues = deps.waitQueues();
   const signal = call.waitSignal ?? call.signal;
   signal?.throwIfAborted();
-  const leavePool = room.places.take({ caller: call.caller });
+  const leavePool = waitQueues.permits.take({ caller: call.caller });
   const { promise, resolve, reject } = Promise.withResolvers<Granted>();
   let isTrying = false;
   let isLate = false;
@@ -236,7 +236,7 @@ async function wait(
   };
   const leave = (error: unknown): void => {
     waiter.gone = true;
-    room.leave(request.name, waiter);
+    waitQueues.leave(request.name, waiter);
     reject(error);
   };
   const onAbort = (): void => leave(signal?.reason);
@@ -245,13 +245,13 @@ async function wait(
     isLate = true;
     // A grant with an idempotency key is never withdrawn, so wait for the running attempt.
     if (isTrying && request.binding !== undefined) return;
-    leave(waitingError(deps, request, room.lastHeld(request.name) ?? seen));
+    leave(waitingError(deps, request, waitQueues.lastHeld(request.name) ?? seen));
   };
   const { waitSeconds } = request;
   const deadline =
     waitSeconds === undefined ? undefined : deps.clock.schedule(msOfSeconds(waitSeconds), late);
   try {
-    room.join(request.name, waiter, seen);
+    waitQueues.join(request.name, waiter, seen);
     return await promise;
   } finally {
     leavePool();

@@ -32,7 +32,7 @@ const waitPollGrowth = 1.5;
 const waitPollJitter = 0.2;
 
 /** Shortest interval for checking a lease that should have expired by now. */
-const waitLookMsMin = 2;
+const waitRetryMsMin = 2;
 
 /** A waiter checks the key at least this often, even if nothing wakes it. */
 const waitRecheckMs = 5_000;
@@ -44,10 +44,10 @@ const postAfterMs = 250;
  * A proxy's timeout can end a waiting request, which the client then repeats. The positions of so
  * many departed waiters are saved, for so long.
  */
-const keptPlaces = { countMax: 10_000, msMax: 10_000 };
+const savedPositions = { countMax: 10_000, msMax: 10_000 };
 
 /** A waiter's position, set by `join`. A repeated request gets that of its earlier attempt. */
-interface Place {
+interface Position {
   /** The hash of the request's idempotency key, if it has one. */
   readonly keyHash: string | undefined;
   /** The lowest is served first. */
@@ -55,7 +55,7 @@ interface Place {
   sinceUnixMs: number;
 }
 
-export interface Waiter extends Place {
+export interface Waiter extends Position {
   readonly owner: string;
   attempt(): Promise<Granted | Held>;
   /** Ends a lease that was granted after the caller had gone. */
@@ -66,7 +66,7 @@ export interface Waiter extends Place {
   gone: boolean;
 }
 
-interface Line {
+interface WaitQueue {
   readonly name: string;
   readonly waiters: Waiter[];
   trying: boolean;
@@ -76,29 +76,29 @@ interface Line {
   lastHeld: Held;
 }
 
-interface RoomPorts extends Pick<EnginePorts, "clock" | "random" | "store"> {
+interface WaitDependencies extends Pick<EnginePorts, "clock" | "random" | "store"> {
   /** Opens the board of a shared store; called once. */
   readonly waitBoard?: (() => Promise<WaitBoard>) | undefined;
 }
 
 /** The waiters by record name, each list with the longest wait first. */
-export type WaitingLines = ReadonlyMap<string, readonly KeyWaiter[]>;
+export type WaitersByKey = ReadonlyMap<string, readonly KeyWaiter[]>;
 
-export class WaitingRoom {
+export class WaitQueues {
   /** Callers waiting for any key. */
   total = 0;
   /** A caller holds a permit for as long as it waits. */
-  readonly places = new Pool({
+  readonly permits = new Pool({
     size: waitersMax,
     what: "waiting acquires",
     code: "overloaded",
     details: { retryAfterMs: 1000 },
   });
-  readonly #ports: RoomPorts;
-  readonly #lines = new Map<string, Line>();
+  readonly #deps: WaitDependencies;
+  readonly #queues = new Map<string, WaitQueue>();
   #tickets = 0;
   /** By record name and `keyHash`, oldest first. A position outlasts its queue. */
-  readonly #kept = new Map<string, Place & { readonly untilMs: number }>();
+  readonly #saved = new Map<string, Position & { readonly untilMs: number }>();
   /** Callers that wait for a slot on a change stream. They are reported, but are in no queue. */
   readonly #watchers = new Set<PostedWaiter>();
   #board: Promise<WaitBoard> | undefined;
@@ -106,32 +106,32 @@ export class WaitingRoom {
   /** The last post; undefined while there has been none. */
   #posted: Promise<void> | undefined;
 
-  constructor(ports: RoomPorts) {
-    this.#ports = ports;
+  constructor(deps: WaitDependencies) {
+    this.#deps = deps;
   }
 
   waiting(name: string): number {
-    return this.#lines.get(name)?.waiters.length ?? 0;
+    return this.#queues.get(name)?.waiters.length ?? 0;
   }
 
   /** Who waits, here and in other processes, for one key or for any; undefined if unknown. */
-  async everybody(only?: string): Promise<WaitingLines | undefined> {
-    const { exclusive } = this.#ports.store.capabilities;
+  async allWaiters(only?: string): Promise<WaitersByKey | undefined> {
+    const { exclusive } = this.#deps.store.capabilities;
     const others = exclusive ? [] : await (await this.#openBoard())?.others();
     if (others === undefined) return undefined;
     const all = new Map<string, KeyWaiter[]>();
-    const own = only === undefined ? this.#lines.values() : [this.#lines.get(only)];
-    for (const line of own) if (line !== undefined) all.set(line.name, [...line.waiters]);
+    const own = only === undefined ? this.#queues.values() : [this.#queues.get(only)];
+    for (const queue of own) if (queue !== undefined) all.set(queue.name, [...queue.waiters]);
     for (const other of [...others, ...this.#watchers]) {
       if (all.get(other.name)?.push(other) === undefined) all.set(other.name, [other]);
     }
-    for (const line of all.values()) line.sort((a, b) => a.sinceUnixMs - b.sinceUnixMs);
+    for (const queue of all.values()) queue.sort((a, b) => a.sinceUnixMs - b.sinceUnixMs);
     return all;
   }
 
   /** Reports `owner` as waiting until the returned function is called. */
   addWatcher(name: string, owner: string): () => void {
-    const watcher = { name, owner, sinceUnixMs: this.#ports.clock.wallMs() };
+    const watcher = { name, owner, sinceUnixMs: this.#deps.clock.wallMs() };
     this.#watchers.add(watcher);
     this.#count(1);
     return () => {
@@ -147,7 +147,7 @@ export class WaitingRoom {
 
   /** Who held the key at the queue's last attempt; undefined if the key has no waiters. */
   lastHeld(name: string): Held | undefined {
-    return this.#lines.get(name)?.lastHeld;
+    return this.#queues.get(name)?.lastHeld;
   }
 
   /**
@@ -155,17 +155,17 @@ export class WaitingRoom {
    * @throws overloaded if too many wait already
    */
   join(name: string, waiter: Waiter, seen: Held): void {
-    const line = this.#lines.get(name);
-    if ((line?.waiters.length ?? 0) >= waitersPerKeyMax) {
+    const queue = this.#queues.get(name);
+    if ((queue?.waiters.length ?? 0) >= waitersPerKeyMax) {
       throw failure("overloaded", `too many callers wait for ${name}`, { retryAfterMs: 1000 });
     }
     this.#count(1);
-    this.#givePlace(name, waiter);
-    if (line !== undefined) {
-      this.#insert(line, waiter);
+    this.#assignPosition(name, waiter);
+    if (queue !== undefined) {
+      this.#insert(queue, waiter);
       return;
     }
-    const fresh: Line = {
+    const fresh: WaitQueue = {
       name,
       waiters: [waiter],
       trying: false,
@@ -174,37 +174,37 @@ export class WaitingRoom {
       pollMs: waitPollMsMin,
       lastHeld: seen,
     };
-    this.#lines.set(name, fresh);
+    this.#queues.set(name, fresh);
     // The key may have been freed since the caller saw it held.
     void this.#advance(fresh);
   }
 
   /** Removes a waiter after an abort or its deadline; idempotent. */
   leave(name: string, waiter: Waiter): void {
-    const line = this.#lines.get(name);
-    const at = line?.waiters.indexOf(waiter) ?? -1;
-    if (line === undefined || at === -1) return;
+    const queue = this.#queues.get(name);
+    const at = queue?.waiters.indexOf(waiter) ?? -1;
+    if (queue === undefined || at === -1) return;
     // A head that is trying stays until its attempt is over; `gone` makes it withdraw a grant.
-    if (at === 0 && line.trying) return;
-    this.#removeAt(line, at);
+    if (at === 0 && queue.trying) return;
+    this.#removeAt(queue, at);
   }
 
   wake(name: string): void {
-    const line = this.#lines.get(name);
-    if (line !== undefined) this.#wakeLine(line);
+    const queue = this.#queues.get(name);
+    if (queue !== undefined) this.#wakeQueue(queue);
   }
 
   /** Wakes every queue: another process wrote, so any key may have changed. */
   wakeAll(): void {
-    for (const line of [...this.#lines.values()]) this.#wakeLine(line);
+    for (const queue of [...this.#queues.values()]) this.#wakeQueue(queue);
   }
 
   failAll(error: () => LockdError): void {
-    for (const line of [...this.#lines.values()]) {
-      for (const waiter of [...line.waiters]) {
+    for (const queue of [...this.#queues.values()]) {
+      for (const waiter of [...queue.waiters]) {
         waiter.gone = true;
         waiter.reject(error());
-        this.leave(line.name, waiter);
+        this.leave(queue.name, waiter);
       }
     }
   }
@@ -212,7 +212,7 @@ export class WaitingRoom {
   /** Counts a waiter in or out. The board lists this process for as long as it has waiters. */
   #count(change: 1 | -1): void {
     this.total += change;
-    if (this.#ports.waitBoard === undefined) return;
+    if (this.#deps.waitBoard === undefined) return;
     if (change === 1) this.#nextPost ??= this.#postAfter(postAfterMs);
     if (this.total > 0) return;
     this.#nextPost?.cancel();
@@ -221,16 +221,16 @@ export class WaitingRoom {
   }
 
   #openBoard(): Promise<WaitBoard> | undefined {
-    this.#board ??= this.#ports.waitBoard?.();
+    this.#board ??= this.#deps.waitBoard?.();
     return this.#board;
   }
 
   #postAfter(delayMs: number): ScheduledCall {
-    return this.#ports.clock.schedule(delayMs, () => {
+    return this.#deps.clock.schedule(delayMs, () => {
       this.#nextPost = this.#postAfter(repostMs);
       void this.#post(() => [
         ...this.#watchers,
-        ...[...this.#lines.values()].flatMap(({ name, waiters }) =>
+        ...[...this.#queues.values()].flatMap(({ name, waiters }) =>
           waiters.map(({ owner, sinceUnixMs }) => ({ name, owner, sinceUnixMs })),
         ),
       ]);
@@ -244,75 +244,76 @@ export class WaitingRoom {
     return this.#posted;
   }
 
-  #wakeLine(line: Line): void {
-    if (line.trying) {
-      line.wokenAgain = true;
+  #wakeQueue(queue: WaitQueue): void {
+    if (queue.trying) {
+      queue.wokenAgain = true;
       return;
     }
-    void this.#advance(line);
+    void this.#advance(queue);
   }
 
-  #givePlace(name: string, waiter: Waiter): void {
+  #assignPosition(name: string, waiter: Waiter): void {
     const { keyHash } = waiter;
-    const kept = this.#kept.get(`${name} ${keyHash}`);
-    const isKept = kept !== undefined && kept.untilMs > this.#ports.clock.monotonicMs();
+    const saved = this.#saved.get(`${name} ${keyHash}`);
+    const isSaved = saved !== undefined && saved.untilMs > this.#deps.clock.monotonicMs();
     // The server may not have noticed yet that the earlier request has ended.
-    const standing = () => this.#lines.get(name)?.waiters.find((one) => one.keyHash === keyHash);
-    const before = keyHash === undefined ? undefined : isKept ? kept : standing();
+    const stillWaiting = () =>
+      this.#queues.get(name)?.waiters.find((one) => one.keyHash === keyHash);
+    const before = keyHash === undefined ? undefined : isSaved ? saved : stillWaiting();
     waiter.ticket = before?.ticket ?? this.#tickets++;
     waiter.sinceUnixMs = before?.sinceUnixMs ?? waiter.sinceUnixMs;
   }
 
-  #keepPlace(name: string, { keyHash, ticket, sinceUnixMs }: Place): void {
-    const nowMs = this.#ports.clock.monotonicMs();
+  #savePosition(name: string, { keyHash, ticket, sinceUnixMs }: Position): void {
+    const nowMs = this.#deps.clock.monotonicMs();
     const id = `${name} ${keyHash}`;
-    this.#kept.delete(id);
-    for (const [other, { untilMs }] of this.#kept) {
-      if (untilMs > nowMs && this.#kept.size < keptPlaces.countMax) break;
-      this.#kept.delete(other);
+    this.#saved.delete(id);
+    for (const [other, { untilMs }] of this.#saved) {
+      if (untilMs > nowMs && this.#saved.size < savedPositions.countMax) break;
+      this.#saved.delete(other);
     }
-    this.#kept.set(id, { keyHash, ticket, sinceUnixMs, untilMs: nowMs + keptPlaces.msMax });
+    this.#saved.set(id, { keyHash, ticket, sinceUnixMs, untilMs: nowMs + savedPositions.msMax });
   }
 
-  #insert({ waiters, trying }: Line, waiter: Waiter): void {
+  #insert({ waiters, trying }: WaitQueue, waiter: Waiter): void {
     const ahead = waiters.findLastIndex(({ ticket }) => ticket <= waiter.ticket) + 1;
     waiters.splice(Math.max(ahead, trying ? 1 : 0), 0, waiter);
   }
 
-  #removeAt(line: Line, at: number): void {
-    const [left] = line.waiters.splice(at, 1);
-    if (left?.gone && left.keyHash !== undefined) this.#keepPlace(line.name, left);
+  #removeAt(queue: WaitQueue, at: number): void {
+    const [left] = queue.waiters.splice(at, 1);
+    if (left?.gone && left.keyHash !== undefined) this.#savePosition(queue.name, left);
     this.#count(-1);
-    if (line.waiters.length > 0 || line.trying) return;
-    line.timer?.cancel();
-    this.#lines.delete(line.name);
+    if (queue.waiters.length > 0 || queue.trying) return;
+    queue.timer?.cancel();
+    this.#queues.delete(queue.name);
   }
 
   /** Lets each head try until one finds the key held, or the queue is empty. Never rejects. */
-  async #advance(line: Line): Promise<void> {
-    line.timer?.cancel();
-    line.timer = undefined;
-    line.trying = true;
-    for (let head = line.waiters[0]; head !== undefined; head = line.waiters[0]) {
-      line.wokenAgain = false;
-      const held = head.gone ? undefined : await this.#tryHead(line, head);
-      if (held !== undefined && !head.gone && !line.wokenAgain) {
-        line.lastHeld = held;
+  async #advance(queue: WaitQueue): Promise<void> {
+    queue.timer?.cancel();
+    queue.timer = undefined;
+    queue.trying = true;
+    for (let head = queue.waiters[0]; head !== undefined; head = queue.waiters[0]) {
+      queue.wokenAgain = false;
+      const held = head.gone ? undefined : await this.#tryHead(queue, head);
+      if (held !== undefined && !head.gone && !queue.wokenAgain) {
+        queue.lastHeld = held;
         break;
       }
-      if (held === undefined || head.gone) this.#removeAt(line, 0);
+      if (held === undefined || head.gone) this.#removeAt(queue, 0);
     }
-    line.trying = false;
-    if (line.waiters.length === 0) this.#lines.delete(line.name);
-    else this.#lookAgainLater(line);
+    queue.trying = false;
+    if (queue.waiters.length === 0) this.#queues.delete(queue.name);
+    else this.#scheduleRetry(queue);
   }
 
   /** The current holder, or undefined when the head is done (granted, withdrawn or failed). */
-  async #tryHead(line: Line, head: Waiter): Promise<Held | undefined> {
+  async #tryHead(queue: WaitQueue, head: Waiter): Promise<Held | undefined> {
     try {
       const result = await head.attempt();
       if (result.kind === "held") return result;
-      line.pollMs = waitPollMsMin;
+      queue.pollMs = waitPollMsMin;
       if (head.gone) await head.withdraw(result);
       else head.resolve(result);
     } catch (error) {
@@ -321,19 +322,19 @@ export class WaitingRoom {
     return undefined;
   }
 
-  #lookAgainLater(line: Line): void {
-    const { clock, random, store } = this.#ports;
-    const untilExpiryMs = leaseEndMs(line.lastHeld.lease) - clock.wallMs();
+  #scheduleRetry(queue: WaitQueue): void {
+    const { clock, random, store } = this.#deps;
+    const untilExpiryMs = leaseEndMs(queue.lastHeld.lease) - clock.wallMs();
     // The wall clock and the timer may run at different rates, so check early rather than late, but
     // keep a minimum interval. A lease that stays overdue is in doubt, and is checked ever less
     // often.
-    let delayMs = Math.min(Math.max(waitLookMsMin, Math.abs(untilExpiryMs)), waitRecheckMs);
+    let delayMs = Math.min(Math.max(waitRetryMsMin, Math.abs(untilExpiryMs)), waitRecheckMs);
     // Other processes may free the key without waking us, so poll.
     if (!store.capabilities.exclusive) {
       const jitter = 1 + (random.fraction() * 2 - 1) * waitPollJitter;
-      delayMs = Math.min(delayMs, line.pollMs * jitter);
-      line.pollMs = Math.min(line.pollMs * waitPollGrowth, waitPollMsMax);
+      delayMs = Math.min(delayMs, queue.pollMs * jitter);
+      queue.pollMs = Math.min(queue.pollMs * waitPollGrowth, waitPollMsMax);
     }
-    line.timer = clock.schedule(delayMs, () => this.#wakeLine(line));
+    queue.timer = clock.schedule(delayMs, () => this.#wakeQueue(queue));
   }
 }

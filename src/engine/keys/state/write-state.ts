@@ -64,14 +64,14 @@ export const mutateAttemptsMax = 16;
 const emptyObject = Buffer.from("{}");
 
 /** The object of a state is missing: it was replaced meanwhile, or the store lost it. */
-class BytesGone extends Error {
+class MissingObject extends Error {
   override readonly name = "BytesGone";
 }
 
 export class StateWriter {
   readonly #deps: WriteDependencies;
   /** Serialises the mutations of each key: run concurrently, most would have to be redone. */
-  readonly #turns = new SerialTurns();
+  readonly #mutex = new KeyedMutex();
 
   constructor(deps: WriteDependencies) {
     this.#deps = deps;
@@ -94,7 +94,7 @@ export class StateWriter {
     const staged = await this.#stage(stage, call, (record, nowUnix) =>
       stageState(record, stage, nowUnix),
     );
-    return answerOf(checked.claim, staged);
+    return responseOf(checked.claim, staged);
   }
 
   /** @throws invalid_mutations, invalid_body, document_too_large, lease and CAS errors */
@@ -114,9 +114,9 @@ export class StateWriter {
       }
     });
     const name = recordName(checked.claim.namespace, checked.claim.key);
-    return this.#turns.run(name, () => {
+    return this.#mutex.run(name, () => {
       call.signal?.throwIfAborted();
-      return this.#inTurn(checked, call);
+      return this.#mutateLocked(checked, call);
     });
   }
 
@@ -155,12 +155,12 @@ export class StateWriter {
     };
   }
 
-  async #inTurn(checked: CheckedMutate, call: api.LockdCall): Promise<api.MutateResult> {
+  async #mutateLocked(checked: CheckedMutate, call: api.LockdCall): Promise<api.MutateResult> {
     const { claim } = checked;
     const name = `${claim.namespace}/${claim.key}`;
     let gone: string | undefined;
     for (let attempt = 0; attempt < mutateAttemptsMax; attempt += 1) {
-      const seen = await this.#look(claim);
+      const seen = await this.#holderView(claim);
       if (gone !== undefined && gone === objectOf(seen.state)) {
         const code = seen.stagedState ? "staged_state_missing" : "store_corrupt";
         throw failure(code, `the bytes of ${name} are gone`);
@@ -168,9 +168,9 @@ export class StateWriter {
       gone = undefined;
       try {
         const staged = await this.#attempt(checked, seen, call);
-        if (staged !== undefined) return mutatedOf(claim, seen, staged);
+        if (staged !== undefined) return mutateResponseOf(claim, seen, staged);
       } catch (error) {
-        if (!(error instanceof BytesGone)) throw error;
+        if (!(error instanceof MissingObject)) throw error;
         gone = objectOf(seen.state);
       }
     }
@@ -185,7 +185,7 @@ export class StateWriter {
     call: api.LockdCall,
   ): Promise<StateStaged | undefined> {
     const { claim } = checked;
-    const state = await this.#changed(checked, seen, call);
+    const state = await this.#mutatedState(checked, seen, call);
     const changed = failure("cas_mismatch", `${claim.namespace}/${claim.key} changed meanwhile`);
     const stage = { ...checked, state, seen, changed };
     try {
@@ -215,7 +215,7 @@ export class StateWriter {
   }
 
   /** Applies the mutations and stores the result like the body of an update. */
-  async #changed(
+  async #mutatedState(
     { claim, mutations }: CheckedMutate,
     { state }: HolderView,
     { signal }: api.LockdCall,
@@ -252,9 +252,9 @@ export class StateWriter {
     signal: AbortSignal | undefined,
   ): AsyncGenerator<Uint8Array> {
     const { place } = state ?? {};
-    if (place?.kind !== "object") throw new BytesGone("only objects are streamed");
+    if (place?.kind !== "object") throw new MissingObject("only objects are streamed");
     const opened = await callStore(() => this.#deps.store.getStream(place.name, signal));
-    if (opened === undefined) throw new BytesGone(place.name);
+    if (opened === undefined) throw new MissingObject(place.name);
     try {
       for await (const chunk of readAhead(opened.body)) {
         signal?.throwIfAborted();
@@ -266,7 +266,7 @@ export class StateWriter {
   }
 
   /** Validates the lease and returns the holder's view; clears an expired lease. */
-  #look(claim: LeaseClaim): Promise<HolderView> {
+  #holderView(claim: LeaseClaim): Promise<HolderView> {
     const name = recordName(claim.namespace, claim.key);
     return this.#deps.keys.look(name, (record, nowUnix) => {
       const error = leaseError(record, claim, nowUnix);
@@ -333,15 +333,19 @@ function objectOf(state: StoredState | undefined): string | undefined {
   return state?.place.kind === "object" ? state.place.name : undefined;
 }
 
-function answerOf({ fencingToken }: LeaseClaim, staged: StateStaged): api.UpdateResult {
+function responseOf({ fencingToken }: LeaseClaim, staged: StateStaged): api.UpdateResult {
   const { version: newVersion, etag: newStateEtag, bytes, queryHidden, released } = staged;
   const metadata = metadataOf(queryHidden);
   return { newVersion, newStateEtag, bytes, metadata, fencingToken, released };
 }
 
-function mutatedOf(claim: LeaseClaim, seen: HolderView, staged: StateStaged): api.MutateResult {
+function mutateResponseOf(
+  claim: LeaseClaim,
+  seen: HolderView,
+  staged: StateStaged,
+): api.MutateResult {
   return {
-    ...answerOf(claim, staged),
+    ...responseOf(claim, staged),
     counters: {
       candidatesSeen: 1,
       candidatesWritten: 1,
@@ -355,17 +359,17 @@ function mutatedOf(claim: LeaseClaim, seen: HolderView, staged: StateStaged): ap
 }
 
 /** One mutex for each name, first come first served. */
-class SerialTurns {
+class KeyedMutex {
   readonly #last = new Map<string, Promise<unknown>>();
 
   /** Runs `call` when the calls before it for `name` are over, however they ended. */
-  async run<Answer>(name: string, call: () => Promise<Answer>): Promise<Answer> {
+  async run<Result>(name: string, call: () => Promise<Result>): Promise<Result> {
     const before = this.#last.get(name);
-    const mine = before === undefined ? call() : before.then(call, call);
-    const settled = mine.catch(() => undefined);
+    const own = before === undefined ? call() : before.then(call, call);
+    const settled = own.catch(() => undefined);
     this.#last.set(name, settled);
     try {
-      return await mine;
+      return await own;
     } finally {
       if (this.#last.get(name) === settled) this.#last.delete(name);
     }
