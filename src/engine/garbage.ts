@@ -75,30 +75,30 @@ export class GarbageCollector {
  * Runs `write`, which may store a reference to `object`, and discards the object if it did not.
  * After an unknown outcome the reference may exist, so the object is left to the sweeper.
  */
-export function recording<Result>(
+export function writeOrDiscard<Result>(
   { discard }: { readonly discard: Discard },
   object: string | undefined,
-  record: () => Promise<Result>,
-  isUsed: (answer: Result) => boolean,
+  write: () => Promise<Result>,
+  isUsed: (result: Result) => boolean,
 ): Promise<Result> {
   // Small states are inline and have no object: spare the usual call an extra promise.
-  return object === undefined ? record() : recorded(record, isUsed, () => discard([object]));
+  return object === undefined ? write() : writeThenCheck(write, isUsed, () => discard([object]));
 }
 
-async function recorded<Result>(
-  record: () => Promise<Result>,
-  isUsed: (answer: Result) => boolean,
+async function writeThenCheck<Result>(
+  write: () => Promise<Result>,
+  isUsed: (result: Result) => boolean,
   discard: () => void,
 ): Promise<Result> {
-  let isKept = false;
+  let isReferenced = false;
   try {
-    const answer = await record();
-    isKept = isUsed(answer);
-    return answer;
+    const result = await write();
+    isReferenced = isUsed(result);
+    return result;
   } catch (error) {
-    isKept = (error as { outcomeUnknown?: unknown } | undefined)?.outcomeUnknown === true;
+    isReferenced = (error as { outcomeUnknown?: unknown } | undefined)?.outcomeUnknown === true;
     throw error;
   } finally {
-    if (!isKept) discard();
+    if (!isReferenced) discard();
   }
 }

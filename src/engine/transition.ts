@@ -57,7 +57,7 @@ export type ViewTransition<Result> = (
   view: View,
 ) => Decision<Result>;
 
-export interface ShellObserver {
+export interface KeyObserver {
   /** A record changed from `before` to `after`, consecutive versions as this process saw them. */
   changed(name: string, before: KeyRecord | undefined, after: KeyRecord): void;
   /** State objects that nothing points at any more. */

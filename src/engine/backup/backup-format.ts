@@ -35,11 +35,11 @@ const contentBytesMax = 256 * 1024 * 1024;
 const blockBytesMin = 256 * 1024;
 
 /** `H`eader, `R`ecord, `B`ody, `C`hunk of a body, `X` instead of its next chunk, `E`nd. */
-type FrameKind = "H" | "R" | "B" | "C" | "X" | "E";
+type SectionKind = "H" | "R" | "B" | "C" | "X" | "E";
 
-interface Frame {
+interface Section {
   /** Always a known kind: unknown optional sections are skipped. */
-  readonly kind: FrameKind;
+  readonly kind: SectionKind;
   /** Valid until the next section is asked for. */
   readonly content: Buffer;
 }
@@ -48,7 +48,7 @@ export function damaged(detail: string): Error {
   return failure("backup_damaged", `the backup is damaged or incomplete: ${detail}`);
 }
 
-type MemberChecks<Type> = Readonly<Record<keyof Type, (value: unknown) => boolean>>;
+type FieldChecks<Type> = Readonly<Record<keyof Type, (value: unknown) => boolean>>;
 
 const isText = (value: unknown): boolean => typeof value === "string";
 const isTexts = (value: unknown): boolean => Array.isArray(value) && value.every(isText);
@@ -56,7 +56,7 @@ const isCount = (value: unknown): boolean => Number.isSafeInteger(value) && Numb
 const optional = (isValid: (value: unknown) => boolean) => (value: unknown) =>
   value === undefined || isValid(value);
 
-const headerChecks: MemberChecks<BackupHeader> = {
+const headerChecks: FieldChecks<BackupHeader> = {
   createdAtMs: (value) => typeof value === "number" && new Date(value).getTime() >= 0,
   lockd: optional(isText),
   encoding: isText,
@@ -67,7 +67,7 @@ const headerChecks: MemberChecks<BackupHeader> = {
   tokenFloor: isCount,
 };
 
-const endChecks: MemberChecks<BackupEnd & { proof?: string }> = {
+const endChecks: FieldChecks<BackupEnd & { proof?: string }> = {
   keys: isCount,
   messages: isCount,
   deadLetters: isCount,
@@ -80,7 +80,7 @@ const endChecks: MemberChecks<BackupEnd & { proof?: string }> = {
 };
 
 /** A correct checksum does not show that the writer wrote valid content. @throws backup_damaged */
-function checkedJson<Type>(part: string, content: Buffer, checks: MemberChecks<Type>): Type {
+function checkedJson<Type>(part: string, content: Buffer, checks: FieldChecks<Type>): Type {
   const json: unknown = orUndefined(() => JSON.parse(content.toString()));
   if (typeof json !== "object" || json === null) throw damaged(`its ${part} is not a JSON object`);
   for (const name in checks) {
@@ -105,7 +105,7 @@ export class FrameWriter {
   }
 
   /** The content is not copied until `take`, so it must stay unchanged until then. */
-  add(kind: FrameKind, ...plain: readonly Uint8Array[]): void {
+  add(kind: SectionKind, ...plain: readonly Uint8Array[]): void {
     const cipher = isEncrypted(kind) ? this.#cipher : undefined;
     const content = cipher ? [cipher.encrypt(kind + this.#sha256(), Buffer.concat(plain))] : plain;
     const head = Buffer.alloc(headBytes);
@@ -176,7 +176,7 @@ export class FrameReader {
   #before = "";
 
   /** The next section of a known kind. @throws backup_damaged, also at the end of the source */
-  async next(): Promise<Frame> {
+  async next(): Promise<Section> {
     for (;;) {
       const head = Buffer.from((await this.#take(headBytes)) ?? throwEnd());
       const kind = head.toString("latin1", 0, 1);
@@ -194,7 +194,7 @@ export class FrameReader {
       if (isKnown(kind)) {
         return {
           kind,
-          content: cipher ? decrypted(cipher, kind + this.#before, content) : content,
+          content: cipher ? decrypt(cipher, kind + this.#before, content) : content,
         };
       }
       if (!/^[a-z]$/.test(kind)) {
@@ -208,7 +208,7 @@ export class FrameReader {
     const { proof = "", ...end } = checkedJson("end", content, endChecks);
     if (end.sha256 !== this.#before) throw damaged("its checksum is wrong");
     if (typeof this.cipher === "object") {
-      decrypted(this.cipher, proofContext(end), Buffer.from(proof, "base64"));
+      decrypt(this.cipher, proofContext(end), Buffer.from(proof, "base64"));
     }
     if ((await this.#take(1)) !== undefined) throw damaged("it has data after its end");
     // Earlier versions wrote no such list.
@@ -235,7 +235,7 @@ function proofContext(end: BackupEnd): string {
 }
 
 /** @throws backup_damaged */
-function decrypted(cipher: Cipher, context: string, bytes: Uint8Array): Buffer {
+function decrypt(cipher: Cipher, context: string, bytes: Uint8Array): Buffer {
   try {
     return cipher.decrypt(context, bytes);
   } catch (error) {
@@ -243,7 +243,7 @@ function decrypted(cipher: Cipher, context: string, bytes: Uint8Array): Buffer {
   }
 }
 
-function isKnown(kind: string): kind is FrameKind {
+function isKnown(kind: string): kind is SectionKind {
   return "HRBCXE".includes(kind);
 }
 
@@ -289,7 +289,7 @@ type BackupPart =
   | { readonly kind: "end"; readonly end: BackupEnd };
 
 /** Encodes a name with its length prefix, for the start of a section's content. */
-export function named(name: string): Uint8Array {
+export function encodeName(name: string): Uint8Array {
   const length = Buffer.byteLength(name);
   const bytes = Buffer.alloc(2 + length);
   bytes.writeUInt16LE(length);
@@ -297,7 +297,7 @@ export function named(name: string): Uint8Array {
   return bytes;
 }
 
-function parted(content: Buffer): { readonly name: string; readonly rest: Buffer } {
+function splitName(content: Buffer): { readonly name: string; readonly rest: Buffer } {
   const end = content.length < 2 ? 2 : 2 + content.readUInt16LE();
   if (end > content.length) throw damaged("a name is longer than its part");
   if (end - 2 > nameBytesMax) throw damaged(`a name is longer than ${nameBytesMax} bytes`);
@@ -329,10 +329,10 @@ export async function* readParts(frames: FrameReader): AsyncGenerator<BackupPart
   for (;;) {
     const { kind, content } = await frames.next();
     if (kind === "R") {
-      const { name, rest } = parted(content);
+      const { name, rest } = splitName(content);
       yield { kind: "record", name, bytes: rest };
     } else if (kind === "B") {
-      const { name, rest } = parted(content);
+      const { name, rest } = splitName(content);
       const size = rest.length < 8 ? -1 : Number(rest.readBigUInt64LE());
       if (!isCount(size)) throw damaged(`the body ${shown(name)} has no valid size`);
       const chunks = chunksOf(frames, size);
@@ -349,7 +349,7 @@ export async function* readParts(frames: FrameReader): AsyncGenerator<BackupPart
 }
 
 /** The store could not read a body to its end; the backup goes on without it. */
-class BodyAbandoned extends Error {
+class AbandonedBody extends Error {
   override readonly name = "BodyAbandoned";
 }
 
@@ -358,20 +358,20 @@ export async function unlessAbandoned(read: () => Promise<unknown>): Promise<voi
   try {
     await read();
   } catch (error) {
-    if (!(error instanceof BodyAbandoned)) throw error;
+    if (!(error instanceof AbandonedBody)) throw error;
   }
 }
 
 async function* chunksOf(frames: FrameReader, size: number): AsyncGenerator<Uint8Array> {
   for (let left = size; left > 0; ) {
     const { kind, content } = await frames.next();
-    if (kind === "X") throw new BodyAbandoned();
+    if (kind === "X") throw new AbandonedBody();
     if (kind !== "C" || content.length > left) throw misplaced(kind);
     left -= content.length;
     yield content;
   }
 }
 
-function misplaced(kind: FrameKind): Error {
+function misplaced(kind: SectionKind): Error {
   return damaged(`it has a part "${kind}" in the wrong place`);
 }

@@ -15,7 +15,7 @@ import { deadLetterPrefix, messagePrefix, stateOwnerOf } from "../queues/message
 import { callStore, isDamage, scanPages, unlessDamaged } from "../store-failure.ts";
 import { decodeMarker, decodeTxn } from "../transactions/txn-codec.ts";
 import { markerPrefix, txnPrefix } from "../transactions/txn-record.ts";
-import { type BackupHeader, FrameWriter, named } from "./backup-format.ts";
+import { type BackupHeader, FrameWriter, encodeName } from "./backup-format.ts";
 import { readRestoreMark, unfinished } from "./restore-mark.ts";
 import { isUndecided, kindOf, storedKinds, txnIn } from "./stored-kinds.ts";
 
@@ -52,7 +52,7 @@ export class EngineBackups implements Backups {
       for (const namespace of chosen) await refuseEmpty(snapshot, namespace);
       const keyId = store.encryption?.keys.active.id;
       const cipher = keyId === undefined ? undefined : store.encryption?.backupCipher(keyId);
-      const source = store.log === undefined ? inTurn(snapshot) : readingAhead(snapshot);
+      const source = store.log === undefined ? withoutReadAhead(snapshot) : withReadAhead(snapshot);
       const bytes = writeBackup({ snapshot, source }, new FrameWriter(cipher), {
         createdAtMs: clock.wallMs(),
         ...(version === undefined ? {} : { lockd: version }),
@@ -104,7 +104,7 @@ async function hasOtherIslands(store: Store): Promise<boolean> {
   return "damage" in read || read.value === undefined || !isAlone(read.value);
 }
 
-function inTurn(snapshot: Snapshot): BackupSource {
+function withoutReadAhead(snapshot: Snapshot): BackupSource {
   return { records: (all) => all, getStream: (name) => snapshot.getStream(name) };
 }
 
@@ -130,7 +130,7 @@ async function* writeBackup(
     if (name.startsWith(messagePrefix)) counts.messages += 1;
     else if (name.startsWith(deadLetterPrefix)) counts.deadLetters += 1;
     else if (name.startsWith(recordPrefix) && stateOwnerOf(name) === undefined) counts.keys += 1;
-    frames.add("R", named(name), bytes);
+    frames.add("R", encodeName(name), bytes);
     if (frames.isFull) yield frames.take();
     for (const bodyName of read.value) {
       try {
@@ -159,7 +159,7 @@ async function* writeBody(
   if (found === undefined) return undefined;
   const length = Buffer.alloc(8);
   length.writeBigUInt64LE(BigInt(found.size));
-  frames.add("B", named(name), length);
+  frames.add("B", encodeName(name), length);
   try {
     for await (const chunk of found.body) {
       frames.add("C", chunk);
@@ -224,7 +224,7 @@ interface BackupSource extends Pick<Snapshot, "getStream"> {
   records(all: AsyncIterable<NamedObject>): AsyncIterable<NamedObject>;
 }
 
-function readingAhead(inner: Snapshot): BackupSource {
+function withReadAhead(inner: Snapshot): BackupSource {
   const fetched = new Map<string, Promise<Buffer | undefined>>();
   const toFetch: string[] = [];
 

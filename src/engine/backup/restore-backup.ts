@@ -99,7 +99,7 @@ async function writeParts(
   const committing = new Set<string>();
   // Found in the records, because the end of an older backup does not list them.
   const undecided: string[] = [];
-  const terms = { ...header, nowMs, ageMs, tokenJump, committing };
+  const options = { ...header, nowMs, ageMs, tokenJump, committing };
   const mark = { tokenFloor: header.tokenFloor + tokenJump, createdAtMs, restoredAtMs: nowMs };
   await writeMark(writer, { ...mark, isWhole: false });
   await empty(store, writer);
@@ -123,7 +123,7 @@ async function writeParts(
       const detail = `the backup has ${shown(part.name)}, of a newer lockd`;
       throw failure("backup_version_unknown", detail);
     }
-    const read = unlessDamaged(() => kind.restored(part, terms, random.uuid()));
+    const read = unlessDamaged(() => kind.restored(part, options, random.uuid()));
     if ("damage" in read) throw damaged(read.damage);
     const txn = txnIn(part);
     if (txn?.state === "commit") committing.add(txn.txnId);

@@ -47,7 +47,7 @@ import {
 } from "../transactions/txn-record.ts";
 import type { BackupHeader } from "./backup-format.ts";
 
-interface RestoreTerms extends Pick<BackupHeader, "island" | "otherIslands" | "namespaces"> {
+interface RestoreOptions extends Pick<BackupHeader, "island" | "otherIslands" | "namespaces"> {
   readonly nowMs: number;
   /** Milliseconds since the backup. */
   readonly ageMs: number;
@@ -58,79 +58,85 @@ interface RestoreTerms extends Pick<BackupHeader, "island" | "otherIslands" | "n
 }
 
 /** Shifts a timestamp by the age of the backup; `instantMsMax` (never) stays as it is. */
-function later(ms: number, { ageMs }: RestoreTerms): number {
+function later(ms: number, { ageMs }: RestoreOptions): number {
   return ms >= instantMsMax ? ms : Math.min(Math.max(1, ms + ageMs), instantMsMax);
 }
 
-function laterUnix(seconds: number, { ageMs }: RestoreTerms): number {
+function laterUnix(seconds: number, { ageMs }: RestoreOptions): number {
   return seconds + Math.ceil(ageMs / 1000);
 }
 
-function restoredKey(record: KeyRecord, terms: RestoreTerms): KeyRecord {
-  const fencingToken = record.fencingToken + terms.tokenJump;
+function restoredKey(record: KeyRecord, options: RestoreOptions): KeyRecord {
+  const fencingToken = record.fencingToken + options.tokenJump;
   const { lease, staged } = record;
   const txnId = staged?.txnId ?? lease?.txnId ?? "";
   const free = { ...record, fencingToken, binding: undefined };
-  if (lease === undefined || !terms.committing.has(txnId)) {
+  if (lease === undefined || !options.committing.has(txnId)) {
     return rolledBack(free, record.updatedAtUnix).record;
   }
-  const expiresAtUnix = laterUnix(lease.expiresAtUnix, terms);
+  const expiresAtUnix = laterUnix(lease.expiresAtUnix, options);
   return { ...free, lease: { ...lease, fencingToken, expiresAtUnix } };
 }
 
 /** Undefined for a message staged by a transaction that will never commit. */
-function restoredMessage(message: Message, terms: RestoreTerms): Message | undefined {
+function restoredMessage(message: Message, options: RestoreOptions): Message | undefined {
   const { lease, staged, dedupe, expiresAtMs } = message;
-  if (staged !== undefined && !terms.committing.has(staged.txnId)) return undefined;
-  const fencingToken = message.fencingToken + terms.tokenJump;
+  if (staged !== undefined && !options.committing.has(staged.txnId)) return undefined;
+  const fencingToken = message.fencingToken + options.tokenJump;
   const next: Message = {
     ...message,
     fencingToken,
-    notVisibleUntilMs: later(message.notVisibleUntilMs, terms),
-    expiresAtMs: expiresAtMs === undefined ? undefined : later(expiresAtMs, terms),
-    dedupe: dedupe && { ...dedupe, untilMs: later(dedupe.untilMs, terms) },
+    notVisibleUntilMs: later(message.notVisibleUntilMs, options),
+    expiresAtMs: expiresAtMs === undefined ? undefined : later(expiresAtMs, options),
+    dedupe: dedupe && { ...dedupe, untilMs: later(dedupe.untilMs, options) },
   };
   if (lease === undefined) return next;
-  if (!terms.committing.has(lease.txnId)) return requeued(next, terms.nowMs);
-  const expiresAtUnix = laterUnix(lease.expiresAtUnix, terms);
+  if (!options.committing.has(lease.txnId)) return requeued(next, options.nowMs);
+  const expiresAtUnix = laterUnix(lease.expiresAtUnix, options);
   const notVisibleUntilMs = Math.min(expiresAtUnix * 1000, instantMsMax);
   return { ...next, notVisibleUntilMs, lease: { ...lease, fencingToken, expiresAtUnix } };
 }
 
-function restoredDedupeKey(key: DedupeRecord, terms: RestoreTerms): DedupeRecord {
+function restoredDedupeKey(key: DedupeRecord, options: RestoreOptions): DedupeRecord {
   return {
     ...key,
-    untilMs: later(key.untilMs, terms),
-    notVisibleUntilMs: later(key.notVisibleUntilMs, terms),
-    enteredMs: later(key.enteredMs ?? timeOfMessageId(key.messageId), terms),
+    untilMs: later(key.untilMs, options),
+    notVisibleUntilMs: later(key.notVisibleUntilMs, options),
+    enteredMs: later(key.enteredMs ?? timeOfMessageId(key.messageId), options),
   };
 }
 
 /** Keeps a decided commit; all else becomes a rollback marker, so late callers cannot commit it. */
-function restoredTxn(record: TxnRecord, terms: RestoreTerms): TxnRecord | DecisionMarker {
-  const own = inNewStore(record, terms);
+function restoredTxn(record: TxnRecord, options: RestoreOptions): TxnRecord | DecisionMarker {
+  const own = inNewStore(record, options);
   if (isDecided(record) && record.state === "commit") {
     return {
       ...own,
-      decidedAtMs: later(record.decidedAtMs, terms),
-      expiresAtUnix: laterUnix(record.expiresAtUnix, terms),
+      decidedAtMs: later(record.decidedAtMs, options),
+      expiresAtUnix: laterUnix(record.expiresAtUnix, options),
     };
   }
   const { retentionSeconds } = txnSettings();
-  const nowUnix = Math.floor(terms.nowMs / 1000);
+  const nowUnix = Math.floor(options.nowMs / 1000);
   // A marker lists all its participants as applied, which is not known of those on other islands.
   const participants = own.participants.filter((one) => one.applied || one.backendHash === "");
-  const decided = { ...own, participants, state: "rollback" as const, decidedAtMs: terms.nowMs };
+  const decided = { ...own, participants, state: "rollback" as const, decidedAtMs: options.nowMs };
   return markerOf({ ...decided, expiresAtUnix: 0 }, { nowUnix, retentionSeconds });
 }
 
-function restoredMarker(marker: DecisionMarker, terms: RestoreTerms): DecisionMarker {
-  return { ...inNewStore(marker, terms), expiresAtUnix: laterUnix(marker.expiresAtUnix, terms) };
+function restoredMarker(marker: DecisionMarker, options: RestoreOptions): DecisionMarker {
+  return {
+    ...inNewStore(marker, options),
+    expiresAtUnix: laterUnix(marker.expiresAtUnix, options),
+  };
 }
 
 /** Keeps the participants in saved namespaces. Local ones lose their hash, which may change. */
-function inNewStore<Txn extends TxnRecord | DecisionMarker>(txn: Txn, terms: RestoreTerms): Txn {
-  const { island, otherIslands, namespaces } = terms;
+function inNewStore<Txn extends TxnRecord | DecisionMarker>(
+  txn: Txn,
+  options: RestoreOptions,
+): Txn {
+  const { island, otherIslands, namespaces } = options;
   const participants = txn.participants
     .filter(({ namespace }) => namespaces?.includes(namespace) ?? true)
     .map((one) => (one.backendHash === island ? { ...one, backendHash: "" } : one));
@@ -171,7 +177,7 @@ interface StoredKind {
   /** Undefined when the restore drops the record. @throws StoreFailure "corrupt" */
   readonly restored: (
     record: NamedBytes,
-    terms: RestoreTerms,
+    options: RestoreOptions,
     writeId: string,
   ) => (NamedBytes & { readonly bodies: readonly string[] }) | undefined;
 }
@@ -180,16 +186,16 @@ interface StoredKind {
 function kind<T>(
   prefix: string,
   codec: Codec<T>,
-  restored: (value: T, terms: RestoreTerms) => T | undefined = (value) => value,
+  restored: (value: T, options: RestoreOptions) => T | undefined = (value) => value,
   bodies: (value: T) => readonly string[] = () => [],
 ): StoredKind {
   const read = ({ name, bytes }: NamedBytes): T => codec.decode(name, bytes).value;
   return {
     prefix,
     bodies: (record) => unlessMalformed(record.name, () => bodies(read(record))),
-    restored: (record, terms, writeId) =>
+    restored: (record, options, writeId) =>
       unlessMalformed(record.name, () => {
-        const next = restored(read(record), terms);
+        const next = restored(read(record), options);
         if (next === undefined) return undefined;
         const written = { name: record.name, bytes: codec.encode(next, writeId) };
         // Read back: a field of the wrong type must not reach the store as an unreadable record.
@@ -199,8 +205,8 @@ function kind<T>(
 }
 
 function messagesBelow(prefix: string): StoredKind {
-  const restored = ({ message, etag }: StoredMessage, terms: RestoreTerms) => {
-    const next = restoredMessage(message, terms);
+  const restored = ({ message, etag }: StoredMessage, options: RestoreOptions) => {
+    const next = restoredMessage(message, options);
     return next && { message: next, etag };
   };
   return kind(prefix, messageCodec, restored, ({ message }) => payloadObjects(message));
@@ -210,9 +216,9 @@ export const storedKinds: readonly StoredKind[] = [
   // Transactions first: restoring the other records depends on which ones are committing.
   {
     ...kind(txnPrefix, txnCodec),
-    restored: ({ name, bytes }, terms, writeId) =>
+    restored: ({ name, bytes }, options, writeId) =>
       unlessMalformed(name, () => {
-        const next = restoredTxn(decodeTxn(name, bytes), terms);
+        const next = restoredTxn(decodeTxn(name, bytes), options);
         if ("updatedAtUnix" in next) return { name, bytes: encodeTxn(next, writeId), bodies: [] };
         return { name: markerName(next.txnId), bytes: encodeMarker(next, writeId), bodies: [] };
       }),

@@ -118,8 +118,8 @@ export function publicTarget(
 export function checkGet(request: api.GetRequest, defaultNamespace: string): CheckedRead {
   const text = present(request.key);
   if (text === "") throw failure("missing_params", "no key given");
-  const open = publicTarget(request, text, defaultNamespace);
-  if (open !== undefined) return { target: open, claim: undefined };
+  const publicKey = publicTarget(request, text, defaultNamespace);
+  if (publicKey !== undefined) return { target: publicKey, claim: undefined };
   const fencingToken = requireToken(request);
   const namespace = normalizeNamespace(request.namespace, defaultNamespace);
   const target = { namespace, key: normalizeKey(text) };
@@ -221,12 +221,12 @@ export function checkOwner(owner: string, caller: Caller | undefined): string {
 }
 
 /** Whether a call declares its transaction distributed; undefined if it does not say. */
-export function saysShared({ txnLocal }: { readonly txnLocal?: boolean | undefined }) {
+export function declaresDistributed({ txnLocal }: { readonly txnLocal?: boolean | undefined }) {
   return txnLocal === undefined ? undefined : !txnLocal;
 }
 
 /** Absent or not positive: the default; above the maximum: clamped. */
 export function ttlSecondsOf(raw: number | undefined, limits: TtlLimits): number {
-  const asked = raw === undefined || raw <= 0 ? limits.defaultTtlSeconds : raw;
-  return Math.min(asked, limits.maxTtlSeconds);
+  const requested = raw === undefined || raw <= 0 ? limits.defaultTtlSeconds : raw;
+  return Math.min(requested, limits.maxTtlSeconds);
 }

@@ -26,7 +26,7 @@ export async function describeKey(
   deps: DescribeDependencies,
   request: KeyAddress,
 ): Promise<DescribeResult> {
-  return (await look(deps, request)).description;
+  return (await readDescription(deps, request)).description;
 }
 
 /**
@@ -39,7 +39,7 @@ export async function keyStatus(
   known?: WaitersByKey,
 ): Promise<StatusResult> {
   const { clock } = deps;
-  const { name, record, running, description, isInDoubt } = await look(deps, request);
+  const { name, record, running, description, isInDoubt } = await readDescription(deps, request);
   const waitersByKey = known ?? (await deps.waitQueues().allWaiters(name));
   const queue = waitersByKey?.get(name) ?? [];
   const waiting = queue
@@ -59,7 +59,10 @@ export async function keyStatus(
   };
 }
 
-async function look({ defaultNamespace, keys }: DescribeDependencies, request: KeyAddress) {
+async function readDescription(
+  { defaultNamespace, keys }: DescribeDependencies,
+  request: KeyAddress,
+) {
   const { namespace, key } = requireKey(request, defaultNamespace);
   const name = recordName(namespace, key);
   const record = (await keys.read(name)) ?? absentRecord;

@@ -7,7 +7,7 @@ import type { Key, Namespace } from "../../api/names.ts";
 import { byBytes } from "../../platform/bytes/byte-order.ts";
 
 /** Where the bytes of a state are: inside the record, or an object of their own. */
-type StatePlace =
+type StateLocation =
   | { readonly kind: "inline"; readonly bytes: Uint8Array }
   | { readonly kind: "object"; readonly name: string };
 
@@ -15,7 +15,7 @@ export interface StoredState {
   /** Lower-case hex SHA-256 of the bytes. */
   readonly etag: string;
   readonly size: number;
-  readonly place: StatePlace;
+  readonly place: StateLocation;
 }
 
 export interface Lease {
@@ -38,7 +38,7 @@ export interface Lease {
 }
 
 /** Uncommitted changes of exactly one transaction. */
-export interface Staged {
+export interface StagedChanges {
   readonly txnId: string;
   readonly version: number;
   readonly state: StoredState | undefined;
@@ -79,7 +79,7 @@ export interface KeyRecord {
   /** The committed attachments, sorted by name. */
   readonly attachments: readonly AttachmentEntry[];
   readonly lease: Lease | undefined;
-  readonly staged: Staged | undefined;
+  readonly staged: StagedChanges | undefined;
   readonly lastCommit: LastCommit | undefined;
   /** Set if the last lease was acquired with an idempotency key; outlives its release. */
   readonly binding: AcquireBinding | undefined;
@@ -172,7 +172,7 @@ export function payloadObjects(entries: readonly AttachmentEntry[]): readonly st
 }
 
 /** Objects that only the staged half of a record points at. */
-export function stagedObjects(staged: Staged | undefined): readonly string[] {
+export function stagedObjects(staged: StagedChanges | undefined): readonly string[] {
   if (staged === undefined) return [];
   const { attachments } = staged;
   const objects = stateObjects(staged.state);
@@ -201,8 +201,10 @@ export function holderAttachments(record: KeyRecord): readonly AttachmentEntry[]
   if (changes === undefined) return record.attachments;
   const going = new Set(changes.deleted);
   for (const { name } of changes.upserts) going.add(name);
-  const kept = changes.cleared ? [] : record.attachments.filter(({ name }) => !going.has(name));
-  return sortedByName([...kept, ...changes.upserts]);
+  const remaining = changes.cleared
+    ? []
+    : record.attachments.filter(({ name }) => !going.has(name));
+  return sortedByName([...remaining, ...changes.upserts]);
 }
 
 /** The entry of a name, staged before committed; a new upload takes over its id. */
@@ -219,12 +221,14 @@ export function droppedObjects(
   after: readonly AttachmentEntry[],
 ): readonly string[] {
   if (before === after || before.length === 0) return [];
-  const kept = new Set(after.map(({ object }) => object));
-  return before.map(({ object }) => object).filter((object) => !kept.has(object));
+  const remaining = new Set(after.map(({ object }) => object));
+  return before.map(({ object }) => object).filter((object) => !remaining.has(object));
 }
 
 /** The event fields that identify a lease. */
-export function heldBy(lease: Pick<Lease, "owner" | "id" | "txnId" | "fencingToken"> | undefined) {
+export function leaseEventFields(
+  lease: Pick<Lease, "owner" | "id" | "txnId" | "fencingToken"> | undefined,
+) {
   return {
     owner: lease?.owner,
     leaseId: lease?.id,

@@ -16,13 +16,13 @@ import { unlessDamaged } from "../store-failure.ts";
 import type {
   ChangeExtras,
   Cleaned,
-  ShellObserver,
+  KeyObserver,
   Transition,
   ViewTransition,
 } from "../transition.ts";
 import { absentRecord, type KeyRecord, referencedObjects } from "./key-record.ts";
 import type { TtlLimits } from "./leases/lease-rules.ts";
-import { committedOf, datedByUs, endedExactly, isUndecided } from "./leases/lease-rules.ts";
+import { committedOf, redateFutureLease, endedExactly, isUndecided } from "./leases/lease-rules.ts";
 import { keyCodec } from "./record-codec.ts";
 
 /**
@@ -56,10 +56,10 @@ type RepositoryDependencies = RecordPorts & Pick<TtlLimits, "maxTtlSeconds">;
 export class KeyRepository {
   readonly records: Records;
   readonly #ports: RepositoryDependencies;
-  readonly #observer: ShellObserver;
+  readonly #observer: KeyObserver;
   readonly #keys = new RecordKind(keyCodec, { bytesMax: cachedBytesMax, isLasting: true });
 
-  constructor(ports: RepositoryDependencies, observer: ShellObserver) {
+  constructor(ports: RepositoryDependencies, observer: KeyObserver) {
     this.#ports = ports;
     this.#observer = observer;
     this.records = new Records(ports);
@@ -79,8 +79,8 @@ export class KeyRepository {
    * from the store. Waits for the record's lock only if the record has to be loaded.
    */
   async read(name: string): Promise<KeyRecord | undefined> {
-    const dated = this.#dated(await this.records.known(this.ref(name)), this.nowUnix());
-    return dated && endedExactly(dated, this.#ports.clock.wallMs());
+    const redated = this.#redate(await this.records.known(this.ref(name)), this.nowUnix());
+    return redated && endedExactly(redated, this.#ports.clock.wallMs());
   }
 
   /**
@@ -102,14 +102,14 @@ export class KeyRepository {
     decide: ViewTransition<Result>,
     extras: ChangeExtras = {},
   ): Promise<Result> {
-    for (let asked = 0; ; asked += 1) {
+    for (let attempt = 0; ; attempt += 1) {
       try {
         return await this.records.change((view) => this.decide(view, name, decide, extras));
       } catch (error) {
         if (error instanceof BatchTooLarge && extras.sequel !== undefined) {
           return this.transact(name, decide, { ...extras, sequel: undefined });
         }
-        if (!(error instanceof InDoubt) || asked >= resolveAttemptsMax) throw error;
+        if (!(error instanceof InDoubt) || attempt >= resolveAttemptsMax) throw error;
         await this.#observer.resolve(name, error.record);
       }
     }
@@ -123,8 +123,8 @@ export class KeyRepository {
     { object, asks, also, sequel }: ChangeExtras = {},
   ): Decision<Result> {
     const nowUnix = Math.floor(view.nowMs / 1000);
-    const dated = this.#dated(view.look(this.ref(name)), nowUnix);
-    const record = dated && endedExactly(dated, view.nowMs);
+    const redated = this.#redate(view.look(this.ref(name)), nowUnix);
+    const record = redated && endedExactly(redated, view.nowMs);
     const isSeen = object === undefined || !view.isOvertaken || isReferenced(record, object);
     // Another writer may have replaced and deleted the object since.
     if (!isSeen) throw failure("cas_mismatch", `${name}: ${object} may be gone`);
@@ -132,7 +132,7 @@ export class KeyRepository {
     const decision = decide(record ?? absentRecord, nowUnix, view);
     if (decision.kind === "keep") {
       const stored = this.#keys.peek(name)?.value;
-      if (record === undefined || dated === stored) return decision;
+      if (record === undefined || redated === stored) return decision;
       // The lease was re-dated: persist that, so that it is done once and all processes agree.
       const writes = [this.put(name, stored, { record, garbage: [] })];
       return { kind: "write", answer: decision.answer, writes };
@@ -149,9 +149,9 @@ export class KeyRepository {
     return { kind: "write", answer: decision.answer, writes: plan.writes };
   }
 
-  #dated(record: KeyRecord | undefined, nowUnix: number): KeyRecord | undefined {
+  #redate(record: KeyRecord | undefined, nowUnix: number): KeyRecord | undefined {
     const { maxTtlSeconds } = this.#ports;
-    return record && datedByUs(record, nowUnix, maxTtlSeconds);
+    return record && redateFutureLease(record, nowUnix, maxTtlSeconds);
   }
 
   /** The write of a key's next record; the observer is notified once it is durable. */

@@ -14,7 +14,7 @@ import {
   type KeyRecord,
   type Lease,
   noAttachments,
-  type Staged,
+  type StagedChanges,
   type StagedAttachments,
   type StoredState,
 } from "./key-record.ts";
@@ -223,7 +223,7 @@ function leaseOf(fields: NonNullable<Header["l"]>, earlierMs: number | undefined
   };
 }
 
-function stagedOf(header: Header, inline: Buffer, at: number): Staged | undefined {
+function stagedOf(header: Header, inline: Buffer, at: number): StagedChanges | undefined {
   if (header.g === undefined) return undefined;
   const [txnId, version, removed, queryHidden, state] = header.g;
   return {

@@ -33,11 +33,11 @@ export interface HeldKey {
   readonly own: boolean;
 }
 
-type Found = (name: string, record: KeyRecord) => void;
+type LeaseListener = (name: string, record: KeyRecord) => void;
 
 export class KnownLeases {
   readonly #ports: Pick<EnginePorts, "store" | "clock">;
-  readonly #found: Found | undefined;
+  readonly #onLease: LeaseListener | undefined;
   /**
    * By record name, unordered: leases change far more often than they are listed. May include
    * leases that have expired.
@@ -51,10 +51,10 @@ export class KnownLeases {
   /** Names written while a page is being read; the page may be stale for them. */
   #written: Set<string> | undefined;
 
-  /** `found` is given each record from before startup that has a lease. */
-  constructor(ports: Pick<EnginePorts, "store" | "clock">, found?: Found) {
+  /** `onLease` is given each record from before startup that has a lease. */
+  constructor(ports: Pick<EnginePorts, "store" | "clock">, onLease?: LeaseListener) {
     this.#ports = ports;
-    this.#found = found;
+    this.#onLease = onLease;
   }
 
   get(name: string): HeldKey | undefined {
@@ -133,7 +133,7 @@ export class KnownLeases {
         for (const { name, record } of page) {
           if (this.#written.has(name)) continue;
           this.#set(name, record, this.#held.get(name)?.own ?? false);
-          if (record.lease !== undefined) this.#found?.(name, record);
+          if (record.lease !== undefined) this.#onLease?.(name, record);
         }
         this.#written = new Set();
       }

@@ -1,7 +1,7 @@
 /** Derives change events from two versions of a key's record. Pure. */
 import type { ChangeKind } from "../../api/observation.ts";
 import type { KeyRecord, Lease } from "../keys/key-record.ts";
-import { heldBy } from "../keys/key-record.ts";
+import { leaseEventFields } from "../keys/key-record.ts";
 import { heldUntilUnix, leaseEndMs } from "../keys/leases/lease-rules.ts";
 import type { ChangeDraft } from "../ports/engine-ports.ts";
 
@@ -74,11 +74,11 @@ export function stateChange(
 ): ChangeDraft {
   const { version, stateEtag } = after;
   const kind = stateEtag === undefined ? "state_removed" : "state_committed";
-  return { kind, ...subject, version, stateEtag, ...heldBy(before.lease) };
+  return { kind, ...subject, version, stateEtag, ...leaseEventFields(before.lease) };
 }
 
 export function leaseChange(subject: ChangeSubject, kind: ChangeKind, lease: Lease): ChangeDraft {
-  return { kind, ...subject, ...heldBy(lease), expiresAtUnix: heldUntilUnix(lease) };
+  return { kind, ...subject, ...leaseEventFields(lease), expiresAtUnix: heldUntilUnix(lease) };
 }
 
 /** The event for a transaction whose decision became durable. */

@@ -8,7 +8,7 @@
 import { failure } from "../../api/errors.ts";
 import type * as api from "../../api/queues.ts";
 import type { Discard } from "../garbage.ts";
-import { recording } from "../garbage.ts";
+import { writeOrDiscard } from "../garbage.ts";
 import type { EnginePorts } from "../ports/engine-ports.ts";
 import { listLimitMax, type NamedObject, type ObjectStream } from "../ports/store.ts";
 import { also, type Decision, remove, type View, type Write } from "../records/decision.ts";
@@ -17,7 +17,7 @@ import type { MessageIds } from "./message.ts";
 import {
   deadLetterPrefix,
   type Message,
-  type MessageAt,
+  type MessageLocator,
   nameOf,
   payloadObjects,
   payloadPrefix,
@@ -36,7 +36,7 @@ interface DeadLetterDependencies extends Pick<EnginePorts, "store"> {
 }
 
 interface Letter extends StoredMessage {
-  readonly at: MessageAt;
+  readonly at: MessageLocator;
 }
 
 export async function listLetters(
@@ -96,8 +96,8 @@ async function changeLetters(
 function redrive(deps: DeadLetterDependencies, letter: Letter): Promise<boolean> {
   const { records } = deps;
   return takeLetter(deps, letter, (view) => {
-    const next = afresh(letter.message, view.nowMs);
-    return records.decided(view, records.look(view, letter.at), {
+    const next = resetCounters(letter.message, view.nowMs);
+    return records.toWrites(view, records.look(view, letter.at), {
       kind: "put",
       next,
       answer: true,
@@ -109,17 +109,17 @@ function redrive(deps: DeadLetterDependencies, letter: Letter): Promise<boolean>
 async function redriveInGroup(deps: DeadLetterDependencies, letter: Letter): Promise<boolean> {
   const { records, discard, ids } = deps;
   const { message } = letter;
-  const at: MessageAt = { ...letter.at, messageId: ids.next() };
-  const payload = await copiedPayload(deps, letter, at);
+  const at: MessageLocator = { ...letter.at, messageId: ids.next() };
+  const payload = await copyPayload(deps, letter, at);
   const take = (): Promise<boolean> =>
     takeLetter(deps, letter, (view) => {
-      const next = { ...afresh(message, view.nowMs), payload, stateEtag: undefined };
-      const decision = records.enqueued(view, at, next);
+      const next = { ...resetCounters(message, view.nowMs), payload, stateEtag: undefined };
+      const decision = records.enqueue(view, at, next);
       if (decision.kind !== "write") return nothingToDo;
-      return { ...also(decision, stateErased(deps, view, letter)), answer: true };
+      return { ...also(decision, stateErasure(deps, view, letter)), answer: true };
     });
   const copy = payload.place.kind === "object" ? payload.place.name : undefined;
-  const isBack = await recording(deps, copy, take, (answer) => answer);
+  const isBack = await writeOrDiscard(deps, copy, take, (answer) => answer);
   if (isBack) discard(payloadObjects(message));
   return isBack;
 }
@@ -127,18 +127,18 @@ async function redriveInGroup(deps: DeadLetterDependencies, letter: Letter): Pro
 /** Deletes a letter with its payload and state. False if another call was faster. */
 async function purge(deps: DeadLetterDependencies, letter: Letter): Promise<boolean> {
   const isOurs = await takeLetter(deps, letter, (view) => {
-    return { kind: "write", writes: stateErased(deps, view, letter), answer: true };
+    return { kind: "write", writes: stateErasure(deps, view, letter), answer: true };
   });
   if (isOurs) deps.discard(payloadObjects(letter.message));
   return isOurs;
 }
 
-function stateErased(
+function stateErasure(
   { records }: DeadLetterDependencies,
   view: View,
   { at, message }: Letter,
 ): readonly Write[] {
-  return message.stateEtag === undefined ? [] : records.stateErased(view, at);
+  return message.stateEtag === undefined ? [] : records.stateErasure(view, at);
 }
 
 const nothingToDo: Decision<boolean> = { kind: "keep", answer: false };
@@ -159,10 +159,10 @@ function takeLetter(
 }
 
 /** A payload object is named after its message, so a new message id needs a copy. */
-async function copiedPayload(
+async function copyPayload(
   deps: DeadLetterDependencies,
   letter: Letter,
-  to: MessageAt,
+  to: MessageLocator,
 ): Promise<Message["payload"]> {
   const { payload } = letter.message;
   if (payload.place.kind !== "object") return payload;
@@ -183,7 +183,7 @@ async function openPayload(
 }
 
 /** Resets counters and expiry. The fencing token is kept, so that old holders stay fenced out. */
-function afresh(message: Message, nowMs: number): Message {
+function resetCounters(message: Message, nowMs: number): Message {
   return {
     ...message,
     attempts: 0,

@@ -1,7 +1,7 @@
 /**
  * Delivers a candidate message, or removes it if it must no longer be delivered.
  *
- * The rules are `deliver` and `retired` in `transitions.ts`. Most messages can be delivered at
+ * The rules are `deliver` and `retire` in `transitions.ts`. Most messages can be delivered at
  * once. Some need a lookup first: the outcome of an expired delivery's transaction, whether the
  * previous message of the group is gone, whether the payload exists. The transition then runs again
  * with what the lookup found.
@@ -14,7 +14,12 @@ import type { Caller } from "../../api/operations/operation.ts";
 import type { Delivery } from "../../api/queues.ts";
 import type { TokenFloor } from "../backup/restore-mark.ts";
 import type { KeyRepository } from "../keys/key-repository.ts";
-import { type Granted, type GrantRequest, grantLease, type Held } from "../keys/leases/grant.ts";
+import {
+  type Grant,
+  type GrantRequest,
+  grantLease,
+  type HeldByOther,
+} from "../keys/leases/grant.ts";
 import type { TtlLimits } from "../keys/leases/lease-rules.ts";
 import { leaseEndMs } from "../keys/leases/lease-rules.ts";
 import type { EnginePorts } from "../ports/engine-ports.ts";
@@ -22,22 +27,22 @@ import { also, type Decision, type View, type Write } from "../records/decision.
 import { openUnlessLost } from "../store-failure.ts";
 import type { Transition } from "../transition.ts";
 import { candidateRetryMs } from "./live-queue.ts";
-import { describeMessage, isLeaseOver, type MessageAt, stateLeaseEnd } from "./message.ts";
+import { describeMessage, isLeaseOver, type MessageLocator, stateLeaseEnd } from "./message.ts";
 import type { MessageTransactions } from "./message-transactions.ts";
 import type { QueueDirectory } from "./queue-directory.ts";
 import type { QueueRecords } from "./queue-records.ts";
-import { type SeenMessage, stateName } from "./queue-records.ts";
+import { type MessageRead, stateName } from "./queue-records.ts";
 import type { CheckedDequeue } from "./requests.ts";
 import {
-  type Delivered,
-  type DeliveryTerms,
+  type NewDelivery,
+  type DeliveryOptions,
   deliver,
   exactVisibility,
-  type Found,
+  type Lookups,
   keep,
-  type Missing,
+  type MissingLookup,
   type Obstacle,
-  retired,
+  retire,
 } from "./transitions.ts";
 
 export interface RemovalDependencies extends Pick<EnginePorts, "store" | "clock" | "telemetry"> {
@@ -57,7 +62,7 @@ export interface DeliveryDependencies
 }
 
 /** Attempts at one candidate before it is set aside, so that others are tried. */
-const decisionsMax = 64;
+const candidateAttemptsMax = 64;
 
 /** Milliseconds for which a message is set aside while its transaction's outcome is not known. */
 const inDoubtRetryMs = 1_000;
@@ -69,19 +74,19 @@ const inDoubtRetryMs = 1_000;
 export async function deliverTo(
   deps: DeliveryDependencies,
   request: CheckedDequeue,
-  at: MessageAt,
+  at: MessageLocator,
 ): Promise<Delivery | Obstacle> {
   const { random, clock, defaultTtlSeconds, maxTtlSeconds } = deps;
   const { owner, txnId = deps.mintTxnId(), visibilitySeconds, exact } = request;
   const { txnBound, shared, caller } = request;
   const explicit = request.txnId !== undefined;
-  let state: DeliveryTerms["state"];
+  let state: DeliveryOptions["state"];
   if (request.withState) {
     const tokenFloor = deps.tokenFloor.known ?? (await deps.tokenFloor.read());
     state = { leaseId: random.secretXid(), etag: random.xid(), tokenFloor };
   }
   const lease = { id: random.secretXid(), owner, txnId, explicit };
-  const terms = {
+  const options = {
     lease,
     state,
     visibilitySeconds,
@@ -91,19 +96,19 @@ export async function deliverTo(
     defaultTtlSeconds,
     maxTtlSeconds,
   };
-  const found: Found = { txnId };
+  const lookups: Lookups = { txnId };
   let delivery: Delivery | undefined;
   try {
     const attempt = () =>
-      whenFoundOut(deps, at, found, (view, seen) =>
-        leased(deps, view, seen, { terms, found, caller }),
+      changeWithLookups(deps, at, lookups, (view, seen) =>
+        leaseMessage(deps, view, seen, { options, lookups, caller }),
       );
     const result = await (explicit ? deps.transactions().joining.announcing(attempt) : attempt());
     if (result.kind !== "delivered") return result;
     const { message } = result;
     // If the lease expired while it was being written, there is nothing to deliver.
     if (!isLeaseOver(message, clock.wallMs())) {
-      delivery = deliveryOf(at, result, found, request);
+      delivery = deliveryOf(at, result, lookups, request);
       return delivery;
     }
     if (!explicit) return { kind: "later", untilMs: message.notVisibleUntilMs };
@@ -112,78 +117,78 @@ export async function deliverTo(
     throw failure("store_unavailable", detail, { outcomeUnknown: true });
   } finally {
     // A failed close is ignored: the stream ends with the process at the latest.
-    if (delivery === undefined && typeof found.payload === "object") {
-      await found.payload.body.close().catch(() => undefined);
+    if (delivery === undefined && typeof lookups.payload === "object") {
+      await lookups.payload.body.close().catch(() => undefined);
     }
   }
 }
 
 /** Deletes or dead-letters an expired or exhausted message, once it is first in its group. */
-export function remove(deps: RemovalDependencies, at: MessageAt): Promise<Obstacle> {
-  const found: Found = {};
-  return whenFoundOut<Obstacle>(deps, at, found, (view, seen) => {
+export function remove(deps: RemovalDependencies, at: MessageLocator): Promise<Obstacle> {
+  const lookups: Lookups = {};
+  return changeWithLookups<Obstacle>(deps, at, lookups, (view, seen) => {
     const later = keep<Obstacle>({ kind: "later", untilMs: view.nowMs });
-    const left = retired(seen.current, found, view.nowMs) ?? later;
-    return deps.records.decided(view, seen, left);
+    const left = retire(seen.current, lookups, view.nowMs) ?? later;
+    return deps.records.toWrites(view, seen, left);
   });
 }
 
 /** Repeats `decide`, each time with the lookup that it asks for, until it needs no more. */
-async function whenFoundOut<Result extends Delivered | Obstacle>(
+async function changeWithLookups<Result extends NewDelivery | Obstacle>(
   deps: RemovalDependencies,
-  at: MessageAt,
-  found: Found,
-  decide: (view: View, seen: SeenMessage) => Decision<Result | Missing>,
+  at: MessageLocator,
+  lookups: Lookups,
+  decide: (view: View, seen: MessageRead) => Decision<Result | MissingLookup>,
 ): Promise<Result | Obstacle> {
-  for (let count = 0; count < decisionsMax; count += 1) {
-    const result = await deps.records.change<Result | Missing>((view) => {
+  for (let count = 0; count < candidateAttemptsMax; count += 1) {
+    const result = await deps.records.change<Result | MissingLookup>((view) => {
       const seen = deps.records.look(view, at);
       const decision = decide(view, seen);
       const message = seen.current?.message;
       if (decision.kind !== "write" || message?.lease?.explicit !== true) return decision;
       const { id, txnId } = message.lease;
       // Redelivery in the same transaction joins it, which also proves that it is undecided.
-      const joins = decision.answer.kind === "delivered" && found.txnId === txnId;
-      if (found.followed === id || joins) return decision;
+      const joins = decision.answer.kind === "delivered" && lookups.txnId === txnId;
+      if (lookups.resolvedLeaseId === id || joins) return decision;
       // A write over an expired delivery must be conditional on its transaction still being
       // undecided: a commit may be durable before it has been applied to its messages.
       const open = deps.transactions().joining.stillOpen(view, txnId);
       if (open !== undefined) return also(decision, open);
-      const answer: Missing = { kind: "missing", what: "decision of its transaction", message };
+      const answer: MissingLookup = { kind: "missing", what: "transaction outcome", message };
       return { kind: "keep", answer };
     });
     if (result.kind !== "missing") return result;
-    const obstacle = await findOut(deps, at, result, found);
+    const obstacle = await lookUp(deps, at, result, lookups);
     if (obstacle !== undefined) return obstacle;
   }
   return { kind: "held", untilMs: deps.clock.wallMs() + candidateRetryMs };
 }
 
-/** Adds the missing lookup to `found`, or returns an obstacle to delivery. @throws store errors */
-async function findOut(
+/** Adds the missing lookup to `lookups`, or returns an obstacle to delivery. @throws store errors */
+async function lookUp(
   deps: RemovalDependencies,
-  at: MessageAt,
-  { message, what }: Missing,
-  found: Found,
+  at: MessageLocator,
+  { message, what }: MissingLookup,
+  lookups: Lookups,
 ): Promise<Obstacle | undefined> {
-  if (what === "decision of its transaction") {
+  if (what === "transaction outcome") {
     const decided = await deps.transactions().finishLapsed(message.lease?.txnId ?? "");
     if (decided === "in doubt") {
       return { kind: "held", untilMs: deps.clock.wallMs() + inDoubtRetryMs };
     }
     // Any decision has been applied by now, so the message may be gone.
-    found.asked = message.lease?.id;
-    if (decided !== undefined) found.followed = found.asked;
+    lookups.checkedLeaseId = message.lease?.id;
+    if (decided !== undefined) lookups.resolvedLeaseId = lookups.checkedLeaseId;
     return undefined;
   }
-  if (what === "turn in its group") {
+  if (what === "predecessor") {
     const messageId = message.previous ?? "";
     const queue = deps.directory.peek(at);
     // If memory holds the whole queue, no read is needed to see that the previous one is gone.
     const isKnownGone = queue?.isComplete === true && !queue.known.has(messageId);
     const isGone = isKnownGone || (await deps.records.isGone({ ...at, messageId }));
     if (!isGone) return { kind: "behind", messageId };
-    found.passed = messageId;
+    lookups.gonePredecessor = messageId;
     return undefined;
   }
   const { store, telemetry } = deps;
@@ -191,20 +196,20 @@ async function findOut(
   const name = place.kind === "object" ? place.name : "";
   const opened = await openUnlessLost(store, name);
   if (opened?.size === size) {
-    found.payload = opened;
+    lookups.payload = opened;
     return undefined;
   }
   await opened?.body.close();
   // An ack deletes the record first and then the payload: the message may just have been acked.
   if (await deps.records.isGone(at)) return { kind: "gone" };
   telemetry.error("queue.dispatcher.core", "queue.payload_lost", { object: name });
-  found.payload = "lost";
+  lookups.payload = "lost";
   return undefined;
 }
 
-interface Leasing {
-  readonly terms: DeliveryTerms;
-  readonly found: Found;
+interface DeliveryContext {
+  readonly options: DeliveryOptions;
+  readonly lookups: Lookups;
   readonly caller: Caller | undefined;
 }
 
@@ -212,28 +217,28 @@ interface Leasing {
  * Leases the message. The same batch leases its state, if requested, and joins the consumer's
  * transaction, if there is one. @throws txn_conflict, namespace_forbidden
  */
-function leased(
+function leaseMessage(
   { records, keys, transactions }: DeliveryDependencies,
   view: View,
-  seen: SeenMessage,
-  { terms, found, caller }: Leasing,
-): Decision<Delivered | Obstacle | Missing> {
-  const alone = records.decided(view, seen, deliver(seen.current, terms, found, view));
+  seen: MessageRead,
+  { options, lookups, caller }: DeliveryContext,
+): Decision<NewDelivery | Obstacle | MissingLookup> {
+  const alone = records.toWrites(view, seen, deliver(seen.current, options, lookups, view));
   if (alone.kind !== "write" || alone.answer.kind !== "delivered") return alone;
   let { answer } = alone;
   const { at } = seen;
   const { lease } = answer;
   const { namespace } = at;
   const places = [{ namespace, key: messageKeyOf(at) }];
-  const beside: Write[] = [];
+  const otherWrites: Write[] = [];
   const joining = lease.explicit ? transactions().joining : undefined;
   joining?.admit(view, lease.txnId, caller);
-  const shared = joining?.isShared(view, lease.txnId, terms.shared) === true;
-  if (terms.state !== undefined) {
+  const shared = joining?.isShared(view, lease.txnId, options.shared) === true;
+  if (options.state !== undefined) {
     const granted = keys.decide(
       view,
       stateName(at),
-      leaseState(at, answer, { ...terms.state, shared }),
+      leaseState(at, answer, { ...options.state, shared }),
     );
     if (granted.kind === "refuse") return granted;
     const { lease: stateLease } = granted.answer;
@@ -242,29 +247,29 @@ function leased(
     }
     answer = { ...answer, stateLease };
     places.push({ namespace, key: stateKeyOf(at) });
-    beside.push(...granted.writes);
+    otherWrites.push(...granted.writes);
   }
   if (joining !== undefined) {
     // A distributed transaction may commit elsewhere at any moment, and this island cannot see what
     // it has enqueued there. So the transaction must be resolved before the message is redelivered.
-    const sends = terms.txnBound || shared ? { sends: true as const } : {};
+    const sends = options.txnBound || shared ? { sends: true as const } : {};
     const { txnId, expiresAtUnix } = lease;
     const joined = { places, expiresAtUnix, shared, caller, ...sends };
-    beside.push(...joining.joined(view, txnId, joined));
+    otherWrites.push(...joining.joined(view, txnId, joined));
   }
-  return also({ ...alone, answer }, beside);
+  return also({ ...alone, answer }, otherWrites);
 }
 
 /** Leases a message's state until the same time as the message itself. */
 function leaseState(
-  at: MessageAt,
-  { message, lease: { owner, txnId, explicit } }: Delivered,
+  at: MessageLocator,
+  { message, lease: { owner, txnId, explicit } }: NewDelivery,
   { leaseId, tokenFloor, shared }: Pick<GrantRequest, "leaseId" | "tokenFloor" | "shared">,
-): Transition<Granted | Held> {
+): Transition<Grant | HeldByOther> {
   const key = stateKeyOf(at) as Key;
-  const terms = { owner, txnId, explicit, shared, leaseId, tokenFloor };
+  const options = { owner, txnId, explicit, shared, leaseId, tokenFloor };
   const end = stateLeaseEnd(message);
-  const request = { ...terms, ...end, namespace: at.namespace, key, ifNotExists: false };
+  const request = { ...options, ...end, namespace: at.namespace, key, ifNotExists: false };
   return (record, nowUnix) => {
     const granted = grantLease(record, request, nowUnix);
     if (granted.kind !== "write") return granted;
@@ -274,9 +279,9 @@ function leaseState(
 }
 
 function deliveryOf(
-  at: MessageAt,
-  { message, lease, etag, stateLease }: Delivered,
-  { payload: opened }: Found,
+  at: MessageLocator,
+  { message, lease, etag, stateLease }: NewDelivery,
+  { payload: opened }: Lookups,
   { visibilitySeconds, exact }: CheckedDequeue,
 ): Delivery {
   const { payload } = message;

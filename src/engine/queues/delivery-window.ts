@@ -4,7 +4,7 @@ import { BusyMap } from "../../platform/bytes/busy-map.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Message } from "./message.ts";
 
-interface Unsettled {
+interface UnsettledDelivery {
   readonly window: DeliveryWindow;
   readonly messageId: string;
   readonly leaseId: string;
@@ -15,13 +15,13 @@ interface Unsettled {
 /** The windows of one queue's subscriptions, by message, so that a write visits only its own. */
 export class DeliveryWindows {
   /** A message is in several windows only until the older ones notice that their lease is over. */
-  readonly #unsettled = new BusyMap<string, readonly Unsettled[]>();
+  readonly #unsettled = new BusyMap<string, readonly UnsettledDelivery[]>();
 
-  add(one: Unsettled): void {
+  add(one: UnsettledDelivery): void {
     this.#unsettled.set(one.messageId, [...(this.#unsettled.get(one.messageId) ?? []), one]);
   }
 
-  remove(one: Unsettled): void {
+  remove(one: UnsettledDelivery): void {
     const others = this.#unsettled.get(one.messageId)?.filter((other) => other !== one) ?? [];
     if (others.length === 0) this.#unsettled.delete(one.messageId);
     else this.#unsettled.set(one.messageId, others);
@@ -42,7 +42,7 @@ export class DeliveryWindows {
 export class DeliveryWindow {
   readonly #all: DeliveryWindows;
   readonly #clock: Clock;
-  readonly #unsettled = new BusyMap<string, Unsettled>();
+  readonly #unsettled = new BusyMap<string, UnsettledDelivery>();
   #wake: (() => void) | undefined;
 
   constructor(all: DeliveryWindows, clock: Clock) {
@@ -54,7 +54,7 @@ export class DeliveryWindow {
     return this.#unsettled.size;
   }
 
-  get deliveries(): readonly Unsettled[] {
+  get deliveries(): readonly UnsettledDelivery[] {
     return [...this.#unsettled.values()];
   }
 

@@ -131,7 +131,7 @@ export async function take(consumer: Consumer, wait: WaitOptions): Promise<Deliv
       queue.setAside(candidate, untouched);
       throw hasLeft() ? signal?.reason : tooLong();
     }
-    const delivery = await tried(consumer, candidate);
+    const delivery = await tryCandidate(consumer, candidate);
     if (delivery === "failed") failures += 1;
     else if (delivery !== undefined) {
       if (!hasLeft()) return delivery;
@@ -167,7 +167,9 @@ export async function takeReady(
     }
     candidates.push(candidate);
   }
-  const results = await Promise.all(candidates.map((candidate) => tried(consumer, candidate)));
+  const results = await Promise.all(
+    candidates.map((candidate) => tryCandidate(consumer, candidate)),
+  );
   return results.filter((one) => one !== undefined && one !== "failed");
 }
 
@@ -226,7 +228,7 @@ async function nextCandidate(
 }
 
 /** The delivery; undefined if the candidate was undeliverable; "failed" on a store error. */
-async function tried(
+async function tryCandidate(
   { deps, queue, request }: Consumer,
   messageId: string,
 ): Promise<Delivery | undefined | "failed"> {

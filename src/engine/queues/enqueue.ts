@@ -8,7 +8,7 @@ import { messageKeyOf } from "../../api/message-keys.ts";
 import type { EnqueueRequest, EnqueueResult } from "../../api/queues.ts";
 import { ownedBytes } from "../../platform/bytes/owned-bytes.ts";
 import type { Discard } from "../garbage.ts";
-import { recording } from "../garbage.ts";
+import { writeOrDiscard } from "../garbage.ts";
 import type { TtlLimits } from "../keys/leases/lease-rules.ts";
 import { oneChunk } from "../keys/state/body-intake.ts";
 import type { EnginePorts, Publish } from "../ports/engine-ports.ts";
@@ -18,12 +18,12 @@ import { callStore } from "../store-failure.ts";
 import { type DedupeRecord, dedupeRecordOf } from "./groups-and-keys.ts";
 import type { MessageIds } from "./message.ts";
 import {
-  appeared,
+  makeVisible,
   instantMsMax,
   isMessageId,
   isStagedBy,
   type Message,
-  type MessageAt,
+  type MessageLocator,
   nameOf,
   type Payload,
   payloadPrefix,
@@ -31,7 +31,7 @@ import {
 } from "./message.ts";
 import { messageEvent } from "./message-events.ts";
 import type { MessageTransactions } from "./message-transactions.ts";
-import type { Enqueued, QueueRecords } from "./queue-records.ts";
+import type { EnqueueOutcome, QueueRecords } from "./queue-records.ts";
 import { type CheckedEnqueue, checkEnqueue, correlationOf } from "./requests.ts";
 
 export interface EnqueueDependencies
@@ -66,20 +66,25 @@ export async function enqueue(
   const { records, ids } = deps;
   const request = checkEnqueue(raw, deps.defaultNamespace);
   const { target, txnId, contentType } = request;
-  const members = txnId === undefined ? [] : await stagedIds(deps, txnId, target);
-  const at: MessageAt = { ...target, messageId: ids.next(members.at(-1)) };
+  const stagedMessageIds = txnId === undefined ? [] : await stagedIds(deps, txnId, target);
+  const at: MessageLocator = { ...target, messageId: ids.next(stagedMessageIds.at(-1)) };
   // Only a stream needs the signal, and reading `call.signal` may allocate one.
   const signal = body instanceof Uint8Array ? undefined : call.signal;
-  const { size, place } = await takeIn(deps.store, at, body, signal);
+  const { size, place } = await storePayload(deps.store, at, body, signal);
   const correlationId = correlationOf(call.correlationId, () => deps.random.uuid());
   const payload = { size, contentType, place };
   const message = messageOf(request, payload, { correlationId, nowMs: deps.clock.wallMs() });
   const object = place.kind === "object" ? place.name : undefined;
-  const record = (): Promise<Enqueued> =>
+  const record = (): Promise<EnqueueOutcome> =>
     txnId === undefined
-      ? records.change((view) => records.enqueued(view, at, message))
-      : stage(deps, at, message, { txnId, members, shared: request.shared, caller: call.caller });
-  const enqueued = await recording(deps, object, record, ({ kind }) => kind === "new");
+      ? records.change((view) => records.enqueue(view, at, message))
+      : stage(deps, at, message, {
+          txnId,
+          stagedMessageIds,
+          shared: request.shared,
+          caller: call.caller,
+        });
+  const enqueued = await writeOrDiscard(deps, object, record, ({ kind }) => kind === "new");
   const isDuplicate = enqueued.kind === "duplicate";
   if (!isDuplicate && txnId === undefined) {
     deps.publish(() => messageEvent(at, "queue_enqueued", deps.clock.wallMs()));
@@ -101,9 +106,9 @@ export async function enqueue(
 }
 
 /** A small payload stays in memory for the record, a large one streams into an object. */
-async function takeIn(
+async function storePayload(
   store: Store,
-  at: MessageAt,
+  at: MessageLocator,
   body: BodyIn,
   signal: AbortSignal | undefined,
 ): Promise<Pick<Payload, "size" | "place">> {
@@ -175,7 +180,7 @@ function messageOf(
     visibilitySeconds: 0,
     staged: { txnId: txnId ?? "", delayMs, ttlMs, dedupeWindowMs: dedupe?.windowMs ?? 0 },
   };
-  return txnId === undefined ? { ...appeared(staged, nowMs), committedBy: undefined } : staged;
+  return txnId === undefined ? { ...makeVisible(staged, nowMs), committedBy: undefined } : staged;
 }
 
 /**
@@ -199,7 +204,7 @@ async function stagedIds(
 /** A transaction, and the ids of its messages in the queue. */
 interface Staging {
   readonly txnId: string;
-  readonly members: readonly string[];
+  readonly stagedMessageIds: readonly string[];
 }
 
 /**
@@ -208,29 +213,29 @@ interface Staging {
  */
 async function stage(
   deps: EnqueueDependencies,
-  at: MessageAt,
+  at: MessageLocator,
   message: Message,
   {
     txnId,
-    members,
+    stagedMessageIds,
     shared,
     caller,
   }: Staging & Pick<CheckedEnqueue, "shared"> & Pick<LockdCall, "caller">,
-): Promise<Enqueued> {
+): Promise<EnqueueOutcome> {
   const { transactions, records } = deps;
   const { dedupe } = message;
-  const first = dedupe && (await holderOf(records, at, dedupe.key, { txnId, members }));
+  const first = dedupe && (await holderOf(records, at, dedupe.key, { txnId, stagedMessageIds }));
   if (first !== undefined) return { kind: "duplicate", of: first };
   if (caller !== undefined) await deps.loadLeases();
   const { joining } = transactions();
-  const staged: Decide<Enqueued> = (view) => {
+  const staged: Decide<EnqueueOutcome> = (view) => {
     // A staged message has no lease, so it keeps its transaction open for the default lease TTL.
     const expiresAtUnix = Math.floor(view.nowMs / 1000) + deps.defaultTtlSeconds;
     const places = [{ namespace: at.namespace, key: messageKeyOf(at), staged: true } as const];
-    const terms = { places, expiresAtUnix, shared, caller, sends: true } as const;
+    const options = { places, expiresAtUnix, shared, caller, sends: true } as const;
     joining.admit(view, txnId, caller);
-    const enlisted = joining.joined(view, txnId, terms);
-    const writes = [records.created(view, at, message), ...enlisted];
+    const enlisted = joining.joined(view, txnId, options);
+    const writes = [records.create(view, at, message), ...enlisted];
     return { kind: "write", writes, answer: { kind: "new", message } };
   };
   return joining.announcing(() => records.change(staged));
@@ -244,11 +249,11 @@ async function holderOf(
   records: QueueRecords,
   target: QueueId,
   key: string,
-  { txnId, members }: Staging,
+  { txnId, stagedMessageIds }: Staging,
 ): Promise<DedupeRecord | undefined> {
   const committed = await records.keyHolder(target, key);
   if (committed !== undefined) return committed;
-  for (const messageId of members.slice(-stagedKeyChecksMax)) {
+  for (const messageId of stagedMessageIds.slice(-stagedKeyChecksMax)) {
     const other = (await records.read({ ...target, messageId }))?.message;
     if (!isStagedBy(other, txnId) || other.dedupe?.key !== key) continue;
     return dedupeRecordOf({ messageId }, other, other.enqueuedAtMs);

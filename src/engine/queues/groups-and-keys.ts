@@ -14,7 +14,7 @@ import {
   dedupePrefix,
   groupPrefix,
   type Message,
-  type MessageAt,
+  type MessageLocator,
   nameOf,
   type QueueId,
   timeOfMessageId,
@@ -46,7 +46,7 @@ export interface DedupeRecord
 }
 
 export function dedupeRecordOf(
-  { messageId }: Pick<MessageAt, "messageId">,
+  { messageId }: Pick<MessageLocator, "messageId">,
   message: Message,
   enteredMs: number,
 ): DedupeRecord {
@@ -111,20 +111,20 @@ export function dedupeName(target: QueueId, key: string): string {
 
 const frame = { letter: "X", noun: "queue record" };
 
-function codecBeside<Beside extends GroupRecord | DedupeRecord>(): Codec<Beside> {
+function queueRecordCodec<Value extends GroupRecord | DedupeRecord>(): Codec<Value> {
   return {
     encode: (record, writeId) => sealedJson(frame, { ...record, writeId }),
     decode(name, bytes) {
-      const value = openedJson(name, frame, bytes) as Beside;
+      const value = openedJson(name, frame, bytes) as Value;
       return { value, writeId: value.writeId };
     },
   };
 }
 
-export const groupCodec = codecBeside<GroupRecord>();
+export const groupCodec = queueRecordCodec<GroupRecord>();
 
 export const dedupeCodec: Codec<DedupeRecord> = {
-  ...codecBeside<DedupeRecord>(),
+  ...queueRecordCodec<DedupeRecord>(),
   keepTime: (key, kept) => ({
     ...key,
     untilMs: kept({ writtenMs: enteredMsOf(key), endsMs: key.untilMs }).endsMs,

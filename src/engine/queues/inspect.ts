@@ -27,7 +27,7 @@ import {
   ownerOf,
   type QueueId,
 } from "./message.ts";
-import { decodeMessage, readFacts } from "./message-codec.ts";
+import { decodeMessage, readSchedule } from "./message-codec.ts";
 import type { QueueDirectory } from "./queue-directory.ts";
 import type { QueueRecords } from "./queue-records.ts";
 import { type ReadyCounts, ReadySet } from "./ready-set.ts";
@@ -103,7 +103,7 @@ async function* changesOf(
   const wake = (): void => change.resolve();
   ended.addEventListener("abort", wake, { once: true });
   const queue = await deps.directory.with(target, async (found) => found);
-  const leave = queue.attend(wake);
+  const leave = queue.watch(wake);
   let last: string | undefined | null = null;
   try {
     await queue.scan();
@@ -257,7 +257,7 @@ class QueueCounter {
       for (const { name, bytes } of objects) {
         const messageId = name.slice(prefix.length);
         // Damaged records cannot be delivered; the queue's own scan reports them.
-        const read = unlessDamaged(() => readFacts(name, bytes));
+        const read = unlessDamaged(() => readSchedule(name, bytes));
         if (!isMessageId(messageId) || "damage" in read || read.value.staged) continue;
         found.set(messageId, read.value, 1);
       }
@@ -331,7 +331,7 @@ export async function queuedMessages(
       // The queue's own scan reports damaged records.
       const read = unlessDamaged(() => decodeMessage(name, bytes).message);
       if ("damage" in read || read.value.staged !== undefined) return [];
-      return [described(name.slice(prefix.length), read.value, clock.wallMs())];
+      return [describeQueued(name.slice(prefix.length), read.value, clock.wallMs())];
     });
     return { messages, more };
   }
@@ -345,13 +345,17 @@ export async function queuedMessages(
     const beginning = body && (await beginningOfBody(body, observation.shownBytesMax));
     const payloadBase64 = beginning?.toString("base64");
     return {
-      messages: [{ ...described(messageId, message, clock.wallMs()), payloadBase64 }],
+      messages: [{ ...describeQueued(messageId, message, clock.wallMs()), payloadBase64 }],
       more: false,
     };
   });
 }
 
-function described(messageId: string, message: Message, nowMs: number): observation.QueuedMessage {
+function describeQueued(
+  messageId: string,
+  message: Message,
+  nowMs: number,
+): observation.QueuedMessage {
   const isHeld = isLeased(message, nowMs);
   return {
     messageId,

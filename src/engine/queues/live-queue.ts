@@ -12,15 +12,15 @@ import { callStore } from "../store-failure.ts";
 import { WaitingConsumers } from "./consumer-line.ts";
 import { DeliveryWindows } from "./delivery-window.ts";
 import {
-  factsOf,
+  scheduleOf,
   isMessageId,
   type Message,
-  type MessageAt,
+  type MessageLocator,
   messagePrefix,
   nameOf,
   type QueueId,
 } from "./message.ts";
-import { readFacts } from "./message-codec.ts";
+import { readSchedule } from "./message-codec.ts";
 import { type ReadyCounts, ReadySet } from "./ready-set.ts";
 import type { Obstacle } from "./transitions.ts";
 
@@ -59,14 +59,14 @@ const queueDefaults = {
 
 export type QueueSettings = Readonly<typeof queueDefaults>;
 
-export function queueSettings(given?: Partial<QueueSettings>): QueueSettings {
-  return { ...queueDefaults, ...given };
+export function queueSettings(overrides?: Partial<QueueSettings>): QueueSettings {
+  return { ...queueDefaults, ...overrides };
 }
 
 export interface LiveQueuePorts extends EnginePorts {
   readonly settings: QueueSettings;
   /** Removes an expired or exhausted message; the result is "gone", or why it must stay. */
-  readonly remove: (at: MessageAt) => Promise<Obstacle>;
+  readonly remove: (at: MessageLocator) => Promise<Obstacle>;
 }
 
 export class LiveQueue {
@@ -78,7 +78,7 @@ export class LiveQueue {
   /** Called on every change, and when a timer or a scan has run. */
   readonly #listeners = new Set<() => void>();
   /** Subscriptions and watches. */
-  readonly #attendees = new Set<object>();
+  readonly #watchers = new Set<object>();
   /** The number of calls that use the queue right now. */
   users = 0;
   /** True when memory holds the whole queue, so that no scan is needed. */
@@ -122,7 +122,7 @@ export class LiveQueue {
     this.#touched?.add(messageId);
     this.known.advance(this.#ports.clock.wallMs());
     if (message === undefined) this.known.remove(messageId);
-    else this.known.set(messageId, factsOf(message), this.#scanNumber);
+    else this.known.set(messageId, scheduleOf(message), this.#scanNumber);
     this.windows.changed(messageId, message);
     this.#notify();
     this.serve();
@@ -134,7 +134,7 @@ export class LiveQueue {
   }
 
   /** A write with unknown outcome may have created a message, so memory may be incomplete. */
-  doubt(): void {
+  markIncomplete(): void {
     this.isComplete = false;
     if (this.#isWatched()) this.#rescan();
   }
@@ -185,13 +185,13 @@ export class LiveQueue {
   }
 
   /** Keeps the queue in memory and up to date until the returned function is called. */
-  attend(listener?: () => void): () => void {
+  watch(listener?: () => void): () => void {
     const leave = (): void => {
-      this.#attendees.delete(leave);
+      this.#watchers.delete(leave);
       if (listener !== undefined) this.#listeners.delete(listener);
       this.#arm();
     };
-    this.#attendees.add(leave);
+    this.#watchers.add(leave);
     if (listener !== undefined) this.#listeners.add(listener);
     this.#arm();
     return leave;
@@ -214,7 +214,7 @@ export class LiveQueue {
     this.#closed = true;
     this.#timer?.cancel();
     this.#listeners.clear();
-    this.#attendees.clear();
+    this.#watchers.clear();
   }
 
   #joinScan(): Promise<void> {
@@ -263,8 +263,8 @@ export class LiveQueue {
       return;
     }
     try {
-      const facts = readFacts(name, bytes);
-      if (!facts.staged) this.known.set(messageId, facts, this.#scanNumber);
+      const schedule = readSchedule(name, bytes);
+      if (!schedule.staged) this.known.set(messageId, schedule, this.#scanNumber);
     } catch (error) {
       // One damaged record must not keep the others from their consumers.
       this.#warn(error);
@@ -312,7 +312,7 @@ export class LiveQueue {
   }
 
   #isWatched(): boolean {
-    return this.consumers.length > 0 || this.#attendees.size > 0;
+    return this.consumers.length > 0 || this.#watchers.size > 0;
   }
 
   /** Sets the timer for the next due message or poll, only while a consumer or watcher waits. */
@@ -356,7 +356,7 @@ export class LiveQueue {
     const { settings, random, store } = this.#ports;
     const feeds = store.capabilities.watch && settings.usesWatch;
     if (feeds) return settings.safetyPollMs;
-    const base = this.#attendees.size > 0 ? watchPollMs : Number.POSITIVE_INFINITY;
+    const base = this.#watchers.size > 0 ? watchPollMs : Number.POSITIVE_INFINITY;
     return Math.min(base, settings.pollMs) + random.fraction() * settings.pollJitterMs;
   }
 }

@@ -17,10 +17,10 @@ import {
   isExhausted,
   keepMessageTime,
   type Message,
-  type MessageFacts,
+  type ScheduleInfo,
   type MessageLease,
   type Payload,
-  type Staged,
+  type StagedEnqueue,
   type StoredMessage,
 } from "./message.ts";
 
@@ -134,12 +134,12 @@ export function encodeMessage(message: Message, etag: string): Uint8Array {
 }
 
 /** Header fields that hold caller-supplied JSON, which is preserved as written. */
-const callersMembers = ["a", "e"];
+const callerFields = ["a", "e"];
 
 function headerIn(name: string, bytes: Buffer): { header: Header; inline: Buffer } {
   const end = headerAt + bytes.readUInt32LE(8);
   if (end > bytes.length) throw new StoreFailure("corrupt", `${name}: header too long`);
-  const header = parseJson(bytes.toString("utf8", headerAt, end), callersMembers) as Header;
+  const header = parseJson(bytes.toString("utf8", headerAt, end), callerFields) as Header;
   return { header, inline: bytes.subarray(end) };
 }
 
@@ -147,7 +147,7 @@ function headerIn(name: string, bytes: Buffer): { header: Header; inline: Buffer
  * The fields that the ready set needs; parses JSON only for a group, or without inline payload.
  * @throws StoreFailure "corrupt"
  */
-export function readFacts(name: string, stored: Uint8Array): MessageFacts {
+export function readSchedule(name: string, stored: Uint8Array): ScheduleInfo {
   const bytes = opened(name, frame, stored);
   const flags = bytes[flagsAt] ?? 0;
   const inlineBytes = bytes.length - headerAt - bytes.readUInt32LE(8);
@@ -211,8 +211,8 @@ export const messageCodec: Codec<StoredMessage> = {
   keepTime: ({ message, etag }, kept) => ({ message: keepMessageTime(message, kept), etag }),
 };
 
-function lastErrorIn(member: Header["e"]): unknown {
-  return member instanceof JsonText ? new JsonText(member.text.slice(1, -1)) : member?.[0];
+function lastErrorIn(field: Header["e"]): unknown {
+  return field instanceof JsonText ? new JsonText(field.text.slice(1, -1)) : field?.[0];
 }
 
 function payloadOf([size, contentType, object]: Header["p"], inline: Buffer): Payload {
@@ -227,7 +227,9 @@ function leaseOf(fields: NonNullable<Header["l"]>): MessageLease {
   return { id, owner, txnId, explicit: explicit === 1, fencingToken, expiresAtUnix };
 }
 
-function stagedOf([txnId, delayMs, ttlMs, dedupeWindowMs]: NonNullable<Header["t"]>): Staged {
+function stagedOf([txnId, delayMs, ttlMs, dedupeWindowMs]: NonNullable<
+  Header["t"]
+>): StagedEnqueue {
   return { txnId, delayMs, ttlMs, dedupeWindowMs };
 }
 

@@ -1,12 +1,12 @@
 /** Derives change events from two versions of a message's record. Pure. */
 import type { ChangeKind } from "../../api/observation.ts";
-import { heldBy } from "../keys/key-record.ts";
+import { leaseEventFields } from "../keys/key-record.ts";
 import type { ChangeDraft } from "../ports/engine-ports.ts";
-import type { Message, MessageAt, MessageLease } from "./message.ts";
+import type { Message, MessageLocator, MessageLease } from "./message.ts";
 
 /** A change of a message's record that became durable. */
 interface MessageStep {
-  readonly kind: "put" | "delete" | "bury";
+  readonly kind: "put" | "delete" | "dead letter";
   readonly before: Message;
   /** undefined when the record is gone. */
   readonly after: Message | undefined;
@@ -17,7 +17,7 @@ interface MessageStep {
  * still staged in a transaction. Such a message is reported as enqueued when that commits.
  */
 export function messageChange(
-  at: MessageAt,
+  at: MessageLocator,
   { kind, before, after }: MessageStep,
   nowMs: number,
 ): ChangeDraft | undefined {
@@ -26,7 +26,7 @@ export function messageChange(
     if (after === undefined || after.staged !== undefined) return undefined;
     return { ...messageEvent(at, "queue_enqueued", nowMs), txnId: staged.txnId };
   }
-  if (kind === "bury") return messageEvent(at, "queue_dead", nowMs, held);
+  if (kind === "dead letter") return messageEvent(at, "queue_dead", nowMs, held);
   if (after?.lease !== undefined) {
     const { lease } = after;
     if (lease.id === held?.id) return undefined;
@@ -42,10 +42,10 @@ export function messageChange(
 }
 
 export function messageEvent(
-  { namespace, queue, messageId }: MessageAt,
+  { namespace, queue, messageId }: MessageLocator,
   kind: ChangeKind,
   atUnixMs: number,
   lease?: MessageLease,
 ): ChangeDraft {
-  return { kind, atUnixMs, namespace, queue, messageId, ...heldBy(lease) };
+  return { kind, atUnixMs, namespace, queue, messageId, ...leaseEventFields(lease) };
 }

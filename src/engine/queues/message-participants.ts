@@ -12,7 +12,7 @@ import {
   describeMessage,
   isLeased,
   type Message,
-  type MessageAt,
+  type MessageLocator,
   type QueueName,
 } from "./message.ts";
 import type { ParticipantAddress } from "./message-transactions.ts";
@@ -80,7 +80,7 @@ export class MessageParticipants {
     };
   }
 
-  #message(view: View, at: MessageAt, decided: TxnDecision): Decision<undefined> {
+  #message(view: View, at: MessageLocator, decided: TxnDecision): Decision<undefined> {
     const { records } = this.#deps;
     const seen = records.look(view, at);
     const message = seen.current?.message;
@@ -88,23 +88,24 @@ export class MessageParticipants {
     if (message === undefined) return nothingToDo;
     const { staged } = message;
     if (staged === undefined) {
-      return records.decided(view, seen, settledBy(decided, at, message, view.nowMs));
+      return records.toWrites(view, seen, settleByOutcome(decided, at, message, view.nowMs));
     }
     if (staged.txnId !== decided.txnId) throw mismatch(at, "another transaction enqueued it");
     return decided.state === "commit"
-      ? records.appeared(view, at, decided)
-      : records.decided(view, seen, { kind: "delete", answer });
+      ? records.makeVisible(view, at, decided)
+      : records.toWrites(view, seen, { kind: "delete", answer });
   }
 
   /** A commit deletes the state along with its message; a rollback keeps the published state. */
-  #state(view: View, at: MessageAt, { txnId, state }: TxnDecision): Decision<undefined> {
+  #state(view: View, at: MessageLocator, { txnId, state }: TxnDecision): Decision<undefined> {
     const { records, keys } = this.#deps;
     const name = stateName(at);
     const lease = view.look(keys.ref(name))?.lease;
     if (lease !== undefined && lease.txnId !== txnId) {
       throw mismatch(at, "its state is held under another transaction");
     }
-    if (state === "commit") return { kind: "write", writes: records.stateErased(view, at), answer };
+    if (state === "commit")
+      return { kind: "write", writes: records.stateErasure(view, at), answer };
     return keys.decide(view, name, (record, nowUnix) => {
       if (record.lease === undefined && record.staged === undefined) return keepKey(answer);
       const ended = rolledBack(record, nowUnix);
@@ -119,9 +120,9 @@ export class MessageParticipants {
  * late it is applied, unless the message has been redelivered by then.
  * @throws queue_message_lease_mismatch
  */
-export function settledBy(
+export function settleByOutcome(
   { txnId, state, decidedAtMs, sends }: TxnDecision,
-  at: MessageAt,
+  at: MessageLocator,
   message: Message,
   nowMs: number,
 ): MessageDecision<undefined> {
@@ -142,7 +143,7 @@ export function settledBy(
   throw mismatch(at, `it is not held by transaction ${txnId}`, correlationId);
 }
 
-function mismatch(at: MessageAt, detail: string, correlationId?: string): Error {
+function mismatch(at: MessageLocator, detail: string, correlationId?: string): Error {
   const text = `${describeMessage(at)}: mismatch; ${detail}`;
   return failure("queue_message_lease_mismatch", text, correlationId ? { correlationId } : {});
 }
@@ -152,7 +153,7 @@ const participantKey = /^q\/([^/]+)\/(msg|state)\/([^/]+)$/;
 function parseParticipant({ namespace, key }: ParticipantAddress) {
   const [, queue, part, messageId] = participantKey.exec(key) ?? [];
   if (queue === undefined || messageId === undefined) return undefined;
-  const at: MessageAt = {
+  const at: MessageLocator = {
     namespace: namespace as Namespace,
     queue: queue as QueueName,
     messageId,

@@ -24,7 +24,7 @@ export interface QueueId {
   readonly queue: QueueName;
 }
 
-export interface MessageAt extends QueueId {
+export interface MessageLocator extends QueueId {
   readonly messageId: string;
 }
 
@@ -43,7 +43,7 @@ export type MessageLease = Omit<Lease, "acquiredAtUnix">;
  * Marks a message enqueued in an undecided transaction, which makes it invisible. Its delay, TTL
  * and dedupe window start at the commit.
  */
-export interface Staged {
+export interface StagedEnqueue {
   readonly txnId: string;
   readonly delayMs: number;
   /** 0: lives until it is settled. */
@@ -83,7 +83,7 @@ export interface Message {
   /** The etag of the message's state, set at its first delivery with state and never changed. */
   readonly stateEtag?: string | undefined;
   /** Set until its transaction is decided; its delay and TTL do not run meanwhile. */
-  readonly staged?: Staged | undefined;
+  readonly staged?: StagedEnqueue | undefined;
   /** The transaction that enqueued and committed it, so that the commit is not applied twice. */
   readonly committedBy?: string | undefined;
   /** When it became a dead letter; undefined while it lives. */
@@ -103,7 +103,7 @@ export function isExhausted(message: Message): boolean {
 }
 
 /** True when its TTL has expired. Callers check for a running lease first, which takes priority. */
-export function isOutlived(message: Message, nowMs: number): boolean {
+export function isPastTtl(message: Message, nowMs: number): boolean {
   return message.expiresAtMs !== undefined && message.expiresAtMs <= nowMs;
 }
 
@@ -142,7 +142,7 @@ export function keepMessageTime(message: Message, kept: Kept): Message {
 }
 
 /** The fields that determine whether and when a message is delivered. */
-export interface MessageFacts {
+export interface ScheduleInfo {
   readonly dueMs: number;
   /** 0: never. */
   readonly expiresMs: number;
@@ -155,7 +155,7 @@ export interface MessageFacts {
   readonly payloadBytes: number;
 }
 
-export function factsOf(message: Message): MessageFacts {
+export function scheduleOf(message: Message): ScheduleInfo {
   return {
     dueMs: message.notVisibleUntilMs,
     expiresMs: message.expiresAtMs ?? 0,
@@ -168,7 +168,7 @@ export function factsOf(message: Message): MessageFacts {
   };
 }
 
-export function describeMessage({ namespace, queue, messageId }: MessageAt): string {
+export function describeMessage({ namespace, queue, messageId }: MessageLocator): string {
   return `${namespace}/${queue} message ${messageId}`;
 }
 
@@ -190,7 +190,7 @@ export function nameOf(prefix: string, { namespace, queue }: QueueId, id = ""): 
 }
 
 /** The message that owns the state record `k/<namespace>/q/<queue>/state/<id>`; else undefined. */
-export function stateOwnerOf(recordName: string): MessageAt | undefined {
+export function stateOwnerOf(recordName: string): MessageLocator | undefined {
   const parts = recordName.split("/");
   const [kind, namespace, q, queue, state, messageId] = parts;
   if (parts.length !== 6 || kind !== "k" || q !== "q" || state !== "state") return undefined;
@@ -199,9 +199,9 @@ export function stateOwnerOf(recordName: string): MessageAt | undefined {
 }
 
 /** Parses a store name of the form `<prefix>/<namespace>/<queue>/<id>`. */
-export function ownerOf(name: string): MessageAt {
+export function ownerOf(name: string): MessageLocator {
   const [, namespace, queue, messageId] = name.split("/");
-  return { namespace, queue, messageId } as MessageAt;
+  return { namespace, queue, messageId } as MessageLocator;
 }
 
 /** Bits of the counter below the milliseconds. */
@@ -260,7 +260,7 @@ export function isMessageId(text: string): boolean {
 }
 
 /** Makes a staged message visible; its delay, TTL and dedupe window start at `decidedAtMs`. */
-export function appeared(message: Message, decidedAtMs: number): Message {
+export function makeVisible(message: Message, decidedAtMs: number): Message {
   const { staged, dedupe } = message;
   if (staged === undefined) return message;
   const { txnId, delayMs, ttlMs, dedupeWindowMs } = staged;

@@ -2,7 +2,7 @@
 import { Pool } from "../pool.ts";
 import type { QueueConsumers } from "../ports/metrics.ts";
 import { LiveQueue, type LiveQueuePorts } from "./live-queue.ts";
-import type { Message, MessageAt, QueueId } from "./message.ts";
+import type { Message, MessageLocator, QueueId } from "./message.ts";
 
 /** With this many queues in memory, idle ones are evicted. The pools bound those in use. */
 const trackedQueuesMax = 10_000;
@@ -69,7 +69,7 @@ export class QueueDirectory {
   }
 
   /** This process wrote a message; undefined: it is gone. */
-  changed(at: MessageAt, message: Message | undefined): void {
+  changed(at: MessageLocator, message: Message | undefined): void {
     if (message?.lease === undefined) this.#held.delete(at.messageId);
     else this.#held.set(at.messageId, message.lease.expiresAtUnix);
     this.peek(at)?.changed(at.messageId, message);

@@ -33,12 +33,12 @@ import {
   keyVerdict,
 } from "./groups-and-keys.ts";
 import {
-  appeared,
+  makeVisible,
   deadLetterPrefix,
   isLeased,
   isStagedBy,
   type Message,
-  type MessageAt,
+  type MessageLocator,
   messagePrefix,
   nameOf,
   payloadObjects,
@@ -59,17 +59,17 @@ export interface QueueRecordsDependencies extends Pick<EnginePorts, "clock"> {
 /** Bytes of messages kept decoded in memory when this process is the only writer. */
 const cachedBytesMax = 16 * 1024 * 1024;
 
-export interface SeenMessage {
-  readonly at: MessageAt;
+export interface MessageRead {
+  readonly at: MessageLocator;
   readonly current: StoredMessage | undefined;
 }
 
-export type Enqueued =
+export type EnqueueOutcome =
   | { readonly kind: "new"; readonly message: Message }
   | { readonly kind: "duplicate"; readonly of: DedupeRecord };
 
 /** The name of the record of a message's workflow state, which is an ordinary key. */
-export function stateName(at: MessageAt): string {
+export function stateName(at: MessageLocator): string {
   return recordName(at.namespace, stateKeyOf(at));
 }
 
@@ -88,21 +88,21 @@ export class QueueRecords {
     this.#expiredKeys = expiredKeys;
   }
 
-  letter(at: MessageAt): Ref<StoredMessage> {
+  letter(at: MessageLocator): Ref<StoredMessage> {
     return { kind: this.#letters, name: nameOf(deadLetterPrefix, at, at.messageId) };
   }
 
   /** Reads the message from the store, bypassing caches. */
-  read(at: MessageAt): Promise<StoredMessage | undefined> {
+  read(at: MessageLocator): Promise<StoredMessage | undefined> {
     return this.#deps.keys.records.read(this.#message(at));
   }
 
   /** Whether a message has left the queue. That is permanent, because ids are never reused. */
-  async isGone(at: MessageAt): Promise<boolean> {
+  async isGone(at: MessageLocator): Promise<boolean> {
     return (await this.read(at)) === undefined;
   }
 
-  look(view: View, at: MessageAt): SeenMessage {
+  look(view: View, at: MessageLocator): MessageRead {
     return { at, current: view.look(this.#message(at)) };
   }
 
@@ -116,13 +116,13 @@ export class QueueRecords {
    * @throws as change
    */
   transact<Result>(
-    at: MessageAt,
+    at: MessageLocator,
     step: (current: StoredMessage | undefined, view: View) => MessageDecision<Result>,
     others?: (view: View, answer: Result) => readonly Write[],
   ): Promise<Result> {
     return this.change((view) => {
       const seen = this.look(view, at);
-      const decision = this.decided(view, seen, step(seen.current, view));
+      const decision = this.toWrites(view, seen, step(seen.current, view));
       if (others === undefined || decision.kind !== "write") return decision;
       return also(decision, others(view, decision.answer));
     });
@@ -132,23 +132,23 @@ export class QueueRecords {
   async giveBack({ payload, leaseId, state, ...delivery }: Delivery): Promise<void> {
     if (!(payload instanceof Uint8Array)) await payload.close();
     const { namespace, queue, messageId } = delivery;
-    const at = { namespace, queue, messageId } as MessageAt;
+    const at = { namespace, queue, messageId } as MessageLocator;
     await this.transact(
       at,
       (current, { nowMs }) => giveBack(current, leaseId, nowMs),
       (view) =>
         state === undefined
           ? []
-          : this.stateChanged(view, at, (record, nowUnix) =>
+          : this.stateChange(view, at, (record, nowUnix) =>
               withdrawGrant(record, state.leaseId, nowUnix),
             ),
     );
   }
 
   /** Turns the effect of a message's transition into writes. */
-  decided<Result>(
+  toWrites<Result>(
     view: View,
-    { at, current }: SeenMessage,
+    { at, current }: MessageRead,
     decision: MessageDecision<Result>,
   ): Decision<Result> {
     if (decision.kind === "keep") return decision;
@@ -160,75 +160,78 @@ export class QueueRecords {
     if (decision.kind === "put") {
       const write = put(ref, { message: decision.next, etag }, done);
       const isNew = before === undefined || before.staged !== undefined;
-      return { kind: "write", writes: [isNew ? this.#unsure(at, write) : write], answer };
+      return { kind: "write", writes: [isNew ? this.#reloadIfUnknown(at, write) : write], answer };
     }
     // While the lease runs, only its holder can have deleted the message. A delete without a lease
     // is cleanup, and it does not matter who did it.
     const isHeld = before !== undefined && isLeased(before, view.nowMs);
     const oursUntilMs = isHeld ? before.notVisibleUntilMs : Number.POSITIVE_INFINITY;
     const writes: Write[] = [{ ref, next: undefined, oursUntilMs, done }];
-    if (decision.kind === "bury") {
+    if (decision.kind === "dead letter") {
       writes.unshift(overwrite(this.letter(at), { message: decision.letter, etag }));
     } else if (before?.stateEtag !== undefined) {
-      for (const write of this.stateErased(view, at)) writes.push({ ...write, oursUntilMs });
+      for (const write of this.stateErasure(view, at)) writes.push({ ...write, oursUntilMs });
     }
     return { kind: "write", writes, answer };
   }
 
   /** The writes that delete a message's state and everything it refers to. */
-  stateErased(view: View, at: MessageAt): readonly Write[] {
+  stateErasure(view: View, at: MessageLocator): readonly Write[] {
     return this.#deps.keys.erased(view, stateName(at));
   }
 
   /** The writes that apply `step` to a message's state. @throws the error `step` refuses with */
-  stateChanged(view: View, at: MessageAt, step: Transition<unknown>): readonly Write[] {
+  stateChange(view: View, at: MessageLocator, step: Transition<unknown>): readonly Write[] {
     return writesOf(this.#deps.keys.decide(view, stateName(at), step));
   }
 
   /** Creates a message, appends it to its group and takes its dedupe key, if it has them. */
-  enqueued(view: View, at: MessageAt, message: Message): Decision<Enqueued> {
+  enqueue(view: View, at: MessageLocator, message: Message): Decision<EnqueueOutcome> {
     const ref = message.dedupe && this.#key(at, message.dedupe.key);
     const key = ref && view.look(ref);
     if (isTaken(key, view.nowMs)) return { kind: "keep", answer: { kind: "duplicate", of: key } };
-    const next = this.#behindLast(view, at, message);
-    const writes = [this.created(view, at, next)];
-    if (ref !== undefined) writes.push(this.#keyEntered(view, ref, at, next));
-    if (next.group !== undefined) writes.push(this.#asLast(at, next.group));
+    const next = this.#linkToTail(view, at, message);
+    const writes = [this.create(view, at, next)];
+    if (ref !== undefined) writes.push(this.#dedupeWrite(view, ref, at, next));
+    if (next.group !== undefined) writes.push(this.#tailWrite(at, next.group));
     return { kind: "write", writes, answer: { kind: "new", message: next } };
   }
 
   /** The write that creates a message, without group or dedupe records. */
-  created(view: View, at: MessageAt, message: Message): Write {
+  create(view: View, at: MessageLocator, message: Message): Write {
     const write = create(this.#message(at), { message, etag: view.writeId });
-    return this.#unsure(at, { ...write, done: () => this.#directory.changed(at, message) });
+    return this.#reloadIfUnknown(at, {
+      ...write,
+      done: () => this.#directory.changed(at, message),
+    });
   }
 
   /**
    * Makes a staged message visible at commit, or deletes it if it is a duplicate. It joins its
    * group only now, so that an open transaction does not block the group.
    */
-  appeared(
+  makeVisible(
     view: View,
-    at: MessageAt,
+    at: MessageLocator,
     { txnId, decidedAtMs }: { readonly txnId: string; readonly decidedAtMs: number },
   ): Decision<undefined> {
     const answer = undefined;
     const seen = this.look(view, at);
     const staged = seen.current?.message;
     if (!isStagedBy(staged, txnId)) return { kind: "keep", answer };
-    const message = appeared(staged, decidedAtMs);
+    const message = makeVisible(staged, decidedAtMs);
     const { dedupe, group } = message;
-    const beside: Write[] = [];
+    const otherWrites: Write[] = [];
     if (dedupe !== undefined) {
       const times = { decidedAtMs, windowEndMs: dedupe.untilMs };
       const ref = this.#key(at, dedupe.key);
       const verdict = keyVerdict(view.look(ref), times);
-      if (verdict === "second") return this.decided(view, seen, { kind: "delete", answer });
-      if (verdict === "enter") beside.push(this.#keyEntered(view, ref, at, message));
+      if (verdict === "second") return this.toWrites(view, seen, { kind: "delete", answer });
+      if (verdict === "enter") otherWrites.push(this.#dedupeWrite(view, ref, at, message));
     }
-    const next = this.#behindLast(view, at, message);
-    if (group !== undefined) beside.push(this.#asLast(at, group));
-    return also(this.decided(view, seen, { kind: "put", next, answer }), beside);
+    const next = this.#linkToTail(view, at, message);
+    if (group !== undefined) otherWrites.push(this.#tailWrite(at, group));
+    return also(this.toWrites(view, seen, { kind: "put", next, answer }), otherWrites);
   }
 
   /** The message that currently holds a dedupe key. @throws store errors */
@@ -241,7 +244,7 @@ export class QueueRecords {
 
   /** After a durable write: updates memory, publishes the event, discards a deleted payload. */
   #written(
-    at: MessageAt,
+    at: MessageLocator,
     before: Message | undefined,
     decision: Exclude<MessageDecision<unknown>, { kind: "keep" }>,
   ): void {
@@ -255,25 +258,30 @@ export class QueueRecords {
   }
 
   /** If the write's outcome is unknown, the queue may have a message that memory lacks. */
-  #unsure(at: QueueId, write: Write): Write {
-    return { ...write, unsure: () => this.#directory.peek(at)?.doubt() };
+  #reloadIfUnknown(at: QueueId, write: Write): Write {
+    return { ...write, unsure: () => this.#directory.peek(at)?.markIncomplete() };
   }
 
-  #behindLast(view: View, at: QueueId, message: Message): Message {
+  #linkToTail(view: View, at: QueueId, message: Message): Message {
     if (message.group === undefined) return message;
     return { ...message, previous: view.look(this.#group(at, message.group))?.tail };
   }
 
-  #asLast(at: MessageAt, group: string): Write {
+  #tailWrite(at: MessageLocator, group: string): Write {
     return put(this.#group(at, group), { writeId: "", tail: at.messageId });
   }
 
-  #keyEntered({ nowMs }: View, ref: Ref<DedupeRecord>, at: MessageAt, message: Message): Write {
+  #dedupeWrite(
+    { nowMs }: View,
+    ref: Ref<DedupeRecord>,
+    at: MessageLocator,
+    message: Message,
+  ): Write {
     const record = dedupeRecordOf(at, message, nowMs);
     return put(ref, record, () => this.#expiredKeys.entered(at, record.untilMs));
   }
 
-  #message(at: MessageAt): Ref<StoredMessage> {
+  #message(at: MessageLocator): Ref<StoredMessage> {
     return { kind: this.#messages, name: nameOf(messagePrefix, at, at.messageId) };
   }
 

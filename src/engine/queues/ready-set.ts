@@ -10,13 +10,13 @@
  * is the oldest, unless a younger one is in flight.
  */
 import type { QueueSummary } from "../../api/queues.ts";
-import type { MessageFacts } from "./message.ts";
-import { place, SlotHeap, Slots } from "./slots.ts";
+import type { ScheduleInfo } from "./message.ts";
+import { rowState, RowHeap, MessageTable } from "./slots.ts";
 
 interface Group {
   readonly name: string;
   /** All members, oldest first. */
-  readonly members: SlotHeap;
+  readonly members: RowHeap;
   /** Row of the active member, or -1. */
   active: number;
 }
@@ -25,9 +25,9 @@ interface Group {
 export type ReadyCounts = Pick<QueueSummary, "ready" | "delayed" | "inFlight">;
 
 export class ReadySet {
-  readonly #slots = new Slots();
-  readonly #ready: SlotHeap;
-  readonly #timed: SlotHeap;
+  readonly #rows = new MessageTable();
+  readonly #ready: RowHeap;
+  readonly #timed: RowHeap;
   readonly #groups = new Map<string, Group>();
   /** By row; only rows with a group. */
   readonly #groupOf = new Map<number, Group>();
@@ -36,14 +36,14 @@ export class ReadySet {
   #taken = 0;
 
   constructor() {
-    const slots = this.#slots;
-    const index = (): Int32Array => slots.heapIndex;
-    this.#ready = new SlotHeap({ before: (a, b) => readyBefore(slots, a, b), index });
-    this.#timed = new SlotHeap({ before: (a, b) => dueBefore(slots, a, b), index });
+    const rows = this.#rows;
+    const index = (): Int32Array => rows.heapIndex;
+    this.#ready = new RowHeap({ before: (a, b) => readyBefore(rows, a, b), index });
+    this.#timed = new RowHeap({ before: (a, b) => dueBefore(rows, a, b), index });
   }
 
   has(id: string): boolean {
-    return this.#slots.find(id) !== -1;
+    return this.#rows.find(id) !== -1;
   }
 
   /**
@@ -51,45 +51,45 @@ export class ReadySet {
    * holding it back.
    */
   isReserved(id: string): boolean {
-    const slot = this.#slots.find(id);
-    return this.#slots.at[slot] === place.taken || (this.#slots.held[slot] ?? 0) > this.#nowMs;
+    const row = this.#rows.find(id);
+    return this.#rows.at[row] === rowState.taken || (this.#rows.held[row] ?? 0) > this.#nowMs;
   }
 
   /** True from `take` until the message is set, put back or removed. */
   isTaken(id: string): boolean {
-    return this.#slots.at[this.#slots.find(id)] === place.taken;
+    return this.#rows.at[this.#rows.find(id)] === rowState.taken;
   }
 
   payloadBytes(id: string): number {
-    return this.#slots.payloadBytes[this.#slots.find(id)] ?? 0;
+    return this.#rows.payloadBytes[this.#rows.find(id)] ?? 0;
   }
 
   /** Adds or updates a message; `seen` is the scan number for `forgetUnseen`. */
-  set(id: string, facts: MessageFacts, seen: number): void {
-    const slots = this.#slots;
-    const known = slots.find(id);
-    const slot = known === -1 ? slots.add(id) : known;
-    if (known !== -1) this.#unschedule(slot);
-    slots.due[slot] = facts.dueMs;
-    slots.expires[slot] = facts.exhausted ? 1 : facts.expiresMs;
-    slots.priority[slot] = facts.priority;
-    slots.payloadBytes[slot] = facts.payloadBytes;
-    slots.leased[slot] = facts.leased ? 1 : 0;
-    slots.held[slot] = 0;
-    slots.seen[slot] = seen;
-    if (facts.group !== undefined) this.#joinGroup(slot, facts.group);
-    this.#schedule(slot);
+  set(id: string, schedule: ScheduleInfo, seen: number): void {
+    const rows = this.#rows;
+    const known = rows.find(id);
+    const row = known === -1 ? rows.add(id) : known;
+    if (known !== -1) this.#unschedule(row);
+    rows.due[row] = schedule.dueMs;
+    rows.expires[row] = schedule.exhausted ? 1 : schedule.expiresMs;
+    rows.priority[row] = schedule.priority;
+    rows.payloadBytes[row] = schedule.payloadBytes;
+    rows.leased[row] = schedule.leased ? 1 : 0;
+    rows.held[row] = 0;
+    rows.seen[row] = seen;
+    if (schedule.group !== undefined) this.#joinGroup(row, schedule.group);
+    this.#schedule(row);
   }
 
   remove(id: string): void {
-    const slot = this.#slots.find(id);
-    if (slot !== -1) this.#remove(slot);
+    const row = this.#rows.find(id);
+    if (row !== -1) this.#remove(row);
   }
 
   /** Marks a message as seen by a scan without updating it. */
   markSeen(id: string, seen: number): void {
-    const slot = this.#slots.find(id);
-    if (slot !== -1) this.#slots.seen[slot] = seen;
+    const row = this.#rows.find(id);
+    if (row !== -1) this.#rows.seen[row] = seen;
   }
 
   /**
@@ -97,68 +97,68 @@ export class ReadySet {
    * stopped; undefined if it reached the end.
    */
   forgetUnseen(seen: number, lastId: string | undefined): void {
-    const slots = this.#slots;
-    for (let slot = 0; slot < slots.end; slot += 1) {
-      const where = slots.at[slot];
-      if (where === place.free || where === place.taken) continue;
-      if ((slots.seen[slot] ?? 0) >= seen) continue;
-      if (lastId === undefined || slots.idOf(slot) <= lastId) this.#remove(slot);
+    const rows = this.#rows;
+    for (let row = 0; row < rows.end; row += 1) {
+      const where = rows.at[row];
+      if (where === rowState.free || where === rowState.taken) continue;
+      if ((rows.seen[row] ?? 0) >= seen) continue;
+      if (lastId === undefined || rows.idOf(row) <= lastId) this.#remove(row);
     }
   }
 
   /** Moves the messages that are due by `nowMs` to the ready heap. */
   advance(nowMs: number): void {
     this.#nowMs = nowMs;
-    const { due } = this.#slots;
-    for (let slot = this.#timed.peek(); slot !== -1; slot = this.#timed.peek()) {
-      if ((due[slot] ?? 0) > nowMs) return;
-      this.#unschedule(slot);
-      this.#schedule(slot);
+    const { due } = this.#rows;
+    for (let row = this.#timed.peek(); row !== -1; row = this.#timed.peek()) {
+      if ((due[row] ?? 0) > nowMs) return;
+      this.#unschedule(row);
+      this.#schedule(row);
     }
   }
 
   /** The first ready message, or undefined. */
   peek(): string | undefined {
-    const slot = this.#ready.peek();
-    return slot === -1 ? undefined : this.#slots.idOf(slot);
+    const row = this.#ready.peek();
+    return row === -1 ? undefined : this.#rows.idOf(row);
   }
 
   /** Takes the first ready message: nobody else gets it until it is set, put back or removed. */
   take(): string | undefined {
-    const slot = this.#ready.peek();
-    if (slot === -1) return undefined;
-    this.#unschedule(slot);
-    this.#slots.at[slot] = place.taken;
+    const row = this.#ready.peek();
+    if (row === -1) return undefined;
+    this.#unschedule(row);
+    this.#rows.at[row] = rowState.taken;
     this.#taken += 1;
-    return this.#slots.idOf(slot);
+    return this.#rows.idOf(row);
   }
 
   /** Takes the first ready message if it is expired or exhausted; the caller removes it. */
   takeUndeliverable(): string | undefined {
-    const expires = this.#slots.expires[this.#ready.peek()] ?? 0;
+    const expires = this.#rows.expires[this.#ready.peek()] ?? 0;
     return expires > 0 && expires <= this.#nowMs ? this.take() : undefined;
   }
 
   /** Clears an expiry that the record contradicts; the next delivery checks the record again. */
   clearExpiry(id: string): void {
-    const slot = this.#slots.find(id);
-    if (slot !== -1) this.#slots.expires[slot] = 0;
+    const row = this.#rows.find(id);
+    if (row !== -1) this.#rows.expires[row] = 0;
   }
 
   /** A taken message is a candidate again, from `dueMs` on. */
   putBack(id: string, dueMs: number): void {
     if (!this.isTaken(id)) return;
-    const slot = this.#slots.find(id);
-    this.#unschedule(slot);
-    this.#slots.due[slot] = Math.max(dueMs, this.#slots.due[slot] ?? 0);
-    this.#slots.leased[slot] = 0;
-    this.#schedule(slot);
+    const row = this.#rows.find(id);
+    this.#unschedule(row);
+    this.#rows.due[row] = Math.max(dueMs, this.#rows.due[row] ?? 0);
+    this.#rows.leased[row] = 0;
+    this.#schedule(row);
   }
 
   /** As `putBack`, but a scan cannot make the message ready before `untilMs`. */
   holdBack(id: string, untilMs: number): void {
     if (!this.isTaken(id)) return;
-    this.#slots.held[this.#slots.find(id)] = untilMs;
+    this.#rows.held[this.#rows.find(id)] = untilMs;
     this.putBack(id, untilMs);
   }
 
@@ -167,14 +167,14 @@ export class ReadySet {
    * `to` is not a known member of the same group.
    */
   waitBehind(id: string, to: string): boolean {
-    const slot = this.#slots.find(id);
-    const other = this.#slots.find(to);
-    const group = this.#groupOf.get(slot);
+    const row = this.#rows.find(id);
+    const other = this.#rows.find(to);
+    const group = this.#groupOf.get(row);
     if (!this.isTaken(id) || group === undefined) return false;
     if (this.#groupOf.get(other) !== group) return false;
-    this.#unschedule(slot);
-    this.#slots.at[slot] = place.parked;
-    if (this.#slots.at[other] === place.parked) {
+    this.#unschedule(row);
+    this.#rows.at[row] = rowState.parked;
+    if (this.#rows.at[other] === rowState.parked) {
       group.active = other;
       this.#push(other);
     }
@@ -183,8 +183,8 @@ export class ReadySet {
 
   /** When the next message becomes due or the first ready one expires; undefined if neither. */
   nextChangeMs(): number | undefined {
-    const due = this.#slots.due[this.#timed.peek()];
-    const expires = this.#slots.expires[this.#ready.peek()] ?? 0;
+    const due = this.#rows.due[this.#timed.peek()];
+    const expires = this.#rows.expires[this.#ready.peek()] ?? 0;
     // A message that has already expired needs no timer: the next caller removes it.
     if (expires <= this.#nowMs) return due;
     return due === undefined ? expires : Math.min(due, expires);
@@ -193,71 +193,71 @@ export class ReadySet {
   counts(): ReadyCounts {
     const ready = this.#ready.size;
     const inFlight = this.#leasedTimed + this.#taken;
-    return { ready, delayed: this.#slots.count - ready - inFlight, inFlight };
+    return { ready, delayed: this.#rows.count - ready - inFlight, inFlight };
   }
 
   /** Removes a row from its heap or from the taken count. */
-  #unschedule(slot: number): void {
-    const { at, leased } = this.#slots;
-    const where = at[slot];
-    if (where === place.ready) this.#ready.remove(slot);
-    if (where === place.timed) {
-      this.#timed.remove(slot);
-      if (leased[slot] === 1) this.#leasedTimed -= 1;
+  #unschedule(row: number): void {
+    const { at, leased } = this.#rows;
+    const where = at[row];
+    if (where === rowState.ready) this.#ready.remove(row);
+    if (where === rowState.timed) {
+      this.#timed.remove(row);
+      if (leased[row] === 1) this.#leasedTimed -= 1;
     }
-    if (where === place.taken) this.#taken -= 1;
-    at[slot] = place.free;
+    if (where === rowState.taken) this.#taken -= 1;
+    at[row] = rowState.free;
   }
 
   /** Schedules a row: through its group if it has one, else directly in a heap. */
-  #schedule(slot: number): void {
-    const group = this.#groupOf.get(slot);
-    if (group === undefined) this.#push(slot);
+  #schedule(row: number): void {
+    const group = this.#groupOf.get(row);
+    if (group === undefined) this.#push(row);
     else this.#regroup(group);
   }
 
   /** Pushes a row onto the ready heap if it is due, else onto the timed heap. */
-  #push(slot: number): void {
-    const { at, due, leased } = this.#slots;
-    if ((due[slot] ?? 0) <= this.#nowMs) {
-      at[slot] = place.ready;
-      this.#ready.push(slot);
+  #push(row: number): void {
+    const { at, due, leased } = this.#rows;
+    if ((due[row] ?? 0) <= this.#nowMs) {
+      at[row] = rowState.ready;
+      this.#ready.push(row);
       return;
     }
-    at[slot] = place.timed;
-    this.#timed.push(slot);
-    if (leased[slot] === 1) this.#leasedTimed += 1;
+    at[row] = rowState.timed;
+    this.#timed.push(row);
+    if (leased[row] === 1) this.#leasedTimed += 1;
   }
 
-  #remove(slot: number): void {
-    this.#unschedule(slot);
-    const group = this.#groupOf.get(slot);
+  #remove(row: number): void {
+    this.#unschedule(row);
+    const group = this.#groupOf.get(row);
     if (group !== undefined) {
-      this.#groupOf.delete(slot);
-      group.members.remove(slot);
-      if (group.active === slot) group.active = -1;
+      this.#groupOf.delete(row);
+      group.members.remove(row);
+      if (group.active === row) group.active = -1;
       this.#regroup(group);
     }
-    this.#slots.remove(slot);
+    this.#rows.remove(row);
   }
 
-  #joinGroup(slot: number, name: string): void {
-    this.#slots.at[slot] = place.parked;
-    if (this.#groupOf.has(slot)) return;
+  #joinGroup(row: number, name: string): void {
+    this.#rows.at[row] = rowState.parked;
+    if (this.#groupOf.has(row)) return;
     let group = this.#groups.get(name);
     if (group === undefined) {
-      const before = (a: number, b: number): boolean => this.#slots.idBefore(a, b);
-      const members = new SlotHeap({ before, index: () => this.#slots.groupIndex });
+      const before = (a: number, b: number): boolean => this.#rows.idBefore(a, b);
+      const members = new RowHeap({ before, index: () => this.#rows.groupIndex });
       group = { name, members, active: -1 };
       this.#groups.set(name, group);
     }
-    this.#groupOf.set(slot, group);
-    group.members.push(slot);
+    this.#groupOf.set(row, group);
+    group.members.push(row);
   }
 
   /** Picks the group's active member and puts it in the right heap. */
   #regroup(group: Group): void {
-    const { at, due, leased } = this.#slots;
+    const { at, due, leased } = this.#rows;
     const head = group.members.peek();
     if (head === -1) {
       this.#groups.delete(group.name);
@@ -265,26 +265,26 @@ export class ReadySet {
     }
     const { active } = group;
     const isHeld =
-      at[active] === place.taken || (leased[active] === 1 && (due[active] ?? 0) > this.#nowMs);
+      at[active] === rowState.taken || (leased[active] === 1 && (due[active] ?? 0) > this.#nowMs);
     const next = isHeld ? active : head;
     if (active !== -1 && active !== next) {
       this.#unschedule(active);
-      at[active] = place.parked;
+      at[active] = rowState.parked;
     }
     group.active = next;
-    if (at[next] === place.parked || at[next] === place.free) this.#push(next);
+    if (at[next] === rowState.parked || at[next] === rowState.free) this.#push(next);
   }
 }
 
 /** Higher priority first, then earlier due time. */
-function readyBefore(slots: Slots, one: number, other: number): boolean {
-  const left = slots.priority[one] ?? 0;
-  const right = slots.priority[other] ?? 0;
-  return left === right ? dueBefore(slots, one, other) : left > right;
+function readyBefore(rows: MessageTable, one: number, other: number): boolean {
+  const left = rows.priority[one] ?? 0;
+  const right = rows.priority[other] ?? 0;
+  return left === right ? dueBefore(rows, one, other) : left > right;
 }
 
-function dueBefore(slots: Slots, one: number, other: number): boolean {
-  const left = slots.due[one] ?? 0;
-  const right = slots.due[other] ?? 0;
-  return left === right ? slots.idBefore(one, other) : left < right;
+function dueBefore(rows: MessageTable, one: number, other: number): boolean {
+  const left = rows.due[one] ?? 0;
+  const right = rows.due[other] ?? 0;
+  return left === right ? rows.idBefore(one, other) : left < right;
 }

@@ -12,12 +12,12 @@ import { stateKeyOf } from "../../api/message-keys.ts";
 import { type Key, normalizeNamespace, normalizeQueue } from "../../api/names.ts";
 import type { Caller } from "../../api/operations/operation.ts";
 import type * as api from "../../api/queues.ts";
-import { checkOwner, chosenTxnId, present, saysShared } from "../keys/checked-requests.ts";
+import { checkOwner, chosenTxnId, present, declaresDistributed } from "../keys/checked-requests.ts";
 import type { LeaseClaim } from "../keys/leases/lease-rules.ts";
 import {
   instantMsMax,
   isMessageId,
-  type MessageAt,
+  type MessageLocator,
   type QueueId,
   type QueueName,
 } from "./message.ts";
@@ -97,7 +97,7 @@ export function checkDequeue(
     owner,
     caller,
     txnId,
-    shared: saysShared(request),
+    shared: declaresDistributed(request),
     /** If the delivery is lost, its transaction must roll back. */
     txnBound: request.txnBound === true,
     visibilitySeconds: secondsOf(
@@ -114,7 +114,7 @@ export function checkDequeue(
 }
 
 /** The ids of a delivery as its consumer presents them; a token of 0 never matches. */
-export type DeliveryClaim = MessageAt & Omit<LeaseClaim, "key">;
+export type DeliveryClaim = MessageLocator & Omit<LeaseClaim, "key">;
 
 export type CheckedSettle = ReturnType<typeof checkSettle>;
 
@@ -169,7 +169,7 @@ export function checkMessageId(text: string): string {
 }
 
 /** An id that is not a UUIDv7 cannot name a message. @throws not_found */
-function requireKnown({ namespace, queue, messageId }: MessageAt): void {
+function requireKnown({ namespace, queue, messageId }: MessageLocator): void {
   if (isMessageId(messageId)) return;
   throw failure("not_found", `${namespace}/${queue} has no such message`);
 }
@@ -245,7 +245,7 @@ export function checkEnqueue(request: api.EnqueueRequest, defaultNamespace: stri
     target,
     /** If set, the message is staged until this transaction commits. */
     txnId: chosenTxnId(request.txnId),
-    shared: saysShared(request),
+    shared: declaresDistributed(request),
     delayMs: durationMs(secondsOf(request, request.delaySeconds, "delay_seconds")),
     /** 0: lives until it is settled. */
     ttlMs: durationMs(ttl),

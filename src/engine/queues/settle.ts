@@ -16,14 +16,14 @@ import { remove } from "./deliver.ts";
 import {
   describeMessage,
   isExhausted,
-  isOutlived,
+  isPastTtl,
   type Message,
-  type MessageAt,
+  type MessageLocator,
   type MessageLease,
   stateLeaseEnd,
 } from "./message.ts";
 import { type CheckedSettle, checkAck, checkExtend, checkNack } from "./requests.ts";
-import { ack, exactVisibility, extend, judgeRolledBack, nack } from "./transitions.ts";
+import { ack, exactVisibility, extend, nackAfterRollback, nack } from "./transitions.ts";
 
 interface SettleDependencies extends RemovalDependencies {
   readonly defaultNamespace: string;
@@ -41,7 +41,7 @@ export async function ackMessage(
   const { message, lease } = await deps.records.transact(checked.claim, (current, { nowMs }) =>
     ack(current, checked, nowMs),
   );
-  if (lease.explicit) await decideJointly(deps, { ...checked, caller }, lease, "commit");
+  if (lease.explicit) await decideTransaction(deps, { ...checked, caller }, lease, "commit");
   return { acked: true, correlationId: message.correlationId };
 }
 
@@ -57,17 +57,17 @@ export async function nackMessage(
   const held = await records.transact(
     claim,
     (current, view) => nack(current, checked, view),
-    (view) => (state === undefined ? nothing : records.stateChanged(view, claim, keepState(state))),
+    (view) => (state === undefined ? nothing : records.stateChange(view, claim, keepState(state))),
   );
   let settled: Partial<typeof held> | undefined = held;
   if (held.lease.explicit) {
-    await decideJointly(deps, { ...checked, caller }, held.lease, "rollback");
+    await decideTransaction(deps, { ...checked, caller }, held.lease, "rollback");
     settled = await records.transact(claim, (current, view) =>
-      judgeRolledBack(current, checked, view),
+      nackAfterRollback(current, checked, view),
     );
   }
   const { message, etag = "" } = settled ?? {};
-  if (message && (isExhausted(message) || isOutlived(message, deps.clock.wallMs()))) {
+  if (message && (isExhausted(message) || isPastTtl(message, deps.clock.wallMs()))) {
     // If this fails, the message is removed when it reaches the head of the queue.
     await bestEffort(deps, remove(deps, claim));
   }
@@ -88,7 +88,7 @@ export async function extendDelivery(
     (view, extended) =>
       state === undefined
         ? nothing
-        : records.stateChanged(view, claim, extendState(claim, state, extended.message)),
+        : records.stateChange(view, claim, extendState(claim, state, extended.message)),
   );
   const { txnId, expiresAtUnix } = lease;
   if (lease.explicit) {
@@ -111,7 +111,7 @@ export async function extendDelivery(
 }
 
 /** Decides the delivery's whole transaction; the message is settled like any participant. */
-function decideJointly(
+function decideTransaction(
   { transactions }: SettleDependencies,
   { claim, state, caller }: CheckedSettle & Pick<LockdCall, "caller">,
   { txnId, expiresAtUnix }: MessageLease,
@@ -124,7 +124,11 @@ function decideJointly(
 }
 
 /** Sets the expiry of the state's lease. Refuses as for any key, or with state_not_found. */
-function extendState(at: MessageAt, claim: LeaseClaim, message: Message): Transition<undefined> {
+function extendState(
+  at: MessageLocator,
+  claim: LeaseClaim,
+  message: Message,
+): Transition<undefined> {
   return (current, nowUnix) => {
     if (!exists(current)) {
       const detail = `${describeMessage(at)} has no workflow state`;

@@ -15,16 +15,16 @@ const letterA = 0x61;
  * The state of a row: unused; in the ready heap; in the timed heap; being delivered; or behind
  * another message of its group.
  */
-export const place = { free: 0, ready: 1, timed: 2, taken: 3, parked: 4 } as const;
+export const rowState = { free: 0, ready: 1, timed: 2, taken: 3, parked: 4 } as const;
 
-export class Slots {
+export class MessageTable {
   due = new Float64Array(firstCapacity);
   /** When the message expires; 0: never. */
   expires = new Float64Array(firstCapacity);
   priority = new Int8Array(firstCapacity);
   /** Exact up to 16 MiB. */
   payloadBytes = new Float32Array(firstCapacity);
-  /** One of `place`. */
+  /** One of `rowState`. */
   at = new Uint8Array(firstCapacity);
   leased = new Uint8Array(firstCapacity);
   /** Not a candidate before this time, whatever the store says; 0: not held back. */
@@ -60,27 +60,27 @@ export class Slots {
     const words = wordsOf(id, this.#probe);
     const mask = this.#table.length - 1;
     for (let at = hashOf(words) & mask; ; at = (at + 1) & mask) {
-      const slot = this.#table[at] ?? empty;
-      if (slot === empty || this.#hasWords(slot, words)) return slot;
+      const row = this.#table[at] ?? empty;
+      if (row === empty || this.#hasWords(row, words)) return row;
     }
   }
 
   /** Allocates a row for an id that has none. */
   add(id: string): number {
-    const slot = this.#freed.pop() ?? this.#used++;
-    if (slot >= this.due.length) this.#grow();
+    const row = this.#freed.pop() ?? this.#used++;
+    if (row >= this.due.length) this.#grow();
     const words = wordsOf(id, this.#probe);
-    this.#ids.set(words, slot * wordsPerId);
+    this.#ids.set(words, row * wordsPerId);
     this.#count += 1;
     if (this.#count * 2 > this.#table.length) this.#rehash();
-    this.#enter(slot, words);
-    return slot;
+    this.#enter(row, words);
+    return row;
   }
 
-  remove(slot: number): void {
+  remove(row: number): void {
     const mask = this.#table.length - 1;
-    let hole = hashOf(this.#words(slot)) & mask;
-    while (this.#table[hole] !== slot) hole = (hole + 1) & mask;
+    let hole = hashOf(this.#words(row)) & mask;
+    while (this.#table[hole] !== row) hole = (hole + 1) & mask;
     // Backward-shift deletion: move up the entries whose probe sequence crosses the hole.
     for (let at = (hole + 1) & mask; ; at = (at + 1) & mask) {
       const other = this.#table[at] ?? empty;
@@ -92,14 +92,14 @@ export class Slots {
       }
     }
     this.#table[hole] = empty;
-    this.at[slot] = place.free;
-    this.#freed.push(slot);
+    this.at[row] = rowState.free;
+    this.#freed.push(row);
     this.#count -= 1;
   }
 
-  idOf(slot: number): string {
+  idOf(row: number): string {
     let at = 0;
-    for (const word of this.#words(slot)) {
+    for (const word of this.#words(row)) {
       for (let shift = 28; shift >= 0; shift -= 4) {
         if (this.#text[at] === dash) at += 1;
         const digit = (word >>> shift) & 0xf;
@@ -120,12 +120,12 @@ export class Slots {
     return false;
   }
 
-  #words(slot: number): Uint32Array {
-    return this.#ids.subarray(slot * wordsPerId, (slot + 1) * wordsPerId);
+  #words(row: number): Uint32Array {
+    return this.#ids.subarray(row * wordsPerId, (row + 1) * wordsPerId);
   }
 
-  #hasWords(slot: number, words: Uint32Array): boolean {
-    const at = slot * wordsPerId;
+  #hasWords(row: number, words: Uint32Array): boolean {
+    const at = row * wordsPerId;
     const ids = this.#ids;
     return (
       ids[at + 3] === words[3] &&
@@ -135,18 +135,18 @@ export class Slots {
     );
   }
 
-  #enter(slot: number, words: Uint32Array): void {
+  #enter(row: number, words: Uint32Array): void {
     const mask = this.#table.length - 1;
     let at = hashOf(words) & mask;
     while (this.#table[at] !== empty) at = (at + 1) & mask;
-    this.#table[at] = slot;
+    this.#table[at] = row;
   }
 
   /** Doubles the hash table. */
   #rehash(): void {
-    const entered = this.#table.filter((slot) => slot !== empty);
+    const entered = this.#table.filter((row) => row !== empty);
     this.#table = new Int32Array(this.#table.length * 2).fill(empty);
-    for (const slot of entered) this.#enter(slot, this.#words(slot));
+    for (const row of entered) this.#enter(row, this.#words(row));
   }
 
   #grow(): void {
@@ -172,70 +172,70 @@ interface HeapOrder {
 }
 
 /** A binary heap of rows that tracks their positions, so that any row can be removed. */
-export class SlotHeap {
+export class RowHeap {
   readonly #order: HeapOrder;
-  #slots: number[] = [];
+  #rows: number[] = [];
 
   constructor(order: HeapOrder) {
     this.#order = order;
   }
 
   get size(): number {
-    return this.#slots.length;
+    return this.#rows.length;
   }
 
   /** The first one, or -1. */
   peek(): number {
-    return this.#slots[0] ?? -1;
+    return this.#rows[0] ?? -1;
   }
 
-  push(slot: number): void {
-    this.#slots.push(slot);
-    this.#rise(this.#slots.length - 1, slot);
+  push(row: number): void {
+    this.#rows.push(row);
+    this.#rise(this.#rows.length - 1, row);
   }
 
   /** The row must be in this heap. */
-  remove(slot: number): void {
-    const at = this.#order.index()[slot] ?? -1;
-    const last = this.#slots.pop();
-    if (last === undefined || last === slot) return;
-    const parent = this.#slots[(at - 1) >> 1];
+  remove(row: number): void {
+    const at = this.#order.index()[row] ?? -1;
+    const last = this.#rows.pop();
+    if (last === undefined || last === row) return;
+    const parent = this.#rows[(at - 1) >> 1];
     const rises = at > 0 && parent !== undefined && this.#order.before(last, parent);
     if (rises) this.#rise(at, last);
     else this.#sink(at, last);
   }
 
-  #put(at: number, slot: number): void {
-    this.#slots[at] = slot;
-    this.#order.index()[slot] = at;
+  #put(at: number, row: number): void {
+    this.#rows[at] = row;
+    this.#order.index()[row] = at;
   }
 
-  #rise(from: number, slot: number): void {
+  #rise(from: number, row: number): void {
     let at = from;
     while (at > 0) {
       const parentAt = (at - 1) >> 1;
-      const parent = this.#slots[parentAt];
-      if (parent === undefined || !this.#order.before(slot, parent)) break;
+      const parent = this.#rows[parentAt];
+      if (parent === undefined || !this.#order.before(row, parent)) break;
       this.#put(at, parent);
       at = parentAt;
     }
-    this.#put(at, slot);
+    this.#put(at, row);
   }
 
-  #sink(from: number, slot: number): void {
+  #sink(from: number, row: number): void {
     let at = from;
     for (;;) {
       const leftAt = at * 2 + 1;
-      const left = this.#slots[leftAt];
+      const left = this.#rows[leftAt];
       if (left === undefined) break;
-      const right = this.#slots[leftAt + 1];
+      const right = this.#rows[leftAt + 1];
       const takesRight = right !== undefined && this.#order.before(right, left);
       const child = takesRight ? right : left;
-      if (!this.#order.before(child, slot)) break;
+      if (!this.#order.before(child, row)) break;
       this.#put(at, child);
       at = takesRight ? leftAt + 1 : leftAt;
     }
-    this.#put(at, slot);
+    this.#put(at, row);
   }
 }
 

@@ -58,7 +58,7 @@ class Subscription implements DeliveryStream {
     const { deps, queue } = consumer;
     this.#consumer = consumer;
     this.#ahead = [first];
-    this.#leaveQueue = queue.attend();
+    this.#leaveQueue = queue.watch();
     this.#leavePool = leavePool;
     this.#window = new DeliveryWindow(queue.windows, deps.clock);
     this.#window.add(first);

@@ -16,7 +16,7 @@ import {
   deadLetterPrefix,
   dedupePrefix,
   groupPrefix,
-  type MessageAt,
+  type MessageLocator,
   messagePrefix,
   nameOf,
   ownerOf,
@@ -25,7 +25,7 @@ import {
   stateOwnerOf,
   timeOfMessageId,
 } from "./message.ts";
-import { decodeMessage, readFacts } from "./message-codec.ts";
+import { decodeMessage, readSchedule } from "./message-codec.ts";
 import { keep } from "./transitions.ts";
 
 /** Milliseconds for which an object must have been an orphan before it is deleted. */
@@ -53,18 +53,18 @@ export class QueueSweeper {
     if (!(await this.#isOrphan(recordName, at))) return;
     const { records } = this.#deps;
     await records.change((view) => {
-      return { kind: "write", writes: records.stateErased(view, at), answer: undefined };
+      return { kind: "write", writes: records.stateErasure(view, at), answer: undefined };
     });
     this.#orphans.forget(recordName);
   }
 
   async #message({ name, bytes }: NamedObject, run: SweepRun): Promise<void> {
     const at = ownerOf(name);
-    const facts = readFacts(name, bytes);
-    if (facts.staged) return this.#staged(at, decodeMessage(name, bytes), run);
+    const schedule = readSchedule(name, bytes);
+    if (schedule.staged) return this.#staged(at, decodeMessage(name, bytes), run);
     const nowMs = this.#deps.clock.wallMs();
-    const outlived = facts.expiresMs > 0 && facts.expiresMs <= nowMs;
-    if ((outlived || facts.exhausted) && facts.dueMs <= nowMs) {
+    const isPastTtl = schedule.expiresMs > 0 && schedule.expiresMs <= nowMs;
+    if ((isPastTtl || schedule.exhausted) && schedule.dueMs <= nowMs) {
       await remove(this.#deps, at);
     }
   }
@@ -74,7 +74,11 @@ export class QueueSweeper {
    * becomes visible; after a rollback it is deleted. If no transaction knows of it, it is deleted
    * after a day.
    */
-  async #staged(at: MessageAt, { message, etag }: StoredMessage, run: SweepRun): Promise<void> {
+  async #staged(
+    at: MessageLocator,
+    { message, etag }: StoredMessage,
+    run: SweepRun,
+  ): Promise<void> {
     const { txnId } = message.staged ?? { txnId: "" };
     const name = nameOf(messagePrefix, at, at.messageId);
     const { joining } = this.#deps.transactions();
@@ -85,7 +89,7 @@ export class QueueSweeper {
       if (membership.kind === "member") return;
       const commit = { txnId, decidedAtMs: membership.decidedAtMs };
       const { records } = this.#deps;
-      await records.change((view) => records.appeared(view, at, commit));
+      await records.change((view) => records.makeVisible(view, at, commit));
       return;
     }
     if (membership.kind !== "rolled back" && !this.#orphans.isOld(name, queueOrphanAgeMs)) return;
@@ -120,7 +124,7 @@ export class QueueSweeper {
   }
 
   /** True when no message or dead letter with that id exists now, nor did a day ago. */
-  async #isOrphan(name: string, at: MessageAt): Promise<boolean> {
+  async #isOrphan(name: string, at: MessageLocator): Promise<boolean> {
     const { store } = this.#deps;
     for (const prefix of [messagePrefix, deadLetterPrefix]) {
       const owner = nameOf(prefix, at, at.messageId);

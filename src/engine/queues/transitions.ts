@@ -3,7 +3,7 @@
  *
  *     enqueued ──► ready ──── deliver ────► in flight ──── ack ────► gone
  *                   ▲ ▲                      │ │  │
- *                   │ └── its lease expires ─┘ │  └── nack, too often: `retired` ──► dead letter
+ *                   │ └── its lease expires ─┘ │  └── nack, too often: `retire` ──► dead letter
  *                   └── nack, giveBack ────────┘
  *
  * Each takes the stored record and the time, and returns what to write or throws the caller's
@@ -25,7 +25,7 @@ import {
   isExhausted,
   isLeased,
   isLeaseOver,
-  isOutlived,
+  isPastTtl,
   type Message,
   type MessageLease,
   type StoredMessage,
@@ -39,7 +39,7 @@ export type MessageDecision<Result> =
   /** Delete it with everything that belongs to it. */
   | { readonly kind: "delete"; readonly answer: Result }
   /** Write the dead letter and delete the message. Payload and state are kept. */
-  | { readonly kind: "bury"; readonly letter: Message; readonly answer: Result };
+  | { readonly kind: "dead letter"; readonly letter: Message; readonly answer: Result };
 
 export function keep<Result>(answer: Result): MessageDecision<Result> {
   return { kind: "keep", answer };
@@ -50,7 +50,7 @@ export interface HeldMessage extends StoredMessage {
   readonly lease: MessageLease;
 }
 
-export interface Delivered extends HeldMessage {
+export interface NewDelivery extends HeldMessage {
   readonly kind: "delivered";
   /** The lease on the message's state, if the consumer asked for the state. */
   readonly stateLease?: Lease;
@@ -68,27 +68,27 @@ export type Obstacle =
   | { readonly kind: "held"; readonly untilMs: number };
 
 /** Results of the lookups needed before a message is delivered or removed. Most need none. */
-export interface Found {
+export interface Lookups {
   /** The transaction it is to be delivered in. */
   readonly txnId?: string;
   /** Id of the expired lease whose transaction has been checked for a decision. */
-  asked?: string | undefined;
+  checkedLeaseId?: string | undefined;
   /** The same id, if the transaction was decided and the decision has been applied. */
-  followed?: string | undefined;
+  resolvedLeaseId?: string | undefined;
   /** Id of the previous message in its group, once that is known to be gone. */
-  passed?: string | undefined;
+  gonePredecessor?: string | undefined;
   payload?: ObjectStream | "lost";
 }
 
 /** A lookup that is still needed; the transition runs again afterwards. */
-export interface Missing {
+export interface MissingLookup {
   readonly kind: "missing";
-  readonly what: "decision of its transaction" | "turn in its group" | "payload";
+  readonly what: "transaction outcome" | "predecessor" | "payload";
   readonly message: Message;
 }
 
 /** The options of a delivery, from the consumer's request and the server's limits. */
-export interface DeliveryTerms extends TtlLimits {
+export interface DeliveryOptions extends TtlLimits {
   readonly lease: Pick<MessageLease, "id" | "owner" | "txnId" | "explicit">;
   /** If the delivery is lost, its transaction must roll back. */
   readonly txnBound: boolean;
@@ -106,32 +106,32 @@ export interface DeliveryTerms extends TtlLimits {
 /** Leases the message to a consumer; the fencing token increases with every delivery. */
 export function deliver(
   current: StoredMessage | undefined,
-  terms: DeliveryTerms,
-  found: Found,
+  options: DeliveryOptions,
+  lookups: Lookups,
   view: View,
-): MessageDecision<Delivered | Obstacle | Missing> {
+): MessageDecision<NewDelivery | Obstacle | MissingLookup> {
   const { nowMs } = view;
-  const left = retired(current, found, nowMs);
+  const left = retire(current, lookups, nowMs);
   if (left !== undefined || current === undefined) return left ?? keep({ kind: "gone" });
   const { message } = current;
   if (message.notVisibleUntilMs > nowMs) {
     return keep({ kind: "later", untilMs: message.notVisibleUntilMs });
   }
   if (message.payload.place.kind === "object") {
-    if (found.payload === undefined) return keep({ kind: "missing", what: "payload", message });
-    if (found.payload === "lost") return buried(message, "payload_lost", nowMs);
+    if (lookups.payload === undefined) return keep({ kind: "missing", what: "payload", message });
+    if (lookups.payload === "lost") return toDeadLetter(message, "payload_lost", nowMs);
   }
-  const choice = message.defaultVisibilitySeconds ?? terms.defaultTtlSeconds;
-  const wanted = terms.visibilitySeconds > 0 ? terms.visibilitySeconds : choice;
-  const seconds = Math.min(wanted, terms.maxTtlSeconds);
+  const choice = message.defaultVisibilitySeconds ?? options.defaultTtlSeconds;
+  const wanted = options.visibilitySeconds > 0 ? options.visibilitySeconds : choice;
+  const seconds = Math.min(wanted, options.maxTtlSeconds);
   const fencingToken = message.fencingToken + 1;
   const notVisibleUntilMs = deliveryEndMs(
     nowMs,
     seconds,
-    terms.exact && terms.visibilitySeconds > 0,
+    options.exact && options.visibilitySeconds > 0,
   );
   const expiresAtUnix = Math.ceil(notVisibleUntilMs / 1000);
-  const lease: MessageLease = { ...terms.lease, fencingToken, expiresAtUnix };
+  const lease: MessageLease = { ...options.lease, fencingToken, expiresAtUnix };
   // Delivered under the txn id that enqueued it: the next commit is a new one, not a replay.
   const isOwnAgain = lease.explicit && message.committedBy === lease.txnId;
   const next: Message = {
@@ -142,7 +142,7 @@ export function deliver(
     visibilitySeconds: Math.ceil(seconds),
     lastError: undefined,
     lease,
-    stateEtag: message.stateEtag ?? terms.state?.etag,
+    stateEtag: message.stateEtag ?? options.state?.etag,
     committedBy: isOwnAgain ? undefined : message.committedBy,
   };
   const answer = { kind: "delivered", message: next, lease, etag: view.writeId } as const;
@@ -154,37 +154,41 @@ export function deliver(
  * it a dead letter if its failures or deliveries are used up. Undefined if it may be delivered when
  * due.
  */
-export function retired(
+export function retire(
   current: StoredMessage | undefined,
-  found: Found,
+  lookups: Lookups,
   nowMs: number,
-): MessageDecision<Obstacle | Missing> | undefined {
+): MessageDecision<Obstacle | MissingLookup> | undefined {
   if (current === undefined || current.message.staged !== undefined) return keep({ kind: "gone" });
   const { message } = current;
   const { lease, previous } = message;
   // A leased message is left alone, and so is its transaction, which is still live.
   if (isLeased(message, nowMs)) return keep({ kind: "later", untilMs: message.notVisibleUntilMs });
   // A message whose ack has committed must be neither delivered nor dead-lettered.
-  if (lease?.explicit === true && found.asked !== lease.id) {
-    return keep({ kind: "missing", what: "decision of its transaction", message });
+  if (lease?.explicit === true && lookups.checkedLeaseId !== lease.id) {
+    return keep({ kind: "missing", what: "transaction outcome", message });
   }
   // Removing a message before its predecessor would break the group's chain.
-  if (previous !== undefined && found.passed !== previous) {
-    return keep({ kind: "missing", what: "turn in its group", message });
+  if (previous !== undefined && lookups.gonePredecessor !== previous) {
+    return keep({ kind: "missing", what: "predecessor", message });
   }
-  if (isOutlived(message, nowMs)) return { kind: "delete", answer: { kind: "gone" } };
+  if (isPastTtl(message, nowMs)) return { kind: "delete", answer: { kind: "gone" } };
   if (!isExhausted(message)) return undefined;
   const isFailed = message.failureAttempts >= message.maxAttempts;
-  return buried(message, isFailed ? "max_attempts_exceeded" : "max_deliveries_exceeded", nowMs);
+  return toDeadLetter(
+    message,
+    isFailed ? "max_attempts_exceeded" : "max_deliveries_exceeded",
+    nowMs,
+  );
 }
 
 /** Turns the message into a dead letter, without a lease and with the reason in `lastError`. */
-function buried(message: Message, reason: string, nowMs: number): MessageDecision<Obstacle> {
+function toDeadLetter(message: Message, reason: string, nowMs: number): MessageDecision<Obstacle> {
   const time = new Date(nowMs).toISOString();
   const previous = message.lastError === undefined ? {} : { previous: message.lastError };
   const lastError = { reason, time_rfc3339: time, ...previous };
   const letter = { ...message, lease: undefined, lastError, diedAtMs: nowMs };
-  return { kind: "bury", letter, answer: { kind: "gone" } };
+  return { kind: "dead letter", letter, answer: { kind: "gone" } };
 }
 
 /** Clamped to the latest timestamp that queues support. */
@@ -226,12 +230,12 @@ export function nack(
 ): MessageDecision<HeldMessage> {
   const held = heldMessage(current, request.claim, view.nowMs, request.metaEtag);
   if (held.lease.explicit) return keep(held);
-  const next = judged(held.message, request, view.nowMs + request.delayMs);
+  const next = applyNack(held.message, request, view.nowMs + request.delayMs);
   return { kind: "put", next, answer: { message: next, etag: view.writeId, lease: held.lease } };
 }
 
 /** Applies a nack to a message that a rollback has requeued, unless it was redelivered since. */
-export function judgeRolledBack(
+export function nackAfterRollback(
   current: StoredMessage | undefined,
   request: CheckedNack,
   view: View,
@@ -239,11 +243,15 @@ export function judgeRolledBack(
   if (current === undefined || current.message.lease !== undefined) return keep(current);
   const { message } = current;
   const dueMs = request.delayMs > 0 ? view.nowMs + request.delayMs : message.notVisibleUntilMs;
-  const next = judged(message, request, dueMs);
+  const next = applyNack(message, request, dueMs);
   return { kind: "put", next, answer: { message: next, etag: view.writeId } };
 }
 
-function judged(message: Message, { isFailure, lastError }: CheckedNack, dueMs: number): Message {
+function applyNack(
+  message: Message,
+  { isFailure, lastError }: CheckedNack,
+  dueMs: number,
+): Message {
   const failureAttempts = message.failureAttempts + (isFailure ? 1 : 0);
   return { ...requeued(message, dueMs), failureAttempts, lastError };
 }

@@ -8,14 +8,14 @@ import type { Clock, Instant, MachineClock } from "../ports/clock.ts";
 import { type Store, unknownOutcomeText } from "../ports/store.ts";
 import { callStore } from "../store-failure.ts";
 import {
-  continued,
+  advanceReading,
   decodeStoreTime,
   encodeStoreTime,
   mayStepBack,
   type StoreTime,
   slewRate,
   stepMsMin,
-  stepped,
+  stepReading,
   storeTimeName,
 } from "./time-line.ts";
 
@@ -38,8 +38,8 @@ export async function inheritedClock(clocks: Clocks): Promise<Clock> {
     const stored = await callStore(() => store.get(storeTimeName));
     const last = stored && decodeStoreTime(stored.bytes);
     if (stored === undefined || last === undefined) return log;
-    if (last.boot === onTheLog) return goingOnFrom(last, log);
-    const bytes = encodeStoreTime(await handedOver(last, clocks));
+    if (last.boot === onTheLog) return convergingClock(last, log);
+    const bytes = encodeStoreTime(await convertReading(last, clocks));
     const when = { kind: "tag", tag: stored.tag } as const;
     const step = { kind: "put", name: storeTimeName, bytes, when } as const;
     const result = await callStore(() => store.apply([step]));
@@ -48,15 +48,18 @@ export async function inheritedClock(clocks: Clocks): Promise<Clock> {
   throw failure("store_unavailable", `${store.label}: its clock could not be written${why}`);
 }
 
-async function handedOver(last: StoreTime, { store, machine, log }: Clocks): Promise<StoreTime> {
-  const time = { ...continued(last, machine.read()), boot: onTheLog, wallMs: log.wallMs() };
+async function convertReading(
+  last: StoreTime,
+  { store, machine, log }: Clocks,
+): Promise<StoreTime> {
+  const time = { ...advanceReading(last, machine.read()), boot: onTheLog, wallMs: log.wallMs() };
   const behindMs = time.wallMs - time.storeMs;
   const steps = behindMs > stepMsMin || (await callStore(() => mayStepBack(store, -behindMs)));
-  return steps ? stepped(time, behindMs) : time;
+  return steps ? stepReading(time, behindMs) : time;
 }
 
 /** Approaches the log's time as slowly as a store's own clock approaches the wall clock. */
-function goingOnFrom({ wallMs, storeMs, steps }: StoreTime, log: Clock): Clock {
+function convergingClock({ wallMs, storeMs, steps }: StoreTime, log: Clock): Clock {
   const leadMs = storeMs - wallMs;
   return {
     steps,

@@ -4,17 +4,17 @@ import { listLimitMax, type Store, type VersionTag } from "../ports/store.ts";
 import { isMessageId, messagePrefix, timeOfMessageId } from "../queues/message.ts";
 import {
   backMsMin,
-  continued,
+  advanceReading,
   decodeStoreTime,
   encodeStoreTime,
   mayStepBack,
   type StoreTime,
-  stepped,
+  stepReading,
   storeTimeName,
 } from "./time-line.ts";
 
 /** While the clock is in use, its reading is saved at this interval. */
-const keepEveryMs = 60_000;
+const saveEveryMs = 60_000;
 
 /** A wall clock that moved by more than this against the store's clock counts as set. */
 const setMsMin = 2_000;
@@ -23,7 +23,7 @@ const setMsMin = 2_000;
 const messagePagesMax = 100;
 
 /** Attempts to save the reading when other processes save theirs first. */
-const keepAttemptsMax = 3;
+const saveAttemptsMax = 3;
 
 interface StoreClockOptions {
   readonly store: Store;
@@ -48,34 +48,34 @@ export class StoreClock implements Clock {
   readonly #onStep: (byMs: number) => void;
   #time: StoreTime;
   /** What was last written, and its version. */
-  #kept: Pick<StoreTime, "upMs" | "wallMs" | "storeMs">;
+  #saved: Pick<StoreTime, "upMs" | "wallMs" | "storeMs">;
   #tag: VersionTag | undefined;
 
   private constructor(options: StoreClockOptions) {
     this.#store = options.store;
     this.#machine = options.machine;
     this.#onStep = options.onStep ?? (() => {});
-    this.#time = continued(undefined, this.#machine.read());
-    this.#kept = this.#time;
+    this.#time = advanceReading(undefined, this.#machine.read());
+    this.#saved = this.#time;
   }
 
   /** Continues from the last saved reading. Works on a store that cannot be written, too. */
   static async open(options: StoreClockOptions): Promise<StoreClock> {
     const clock = new StoreClock(options);
-    await clock.#goOn();
+    await clock.#resume();
     return clock;
   }
 
   wallMs(): Instant {
-    let next = continued(this.#time, this.#machine.read());
+    let next = advanceReading(this.#time, this.#machine.read());
     if (next.steps !== this.#time.steps) {
       // The process may have been paused between reading uptime and wall time: confirm the step.
-      next = continued(this.#time, this.#machine.read());
+      next = advanceReading(this.#time, this.#machine.read());
     }
     const hasStepped = next.steps !== this.#time.steps;
     this.#time = next;
     if (hasStepped) this.#onStep(Math.round(next.steps.at(-1)?.byMs ?? 0));
-    if (hasStepped || this.#isOutdated()) void this.#keep();
+    if (hasStepped || this.#isOutdated()) void this.#save();
     return Math.floor(next.storeMs) as Instant;
   }
 
@@ -91,13 +91,13 @@ export class StoreClock implements Clock {
     return this.#machine.schedule(delayMs, run);
   }
 
-  async #goOn(): Promise<void> {
+  async #resume(): Promise<void> {
     const last = await this.#read();
-    if (last !== undefined) this.#time = continued(last, this.#machine.read());
+    if (last !== undefined) this.#time = advanceReading(last, this.#machine.read());
     else await this.#followMessages().catch(() => undefined);
-    this.#kept = last ?? this.#time;
+    this.#saved = last ?? this.#time;
     const isSame = last?.boot === this.#time.boot && last.steps === this.#time.steps;
-    if (!isSame || this.#isOutdated()) await this.#keep();
+    if (!isSame || this.#isOutdated()) await this.#save();
     await this.#returnToWall().catch(() => undefined);
   }
 
@@ -131,10 +131,10 @@ export class StoreClock implements Clock {
   }
 
   /** Saves the current reading. A failure only leaves the next process with an older one. */
-  async #keep(): Promise<boolean> {
-    this.#kept = this.#time;
+  async #save(): Promise<boolean> {
+    this.#saved = this.#time;
     try {
-      for (let attempt = 0; attempt < keepAttemptsMax; attempt += 1) {
+      for (let attempt = 0; attempt < saveAttemptsMax; attempt += 1) {
         const bytes = encodeStoreTime(this.#time);
         const when =
           this.#tag === undefined
@@ -148,7 +148,7 @@ export class StoreClock implements Clock {
         }
         const other = await this.#read();
         // Another process saved first, so continue from its reading.
-        if (other !== undefined) this.#time = continued(other, this.#machine.read());
+        if (other !== undefined) this.#time = advanceReading(other, this.#machine.read());
       }
     } catch {
       // Tried again after a minute of use.
@@ -159,9 +159,9 @@ export class StoreClock implements Clock {
   /** True after a minute, or if the wall clock was set: downtime is measured from its reading. */
   #isOutdated(): boolean {
     const { upMs, wallMs, storeMs } = this.#time;
-    const kept = this.#kept;
-    const setByMs = wallMs - storeMs - (kept.wallMs - kept.storeMs);
-    return Math.abs(setByMs) > setMsMin || Math.abs(upMs - kept.upMs) > keepEveryMs;
+    const saved = this.#saved;
+    const setByMs = wallMs - storeMs - (saved.wallMs - saved.storeMs);
+    return Math.abs(setByMs) > setMsMin || Math.abs(upMs - saved.upMs) > saveEveryMs;
   }
 
   /** Steps back to a wall clock that is behind, on opening an exclusive store only. */
@@ -169,9 +169,9 @@ export class StoreClock implements Clock {
     if (!this.#store.capabilities.exclusive) return;
     if (!(await mayStepBack(this.#store, this.#time.storeMs - this.#time.wallMs))) return;
     const before = this.#time;
-    this.#time = stepped(before, before.wallMs - before.storeMs);
+    this.#time = stepReading(before, before.wallMs - before.storeMs);
     // Undo an unsaved step: the next process would not know it and would end leases early.
-    if (!(await this.#keep())) this.#time = continued(before, this.#machine.read());
+    if (!(await this.#save())) this.#time = advanceReading(before, this.#machine.read());
     else this.#onStep(Math.round(before.wallMs - before.storeMs));
   }
 }

@@ -28,7 +28,7 @@ export const stepMsMin = 2_000;
 const coarseMs = 1_000;
 
 /** How long a step is remembered; a transaction's outcome is kept for a day. */
-const stepKeptMs = 2 * 86_400_000;
+const stepRetentionMs = 2 * 86_400_000;
 
 /** Steps remembered at most. */
 const stepsMax = 16;
@@ -40,29 +40,30 @@ export interface StoreTime extends MachineTime {
 }
 
 /** What the clock of the store shows now; `last` is undefined for a store that never had one. */
-export function continued(last: StoreTime | undefined, now: MachineTime): StoreTime {
+export function advanceReading(last: StoreTime | undefined, now: MachineTime): StoreTime {
   if (last === undefined) return { ...now, storeMs: now.wallMs, steps: [] };
   const isSameBoot = last.boot === now.boot && now.upMs > last.upMs - coarseMs;
-  const passedMs = isSameBoot ? Math.max(0, now.upMs - last.upMs) : provenMs(last, now);
+  const passedMs = isSameBoot ? Math.max(0, now.upMs - last.upMs) : elapsedMsMin(last, now);
   const storeMs = last.storeMs + passedMs;
   // A wall clock that is wrong by a constant offset still measures the downtime.
   const offMs = isSameBoot ? 0 : now.wallMs - last.wallMs - passedMs;
   const aheadMs = Math.max(now.wallMs - storeMs, offMs);
   const slewMs = passedMs * slewRate;
-  if (aheadMs > Math.max(slewMs, stepMsMin)) return stepped({ ...last, ...now, storeMs }, aheadMs);
+  if (aheadMs > Math.max(slewMs, stepMsMin))
+    return stepReading({ ...last, ...now, storeMs }, aheadMs);
   const closerMs = Math.min(slewMs, Math.max(-slewMs, aheadMs));
   return { ...now, storeMs: storeMs + closerMs, steps: last.steps };
 }
 
 /** A lower bound of the time elapsed since a reading from another boot. */
-function provenMs(last: StoreTime, now: MachineTime): number {
+function elapsedMsMin(last: StoreTime, now: MachineTime): number {
   return Math.min(now.upMs, Math.max(0, now.wallMs - last.wallMs));
 }
 
 /** The same reading after a step of `byMs`. */
-export function stepped(time: StoreTime, byMs: number): StoreTime {
+export function stepReading(time: StoreTime, byMs: number): StoreTime {
   const atMs = time.storeMs;
-  const recent = time.steps.filter((step) => atMs - step.atMs - step.byMs < stepKeptMs);
+  const recent = time.steps.filter((step) => atMs - step.atMs - step.byMs < stepRetentionMs);
   const steps = [...recent, { atMs, byMs }].slice(-stepsMax);
   return { ...time, storeMs: atMs + byMs, steps };
 }

@@ -145,10 +145,10 @@ test.each(Object.entries(stories))("crash after every step: %s", async (name, st
     const { letters } = await survivor.engine.queues.deadLetters({ queue });
     const where = `after ${stepsMax} steps`;
     for (const messageId of told.acked) expect(ids, where).not.toContain(messageId);
-    const buried = letters.map((letter) => letter.messageId);
+    const toDeadLetter = letters.map((letter) => letter.messageId);
     for (const messageId of told.enqueued) {
       if (told.givenUp.includes(messageId)) continue;
-      expect([...ids, ...buried], where).toContain(messageId);
+      expect([...ids, ...toDeadLetter], where).toContain(messageId);
     }
     if (name === "a group") expect([...ids].sort(), where).toEqual(ids);
     expect(new Set(ids).size, where).toBe(ids.length);

@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import type { LockdError } from "../../../src/api/errors.ts";
 import type { Namespace } from "../../../src/api/names.ts";
 import type { Message, QueueName } from "../../../src/engine/queues/message.ts";
-import { settledBy } from "../../../src/engine/queues/message-participants.ts";
+import { settleByOutcome } from "../../../src/engine/queues/message-participants.ts";
 
 const nowMs = 1_700_000_000_000;
 const ours = "00000000000000000010";
@@ -51,7 +51,7 @@ const at = {
 };
 
 function decide(state: "commit" | "rollback", message: Message, decidedAtMs = nowMs) {
-  return settledBy({ txnId: ours, state, decidedAtMs }, at, message, nowMs);
+  return settleByOutcome({ txnId: ours, state, decidedAtMs }, at, message, nowMs);
 }
 
 function outcome(...given: Parameters<typeof decide>): string {

@@ -1,11 +1,11 @@
 /** A message decodes to exactly what was encoded, or decoding fails. */
 
 import { describe, expect, test } from "vitest";
-import { factsOf, isExhausted, type Message } from "../../../src/engine/queues/message.ts";
+import { scheduleOf, isExhausted, type Message } from "../../../src/engine/queues/message.ts";
 import {
   decodeMessage,
   encodeMessage,
-  readFacts,
+  readSchedule,
 } from "../../../src/engine/queues/message-codec.ts";
 import { fc } from "../../support/seeded-fc.ts";
 
@@ -93,8 +93,8 @@ describe("message codec", () => {
         const decoded = decodeMessage("m/x", bytes);
         expect(decoded.etag).toBe("00000000000000000040");
         expect(decoded.message).toEqual(message);
-        expect(readFacts("m/x", bytes)).toEqual(factsOf(message));
-        expect(factsOf(message).exhausted).toBe(isExhausted(message));
+        expect(readSchedule("m/x", bytes)).toEqual(scheduleOf(message));
+        expect(scheduleOf(message).exhausted).toBe(isExhausted(message));
       }),
       { numRuns: 300 },
     );
@@ -109,7 +109,7 @@ describe("message codec", () => {
         fc.pre(bit >> 3 !== 3);
         bytes[bit >> 3] = (bytes[bit >> 3] ?? 0) ^ (1 << (bit & 7));
         expect(() => decodeMessage("m/x", bytes)).toThrow(/m\/x/);
-        expect(() => readFacts("m/x", bytes)).toThrow(/m\/x/);
+        expect(() => readSchedule("m/x", bytes)).toThrow(/m\/x/);
       }),
       { numRuns: 200 },
     );

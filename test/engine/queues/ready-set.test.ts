@@ -1,7 +1,7 @@
 /** Compares the ready set with a model: a list that is sorted again each time. */
 
 import { describe, expect, test } from "vitest";
-import type { MessageFacts } from "../../../src/engine/queues/message.ts";
+import type { ScheduleInfo } from "../../../src/engine/queues/message.ts";
 import { ReadySet } from "../../../src/engine/queues/ready-set.ts";
 import { fc } from "../../support/seeded-fc.ts";
 
@@ -11,7 +11,7 @@ function idOf(number: number): string {
   return `00000000-0000-7000-8000-${scattered}`;
 }
 
-const plain: MessageFacts = {
+const plain: ScheduleInfo = {
   dueMs: 0,
   expiresMs: 0,
   priority: 0,
@@ -24,11 +24,11 @@ const plain: MessageFacts = {
 
 /** Model of a queue without groups: all known messages, and which of them are taken. */
 class Model {
-  readonly facts = new Map<string, MessageFacts>();
+  readonly schedule = new Map<string, ScheduleInfo>();
   readonly taken = new Set<string>();
 
   ready(nowMs: number): readonly string[] {
-    return [...this.facts]
+    return [...this.schedule]
       .filter(([id, { dueMs }]) => dueMs <= nowMs && !this.taken.has(id))
       .sort(
         ([idA, a], [idB, b]) =>
@@ -62,13 +62,13 @@ describe("ready set", () => {
         for (const one of steps) {
           if (one.kind === "set") {
             const { dueMs, priority, leased } = one;
-            const facts = { ...plain, dueMs, priority, leased };
-            set.set(idOf(one.number), facts, 1);
-            model.facts.set(idOf(one.number), facts);
+            const schedule = { ...plain, dueMs, priority, leased };
+            set.set(idOf(one.number), schedule, 1);
+            model.schedule.set(idOf(one.number), schedule);
             model.taken.delete(idOf(one.number));
           } else if (one.kind === "remove") {
             set.remove(idOf(one.number));
-            model.facts.delete(idOf(one.number));
+            model.schedule.delete(idOf(one.number));
             model.taken.delete(idOf(one.number));
           } else if (one.kind === "take") {
             const [expected] = model.ready(nowMs);
@@ -77,10 +77,10 @@ describe("ready set", () => {
           } else if (one.kind === "putBack") {
             const id = idOf(one.number);
             set.putBack(id, one.dueMs);
-            const known = model.facts.get(id);
+            const known = model.schedule.get(id);
             if (known !== undefined && model.taken.delete(id)) {
               const dueMs = Math.max(known.dueMs, one.dueMs);
-              model.facts.set(id, { ...known, dueMs, leased: false });
+              model.schedule.set(id, { ...known, dueMs, leased: false });
             }
           } else {
             nowMs += one.byMs;
@@ -88,11 +88,11 @@ describe("ready set", () => {
           }
           const ready = model.ready(nowMs);
           expect(set.peek()).toBe(ready[0]);
-          const held = [...model.facts].filter(
+          const held = [...model.schedule].filter(
             ([id, { dueMs, leased }]) => !model.taken.has(id) && leased && dueMs > nowMs,
           );
           const inFlight = held.length + model.taken.size;
-          const delayed = model.facts.size - ready.length - inFlight;
+          const delayed = model.schedule.size - ready.length - inFlight;
           expect(set.counts()).toEqual({ ready: ready.length, inFlight, delayed });
         }
       }),

@@ -9,7 +9,7 @@ import { parseDecimal } from "../../../api/decimals.ts";
 import { failure } from "../../../api/errors.ts";
 import type { BodyIn, LeaseAddress, LockdCall } from "../../../api/lockd.ts";
 import { normalizeKey, normalizeNamespace } from "../../../api/names.ts";
-import { type Discard, recording } from "../../garbage.ts";
+import { type Discard, writeOrDiscard } from "../../garbage.ts";
 import { stateOpenAttemptsMax } from "../../limits.ts";
 import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { callStore } from "../../store-failure.ts";
@@ -37,7 +37,7 @@ import {
   stageClearing,
   stageDeletion,
   stageUpload,
-  type UploadStaged,
+  type StagedUpload,
 } from "./stage-attachment.ts";
 
 interface AttachmentDependencies
@@ -90,14 +90,14 @@ export class EngineAttachments implements api.Attachments {
     const object = stateObjectName(claim.namespace, claim.key, random.xid());
     // Only a stream can block, and reading `call.signal` may allocate one.
     const signal = body instanceof Uint8Array ? undefined : call.signal;
-    const payload = await this.#takeIn(checked, object, body, signal);
+    const payload = await this.#storePayload(checked, object, body, signal);
     const upload = { ...checked, ...payload, object, freshId: random.uuid() };
     const storedAt = clock.monotonicMs();
-    const decide: Transition<UploadStaged> = (record, nowUnix) => {
+    const decide: Transition<StagedUpload> = (record, nowUnix) => {
       if (clock.monotonicMs() - storedAt > payloadUnnamedMsMax) throw tooLate(checked.name);
       return stageUpload(record, upload, nowUnix);
     };
-    const staged = await recording(
+    const staged = await writeOrDiscard(
       this.#deps,
       object,
       () => transactions().joining.transact(claim, decide, { object, caller: call.caller }),
@@ -111,7 +111,7 @@ export class EngineAttachments implements api.Attachments {
    * it resolves; leaves nothing behind when it rejects.
    * @throws attachment_too_large at the first byte too many, store errors, what the body throws
    */
-  async #takeIn(
+  async #storePayload(
     { name, bytesMax }: CheckedAttach,
     object: string,
     body: BodyIn,
@@ -194,7 +194,7 @@ export class EngineAttachments implements api.Attachments {
   }
 }
 
-function responseOf({ entry, version, noop }: UploadStaged, claim: LeaseClaim): api.AttachResult {
+function responseOf({ entry, version, noop }: StagedUpload, claim: LeaseClaim): api.AttachResult {
   return { attachment: infoOf(entry), noop, version, fencingToken: claim.fencingToken };
 }
 

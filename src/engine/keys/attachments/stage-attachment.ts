@@ -11,7 +11,7 @@ import {
   sortedByName,
 } from "../key-record.ts";
 import { cleanedIfExpired, holderView, type LeaseClaim } from "../leases/lease-rules.ts";
-import { bindingError, withStaged } from "../state/stage.ts";
+import { stagingError, withStaged } from "../state/stage.ts";
 
 /** Max attachments per key: all are listed in its record, which every write rewrites. */
 export const attachmentsPerKeyMax = 1_000;
@@ -32,7 +32,7 @@ interface StoredUpload extends UploadIntent {
   readonly object: string;
 }
 
-export interface UploadStaged {
+export interface StagedUpload {
   readonly entry: AttachmentEntry;
   readonly version: number;
   readonly noop: boolean;
@@ -49,8 +49,8 @@ export function admitUpload(
   record: KeyRecord,
   intent: UploadIntent,
   nowUnix: number,
-): Decision<UploadStaged | undefined> {
-  const error = bindingError(record, intent.claim, nowUnix);
+): Decision<StagedUpload | undefined> {
+  const error = stagingError(record, intent.claim, nowUnix);
   if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowUnix));
   const isNamed = ({ name }: AttachmentEntry): boolean => name === intent.name;
   const view = holderAttachments(record);
@@ -74,7 +74,7 @@ export function stageUpload(
   record: KeyRecord,
   upload: StoredUpload,
   nowUnix: number,
-): Decision<UploadStaged> {
+): Decision<StagedUpload> {
   const admitted = admitUpload(record, upload, nowUnix);
   if (admitted.kind === "refuse") return admitted;
   const own = record.staged?.attachments?.upserts.find(({ object }) => object === upload.object);
@@ -117,7 +117,7 @@ export function isSelected({ id, name }: EntrySelector, entry: AttachmentEntry):
   return (id === undefined || entry.id === id) && (name === undefined || entry.name === name);
 }
 
-interface DeletionStaged {
+interface StagedDeletion {
   readonly deleted: number;
   readonly version: number;
 }
@@ -128,8 +128,8 @@ export function stageDeletion(
   claim: LeaseClaim,
   selector: EntrySelector,
   nowUnix: number,
-): Decision<DeletionStaged> {
-  const error = bindingError(record, claim, nowUnix);
+): Decision<StagedDeletion> {
+  const error = stagingError(record, claim, nowUnix);
   if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowUnix));
   const entry = holderAttachments(record).find((one) => isSelected(selector, one));
   if (entry === undefined) return keep({ deleted: 0, version: holderView(record).version });
@@ -153,8 +153,8 @@ export function stageClearing(
   record: KeyRecord,
   claim: LeaseClaim,
   nowUnix: number,
-): Decision<DeletionStaged> {
-  const error = bindingError(record, claim, nowUnix);
+): Decision<StagedDeletion> {
+  const error = stagingError(record, claim, nowUnix);
   if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowUnix));
   if (record.staged?.removed === true) {
     return keep({ deleted: 0, version: holderView(record).version });
@@ -172,7 +172,7 @@ export function findLeased(
   claim: LeaseClaim,
   nowUnix: number,
 ): Decision<readonly AttachmentEntry[]> {
-  const error = bindingError(record, claim, nowUnix);
+  const error = stagingError(record, claim, nowUnix);
   if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowUnix));
   return keep(holderAttachments(record));
 }

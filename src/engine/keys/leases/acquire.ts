@@ -7,13 +7,13 @@ import { acquiredKeyText, normalizeKey, normalizeNamespace } from "../../../api/
 import type { TokenFloor } from "../../backup/restore-mark.ts";
 import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { keep } from "../../transition.ts";
-import { checkOwner, chosenTxnId, saysShared, ttlSecondsOf } from "../checked-requests.ts";
+import { checkOwner, chosenTxnId, declaresDistributed, ttlSecondsOf } from "../checked-requests.ts";
 import { recordName } from "../key-record.ts";
 import type { KeyRepository } from "../key-repository.ts";
 import { InDoubt } from "../key-repository.ts";
 import type { KeyTransactions } from "../key-transactions.ts";
 import { inlineState } from "../state/read-state.ts";
-import { type Granted, grantLease, type Held, withdrawGrant } from "./grant.ts";
+import { type Grant, grantLease, type HeldByOther, withdrawGrant } from "./grant.ts";
 import { bindingOf, derivedKey, earlierAttempt } from "./idempotency.ts";
 import type { TtlLimits } from "./lease-rules.ts";
 import { committedOf, heldUntilUnix, type LeaseEnd, leaseEnd, leaseEndMs } from "./lease-rules.ts";
@@ -37,7 +37,7 @@ export interface AcquireDependencies extends Pick<EnginePorts, "clock" | "random
 /** Attempts at a grant that keeps expiring while it is written (a stalled store). */
 const grantRetriesMax = 3;
 
-type CheckedAcquire = ReturnType<typeof checked>;
+type CheckedAcquire = ReturnType<typeof checkAcquire>;
 
 /** @throws waiting, validation errors, store errors */
 export async function acquireLease(
@@ -45,7 +45,7 @@ export async function acquireLease(
   raw: AcquireRequest,
   call: LockdCall,
 ): Promise<AcquireResult> {
-  const request = checked(deps, raw, call);
+  const request = checkAcquire(deps, raw, call);
   if (request.explicit && call.caller !== undefined) await deps.loadLeases();
   const hasWaiters = deps.waitQueues().waiting(request.name) > 0;
   const seen = await (hasWaiters ? behindOthers(deps, request) : attempt(deps, request));
@@ -73,7 +73,7 @@ export async function acquireLease(
 async function behindOthers(
   deps: AcquireDependencies,
   request: CheckedAcquire,
-): Promise<Granted | Held> {
+): Promise<Grant | HeldByOther> {
   const waitQueues = deps.waitQueues();
   const replayed = await replay(deps, request);
   if (replayed !== undefined) return replayed;
@@ -83,7 +83,7 @@ async function behindOthers(
   return held ?? attempt(deps, request);
 }
 
-function checked(deps: AcquireDependencies, raw: AcquireRequest, { caller }: LockdCall) {
+function checkAcquire(deps: AcquireDependencies, raw: AcquireRequest, { caller }: LockdCall) {
   const namespace = normalizeNamespace(raw.namespace, deps.defaultNamespace);
   deps.refuseWhenDraining();
   const named = raw.owner ?? "";
@@ -93,10 +93,10 @@ function checked(deps: AcquireDependencies, raw: AcquireRequest, { caller }: Loc
   const txnId = raw.txnId?.trim() ?? "";
   const ttlSeconds = ttlSecondsOf(raw.ttlSeconds, deps);
   const binding = bindingOf(raw, { namespace, owner, txnId, caller }, ttlSeconds);
-  const given = raw.key === undefined ? "" : acquiredKeyText(raw.key, namespace);
-  const isGenerated = given === "" && (raw.key ?? "").trim() === "";
+  const namedKey = raw.key === undefined ? "" : acquiredKeyText(raw.key, namespace);
+  const isGenerated = namedKey === "" && (raw.key ?? "").trim() === "";
   const generated = binding === undefined ? deps.random.uuid : () => derivedKey(binding);
-  const keyText = isGenerated ? generated() : given;
+  const keyText = isGenerated ? generated() : namedKey;
   const key = normalizeKey(keyText);
   const chosen = chosenTxnId(txnId);
   return {
@@ -113,7 +113,7 @@ function checked(deps: AcquireDependencies, raw: AcquireRequest, { caller }: Loc
     ifNotExists: raw.ifNotExists ?? false,
     txnId: chosen ?? deps.mintTxnId(),
     explicit: chosen !== undefined,
-    saysShared: saysShared(raw),
+    declaresDistributed: declaresDistributed(raw),
     binding,
     caller,
   };
@@ -127,7 +127,7 @@ function checked(deps: AcquireDependencies, raw: AcquireRequest, { caller }: Loc
 async function replay(
   { keys }: AcquireDependencies,
   request: CheckedAcquire,
-): Promise<Granted | undefined> {
+): Promise<Grant | undefined> {
   if (request.binding === undefined) return undefined;
   const record = await keys.read(request.name);
   if (record === undefined) return undefined;
@@ -150,40 +150,43 @@ function waitSecondsOf(
 async function attempt(
   deps: AcquireDependencies,
   request: CheckedAcquire,
-): Promise<Granted | Held> {
+): Promise<Grant | HeldByOther> {
   const { keys, transactions, tokenFloor } = deps;
   const { name, txnId, explicit, ttlSeconds } = request;
   for (let count = 0; count < grantRetriesMax; count += 1) {
     const leaseId = deps.random.secretXid();
     const floor = tokenFloor.known ?? (await tokenFloor.read());
     const result = await keys
-      .transact<Granted | Held | { readonly kind: "overdue" }>(name, (record, nowUnix, view) => {
-        const { expiresAtUnix, expiresAtMs } = leaseEnd(view.nowMs, ttlSeconds, request.exact);
-        // Written out, since a spread with further fields is slow.
-        const asked = {
-          namespace: request.namespace,
-          key: request.key,
-          owner: request.owner,
-          ifNotExists: request.ifNotExists,
-          binding: request.binding,
-          txnId,
-          explicit,
-          leaseId,
-          tokenFloor: floor,
-          expiresAtUnix,
-          expiresAtMs,
-        };
-        const granted = grantLease(record, asked, nowUnix);
-        if (granted.kind !== "write" || !explicit) return granted;
-        const { joining } = transactions();
-        const { openness, shared } = joining.openness(view, txnId, request.saysShared);
-        // The transaction is past its deadline and must be rolled back first.
-        if (openness === "overdue") return keep({ kind: "overdue" });
-        if (openness === "open") joining.admit(view, txnId, request.caller);
-        // If the requested transaction has ended, the lease is granted under a new one.
-        const under = openness === "open" ? txnId : deps.random.secretXid();
-        return grantLease(record, { ...asked, shared, txnId: under }, nowUnix);
-      })
+      .transact<Grant | HeldByOther | { readonly kind: "overdue" }>(
+        name,
+        (record, nowUnix, view) => {
+          const { expiresAtUnix, expiresAtMs } = leaseEnd(view.nowMs, ttlSeconds, request.exact);
+          // Written out, since a spread with further fields is slow.
+          const grantRequest = {
+            namespace: request.namespace,
+            key: request.key,
+            owner: request.owner,
+            ifNotExists: request.ifNotExists,
+            binding: request.binding,
+            txnId,
+            explicit,
+            leaseId,
+            tokenFloor: floor,
+            expiresAtUnix,
+            expiresAtMs,
+          };
+          const granted = grantLease(record, grantRequest, nowUnix);
+          if (granted.kind !== "write" || !explicit) return granted;
+          const { joining } = transactions();
+          const { openness, shared } = joining.openness(view, txnId, request.declaresDistributed);
+          // The transaction is past its deadline and must be rolled back first.
+          if (openness === "overdue") return keep({ kind: "overdue" });
+          if (openness === "open") joining.admit(view, txnId, request.caller);
+          // If the requested transaction has ended, the lease is granted under a new one.
+          const under = openness === "open" ? txnId : deps.random.secretXid();
+          return grantLease(record, { ...grantRequest, shared, txnId: under }, nowUnix);
+        },
+      )
       .catch(heldInDoubt);
     if (result.kind === "overdue") await transactions().expire(txnId);
     else if (result.kind === "held" || !isStale(deps, result.lease, ttlSeconds)) return result;
@@ -207,14 +210,14 @@ async function wait(
   deps: AcquireDependencies,
   request: CheckedAcquire,
   call: LockdCall,
-  seen: Held,
-): Promise<Granted> {
+  seen: HeldByOther,
+): Promise<Grant> {
   if (request.waitSeconds === 0) throw waitingError(deps, request, seen);
   const waitQueues = deps.waitQueues();
   const signal = call.waitSignal ?? call.signal;
   signal?.throwIfAborted();
   const leavePool = waitQueues.permits.take({ caller: call.caller });
-  const { promise, resolve, reject } = Promise.withResolvers<Granted>();
+  const { promise, resolve, reject } = Promise.withResolvers<Grant>();
   let isTrying = false;
   let isLate = false;
   const waiter: Waiter = {
@@ -263,7 +266,7 @@ async function wait(
 async function withdraw(
   { keys }: AcquireDependencies,
   request: CheckedAcquire,
-  granted: Granted,
+  granted: Grant,
 ): Promise<void> {
   // A caller with an idempotency key will retry to get this lease, or has done so already.
   if (request.binding !== undefined) return;
@@ -275,7 +278,7 @@ async function withdraw(
 function waitingError(
   { clock }: AcquireDependencies,
   request: CheckedAcquire,
-  held: Held,
+  held: HeldByOther,
 ): LockdError {
   const leftMs = leaseEndMs(held.lease) - clock.wallMs();
   const seconds = Math.max(1, Math.ceil(leftMs / 1000));
@@ -293,7 +296,7 @@ function waitingError(
 }
 
 /** Treats an expired lease as held while the outcome of its transaction is unknown. */
-function heldInDoubt(error: unknown): Held {
+function heldInDoubt(error: unknown): HeldByOther {
   if (!(error instanceof InDoubt) || error.record.lease === undefined) throw error;
   return { kind: "held", lease: error.record.lease, record: error.record };
 }

@@ -25,13 +25,13 @@ export interface GrantRequest extends LeaseEnd {
 }
 
 /** The key is held under another lease. */
-export interface Held {
+export interface HeldByOther {
   readonly kind: "held";
   readonly lease: Lease;
   readonly record: KeyRecord;
 }
 
-export interface Granted {
+export interface Grant {
   readonly kind: "granted";
   readonly lease: Lease;
   readonly record: KeyRecord;
@@ -47,7 +47,7 @@ export function grantLease(
   record: KeyRecord,
   request: GrantRequest,
   nowUnix: number,
-): Decision<Granted | Held> {
+): Decision<Grant | HeldByOther> {
   const earlier = earlierAttempt(record, request.binding, nowUnix);
   if (earlier.kind === "granted") {
     return keep({ kind: "granted", lease: earlier.lease, record, isReplay: true });

@@ -97,7 +97,11 @@ const clocksApartSeconds = 2;
  * Re-dates a lease written by a clock far ahead of ours. How much of it has elapsed is unknown, so
  * it restarts now with its original duration, capped at `maxTtlSeconds`.
  */
-export function datedByUs(record: KeyRecord, nowUnix: number, maxTtlSeconds: number): KeyRecord {
+export function redateFutureLease(
+  record: KeyRecord,
+  nowUnix: number,
+  maxTtlSeconds: number,
+): KeyRecord {
   const { lease } = record;
   if (lease === undefined) return record;
   const writtenUnix = Math.max(record.updatedAtUnix, lease.acquiredAtUnix);

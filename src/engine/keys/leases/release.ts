@@ -65,13 +65,13 @@ export function committed(record: KeyRecord, nowUnix: number): Cleaned {
   };
 }
 
-export type Released =
+export type ReleaseStep =
   /** `lost`: the changes staged under the lease had been discarded before this release. */
   | { readonly released: true; readonly lost?: true }
   /** Nothing was changed: the lease's transaction has to be decided first. */
   | { readonly released: false; readonly lease: Lease };
 
-const released: Released = { released: true };
+const released: ReleaseStep = { released: true };
 
 /**
  * Commits or discards what the lease staged and clears it, in one step. A lease that is already
@@ -89,12 +89,12 @@ export function releaseLease(
     readonly isJoined: boolean;
   },
   nowUnix: number,
-): Decision<Released> {
+): Decision<ReleaseStep> {
   const { claim } = request;
   const cleaned = cleanedIfExpired(record, nowUnix);
   const { lostLeases } = cleaned?.record ?? record;
   const isLost = !request.rollback && lostLeases?.includes(claim.leaseId) === true;
-  const gone: Released = isLost ? { released: true, lost: true } : released;
+  const gone: ReleaseStep = isLost ? { released: true, lost: true } : released;
   if (cleaned !== undefined) return write(cleaned.record, gone, cleaned.garbage);
   if (claimError(record, claim, nowUnix) !== undefined) return keep(gone);
   const mismatch = txnError(record, claim) ?? stagedTxnError(record, claim);

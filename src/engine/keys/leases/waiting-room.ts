@@ -14,7 +14,7 @@ import { Pool } from "../../pool.ts";
 import type { ScheduledCall } from "../../ports/clock.ts";
 import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { type PostedWaiter, repostMs, type WaitBoard } from "../../ports/wait-board.ts";
-import type { Granted, Held } from "./grant.ts";
+import type { Grant, HeldByOther } from "./grant.ts";
 import { leaseEndMs } from "./lease-rules.ts";
 
 /** Callers waiting for one key; beyond it acquire answers `overloaded` instead of queueing. */
@@ -57,10 +57,10 @@ interface Position {
 
 export interface Waiter extends Position {
   readonly owner: string;
-  attempt(): Promise<Granted | Held>;
+  attempt(): Promise<Grant | HeldByOther>;
   /** Ends a lease that was granted after the caller had gone. */
-  withdraw(granted: Granted): Promise<void>;
-  resolve(granted: Granted): void;
+  withdraw(granted: Grant): Promise<void>;
+  resolve(granted: Grant): void;
   reject(error: unknown): void;
   /** True once the caller has gone (aborted, timed out, refused); set before `leave`. */
   gone: boolean;
@@ -73,7 +73,7 @@ interface WaitQueue {
   wokenAgain: boolean;
   timer: ScheduledCall | undefined;
   pollMs: number;
-  lastHeld: Held;
+  lastHeld: HeldByOther;
 }
 
 interface WaitDependencies extends Pick<EnginePorts, "clock" | "random" | "store"> {
@@ -146,7 +146,7 @@ export class WaitQueues {
   }
 
   /** Who held the key at the queue's last attempt; undefined if the key has no waiters. */
-  lastHeld(name: string): Held | undefined {
+  lastHeld(name: string): HeldByOther | undefined {
     return this.#queues.get(name)?.lastHeld;
   }
 
@@ -154,7 +154,7 @@ export class WaitQueues {
    * Adds a waiter to the queue of a key that was just found held.
    * @throws overloaded if too many wait already
    */
-  join(name: string, waiter: Waiter, seen: Held): void {
+  join(name: string, waiter: Waiter, seen: HeldByOther): void {
     const queue = this.#queues.get(name);
     if ((queue?.waiters.length ?? 0) >= waitersPerKeyMax) {
       throw failure("overloaded", `too many callers wait for ${name}`, { retryAfterMs: 1000 });
@@ -309,7 +309,7 @@ export class WaitQueues {
   }
 
   /** The current holder, or undefined when the head is done (granted, withdrawn or failed). */
-  async #tryHead(queue: WaitQueue, head: Waiter): Promise<Held | undefined> {
+  async #tryHead(queue: WaitQueue, head: Waiter): Promise<HeldByOther | undefined> {
     try {
       const result = await head.attempt();
       if (result.kind === "held") return result;

@@ -24,7 +24,7 @@ const inlineStateBytesMax = 8 * 1024;
 
 type SmallBody = Uint8Array & { readonly __brand: "small" };
 
-interface IntakeTerms {
+interface IntakeOptions {
   /** What the caller announced about the raw bytes, if anything. */
   readonly expectedBytes?: number | undefined;
   readonly expectedSha256?: string | undefined;
@@ -32,21 +32,21 @@ interface IntakeTerms {
    * Set for the result of a mutation, which is already valid compact JSON and is only hashed and
    * stored.
    */
-  readonly isChanged?: true;
+  readonly isMutation?: true;
   readonly signal?: AbortSignal | undefined;
 }
 
 /** @throws invalid_body, expected_bytes_mismatch, expected_sha256_mismatch, store errors */
-export async function takeIn(
+export async function storeBody(
   { store, random, jsonBytesMax }: IntakeDependencies,
   { namespace, key }: CheckedKey,
   body: BodyIn,
-  terms: IntakeTerms,
+  options: IntakeOptions,
 ): Promise<StoredState> {
-  if (isSmall(body)) return takeInSmall(body, jsonBytesMax, terms);
+  if (isSmall(body)) return inlineBody(body, jsonBytesMax, options);
   const state = { etag: "", size: 0 };
   const source = body instanceof Uint8Array ? oneChunk(body) : body;
-  const chunks = compacted(source, jsonBytesMax, terms, state);
+  const chunks = compactChunks(source, jsonBytesMax, options, state);
   const head: Uint8Array[] = [];
   try {
     while (state.size <= inlineStateBytesMax) {
@@ -60,7 +60,7 @@ export async function takeIn(
       yield* head;
       yield* chunks;
     }
-    await callStore(() => store.putStream(name, whole(), terms.signal));
+    await callStore(() => store.putStream(name, whole(), options.signal));
     return { ...state, place: { kind: "object", name } };
   } finally {
     await chunks.return(undefined).catch(() => undefined);
@@ -75,11 +75,12 @@ export function isSmall(body: BodyIn): body is SmallBody {
   return body instanceof Uint8Array && body.length <= inlineStateBytesMax;
 }
 
-/** As {@link takeIn}, without a wait. */
-export function takeInSmall(raw: SmallBody, bytesMax: number, terms: IntakeTerms): StoredState {
-  if (raw.length > bytesMax) throw tooLarge(bytesMax, terms);
-  const compact = terms.isChanged === true ? raw : ofJson(() => compactJson(raw, jsonDepthMax));
-  checkExpected(terms, raw.length, () => hashOnce("sha256", raw));
+/** As {@link storeBody}, without a wait. */
+export function inlineBody(raw: SmallBody, bytesMax: number, options: IntakeOptions): StoredState {
+  if (raw.length > bytesMax) throw tooLarge(bytesMax, options);
+  const compact =
+    options.isMutation === true ? raw : orInvalidBody(() => compactJson(raw, jsonDepthMax));
+  checkExpected(options, raw.length, () => hashOnce("sha256", raw));
   const bytes = ownedBytes([compact]);
   const etag = hashOnce("sha256", bytes);
   return { etag, size: bytes.length, place: { kind: "inline", bytes } };
@@ -89,35 +90,35 @@ export function takeInSmall(raw: SmallBody, bytesMax: number, terms: IntakeTerms
  * Yields the compacted bytes and fills in `state`. All checks run before the generator finishes, so
  * that a bad body leaves no object behind.
  */
-async function* compacted(
+async function* compactChunks(
   source: AsyncIterable<Uint8Array>,
   bytesMax: number,
-  terms: IntakeTerms,
+  options: IntakeOptions,
   state: { etag: string; size: number },
 ): AsyncGenerator<Uint8Array> {
-  const isRaw = terms.isChanged !== true;
+  const isRaw = options.isMutation !== true;
   const compactor = isRaw ? new JsonCompactor({ depthMax: jsonDepthMax }) : undefined;
   const hash = createHash("sha256");
-  const rawHash = terms.expectedSha256 === undefined ? undefined : createHash("sha256");
+  const rawHash = options.expectedSha256 === undefined ? undefined : createHash("sha256");
   let rawBytes = 0;
-  terms.signal?.throwIfAborted();
+  options.signal?.throwIfAborted();
   for await (const chunk of source) {
     rawBytes += chunk.length;
-    if (rawBytes > bytesMax) throw tooLarge(bytesMax, terms);
+    if (rawBytes > bytesMax) throw tooLarge(bytesMax, options);
     rawHash?.update(chunk);
-    const compact = ofJson(() => compactor?.push(chunk) ?? chunk);
+    const compact = orInvalidBody(() => compactor?.push(chunk) ?? chunk);
     hash.update(compact);
     state.size += compact.length;
     if (compact.length > 0) yield compact;
-    terms.signal?.throwIfAborted();
+    options.signal?.throwIfAborted();
   }
-  ofJson(() => compactor?.end());
-  checkExpected(terms, rawBytes, () => rawHash?.digest("hex") ?? "");
+  orInvalidBody(() => compactor?.end());
+  checkExpected(options, rawBytes, () => rawHash?.digest("hex") ?? "");
   state.etag = hash.digest("hex");
 }
 
 function checkExpected(
-  { expectedBytes, expectedSha256 }: IntakeTerms,
+  { expectedBytes, expectedSha256 }: IntakeOptions,
   rawBytes: number,
   rawSha256: () => string,
 ): void {
@@ -132,15 +133,15 @@ function checkExpected(
   }
 }
 
-function tooLarge(bytesMax: number, { isChanged }: IntakeTerms): Error {
-  const [code, what] = isChanged
+function tooLarge(bytesMax: number, { isMutation }: IntakeOptions): Error {
+  const [code, what] = isMutation
     ? (["document_too_large", "document"] as const)
     : (["invalid_body", "body"] as const);
   return failure(code, `the ${what} is larger than json-max (${bytesMax} bytes)`);
 }
 
 /** Runs a step of the compactor. @throws invalid_body */
-function ofJson<T>(step: () => T): T {
+function orInvalidBody<T>(step: () => T): T {
   try {
     return step();
   } catch (error) {

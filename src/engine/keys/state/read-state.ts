@@ -22,7 +22,7 @@ interface ReadDependencies extends Pick<EnginePorts, "store"> {
 
 const noBytes = new Uint8Array(0);
 
-interface Found {
+interface VisibleState {
   readonly state: StoredState | undefined;
   readonly version: number;
   readonly staged: boolean;
@@ -61,7 +61,10 @@ export async function readState(deps: ReadDependencies, raw: GetRequest): Promis
   }
 }
 
-async function find({ keys }: ReadDependencies, { target, claim }: CheckedRead): Promise<Found> {
+async function find(
+  { keys }: ReadDependencies,
+  { target, claim }: CheckedRead,
+): Promise<VisibleState> {
   const name = recordName(target.namespace, target.key);
   if (claim !== undefined) {
     return keys.look(name, (record, nowUnix) => findLeased(record, claim, nowUnix));
@@ -71,7 +74,7 @@ async function find({ keys }: ReadDependencies, { target, claim }: CheckedRead):
 }
 
 /** The state as the lease holder sees it; clears an expired lease. */
-function findLeased(record: KeyRecord, claim: LeaseClaim, nowUnix: number): Decision<Found> {
+function findLeased(record: KeyRecord, claim: LeaseClaim, nowUnix: number): Decision<VisibleState> {
   const error = claimError(record, claim, nowUnix);
   if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowUnix));
   const { state, version, stagedState: staged } = holderView(record);

@@ -1,7 +1,12 @@
 /** Staging of state, removal and attributes. Pure. */
 import type { LockdApiError } from "../../../api/errors.ts";
 import { type Decision, keep, refuse, write } from "../../transition.ts";
-import { type KeyRecord, type Staged, type StoredState, stateObjects } from "../key-record.ts";
+import {
+  type KeyRecord,
+  type StagedChanges,
+  type StoredState,
+  stateObjects,
+} from "../key-record.ts";
 import {
   type CasClaim,
   casError,
@@ -13,7 +18,7 @@ import {
 } from "../leases/lease-rules.ts";
 import { committed } from "../leases/release.ts";
 
-export interface StateStaged {
+export interface StagedState {
   readonly version: number;
   readonly etag: string;
   readonly bytes: number;
@@ -40,10 +45,10 @@ export interface StageStateRequest {
 export function withStaged(
   record: KeyRecord,
   { txnId = "" }: LeaseClaim,
-  changes: Partial<Staged>,
+  changes: Partial<StagedChanges>,
   nowUnix: number,
-): KeyRecord & { readonly staged: Staged } {
-  const fresh: Staged = {
+): KeyRecord & { readonly staged: StagedChanges } {
+  const fresh: StagedChanges = {
     txnId,
     version: record.version + 1,
     state: undefined,
@@ -56,7 +61,7 @@ export function withStaged(
 }
 
 /** Why the claim may not change the key; undefined when it may. */
-export function bindingError(
+export function stagingError(
   record: KeyRecord,
   claim: LeaseClaim,
   nowUnix: number,
@@ -71,19 +76,19 @@ export function stageState(
   record: KeyRecord,
   request: StageStateRequest,
   nowUnix: number,
-): Decision<StateStaged> {
+): Decision<StagedState> {
   const { claim, state } = request;
   if (request.release) {
     const repeated = repeatedCommit(record, claim, state);
     if (repeated !== undefined) return keep(repeated);
   }
-  const error = bindingError(record, claim, nowUnix) ?? casError(record, claim, request.cas);
+  const error = stagingError(record, claim, nowUnix) ?? casError(record, claim, request.cas);
   if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowUnix));
   const queryHidden = request.queryHidden ?? record.staged?.queryHidden;
   const next = withStaged(record, claim, { state, removed: false, queryHidden }, nowUnix);
   // An explicit transaction is committed by its decision, not key by key.
   const release = request.release && record.lease?.explicit !== true;
-  const answer: StateStaged = {
+  const answer: StagedState = {
     version: next.staged.version,
     etag: state.etag,
     bytes: state.size,
@@ -105,7 +110,7 @@ function repeatedCommit(
   record: KeyRecord,
   claim: LeaseClaim,
   state: StoredState,
-): StateStaged | undefined {
+): StagedState | undefined {
   const last = record.lastCommit;
   if (last === undefined || last.leaseId !== claim.leaseId || last.etag !== state.etag) {
     return undefined;
@@ -116,11 +121,11 @@ function repeatedCommit(
     bytes: last.bytes,
     queryHidden: record.queryHidden ?? false,
     released: true,
-    usesBytes: isSamePlace(record.state, state),
+    usesBytes: isSameObject(record.state, state),
   };
 }
 
-function isSamePlace(one: StoredState | undefined, other: StoredState): boolean {
+function isSameObject(one: StoredState | undefined, other: StoredState): boolean {
   const { place } = other;
   return place.kind === "object" && one?.place.kind === "object" && one.place.name === place.name;
 }
@@ -136,7 +141,7 @@ export function stageRemoval(
   nowUnix: number,
 ): Decision<{ readonly removed: boolean; readonly version: number }> {
   const error =
-    bindingError(record, claim, nowUnix) ?? casError(record, claim, { ...cas, isRemoval: true });
+    stagingError(record, claim, nowUnix) ?? casError(record, claim, { ...cas, isRemoval: true });
   if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowUnix));
   const { staged } = record;
   const nothingStaged = staged === undefined || (staged.state === undefined && !staged.removed);

@@ -9,7 +9,7 @@
 import { failure, type LockdApiError, LqlSyntaxError } from "../../../api/errors.ts";
 import type * as api from "../../../api/lockd.ts";
 import type { Discard } from "../../garbage.ts";
-import { recording } from "../../garbage.ts";
+import { writeOrDiscard } from "../../garbage.ts";
 import type * as lql from "../../lql-code.ts";
 import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { callStore } from "../../store-failure.ts";
@@ -41,10 +41,10 @@ import {
   txnError,
 } from "../leases/lease-rules.ts";
 import type { IntakeDependencies } from "./body-intake.ts";
-import { isSmall, takeIn, takeInSmall } from "./body-intake.ts";
+import { isSmall, storeBody, inlineBody } from "./body-intake.ts";
 import {
   type StageStateRequest,
-  type StateStaged,
+  type StagedState,
   stageMetadata,
   stageRemoval,
   stageState,
@@ -85,8 +85,8 @@ export class StateWriter {
   ): Promise<api.UpdateResult> {
     const checked = checkUpdate(request, this.#deps.defaultNamespace);
     const state = isSmall(body)
-      ? takeInSmall(body, this.#deps.jsonBytesMax, checked)
-      : await takeIn(this.#deps, checked.claim, body, {
+      ? inlineBody(body, this.#deps.jsonBytesMax, checked)
+      : await storeBody(this.#deps, checked.claim, body, {
           ...checked,
           signal: signalFor(body, call),
         });
@@ -183,7 +183,7 @@ export class StateWriter {
     checked: CheckedMutate,
     seen: HolderView,
     call: api.LockdCall,
-  ): Promise<StateStaged | undefined> {
+  ): Promise<StagedState | undefined> {
     const { claim } = checked;
     const state = await this.#mutatedState(checked, seen, call);
     const changed = failure("cas_mismatch", `${claim.namespace}/${claim.key} changed meanwhile`);
@@ -200,12 +200,12 @@ export class StateWriter {
   #stage(
     { claim, state, release }: StageStateRequest,
     { caller }: api.LockdCall,
-    decide: Transition<StateStaged>,
-  ): Promise<StateStaged> {
+    decide: Transition<StagedState>,
+  ): Promise<StagedState> {
     const { transactions } = this.#deps;
     const object = objectOf(state);
-    const staged = (sequel?: ChangeExtras["sequel"]): Promise<StateStaged> =>
-      recording(
+    const staged = (sequel?: ChangeExtras["sequel"]): Promise<StagedState> =>
+      writeOrDiscard(
         this.#deps,
         object,
         () => transactions().joining.transact(claim, decide, { object, sequel, caller }),
@@ -231,10 +231,10 @@ export class StateWriter {
     const limits = { compact: true, bytesMax: jsonBytesMax };
     if (whole !== undefined) {
       const body = applyToBytes(whole, mutations, limits);
-      return takeIn(this.#deps, claim, body, { isChanged: true });
+      return storeBody(this.#deps, claim, body, { isMutation: true });
     }
     const body = applyMutations(() => this.#open(state, signal), mutations, limits);
-    return takeIn(this.#deps, claim, body, { isChanged: true, signal });
+    return storeBody(this.#deps, claim, body, { isMutation: true, signal });
   }
 
   /** The bytes of a small state; undefined for one that is better streamed. */
@@ -319,7 +319,7 @@ function stageOn(
   record: KeyRecord,
   request: StageOnRequest,
   nowUnix: number,
-): Decision<StateStaged> {
+): Decision<StagedState> {
   const held = leaseError(record, request.claim, nowUnix) === undefined;
   if (held && !isSameView(holderView(record), request.seen)) return refuse(request.changed);
   return stageState(record, request, nowUnix);
@@ -333,7 +333,7 @@ function objectOf(state: StoredState | undefined): string | undefined {
   return state?.place.kind === "object" ? state.place.name : undefined;
 }
 
-function responseOf({ fencingToken }: LeaseClaim, staged: StateStaged): api.UpdateResult {
+function responseOf({ fencingToken }: LeaseClaim, staged: StagedState): api.UpdateResult {
   const { version: newVersion, etag: newStateEtag, bytes, queryHidden, released } = staged;
   const metadata = metadataOf(queryHidden);
   return { newVersion, newStateEtag, bytes, metadata, fencingToken, released };
@@ -342,7 +342,7 @@ function responseOf({ fencingToken }: LeaseClaim, staged: StateStaged): api.Upda
 function mutateResponseOf(
   claim: LeaseClaim,
   seen: HolderView,
-  staged: StateStaged,
+  staged: StagedState,
 ): api.MutateResult {
   return {
     ...responseOf(claim, staged),
