@@ -13,8 +13,6 @@ import type * as api from "../api/lockd.ts";
 import { EngineBackups } from "./backup/engine-backups.ts";
 import { TokenFloor } from "./backup/restore-mark.ts";
 import { noCluster } from "./consensus/no-island.ts";
-import type { Discard } from "./garbage.ts";
-import { GarbageCollector } from "./garbage.ts";
 import { EngineAttachments } from "./keys/attachments/engine-attachments.ts";
 import { describeKey, keyStatus } from "./keys/describe-key.ts";
 import {
@@ -26,9 +24,10 @@ import {
 import { KeyRepository } from "./keys/key-repository.ts";
 import { acquireLease } from "./keys/leases/acquire.ts";
 import { keepAlive, release } from "./keys/leases/holder-calls.ts";
-import { WaitQueues } from "./keys/leases/waiting-room.ts";
+import { WaitQueues } from "./keys/leases/wait-queues.ts";
 import { readState } from "./keys/state/read-state.ts";
 import { StateWriter } from "./keys/state/write-state.ts";
+import { keyPhases } from "./keys/sweep-keys.ts";
 import { EngineObservation } from "./observe/engine-observation.ts";
 import { KnownLeases } from "./observe/known-leases.ts";
 import { storedNamespaces } from "./observe/stored-names.ts";
@@ -39,7 +38,8 @@ import type { Meter } from "./ports/metrics.ts";
 import type { NamespaceIndex } from "./query/candidates.ts";
 import { EngineQueries } from "./query/engine-queries.ts";
 import { EngineQueues } from "./queues/engine-queues.ts";
-import { keyPhases } from "./sweep/sweep-keys.ts";
+import type { Discard } from "./records/garbage.ts";
+import { GarbageCollector } from "./records/garbage.ts";
 import { Orphans, type SweepBudget, Sweeper, type SweepSummary } from "./sweep/sweeper.ts";
 import { EngineTransactions } from "./transactions/engine-transactions.ts";
 import type { IslandCode } from "./transactions/island-code.ts";
@@ -83,7 +83,7 @@ export class Engine implements api.ServedLockd {
       if (isRunning) this.#leased.get().note(name, undefined, record);
     });
   });
-  readonly #lql = new Lazy(() => import("./lql-code.ts"));
+  readonly #lql = new Lazy(() => import("./ports/lql.ts"));
   readonly #observation = new Lazy(() => {
     return new EngineObservation(this.#deps, {
       known: this.#leases.get(),

@@ -1,5 +1,5 @@
 /** The seeded bugs which the simulator must find within its usual budget. */
-import { WaitQueues } from "../../src/engine/keys/leases/waiting-room.ts";
+import { WaitQueues } from "../../src/engine/keys/leases/wait-queues.ts";
 import type { Store, StoredObject, VersionTag, WriteBatch } from "../../src/engine/ports/store.ts";
 import { fileMutants } from "./file-mutants.ts";
 import type { Mutant } from "./mutant.ts";

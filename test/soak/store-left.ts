@@ -2,7 +2,7 @@
 import { readdir } from "node:fs/promises";
 import path from "node:path";
 import type { PageOptions, Store } from "../../src/engine/ports/store.ts";
-import { dedupeCodec, isForgettable } from "../../src/engine/queues/groups-and-keys.ts";
+import { dedupeCodec, isForgettable } from "../../src/engine/queues/groups-and-dedupe.ts";
 import { dedupePrefix, messagePrefix } from "../../src/engine/queues/message.ts";
 import { openStore } from "../../src/storage/open.ts";
 import { leftoversIn, type StoreContent } from "../sim/leftovers.ts";

@@ -15,7 +15,7 @@ import { deadLetterPrefix, messagePrefix, stateOwnerOf } from "../queues/message
 import { callStore, isDamage, scanPages, unlessDamaged } from "../store-failure.ts";
 import { decodeMarker, decodeTxn } from "../transactions/txn-codec.ts";
 import { markerPrefix, txnPrefix } from "../transactions/txn-record.ts";
-import { type BackupHeader, FrameWriter, encodeName } from "./backup-format.ts";
+import { type BackupHeader, encodeName, FrameWriter } from "./backup-format.ts";
 import { readRestoreMark, unfinished } from "./restore-mark.ts";
 import { isUndecided, kindOf, storedKinds, txnIn } from "./stored-kinds.ts";
 

@@ -13,7 +13,7 @@ import { rolledBack } from "../keys/leases/lease-rules.ts";
 import { keyCodec } from "../keys/record-codec.ts";
 import { StoreFailure } from "../ports/store.ts";
 import { configCodec } from "../query/namespace-configs.ts";
-import { type DedupeRecord, dedupeCodec, groupCodec } from "../queues/groups-and-keys.ts";
+import { type DedupeRecord, dedupeCodec, groupCodec } from "../queues/groups-and-dedupe.ts";
 import {
   deadLetterPrefix,
   dedupePrefix,

@@ -5,7 +5,7 @@ import { requireKey } from "./checked-requests.ts";
 import { absentRecord, recordName } from "./key-record.ts";
 import type { KeyRepository } from "./key-repository.ts";
 import { heldUntilUnix, isUndecided, leaseEndMs, runningLease } from "./leases/lease-rules.ts";
-import type { WaitersByKey, WaitQueues } from "./leases/waiting-room.ts";
+import type { WaitersByKey, WaitQueues } from "./leases/wait-queues.ts";
 
 export interface DescribeDependencies extends Pick<EnginePorts, "clock"> {
   readonly defaultNamespace: string;

@@ -22,7 +22,7 @@ import type {
 } from "../transition.ts";
 import { absentRecord, type KeyRecord, referencedObjects } from "./key-record.ts";
 import type { TtlLimits } from "./leases/lease-rules.ts";
-import { committedOf, redateFutureLease, endedExactly, isUndecided } from "./leases/lease-rules.ts";
+import { committedOf, endedExactly, isUndecided, redateFutureLease } from "./leases/lease-rules.ts";
 import { keyCodec } from "./record-codec.ts";
 
 /**

@@ -1,5 +1,5 @@
 /**
- * Bytes of a key record, format 1, in the common envelope (`../records/envelope.ts`):
+ * Bytes of a key record, format 1, in the common envelope (`../records/frame.ts`):
  *
  *     8  header length (u32 LE)
  *    12  header: compact JSON, then the inline bytes of the committed and of the staged state
@@ -14,8 +14,8 @@ import {
   type KeyRecord,
   type Lease,
   noAttachments,
-  type StagedChanges,
   type StagedAttachments,
+  type StagedChanges,
   type StoredState,
 } from "./key-record.ts";
 import { keepLeaseTime, leaseEndMs } from "./leases/lease-rules.ts";

@@ -12,7 +12,7 @@ import { checkChanges } from "./change-filter.ts";
 import type { ObservedEngine, OverviewDependencies } from "./overview.ts";
 import { makeOverview } from "./overview.ts";
 import { PollStream } from "./poll-stream.ts";
-import { leaseChange, subjectOf, recordChanges, snapshotOf } from "./record-changes.ts";
+import { leaseChange, recordChanges, snapshotOf, subjectOf } from "./record-changes.ts";
 import { ChangeRing, RingStream } from "./ring-stream.ts";
 import { storedNames } from "./stored-names.ts";
 

@@ -20,7 +20,7 @@ import type { DescribeDependencies } from "../keys/describe-key.ts";
 import { keyStatus } from "../keys/describe-key.ts";
 import { recordName } from "../keys/key-record.ts";
 import { heldUntilUnix, leaseEndMs } from "../keys/leases/lease-rules.ts";
-import type { WaitersByKey } from "../keys/leases/waiting-room.ts";
+import type { WaitersByKey } from "../keys/leases/wait-queues.ts";
 import type { Monotonic } from "../ports/clock.ts";
 import type { EnginePorts } from "../ports/engine-ports.ts";
 import type { HeldKey, KnownLeases } from "./known-leases.ts";

@@ -13,17 +13,17 @@ import { decodeMarker, decodeTxn } from "../transactions/txn-codec.ts";
 import { markerName, type Outcome, txnName } from "../transactions/txn-record.ts";
 import { matches, walkRecords } from "./change-filter.ts";
 import {
+  absentSnapshot,
   isStateChange,
-  leaseChange,
-  subjectOf,
-  recordChanges,
   type KeySnapshot,
+  leaseChange,
+  recordChanges,
   snapshotOf,
   stateChange,
+  subjectOf,
   txnDecided,
-  absentSnapshot,
 } from "./record-changes.ts";
-import { scanEventId, type StreamDependencies } from "./ring-stream.ts";
+import { type StreamDependencies, scanEventId } from "./ring-stream.ts";
 
 /** Max keys that a stream can compare from poll to poll. */
 const watchedKeysMax = 100_000;

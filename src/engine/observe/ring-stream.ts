@@ -10,11 +10,11 @@ import type { ChangeDraft } from "../ports/engine-ports.ts";
 import type { Store } from "../ports/store.ts";
 import { type ChangeFilter, matches, walkRecords } from "./change-filter.ts";
 import {
+  absentSnapshot,
   isStateChange,
-  subjectOf,
   snapshotOf,
   stateChange,
-  absentSnapshot,
+  subjectOf,
 } from "./record-changes.ts";
 
 /**

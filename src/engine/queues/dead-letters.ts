@@ -7,11 +7,11 @@
  */
 import { failure } from "../../api/errors.ts";
 import type * as api from "../../api/queues.ts";
-import type { Discard } from "../garbage.ts";
-import { writeOrDiscard } from "../garbage.ts";
 import type { EnginePorts } from "../ports/engine-ports.ts";
 import { listLimitMax, type NamedObject, type ObjectStream } from "../ports/store.ts";
 import { also, type Decision, remove, type View, type Write } from "../records/decision.ts";
+import type { Discard } from "../records/garbage.ts";
+import { writeOrDiscard } from "../records/garbage.ts";
 import { callStore, unlessDamaged } from "../store-failure.ts";
 import type { MessageIds } from "./message.ts";
 import {

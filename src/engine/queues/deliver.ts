@@ -34,13 +34,13 @@ import type { QueueRecords } from "./queue-records.ts";
 import { type MessageRead, stateName } from "./queue-records.ts";
 import type { CheckedDequeue } from "./requests.ts";
 import {
-  type NewDelivery,
   type DeliveryOptions,
   deliver,
   exactVisibility,
-  type Lookups,
   keep,
+  type Lookups,
   type MissingLookup,
+  type NewDelivery,
   type Obstacle,
   retire,
 } from "./transitions.ts";
@@ -164,7 +164,9 @@ async function changeWithLookups<Result extends NewDelivery | Obstacle>(
   return { kind: "held", untilMs: deps.clock.wallMs() + candidateRetryMs };
 }
 
-/** Adds the missing lookup to `lookups`, or returns an obstacle to delivery. @throws store errors */
+/**
+ * Adds the missing lookup to `lookups`, or returns an obstacle to delivery. @throws store errors
+ */
 async function lookUp(
   deps: RemovalDependencies,
   at: MessageLocator,

@@ -7,12 +7,12 @@ import { failure, LockdError } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import type { Delivery, DequeueRequest } from "../../api/queues.ts";
 import { pause } from "../ports/clock.ts";
-import type { WaitOptions } from "./consumer-line.ts";
 import type { DeliveryDependencies } from "./deliver.ts";
 import { deliverTo } from "./deliver.ts";
 import { candidateRetryMs, type LiveQueue } from "./live-queue.ts";
 import { type CheckedDequeue, checkDequeue } from "./requests.ts";
 import type { Obstacle } from "./transitions.ts";
+import type { WaitOptions } from "./waiting-consumers.ts";
 
 export interface ConsumerDependencies extends DeliveryDependencies {
   readonly defaultNamespace: string;

@@ -7,23 +7,23 @@ import type { BodyIn, LockdCall } from "../../api/lockd.ts";
 import { messageKeyOf } from "../../api/message-keys.ts";
 import type { EnqueueRequest, EnqueueResult } from "../../api/queues.ts";
 import { ownedBytes } from "../../platform/bytes/owned-bytes.ts";
-import type { Discard } from "../garbage.ts";
-import { writeOrDiscard } from "../garbage.ts";
 import type { TtlLimits } from "../keys/leases/lease-rules.ts";
 import { oneChunk } from "../keys/state/body-intake.ts";
 import type { EnginePorts, Publish } from "../ports/engine-ports.ts";
 import type { Store } from "../ports/store.ts";
 import type { Decide } from "../records/decision.ts";
+import type { Discard } from "../records/garbage.ts";
+import { writeOrDiscard } from "../records/garbage.ts";
 import { callStore } from "../store-failure.ts";
-import { type DedupeRecord, dedupeRecordOf } from "./groups-and-keys.ts";
+import { type DedupeRecord, dedupeRecordOf } from "./groups-and-dedupe.ts";
 import type { MessageIds } from "./message.ts";
 import {
-  makeVisible,
   instantMsMax,
   isMessageId,
   isStagedBy,
   type Message,
   type MessageLocator,
+  makeVisible,
   nameOf,
   type Payload,
   payloadPrefix,
@@ -235,7 +235,7 @@ async function stage(
     const options = { places, expiresAtUnix, shared, caller, sends: true } as const;
     joining.admit(view, txnId, caller);
     const enlisted = joining.joined(view, txnId, options);
-    const writes = [records.create(view, at, message), ...enlisted];
+    const writes = [records.created(view, at, message), ...enlisted];
     return { kind: "write", writes, answer: { kind: "new", message } };
   };
   return joining.announcing(() => records.change(staged));

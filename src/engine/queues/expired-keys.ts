@@ -10,7 +10,7 @@
 
 import type { EnginePorts } from "../ports/engine-ports.ts";
 import { callStore, deleteUnchanged, unlessDamaged } from "../store-failure.ts";
-import { dedupeCodec, dedupeKeyGraceMs, dedupeName, isForgettable } from "./groups-and-keys.ts";
+import { dedupeCodec, dedupeKeyGraceMs, dedupeName, isForgettable } from "./groups-and-dedupe.ts";
 import { dedupePrefix, type QueueId } from "./message.ts";
 
 /** Records checked for each new key. */

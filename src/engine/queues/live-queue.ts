@@ -9,20 +9,20 @@
 import type { ScheduledCall } from "../ports/clock.ts";
 import type { EnginePorts } from "../ports/engine-ports.ts";
 import { callStore } from "../store-failure.ts";
-import { WaitingConsumers } from "./consumer-line.ts";
 import { DeliveryWindows } from "./delivery-window.ts";
 import {
-  scheduleOf,
   isMessageId,
   type Message,
   type MessageLocator,
   messagePrefix,
   nameOf,
   type QueueId,
+  scheduleOf,
 } from "./message.ts";
 import { readSchedule } from "./message-codec.ts";
 import { type ReadyCounts, ReadySet } from "./ready-set.ts";
 import type { Obstacle } from "./transitions.ts";
+import { WaitingConsumers } from "./waiting-consumers.ts";
 
 /** Minimum milliseconds before a candidate that could not be delivered is tried again. */
 export const candidateRetryMs = 50;

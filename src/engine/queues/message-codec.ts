@@ -1,5 +1,5 @@
 /**
- * Encoding of a message record, format 1, inside the common envelope (`../records/envelope.ts`):
+ * Encoding of a message record, format 1, inside the common envelope (`../records/frame.ts`):
  *
  *     8  header length (u32 LE)
  *    12  not visible until (f64 LE, ms)    20  expires at (f64 LE, ms; 0 = never)
@@ -17,9 +17,9 @@ import {
   isExhausted,
   keepMessageTime,
   type Message,
-  type ScheduleInfo,
   type MessageLease,
   type Payload,
+  type ScheduleInfo,
   type StagedEnqueue,
   type StoredMessage,
 } from "./message.ts";

@@ -2,7 +2,7 @@
 import type { ChangeKind } from "../../api/observation.ts";
 import { leaseEventFields } from "../keys/key-record.ts";
 import type { ChangeDraft } from "../ports/engine-ports.ts";
-import type { Message, MessageLocator, MessageLease } from "./message.ts";
+import type { Message, MessageLease, MessageLocator } from "./message.ts";
 
 /** A change of a message's record that became durable. */
 interface MessageStep {

@@ -4,7 +4,6 @@
  */
 import { stateKeyOf } from "../../api/message-keys.ts";
 import type { Delivery } from "../../api/queues.ts";
-import type { Discard } from "../garbage.ts";
 import { recordName } from "../keys/key-record.ts";
 import type { KeyRepository } from "../keys/key-repository.ts";
 import { withdrawGrant } from "../keys/leases/grant.ts";
@@ -19,6 +18,7 @@ import {
   type Write,
   writesOf,
 } from "../records/decision.ts";
+import type { Discard } from "../records/garbage.ts";
 import { RecordKind, type Ref } from "../records/record-kind.ts";
 import type { Transition } from "../transition.ts";
 import type { ExpiredKeys } from "./expired-keys.ts";
@@ -31,14 +31,14 @@ import {
   groupName,
   isTaken,
   keyVerdict,
-} from "./groups-and-keys.ts";
+} from "./groups-and-dedupe.ts";
 import {
-  makeVisible,
   deadLetterPrefix,
   isLeased,
   isStagedBy,
   type Message,
   type MessageLocator,
+  makeVisible,
   messagePrefix,
   nameOf,
   payloadObjects,
@@ -191,14 +191,14 @@ export class QueueRecords {
     const key = ref && view.look(ref);
     if (isTaken(key, view.nowMs)) return { kind: "keep", answer: { kind: "duplicate", of: key } };
     const next = this.#linkToTail(view, at, message);
-    const writes = [this.create(view, at, next)];
+    const writes = [this.created(view, at, next)];
     if (ref !== undefined) writes.push(this.#dedupeWrite(view, ref, at, next));
     if (next.group !== undefined) writes.push(this.#tailWrite(at, next.group));
     return { kind: "write", writes, answer: { kind: "new", message: next } };
   }
 
   /** The write that creates a message, without group or dedupe records. */
-  create(view: View, at: MessageLocator, message: Message): Write {
+  created(view: View, at: MessageLocator, message: Message): Write {
     const write = create(this.#message(at), { message, etag: view.writeId });
     return this.#reloadIfUnknown(at, {
       ...write,

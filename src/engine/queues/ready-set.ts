@@ -11,7 +11,7 @@
  */
 import type { QueueSummary } from "../../api/queues.ts";
 import type { ScheduleInfo } from "./message.ts";
-import { rowState, RowHeap, MessageTable } from "./slots.ts";
+import { MessageTable, RowHeap, rowState } from "./message-table.ts";
 
 interface Group {
   readonly name: string;

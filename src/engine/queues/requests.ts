@@ -12,7 +12,7 @@ import { stateKeyOf } from "../../api/message-keys.ts";
 import { type Key, normalizeNamespace, normalizeQueue } from "../../api/names.ts";
 import type { Caller } from "../../api/operations/operation.ts";
 import type * as api from "../../api/queues.ts";
-import { checkOwner, chosenTxnId, present, declaresDistributed } from "../keys/checked-requests.ts";
+import { checkOwner, chosenTxnId, saysShared, present } from "../keys/checked-requests.ts";
 import type { LeaseClaim } from "../keys/leases/lease-rules.ts";
 import {
   instantMsMax,
@@ -97,7 +97,7 @@ export function checkDequeue(
     owner,
     caller,
     txnId,
-    shared: declaresDistributed(request),
+    shared: saysShared(request),
     /** If the delivery is lost, its transaction must roll back. */
     txnBound: request.txnBound === true,
     visibilitySeconds: secondsOf(
@@ -245,7 +245,7 @@ export function checkEnqueue(request: api.EnqueueRequest, defaultNamespace: stri
     target,
     /** If set, the message is staged until this transaction commits. */
     txnId: chosenTxnId(request.txnId),
-    shared: declaresDistributed(request),
+    shared: saysShared(request),
     delayMs: durationMs(secondsOf(request, request.delaySeconds, "delay_seconds")),
     /** 0: lives until it is settled. */
     ttlMs: durationMs(ttl),

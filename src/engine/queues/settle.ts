@@ -18,12 +18,12 @@ import {
   isExhausted,
   isPastTtl,
   type Message,
-  type MessageLocator,
   type MessageLease,
+  type MessageLocator,
   stateLeaseEnd,
 } from "./message.ts";
 import { type CheckedSettle, checkAck, checkExtend, checkNack } from "./requests.ts";
-import { ack, exactVisibility, extend, nackAfterRollback, nack } from "./transitions.ts";
+import { ack, exactVisibility, extend, nack, nackAfterRollback } from "./transitions.ts";
 
 interface SettleDependencies extends RemovalDependencies {
   readonly defaultNamespace: string;

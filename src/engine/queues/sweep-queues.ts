@@ -11,7 +11,7 @@ import { callStore, deleteUnchanged } from "../store-failure.ts";
 import type { Orphans, SweepPhase, SweepRun } from "../sweep/sweeper.ts";
 import type { RemovalDependencies } from "./deliver.ts";
 import { remove } from "./deliver.ts";
-import { dedupeCodec, groupCodec, isForgettable } from "./groups-and-keys.ts";
+import { dedupeCodec, groupCodec, isForgettable } from "./groups-and-dedupe.ts";
 import {
   deadLetterPrefix,
   dedupePrefix,

@@ -27,13 +27,13 @@ import {
 import { engineErrorOf } from "../store-failure.ts";
 import { BatchTooLarge, type Decide, type Decision, type View, type Write } from "./decision.ts";
 import {
+  backOff,
   type CacheEntry,
-  readAttemptsMax,
   type Ref,
+  readAttemptsMax,
   readRecord,
   readRecords,
   type StoredRecord,
-  backOff,
 } from "./record-kind.ts";
 
 export type RecordPorts = Pick<EnginePorts, "store" | "clock" | "random">;

@@ -3,15 +3,15 @@ import type { Clock, ClockStep, Instant, MachineClock, Monotonic } from "../port
 import { listLimitMax, type Store, type VersionTag } from "../ports/store.ts";
 import { isMessageId, messagePrefix, timeOfMessageId } from "../queues/message.ts";
 import {
-  backMsMin,
   advanceReading,
+  backMsMin,
   decodeStoreTime,
   encodeStoreTime,
   mayStepBack,
   type StoreTime,
   stepReading,
   storeTimeName,
-} from "./time-line.ts";
+} from "../store-clock/readings.ts";
 
 /** While the clock is in use, its reading is saved at this interval. */
 const saveEveryMs = 60_000;
@@ -38,7 +38,7 @@ export async function openClock(options: StoreClockOptions): Promise<Clock> {
   if (store.log === undefined) return StoreClock.open(options);
   // Only a directory can have been converted into a shared log.
   if (!store.label.startsWith("disk:")) return store.log.clock;
-  const { inheritedClock } = await import("./inherited-clock.ts");
+  const { inheritedClock } = await import("../store-clock/inherited-clock.ts");
   return inheritedClock({ store, machine, log: store.log.clock });
 }
 

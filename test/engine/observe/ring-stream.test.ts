@@ -5,7 +5,7 @@ import type { ChangeEvent, ChangesRequest } from "../../../src/api/observation.t
 import { absentRecord, type KeyRecord, recordName } from "../../../src/engine/keys/key-record.ts";
 import { encodeRecord } from "../../../src/engine/keys/record-codec.ts";
 import { checkChanges } from "../../../src/engine/observe/change-filter.ts";
-import { placeOf, recordChanges, seenKey } from "../../../src/engine/observe/record-changes.ts";
+import { subjectOf, recordChanges, snapshotOf } from "../../../src/engine/observe/record-changes.ts";
 import { ChangeRing, RingStream } from "../../../src/engine/observe/ring-stream.ts";
 import { SystemClock } from "../../../src/platform/clock.ts";
 import { MemoryStore } from "../../../src/storage/memory/memory-store.ts";
@@ -55,8 +55,8 @@ class World {
     const { ring } = this;
     await this.store.apply([{ kind: "put", name, bytes, when: { kind: "any" } }]);
     this.records.set(name, after);
-    const place = placeOf(name, 1_000);
-    for (const change of recordChanges(place, seenKey(before), seenKey(after)))
+    const place = subjectOf(name, 1_000);
+    for (const change of recordChanges(place, snapshotOf(before), snapshotOf(after)))
       ring.publish(change);
   }
 

@@ -2,7 +2,7 @@
 import { expect, test, vi } from "vitest";
 import { StoreFailure } from "../../../src/engine/ports/store.ts";
 import { silentTelemetry, type Telemetry } from "../../../src/engine/ports/telemetry.ts";
-import { dedupeKeyGraceMs } from "../../../src/engine/queues/groups-and-keys.ts";
+import { dedupeKeyGraceMs } from "../../../src/engine/queues/groups-and-dedupe.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { countingRandom, type TestEngine, testEngine } from "../../support/test-engine.ts";

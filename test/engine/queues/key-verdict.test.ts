@@ -1,6 +1,6 @@
 /** Which of several messages with one dedupe key is enqueued, however late a commit is applied. */
 import { expect, test } from "vitest";
-import { keyVerdict } from "../../../src/engine/queues/groups-and-keys.ts";
+import { keyVerdict } from "../../../src/engine/queues/groups-and-dedupe.ts";
 
 /** Decided at 1000 with a window of 100. */
 const times = { decidedAtMs: 1_000, windowEndMs: 1_100 };

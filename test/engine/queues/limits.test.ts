@@ -3,7 +3,7 @@
 import { describe, expect, test } from "vitest";
 import { StoreFailure, type VersionTag } from "../../../src/engine/ports/store.ts";
 import { silentTelemetry } from "../../../src/engine/ports/telemetry.ts";
-import { dedupeKeyGraceMs } from "../../../src/engine/queues/groups-and-keys.ts";
+import { dedupeKeyGraceMs } from "../../../src/engine/queues/groups-and-dedupe.ts";
 import { identityOf } from "../../conformance/queue-story.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { meterTotal } from "../../support/recording-meter.ts";

@@ -1,7 +1,7 @@
 /** A message decodes to exactly what was encoded, or decoding fails. */
 
 import { describe, expect, test } from "vitest";
-import { scheduleOf, isExhausted, type Message } from "../../../src/engine/queues/message.ts";
+import { isExhausted, type Message, scheduleOf } from "../../../src/engine/queues/message.ts";
 import {
   decodeMessage,
   encodeMessage,

@@ -266,7 +266,7 @@ test("others can find a new record before its write is acknowledged", async () =
   expect(await records.known(ref("new"))).toBeUndefined();
 });
 
-test("steps of one write batch see what those before them write, and write each record once", async () => {
+test("steps of one batch see the earlier steps' writes, and write each record once", async () => {
   const { records, ref, add, store } = open();
   await add("tail", 1);
   const told: string[] = [];

@@ -2,7 +2,7 @@
 import { describe, expect, test } from "vitest";
 import type { Delivery } from "../../../src/api/queues.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
-import { storeTimeName } from "../../../src/engine/time/time-line.ts";
+import { storeTimeName } from "../../../src/engine/store-clock/readings.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { VirtualMachine } from "../../support/virtual-machine.ts";
 

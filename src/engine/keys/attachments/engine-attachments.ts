@@ -9,9 +9,9 @@ import { parseDecimal } from "../../../api/decimals.ts";
 import { failure } from "../../../api/errors.ts";
 import type { BodyIn, LeaseAddress, LockdCall } from "../../../api/lockd.ts";
 import { normalizeKey, normalizeNamespace } from "../../../api/names.ts";
-import { type Discard, writeOrDiscard } from "../../garbage.ts";
 import { stateOpenAttemptsMax } from "../../limits.ts";
 import type { EnginePorts } from "../../ports/engine-ports.ts";
+import { type Discard, writeOrDiscard } from "../../records/garbage.ts";
 import { callStore } from "../../store-failure.ts";
 import type { Transition } from "../../transition.ts";
 import {
@@ -34,10 +34,10 @@ import {
   type EntrySelector,
   findLeased,
   isSelected,
+  type StagedUpload,
   stageClearing,
   stageDeletion,
   stageUpload,
-  type StagedUpload,
 } from "./stage-attachment.ts";
 
 interface AttachmentDependencies

@@ -7,7 +7,7 @@ import { acquiredKeyText, normalizeKey, normalizeNamespace } from "../../../api/
 import type { TokenFloor } from "../../backup/restore-mark.ts";
 import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { keep } from "../../transition.ts";
-import { checkOwner, chosenTxnId, declaresDistributed, ttlSecondsOf } from "../checked-requests.ts";
+import { checkOwner, chosenTxnId, saysShared, ttlSecondsOf } from "../checked-requests.ts";
 import { recordName } from "../key-record.ts";
 import type { KeyRepository } from "../key-repository.ts";
 import { InDoubt } from "../key-repository.ts";
@@ -17,7 +17,7 @@ import { type Grant, grantLease, type HeldByOther, withdrawGrant } from "./grant
 import { bindingOf, derivedKey, earlierAttempt } from "./idempotency.ts";
 import type { TtlLimits } from "./lease-rules.ts";
 import { committedOf, heldUntilUnix, type LeaseEnd, leaseEnd, leaseEndMs } from "./lease-rules.ts";
-import type { Waiter, WaitQueues } from "./waiting-room.ts";
+import type { Waiter, WaitQueues } from "./wait-queues.ts";
 
 export interface AcquireDependencies extends Pick<EnginePorts, "clock" | "random">, TtlLimits {
   readonly defaultNamespace: string;
@@ -113,7 +113,7 @@ function checkAcquire(deps: AcquireDependencies, raw: AcquireRequest, { caller }
     ifNotExists: raw.ifNotExists ?? false,
     txnId: chosen ?? deps.mintTxnId(),
     explicit: chosen !== undefined,
-    declaresDistributed: declaresDistributed(raw),
+    saysShared: saysShared(raw),
     binding,
     caller,
   };
@@ -178,7 +178,7 @@ async function attempt(
           const granted = grantLease(record, grantRequest, nowUnix);
           if (granted.kind !== "write" || !explicit) return granted;
           const { joining } = transactions();
-          const { openness, shared } = joining.openness(view, txnId, request.declaresDistributed);
+          const { openness, shared } = joining.openness(view, txnId, request.saysShared);
           // The transaction is past its deadline and must be rolled back first.
           if (openness === "overdue") return keep({ kind: "overdue" });
           if (openness === "open") joining.admit(view, txnId, request.caller);

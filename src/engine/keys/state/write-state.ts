@@ -8,10 +8,10 @@
  */
 import { failure, type LockdApiError, LqlSyntaxError } from "../../../api/errors.ts";
 import type * as api from "../../../api/lockd.ts";
-import type { Discard } from "../../garbage.ts";
-import { writeOrDiscard } from "../../garbage.ts";
-import type * as lql from "../../lql-code.ts";
 import type { EnginePorts } from "../../ports/engine-ports.ts";
+import type * as lql from "../../ports/lql.ts";
+import type { Discard } from "../../records/garbage.ts";
+import { writeOrDiscard } from "../../records/garbage.ts";
 import { callStore } from "../../store-failure.ts";
 import {
   type ChangeExtras,
@@ -41,10 +41,10 @@ import {
   txnError,
 } from "../leases/lease-rules.ts";
 import type { IntakeDependencies } from "./body-intake.ts";
-import { isSmall, storeBody, inlineBody } from "./body-intake.ts";
+import { inlineBody, isSmall, storeBody } from "./body-intake.ts";
 import {
-  type StageStateRequest,
   type StagedState,
+  type StageStateRequest,
   stageMetadata,
   stageRemoval,
   stageState,

@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import type { LeaseAddress } from "../../../../src/api/lockd.ts";
-import { garbageDelayMs } from "../../../../src/engine/garbage.ts";
+import { garbageDelayMs } from "../../../../src/engine/records/garbage.ts";
 import { ScriptedStore } from "../../../support/scripted-store.ts";
 import { fc } from "../../../support/seeded-fc.ts";
 import { type TestEngine, testEngine } from "../../../support/test-engine.ts";

@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import { attachmentsPerKeyMax } from "../../../../src/engine/keys/attachments/stage-attachment.ts";
 import { stateObjectName } from "../../../../src/engine/keys/key-record.ts";
-import { orphanAgeMsMin, sweepSafetyMarginMs } from "../../../../src/engine/sweep/sweep-keys.ts";
+import { orphanAgeMsMin, sweepSafetyMarginMs } from "../../../../src/engine/keys/sweep-keys.ts";
 import { testEngine } from "../../../support/test-engine.ts";
 
 const noWait = { key: "k", owner: "w", ttlSeconds: 1_800, blockSeconds: -1 };

@@ -1,10 +1,10 @@
 /** Unreferenced objects are deleted after a delay, without busy-looping on the clock. */
 import { expect, test } from "vitest";
-import { GarbageCollector } from "../../src/engine/garbage.ts";
-import type { Clock, Instant, Monotonic } from "../../src/engine/ports/clock.ts";
-import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
-import { settled } from "../support/manual-clock.ts";
-import { ScriptedStore } from "../support/scripted-store.ts";
+import type { Clock, Instant, Monotonic } from "../../../src/engine/ports/clock.ts";
+import { silentTelemetry } from "../../../src/engine/ports/telemetry.ts";
+import { GarbageCollector } from "../../../src/engine/records/garbage.ts";
+import { settled } from "../../support/manual-clock.ts";
+import { ScriptedStore } from "../../support/scripted-store.ts";
 
 test("a timer that fires slightly early does not cause a busy loop", async () => {
   let nowMs = 0;

@@ -17,7 +17,7 @@ import {
   stepMsMin,
   stepReading,
   storeTimeName,
-} from "./time-line.ts";
+} from "./readings.ts";
 
 /** Stored as the boot id of a reading whose wall time is that of the log. */
 const onTheLog = "log";

@@ -7,6 +7,12 @@
  * no longer hold a lease under which to reference it.
  */
 import { isQueueStateKey } from "../../api/names.ts";
+import type { EnginePorts } from "../ports/engine-ports.ts";
+import type { Meter } from "../ports/metrics.ts";
+import type { Store } from "../ports/store.ts";
+import { callStore } from "../store-failure.ts";
+import type { Orphans, PageMemory, SweepPhase } from "../sweep/sweeper.ts";
+import { keep, write } from "../transition.ts";
 import {
   type KeyRecord,
   keyOfRecordName,
@@ -14,18 +20,12 @@ import {
   recordPrefix,
   referencedObjects,
   stateObjectPrefix,
-} from "../keys/key-record.ts";
-import type { KeyRepository } from "../keys/key-repository.ts";
-import { InDoubt } from "../keys/key-repository.ts";
-import type { TtlLimits } from "../keys/leases/lease-rules.ts";
-import { cleanedIfExpired } from "../keys/leases/lease-rules.ts";
-import { decodeRecord } from "../keys/record-codec.ts";
-import type { EnginePorts } from "../ports/engine-ports.ts";
-import type { Meter } from "../ports/metrics.ts";
-import type { Store } from "../ports/store.ts";
-import { callStore } from "../store-failure.ts";
-import { keep, write } from "../transition.ts";
-import type { Orphans, PageMemory, SweepPhase } from "./sweeper.ts";
+} from "./key-record.ts";
+import type { KeyRepository } from "./key-repository.ts";
+import { InDoubt } from "./key-repository.ts";
+import type { TtlLimits } from "./leases/lease-rules.ts";
+import { cleanedIfExpired } from "./leases/lease-rules.ts";
+import { decodeRecord } from "./record-codec.ts";
 
 interface KeySweepDependencies
   extends Pick<EnginePorts, "store">,
