@@ -1,7 +1,7 @@
 /**
- * What lockd creates in a directory must not lock out those who use it. So the files that root
- * makes go to the directory's owner, and a store's directory that is set up for a group passes that
- * on, whatever the umask. All else is private.
+ * Owner and mode of the files that lockd creates, chosen so that they lock out no user of their
+ * directory. Files that root creates go to the directory's owner. If a store's directory is set up
+ * for a group, its files are too, whatever the umask. All other files are private.
  */
 
 import { fchmodSync, fchownSync, type Stats, statSync } from "node:fs";
@@ -24,8 +24,8 @@ export function isSetUpForGroup({ mode }: Stats): boolean {
 }
 
 /**
- * Undefined where plain private files are right. An existing database has the last word: its owner
- * may not be the directory's, and a store that was made private stays so.
+ * Undefined if new files should simply be private. An existing database overrides the directory:
+ * its owner may differ, and a store that was created private stays so.
  */
 export function accessIn(directory: string): Access | undefined {
   const found = statOf(directory);

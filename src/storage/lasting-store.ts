@@ -1,4 +1,6 @@
-/** What an adapter whose data outlives the process adds to the store port, for encryption. */
+/**
+ * The interface and the options of the stores whose data outlives the process: disk and shared log.
+ */
 import type { Store } from "../engine/ports/store.ts";
 import type { BlobSettings } from "./blobs/blob-settings.ts";
 import type { LogPorts } from "./log/log-ports.ts";
@@ -9,18 +11,26 @@ import type { LogPorts } from "./log/log-ports.ts";
  */
 export type AccessMode = "shared" | "exclusive";
 
-/** What only a shared log goes by. */
+/** Options that only a shared log uses. */
 export interface LogOptions {
   readonly settings?: BlobSettings | undefined;
-  /** Replace those of this machine. */
+  /** Override the ports of this machine. */
   readonly ports?: Partial<LogPorts> | undefined;
-  /** Holds the local caches. The user's by default, and none if `ports` bring their own blobs. */
+  /**
+   * Holds the local caches. By default the user's cache directory, and none if `ports` has `blobs`.
+   */
   readonly cacheDirectory?: string | undefined;
-  /** Shared gear: fails at once if the newest checkpoint names an owner, to call it instead. */
+  /**
+   * Shared mode: fails at once if the newest checkpoint names an owner, so that the caller can use
+   * it.
+   */
   readonly stopsAtOwner?: boolean | undefined;
-  /** True if the command has waited long for others, which shows that the store wants a server. */
+  /** True if the command has waited long for others, so its user is advised to start a server. */
   readonly isCrowded?: boolean | undefined;
-  /** Shared gear: the user awaits `log.catchUp` before each call, so reads need no request each. */
+  /**
+   * Shared mode: the caller awaits `log.catchUp` before each of its calls, so not every read must
+   * poll.
+   */
   readonly catchesUp?: boolean | undefined;
 }
 
@@ -30,26 +40,28 @@ export interface PersistentStoreOptions {
   /** Called with a stable event name for what an operator should know (copied directory, ...). */
   readonly onNotice?: (event: string, fields: Readonly<Record<string, string | number>>) => void;
   /**
-   * Asked before a store is created: its key note, or undefined for a plaintext store. Of several
-   * processes that create one store at once, one decides.
+   * Called before a store is created: its encryption metadata, or undefined for a plaintext store.
+   * If several processes create one store at once, one of them decides.
    */
   readonly foundingNote?: () => Promise<string | undefined>;
   /**
-   * Exclusive gear only: first erases every trace of what was deleted or replaced, and whatever is
-   * derived from the store's contents. A shared log can delete only what has outlived its keep
-   * time, and tells in `oldestFrame` how far it got.
+   * Exclusive mode only: first erases every trace of what was deleted or replaced, and whatever is
+   * derived from the store's contents. A shared log can delete only what has outlived its retention
+   * time, and reports in `oldestFrame` how far it got.
    */
   readonly erasesOldData?: boolean;
-  /** Exclusive gear on a local disk: what its claim tells a standby, as `LogClaim.cas` does. */
+  /**
+   * Exclusive mode on a local disk: the CAs and the name in the owner's claim, as in `LogClaim`.
+   */
   readonly cas?: readonly string[] | undefined;
   readonly node?: string | undefined;
 }
 
 /**
- * A store that keeps a key note: a short text, readable without a key, that marks it as encrypted
- * and names its keys. Once another process has changed the note, every read and write of records
- * and every `putStream` fails with "rekeyed", so nothing is written in plaintext or under a key
- * that is being retired.
+ * A store that can hold encryption metadata: a short text, readable without a key, that marks it as
+ * encrypted and names its keys. Once another process has changed the metadata, every read and write
+ * of records and every `putStream` fails with "rekeyed". So nothing is written in plaintext, or
+ * under a key that is being retired.
  */
 export interface PersistentStore extends Store {
   /** Undefined for a plaintext store. */

@@ -18,7 +18,7 @@ import {
   ownerAccessIn,
 } from "./inherited-access.ts";
 
-/** What a new directory takes from its parent: see `inherited-access.ts`. */
+/** What a new directory inherits from its parent; `accessIn` has the rules. */
 const accessOf = { nothing: () => undefined, owner: ownerAccessIn, access: accessIn };
 
 /**
@@ -58,7 +58,9 @@ function isThere(directory: string): boolean {
   return found !== undefined;
 }
 
-/** Under a temporary name first, so that other users never find it closed to them. */
+/**
+ * Uses a temporary name first, so that other users never see the directory before they have access.
+ */
 function makeWith(directory: string, mode: number, access: Access): void {
   const fresh = `${directory}.new-${crypto.randomUUID().slice(0, 8)}`;
   mkdirSync(fresh, { mode });

@@ -1,4 +1,6 @@
-/** Opens a store that votes without a server. Every island writes to it, so none claims it. */
+/**
+ * Opens a witness: a store that votes without a server. Every island writes to it, so none owns it.
+ */
 import { failure, LockdError } from "../api/errors.ts";
 import type { Witness } from "../engine/ports/peers.ts";
 import { azureAccess } from "./blobs/azure-access.ts";
@@ -9,7 +11,7 @@ import { type LogUrl, parseStoreUrl } from "./store-url.ts";
 import { votingPlace } from "./voting-place.ts";
 
 /**
- * A new one is plaintext: islands share no storage key, and votes hold only ids and outcomes.
+ * A new witness is plaintext: islands share no storage key, and votes hold only ids and outcomes.
  * @throws invalid_voters, and as `openStore`
  */
 export async function openWitness(
@@ -43,8 +45,8 @@ export async function openWitness(
 }
 
 /**
- * One spelling for each store, with what this server's settings add to it, so that all islands
- * reach the same. @throws invalid_store, invalid_voters
+ * The canonical URL of a witness, with what this server's settings add to it, so that all islands
+ * reach the same store. @throws invalid_store, invalid_voters
  */
 export function witnessUrl(text: string, settings: BlobSettings): string {
   const url = parseStoreUrl(text);

@@ -1,3 +1,8 @@
+/**
+ * Start here: opens the store of a URL. Chooses the adapter (`memory/`, `disk/` or `log/`) and
+ * wraps it in `encryption/` if the store is encrypted. Servers go through `standby.ts`, which waits
+ * until they may own the store.
+ */
 import { failure } from "../api/errors.ts";
 import type { Random } from "../engine/ports/random.ts";
 import { refuseUnreadable, type Store, StoreFailure } from "../engine/ports/store.ts";
@@ -47,7 +52,9 @@ export async function openStore(url: string, options: OpenStoreOptions): Promise
   }
 }
 
-/** The key note that a new store gets; undefined for plaintext. @throws invalid_bundle */
+/**
+ * The encryption metadata that a new store gets; undefined for plaintext. @throws invalid_bundle
+ */
 export async function initialMetadataOf(
   encryption: EncryptionOptions,
 ): Promise<string | undefined> {
@@ -55,7 +62,7 @@ export async function initialMetadataOf(
   return (await import("./encryption/encrypted-store.ts")).metadataForNewStore(encryption);
 }
 
-/** Adds the encryption that the store's note asks for; closes the store if that fails. */
+/** Wraps the store in encryption if it has encryption metadata; closes the store if that fails. */
 export async function withEncryption(
   inner: PersistentStore,
   encryption: EncryptionOptions,
@@ -71,7 +78,7 @@ export async function withEncryption(
 }
 
 /**
- * Opens a store below its encryption.
+ * Opens a store without its encryption layer, so that values are read and written as stored.
  * @throws invalid_store, store_unusable, store_owned, store_version_unknown
  */
 export async function openLastingStore(
@@ -82,7 +89,7 @@ export async function openLastingStore(
   try {
     return await openLocation(location, options);
   } catch (error) {
-    // Another process may have founded the other kind of store in the directory, or converted it.
+    // Another process may have created the other kind of store in the directory, or converted it.
     const now = await locationOf(url);
     if (now.kind === location.kind) throw error;
     return openLocation(now, options);
@@ -103,8 +110,9 @@ async function openLocation(
 }
 
 /**
- * The place of a server's store. A SQLite store that several machines share is first turned into a
- * shared log. @throws invalid_store, store_unusable, store_owned, store_version_unknown
+ * The location of a server's store. A SQLite store that several machines share is first converted
+ * to a shared log.
+ * @throws invalid_store, store_unusable, store_owned, store_version_unknown
  */
 export async function prepareLocation(
   url: string,

@@ -1,4 +1,6 @@
-/** A server's place at a store of any kind: it waits there until it may own the store. */
+/**
+ * How a server opens a store of any kind: as a standby, which polls until it may become the owner.
+ */
 import { setTimeout as sleep } from "node:timers/promises";
 import { failure, LockdApiError } from "../api/errors.ts";
 import type { LogClaim, LogOwner, LogStatus } from "../engine/ports/shared-log.ts";
@@ -17,13 +19,13 @@ import { type LogUrl, storeLabel } from "./store-url.ts";
 
 type StandbyOptions = Omit<OpenStoreOptions, "gear">;
 
-/** Somebody else owns the store. */
+/** Describes the store's owner, when that is another process. */
 export interface Occupied {
-  /** Says who. */
+  /** Names the owner, for messages. */
   readonly detail: string;
-  /** The owner's CAs when it took the store, if it has said. */
+  /** The owner's CAs when it took the store, if its claim has them. */
   readonly cas?: LogClaim["cas"];
-  /** The owner's name, if it has said. */
+  /** The owner's name, if its claim has one. */
   readonly node?: string | undefined;
   /** Only a shared log has these. */
   readonly owner?: LogOwner & {
@@ -37,11 +39,11 @@ export interface Standby {
   readonly place: StoreLocation;
   /** Identifies this process in a shared log. */
   readonly writer?: string;
-  /** For a start: throws if this server could never use the store. Claims nothing. */
+  /** Called when a server starts: throws if it could never use the store. Claims nothing. */
   check(leaseMs: number): Promise<void>;
   /**
-   * Looks once, and takes the store if it is free; closing the store gives it up again. One call
-   * at a time. A local store records only the CAs and the node of the claim.
+   * Polls once, and takes the store if it has no owner; closing the store gives it up again. One
+   * call at a time. A local store records only the CAs and the node of the claim.
    * @throws as `openStore`
    */
   take(claim: LogClaim): Promise<{ readonly store: Store } | Occupied>;
@@ -49,7 +51,7 @@ export interface Standby {
   status(): LogStatus | undefined;
   /** For the owner of a local store: whether a standby waits. A shared log cannot tell. */
   hasSuccessor?(): boolean;
-  /** Ends a look that is under way. Not while a store that was taken is open. */
+  /** Aborts a running poll. Must not be called while a store that `take` returned is open. */
   interrupt(): void;
   close(): Promise<void>;
 }
@@ -143,7 +145,7 @@ async function openLogStandby(
   }
 
   async function take(claim: LogClaim) {
-    // A server that lacks a new key must not keep the log from those that have it.
+    // A server that lacks a new storage key must not claim the log and so block those that have it.
     if (node.replica.position.keyNote !== unlockedMetadata) await readAndUnlock();
     const taken = await standby.take(claim);
     if (!(taken instanceof LogOwned)) return { store: await withEncryption(taken, encryption) };

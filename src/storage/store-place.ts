@@ -1,3 +1,4 @@
+/** Decides which kind of store a URL leads to: memory, a SQLite directory or a shared log. */
 import { existsSync } from "node:fs";
 import { failure } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
@@ -11,7 +12,8 @@ export type StoreLocation =
   | { readonly kind: "log"; readonly url: LogUrl };
 
 /**
- * A directory is what it holds, and an empty one what it should be.
+ * A directory that holds a store keeps its kind. For an empty one, the URL or the file system
+ * decides.
  * @throws invalid_store; store_unusable if an interrupted conversion cannot be finished
  */
 export async function locationOf(text: string): Promise<StoreLocation> {
@@ -42,8 +44,8 @@ export async function wantsLog({ directory, isShared }: DiskUrl): Promise<boolea
 }
 
 /**
- * What to tell a command's user about a directory on a network file system, unless the URL shows
- * that they know: once when it becomes a shared log, and always while it holds a database.
+ * A notice for a directory on a network file system: once when it becomes a shared log, and each
+ * time while it holds a database. There is none if the URL has the option `shared`.
  */
 export async function networkNotice(text: string) {
   const url = parseStoreUrl(text);

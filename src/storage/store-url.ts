@@ -1,9 +1,10 @@
+/** Parses the URL of a store. */
 import { failure } from "../api/errors.ts";
 
 export interface DiskUrl {
   readonly kind: "disk";
   readonly directory: string;
-  /** Whether several machines use the directory; by default, its file system tells. */
+  /** Whether several machines use the directory; by default, its file system decides. */
   readonly isShared?: boolean | undefined;
 }
 

@@ -1,3 +1,4 @@
+/** `lockd verify store`: runs the checks in `checks/` that suit the kind of store. */
 import {
   messageOf,
   type StoreCheck,

@@ -1,4 +1,7 @@
-/** Where a store stands, so that a copy of it is not taken for the store that has a vote. */
+/**
+ * Identifies a store's physical location, so that a copy of a voter's store cannot vote in its
+ * name.
+ */
 import { randomUUID } from "node:crypto";
 import { realpathSync, statSync } from "node:fs";
 import path from "node:path";
@@ -10,7 +13,7 @@ import type { StoreLocation } from "./store-place.ts";
 /** All of these lead to the same bucket; a load balancer at AWS does not. */
 const s3OfAws = /^(?!.*\.elb\.)(.*\.)?s3([.-].*)?\.amazonaws\.com(\.cn)?$/;
 
-/** Of a store that exists. @throws invalid_store, errors of the file system */
+/** The store must exist. @throws invalid_store, file system errors */
 export async function votingPlace(
   location: StoreLocation,
   settings: BlobSettings,
@@ -37,8 +40,8 @@ export async function votingPlace(
 }
 
 /**
- * Where Node may not call `statx`, it reports every file's last change as its birth. That would
- * cost the store its vote at each restart.
+ * Where Node.js may not call `statx`, it reports a file's change time as its birth time. The
+ * store's location would then differ after each restart, and the store would lose its vote.
  */
 function reportsBirthTimes(file: string): boolean {
   const times = orUndefined(() => statSync(file, { bigint: true }));

@@ -1,4 +1,4 @@
-/** Where an Azure container is and what opens it. Loads no SDK and sends nothing. */
+/** Finds the endpoint and the credentials of an Azure container. Loads no SDK and sends nothing. */
 import path from "node:path";
 import { failure } from "../../api/errors.ts";
 import type { AzureUrl } from "../store-url.ts";

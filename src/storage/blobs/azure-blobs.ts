@@ -31,13 +31,15 @@ import {
   withTimeouts,
 } from "./request-timeouts.ts";
 
-/** Has all that lockd uses. The SDK's own version is newer than Azurite, and some regions, know. */
+/**
+ * Has all that lockd uses. The SDK's default version is too new for Azurite and for some regions.
+ */
 const apiVersion = "2023-11-03";
 
-/** Each blob is deleted by a request of its own; so many are on their way. */
+/** Each blob is deleted by a request of its own; this many are in flight at once. */
 const deletesAtOnce = 8;
 
-/** The SDK reads a listing whole, so that no progress shows. */
+/** The SDK reads a listing whole, so its progress cannot be observed. */
 const listStallMs = 10_000;
 
 /** Refusals of a write that say that the name is taken; the last is for a token without `w`. */
@@ -182,7 +184,9 @@ class AzureBlobs implements Blobs {
     return request;
   }
 
-  /** One request. @throws NoResponseError, the signal's reason, or the SDK's error for an answer */
+  /**
+   * One request. @throws NoResponseError, the signal's reason, or the SDK's error for a response
+   */
   async #send<Result>(
     request: (progress: RequestProgress) => Promise<Result>,
     signal: AbortSignal | undefined,
@@ -238,7 +242,10 @@ class AzureBlobs implements Blobs {
     }
   }
 
-  /** Only Azure's own word counts as absence: a bare 404 may come from anything on the way. */
+  /**
+   * Only Azure's error code proves that a blob is absent: a bare 404 may come from a proxy or a
+   * wrong endpoint.
+   */
   async #request<Result>(
     verb: AzureVerb,
     request: (progress: RequestProgress) => Promise<Result>,

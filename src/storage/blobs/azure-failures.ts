@@ -1,20 +1,21 @@
 /**
- * What Azure's refusals mean, and how to mend them. The SDK's errors hold the request with its
- * token, and their messages may quote a signature: only the status and the code are taken over.
+ * Translates Azure's error responses into store failures that name a fix. The SDK's errors hold the
+ * request with its token, and their messages may quote a signature, so only the status and the code
+ * are used.
  */
 import { StoreFailure } from "../../engine/ports/store.ts";
 import type { AzureAccess } from "./azure-access.ts";
 import type { AzureSecret } from "./azure-secret.ts";
 import { NoResponseError } from "./request-timeouts.ts";
 
-/** An answer with an error status. */
+/** A response with an error status. */
 interface AzureErrorResponse {
   readonly status: number;
-  /** Such as `BlobNotFound`; empty if whatever answered is not Azure. */
+  /** Such as `BlobNotFound`; empty if the response is not from Azure. */
   readonly code: string;
   /** NaN without a `Date` header. */
   readonly at: number;
-  /** The pause that the answer asks for, or 0. */
+  /** The pause that the response asks for, or 0. */
   readonly retryAfterMs: number;
 }
 
@@ -31,7 +32,9 @@ interface SdkError {
 /** Azure refuses a request that is signed with a time further from its own. */
 const skewMsMax = 15 * 60_000;
 
-/** So long after its file has changed, a refused token may be half written, or not valid yet. */
+/**
+ * For this long after its file has changed, a refused token may be half written, or not valid yet.
+ */
 const renewalMs = 5_000;
 
 const fixOfCode: Readonly<Record<string, string>> = {
@@ -69,7 +72,7 @@ export function whyOf(error: unknown): string {
   return wordOf((error as SdkError | undefined)?.code) || "the request or its answer was malformed";
 }
 
-/** @param secret is only asked for a token's times and rights */
+/** @param secret is read only for a token's times and rights, and never quoted */
 export function azureFailure(
   error: unknown,
   verb: AzureVerb,

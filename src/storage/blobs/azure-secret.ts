@@ -83,7 +83,7 @@ export async function entraId({ label }: AzureAccess): Promise<AzureSecret> {
       () => (fetching = undefined),
     );
     fetching.catch(() => {});
-    // While the token in hand works, no request waits for the next one, or fails with it.
+    // While the current token is valid, no request waits for its renewal or fails with it.
     if (!isOver) return;
     await withTimeouts({ stallMs: signInMsMax, signal }, async () => fetching).catch(
       ({ message }) => {

@@ -1,4 +1,4 @@
-/** How requests are repeated after a failure that may pass. */
+/** How requests are retried after a transient failure. */
 export interface RetryPolicy {
   readonly attempts: number;
   readonly baseDelayMs: number;

@@ -1,12 +1,13 @@
 /**
  * The blob port: objects that are created once and never changed. It is all that the shared log
- * asks of a bucket or a shared directory. Every adapter passes `test/conformance/blob-suite.ts`.
+ * needs of a bucket or a shared directory. Every adapter passes `test/conformance/blob-suite.ts`.
  *
  * Names are relative to the store's prefix, and made of `[a-z0-9-]` and `/`. No name is the folder
- * of another. Times are Unix milliseconds by the store's clock, which may tell whole seconds only.
+ * of another. Times are Unix milliseconds by the store's clock, which may report whole seconds
+ * only. `at` is the time of the response.
  *
- * An adapter makes one attempt for each call, within a time limit of its own. A failure that may
- * pass is a StoreFailure "unavailable", and the log tries again.
+ * An adapter makes one attempt for each call, within a time limit of its own. A transient failure
+ * is a StoreFailure "unavailable", and the log retries.
  */
 
 /** A body too large to keep in memory. Each attempt to send it opens it anew. */
@@ -18,8 +19,9 @@ export interface LargeBody {
 export type BlobBody = Uint8Array | LargeBody;
 
 /**
- * `made` only when the name was free and now holds the body, whole and durable. In every other case
- * the caller has to look with `get`: the request may have landed, or may land at any later time.
+ * `made` is true only if the name was free and now holds the body, whole and durable. In every
+ * other case the caller must find out with `get`: the request may have landed, or may land at any
+ * later time.
  */
 export type Created = { readonly made: true; readonly at: number } | NotCreated;
 
@@ -38,9 +40,9 @@ export interface ByteRange {
 }
 
 export interface Blob {
-  /** Belong to the caller. */
+  /** The caller may keep and change them. */
   readonly bytes: Buffer;
-  /** Of the whole object, also when only a range was read. */
+  /** The size of the whole object, also when only a range was read. */
   readonly size: number;
   /** When it was created. */
   readonly written: number;
@@ -48,7 +50,7 @@ export interface Blob {
 
 export interface Got {
   readonly at: number;
-  /** Undefined: not there at some moment after the call began. */
+  /** Undefined if the object did not exist at some moment after the call began. */
   readonly blob: Blob | undefined;
 }
 

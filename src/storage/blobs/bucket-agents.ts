@@ -13,7 +13,7 @@ interface ProxySettings {
   refuse(why: string): Error;
 }
 
-/** Address translation forgets idle connections without telling either end. */
+/** NAT gateways drop idle connections without telling either end. */
 const idleMsMax = 30_000;
 
 export class BucketAgents {
@@ -33,7 +33,9 @@ export class BucketAgents {
     return agent;
   }
 
-  /** After one connection has failed, the other kept ones would fail one after the other. */
+  /**
+   * After one connection has failed, the other idle ones would probably fail one after the other.
+   */
   closeIdle(): void {
     for (const { freeSockets } of this.#agents.values()) {
       for (const socket of Object.values(freeSockets).flat()) socket?.destroy();
@@ -62,13 +64,16 @@ export class BucketAgents {
       }
     })(proxy, options);
     // The constructor's options reach only the proxy, and the SDKs have none for a single request.
-    // Without `secureEndpoint`, the agent files a kept tunnel under a name that it never looks up.
+    // Without `secureEndpoint`, the agent pools an idle tunnel under a name that it never looks up.
     if (isSecure) Object.assign(agent.options, options, { secureEndpoint: true });
     return agent;
   }
 }
 
-/** As the AWS CLI chooses it; but to a proxy on another machine, loopback is another place. */
+/**
+ * Chooses the proxy as the AWS CLI does, except that a loopback address never goes through a proxy
+ * on another machine.
+ */
 export function proxyFor(
   { protocol, hostname, port }: RequestTarget,
   { env, refuse }: ProxySettings,

@@ -2,8 +2,8 @@
  * Blobs as files in a directory that several machines share. It needs no locks: `link` refuses a
  * name that is taken, and shows a file only once it is whole.
  *
- * A file's time is its ctime, which `link` sets. Its mtime would date a blob from before its writer
- * stalled, and clean-up would take it for older than it is.
+ * A file's time is its ctime, which `link` sets. Its mtime could date from before its writer
+ * stalled, and garbage collection would take the blob for older than it is.
  */
 
 import { randomUUID } from "node:crypto";
@@ -32,19 +32,19 @@ import { FileClock } from "./file-clock.ts";
 const callMsMax = 30_000;
 const uploadMsMax = 10 * 60_000;
 
-/** A temporary file this old is removed. Should its writer live, it finds nothing to link. */
+/** A temporary file this old is removed. If its writer is still alive, its `link` fails. */
 const abandonedMs = 60 * 60_000;
 
-/** How often a directory is made again that a clean-up removed because it was empty. */
+/** How often a directory is made again after garbage collection removed it as empty. */
 const linkAttemptsMax = 5;
 
 const pageNamesMax = 1000;
 const syncedDirectoriesMax = 64;
 
-/** Ends the directories that only spread names out; no name contains it. */
+/** The suffix of directories that only group many names; no blob name contains it. */
 const groupSuffix = "_";
 
-/** Errors of a network or a file server, which may pass. */
+/** Transient errors of a network or a file server. */
 const transientCodes =
   /^E(STALE|IO|TIMEDOUT|AGAIN|INTR|BUSY|NOTCONN|CONN\w+|HOST\w+|NET\w+|REMOTEIO|[MN]FILE)$/;
 
@@ -92,7 +92,8 @@ export class FileBlobs implements Blobs {
       const after = await this.#clock.now();
       this.#hadRoot ||= blob !== undefined;
       if (blob !== undefined) return { at: after, blob };
-      // An owner's silence must not be overstated, nor a pause of this machine be hidden.
+      // Absence is dated before the read, or an owner's lease could seem over too early. That date
+      // would hide a long pause of this machine, so such a call fails.
       if (after - before > callMsMax) throw this.#timeoutError(callMsMax);
       return { at: before, blob };
     }, signal);
@@ -142,7 +143,7 @@ export class FileBlobs implements Blobs {
       await writeNewFile(temporary, source, signal);
       await this.#link(temporary, target);
     } catch (error) {
-      // NFS repeats a request whose answer was lost, and then finds the name taken by the first.
+      // NFS repeats a request whose response was lost, and then finds the name taken by the first.
       if (!(await isSameFile(temporary, target))) {
         await rm(temporary, { force: true }).catch(() => {});
         if (codeOf(error) === "EEXIST") return { made: false, why: "the name is taken" };
@@ -154,7 +155,8 @@ export class FileBlobs implements Blobs {
     try {
       const at = this.#clock.observe(timeOf(await stat(temporary)));
       await syncDirectory(path.dirname(target));
-      // Only now: the second link tells readers that the name may not be durable yet.
+      // Removed only after the sync: a link count of 2 tells readers that the name may not be
+      // durable yet.
       await rm(temporary, { force: true });
       return { made: true, at };
     } catch (error) {
@@ -179,11 +181,12 @@ export class FileBlobs implements Blobs {
     }
   }
 
-  /** Also syncs one that exists: whoever made it may not have got that far. */
+  /** Also syncs a directory that exists, because its creator may not have done so yet. */
   async #makeDirectory(directory: string): Promise<void> {
     if (directory === this.#options.root || this.#synced.has(directory)) return;
     await this.#makeDirectory(path.dirname(directory));
-    // Not synchronous unless it must be: a mount may hang. Nor may it make a lost root again.
+    // Avoids the synchronous `makeStorePart` where it can: it blocks on a hung mount, and would
+    // recreate a lost root.
     const { uid, mode } = await stat(path.dirname(directory));
     if (uid !== process.geteuid?.() || (mode & 0o020) !== 0) makeStorePart(directory);
     else await mkdir(directory, { mode: 0o700 }).catch(unless("EEXIST"));
@@ -241,7 +244,7 @@ export class FileBlobs implements Blobs {
     return path.join(this.#options.root, ...parts);
   }
 
-  /** File calls cannot be aborted: one that is given up runs on by itself. */
+  /** Adds a time limit. File calls cannot be aborted, so one that timed out keeps running. */
   #call<T>(
     run: (ended: AbortSignal) => Promise<T>,
     signal: AbortSignal | undefined,

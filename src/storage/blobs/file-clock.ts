@@ -4,13 +4,13 @@ import { open, rm } from "node:fs/promises";
 import path from "node:path";
 import { codeOf } from "../disk/sqlite-failure.ts";
 
-/** A reading this young stands in for a new one where an earlier time is the safe side. */
+/** `lowerBound` reuses a reading that is at most this old. */
 const recentMs = 100;
 
 /** Where nothing can be written, this machine's clock is taken to be at most this far ahead. */
 const aheadMsMax = 60_000;
 
-/** And its steady clock to run at most this much too fast. */
+/** There, only this share of the time on the monotonic clock is counted, in case it runs fast. */
 const steadyShare = 0.9;
 
 const unwritable = new Set(["EROFS", "EACCES", "EPERM", "ENOSPC", "EDQUOT"]);
@@ -68,14 +68,15 @@ export class FileClock {
     } finally {
       await rm(file, { force: true }).catch(() => {});
     }
-    // The directory tells when anybody last wrote, so also whether a clean-up can have run.
+    // The directory's ctime shows the last write by any machine, and so whether garbage collection
+    // can have run.
     const { at, steadyMs } = this.#last;
     const carried = at === 0 ? 0 : at + (performance.now() - steadyMs) * steadyShare;
     return Math.max(await changedAt(directory, "r"), carried, Date.now() - aheadMsMax);
   }
 }
 
-/** Through `open`, since NFS answers a plain `stat` from its cache. */
+/** Uses `open`, since NFS serves a plain `stat` from its cache. */
 async function changedAt(file: string, flags: "r" | "wx"): Promise<number> {
   const handle = await open(file, flags, 0o600);
   try {

@@ -1,11 +1,16 @@
-/** Time limits for a request to a bucket. They go by progress, which the vendors' SDKs cannot. */
+/**
+ * Timeouts for a request to a bucket. A request fails when it makes no progress, which the vendors'
+ * SDKs cannot detect.
+ */
 import { addAbortSignal, Readable } from "node:stream";
 import { type BlobBody, sizeOfBody } from "./blobs.ts";
 
 /** Shorter than the lease time of a log, so that an owner can try twice. */
 export const stallMsDefault = 4_000;
 
-/** Clean-up of the log relies on this limit: some stores date an upload from its beginning. */
+/**
+ * The log's garbage collection relies on this limit: some stores date an upload from its beginning.
+ */
 const requestMsMax = 10 * 60_000;
 
 /** Socket buffers hide an upload's progress, and the store needs time to make it durable. */
@@ -18,7 +23,7 @@ export const pieceBytes = 256 * 1024;
 /** The request may have landed, or may still land. */
 export class NoResponseError extends Error {
   override readonly name = "NoAnswer";
-  /** The address or its certificate is wrong, unless the host has answered before. */
+  /** The address or its certificate is wrong, unless the host has responded before. */
   isMisaddressed = false;
 }
 
@@ -47,7 +52,10 @@ export interface RequestProgress {
   download(stream: AsyncIterable<Uint8Array>): Promise<Buffer>;
 }
 
-/** Ends at once when it is given up. @throws NoResponseError, the signal's reason, or what `send` threw */
+/**
+ * Runs a request, and rejects at once on a timeout or an abort.
+ * @throws NoResponseError, the signal's reason, or what `send` threw
+ */
 export function withTimeouts<T>(
   { stallMs = stallMsDefault, signal }: { stallMs?: number; signal?: AbortSignal | undefined },
   send: (progress: RequestProgress) => Promise<T>,
@@ -57,7 +65,8 @@ export function withTimeouts<T>(
   const abort = (): void => reject(signal?.reason);
   const endsMs = performance.now() + requestMsMax - stallMs;
   let timeoutCheck: NodeJS.Immediate | undefined;
-  // After this process has stood still, timers fire before the answer that is waiting gets read.
+  // After this process was paused, timers fire before a waiting response is read. So wait for one
+  // more round of I/O.
   const timer = setTimeout(() => {
     const why = `no answer for ${Math.round(stallMs / 100) / 10} s`;
     timeoutCheck = setImmediate(() => reject(new NoResponseError(why)));

@@ -47,7 +47,7 @@ interface S3Request<Input extends In, Output extends Out> {
   readonly verb: S3Verb;
   /** Called for each attempt, since a stream can be sent only once. */
   command(progress: RequestProgress): $Command<Input, Output, sdk.S3Client["config"], In, Out>;
-  /** The XML element that a whole answer consists of. */
+  /** The root XML element of a complete response. */
   readonly root?: string;
   /** Errors that the caller handles. */
   readonly expected?: (response: S3Response) => boolean;
@@ -79,7 +79,7 @@ export class S3Blobs implements Blobs {
   readonly chosenEndpoint: string | undefined;
   readonly location: S3Connection["location"];
   readonly keys: S3Connection["keys"];
-  /** What the service called itself in its last answer, such as "MinIO". */
+  /** What the service called itself in its last response, such as "MinIO". */
   serverName: string | undefined;
   readonly #s3: S3Connection;
   #hasResponded = false;
@@ -189,7 +189,10 @@ export class S3Blobs implements Blobs {
     return rules.map(({ ID }) => ID || "(no id)");
   }
 
-  /** What deleting leaves for ever: old versions, or delete markers. @throws StoreFailure */
+  /**
+   * What a versioned bucket retains for ever after a delete: old versions, or delete markers.
+   * @throws StoreFailure
+   */
   async keepsOldVersions(folders: readonly string[], signal?: AbortSignal) {
     const command = () => new sdk.GetBucketVersioningCommand({ Bucket: this.location.bucket });
     const request = { verb: "versioning", command, root: "VersioningConfiguration" } as const;
@@ -226,7 +229,7 @@ export class S3Blobs implements Blobs {
     });
   }
 
-  /** False if names may be left: deleting them one by one then works, or tells the reason. */
+  /** False if names may be left: deleting them one by one then works, or reports the reason. */
   async #deleteMany(names: readonly string[], signal: AbortSignal | undefined): Promise<boolean> {
     const Delete = {
       Quiet: true,
@@ -258,14 +261,14 @@ export class S3Blobs implements Blobs {
       const code = response.error?.Code;
       location.region = rightRegionOf(response) ?? location.region;
       const isOtherKey = rejectsKey(code) && (await keys.renew(key));
-      // The SDK sets its clock by every answer.
+      // The SDK corrects its clock offset from every response.
       const isSkewed = code === "RequestTimeTooSkewed";
       const isMoved = (rightRegionOf(response) ?? region) !== region;
       return { ...response, shouldRetry: isOtherKey || isSkewed || isMoved };
     };
     try {
       let response = await withTimeouts(request, attempt);
-      // Only a refusal is repeated here, so the first attempt has written nothing.
+      // Only a refused request is retried here, so the first attempt has written nothing.
       for (let count = 0; response.shouldRetry && count < retriesMax; count += 1) {
         response = await withTimeouts(request, attempt);
       }
@@ -282,7 +285,9 @@ export class S3Blobs implements Blobs {
     }
   }
 
-  /** Reads the whole answer before the SDK does, which would take half a listing for all of it. */
+  /**
+   * Reads the whole response before the SDK does, which would take half a listing for all of it.
+   */
   async #send<Input extends In, Output extends Out>(
     request: S3Request<Input, Output>,
     progress: RequestProgress,

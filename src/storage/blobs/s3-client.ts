@@ -1,4 +1,4 @@
-/** The SDK's client for a bucket, and its credentials. */
+/** The SDK's client for a bucket, with its credentials and its HTTP handler. */
 
 import { createHash, getFips, X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
@@ -48,7 +48,7 @@ export async function connectS3(initial: S3Location) {
     ignoreConfiguredEndpointUrls: true,
     useFipsEndpoint: isFips,
     useDualstackEndpoint: isDualStack,
-    // The log repeats requests. It alone can tell its own first attempt from another writer's.
+    // The log does the retries: only it can tell its own first attempt from another writer's.
     maxAttempts: 1,
     retryMode: "standard",
     defaultsMode: "standard",
@@ -89,7 +89,7 @@ function keysOf({ config }: sdk.S3Client, source: string) {
     /** For messages: a variable's name, {@link chainSource} or "anonymous". */
     source,
     current: (_signal?: AbortSignal) => read(false),
-    /** Asks the source again, and tells whether it has another key now. */
+    /** Reloads the credentials, and returns whether they have changed. */
     renew: async (old: unknown) => !isDeepStrictEqual(await read(true), old),
   };
 }
@@ -149,7 +149,10 @@ export type HttpResponse = Awaited<ReturnType<NodeHttpHandler["handle"]>>["respo
 /** For a request to STS or SSO, where the SDK would wait a minute. */
 const loginMsMax = 15_000;
 
-/** Also for STS and SSO, whose hosts may take another route than the bucket's. */
+/**
+ * The SDK's HTTP handler, with the proxies and CAs that the AWS CLI would use. It also serves STS
+ * and SSO, whose hosts may take another route than the bucket's.
+ */
 function handlerOf(location: S3Location) {
   const agents = new BucketAgents(certificateOptionsOf(location));
   const handlers = new Map<object, NodeHttpHandler>();
@@ -170,7 +173,7 @@ function handlerOf(location: S3Location) {
         throw failed;
       });
       const { statusCode, body } = result.response;
-      // The agent hands on a proxy's refusal of the tunnel as if the host had answered.
+      // The agent passes on a proxy's refusal of the tunnel as if it were the host's response.
       if (request.protocol !== "https:" || body.socket.encrypted) return result;
       const refused = new NoResponseError(
         `the proxy ${proxy?.host} refuses the tunnel (${statusCode})`,

@@ -1,10 +1,10 @@
-/** What an error answer of S3 means, and what to do about it. */
+/** Translates S3's error responses into failures that name a fix. */
 import type { StoreFailureKind } from "../../engine/ports/store.ts";
 import { chainSource, type S3Connection } from "./s3-client.ts";
 
 const permissionOf = {
   create: "s3:PutObject",
-  // Without the second, AWS answers 403 for a name that is free.
+  // Without the second, AWS returns 403 for a name that does not exist.
   get: "s3:GetObject and s3:ListBucket",
   list: "s3:ListBucket",
   delete: "s3:DeleteObject",
@@ -25,7 +25,7 @@ export interface S3Response {
 /** Stores allow 15 minutes. Far below that, the request was held up and the clocks are right. */
 const skewMsHarmless = 5 * 60_000;
 
-/** Codes that may pass although their status is that of a lasting error. */
+/** Codes that are transient although their status is that of a permanent error. */
 const transientCodes =
   /^(RequestTimeout|IncompleteBody|BadDigest|XAmzContentSHA256Mismatch|.*Throttl.*)$/;
 const expiredKey = /^(ExpiredToken|TokenRefreshRequired)$/;
@@ -33,13 +33,15 @@ const wrongKey = /^(InvalidAccessKeyId|SignatureDoesNotMatch|InvalidToken(Id)?)$
 
 export const rejectsKey = (code = ""): boolean => expiredKey.test(code) || wrongKey.test(code);
 
-/** The bucket's region, if the answer says that the request was meant for another. */
+/** The bucket's region, if the response says that the request went to another. */
 export function rightRegionOf({ headers, error }: S3Response): string | undefined {
   if (!/Redirect|AuthorizationHeader|Region|Location/.test(error?.Code ?? "")) return undefined;
   return /^[\w-]+$/.exec(headers["x-amz-bucket-region"] ?? error?.Region ?? "")?.[0];
 }
 
-/** Only the code and the message are quoted: the rest of an answer may repeat the session token. */
+/**
+ * Only the code and the message are quoted: the rest of a response may repeat the session token.
+ */
 export function explainError(
   response: S3Response,
   verb: S3Verb,

@@ -44,7 +44,7 @@ export async function s3Location(url: S3Url, settings: BlobSettings) {
     throw refuse(`${chosen.source} must be a URL like https://host:port, without user or query`);
   }
   if (endpoint) refuseGoogle(endpoint.host, label);
-  // Self-hosted services rarely have a name for each bucket.
+  // Self-hosted services rarely have a host name for each bucket.
   const hasNames = !endpoint || /\.(amazonaws\.com(\.cn)?|aliyuncs\.com)$/.test(endpoint.hostname);
   const style = url.host ? undefined : setting("s3.addressing_style")?.value;
   // A key without a mode means KMS: nobody names a key in order not to use it.
@@ -67,7 +67,10 @@ export async function s3Location(url: S3Url, settings: BlobSettings) {
   };
 }
 
-/** Read here and not by the SDK, which knows only `process.env` and does not tell the source. */
+/**
+ * Read here and not by the SDK, which knows only `process.env` and does not report a setting's
+ * source.
+ */
 async function awsSettings(
   { kind }: S3Url,
   env: NonNullable<BlobSettings["env"]>,

@@ -24,7 +24,7 @@ const minioHint =
   "with them; several drives help only with a build after 2025-10-22, as older ones can " +
   "ignore the condition of a write there";
 
-/** Only Azure's management API tells those rules, and it takes other credentials. */
+/** Only Azure's management API shows those rules, and it needs other credentials. */
 const azureHint =
   "lockd cannot see the account's lifecycle rules; none may delete or archive the store's " +
   "blobs; soft delete and versioning keep all that lockd deletes";
@@ -106,7 +106,7 @@ async function objectChecks(
       "reach the service directly, without a cache or a replica between",
     );
   };
-  // Without the signal: this also follows an interruption.
+  // Without the signal, because the probes must be removed after an interruption too.
   const remove = async (): Promise<string | undefined> => {
     await probe.remove(leftovers);
     return leftovers.length > 0 ? `also ${leftovers.length} left by earlier checks` : undefined;
@@ -186,7 +186,10 @@ function iamPolicy({ location }: S3Blobs, checks: readonly StoreCheck[]): object
 
 const twice = "so two machines can hold one lease";
 
-/** The patterns are matched against `hostname/bucket`. */
+/**
+ * Services that pass every probe from one machine, and can still grant a lease twice. The patterns
+ * are matched against `hostname/bucket`.
+ */
 const unsafeServices: readonly (readonly [RegExp, warning: string, fix: string])[] = [
   [
     /^([^/]*\.)?(tigris\.dev|tigrisfiles\.io|t3\.storage(api)?\.dev)\//,
@@ -218,7 +221,7 @@ export async function serviceWarning({ origin, bucket, isMinio }: Service): Prom
   const named = unsafeServices.find(([pattern]) => pattern.test(`${hostnameOf(origin)}/${bucket}`));
   if (named !== undefined) return [{ ...check, warning: named[1], fix: named[2] }];
   if (!isMinio) return [];
-  // This needs no rights. Only a single drive has a quorum of 1; without an answer, lockd warns.
+  // This needs no rights. Only a single drive has a quorum of 1; without a response, lockd warns.
   const options = { redirect: "manual", signal: AbortSignal.timeout(2_000) } as const;
   const health = await fetch(`${origin}/minio/health/cluster`, options).catch(() => undefined);
   if (health?.headers.get("x-minio-write-quorum") === "1") return [];

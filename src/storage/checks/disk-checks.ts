@@ -130,7 +130,7 @@ export function checkStoredData(directory: string): string | undefined {
   // The journal of a live owner changes while it is read, and its owner has read it already.
   if (lock === undefined) return "a server owns the store; its journal was not read";
   try {
-    // Read again under the lock: the owner may have moved segments before it ended.
+    // Read again under the lock: the owner may have checkpointed segments before it ended.
     refuseGaps(segmentsIn(directory), size > 0 ? checkDatabase(file) : 0);
   } finally {
     lock.release();
@@ -144,7 +144,7 @@ function checkDatabase(file: string): number {
   try {
     const isFull = !hasFreeSpace(file, freeBytesMin);
     db = new Database(file, { readonly: !isFull, timeout: busyMs });
-    // Exclusive locking needs no shared memory, for which a full disk may have no room.
+    // Exclusive locking needs no shared memory, for which a full disk may have no space.
     if (isFull) db.pragma("locking_mode = EXCLUSIVE");
     const found: unknown = db.pragma("quick_check(1)", { simple: true });
     if (found !== "ok") throw new Error(`damaged: ${String(found)}`);
@@ -160,7 +160,7 @@ function checkDatabase(file: string): number {
   }
 }
 
-/** Milliseconds within which the other process has to answer, its start included. */
+/** Milliseconds within which the other process has to respond, its start included. */
 const responseMsMax = 15_000;
 
 /** Milliseconds within which the lock of a killed process has to be free. */

@@ -8,11 +8,11 @@ import { whenFree } from "../disk/sqlite-failure.ts";
 import { SqliteRows } from "../disk/sqlite-rows.ts";
 
 export type ContenderRequest =
-  /** Takes the owner's lock of a directory and keeps it. Answer: whether it was free. */
+  /** Takes the owner's lock of a directory and keeps it. Responds with whether it was free. */
   | { readonly kind: "take"; readonly directory: string }
   /** The tag of an object's last write, as this process sees it. */
   | { readonly kind: "look"; readonly database: string; readonly name: string }
-  /** Replaces an object unless it was written since. Answer: whether it was replaced. */
+  /** Replaces an object unless it was written since. Responds with whether it was replaced. */
   | {
       readonly kind: "replace";
       readonly database: string;

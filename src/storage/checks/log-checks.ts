@@ -1,4 +1,4 @@
-/** The checks of `verify store` for a shared log. They found nothing, and leave nothing behind. */
+/** The checks of `verify store` for a shared log. They create no store and leave nothing behind. */
 
 import { randomUUID } from "node:crypto";
 import { rm } from "node:fs/promises";
@@ -11,11 +11,11 @@ import { type LogCheckReport, StoredLog } from "../log/stored-log.ts";
 import type { LogUrl } from "../store-url.ts";
 import { runCheck, type StoreCheck, type VerifyOptions } from "./report.ts";
 
-/** Of the whole time, the last quarter is kept for deleting the probes. */
+/** The time limit. Its last quarter is reserved for deleting the probes. */
 const wholeMsMax = 20_000;
 const checksShare = 0.75;
 
-/** A check is to report a failure, not to sit it out. */
+/** Few retries: a check should report a failure, not wait for it to pass. */
 const retry = { attempts: 3, baseDelayMs: 100, maxDelayMs: 500, multiplier: 2 };
 
 const leaseMsDefault = 10_000;
@@ -24,7 +24,8 @@ const leaseMsDefault = 10_000;
 export async function logChecks(url: LogUrl, options: VerifyOptions): Promise<LogCheckReport> {
   const { settings = {}, ports } = options.log ?? {};
   const blobs: Blobs = ports?.blobs ?? (await openBlobs(url, settings));
-  // The machine's cache could hide what the store has lost, and memory is too small for large ones.
+  // A temporary cache: the usual one could hide what the store has lost, and a large store may not
+  // fit into memory.
   const cacheDirectory = path.join(tmpdir(), `lockd-verify-${randomUUID()}`);
   const log = { cacheDirectory, ports: { retry, ...ports, blobs } };
   const node = await openNode(url, { gear: "shared", log });

@@ -1,4 +1,4 @@
-/** Runs the checks of `verify store`, and records how each went. */
+/** The report of `verify store`, and how a list of checks is run to fill it. */
 
 import type { EncryptionOptions } from "../encryption/encryption-options.ts";
 import type { LogOptions } from "../lasting-store.ts";
@@ -24,7 +24,7 @@ export type Check = () => Promise<string | CheckWarning | undefined>;
 
 export type NamedCheck = readonly [name: string, check: Check];
 
-/** The store answers, but lockd cannot rely on it. */
+/** The store responds, but lockd cannot rely on it. */
 export class StoreUnfitError extends Error {
   override readonly name = "StoreUnfit";
   readonly fix: string;
@@ -99,9 +99,11 @@ export interface VerifyOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** The log's end as the check found it. Members are named as in the JSON report. */
+/**
+ * The tail of the log as the check found it. The fields are printed as they are in the JSON report.
+ */
 export interface LogFacts {
-  /** 0 where no store was founded yet. */
+  /** 0 if no store was created yet. */
   readonly frame: number;
   readonly checkpoint: number;
   readonly owner?: {

@@ -31,7 +31,8 @@ export async function directoryChecks(
   run: LogCheckContext,
 ): Promise<LogCheckReport> {
   const { requests, stored, leaseMs, signal } = run;
-  // Beside the log, since the first blob within it would decide what kind of store this is.
+  // The probes lie beside the log, because the first blob inside it would make the directory a
+  // shared log.
   const root = path.join(directory, probeStart + randomUUID());
   const blobs = new FileBlobs({ label: `disk://${directory}`, root, makeRoot: async () => {} });
   const probe = new StoreProbe(new LogRequests({ ...requests.ports, blobs }), { signal });
@@ -55,7 +56,7 @@ export async function directoryChecks(
   return { checks };
 }
 
-/** Also those of checks that were killed; one of another user may have to stay. */
+/** Also removes the old probes of killed checks, except those that belong to another user. */
 async function removeProbes(own: string): Promise<undefined> {
   await removeProbe(own);
   const directory = path.dirname(own);
@@ -82,7 +83,7 @@ export function mountOptions(mounts: string, directory: string): string | CheckW
     const holds = point !== undefined && `${directory}/`.startsWith(path.join(point, "/"));
     return holds ? [{ point, type, options: options.split(",") }] : [];
   });
-  // The deepest one, and of two at one place the later.
+  // The deepest mount, and of two at one mount point the later.
   const mount = above.sort((a, b) => a.point.length - b.point.length).at(-1);
   if (mount === undefined) return "not known here; NFS wants a sync export, lookupcache=positive";
   const { point, type, options } = mount;

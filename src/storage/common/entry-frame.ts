@@ -30,7 +30,7 @@ export function tagAfter({ bytes, seq }: JournalEntry): VersionTag | undefined {
   return bytes === undefined ? undefined : tagOf(seq);
 }
 
-/** An upper bound of the size of a frame that holds the plan. */
+/** An upper bound of the size of a frame that holds the batch. */
 export function bytesOfBatch(batch: WriteBatch): number {
   let bytes = frameHeaderBytes;
   for (const step of batch) {

@@ -1,11 +1,12 @@
+/** Checks the preconditions of a write batch, for every kind of store. */
 import type { Precondition, VersionTag, WriteBatch } from "../../engine/ports/store.ts";
 
-/** Stands for the tag that an earlier step of the same plan will assign; equals no real tag. */
+/** Stands for the tag that an earlier step of the same batch will assign; equals no real tag. */
 const pendingTag = "?" as VersionTag;
 
 /**
- * The first step whose precondition does not hold after the steps before it, -1 when all do.
- * `stored` knows the tag of a name before the plan, undefined when it is absent.
+ * The first step whose precondition does not hold after the steps before it; -1 if all hold.
+ * `stored` returns the tag of a name before the batch, or undefined if it is absent.
  */
 export function firstFailingStep(
   batch: WriteBatch,
@@ -21,7 +22,7 @@ export function firstFailingStep(
   });
 }
 
-/** Asks for the tag only when it matters: it may take a read of the database. */
+/** Gets the tag only when it matters, since that may take a database read. */
 function holds(when: Precondition, tagNow: () => VersionTag | undefined): boolean {
   if (when.kind === "any") return true;
   return tagNow() === (when.kind === "absent" ? undefined : when.tag);

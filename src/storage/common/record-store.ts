@@ -1,3 +1,4 @@
+/** What all stores share for reading records: a base class, and the limits and cursors of pages. */
 import {
   type ChangePage,
   type NamedObject,
@@ -18,7 +19,7 @@ export interface Records {
   changesSince(cursor: string | undefined, limit: number): ChangePage;
 }
 
-/** What the stores on a disk and on a log share: reading records, and closing once. */
+/** Implements the store port's reads on top of `read`, and closes only once. */
 export abstract class RecordStore {
   readonly label: string;
   #closed: Promise<void> | undefined;

@@ -1,4 +1,4 @@
-/** Request and response over a worker thread; for journal and index. */
+/** Requests to a worker thread and their responses; for the checkpointer and the index. */
 import { existsSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import type { MessagePort, Worker } from "node:worker_threads";
@@ -21,7 +21,7 @@ export interface ThreadPort extends Pick<Worker, "postMessage" | "ref" | "unref"
 }
 
 /**
- * The worker's side: answers each request with the result or the error of `perform`. A request
+ * The worker's side: responds to each request with the result or the error of `perform`. A request
  * starts when the previous one has ended, unless `skipsQueue` says that it need not wait.
  */
 export function serveRequests<R>(
@@ -47,7 +47,7 @@ export function serveRequests<R>(
 
 /**
  * Starts a thread on the first request, and a new one on the next request after it died. The thread
- * keeps the process alive only while an answer is pending: a caller that closes a store may be
+ * keeps the process alive only while a response is pending: a caller that closes a store may be
  * waiting for nothing else, and the process would otherwise exit.
  */
 export class WorkerClient<R> {

@@ -34,7 +34,10 @@ export function keptOpen(inner: Store): Store {
   return storeWith(inner, {
     apply: (batch) => (isClosed ? refused() : inner.apply(batch)),
     putStream: (...args) => (isClosed ? refused() : inner.putStream(...args)),
-    /** Waits for earlier writes by applying a no-op plan: plans are applied in order. */
+    /**
+     * Waits for earlier writes by applying a batch that changes nothing: batches are applied in
+     * order.
+     */
     async close() {
       if (isClosed) return;
       isClosed = true;

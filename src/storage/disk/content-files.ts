@@ -1,6 +1,9 @@
 /**
- * Large bodies of a disk store, a file each: written under a temporary name, synced, renamed, and
- * the directory synced, before anything may point at them.
+ * The large bodies of a disk store, one file each. A body is written under a temporary name, synced
+ * and renamed, and its directory is synced, before any record may refer to it.
+ *
+ * Bodies that are deleted while a snapshot is open are retained: each snapshot has a directory in
+ * `content/kept`, and any process that deletes a body first links it there.
  */
 
 import { randomUUID } from "node:crypto";
@@ -61,7 +64,7 @@ export class ContentFiles {
     });
   }
 
-  /** Keeps bodies deleted from now on readable through the result, until it is closed. */
+  /** Bodies that are deleted from now on stay readable through the result, until it is closed. */
   async retainDeleted(): Promise<RetainedBodies> {
     return this.#call(() => retainDeleted(this.#retained));
   }
@@ -175,7 +178,10 @@ interface RetainedBodies {
   close(): Promise<void>;
 }
 
-/** Keeps bodies deleted from now on in a directory below `root`, until the result is closed. */
+/**
+ * Retains the bodies that are deleted from now on in a directory below `root`, until the result is
+ * closed.
+ */
 export async function retainDeleted(root: string): Promise<RetainedBodies> {
   const directory = path.join(root, `${process.pid}-${randomUUID()}`);
   makeStorePart(directory);
@@ -189,7 +195,9 @@ export async function retainDeleted(root: string): Promise<RetainedBodies> {
   };
 }
 
-/** To be called before the file of a body is deleted. */
+/**
+ * Links a body into the directory of each open snapshot. To be called before its file is deleted.
+ */
 async function retainForSnapshots(root: string, name: string, file: string): Promise<void> {
   for (const snapshot of await entriesOf(root)) {
     const directory = path.join(root, snapshot);

@@ -1,9 +1,11 @@
 /**
- * Turns a directory's SQLite store into a shared log, as it is: encrypted values stay encrypted.
+ * Converts a directory's SQLite store to a shared log. Bytes are copied as they are, so encrypted
+ * values stay encrypted.
  *
- * The log is written below `converting`. One transaction then retires the database and names that
- * log. Before it the database is the store, and the copy is rubbish. After it nobody can use the
- * database, and whoever comes next moves the log into place.
+ * The log is written below `converting`. The commit point is one SQLite transaction that retires
+ * the database and names that log. Before it, the database is the store and the copy is garbage.
+ * After it, nobody can use the database, and the next process to open the directory moves the log
+ * into place.
  */
 
 import { randomUUID } from "node:crypto";
@@ -26,7 +28,7 @@ import { retiredDatabase, successorIn, successorKey } from "./rows-schema.ts";
 import { codeOf, storeFailureOf, whenFree } from "./sqlite-failure.ts";
 import type { SqliteRows } from "./sqlite-rows.ts";
 
-/** What only the SQLite store used. */
+/** The files that only the SQLite store used. */
 const leftovers = ["lockd.db-wal", "lockd.db-shm", "lockd.sock", "journal", "content", "index"];
 
 type ConvertOptions = Pick<PersistentStoreOptions, "log" | "onNotice">;
@@ -114,7 +116,8 @@ async function copy(rows: SqliteRows, content: ContentFiles, store: Store) {
       after = page.next;
     }
     await writer.flush();
-    // The log lists its last bodies only with a frame, and closing would not report a failure.
+    // Forces a frame with the records of the last bodies. Closing would too, but reports no
+    // failure.
     await store.listStreams("", { limit: 1 });
     return counts;
   } finally {
@@ -123,8 +126,9 @@ async function copy(rows: SqliteRows, content: ContentFiles, store: Store) {
 }
 
 /**
- * Does what is left once the database is retired, and nothing before. Any number of processes may
- * do it at once. @throws store_unusable if the log cannot be moved into place
+ * Moves the log into place and deletes the old files if the database is retired, else does nothing.
+ * Any number of processes may do this at once.
+ * @throws store_unusable if the log cannot be moved into place
  */
 export async function finishConversion(directory: string): Promise<void> {
   const converting = convertingDirectoryOf(directory);

@@ -12,11 +12,11 @@ export function convertingDirectoryOf(directory: string): string {
   return path.join(directory, "converting");
 }
 
-/** Undefined where no store was made yet. */
+/** Which kind of store a directory holds; undefined if none was created yet. */
 export function kindHeldIn(directory: string): "sqlite" | "log" | undefined {
   if (existsSync(logDirectoryOf(directory))) return "log";
   const database = orUndefined(() => statSync(path.join(directory, "lockd.db")));
   if (database !== undefined) return database.isDirectory() ? "log" : "sqlite";
-  // A store that lost its database must be refused, not founded anew as a log.
+  // A store that lost its database must be refused, not created anew as a log.
   return existsSync(path.join(directory, "lockd.made")) ? "sqlite" : undefined;
 }

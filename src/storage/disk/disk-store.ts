@@ -15,7 +15,7 @@ import { SqliteRows } from "./sqlite-rows.ts";
 
 type Rows = { refuseIfReplaced(): void };
 
-/** The base of the shared and the exclusive disk store: their large bodies. */
+/** The base class of the disk store in both access modes. It handles the large bodies. */
 export abstract class DiskStore extends RecordStore implements PersistentStore {
   abstract readonly capabilities: StoreCapabilities;
   protected readonly content: ContentFiles;

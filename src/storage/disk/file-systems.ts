@@ -20,7 +20,7 @@ import { codeOf } from "./sqlite-failure.ts";
 import { existingAbove } from "./store-directory.ts";
 
 type FileSystemTrait =
-  /** Others may write it from another machine: locks and shared memory cannot carry SQLite. */
+  /** Other machines may write it, so its locks and shared memory are unsafe for SQLite. */
   | "network"
   /** Gone with the machine's next restart. */
   | "memory"

@@ -15,7 +15,7 @@ export async function refuseWithoutLocks(
   onNotice: PersistentStoreOptions["onNotice"],
 ): Promise<void> {
   const lock = OwnerLock.tryTake(directory);
-  // A lock that somebody else holds has just worked.
+  // If another process holds the lock, locks evidently work.
   if (lock === undefined) return;
   const isIgnored = await isLockIgnored(directory, onNotice).finally(() => lock.release());
   if (!isIgnored) return;

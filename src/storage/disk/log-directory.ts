@@ -1,8 +1,8 @@
 /**
- * A store directory that holds a shared log. The log is in `shared-log`, and the name `lockd.db` is
- * kept taken: by a directory, or by the retired database of a converted store. Only one process can
- * create that name, so it decides between the founder of a log and that of a database. It also
- * stops a lockd that knows no logs.
+ * A store directory that holds a shared log. The log is in `shared-log`, and the name `lockd.db`
+ * stays occupied: by a directory, or by the retired database of a converted store. Only one process
+ * can create that name, so it decides the race between creating a log and creating a database. It
+ * also stops versions of lockd that know no logs.
  */
 
 import { existsSync, statSync } from "node:fs";
@@ -40,11 +40,11 @@ async function makeLogDirectory(directory: string): Promise<void> {
     const detail = "another process has just made it a SQLite store; try again";
     throw new StoreFailure("failed", `disk://${directory}: ${detail}`);
   }
-  // Only a notice, which another founder may have written.
+  // Only a notice, which another process may have written already.
   await writeNewFile(path.join(blocker, "README"), notice).catch(() => {});
   await syncDirectory(directory);
   makeStorePart(root);
   await syncDirectory(directory);
-  // It may be one that can be entered but not read.
+  // The parent directory may be searchable but not readable.
   await syncDirectory(path.dirname(directory)).catch(() => {});
 }

@@ -1,3 +1,6 @@
+/**
+ * Opens the SQLite store of a directory in either access mode, and recovers what a dead owner left.
+ */
 import { existsSync, statSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import path from "node:path";
@@ -41,7 +44,7 @@ export async function openDiskStore(options: OpenDiskOptions): Promise<Persisten
     if (options.gear === "shared" && existsSync(file) && !hasFreeSpace(file, freeBytesMin)) {
       return await sharedStore(directory, new SharedRows(file, undefined));
     }
-    // Others may be creating, closing or recovering it at this very moment.
+    // Other processes may be creating, closing or recovering the database at this moment.
     const rows = await openRows({ path: file, encryptionMetadata });
     try {
       await writeMarker(directory);
@@ -59,7 +62,7 @@ export async function openDiskStore(options: OpenDiskOptions): Promise<Persisten
   }
 }
 
-/** How long the side files that another user's SQLite has just made may stay closed to us. */
+/** How long access may be denied to the side files that another user's SQLite has just made. */
 const deniedMsMax = 1_000;
 
 /** SQLite makes `-wal` and `-shm` first, and then gives them the database's mode and owner. */
@@ -99,7 +102,7 @@ async function openShared(
   { directory }: OpenDiskOptions,
   rows: SqliteRows,
 ): Promise<PersistentStore> {
-  // A live owner is no reason to refuse: reading works, writing will say who owns the store.
+  // A live owner is no reason to refuse: reads work, and a write fails with the owner's name.
   if (readClaim(rows) !== undefined || segmentsIn(directory).length > 0) {
     await recoverFromDeadOwner(directory, rows).catch(unlessFull);
   }
@@ -147,8 +150,9 @@ async function recoverAndClaim(
 }
 
 /**
- * Owns an existing store while `use` runs, with all its records in the database. The claim stays;
- * the next opener clears it. @throws store_unusable, store_owned, store_version_unknown
+ * Owns an existing store while `use` runs, with its journal recovered into the database. The claim
+ * stays; the next opener clears it.
+ * @throws store_unusable, store_owned, store_version_unknown
  */
 export async function withOwnership(
   directory: string,
@@ -254,8 +258,8 @@ function sizeOf(file: string): number | undefined {
 }
 
 /**
- * What may hold old data beside the database: journal files kept for reuse, the query index,
- * unfinished uploads, and bodies kept for snapshots. All are made again when they are needed.
+ * Directories that may hold old data: journal files for reuse, the query index, unfinished uploads,
+ * and bodies retained for snapshots. All are made again when they are needed.
  */
 const derivedDirectories = ["journal", "index", "content/tmp", "content/kept"];
 
@@ -264,7 +268,7 @@ const derivedDirectories = ["journal", "index", "content/tmp", "content/kept"];
  * and has recovered its journal. @throws StoreFailure
  */
 export async function eraseOldData(directory: string, rows: SqliteRows): Promise<void> {
-  // This fails while a snapshot is open, so nobody needs the kept bodies afterwards.
+  // This fails while a snapshot is open, so nobody needs the retained bodies afterwards.
   await whenFree(() => rows.eraseOldData());
   for (const target of derivedDirectories.map((name) => path.join(directory, name))) {
     try {
@@ -273,7 +277,7 @@ export async function eraseOldData(directory: string, rows: SqliteRows): Promise
       throw storeFailureOf(error, target);
     }
   }
-  // Deletions are lazy; these must not be undone by a power cut.
+  // Deletions are usually not synced, but a power cut must not undo these.
   try {
     await syncDirectory(directory);
     for (const below of await directoriesBelow(path.join(directory, "content"))) {

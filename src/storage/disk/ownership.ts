@@ -1,8 +1,8 @@
 /**
- * Ownership of a store directory. At most one process owns it (the exclusive gear). The owner holds
- * the lock on `owner.db`, which the operating system releases when it dies, and writes a claim into
- * the database, which every shared-gear write checks inside its own transaction. So an owner and a
- * shared writer can never both write.
+ * Ownership of a store directory. At most one process owns it, in exclusive access mode. The owner
+ * holds the lock on `owner.db`, which the operating system releases when it dies. It also writes a
+ * claim into the database, which every write in shared mode checks inside its own transaction. So
+ * an owner and a shared writer can never both write.
  */
 import { existsSync, statSync } from "node:fs";
 import path from "node:path";
@@ -63,7 +63,7 @@ export class StandbyIndicator {
     this.#directory = directory;
   }
 
-  /** Of several standbys one holds it; the others try again at their next look. */
+  /** Only one of several standbys gets the lock; the others try again at their next poll. */
   set(): void {
     this.#lock ??= orUndefined(() => OwnerLock.tryTake(this.#directory, standbyFile));
   }
@@ -98,7 +98,7 @@ export function clearClaim(rows: SqliteRows): void {
   rows.setMeta(claimKey, undefined);
 }
 
-/** For use inside a write transaction of the shared gear. @throws StoreFailure "owned" */
+/** For use inside a write transaction in shared mode. @throws StoreFailure "owned" */
 export function refuseWhenOwned(rows: SqliteRows): void {
   const claim = readClaim(rows);
   if (claim === undefined) return;

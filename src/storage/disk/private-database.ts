@@ -2,7 +2,7 @@
  * Opens the database files of a store. Only SQLite may open or close them, even to create one: a
  * process that closes any descriptor of a file loses all its locks on that file, including those of
  * other threads. The next process to open the database would then consider it unused and delete its
- * log, with every write acknowledged since.
+ * WAL, with every write acknowledged since.
  */
 
 import { randomUUID } from "node:crypto";
@@ -102,8 +102,8 @@ function makeEmpty(file: string): boolean {
 }
 
 /**
- * A process can go on using a database that was deleted, moved or replaced, while others use the
- * one that has its name now: both would grant the same key.
+ * Detects that a database was deleted, moved or replaced. Otherwise this process would go on using
+ * it while others use the file that has its name now, and both would grant the same key.
  * @param file must be open, so that its inode is not reused
  * @returns a check that throws StoreFailure "replaced" once the name leads to another file or none
  */

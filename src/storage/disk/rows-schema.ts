@@ -10,14 +10,14 @@ import { changesPrefix } from "../../engine/ports/store.ts";
 
 /**
  * The table of objects in each database format; a database with another format is refused. An
- * encrypted store has a format of its own, so that a lockd without encryption does not open it.
- * Its table has another name, so that one that had it open before can no longer read or write.
+ * encrypted store has a format of its own, so that a lockd without encryption does not open it. Its
+ * table has another name, so that a process that had the database open before can no longer use it.
  */
 const tables = { 1: "objects", 2: "encrypted_objects" } as const;
 
 export type Format = keyof typeof tables;
 
-/** The row of `meta` that holds the key note of an encrypted store. */
+/** The row of `meta` that holds the encryption metadata. */
 export const encryptionMetaKey = "encryption";
 
 /** The condition of the partial index below; a statement must repeat it to use the index. */
@@ -40,7 +40,10 @@ const schema = (objects: string): string => `${tablesOf(objects)}
   CREATE INDEX IF NOT EXISTS changes ON ${objects}(seq) WHERE ${isTracked};
 `;
 
-/** A database that has no tables yet gets them: those of an encrypted store if there is a note. */
+/**
+ * Sets the pragmas, and creates the tables of a new database: those of an encrypted store if there
+ * is metadata.
+ */
 export function prepareForWriting(
   db: Database.Database,
   path: string,
@@ -55,7 +58,7 @@ export function prepareForWriting(
   assert.equal(db.pragma("synchronous", { simple: true }), 2, `${path} is not synchronous`);
   if (has(db, "changes")) return;
   db.exec("BEGIN IMMEDIATE");
-  // Of two processes that found a store at once, the first decides what kind it is.
+  // If two processes create a store at once, the first decides whether it is encrypted.
   const isNew = !has(db, "meta");
   const format = isNew ? (encryptionMetadata === undefined ? 1 : 2) : checkVersion(db, path);
   db.exec(schema(tables[format]));
@@ -107,7 +110,7 @@ const retiredFormat = 3;
 /** The row of `meta` that names the log into which the database is being copied. */
 export const successorKey = "successor";
 
-/** For use inside a write transaction. Whoever has the database open loses its table. */
+/** For use inside a write transaction. Renaming the table stops all processes that have it open. */
 export function changeToRetired(db: Database.Database, format: Format): void {
   db.exec(`ALTER TABLE ${tables[format]} RENAME TO retired_objects`);
   db.prepare(setMeta).run("format", retiredFormat);
@@ -136,7 +139,9 @@ const setMeta =
   "INSERT INTO meta(key, value) VALUES(?, ?) " +
   "ON CONFLICT(key) DO UPDATE SET value = excluded.value";
 
-/** Above every name with the prefix, also one that goes on with the last character. */
+/**
+ * Sorts above every name with the prefix, even one that continues with the last Unicode character.
+ */
 const prefixEnd = "@prefix || x'ff'";
 
 /**

@@ -1,6 +1,7 @@
 /**
- * The shared gear: several processes on one SQLite file, compare-and-swap in SQL. Plans that arrive
- * in one turn of the event loop, or while the database is busy, become one commit.
+ * The disk store in shared access mode: several processes use one SQLite file, and preconditions
+ * are checked in SQL. Write batches that arrive in one iteration of the event loop, or while the
+ * database is busy, become one commit.
  */
 
 import { type FSWatcher, watch } from "node:fs";
@@ -38,7 +39,10 @@ interface SharedStoreDependencies {
   readonly content: ContentFiles;
   /** As it was when the store was opened. */
   readonly encryptionMetadata: string | undefined;
-  /** Called when an owner's claim is in the way; true if the owner was dead and it is cleared. */
+  /**
+   * Called when the store has an owner's claim; true if that owner was dead and the claim is
+   * cleared.
+   */
   readonly takeOver: () => Promise<boolean>;
 }
 
@@ -88,8 +92,8 @@ export class SharedStore extends DiskStore {
   }
 
   /**
-   * The source is first read when its temporary file exists. So either the check fails, or whoever
-   * changes the keys afterwards finds that file.
+   * Checks the storage keys when the source is first read, which is after its temporary file was
+   * made. So either the check fails, or a process that changes the keys afterwards finds that file.
    */
   async *#checkingKeys(source: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
     await this.#retrying(() =>
@@ -173,7 +177,9 @@ export class SharedStore extends DiskStore {
     }
   }
 
-  /** Lets the rest of this turn queue its plans too. */
+  /**
+   * Waits for the rest of this iteration of the event loop, so that its batches share the commit.
+   */
   async #flushSoon(): Promise<void> {
     await new Promise((resolve) => setImmediate(resolve));
     while (this.#queue.length > 0) {
@@ -221,7 +227,7 @@ export class SharedStore extends DiskStore {
 }
 
 /**
- * The database connection of a process that does not own its store. If a full disk has no room for
+ * The database connection of a process that does not own its store. If a full disk has no space for
  * SQLite's shared memory, each read opens the database exclusively instead.
  */
 export class SharedRows {
@@ -234,7 +240,7 @@ export class SharedRows {
     this.#rows = rows;
   }
 
-  /** For writing. @throws StoreFailure "full" while there is no room */
+  /** For writing. @throws StoreFailure "full" while there is no space */
   open(): SqliteRows {
     this.#rows ??= SqliteRows.open({ path: this.path });
     return this.#rows;

@@ -1,3 +1,6 @@
+/**
+ * Translates SQLite and file system errors into store failures, and retries while SQLite is busy.
+ */
 import { setTimeout as sleep } from "node:timers/promises";
 import { StoreFailure, type StoreFailureKind } from "../../engine/ports/store.ts";
 
@@ -28,13 +31,14 @@ export function codeOf(error: unknown): string {
   return typeof code === "string" ? code : "";
 }
 
-/** Converts an SQLite or file system error to a `StoreFailure`; `what` names the place. */
+/** Converts an SQLite or file system error to a `StoreFailure`; `what` names the file or store. */
 export function storeFailureOf(error: unknown, what: string): StoreFailure {
   if (error instanceof StoreFailure) return error;
   const code = codeOf(error);
   const kind = kinds.find(([prefix]) => code.startsWith(prefix))?.[1] ?? "failed";
   const reason = error instanceof Error ? error.message : String(error);
-  // Its native part is loaded with the first database, and is not where a bundled copy looks.
+  // better-sqlite3 loads its native code with the first database, and a bundled copy cannot find
+  // it.
   const isBundled = code === "MODULE_NOT_FOUND";
   const message = isBundled ? `${bundledAdvice} (${reason.split("\n")[0]})` : `${what}: ${reason}`;
   return new StoreFailure(kind, message, { cause: error });

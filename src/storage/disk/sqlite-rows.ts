@@ -1,7 +1,7 @@
 /**
  * The rows of a disk store: one SQLite file, WAL, `synchronous=FULL`. Every call is synchronous and
- * never waits for a lock: a busy database is a failure "unavailable" that the caller repeats later,
- * so that no event loop sleeps in here.
+ * never waits for a lock, so that it does not block the event loop: a busy database is a failure
+ * "unavailable", and the caller retries.
  */
 
 import Database from "better-sqlite3";
@@ -35,7 +35,9 @@ import {
 } from "./rows-schema.ts";
 import { codeOf, storeFailureOf } from "./sqlite-failure.ts";
 
-/** Free bytes needed to move a journal segment: in the log and the database, with overhead. */
+/**
+ * Free bytes needed to checkpoint a journal segment: in the WAL and the database, with overhead.
+ */
 const segmentFreeBytes = 32 * 1024 * 1024;
 
 interface ObjectRow {
@@ -68,9 +70,9 @@ export class SqliteRows {
   }
 
   /**
-   * Opens or creates the database. `locksExclusively` opens it for reading under an exclusive lock, which
-   * needs no shared memory and therefore no free space. With `encryptionMetadata`, a database that this call
-   * creates is that of an encrypted store.
+   * Opens or creates the database. `locksExclusively` opens it for reading under an exclusive lock,
+   * which needs no shared memory and therefore no free space. With `encryptionMetadata`, a new
+   * database is that of an encrypted store.
    * @throws StoreFailure, store_version_unknown
    */
   static open(options: {
@@ -102,8 +104,8 @@ export class SqliteRows {
   }
 
   /**
-   * Checkpoints the log into the database, so that closing needs no free space. What cannot be
-   * checkpointed now stays in the log, where it is durable. @throws StoreFailure "failed"
+   * Checkpoints SQLite's WAL into the database, so that closing needs no free space. What cannot be
+   * checkpointed now stays in the WAL, where it is durable. @throws StoreFailure "failed"
    */
   checkpointWal(): void {
     try {
@@ -147,7 +149,7 @@ export class SqliteRows {
   }
 
   /**
-   * Applies plans in one durable transaction, each all or nothing.
+   * Applies write batches in one durable transaction, each all or nothing.
    * @param guard throws to refuse them, inside the transaction
    * @throws StoreFailure when certainly nothing was written; what `guard` throws
    */
@@ -167,9 +169,9 @@ export class SqliteRows {
   }
 
   /**
-   * Writes journal entries into the database. Those up to its last sequence are skipped: writing
-   * them again could bring back what was changed or deleted since.
-   * @param change made in the same transaction, which fails as "corrupt" if the value is another
+   * Writes journal entries into the database. Those up to its last sequence number are skipped:
+   * writing them again could bring back what was changed or deleted since.
+   * @param change a compare-and-swap in the same transaction, which fails as "corrupt"
    */
   writeEntries(rows: Iterable<JournalEntry>, lastSeq: number, change?: MetaChange): void {
     this.#write(() => {
@@ -201,14 +203,14 @@ export class SqliteRows {
     return this.#call(() => scanPage(objectsOf(this.#statements.scan.iterate(parameters)), limit));
   }
 
-  /** Tracked objects written after a sequence, in the order of their sequences. */
+  /** The objects under `changesPrefix` that were written after a sequence number, in that order. */
   changes(after: number, limit: number): ObjectPage {
     return this.#call(() =>
       scanPage(objectsOf(this.#statements.changes.iterate(after, limit + 1)), limit),
     );
   }
 
-  /** True if more than `count` objects are tracked. Visits at most that many. */
+  /** True if more than `count` objects are under `changesPrefix`. Visits at most that many. */
   tracksMoreThan(count: number): boolean {
     return this.#call(() => this.#statements.trackedAt.get(count)) !== undefined;
   }
@@ -225,14 +227,14 @@ export class SqliteRows {
     this.#write(() => (value === undefined ? deleteMeta.run(key) : setMeta.run(key, value)));
   }
 
-  /** The key note as it is now; undefined for a plaintext store. @throws StoreFailure */
+  /** The current metadata; undefined for a plaintext store. @throws StoreFailure */
   encryptionMetadata(): string | undefined {
     const metadata = this.getMeta(encryptionMetaKey);
     if (metadata !== undefined || this.#format === 1) return metadata;
     throw new StoreFailure("corrupt", `${this.path} is encrypted, but does not name its keys`);
   }
 
-  /** @throws StoreFailure "rekeyed" unless the key note is still the known one */
+  /** @throws StoreFailure "rekeyed" unless the encryption metadata is still `known` */
   refuseRekeyed(known: string | undefined): void {
     const isStale = known !== undefined && this.#format === 1;
     if (this.encryptionMetadata() === known && !isStale) return;
@@ -241,7 +243,7 @@ export class SqliteRows {
   }
 
   /**
-   * Writes the key note durably. The first one changes the database's format.
+   * Writes the encryption metadata durably. The first write changes the database's format.
    * @param guard throws to refuse it, inside the transaction
    */
   setEncryptionMetadata(metadata: string, guard: () => void): void {
@@ -254,7 +256,10 @@ export class SqliteRows {
     this.#statements = this.#call(() => prepareStatements(this.#db, this.#format));
   }
 
-  /** Names the log that is to replace the database. @throws store_version_unknown if one has */
+  /**
+   * Names the shared log that is to replace the database. @throws store_version_unknown if it is
+   * retired
+   */
   setSuccessor(name: string): void {
     this.#write(() => {
       checkVersion(this.#db, this.path);
@@ -262,7 +267,7 @@ export class SqliteRows {
     });
   }
 
-  /** Ends the database's use, durably. @param guard throws to refuse, inside the transaction */
+  /** Makes the database unusable, durably. @param guard throws to refuse, inside the transaction */
   retire(guard: () => void): void {
     this.#write(() => {
       guard();
@@ -271,12 +276,12 @@ export class SqliteRows {
   }
 
   /**
-   * Rewrites the database and empties its log, so that neither file holds anything that was deleted
-   * or replaced. Needs room for two more copies of the data.
+   * Rewrites the database and empties its WAL, so that neither file holds anything that was deleted
+   * or replaced. Needs space for two more copies of the data.
    * @throws StoreFailure; "unavailable" while another process reads
    */
   eraseOldData(): void {
-    // The first round finds a reader before the work is done, not after.
+    // Truncating first detects a reader before the long VACUUM, not after it.
     this.#truncateWal();
     this.#call(() => this.#db.exec("VACUUM"));
     this.#truncateWal();
@@ -299,7 +304,7 @@ export class SqliteRows {
     const isThread = () => !process.getBuiltinModule("node:worker_threads").isMainThread;
     if (this.#locksExclusively || hasFreeSpace(this.path, freeBytesMin) || isThread())
       this.#db.close();
-    // Exit before Node.js's clean-up closes the database; the log is durable as it is.
+    // Exit before Node.js closes the database; the WAL is durable as it is.
     else process.once("exit", () => process.exit());
   }
 
@@ -352,7 +357,7 @@ export class SqliteRows {
       throw new CommitOutcomeUnknown(translated);
     }
     try {
-      // The first read after a write dirties SQLite's mapped file: do it while there is room.
+      // The first read after a write dirties SQLite's mapped file: do it while there is free space.
       this.#statements.meta.get("seq");
     } catch {
       // The commit stands; the next read reports the error.

@@ -11,7 +11,9 @@ const unexpanded = /(?<=\/)~[\w.-]*(?=\/|$)|\$\{\w+\}|\$[A-Z_][A-Z0-9_]*/;
 
 const toShare = "to share a store, make its directory with `sudo install -d -m 2770 -g GROUP DIR`";
 
-/** @throws StoreFailure, also for a new name that was meant to stand for another */
+/**
+ * @throws StoreFailure, also for a new path that looks like a mistake, such as an unexpanded `~`
+ */
 export function makeStoreDirectory(directory: string): void {
   if (existsSync(directory) && statSync(directory).isDirectory()) return;
   const mistake = mistakeInName(directory);
@@ -20,14 +22,14 @@ export function makeStoreDirectory(directory: string): void {
     throw new StoreFailure("failed", `${mistake}; ${advice}`);
   }
   try {
-    // Never for a group: that takes a directory which somebody has set up for this store.
+    // Never shared with a group: that requires a directory that somebody has set up for this store.
     makeDirectory(directory, 0o755, "owner");
   } catch (error) {
     throw storeFailureOf(error, directory);
   }
 }
 
-/** Looks only at the part of the path that does not exist yet. */
+/** Why a path looks like a mistake, if it does. Checks only the part that does not exist yet. */
 export function mistakeInName(directory: string): string | undefined {
   const missing = `/${path.relative(existingAbove(directory), directory)}`;
   // What Node.js makes of such bytes in `HOME` or the working directory.
@@ -60,7 +62,7 @@ export function deniedPart(directory: string) {
   return undefined;
 }
 
-/** What commands must be able to change. */
+/** The files and directories of a store that commands must be able to change. */
 const partName = /^((lockd|owner)\.db(-\w+)?|lockd\.sock|content|journal|index|shared-log)$/;
 
 /** The reason and a next step; undefined if permissions are not in the way. */

@@ -25,8 +25,8 @@ const chunkBytes = 64 * 1024;
 const storedChunkBytes = chunkBytes + tagBytes;
 
 /**
- * Only shorter bodies are compressed, as a whole and in memory. A store tells a body's size before
- * its bytes, and that of a longer one has to follow from the stored size.
+ * Only shorter bodies are compressed, as a whole and in memory. A store reports a body's size
+ * before its bytes, so the size of a longer body must follow from its stored size.
  */
 export const compressedBodyBytesMax = 4 * 1024 * 1024;
 
@@ -101,7 +101,7 @@ export class BodyCipher {
 }
 
 /**
- * What is authenticated beside the ciphertext. The rest of the header needs no mention: with
+ * The data that is authenticated with the ciphertext. The rest of the header can be left out: with
  * another key id or data key, nothing decrypts.
  */
 function associatedData(header: Buffer, context: string): Buffer {
@@ -159,7 +159,8 @@ function plainBody(
     try {
       let chunk = first;
       while (chunk.length === chunkBytes) {
-        // Stay one ahead: a reader that has all bytes would not wait for an empty last chunk.
+        // Read one chunk ahead: a reader that has all bytes would not wait for the check of an
+        // empty last chunk.
         const following = await next();
         yield chunk;
         done(chunk);

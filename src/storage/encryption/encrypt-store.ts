@@ -1,7 +1,7 @@
 /**
- * `lockd encrypt`: brings a whole store under the active key. The key note changes first, which
- * shuts out every process that had the store open, and last, when no old data is left. So it can be
- * killed at any instant and run again.
+ * `lockd encrypt`: encrypts a whole store with the active key. The encryption metadata is written
+ * first, which shuts out every process that had the store open, and again last, when no old data is
+ * left. So the command can be killed at any instant and run again.
  */
 import { failure } from "../../api/errors.ts";
 import { listLimitMax } from "../../engine/ports/store.ts";
@@ -63,7 +63,8 @@ export async function encryptStore(url: string, options: EncryptOptions): Promis
   const done = { records: 0, bodies: 0, bodyBytes: 0 };
   const damage = new Set<string>();
   let oldData: Encrypted["oldData"];
-  // Erasing also ends uploads that began before the first round; the second finds those that ended.
+  // Two rounds. Erasing aborts the uploads that began before the first; the second encrypts those
+  // that finished meanwhile.
   for (const erasesOldData of changed ? [false, true] : []) {
     const store = await openLastingStore(url, { gear: "exclusive", erasesOldData, log });
     try {
@@ -105,8 +106,8 @@ export async function encryptStore(url: string, options: EncryptOptions): Promis
 }
 
 /**
- * The first frame of a log that holds no old data; undefined if none is left. Deleting frames
- * before their keep time is over would let a stalled process write to their numbers again.
+ * The first frame of a log that holds no old data; undefined if no old data is left. Old frames
+ * must stay for the retention time, or a stalled process could write to their numbers again.
  */
 function oldFramesEnd(
   { log, oldestFrame = 0 }: PersistentStore,

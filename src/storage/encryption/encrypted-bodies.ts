@@ -33,7 +33,7 @@ export class EncryptedBodies {
     name: string,
     signal?: AbortSignal,
   ): Promise<ObjectStream | undefined> {
-    // The body may move to the active key between two looks, so that one is tried again.
+    // The body may be re-encrypted between two reads, so the active key is tried again at the end.
     const others = this.#retiredIds.length === 0 ? [] : [...this.#retiredIds, this.#activeId];
     for (const keyId of [this.#activeId, ...others]) {
       const stored = await from.getStream(storedBodyName(name, keyId), signal);
@@ -61,7 +61,9 @@ export class EncryptedBodies {
     return { size };
   }
 
-  /** The active key comes last, so that a copy made in the meantime goes too. */
+  /**
+   * The active key comes last, so that a copy that re-encryption makes meanwhile is deleted too.
+   */
   async delete(from: Pick<Store, "deleteStream">, name: string): Promise<void> {
     for (const keyId of [...this.#retiredIds, this.#activeId]) {
       await from.deleteStream(storedBodyName(name, keyId));

@@ -54,7 +54,7 @@ export async function openEncrypted(
 }
 
 /**
- * The note of an encrypted store that may be used, and the root keys for it.
+ * Checks that an encrypted store may be used, and returns its metadata and root keys.
  * @throws encrypt_unfinished, store_encrypted, store_unusable, invalid_bundle
  */
 export function unlock(
@@ -76,8 +76,9 @@ export function unlock(
 }
 
 /**
- * After a rotation the store moves on to the bundle's active key, which it lists before anything is
- * written with it. If that cannot be written now, the store keeps its key, so that reading works.
+ * After a rotation the store adopts the bundle's active key, which the metadata must list before
+ * anything is written with it. If the metadata cannot be written now, the store keeps its key, so
+ * that reading works.
  */
 async function adoptActiveKey(
   inner: PersistentStore,
@@ -178,7 +179,10 @@ function plainBytes(values: ValueCipher, name: string, stored: Uint8Array): Uint
   }
 }
 
-/** A body is handed to callers as it is, so damage in its middle has to have their error code. */
+/**
+ * The engine passes a body on unread, so damage in its middle must already carry the public error
+ * code.
+ */
 function withPublicErrors(found: ObjectStream | undefined): ObjectStream | undefined {
   if (found === undefined) return undefined;
   const { size, body } = found;

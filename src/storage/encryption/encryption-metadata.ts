@@ -1,4 +1,4 @@
-/** What an encrypted store says about itself, in plaintext. */
+/** The plaintext metadata of an encrypted store: its salt, and the keys that it depends on. */
 import assert from "node:assert";
 import { createHmac, randomUUID } from "node:crypto";
 import { failure } from "../../api/errors.ts";
@@ -29,7 +29,7 @@ export function newKeyNote(
   return { salt: randomUUID(), keyIds: [keyId], isConverting, hasOldData: false };
 }
 
-/** The note once new data is encrypted with this key. */
+/** The metadata once new data is encrypted with this key. */
 export function withActiveKey(metadata: EncryptionMetadata, keyId: string): EncryptionMetadata {
   if (metadata.keyIds[0] === keyId) return metadata;
   return {
@@ -39,7 +39,7 @@ export function withActiveKey(metadata: EncryptionMetadata, keyId: string): Encr
   };
 }
 
-/** The note once everything is encrypted with the active key. */
+/** The metadata once everything is encrypted with the active key. */
 export function withOnlyActiveKey(
   { salt, keyIds }: EncryptionMetadata,
   oldData: Pick<EncryptionMetadata, "hasOldData" | "oldDataBefore">,
@@ -48,8 +48,8 @@ export function withOnlyActiveKey(
 }
 
 /**
- * Ends with a MAC under the active key, so that nobody else can declare a conversion and have
- * plaintext of theirs encrypted, and with a checksum for readers that have no key.
+ * The text ends with a MAC under the active key, so that an attacker cannot declare a conversion
+ * and have their own plaintext encrypted. A checksum follows, for readers that have no key.
  */
 export function encodeKeyNote(metadata: EncryptionMetadata, roots: StorageKeys): string {
   const { salt, keyIds, isConverting, hasOldData, oldDataBefore } = metadata;
@@ -78,7 +78,7 @@ export function decodeMetadata(text: string, label: string): EncryptionMetadata 
   return metadata as unknown as EncryptionMetadata;
 }
 
-/** `roots` must hold the note's keys. @throws store_unusable */
+/** `roots` must hold the keys that the metadata lists. @throws store_unusable */
 export function refuseForgedMetadata(text: string, label: string, roots: StorageKeys): void {
   if (encodeKeyNote(decodeMetadata(text, label), roots) !== text) throw damagedMetadataError(label);
 }

@@ -29,7 +29,8 @@ function fromFile(source: string): BundleContent {
 }
 
 /**
- * The keys of the first server or CA bundle that is named; undefined if only client bundles are.
+ * The keys for a new store: those of the first server or CA bundle that is named. Undefined if only
+ * client bundles are.
  * @throws invalid_bundle, also for a server bundle without a storage key
  */
 export async function foundingKeys(options: EncryptionOptions): Promise<StorageKeys | undefined> {
@@ -98,7 +99,7 @@ export function keysFor(
   );
 }
 
-/** Names the command that mends the bundle, if a `ca.pem` nearby has the missing keys. */
+/** Names the command that fixes the bundle, if a `ca.pem` nearby has the missing keys. */
 function adviceOnMissingKeys(
   missing: readonly string[],
   source: string | undefined,
@@ -118,7 +119,7 @@ function adviceOnMissingKeys(
   return `; ${ca} has it: run 'lockd auth new server${flags}${force}'`;
 }
 
-/** A store's own keys, derived from the root keys that its note lists; all must be there. */
+/** A store's own keys, derived from the root keys that its metadata lists; all must be there. */
 export function keysOfStore(roots: StorageKeys, { keyIds, salt }: EncryptionMetadata): StorageKeys {
   const [active, ...retired] = keyIds.map((id): RootKey => {
     const root = keyById(roots, id);

@@ -1,8 +1,8 @@
 /**
- * Encrypts under the active key whatever is not: the plaintext of a store that is being converted,
- * or what a retired key encrypted. One pass over records, then bodies, a page at a time, beside
- * other writers that use the active key. Nothing about the pass is stored, since every object says
- * what it is: after a crash a new one finds what is left.
+ * Re-encrypts everything that is not under the active key: the plaintext of a store that is being
+ * converted, or what a retired key encrypted. It makes one pass over records, then bodies, a page
+ * at a time, while other writers use the active key. Progress is not stored, since every object
+ * names its key: after a crash a new pass finds what is left.
  */
 import {
   type BatchStep,
@@ -45,7 +45,7 @@ export class Reencryption {
   #phase: "records" | "bodies" = "records";
   #after: string | undefined;
 
-  /** `store` is the one below the encryption. */
+  /** `store` must not have the encryption layer. */
   constructor(store: Store, options: ReencryptionOptions) {
     this.#done = options.done ?? { records: 0, bodies: 0, bodyBytes: 0 };
     this.#store = store;
@@ -75,7 +75,8 @@ export class Reencryption {
     const { objects, more } = await this.#store.scan("", { after: this.#after, limit });
     let left = objects.flatMap((object) => this.#reencryptRecord(object, damage) ?? []);
     while (left.length > 0) {
-      // The records have grown, and a plan has the same limit of bytes as a page.
+      // Encryption has made the records larger, and a write batch has the same byte limit as a
+      // page.
       const some = scanPage(left, batchStepsMax).objects;
       await this.#replace(some);
       left = left.slice(some.length);
@@ -119,7 +120,7 @@ export class Reencryption {
         const detail = unknownOutcomeText(this.#store.label, result.cause);
         throw new StoreFailure("unavailable", detail, { cause: result.cause });
       }
-      // Whoever was faster has deleted that record, or written it under the active key.
+      // Another writer has deleted that record, or written it under the active key.
       steps.splice(result.step, 1);
     }
     this.#done.records += steps.length;
@@ -154,7 +155,8 @@ export class Reencryption {
     } catch (error) {
       if (!isCorrupt(error) || keyId === undefined) throw error;
       damage.push(error.message);
-      // Moved as it is, so that it is still reported when read, and deleted with its record.
+      // Copy the damaged bytes, so that the damage is still reported on reads and the body is
+      // deleted with its record.
       const target = storedBodyName(name, keys.active.id);
       await this.#withBody(stored, (found) =>
         this.#store.putStream(target, chunksOf(found), signal),

@@ -165,7 +165,7 @@ function inTransaction<T>(open: OpenGuard, use: () => T): T {
   }
 }
 
-/** Waits for its turn, at most {@link guardWaitMsMax}. @throws fence_unusable */
+/** Waits for the guard's lock, at most {@link guardWaitMsMax}. @throws fence_unusable */
 function begin({ db, guard }: OpenGuard): void {
   const endsAt = performance.now() + guardWaitMsMax;
   for (;;) {
@@ -198,7 +198,7 @@ export async function stageReplacement(
   try {
     for await (const chunk of content) await handle.appendFile(chunk);
     await handle.chmod(mode);
-    // Only root may, and must not take the file from its owner.
+    // Only root may change the owner, and root must not take the file away from its owner.
     if (found !== undefined) await handle.chown(found.uid, found.gid).catch(() => {});
     await handle.sync();
   } catch (error) {

@@ -24,7 +24,7 @@ export const termsPerDocumentMax = 4_096;
 /** Levels below the root. A deeper document is a candidate for every query. */
 export const depthIndexedMax = 64;
 
-/** UTF-16 units. A document with a longer member name is a candidate for every query. */
+/** UTF-16 units. A document with a longer field name is a candidate for every query. */
 export const fieldNameUnitsMax = 256;
 
 /** UTF-16 units for substring search. A document with more text is always a candidate. */
@@ -63,7 +63,7 @@ export async function stateTerms(
     if (!isJsonObject(value)) return { terms: [], searchText: { short: "", long: "" } };
     const walk = new DocumentWalk(paths);
     walk.object(value, root, 0);
-    // The matcher sees both values of a duplicate member, but JSON.parse keeps only the last.
+    // The matcher sees both values of a duplicate field, but JSON.parse keeps only the last.
     if (walk.fieldCount !== countFields(text, walk.fieldCount)) return beyondLimits;
     return { terms: walk.terms, searchText: walk.searchText() };
   } catch (error) {
@@ -163,7 +163,7 @@ class DocumentWalk {
   }
 }
 
-/** Counts the members in JSON text; scans it fully only if a quick count is not `expected`. */
+/** Counts the fields in JSON text; scans it fully only if a quick count is not `expected`. */
 function countFields(text: string, expected: number): number {
   let quick = 0;
   for (let at = text.indexOf('":'); at !== -1; at = text.indexOf('":', at + 2)) quick += 1;

@@ -1,7 +1,7 @@
 /**
  * The index of an encrypted store, in its worker thread: a {@link MemoryIndex} that starts from the
  * newest snapshot and is saved as one now and then. Every process has its own. A snapshot only
- * saves work; it may be older than what was published, so lookups are answered from it only after
+ * saves work; it may be older than what was published, so lookups are served from it only after
  * it has caught up with the store.
  */
 
@@ -65,7 +65,10 @@ export class EncryptedIndex {
     this.#dependencies = dependencies;
   }
 
-  /** Whether lookups are answered; with a cursor unless that is by an index being replaced. */
+  /**
+   * Whether lookups are served, and at which cursor. There is no cursor while the serving index is
+   * being replaced.
+   */
   position(): { readonly isServing: boolean; readonly cursor: string | undefined } {
     const serving = this.#serving;
     const cursor = serving === this.#writable ? serving?.cursor : undefined;
@@ -95,7 +98,7 @@ export class EncryptedIndex {
     }
     if (batch.complete) this.#replace(index, index);
     if (index.needsReplacing) {
-      // The old index keeps answering if there is room for both.
+      // The old index keeps serving if there is memory for both.
       const serving = index.bytes <= limits.bytesMax / 2 ? this.#serving : undefined;
       this.#replace(new MemoryIndex({ leftOut: [...index.leftOut] }), serving);
     }
@@ -180,7 +183,10 @@ export class EncryptedIndex {
     this.#reportLeftOut(loaded.index.leftOut);
   }
 
-  /** An index that has been in use may be full of garbage; only a new one shows what fits. */
+  /**
+   * Starts over after the index outgrew its limit. An index that was complete may only be full of
+   * garbage, so namespaces are left out only if a new one does not fit.
+   */
   #shrink(index: MemoryIndex): void {
     const largest = index.wasComplete ? [] : index.largest();
     this.#reportLeftOut(largest);
@@ -243,12 +249,14 @@ export class EncryptedIndex {
 /** Share of the machine's or container's memory that an index may take. */
 const memoryShare = 1 / 4;
 
-/** Lookups wait about 0.1 s while a part of this size is copied for a snapshot. */
+/** Lookups wait about 0.1 s while a shard of this size is copied for a snapshot. */
 const partBytesDefault = 128 * 1024 * 1024;
 
 type LogRecord = readonly [level: keyof Telemetry, sys: string, event: string, fields?: LogFields];
 
-/** Every answer brings along where the index stands, and what it has logged since the last one. */
+/**
+ * Every response also carries the index's position, and what it has logged since the last response.
+ */
 interface EncryptedIndexResponse<Value> {
   readonly value: Value;
   readonly position: ReturnType<EncryptedIndex["position"]>;

@@ -1,4 +1,4 @@
-/** The index of an encrypted store. A worker thread holds it in memory and answers lookups. */
+/** The index of an encrypted store. A worker thread holds it in memory and serves lookups. */
 import { failure } from "../../api/errors.ts";
 import type { Clock, ScheduledCall } from "../../engine/ports/clock.ts";
 import { StoreFailure } from "../../engine/ports/store.ts";
@@ -22,8 +22,8 @@ import {
 const snapshotIntervalMs = 60_000;
 
 /**
- * How many times its own duration a snapshot must spare the next process. While this one runs it
- * only helps after a crash; at the end it helps every later start.
+ * A snapshot is written only if it saves the next process this many times its own duration. While
+ * this process runs, a snapshot helps only after a crash; on closing it helps every later start.
  */
 const gainMin = { running: 4, closing: 0.5 } as const;
 
@@ -34,7 +34,7 @@ interface EncryptedTermStoreDependencies {
   readonly openState?: OpenState | undefined;
   readonly clock: Clock;
   readonly telemetry: Telemetry;
-  /** Called when the index stops answering lookups and has to catch up again. */
+  /** Called when the index stops serving lookups and has to catch up again. */
   readonly onLost: () => void;
 }
 
@@ -43,7 +43,7 @@ export class EncryptedTermStore implements TermStore {
   readonly #thread: IndexThread<EncryptedIndexService>;
   /** Claims need not reach other processes: each rebuilds its own copy, and the last one stays. */
   readonly #rebuilding = new Set<string>();
-  /** As of the worker's last answer. */
+  /** As of the worker's last response. */
   position: ReturnType<EncryptedIndex["position"]> = { cursor: undefined, isServing: false };
   #snapshotTimer: ScheduledCall | undefined;
   #isStarted = false;

@@ -28,9 +28,10 @@ const checkpointPages = 16_384;
 const gramBytesCollected = 16 * 1024 * 1024;
 
 /**
- * `terms` holds the postings; `doc_state` lists each document's postings so they can be deleted.
- * The trigram index is append-only (a delete costs ten times an insert): `texts` maps its entries
- * to documents, and orphaned entries stay until the file is replaced.
+ * `terms` holds the postings; `doc_state` lists each document's postings so they can be deleted. A
+ * `loose` document exceeds a limit and is a candidate for every query. A `stamp` is the etag of the
+ * indexed state. The trigram index `grams` is append-only (a delete costs ten times an insert):
+ * `texts` maps its entries to documents, and orphaned entries stay until the file is replaced.
  */
 const schema = `
   CREATE TABLE meta(key TEXT PRIMARY KEY, value) WITHOUT ROWID;
@@ -64,7 +65,7 @@ const schema = `
 
 type MetaKey =
   | "format"
-  /** Identity of the store file that the index was built from. */
+  /** The `storeFileIdentity` of the store that the index was built from. */
   | "place"
   | "cursor"
   /** 1 when the index has seen all records once. */

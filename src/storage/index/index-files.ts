@@ -16,7 +16,9 @@ import { makeStorePart } from "../make-directory.ts";
  */
 export const formatVersion = 2;
 
-/** A SQLite file, or the snapshot of an encrypted store's index. */
+/**
+ * File name extensions: `db` for a SQLite file, `sealed` for the snapshot of an encrypted index.
+ */
 type FileKind = "db" | "sealed";
 
 export function indexDirectory(directory: string): string {
@@ -36,12 +38,17 @@ export function indexNumbers(directory: string, kind: FileKind = "db"): number[]
     .sort((one, other) => other - one);
 }
 
-/** Deletes every SQLite file with its journals, as a store that was encrypted later has them. */
+/**
+ * Deletes every SQLite file with its journals; they are left from before the store was encrypted.
+ */
 export function deletePlaintext(directory: string): void {
   deleteNamed(directory, /^[0-9]+\.db(-|$)/);
 }
 
-/** Deletes the files of format 1, but only before our first: later ones are in use. */
+/**
+ * Deletes the files of format 1, but only before the first file of this format exists. Any that
+ * appear later belong to an older lockd that still uses the store.
+ */
 export function deleteFormerFormat(directory: string, kind: FileKind = "db"): void {
   if (indexNumbers(directory, kind).length > 0) return;
   deleteNamed(directory, /^[0-9]+\.(db(-wal|-shm|-journal)?|sealed)$/);

@@ -7,12 +7,12 @@ import { freeBytes } from "../../platform/bytes/free-bytes.ts";
 import type { StorageKeys } from "../../security/storage-keys.ts";
 import type { RecordBatch } from "./term-store.ts";
 
-/** What the worker is started with. */
+/** The `workerData` of the index worker. */
 export interface IndexWorkerData {
   readonly directory: string;
   /** Present for an encrypted store. */
   readonly sealing?: IndexEncryption;
-  /** Answers a name with a large state's bytes, if the states are not files in the directory. */
+  /** The worker requests large states here by name, if they are not files in the directory. */
   readonly states?: MessagePort;
 }
 
@@ -24,7 +24,7 @@ export interface IndexEncryption {
 export interface IndexLimits {
   /** Namespaces are left out to keep the index below this size. */
   readonly bytesMax: number;
-  /** Size at which a part of the index takes no more documents. */
+  /** Size at which a shard of the index takes no more documents. */
   readonly partBytes: number;
 }
 

@@ -22,7 +22,7 @@ import {
 } from "../../lql/temporal.ts";
 import { foldText, type TermKind, termKinds, termNumber, termSeconds, termText } from "./term.ts";
 
-/** One way to find a document below the paths of a clause. */
+/** One way to find a document below the paths of a clause. `part` searches for a substring. */
 export type Probe =
   | { readonly kind: "text"; readonly text: string }
   | { readonly kind: "prefix"; readonly text: string }

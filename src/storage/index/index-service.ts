@@ -29,7 +29,10 @@ export async function serveIndex(
   serveEncryptedIndex(port, directory, sealing, openRemoteState);
 }
 
-/** States that only the store's own thread can read. They arrive decrypted. */
+/**
+ * Reads large states through the main thread, which has the connection to the store. They arrive
+ * decrypted.
+ */
 function remoteStates(port: MessagePort): OpenState {
   const thread = new WorkerClient<string>(
     () => Object.assign(port, { terminate: () => port.close() }),

@@ -1,10 +1,10 @@
 /**
- * Snapshots of an encrypted store's index: `index/<number>.sealed-v<format>`, sealed like a large
- * body. A snapshot is replaced by renaming, so any number of processes may read and write it. The
- * number changes only with a rebuild.
+ * Snapshots of an encrypted store's index: `index/<number>.sealed-v<format>`, encrypted like a
+ * large body. A snapshot is replaced by renaming, so any number of processes may read and write it.
+ * The number changes only with a rebuild.
  *
- * The plaintext is a series of frames, each a length (u32 LE) and that many bytes: a header in
- * JSON, then the image of each part.
+ * The plaintext is a series of sections, each a length (u32 LE) and that many bytes: a header in
+ * JSON, then the serialized database of each shard.
  */
 
 import { statSync } from "node:fs";
@@ -31,16 +31,19 @@ import {
 } from "./index-files.ts";
 import { type IndexSummary, MemoryIndex } from "./memory-index.ts";
 
-/** Version of the frames and the header, and of the tables. */
+/** Version of the sections and the header, and of the tables. */
 const format = `1.${formatVersion}`;
 
 /** A snapshot leaves its own size free on the disk, up to this much, for the store's writes. */
 const sparedBytesMax = 64 * 1024 * 1024;
 
-/** With this many times the memory of a snapshot's writer, what it left out is tried again. */
+/**
+ * A process with this many times the memory of a snapshot's writer rebuilds the index, if
+ * namespaces were left out.
+ */
 const moreMemoryFactor = 1.25;
 
-/** A frame is read in pieces of this size, between which the reading can be interrupted. */
+/** A section is read in pieces of this size, between which the reading can be interrupted. */
 const pieceBytes = 16 * 1024;
 
 interface SnapshotHeader extends IndexSummary {
@@ -184,7 +187,10 @@ async function* encodeSections(
   for await (const image of images) yield* section(image);
 }
 
-/** Each is valid until the next is asked for. The source is authenticated, so lengths are right. */
+/**
+ * Each section is valid until the next is read. The source is authenticated, so lengths can be
+ * trusted.
+ */
 async function* decodeSections(
   source: AsyncIterable<Uint8Array>,
   signal: AbortSignal,

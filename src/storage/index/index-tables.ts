@@ -133,6 +133,7 @@ interface TextEntry {
 
 const noText: TextEntry = { id: 0, digest: "" };
 
+/** Stores the index rows of a document, writing only the rows that changed. */
 export class DocumentRows {
   readonly #statements: ReturnType<typeof prepare>;
   /** Count of trigram entries ever created, which is also the last id assigned. */

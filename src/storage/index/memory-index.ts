@@ -1,10 +1,10 @@
 /**
- * An index that is held in memory: the tables of the index file, in as many databases as it takes.
- * Each document is in one of these parts, and a lookup asks all of them. SQLite copies a database
- * whole to serialize it and lets it grow to 1 GiB at most, so small parts keep the pause and the
- * extra memory of a snapshot small, however large the index is.
+ * An index in memory: the tables of the index file, in as many databases (shards) as it takes. Each
+ * document is in one shard, and a lookup searches all of them. SQLite copies a database whole to
+ * serialize it and lets it grow to 1 GiB at most, so small shards keep the pause and the extra
+ * memory of a snapshot small, however large the index is.
  *
- * Writer and readers share one thread. The writer pauses between documents, so a lookup may see
+ * Writer and readers share one thread. The writer yields between documents, so a lookup may see
  * part of a batch. That is harmless: these documents are committed already.
  */
 
@@ -19,13 +19,13 @@ import { type IndexTables, inTransaction, isBloated, writeRecords } from "./inde
 import { StoredPaths } from "./stored-paths.ts";
 import { type KeyLookup, type LookupResult, type RecordBatch, unpublished } from "./term-store.ts";
 
-/** A part whose documents have grown to this size is too close to SQLite's limit. */
+/** A shard whose documents have grown to this size is too close to SQLite's limit. */
 const shardBytesMax = 768 * 1024 * 1024;
 
 /** Records per transaction. Lookups wait during a commit, which takes longer the more it holds. */
 const sliceRecords = 256;
 
-/** The writer lets lookups in after working for this long. */
+/** The writer yields to lookups after working for this long. */
 const writerSliceMs = 0.5;
 
 interface NamespaceState {
@@ -39,7 +39,7 @@ interface NamespaceState {
   bytes: number;
 }
 
-/** Everything but the parts. */
+/** Everything but the shards. Stored as JSON in the header of a snapshot. */
 export interface IndexSummary {
   readonly cursor?: string | undefined;
   /** True when the index has seen all records once. */
@@ -51,7 +51,7 @@ export interface IndexSummary {
 
 interface ApplyOptions {
   readonly openState: OpenState;
-  /** A part takes new documents until it has this size. */
+  /** A shard takes new documents until it has this size. */
   readonly partBytes: number;
   /** The batch ends early when the index exceeds this size. */
   readonly bytesMax: number;
@@ -110,7 +110,7 @@ export class MemoryIndex {
     this.#namespaces = new Map(namespaces);
   }
 
-  /** Adds a copy of a serialized part. */
+  /** Adds a copy of a serialized shard. */
   addShard(image: Buffer): void {
     this.#shards.push(new Shard(image));
   }
@@ -192,8 +192,8 @@ export class MemoryIndex {
   }
 
   /**
-   * The summary as it is now, and each part as it is when it is asked for. Parts may thus be ahead
-   * of the cursor, which does no harm: applying a change twice has no effect.
+   * The summary as it is now, and each shard as it is when it is read. Shards may thus be ahead of
+   * the cursor, which does no harm: applying a change twice has no effect.
    */
   serialize(): { readonly summary: IndexSummary; readonly images: AsyncIterable<Buffer> } {
     const { cursor, wasComplete } = this;

@@ -1,3 +1,4 @@
+/** Chooses the query index for a store: a SQLite file, an encrypted index in memory, or none. */
 import { namespaceOfRecord } from "../../engine/keys/key-record.ts";
 import type { CandidatePage, CandidateQuery } from "../../engine/query/candidates.ts";
 import { parseStoreUrl } from "../store-url.ts";
@@ -111,6 +112,14 @@ const awaitedChangesMax = 256;
 
 type OnDemandIndexDependencies = StoreIndexDependencies & { readonly terms: EncryptedTermStore };
 
+/**
+ * The index of an encrypted store in a process that is not a server. Loading it takes longer than
+ * most queries do, so the process scans at first. Once it has scanned a lot, the index is loaded or
+ * built in the background and takes over, in the middle of a query if need be.
+ *
+ * What other processes publish does not reach this copy, so every lookup catches up first. Either
+ * way a query sees all commits.
+ */
 class OnDemandIndex extends StoreIndex {
   readonly isAlwaysCurrent = true;
   readonly #dependencies: OnDemandIndexDependencies;

@@ -67,7 +67,7 @@ export class StoreIndex implements NamespaceIndex {
   #timer: ScheduledCall | undefined;
   #running: Promise<void> | undefined;
   #next: Promise<void> | undefined;
-  /** True when the last thing this process knows of the index is that it had seen everything. */
+  /** True if the index had reached the end of the change feed when this process last wrote it. */
   #isComplete = false;
   #closed = false;
 
@@ -230,7 +230,7 @@ export class StoreIndex implements NamespaceIndex {
    */
   async #catchUp(): Promise<void> {
     const { store, terms, clock } = this.#dependencies;
-    // Notices a cache that was deleted, and the index with it.
+    // Detects that the log's cache was deleted, and the index with it.
     if (store.log !== undefined) await store.log.cache?.saved();
     let since = await terms.cursor();
     let limit = changesPageMin;
@@ -268,8 +268,9 @@ export class StoreIndex implements NamespaceIndex {
   }
 
   /**
-   * The index of a log never gets ahead of the cache beside it. Only the cache is checked against
-   * the log at the next start, and the log may have been set back to a point between the two.
+   * The index of a shared log must never get ahead of the cache beside it. Only the cache is
+   * checked against the log at the next start, and the log may have been restored to a point
+   * between the two.
    */
   async #write(batch: RecordBatch): Promise<BatchOutcome> {
     const { store, terms } = this.#dependencies;

@@ -21,7 +21,7 @@ const noPath = 0;
 /** The step from an array to its elements. */
 export const elementStep = "[";
 
-/** The step from an object to a member. */
+/** The step from an object to a field. */
 export function fieldStep(name: string): string {
   return `.${name.toWellFormed()}`;
 }

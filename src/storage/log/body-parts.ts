@@ -9,13 +9,13 @@ export const contentPrefix = "content/";
 
 const partBytes = 8 * 1024 * 1024;
 
-/** What is read with one request, and has one checksum. A part is a whole number of them. */
+/** A piece is read with one request and has one checksum. A part is a whole number of pieces. */
 const pieceBytes = 4 * 1024 * 1024;
 
 export interface BodyParts {
   readonly id: string;
   readonly size: number;
-  /** Of each part but the last. */
+  /** The size of each part but the last. */
   readonly partBytes: number;
   readonly pieceBytes: number;
   /** The CRC-32 of each piece. */
@@ -90,8 +90,8 @@ export async function writeParts(
 }
 
 /**
- * Hands out only bytes whose checksum fits, with the next piece on its way. `onClosed` is called
- * once, when the body has been read or is closed.
+ * Yields only bytes whose checksum matches, and reads one piece ahead. `onClosed` is called once,
+ * when the body has been read or is closed.
  */
 export function readParts(
   requests: LogRequests,

@@ -1,8 +1,9 @@
 /**
- * A checkpoint: all records after one frame. It begins like a frame, with `LKCHECK` and the log's
- * mark as its head. Blocks follow, each its length (u32 LE) and a deflated frame of entries in the
- * order of their names. Then come a zero, a block that is the index (the first name of each block,
- * with the block's offset as its sequence), and the offset of that zero (u48 LE).
+ * A checkpoint: all records as of one frame. It begins like a frame, with the magic `LKCHECK` and
+ * the log position as its head. Blocks follow, each a length (u32 LE) and a deflated frame of
+ * entries in the order of their names. Then come a zero length, a block that is the index (the
+ * first name of each block, with the block's offset as its sequence number), and the offset of that
+ * zero (u48 LE).
  */
 import { deflateRawSync, inflateRawSync } from "node:zlib";
 import { orUndefined } from "../../api/or-undefined.ts";
@@ -77,7 +78,7 @@ function encodeBlock(entries: readonly JournalEntry[]): Buffer {
 }
 
 /**
- * The mark in a checkpoint's first bytes, and where its blocks begin.
+ * The position in a checkpoint's first bytes, and the offset at which its blocks begin.
  * @throws StoreFailure "corrupt"
  */
 export function decodeCheckpointHead(
@@ -117,7 +118,8 @@ export async function* decodeCheckpointBlocks(
       count += 1;
       yield block;
     }
-    // Lengths have no checksum: one that became zero would pass for the end.
+    // Lengths have no checksum, so one that is damaged to zero looks like the end. The index shows
+    // that.
     if ((await next())?.length !== count) throw damaged();
   } finally {
     await reads.close();

@@ -1,31 +1,39 @@
 /**
- * The writer of a process that does not own the log. It looks at the log's end before it answers,
- * takes turns with others, and neither reads nor appends while a server owns the log.
+ * The writer of a process that does not own the log. It polls for new frames before it responds,
+ * competes with other commands for each frame number, and neither reads nor appends while a server
+ * owns the log.
  */
 import { StoreFailure } from "../../engine/ports/store.ts";
 import { type LogHandle, OutcomeUnknown } from "./log-handle.ts";
 import { LogWriter } from "./log-writer.ts";
 
-/** Within a call that has caught up, reads look at the log again after this time. */
+/** Within a call that began with `catchUp`, reads poll the log again after this time. */
 const callFreshMs = 100;
 
-/** After this time without a look, one comes before the next frame: it may be too late to trust. */
+/**
+ * After this long without a poll, the writer polls before it appends, since its handle may be
+ * stale.
+ */
 const unpolledMsMax = 10_000;
 
-/** Each lost number adds up to this many round trips to the next pause. It halves the losses. */
+/**
+ * Each lost race for a frame adds up to this many round trips of backoff, which halves the losses.
+ */
 const backOffTrips = 2;
 const backOffTripsMax = 8;
 
-/** Plans that have lost every number for this long fail. */
+/** Batches that have lost every race for this long fail. */
 const losingMsMax = 60_000;
 
-/** Numbers lost in a row that show more commands than a store without a server serves well. */
+/**
+ * So many lost races in a row show that the store has too many commands to work without a server.
+ */
 const contentionLosses = 10;
 
 export class CommandWriter extends LogWriter {
   readonly isOwner = false;
   readonly #catchesUp: boolean;
-  /** Those who wait for a look that has not begun yet. */
+  /** The callers that wait for a poll that has not begun yet. */
   #nextPoll: PromiseWithResolvers<void> | undefined;
   #mustPoll = false;
   #losingSinceMs: number | undefined;
@@ -33,10 +41,12 @@ export class CommandWriter extends LogWriter {
   #losses = 0;
   /** The shortest time that an append has taken. */
   #roundTripMs = Infinity;
-  /** No frame is sent before this time, so that others get their turn. */
+  /** No frame is sent before this time, so that other commands get to write. */
   #notBeforeMs = 0;
 
-  /** @param catchesUp true if the user calls `catchUp` at the start of each call from outside */
+  /**
+   * @param catchesUp true if the store's user calls `catchUp` at the start of each of its own calls
+   */
   constructor(handle: LogHandle, catchesUp: boolean) {
     super(handle);
     this.#catchesUp = catchesUp;
@@ -75,7 +85,7 @@ export class CommandWriter extends LogWriter {
     const isPollOverdue = handle.msSinceTail() > unpolledMsMax || handle.liveOwner() !== undefined;
     const shouldPoll =
       this.#mustPoll || this.#nextPoll !== undefined || waitMs > 0 || isPollOverdue;
-    // A look proves nothing to plans that arrive while it is on its way.
+    // A poll is too old for batches that arrive while it is in flight.
     const queuedBeforePoll = shouldPoll ? queue.length : 0;
     if (shouldPoll) await this.#poll();
     if (queue.isEmpty) return;
@@ -92,7 +102,7 @@ export class CommandWriter extends LogWriter {
     }
     const startedMs = clock.monotonicMs();
     const isCommitted = await this.send(prepared);
-    // A lost number takes two requests.
+    // A lost race takes two requests: the create, and reading the winner's frame.
     this.#roundTripMs = Math.min(
       this.#roundTripMs,
       (clock.monotonicMs() - startedMs) / (isCommitted ? 1 : 2),
@@ -107,7 +117,10 @@ export class CommandWriter extends LogWriter {
     return isRecent && !handle.ended.aborted && handle.liveOwner() === undefined;
   }
 
-  /** @throws LogOwned: a reader of the log may see a frame before the owner knows that it counts */
+  /**
+   * @throws LogOwned, because a reader could see a frame before its owner knows that it is
+   *   committed
+   */
   async #poll(): Promise<void> {
     const waiting = this.#nextPoll;
     this.#nextPoll = undefined;
@@ -125,7 +138,7 @@ export class CommandWriter extends LogWriter {
     waiting?.resolve();
   }
 
-  /** The winner knows the next number first, and would go on winning. */
+  /** A winner backs off too: it knows the next number first, and would otherwise keep winning. */
   #noteWin(): void {
     if (this.#hasSeenContention) this.#backOff(1, 3);
     this.#losses = 0;

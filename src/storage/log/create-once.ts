@@ -1,6 +1,7 @@
 /**
- * Probes the one thing that the log asks of a store: a name can be created only once. Some stores
- * accept the condition and ignore it. There, two writers would both be granted the same lease.
+ * Probes the one guarantee that the log needs of a store: a name can be created only once. Some
+ * stores accept the condition and ignore it. There, two writers would both be granted the same
+ * lease.
  */
 import { failure } from "../../api/errors.ts";
 import type { Blob } from "../blobs/blobs.ts";
@@ -14,10 +15,13 @@ export const probePrefix = "lockd-diagnostics/";
 /** A younger probe may belong to a check that is running, which would fail without it. */
 export const leftoverMs = 10 * 60_000;
 
-/** Stores tell whole seconds. */
+/** Stores report whole seconds. */
 const resolutionMs = 1_000;
 
-/** An owner stops answering a fifth of its lease early. Half of that is left to the clocks. */
+/**
+ * An owner stops serving reads a fifth of its lease early. Clock skew may use up half of that
+ * margin.
+ */
 const leasePerSkew = 10;
 
 /** A lost request looks like a refusal, so a taken name is tried more than once. */
@@ -55,8 +59,8 @@ export class StoreProbe {
   }
 
   /**
-   * Creates one name twice at once, and then again. `made: false` proves nothing, as the answer may
-   * have been lost: what the name holds afterwards decides.
+   * Creates one name twice at once, and then again. `made: false` proves nothing, as the response
+   * may have been lost, so the content of the object decides.
    * @throws StoreUnfitError, StoreFailure
    */
   async createOnce(): Promise<undefined> {
@@ -79,9 +83,10 @@ export class StoreProbe {
   }
 
   /**
-   * Compares the times that the store has told so far with each other. This machine's clock does
-   * not matter to the log.
-   * @returns a remark, if any @throws StoreUnfitError
+   * Compares the times that the store has reported so far with each other. This machine's clock
+   * does not matter to the log.
+   * @returns a remark, if any
+   * @throws StoreUnfitError
    */
   clockSkew(leaseMs: number): string | undefined {
     const skewMs = this.#offsetMinMs - this.#offsetMaxMs;
@@ -108,7 +113,7 @@ export class StoreProbe {
   async #race(sinceUpMs: number): Promise<{ name: string; content: string }> {
     const name = this.newName();
     const bodies = ["first", "second"];
-    // Neither may still be on its way when the probe is deleted.
+    // Waits for both, so that neither is in flight when the probe is deleted.
     const settled = await Promise.allSettled(bodies.map((body) => this.#create(name, body)));
     const results = settled.map((one) => {
       if (one.status === "rejected") throw one.reason;
@@ -154,8 +159,9 @@ export class StoreProbe {
 }
 
 /**
- * Refuses a store that the log cannot rely on, before it is founded and when a server starts.
- * @param leaseMs a server's lease time; without it the clocks are not judged
+ * Refuses a store that the log cannot rely on. Runs before a store is created and when a server
+ * starts.
+ * @param leaseMs a server's lease time; without it the clocks are not checked
  * @throws verify_failed; StoreFailure if the store cannot be reached or written
  */
 export async function verifyAtStart(
@@ -165,7 +171,7 @@ export async function verifyAtStart(
   const { blobs, telemetry } = requests.ports;
   const sys = "storage.backend.core";
   const probe = new StoreProbe(requests, { signal });
-  // Fails soon at a wrong address. A store that is being founded has been reached already.
+  // Fails fast at a wrong address. A store that is being created has been reached already.
   if (leaseMs !== undefined) await checkReachable({ requests }, signal);
   let check = "ConditionalPut";
   try {

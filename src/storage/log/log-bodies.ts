@@ -1,10 +1,11 @@
 /**
- * The large bodies of a log. Records of the log's own say which parts hold which body, so that
- * looking one up and listing them needs no request. They ride on the next frame.
+ * The large bodies of a shared log. Internal records say which objects hold the parts of each body,
+ * so that finding and listing bodies needs no request. These records are deferred writes: the next
+ * frame carries them.
  *
- * Parts of a complete body are deleted only after a frame has forgotten them, and the keep time has
- * passed: others may still be reading. A node that reads such a frame about its own upload stops,
- * because its next plan might name a body that is gone.
+ * Deleting a body writes a tombstone. Its parts are deleted only after the retention time, because
+ * other nodes may still be reading them. A node that reads a tombstone for its own unrecorded
+ * upload ends its handle: its next batch might refer to a body that is gone.
  */
 import {
   listLimitMax,
@@ -30,16 +31,16 @@ import type { LogWriter } from "./log-writer.ts";
 import { bufferBytesMaxDefault, type UploadMemory } from "./part-buffer.ts";
 import type { RecordsSnapshot } from "./replica.ts";
 
-/** Begins the names of the log's own records. It is the last character, so they sort last. */
+/** The prefix of internal records. It is the last Unicode character, so they sort last. */
 export const internalPrefix = "\u{10ffff}";
 /** `<name>`: its parts. */
 const bodyPrefix = `${internalPrefix}body/`;
-/** `<time>/<id>`: the number of parts to delete. */
+/** `<time>/<id>`: a tombstone, with the number of parts to delete. */
 const tombstonePrefix = `${internalPrefix}forgotten/`;
-/** When all content was last listed. */
+/** When all parts were last listed, to find orphans. */
 const sweptName = `${internalPrefix}swept`;
 
-/** More riders than this get a frame of their own. */
+/** More deferred writes than this get a frame of their own. */
 const deferredWritesMax = 256;
 
 const isSize = (value: unknown): boolean => isAmount(value) && value !== 0;
@@ -58,7 +59,7 @@ export class LogBodies {
   readonly #deferredWrites: Map<string, Uint8Array | undefined>;
   /** Ids of uploads that are still running. */
   readonly #uploading = new Set<string>();
-  /** Ids that no record seems to name, with the number of their parts. */
+  /** Ids of uploads that no record seems to refer to, with the number of their parts. */
   readonly #orphans = new Map<string, number>();
   /** Since when each reader in this process has been reading. */
   readonly #readers = new Set<{ readonly sinceMs: number }>();
@@ -91,11 +92,11 @@ export class LogBodies {
       await this.#limitDeferredWrites();
       return { size: parts.size };
     } catch (error) {
-      // Nothing rides on an ended line; the next sweep finds the parts.
+      // An ended handle writes no more frames; the next search for orphans finds the parts.
       if (ended.aborted) throw error;
       if (this.#partsOf(name)?.id === id) this.#deferredWrites.set(bodyPrefix + name, undefined);
-      // Nobody can be reading parts that no record has named. Clean-up repeats this, in case it
-      // fails or a part that was on its way arrives later.
+      // Nobody can be reading parts that no record refers to. The tombstone has them deleted again
+      // later, in case this fails or a part in flight lands afterwards.
       else void node.requests.delete(partNames(id, count), ended).catch(() => {});
       this.#addTombstone(id, count);
       throw error;
@@ -116,7 +117,10 @@ export class LogBodies {
     };
   }
 
-  /** Until the result is called, this node deletes no parts of what is deleted from now on. */
+  /**
+   * Until the result is called, this node keeps the parts of all bodies that are deleted from now
+   * on.
+   */
   addReader(): () => void {
     const reader = { sinceMs: this.#handle.node.requests.clock.wallMs() };
     this.#readers.add(reader);
@@ -144,9 +148,9 @@ export class LogBodies {
     if (this.#deferredWrites.size > 0) await this.#writer.flush();
   }
 
-  /** To be called with each frame of somebody else. */
+  /** To be called with each frame of another writer. */
   onForeignFrame({ kind, entries }: LogFrame): void {
-    // An owner sweeps bodies that no record names yet.
+    // An owner's sweep deletes bodies that no record refers to, and so perhaps this node's uploads.
     if (kind === "claim" && this.#hasUploaded)
       this.#endHandle("a server has owned the store meanwhile");
     for (const { name, bytes } of entries) {
@@ -158,7 +162,7 @@ export class LogBodies {
     }
   }
 
-  /** Deletes the parts that were forgotten long enough ago. @throws StoreFailure */
+  /** Deletes the parts whose tombstones have outlived the retention time. @throws StoreFailure */
   async collectGarbage(signal: AbortSignal): Promise<void> {
     const { requests, replica } = this.#handle.node;
     const { keepMs, contentSweepEveryMs } = requests.ports.times;
@@ -181,7 +185,9 @@ export class LogBodies {
     this.#deferredWrites.set(sweptName, json(nowMs));
   }
 
-  /** Forgets old parts that no record names: those of uploads whose process died. */
+  /**
+   * Writes tombstones for old parts that no record refers to: those of uploads whose process died.
+   */
   async #markOrphans(signal: AbortSignal): Promise<void> {
     const { requests } = this.#handle.node;
     const young = new Set<string>();
@@ -196,13 +202,13 @@ export class LogBodies {
     for (const id of [...young, ...this.#unrecordedUploads()]) this.#orphans.delete(id);
     for (const page of this.#orphans.size === 0 ? [] : this.#pages(bodyPrefix)) {
       for (const { bytes } of page) this.#orphans.delete(this.#decodeParts(bytes)?.id ?? "");
-      // Lets requests through; `onForeignFrame` covers what others write meanwhile.
+      // Yields to other calls. `onForeignFrame` handles what other nodes write meanwhile.
       await requests.ports.pause(0, signal);
     }
     for (const [id, count] of this.#orphans) this.#addTombstone(id, count);
   }
 
-  /** Somebody else has named this upload after all, before a frame of this node forgot it. */
+  /** Another node has recorded this upload after all, before this node's tombstone was written. */
   #cancelTombstone(id: string): void {
     this.#orphans.delete(id);
     for (const name of this.#deferredWrites.keys()) {
@@ -210,7 +216,7 @@ export class LogBodies {
     }
   }
 
-  /** Ids of this node's uploads that the log does not name yet. */
+  /** Ids of this node's uploads whose records are not in the log yet. */
   #unrecordedUploads(): Set<string> {
     const ids = new Set(this.#uploading);
     for (const [name, bytes] of this.#deferredWrites) {

@@ -1,14 +1,16 @@
 /**
- * The time of a shared log. It runs with the machine's uptime and is corrected by the store's
- * answers, so that machines agree to within a second however their own clocks are set. A machine
- * whose wall clock fits those answers keeps its exact time.
+ * The clock of a shared log. It advances with the machine's uptime and is corrected by the times in
+ * the store's responses, so that machines agree to within a second however their own clocks are
+ * set. A machine whose wall clock agrees with those responses keeps its exact time.
  */
 import type { Clock, Instant, MachineClock, Monotonic } from "../../engine/ports/clock.ts";
 
-/** Stores tell whole seconds. */
+/** Stores report whole seconds. */
 const resolutionMs = 1_000;
 
-/** How far the clock is corrected backwards, plus a share of the time since the last answer. */
+/**
+ * The largest backward correction: a fixed part, plus a share of the time since the last response.
+ */
 const backMsMax = 2_000;
 const driftMax = 0.15;
 
@@ -62,7 +64,7 @@ export class LogClock implements Clock {
     }
   }
 
-  /** Never stays behind a frame of this time that the store has held for `ageMs`. */
+  /** Moves the clock past a frame that was dated `frameTime` and has been stored for `ageMs`. */
   advancePast(frameTime: number, ageMs: number): void {
     const atLeastMs = frameTime + Math.max(0, ageMs - resolutionMs);
     // A time that this clock has shown itself must not undo a correction made since.

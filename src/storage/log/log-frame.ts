@@ -1,4 +1,7 @@
-/** A frame of the shared log, and what it does to the log's state. */
+/**
+ * A frame of the shared log, and the log position that results from it. Both are stored as JSON, so
+ * their field names are part of the format.
+ */
 import type { LogClaim, LogOwner } from "../../engine/ports/shared-log.ts";
 import { type JournalEntry, malformedError } from "../common/entry-frame.ts";
 import {
@@ -19,12 +22,15 @@ const frameWeight = 32 * 1024;
 
 /** What a writer wants to append. */
 export interface FrameDraft {
-  /** `plans` without entries only renews an owner's lease. */
+  /**
+   * `found` creates the store. `plans` carries write batches; without entries it only renews an
+   * owner's lease. `claim` and `release` begin and end an ownership.
+   */
   readonly kind: (typeof kinds)[number];
-  /** Their sequences continue those of the log, without a gap. */
+  /** Their sequence numbers continue those of the log, without a gap. */
   readonly entries: readonly JournalEntry[];
   readonly claim?: LogClaim | undefined;
-  /** The store's key note from this frame on. */
+  /** The store's encryption metadata from this frame on. */
   readonly keyNote?: string | undefined;
 }
 
@@ -37,17 +43,18 @@ export interface LogFrame extends FrameDraft {
   readonly time: number;
 }
 
-/** The log after one frame, apart from the records. The same for everybody who gets there. */
+/** The state of the log after one frame, apart from the records. Every node computes the same. */
 export interface LogPosition {
   readonly number: number;
   readonly id: string;
   readonly time: number;
-  /** Sequence of the last entry. */
+  /** Sequence number of the last entry. */
   readonly seq: number;
   /** What it would cost to read all frames so far, in bytes. */
   readonly weight: number;
   /** The id of frame 1. */
   readonly storeId: string;
+  /** The encryption metadata; undefined for a plaintext store. */
   readonly keyNote?: string | undefined;
   readonly owner?: LogOwner | undefined;
 }
@@ -126,7 +133,7 @@ export function positionAfter(position: LogPosition, frame: LogFrame, size: numb
   };
 }
 
-/** The owner is whoever claimed last, until its release or any frame of somebody else. */
+/** The owner is the writer of the last claim, until its release or any frame of another writer. */
 function ownerAfter(owner: LogOwner | undefined, frame: LogFrame): LogOwner | undefined {
   const { kind, claim, writer } = frame;
   if (kind === "claim" && claim !== undefined) return { ...claim, writer };

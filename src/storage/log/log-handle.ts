@@ -1,13 +1,16 @@
 /**
- * One node's unbroken reading of the log. It follows frames and appends its own, a call at a time.
+ * An open shared log: reads new frames into the node's replica and appends the node's own, one call
+ * at a time.
  *
- * Clean-up deletes old numbers, so for a node that has stalled, "made" and "nothing there" can both
- * be wrong. An answer therefore counts only within the trust time after the last one that showed
- * the end of the log, by the store's clock. A line that cannot be sure ends for good. The node then
- * opens a new one, and whatever it had queued is given up.
+ * Garbage collection deletes old frames and so frees their numbers. A node that has stalled could
+ * therefore take a deleted number for the tail of the log, or create a frame under it. So a
+ * response is believed only within `trustMs` of the last one that showed the tail, by the store's
+ * clock. After that the handle is stale and ends for good: the node opens a new one, and its queued
+ * writes fail.
  *
- * A lost frame looks like the end of the log, and only a listing shows the frames behind it. A line
- * lists them when it opens, after a time without a look, and before it takes the log over.
+ * A frame that the store has lost also looks like the tail, and only a listing shows the frames
+ * after the gap. A handle lists the frames when it opens, when it has not polled for a while, and
+ * before it claims the log.
  */
 import type { LogStatus } from "../../engine/ports/shared-log.ts";
 import { LogOwned, StoreFailure } from "../../engine/ports/store.ts";
@@ -28,43 +31,50 @@ import type { Replica } from "./replica.ts";
 /** Max frames that are read at once. */
 export const readAheadMax = 32;
 
-/** A reader that is behind asks for at least this many: writers add one with each round trip. */
+/** A reader that is behind requests at least this many: writers add one with each round trip. */
 const readAheadMin = 3;
 
-/** It asks for this share of what it has read so far, since requests past the end are wasted. */
+/**
+ * It reads ahead by this share of what it has read so far, since requests past the tail are wasted.
+ */
 const readAheadShare = 1 / 3;
 
-/** A look this long after the last one also lists the frames. Pollers, once a second, do not. */
+/**
+ * A poll this long after the last one also lists the frames. Standbys poll once a second, so they
+ * do not.
+ */
 const unlistedMsMax = 1_500;
 
-/** What was asked for already when a line begins to read on. */
+/** Responses that the caller of `follow` has fetched already. */
 interface PrefetchedFrames {
-  /** The answers about the next numbers. */
+  /** One for each of the next frame numbers. */
   readonly frames: readonly Got[];
   /** The result of `highestFrame`. */
   readonly highestListed: number;
 }
 
-/** What one life of a process keeps from line to line. */
+/** The state of one process that outlives its handles. */
 export interface LogNode {
   readonly requests: LogRequests;
   readonly replica: Replica;
   readonly writer: string;
-  /** Called each time a command has lost many numbers in a row to others. */
+  /** Called each time a command has lost the race for the next frame many times in a row. */
   readonly onContention?: (() => void) | undefined;
-  /** Called with the replica's last frame, before it is given up because the store has lost it. */
+  /**
+   * Called when the store no longer has the replica's last frame, before the replica is replaced.
+   */
   readonly onFramesLost?: ((known: LogPosition) => void) | undefined;
 }
 
-/** What the listing of checkpoints showed when the line was opened. */
+/** What the listing of checkpoints showed when the handle was opened. */
 interface InitialListing {
   readonly at: number;
   readonly checkpoint: { readonly number: number; readonly size: number };
-  /** True if clean-up would find something to delete. */
+  /** True if garbage collection would find something to delete. */
   readonly hasGarbage: boolean;
 }
 
-/** Nobody can tell whether the frame counts; it may even land later. The line has ended. */
+/** The frame may or may not be committed, and may even land later. The handle has ended. */
 export class OutcomeUnknown extends Error {
   override readonly name = "OutcomeUnknown";
 }
@@ -74,11 +84,12 @@ export class LogHandle {
   readonly initialListing: InitialListing;
   /** The newest checkpoint that this node knows of. */
   checkpoint: InitialListing["checkpoint"];
-  /** Called with each frame that this line did not write, before the replica takes it. */
+  /** Called with each frame that this handle did not write, before it is applied to the replica. */
   onForeignFrame: ((frame: LogFrame) => void) | undefined;
   readonly #ending = new AbortController();
-  /** By the store's clock: when the end of the log was last shown, and its last frame written. */
+  /** By the store's clock, like the next two: the time from which staleness is counted. */
   #confirmedAt: number;
+  /** The time of the last response that showed the tail. */
   #tailSeenAt = 0;
   #lastFrameWrittenAt = Infinity;
   #tailSeenUpMs: number;
@@ -104,18 +115,21 @@ export class LogHandle {
     return this.#ending.signal;
   }
 
-  /** Returns the reason that stands, which is the first. */
+  /** Ends the handle for good. Returns the first reason, if it has ended before. */
   end(reason: StoreFailure): StoreFailure {
     this.#ending.abort(reason);
     return this.ended.reason as StoreFailure;
   }
 
-  /** Time since the end of the log was last shown, by this machine's clock. */
+  /** Time since a response last showed the tail of the log, by this machine's clock. */
   msSinceTail(): number {
     return this.node.requests.clock.upMs() - this.#tailSeenUpMs;
   }
 
-  /** True if the log has the replica's last frame: caches get copied, and stores get set back. */
+  /**
+   * True if the response holds the replica's last frame. It may not: a cache can be copied from
+   * elsewhere, and a store can be restored to an earlier state.
+   */
   matchesPosition({ at, blob }: Got): boolean {
     this.refuseStale(at);
     if (blob === undefined || this.#decode(blob, this.position.number).id !== this.position.id) {
@@ -126,8 +140,8 @@ export class LogHandle {
   }
 
   /**
-   * Reads on until nothing is there.
-   * @param attempts for a caller that will soon look again anyway
+   * Applies new frames until it reaches the tail of the log.
+   * @param attempts fewer than the retry policy's, for a caller that will soon poll again anyway
    * @throws StoreFailure
    */
   async follow(prefetched?: PrefetchedFrames, attempts = Infinity): Promise<void> {
@@ -155,9 +169,10 @@ export class LogHandle {
   }
 
   /**
-   * Sends a frame to the next number, until that number holds one. False if it is somebody else's,
-   * which the replica then has. Every attempt sends the same bytes: an earlier one may still land.
-   * @throws StoreFailure when the frame certainly does not count, OutcomeUnknown
+   * Tries to create the next frame, until some frame has that number. Returns false if it is
+   * another writer's, which the replica has then applied. Every attempt sends the same bytes,
+   * because an earlier attempt may still land.
+   * @throws StoreFailure when the frame is certainly not committed; OutcomeUnknown
    */
   async append(draft: FrameDraft): Promise<boolean> {
     const { requests, replica, writer } = this.node;
@@ -196,8 +211,8 @@ export class LogHandle {
   }
 
   /**
-   * Undefined if this node may read and append: the log has no owner, or the store showed that the
-   * owner has been silent for more than its lease time.
+   * The error that names the log's owner. Undefined if this node may read and append: the log has
+   * no owner, or the owner has written nothing for longer than its lease, by the store's clock.
    */
   liveOwner(): LogOwned | undefined {
     const { owner, number } = this.position;
@@ -219,7 +234,10 @@ export class LogHandle {
     };
   }
 
-  /** @throws StoreFailure "outdated" if clean-up may have passed what the answer is about */
+  /**
+   * @throws StoreFailure "outdated" if a response of the time `at` comes so late that garbage
+   *   collection may have deleted the frames it is about
+   */
   refuseStale(at: number): void {
     this.ended.throwIfAborted();
     if (at - this.#confirmedAt < this.node.requests.ports.times.trustMs) return;
@@ -227,7 +245,7 @@ export class LogHandle {
     throw this.end(new StoreFailure("outdated", `${this.label}: ${detail}`));
   }
 
-  /** The error for an object that has to be there. */
+  /** The error for a missing object that the log needs. */
   missingError(name: string): StoreFailure {
     const why =
       "this is an incomplete copy of a store, or something other than lockd deletes objects " +
@@ -262,7 +280,10 @@ export class LogHandle {
     );
   }
 
-  /** The next frame, when a later one was found: it was created meanwhile, or it is lost. */
+  /**
+   * Reads the next frame again after a later one was seen: it was either created meanwhile, or is
+   * lost.
+   */
   async #getSkippedFrame(): Promise<Blob> {
     const name = numberedName(framePrefix, this.position.number + 1);
     const { at, blob } = await this.node.requests.get(name, undefined, { signal: this.ended });
@@ -278,7 +299,10 @@ export class LogHandle {
     return true;
   }
 
-  /** True if it is `sent`. Only the id tells: the same writer may have sent another one before. */
+  /**
+   * Applies a frame that was read from the store, and returns whether it is `sent`. Only the id can
+   * tell, because an earlier frame of the same writer may have landed late.
+   */
   #applyStored(blob: Blob, sent?: LogFrame): boolean {
     const frame = this.#decode(blob, this.position.number + 1);
     if (!continues(this.position, frame)) {
@@ -299,7 +323,10 @@ export class LogHandle {
     this.node.requests.clock.advancePast(frame.time, 0);
   }
 
-  /** Not for a frame that was read on the way: the number after it may be gone already. */
+  /**
+   * Only for a response that proves where the tail is. Reading an existing frame proves nothing:
+   * the next one may have been deleted already.
+   */
   #noteTail(at: number): void {
     const { clock } = this.node.requests;
     this.#confirmedAt = Math.max(this.#confirmedAt, at);
@@ -341,7 +368,7 @@ export async function hasFrame(
   return blob !== undefined && decodeLogFrame(blob.bytes, requests.labelOf(name)).writer === writer;
 }
 
-/** Asks for several numbers at once. */
+/** Reads several consecutive frames concurrently. */
 export function getFrames(
   requests: LogRequests,
   {

@@ -1,4 +1,4 @@
-/** What a writer does in the background after its frames: checkpoints and clean-up. */
+/** A writer's background work after its frames: checkpoints and garbage collection. */
 import { sizeOfBody } from "../blobs/blobs.ts";
 import type { LogBodies } from "./log-bodies.ts";
 import type { LogPosition } from "./log-frame.ts";
@@ -9,13 +9,15 @@ import type { LogRequests, RequestOptions } from "./log-requests.ts";
 /** The least weight of frames between two checkpoints: 16 small frames. */
 const intervalMin = 512 * 1024;
 
-/** An owner's checkpoints are so many times rarer: commands call it and read no frames. */
+/** An owner writes checkpoints this many times less often: commands call it and read no frames. */
 const ownerCheckpointFactorDefault = 16;
 
 /** A stopping owner does not wait for a larger checkpoint; its successor's claim makes one due. */
 const releaseCheckpointBytesMax = 8 * 1024 * 1024;
 
-/** One kind of background work, of which one run at a time is enough. */
+/**
+ * Runs a task in the background, never twice at once. A request during a run causes one more run.
+ */
 class BackgroundTask {
   readonly #run: () => Promise<void>;
   #running: Promise<void> | undefined;
@@ -63,7 +65,7 @@ export class LogMaintenance {
     this.#hasGarbage = handle.initialListing.hasGarbage;
   }
 
-  /** To be called after each frame of this node, with the mark before it. */
+  /** To be called after each frame of this node, with the position before it. */
   afterAppend(before: LogPosition): void {
     const { position, checkpoint, node } = this.#handle;
     const { times, ownerCheckpointFactor = ownerCheckpointFactorDefault } = node.requests.ports;
@@ -73,7 +75,8 @@ export class LogMaintenance {
     if (isDue) this.#checkpoints.request();
     const nowMs = node.requests.clock.monotonicMs();
     const isTime = nowMs - this.#collectedMs > times.cleanUpEveryMs;
-    // Short commands clean up only along with a checkpoint, or many would do it at once.
+    // A short command collects garbage only when it writes a checkpoint, or many would do so at
+    // once.
     if (!isTime && !(isDue && this.#hasGarbage)) return;
     this.#collectedMs = nowMs;
     this.#hasGarbage = false;
@@ -96,7 +99,7 @@ export class LogMaintenance {
     }
   }
 
-  /** @returns the first number that is kept @throws StoreFailure */
+  /** @returns the first frame that is retained @throws StoreFailure */
   async collectGarbage(): Promise<number> {
     const firstRetained = await deleteOldFrames(this.#handle.node.requests, this.#handle.ended);
     await this.#bodies.collectGarbage(this.#handle.ended);
@@ -118,10 +121,11 @@ export class LogMaintenance {
 }
 
 /**
- * A checkpoint is due each time the frames have added about twice its size: so the tail never costs
- * much more to read than the checkpoint. The interval is a power of two and counts from the log's
- * beginning, so that all nodes agree on whose frame it was. One is also due when the owner or the
- * key note changes, since commands learn both from its head.
+ * A checkpoint is due whenever the frames have added about twice its size, so the frames after it
+ * never cost much more to read than the checkpoint itself. The interval is a power of two and
+ * counts from the log's beginning, so that all nodes agree on which frame made it due. A checkpoint
+ * is also due when the owner or the encryption metadata changes, since commands read both from its
+ * head.
  */
 function makesCheckpointDue(
   before: LogPosition,
@@ -144,8 +148,9 @@ export interface ListedCheckpoints {
   /** 0 if there is none. */
   readonly newest: number;
   /**
-   * The highest one that has been there for the keep time; 0 if there is none. It stays, with all
-   * that follows it. Whoever listed an older one as the newest has lost its trust by now.
+   * The newest checkpoint that has outlived the retention time; 0 if there is none. It is retained,
+   * with all that follows. Every handle that began at an older one has caught up or is stale by
+   * now.
    */
   readonly firstRetained: number;
   readonly hasGarbage: boolean;
@@ -177,7 +182,12 @@ export async function listCheckpoints(
   };
 }
 
-/** @returns the first number that is kept @throws StoreFailure; the rest is deleted next time */
+/**
+ * Deletes the frames and checkpoints that no node can need any more. What is garbage stays garbage,
+ * so any number of nodes may do this at once, and however late.
+ * @returns the first frame that is retained
+ * @throws StoreFailure; the rest is deleted next time
+ */
 async function deleteOldFrames(requests: LogRequests, signal?: AbortSignal): Promise<number> {
   const { numbers, firstRetained } = await listCheckpoints(requests, { signal });
   if (firstRetained === 0) return firstRetained;
@@ -190,7 +200,7 @@ async function deleteOldFrames(requests: LogRequests, signal?: AbortSignal): Pro
       signal,
     );
   }
-  // Last, because old checkpoints are how a command sees that there is something left to do.
+  // Checkpoints go last, because an old checkpoint tells the next command that garbage is left.
   const old = numbers.filter((number) => number < firstRetained);
   await requests.delete(
     old.map((number) => numberedName(checkpointPrefix, number)),

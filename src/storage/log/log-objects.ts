@@ -1,6 +1,7 @@
 /**
- * What frames and checkpoints share as objects: a numbered name, and their beginning. That is seven
- * letters, a format byte and one frame of entries, of which the first holds the head, as JSON.
+ * What the objects of frames and checkpoints share: a numbered name, and how they begin. The
+ * beginning is a magic of seven letters, a format byte and one frame of entries, whose first entry
+ * holds the head as JSON.
  */
 import { orUndefined } from "../../api/or-undefined.ts";
 import { StoreFailure } from "../../engine/ports/store.ts";
@@ -40,7 +41,7 @@ export function encodeLogObject(
   return Buffer.concat([Buffer.from(magic), Buffer.of(format), frame]);
 }
 
-/** A test for each member of a JSON object. */
+/** A test for each field of a JSON object. */
 export type Shape<Value> = { readonly [Name in keyof Value]-?: (field: unknown) => boolean };
 
 export function hasShape<Value>(value: unknown, shape: Shape<Value>): value is Value {
@@ -60,7 +61,7 @@ export function jsonIn(bytes: Uint8Array): unknown {
   return orUndefined(() => JSON.parse(Buffer.from(bytes).toString()));
 }
 
-/** The head is for the caller to check. @throws StoreFailure "corrupt" */
+/** The caller must check the shape of the head. @throws StoreFailure "corrupt" */
 export function decodeLogObject(magic: string, bytes: Buffer, label: string) {
   if (bytes.length < magicBytes || bytes.toString("latin1", 0, magic.length) !== magic) {
     throw new StoreFailure("corrupt", `${label} was not written by lockd`);

@@ -7,20 +7,20 @@ import type { Blobs } from "../blobs/blobs.ts";
 
 export interface LogTimes {
   /**
-   * An answer about the log counts only this long after the last one that showed its end. Well
-   * below `keepMs`, to leave room for listings that lag and uploads that take minutes.
+   * A handle is stale this long after it last saw the tail of the log. Well below `keepMs`, to
+   * allow for listings that lag and uploads that take minutes.
    */
   readonly trustMs: number;
-  /** What a node could still reach stays this long before clean-up deletes it. */
+  /** The retention time: how long garbage collection spares what a node might still read. */
   readonly keepMs: number;
   readonly cleanUpEveryMs: number;
-  /** How often all content is listed, to find uploads that were never finished. */
+  /** How often all parts of bodies are listed, to find uploads that were never finished. */
   readonly contentSweepEveryMs: number;
 }
 
 const minuteMs = 60_000;
 
-/** All users of a store must go by the same times; only tests shorten them. */
+/** All users of a store must use the same times; only tests shorten them. */
 export const logTimes: LogTimes = {
   trustMs: 30 * minuteMs,
   keepMs: 60 * minuteMs,
@@ -39,8 +39,8 @@ export interface LogPorts {
   readonly retry: RetryPolicy;
   /** Memory for the parts of all uploads; beyond it they go through temporary files. */
   readonly bufferBytesMax?: number | undefined;
-  /** How many times rarer an owner's checkpoints are than those of commands; for tests. */
+  /** How many times less often an owner writes checkpoints than commands do; for tests. */
   readonly ownerCheckpointFactor?: number | undefined;
-  /** Called for each repeated request, with its verb. */
+  /** Called for each retry of a request, with its verb. */
   readonly onRetry?: ((verb: string) => void) | undefined;
 }

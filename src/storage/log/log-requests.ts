@@ -1,4 +1,7 @@
-/** The log's requests to its store: repeated after failures that may pass, and read as a clock. */
+/**
+ * The log's requests to its blob store. Transient failures are retried, and the time in each
+ * response corrects the log's clock.
+ */
 import { StoreFailure } from "../../engine/ports/store.ts";
 import {
   type BlobBody,
@@ -12,7 +15,7 @@ import {
 import { LogClock } from "./log-clock.ts";
 import type { LogPorts } from "./log-ports.ts";
 
-/** How long one request is kept up. */
+/** When to stop retrying a request. */
 export interface RequestOptions {
   readonly signal?: AbortSignal | undefined;
   /** Fewer attempts than the retry policy allows. */
@@ -27,7 +30,7 @@ const rangeBytes = 4 * 1024 * 1024;
 export class LogRequests {
   readonly ports: LogPorts;
   readonly clock: LogClock;
-  /** Why a request is being repeated, for those who give up waiting for it. */
+  /** Why a request is being retried; for the error of a caller that stops waiting for it. */
   lastFailure: string | undefined;
 
   constructor(ports: LogPorts) {
@@ -58,7 +61,9 @@ export class LogRequests {
     return created;
   }
 
-  /** For names that always get the same content: whoever created it, it is there afterwards. */
+  /**
+   * Creates an object unless it exists. Only for names whose content is the same for every writer.
+   */
   ensure(name: string, body: BlobBody, signal?: AbortSignal): Promise<void> {
     return this.withRetries("create", name, { signal }, async () => {
       const created = await this.create(name, body, signal);
@@ -80,7 +85,7 @@ export class LogRequests {
     );
   }
 
-  /** Bytes `from` to `to` of an object, with the next range on its way. @throws `gone()` */
+  /** Bytes `from` to `to` of an object, read one range ahead. @throws `gone()` */
   async *read(
     name: string,
     { from, to, gone }: { readonly from: number; readonly to: number; gone(): Error },
@@ -129,7 +134,7 @@ export class LogRequests {
     }
   }
 
-  /** Calls again while `call` fails with "unavailable". @throws the signal's reason */
+  /** Retries `call` while it fails with "unavailable". @throws the signal's reason */
   async withRetries<T>(
     operation: string,
     name: string,

@@ -1,4 +1,7 @@
-/** A server's place at a shared log: it reads along, and claims the log when that is free. */
+/**
+ * A standby of a shared log: keeps its replica up to date, and claims the log when it has no live
+ * owner.
+ */
 import assert from "node:assert";
 import type { LogClaim, LogStatus } from "../../engine/ports/shared-log.ts";
 import { type LogOwned, StoreFailure } from "../../engine/ports/store.ts";
@@ -28,7 +31,9 @@ export class LogStandby {
     return this.#handle?.status();
   }
 
-  /** Reads on to the end of the log, and never claims it. One call at a time, also with `take`. */
+  /**
+   * Reads up to the tail of the log without claiming it. Not concurrently with itself or `take`.
+   */
   async follow(): Promise<LogHandle> {
     assert(!this.#isOwning, "the store of the last ownership is closed first");
     const previous = this.#handle;
@@ -44,8 +49,8 @@ export class LogStandby {
   }
 
   /**
-   * Looks at the log once, and claims it if it may. Closing the store gives the log up again.
-   * @returns the store, or who owns it
+   * Polls the log once, and claims it if it has no live owner. Closing the store releases the log.
+   * @returns the store, or the error that names its owner
    * @throws StoreFailure
    */
   async take(claim: LogClaim, onClosed = async () => {}): Promise<LogStore | LogOwned> {
@@ -72,7 +77,7 @@ export class LogStandby {
     }
   }
 
-  /** Ends a look that is under way. A store that was taken has to be closed first. */
+  /** Aborts a running poll. A store that `take` returned must be closed first. */
   stop(): void {
     const closed = new StoreFailure(
       "closed",
@@ -83,15 +88,19 @@ export class LogStandby {
   }
 
   /**
-   * True if the owner is this process, or the one it replaces. The name counts only at the first
-   * look, or two servers of one name would push each other out for ever.
+   * True if the owner is this process, or an earlier run of the same server. The server's name is
+   * enough only at the first poll; otherwise two servers of one name would depose each other for
+   * ever.
    */
   #mayReplace({ owner }: LogOwned, { node }: LogClaim): boolean {
     return owner.writer === this.#node.writer || (owner.node === node && !this.#hasPolled);
   }
 }
 
-/** For frames without plans: the next line finds out whether they count. */
+/**
+ * Throws the cause of an unknown outcome. Only for frames without write batches: the next handle
+ * sees whether they were committed.
+ */
 export async function unwrapOutcomeUnknown<T>(appending: Promise<T>): Promise<T> {
   try {
     return await appending;

@@ -20,7 +20,7 @@ import { LogMaintenance } from "./log-maintenance.ts";
 import type { LogWriter } from "./log-writer.ts";
 import type { RecordsSnapshot, Replica } from "./replica.ts";
 
-/** How long closing waits for a checkpoint or clean-up, each time. */
+/** How long each of the two waits of `finish` for a checkpoint or garbage collection may take. */
 const maintenanceWaitMs = 10_000;
 
 export class LogStore extends RecordStore implements PersistentStore {
@@ -35,7 +35,7 @@ export class LogStore extends RecordStore implements PersistentStore {
   readonly #onClosed: () => Promise<void>;
   #encryptionMetadata: string | undefined;
 
-  /** @param options `beforeClaim` is the mark before an owner's claim */
+  /** @param options `beforeClaim` is the position before an owner's claim */
   constructor(
     writer: LogWriter,
     options: { readonly beforeClaim?: LogPosition; readonly onClosed: () => Promise<void> },
@@ -73,7 +73,7 @@ export class LogStore extends RecordStore implements PersistentStore {
     this.#encryptionMetadata = encryptionMetadata;
   }
 
-  /** Deletes now what has outlived the keep time. @throws StoreFailure */
+  /** Deletes now what has outlived the retention time. @throws StoreFailure */
   async eraseOldData(): Promise<void> {
     await this.#maintenance.idle();
     this.oldestFrame = await this.#maintenance.collectGarbage();
@@ -134,13 +134,14 @@ export class LogStore extends RecordStore implements PersistentStore {
     const { clock, ports } = handle.node.requests;
     const awaitMaintenance = (): Promise<void> =>
       within(clock, maintenanceWaitMs, this.#maintenance.idle());
-    // A command's clean-up leaves riders for its last frame; an owner hands over without delay.
+    // A command waits, since its last frame carries the deferred writes of garbage collection. An
+    // owner hands over without delay.
     if (!this.#writer.isOwner) await awaitMaintenance();
     await this.#writer.idle();
     try {
       if (!handle.ended.aborted) await this.#writer.finish();
     } catch (error) {
-      // Nothing acknowledged is lost. Others wait for an owner's lease time.
+      // Nothing acknowledged is lost. Without an owner's release, others wait until its lease ends.
       const event = this.#writer.isOwner ? "ha.lease.release_failed" : "log.last_frame.failed";
       ports.telemetry.warn("storage.backend.core", event, { error: String(error) });
     }
@@ -154,13 +155,13 @@ export class LogStore extends RecordStore implements PersistentStore {
     const catchingUp = this.#writer.beforeRead();
     if (catchingUp === undefined) return use(this.#records);
     return catchingUp.then(() => {
-      // Once the line has ended, the replica may belong to another.
+      // Once the handle has ended, a newer handle may be using the replica.
       this.#writer.handle.ended.throwIfAborted();
       return use(this.#records);
     });
   }
 
-  /** The log's own records say where bodies are, so using those is a read too. */
+  /** Internal records say where bodies are, so each use of a body is also a read of the log. */
   async #withBodies<T>(use: () => T | Promise<T>, signal?: AbortSignal): Promise<T> {
     this.refuseWhenClosed(signal);
     return this.read(use);
@@ -177,7 +178,7 @@ export class LogStore extends RecordStore implements PersistentStore {
   }
 }
 
-/** The records of the store's users. */
+/** The replica without the log's internal records. */
 function userRecords(replica: Replica): Records {
   return {
     get: (name) => replica.get(name),
@@ -193,7 +194,7 @@ function userRecords(replica: Replica): Records {
   };
 }
 
-/** A page without the log's own records, which come last. */
+/** A page without the log's internal records, which sort last. */
 function scanUserRecords(
   records: Pick<Replica, "scan">,
   prefix: string,

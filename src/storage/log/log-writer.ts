@@ -1,4 +1,7 @@
-/** What an owner and a command share: plans go through one queue, and one frame is on its way. */
+/**
+ * Group commit on a shared log, for owners and commands alike. Write batches wait in one queue, and
+ * one frame at a time carries all that have arrived.
+ */
 import { type ApplyResult, StoreFailure, type WriteBatch } from "../../engine/ports/store.ts";
 import { bytesOfBatch, type JournalEntry, tagAfter } from "../common/entry-frame.ts";
 import { firstFailingStep } from "../common/preconditions.ts";
@@ -9,7 +12,7 @@ export abstract class LogWriter {
   abstract readonly isOwner: boolean;
   readonly handle: LogHandle;
   readonly queue: WriteQueue;
-  /** Called after each frame of this writer, with the mark before it. */
+  /** Called after each frame of this writer, with the position before it. */
   onAppended: ((before: LogPosition) => void) | undefined;
   #running: Promise<void> | undefined;
   #sent: PreparedFrame | undefined;
@@ -25,10 +28,13 @@ export abstract class LogWriter {
   /** As `SharedLog.catchUp`. */
   abstract catchUp(): Promise<void> | undefined;
 
-  /** Ends this writer's use of the log, after its last plan. */
+  /** Ends this writer's use of the log, after its last write batch. */
   abstract finish(): Promise<void>;
 
-  /** Answers some plans, or gets closer to that. What it throws fails all of them. */
+  /**
+   * One round of the writer: resolves some queued batches, or prepares for that. If it throws, all
+   * of them fail.
+   */
   protected abstract step(): Promise<void>;
 
   async apply(batch: WriteBatch, options?: FrameOptions): Promise<ApplyResult> {
@@ -38,12 +44,12 @@ export abstract class LogWriter {
     return result;
   }
 
-  /** Appends a frame with the riders, and with whatever else waits. @throws StoreFailure */
+  /** Appends a frame with the deferred writes and all queued batches. @throws StoreFailure */
   async flush(options?: FrameOptions): Promise<void> {
     await this.apply([], { ...options, forcesFrame: true });
   }
 
-  /** Resolves when nothing is queued or on its way. */
+  /** Resolves when nothing is queued or in flight. */
   async idle(): Promise<void> {
     while (this.#running !== undefined) await this.#running;
   }
@@ -60,7 +66,7 @@ export abstract class LogWriter {
     this.queue.fail(error, this.#sent);
   }
 
-  /** Appends the batch. False if somebody else took the number; the plans then stay queued. */
+  /** Appends the frame. False if another writer took its number; the batches then stay queued. */
   protected async send(prepared: PreparedFrame, onCommitted?: () => void): Promise<boolean> {
     const { position, node } = this.handle;
     const startedMs = node.requests.clock.monotonicMs();
@@ -75,7 +81,7 @@ export abstract class LogWriter {
   }
 
   async #runSteps(): Promise<void> {
-    // Plans that are made together join the first frame.
+    // Lets batches that are applied in the same tick share the first frame.
     await undefined;
     while (this.hasWork) {
       try {
@@ -90,19 +96,21 @@ export abstract class LogWriter {
   }
 }
 
-/** Bytes of one frame at most, one plan excepted. */
+/** Max bytes of a frame, unless its first batch alone is larger. */
 const frameBytesMax = 2 * 1024 * 1024;
 
-/** Bytes of waiting plans; beyond it a plan is refused, not kept in memory. */
+/** Max bytes of queued batches; beyond it a batch is refused, not held in memory. */
 const queuedBytesMax = 64 * 1024 * 1024;
 
-/** A frame waits for returning callers at most this share of a round trip, and while they come. */
+/**
+ * Group commit waits at most this share of a round trip, and only while more batches keep arriving.
+ */
 const groupWaitShare = 0.5;
 const groupQuietMs = 2;
 
-/** What is asked of the next frame besides a plan. */
+/** What a caller needs of the next frame besides its write batch. */
 interface FrameOptions {
-  /** A frame is appended even if no plan changes anything. */
+  /** A frame is appended even if no batch changes anything. */
   readonly forcesFrame?: boolean;
   readonly encryptionMetadata?: string;
 }
@@ -114,21 +122,24 @@ interface QueuedBatch extends FrameOptions {
   reject(error: unknown): void;
 }
 
-/** The first plans of the queue, decided on the replica. They stay queued until it is settled. */
+/** The first batches of the queue, checked against the replica. They stay queued until resolved. */
 interface PreparedFrame {
   readonly draft: FrameDraft;
-  /** False if all its plans conflict, so that answering them is only a read. */
+  /** False if no batch writes anything, so that resolving them is only a read. */
   readonly needsFrame: boolean;
   readonly results: readonly ApplyResult[];
 }
 
+/** The write batches that wait for a frame. Their preconditions are checked only when the frame is prepared, against exactly the state before it, and again if another writer takes its number. */
 class WriteQueue {
-  /** Writes that nobody waits for; each frame takes them along. Undefined deletes the name. */
+  /**
+   * Writes that nobody waits for; the next frame carries them along. Undefined deletes the name.
+   */
   readonly deferredWrites = new Map<string, Uint8Array | undefined>();
   readonly #handle: LogHandle;
   #queued: QueuedBatch[] = [];
   #queuedBytes = 0;
-  /** Callers that the last frame answered or kept waiting, and how long it took. */
+  /** How many callers the last frame resolved or left queued, and how long it took. */
   #expectedCount = 0;
   #roundTripMs = 0;
   #onGroupComplete: (() => void) | undefined;
@@ -159,8 +170,8 @@ class WriteQueue {
   }
 
   /**
-   * Waits briefly for the callers that the last frame answered. A frame that left with the first of
-   * them would make all others wait for two round trips.
+   * Waits briefly for the callers of the last frame to write again, like `commit_delay` in
+   * PostgreSQL. If the frame left with the first of them, all others would wait two round trips.
    */
   async waitForGroup(): Promise<void> {
     const { clock, ports } = this.#handle.node.requests;
@@ -209,13 +220,13 @@ class WriteQueue {
     return { draft: { kind: "plans", entries, keyNote: encryptionMetadata }, needsFrame, results };
   }
 
-  /** Answers a batch that needs no frame. */
+  /** Resolves the batches of a prepared frame with their results. */
   resolveAll({ results }: PreparedFrame): void {
     const taken = this.#take(results.length);
     for (const [at, result] of results.entries()) taken[at]?.resolve(result);
   }
 
-  /** Answers a batch whose frame counts. */
+  /** Like `resolveAll`, after the frame was committed. */
   resolveCommitted(prepared: PreparedFrame, roundTripMs: number): void {
     for (const { name, bytes } of this.deferredWrites.size === 0 ? [] : prepared.draft.entries) {
       if (this.deferredWrites.get(name) === bytes) this.deferredWrites.delete(name);
@@ -225,7 +236,7 @@ class WriteQueue {
     this.resolveAll(prepared);
   }
 
-  /** Fails all plans. Only those in the frame that was `sent` may have taken effect. */
+  /** Fails all queued batches. Only those in the frame that was `sent` may have taken effect. */
   fail(error: unknown, sent: PreparedFrame | undefined): void {
     const isUnknown = error instanceof OutcomeUnknown;
     for (const [at, queued] of this.#take(this.#queued.length).entries()) {

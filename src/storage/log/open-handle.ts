@@ -1,4 +1,7 @@
-/** Opens a log: from the node's cache or the newest checkpoint, then frame by frame to its end. */
+/**
+ * Opens a handle: loads the node's cache or the newest checkpoint, then reads frames up to the
+ * tail.
+ */
 import { orUndefined } from "../../api/or-undefined.ts";
 import { LogOwned, StoreFailure } from "../../engine/ports/store.ts";
 import type { Got } from "../blobs/blobs.ts";
@@ -17,10 +20,13 @@ import { checkpointPrefix, framePrefix, numberedName } from "./log-objects.ts";
 /** Bytes of a checkpoint that are read with its head: all of it, for a small store. */
 const headBytes = 256 * 1024;
 
-/** Frames asked for at first: a small store has at most 16 behind its checkpoint. */
+/** Frames requested at first: a small store has at most 16 after its checkpoint. */
 const firstReadAhead = 9;
 
-/** The first request gets this little patience: the address may be wrong, unless it says "busy". */
+/**
+ * Limits of the first request, low because the address may be wrong. They are lifted if the service
+ * says that it is busy.
+ */
 const reachMsMax = 10_000;
 const reachAttemptsMax = 3;
 
@@ -28,15 +34,16 @@ export interface OpenHandleOptions {
   /** Fails with LogOwned if the newest checkpoint names an owner, before anything is loaded. */
   readonly stopsAtOwner?: boolean | undefined;
   /**
-   * Asked before a store is founded, for its key note; throws to refuse. Without it nothing is
-   * written, and the line of a store that does not exist stays before frame 1.
+   * Called before a new store is created. Returns its encryption metadata, or throws to refuse.
+   * Without it nothing is written, and the handle of a store that does not exist stays before frame
+   * 1.
    */
   readonly beforeCreate?: (() => Promise<string | undefined>) | undefined;
-  /** Ends the opening, with its reason. */
+  /** Aborts the opening with its reason. */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** @throws StoreFailure; "outdated" if it took longer than the trust time */
+/** @throws StoreFailure; "outdated" if opening took so long that the handle is stale */
 export async function openHandle(node: LogNode, options: OpenHandleOptions): Promise<LogHandle> {
   const { at, newest, hasGarbage } = await checkReachable(node, options.signal);
   const handle = new LogHandle(node, { at, checkpoint: { number: newest, size: 0 }, hasGarbage });
@@ -49,7 +56,8 @@ export async function openHandle(node: LogNode, options: OpenHandleOptions): Pro
       throw new LogOwned(handle.label, head.position.owner);
     }
     const listing = highestFrame(node.requests, newest, { signal: handle.ended });
-    // A failure to load comes first, and nothing may still be loading when this returns.
+    // The listing is awaited after the load, so that no load is still running when this function
+    // fails.
     listing.catch(() => {});
     await handle.follow({ frames: await loadReplica(handle, head), highestListed: await listing });
     if (handle.position.number === 0 && options.beforeCreate !== undefined) {
@@ -61,7 +69,7 @@ export async function openHandle(node: LogNode, options: OpenHandleOptions): Pro
   }
 }
 
-/** The first request to a store. @throws StoreFailure */
+/** Lists the checkpoints, as the first request to a store. @throws StoreFailure */
 export async function checkReachable(
   { requests }: Pick<LogNode, "requests">,
   outer: AbortSignal | undefined,
@@ -76,7 +84,10 @@ export async function checkReachable(
   }
 }
 
-/** Gives the replica a state from which it can read on. Returns the answers about what follows. */
+/**
+ * Makes the replica match some frame that the log still has, and returns the responses for the
+ * frames after it.
+ */
 async function loadReplica(handle: LogHandle, head: CheckpointHead | undefined): Promise<Got[]> {
   const { replica, requests } = handle.node;
   const newest = handle.checkpoint.number;
@@ -84,7 +95,7 @@ async function loadReplica(handle: LogHandle, head: CheckpointHead | undefined):
     getFrames(requests, { from, count: firstReadAhead + 1 }, handle.ended);
   const cached = handle.position;
   if (head !== undefined) await advanceToCheckpoint(handle, head);
-  // Behind an older cache, frames may be missing.
+  // A cache from before the newest checkpoint cannot be continued: its next frames may be deleted.
   if (handle.position.number >= Math.max(1, newest)) {
     const [last, ...next] = await getFrom(handle.position.number);
     if (last !== undefined && handle.matchesPosition(last)) return next;
@@ -101,9 +112,9 @@ async function loadReplica(handle: LogHandle, head: CheckpointHead | undefined):
 }
 
 /**
- * Reads an older cache on to the newest checkpoint, if that is cheaper than loading it. Its frames
- * may have been deleted and their numbers used again. But each names the one before it, so if the
- * cache arrives at the checkpoint's own frame, all of them were the right ones.
+ * Applies frames to an older cache up to the newest checkpoint, if that is cheaper than loading the
+ * checkpoint. Those frames may have been deleted and their numbers used again. But each frame names
+ * its predecessor, so if the cache arrives at the checkpoint's own frame, all were the right ones.
  */
 async function advanceToCheckpoint(handle: LogHandle, head: CheckpointHead): Promise<void> {
   const { replica, requests } = handle.node;
@@ -122,7 +133,10 @@ async function advanceToCheckpoint(handle: LogHandle, head: CheckpointHead): Pro
   }
 }
 
-/** A log without its newest frames looks like a shorter one. Only a cache can tell them apart. */
+/**
+ * Reports if the store lacks the cache's last frame. A log that has lost its newest frames looks
+ * like a shorter log, so only a cache can show the loss.
+ */
 async function reportLostFrames(
   handle: LogHandle,
   cached: LogPosition,
@@ -131,7 +145,7 @@ async function reportLostFrames(
   const { requests, onFramesLost } = handle.node;
   if (onFramesLost === undefined || cached.number === 0) return;
   const isBehindCheckpoint = cached.storeId === newest?.storeId && cached.number < newest.number;
-  // Clean-up may have deleted such a frame.
+  // Garbage collection may rightly have deleted a frame this old.
   if (isBehindCheckpoint && handle.initialListing.at - cached.time >= requests.ports.times.trustMs)
     return;
   const name = numberedName(framePrefix, cached.number);
@@ -169,7 +183,7 @@ async function readHead(handle: LogHandle) {
   };
 }
 
-/** Of several nodes that found a store at once, the first decides what kind it is. */
+/** If several nodes create a store at once, the first frame decides whether it is encrypted. */
 async function createLog(
   handle: LogHandle,
   beforeCreate: () => Promise<string | undefined>,

@@ -19,7 +19,7 @@ import { checkReachable, type OpenHandleOptions, openHandle } from "./open-handl
 /** The lease time of a command that needs the store to itself. */
 const commandLeaseMs = 10_000;
 
-/** With more keys than this, a command says that the store wants a server. */
+/** With more keys than this, a command advises its user to start a server. */
 const commandKeysMax = 100_000;
 
 const pollEveryMs = 500;
@@ -32,7 +32,7 @@ const retryDefault: RetryPolicy = {
 };
 const bucketRetry = { ...retryDefault, attempts: 12, baseDelayMs: 500, maxDelayMs: 15_000 };
 
-/** A process's hold on a log: its connections and its replica. */
+/** A process's connections to a log, and its replica. */
 export interface OpenNode extends LogNode {
   readonly founding: OpenHandleOptions["beforeCreate"];
   close(): Promise<void>;
@@ -85,7 +85,7 @@ export async function openNode(url: LogUrl, options: PersistentStoreOptions): Pr
   };
 }
 
-/** The cache is replaced next, so this is the only time that anybody can be told. */
+/** The cache is replaced next, so this is the only chance to warn. */
 function warnOfLostFrames(
   store: string,
   lost: LogPosition,
@@ -140,7 +140,8 @@ async function openAsCommand(node: OpenNode, options: PersistentStoreOptions): P
   if (options.onNotice !== undefined && node.replica.hasMoreKeysThan(commandKeysMax)) {
     advise("has more than 100,000 keys, which every command without a server has to load");
   }
-  // Its user may keep an ended store for long, and the one that replaces it wants the cache.
+  // Free the cache at once: the caller may leave the ended store open, while its replacement needs
+  // the cache.
   handle.ended.addEventListener("abort", () => queueMicrotask(() => void node.replica.close()));
   return new LogStore(new CommandWriter(handle, catchesUp), { onClosed: node.close });
 }
@@ -155,7 +156,10 @@ async function retryIfOutdated<T>(open: () => Promise<T>): Promise<T> {
   }
 }
 
-/** Waits out an owner that is silent, and refuses as soon as it shows a sign of life. */
+/**
+ * Claims the log for a command. Waits for a silent owner's lease to end, and fails if it writes a
+ * frame.
+ */
 async function openExclusively(node: OpenNode): Promise<LogStore> {
   const standby = new LogStandby(node, node.founding);
   const claim = { node: `command ${node.writer}`, endpoints: [], leaseMs: commandLeaseMs };
@@ -178,7 +182,7 @@ export async function readLogMetadata(url: LogUrl, options: PersistentStoreOptio
   }
 }
 
-/** Changes nothing. @throws StoreFailure */
+/** True if the store has been created. Changes nothing. @throws StoreFailure */
 export async function logExists(url: LogUrl, options: PersistentStoreOptions["log"]) {
   const node = await openNode(url, { gear: "shared", log: options });
   try {

@@ -1,14 +1,18 @@
 /**
- * The writer of the log's owner. Each of its frames renews its lease, and while that lasts it
- * answers from memory. The lease runs from when an append began: others count from when the frame
- * landed, which is later.
+ * The writer of the log's owner. Each frame renews the owner's lease, and while the lease is valid
+ * reads are served from the replica without a request. The owner counts its lease from the start of
+ * an append. Other nodes count from when the frame landed, which is later, so the owner always
+ * gives up first.
  */
 import { type MachineTime, type ScheduledCall, within } from "../../engine/ports/clock.ts";
 import { StoreFailure } from "../../engine/ports/store.ts";
 import { type LogHandle, OutcomeUnknown } from "./log-handle.ts";
 import { LogWriter } from "./log-writer.ts";
 
-/** Shares of the lease time: it is renewed after the first, and relied on until the second. */
+/**
+ * Shares of the lease time: the lease is renewed after the first, and reads rely on it until the
+ * second.
+ */
 const renewShare = 0.7;
 const readShare = 0.8;
 
@@ -47,7 +51,9 @@ export class OwnerWriter extends LogWriter {
     return this.#elapsedMs() < readShare * this.#leaseMs;
   }
 
-  /** Others may go on as soon as the release lands, so reading stops first. */
+  /**
+   * Releases the log. Other nodes may write as soon as the release lands, so reading stops first.
+   */
   async finish(): Promise<void> {
     const { handle } = this;
     this.#stopReading();
@@ -62,7 +68,7 @@ export class OwnerWriter extends LogWriter {
   protected async step(): Promise<void> {
     const { handle, queue } = this;
     await queue.waitForGroup();
-    // The release may be on its way, and two frames for one number would confuse the line.
+    // The release may be in flight, and a handle cannot append two frames at once.
     if (this.#leaseStart === undefined) throw this.#passiveError("it has given the store up");
     const prepared = queue.prepare();
     // A conflict is a read like any other, and needs the lease.
@@ -76,7 +82,9 @@ export class OwnerWriter extends LogWriter {
     throw handle.end(this.#passiveError(`${owner?.node ?? "a command"} has taken over`));
   }
 
-  /** To its clients, an owner that has lost track of the log is passive: they go elsewhere. */
+  /**
+   * An owner whose handle is outdated reports "passive", so that its clients try another server.
+   */
   protected override failAll(error: unknown): void {
     const reason = error instanceof OutcomeUnknown ? error.cause : error;
     if (!(reason instanceof StoreFailure) || reason.kind !== "outdated") super.failAll(error);
@@ -86,14 +94,19 @@ export class OwnerWriter extends LogWriter {
     }
   }
 
-  /** By whichever clock says more: one stands still in sleep, the other may be set back. */
+  /**
+   * The larger of two readings: uptime may stop while the machine sleeps, and the wall clock may be
+   * set back.
+   */
   #elapsedMs(): number {
     if (this.#leaseStart === undefined) return Infinity;
     const { upMs, wallMs } = this.handle.node.requests.ports.machine.read();
     return Math.max(upMs - this.#leaseStart.upMs, wallMs - this.#leaseStart.wallMs);
   }
 
-  /** A frame that is sent after the call began shows that this node still owns the log. */
+  /**
+   * Waits for a frame sent after this call began, which proves that this node still owns the log.
+   */
   async #awaitRenewal(): Promise<void> {
     if (this.#leaseStart === undefined) throw this.#passiveError("it has given the store up");
     let isRenewed = false;

@@ -1,4 +1,4 @@
-/** A part of a body from its first byte until it has been sent: in memory, or else in a file. */
+/** Buffers one part of a body until it has been sent: in memory, or else in a temporary file. */
 import type { FileHandle } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { StoreFailure } from "../../engine/ports/store.ts";
@@ -10,7 +10,7 @@ export const bufferBytesMaxDefault = 64 * 1024 * 1024;
 /** Memory is taken in blocks of this size, however small the source's chunks are. */
 const blockBytes = 64 * 1024;
 
-/** What all uploads of a store share. */
+/** The memory budget that all uploads of a store share. */
 export interface UploadMemory {
   freeBytes: number;
 }
@@ -57,7 +57,7 @@ export class PartBuffer {
     await this.#file?.close();
   }
 
-  /** Returns what there was no memory for. */
+  /** Copies bytes into memory, and returns those that did not fit. */
   #buffer(bytes: Uint8Array): Uint8Array {
     let rest = bytes;
     while (rest.length > 0) {

@@ -1,4 +1,4 @@
-/** A node's copy of what the log says. It is only a cache: losing it loses nothing. */
+/** A node's copy of the log's records. It is only a cache: losing it loses nothing. */
 import type { LogCache } from "../../engine/ports/shared-log.ts";
 import {
   type ChangePage,
@@ -37,26 +37,32 @@ export interface CheckpointBody {
   close(): Promise<void>;
 }
 
-/** Reads are synchronous, and each sees the state after `position`. A tag is its entry's sequence. */
+/**
+ * Reads are synchronous, and each sees the state at `position`. A record's tag is the sequence
+ * number of its entry.
+ */
 export interface Replica extends Records {
   /** The last frame that it holds; `beforeFirstFrame` if it is empty. */
   readonly position: LogPosition;
-  /** Undefined while the records are only in memory. Another one after each `replace`. */
+  /** Undefined while the records are only in memory. Each `replace` makes a new one. */
   readonly cache?: LogCache | undefined;
   /**
-   * Called, with a failure "outdated", when the replica turns out to be damaged. It is empty from
-   * then on, and of use again after `replace`.
+   * Called, with a failure "outdated", when the replica turns out to be damaged. It is then empty
+   * until the next `replace`.
    */
   onLost?: ((reason: StoreFailure) => void) | undefined;
   tagOf(name: string): VersionTag | undefined;
-  /** For advice only: it may miss the latest frames. */
+  /** Approximate, for the advice to start a server: it may miss the latest frames. */
   hasMoreKeysThan(count: number): boolean;
   /**
-   * Takes over one frame that counts, together with its mark. Never fails. The entries' bytes may
-   * be views of a larger buffer, which nobody changes.
+   * Applies one committed frame and moves to its position. Never fails. The entries' bytes may be
+   * views of a larger buffer, which nobody changes.
    */
   applyFrame(entries: readonly JournalEntry[], position: LogPosition): void;
-  /** Awaited before more frames are taken. Undefined while there is room. @throws StoreFailure */
+  /**
+   * Back-pressure: awaited before more frames are applied. Undefined if there is no need to wait.
+   * @throws StoreFailure
+   */
   waitForCapacity(): Promise<void> | undefined;
   /**
    * Replaces everything by the records of a checkpoint of `size` bytes. If that fails, the replica
@@ -66,16 +72,16 @@ export interface Replica extends Records {
     checkpoint: { readonly position: LogPosition; readonly size: number },
     blocks: RecordBlocks,
   ): Promise<void>;
-  /** Holds at least all frames taken before the call, and only whole ones. */
+  /** Includes at least all frames applied before the call, and only whole frames. */
   snapshot(): Promise<RecordsSnapshot>;
-  /** Likewise. @throws the signal's reason, if it aborts while that takes long */
+  /** Includes frames as `snapshot` does. @throws the signal's reason */
   checkpoint(signal?: AbortSignal): Promise<CheckpointBody>;
   close(): Promise<void>;
 }
 
 const label = "the shared log";
 
-/** A replica that ends with its process. */
+/** A replica in memory. */
 export class MemoryReplica implements Replica {
   position = beforeFirstFrame;
   #records = new MemoryRecords(label);

@@ -1,4 +1,7 @@
-/** Reads a log for `verify store`: from the store alone, without a write, and beside its owner. */
+/**
+ * Reads a log for `verify store`: without the local cache, without a write, and while it has an
+ * owner.
+ */
 import { StoreFailure } from "../../engine/ports/store.ts";
 import {
   type CheckWarning,
@@ -79,7 +82,7 @@ class ReadOnlyWriter extends LogWriter {
   }
 }
 
-/** What the checks of one kind of store work with. */
+/** What the checks of a bucket or a shared directory work with. */
 export interface LogCheckContext {
   readonly requests: LogRequests;
   readonly stored: StoredLog;

@@ -1,4 +1,4 @@
-/** Worker thread: moves sealed segments into SQLite, so that the event loop need not wait. */
+/** The checkpointer's worker thread, which keeps writing to SQLite off the event loop. */
 import { type MessagePort, parentPort, workerData } from "node:worker_threads";
 import { serveRequests } from "../../common/worker-thread.ts";
 import { SqliteRows } from "../sqlite-rows.ts";

@@ -1,4 +1,7 @@
-/** Moves the sealed segments of a journal into SQLite. A moved segment's file can be reused. */
+/**
+ * The checkpointer: writes sealed segments into SQLite in a worker thread, one at a time and oldest
+ * first. The journal uses it, and so does the local cache of a shared log.
+ */
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { StoreFailure } from "../../../engine/ports/store.ts";
@@ -7,7 +10,7 @@ import type { CacheJob } from "../../log/cache/cache-file.ts";
 import { storeFailureOf } from "../sqlite-failure.ts";
 import { type JournalFiles, recycleSegment } from "./segment-file.ts";
 
-/** Sealed segments that wait for the mover, beyond which writers wait. Bounds the overlay. */
+/** With this many sealed segments waiting, writers wait too. That bounds the overlay. */
 export const pendingSegmentsMax = 4;
 
 const retryMs = 250;
@@ -20,13 +23,17 @@ interface CheckpointQueueDependencies<Segment> {
   stop(): Promise<void>;
 }
 
-/** A segment's `path` names it in errors. */
+/**
+ * The segments that wait for the checkpointer; a segment's `path` names it in errors. A transient
+ * failure (no space, a busy database) is retried indefinitely, and writes are refused once too many
+ * segments wait. After any other failure the queue is `failed`.
+ */
 export class CheckpointQueue<Segment extends { readonly path: string }> {
   readonly #dependencies: CheckpointQueueDependencies<Segment>;
   readonly #sealed: Segment[] = [];
   #running: Promise<void> | undefined;
   #closing: AbortController = new AbortController();
-  /** The mover's last error, until it succeeds again; writers do not wait for a stuck mover. */
+  /** The last error, until a checkpoint succeeds again. Writers fail with it instead of waiting. */
   #lastError: StoreFailure | undefined;
   #failed: StoreFailure | undefined;
   #wake: (() => void)[] = [];
@@ -35,7 +42,7 @@ export class CheckpointQueue<Segment extends { readonly path: string }> {
     this.#dependencies = dependencies;
   }
 
-  /** The permanent failure that stopped the mover, if any. */
+  /** The permanent failure that stopped the checkpointer, if any. */
   get failed(): StoreFailure | undefined {
     return this.#failed;
   }
@@ -54,7 +61,7 @@ export class CheckpointQueue<Segment extends { readonly path: string }> {
     this.#running ??= this.#checkpointAll();
   }
 
-  /** Resolves when another segment may be added. @throws StoreFailure when the mover is stuck */
+  /** Resolves when another segment may be added. @throws StoreFailure while checkpoints fail */
   async waitForCapacity(): Promise<void> {
     while (this.#sealed.length >= pendingSegmentsMax && this.#lastError === undefined) {
       await new Promise<void>((resolve) => this.#wake.push(resolve));
@@ -63,7 +70,9 @@ export class CheckpointQueue<Segment extends { readonly path: string }> {
     if (this.#sealed.length >= pendingSegmentsMax && this.#lastError) throw this.#lastError;
   }
 
-  /** Resolves when all segments added so far are moved. @throws StoreFailure if that is stuck */
+  /**
+   * Resolves when SQLite has all segments added so far. @throws StoreFailure while checkpoints fail
+   */
   async drain(): Promise<void> {
     const last = this.#sealed.at(-1);
     while (last !== undefined && this.#sealed.includes(last)) {
@@ -72,7 +81,7 @@ export class CheckpointQueue<Segment extends { readonly path: string }> {
     }
   }
 
-  /** Moves what can be moved; true when nothing is left. */
+  /** Checkpoints what it can and stops; true when no segment is left. */
   async close(): Promise<boolean> {
     this.#closing.abort();
     await this.#running;
@@ -116,6 +125,7 @@ export function isTransient({ kind }: StoreFailure): boolean {
   return kind === "full" || kind === "unavailable";
 }
 
+/** `move` checkpoints a segment file of the journal. */
 export type CheckpointerRequest =
   | { readonly kind: "move"; readonly file: string }
   | { readonly kind: "cache"; readonly job: CacheJob }
@@ -127,7 +137,7 @@ export interface SegmentCheckpointer {
   stop(): Promise<void>;
 }
 
-/** Heap of the worker in MiB: a segment and its rows, with room. */
+/** Heap of the worker in MiB: a segment and its rows, with headroom. */
 const heapMegabytes = 96;
 
 const program = "checkpointer-worker";
@@ -137,7 +147,7 @@ export function hasCheckpointerProgram(): boolean {
   return findProgram(program, import.meta.url) !== undefined;
 }
 
-/** Moves segments one after the other in a thread of its own. */
+/** Runs checkpoints one after the other in a worker thread. */
 export class Checkpointer implements SegmentCheckpointer {
   readonly #thread: WorkerClient<CheckpointerRequest>;
 
@@ -171,6 +181,7 @@ interface SealedSegment {
   readonly lastSeq: number;
 }
 
+/** The journal's queue: a segment's file is recycled after its checkpoint. */
 export class SealedSegments extends CheckpointQueue<SealedSegment> {
   /** @param onCheckpointed is called with each segment that SQLite has now */
   constructor(
@@ -178,7 +189,8 @@ export class SealedSegments extends CheckpointQueue<SealedSegment> {
     checkpointer: SegmentCheckpointer,
     onCheckpointed: (segment: SealedSegment) => void,
   ) {
-    // If only `recycleSegment` failed, do not move the segment again: its file may be renamed already.
+    // If only recycling failed, do not checkpoint the segment again: its file may be renamed
+    // already.
     let last: SealedSegment | undefined;
     const checkpoint = async (segment: SealedSegment): Promise<void> => {
       if (last !== segment) await checkpointer.checkpoint(segment.path);

@@ -1,7 +1,7 @@
 /**
- * The exclusive gear: the process that owns the directory acknowledges a write once it is synced to
- * the journal. A worker moves it into SQLite later, coalesced; until then it is read from the
- * overlay. All plans that arrive during one write share the next frame: one write, one sync.
+ * The disk store in exclusive access mode. The owner acknowledges a write once it is synced to the
+ * journal. The checkpointer later writes the last version of each record into SQLite; until then
+ * reads find it in the overlay. All write batches that arrive during one sync share the next frame.
  */
 import type {
   ApplyResult,
@@ -63,7 +63,10 @@ class ExclusiveStore extends DiskStore {
     return this.#dependencies.rows.encryptionMetadata();
   }
 
-  /** Waits for the mover, so that the database never holds a record whose key it does not name. */
+  /**
+   * Waits for a checkpoint first, so that the database never holds a record whose key its metadata
+   * lacks.
+   */
   async replaceKeyNote(metadata: string): Promise<void> {
     this.refuseWhenClosed();
     await this.#writer.drain();

@@ -1,7 +1,7 @@
 /**
- * Reads the journal of a store that another process owns, while that owner writes, moves and reuses
- * segments. A segment disappears only after it was moved into SQLite, so reading the rows after the
- * journal misses nothing.
+ * Reads the journal of a store that another process owns, while that owner writes, checkpoints and
+ * reuses segments. A segment disappears only after its checkpoint, so a reader that reads the
+ * journal first and SQLite second misses nothing.
  */
 import { statSync } from "node:fs";
 import { StoreFailure } from "../../../engine/ports/store.ts";
@@ -39,7 +39,7 @@ export class JournalReader {
         this.#cache = new Map(files.map((file) => [file, this.#segment(file)]));
         return [...this.#cache.values()].reverse().flatMap(({ entries }) => entries);
       } catch (error) {
-        // Retry: a segment may have been written, moved or reused while it was read.
+        // Retry: a segment may have been written, checkpointed or reused while it was read.
         if (!(error instanceof StoreFailure) || attempt >= attemptsMax) throw error;
       }
     }

@@ -1,6 +1,6 @@
 /**
- * Writes the journal: checks plans in memory, groups them into frames, and hands full segments over
- * to be moved into SQLite in the background.
+ * Writes the journal: checks the preconditions of write batches in memory, groups the batches into
+ * frames, and hands full segments to the checkpointer.
  *
  * Life cycle: opening -> writing -> (failed) -> closed. `failed` is permanent: after a failed sync
  * the device cannot be trusted.
@@ -41,10 +41,14 @@ import {
   systemFiles,
 } from "./segment-file.ts";
 
-/** Bytes of one frame at most, one plan excepted; bounds the time a sync takes. */
+/**
+ * Max bytes of a frame, unless its first batch alone is larger. Bounds the time that a sync takes.
+ */
 const frameBytesMax = 1024 * 1024;
 
-/** Bytes of plans waiting for their frame; beyond it a plan is refused, not kept in memory. */
+/**
+ * Max bytes of batches that wait for their frame; beyond it a batch is refused, not held in memory.
+ */
 export const queuedBytesMax = 64 * 1024 * 1024;
 
 /** The journal's dependencies; tests replace the optional ones. */
@@ -102,7 +106,7 @@ export class JournalWriter {
     const checkpointer = dependencies.checkpointer ?? new Checkpointer(dependencies.rows.path);
     this.#sealed = new SealedSegments(layout.files, checkpointer, ({ names, lastSeq }) => {
       this.overlay.drop(names, lastSeq);
-      // The first read after a write dirties SQLite's mapped file: do it while there is room.
+      // The first read after a write dirties SQLite's mapped file: do it while there is free space.
       dependencies.rows.lastSeq();
     });
   }
@@ -115,7 +119,7 @@ export class JournalWriter {
     return new JournalWriter(dependencies, layout, first);
   }
 
-  /** @throws StoreFailure if the plan is refused at once; otherwise the waiter is told */
+  /** @throws StoreFailure if the batch is refused at once; every other result goes to the waiter */
   apply(batch: WriteBatch, { resolve, reject }: Waiter<ApplyResult>): void {
     const failed = this.#failed ?? this.#sealed.failed;
     if (failed !== undefined) throw failed;
@@ -146,7 +150,7 @@ export class JournalWriter {
     else this.#enqueue({ entries: [], bytes: 0, result, resolve, reject });
   }
 
-  /** Resolves when SQLite has all writes durable so far. @throws StoreFailure if moving is stuck */
+  /** Resolves when SQLite has all writes that are durable so far. @throws StoreFailure */
   async drain(): Promise<void> {
     await new Promise<void>((resolve, reject) => {
       this.#sealWaiters.push({ resolve, reject });
@@ -170,7 +174,7 @@ export class JournalWriter {
       await recycleSegment(this.#layout.files, this.#segment);
       if (next !== undefined) await recycleSegment(this.#layout.files, next);
     } catch (error) {
-      // Nothing is lost: what is left of the journal stays, and the next opener moves it.
+      // Nothing is lost: what is left of the journal stays, and the next opener recovers it.
       if (error instanceof StoreFailure) return false;
       throw error;
     }
@@ -193,7 +197,9 @@ export class JournalWriter {
     this.#writing ??= this.#writeAll();
   }
 
-  /** The tag a name will have once all queued plans are durable; undefined = absent. */
+  /**
+   * The tag that a name will have once all queued batches are durable; undefined if it is absent.
+   */
   #tagOf(name: string): VersionTag | undefined {
     const known = this.#pending.get(name) ?? this.overlay.get(name);
     if (known !== undefined) return tagAfter(known);
@@ -201,7 +207,7 @@ export class JournalWriter {
   }
 
   async #writeAll(): Promise<void> {
-    // The rest of this turn of the event loop joins the first frame.
+    // Lets the batches from the rest of this iteration of the event loop share the first frame.
     await new Promise((resolve) => setImmediate(resolve));
     while (this.#queue.length > 0 || this.#sealWaiters.length > 0) {
       if (this.#sealWaiters.length > 0) await this.#seal();
@@ -210,7 +216,7 @@ export class JournalWriter {
     this.#writing = undefined;
   }
 
-  /** Seals the current segment early, so that its entries are moved. */
+  /** Seals the current segment before it is full, so that it gets checkpointed. */
   async #seal(): Promise<void> {
     const waiting = this.#sealWaiters;
     this.#sealWaiters = [];
@@ -271,8 +277,9 @@ export class JournalWriter {
   }
 
   /**
-   * Fails the batch and all queued plans, which were checked against it. On a full disk the frame
-   * is erased, so certainly nothing happened; after any other write error the outcome is unknown.
+   * Fails the frame's batches, and all queued ones, whose preconditions assumed this frame. On a
+   * full disk the frame is erased, so certainly nothing happened; after any other write error the
+   * outcome is unknown.
    */
   async #failFrame(
     group: readonly QueuedBatch[],
@@ -291,10 +298,10 @@ export class JournalWriter {
     this.#queue = [];
     this.#queuedBytes = 0;
     this.#pending = new BusyMap();
-    // Recovery takes a skipped sequence for a lost write.
+    // Reuse the sequence numbers, because recovery takes a skipped one for a lost write.
     this.#seq = this.overlay.lastSeq;
     for (const batch of group) {
-      // A plan without entries wrote nothing, whatever became of the others.
+      // A batch without entries wrote nothing, whatever became of the others.
       if (wrote && !isCertain && batch.entries.length > 0) {
         batch.resolve({ kind: "unknown", cause: error });
       } else batch.reject(this.#failed ?? error);
@@ -312,14 +319,16 @@ export class JournalWriter {
     return this.#next;
   }
 
-  /** Seals the current segment, switches to the next one, and queues the old one for moving. */
+  /**
+   * Seals the current segment, switches to the next one, and queues the old one for its checkpoint.
+   */
   async #roll(): Promise<void> {
     await this.#sealed.waitForCapacity();
     let next: SegmentFile;
     try {
       next = await this.#prepareNext();
     } catch (error) {
-      // Let the next plan try again: space may have been freed by then.
+      // Let the next batch try again: space may have been freed by then.
       this.#next = undefined;
       throw error;
     }
@@ -338,7 +347,7 @@ export class JournalWriter {
   }
 }
 
-/** A directory that was moved away may be moved back. */
+/** Includes "replaced", because a directory that was moved away may be moved back. */
 function isRecoverable(error: StoreFailure): boolean {
   return isTransient(error) || error.kind === "replaced";
 }

@@ -1,3 +1,4 @@
+/** The writes that SQLite does not have yet, and reads that combine them with SQLite's rows. */
 import {
   type ChangePage,
   changesPrefix,
@@ -18,8 +19,8 @@ import type { SqliteRows } from "../sqlite-rows.ts";
 const absentNamesMax = 1024;
 
 /**
- * The writes that only the journal has: the newest one of each name, until its segment is moved
- * into SQLite. The limit on unmoved segments bounds its size.
+ * The writes that only the journal has: the newest one of each name, until its segment is
+ * checkpointed. The limit on pending segments bounds its size.
  */
 export class Overlay {
   readonly #entries = new Map<string, JournalEntry>();
@@ -42,7 +43,9 @@ export class Overlay {
     return this.#entries.get(name);
   }
 
-  /** Neither SQLite nor the journal has it. Spares the write that creates it a second lookup. */
+  /**
+   * Remembers that a name does not exist, which saves the write that creates it a second lookup.
+   */
   noteAbsent(name: string): void {
     if (this.#absent.size >= absentNamesMax) this.#absent.clear();
     this.#absent.add(name);
@@ -60,7 +63,7 @@ export class Overlay {
     if (entry.name.startsWith(changesPrefix)) this.#tracked.set(entry.name, entry);
   }
 
-  /** Forgets what SQLite has now: the writes of these names up to a sequence. */
+  /** Drops what SQLite has now: the writes of these names up to a sequence number. */
   drop(names: Iterable<string>, lastSeq: number): void {
     for (const name of names) {
       if ((this.#entries.get(name)?.seq ?? 0) > lastSeq) continue;
@@ -113,6 +116,7 @@ export type ReadRows = Pick<
   "get" | "getMany" | "list" | "scan" | "changes" | "lastSeq"
 >;
 
+/** SQLite's rows with the overlay's newer writes on top. Each call is synchronous, and therefore sees one consistent state. */
 export class OverlaidRows {
   readonly #rows: ReadRows;
   readonly #overlay: Overlay;
@@ -204,7 +208,7 @@ export class OverlaidRows {
   changesSince(cursor: string | undefined, limit: number): ChangePage {
     const { lastSeq } = this.#overlay;
     const since = sequenceOf(cursor, lastSeq, this.#label);
-    // Read first: whatever the mover commits later stays in the overlay during this call.
+    // Read first: whatever the checkpointer commits later stays in the overlay during this call.
     const rowsSeq = this.#rows.lastSeq();
     const fromRows = this.#rows.changes(since, limit);
     const objects = fromRows.objects.filter(({ name, tag }) => {

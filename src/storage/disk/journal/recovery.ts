@@ -1,3 +1,4 @@
+/** Replays journal segments into SQLite: after a crash, and for each checkpoint. */
 import { unlinkSync } from "node:fs";
 import path from "node:path";
 import { StoreFailure } from "../../../engine/ports/store.ts";
@@ -9,9 +10,9 @@ import type { SqliteRows } from "../sqlite-rows.ts";
 import { journalDirectory, readSegment, segmentsIn } from "./segment-format.ts";
 
 /**
- * Brings everything a dead owner acknowledged into SQLite and leaves an empty journal. Idempotent,
- * and safe to be killed inside: a segment is removed only after it was moved durably, oldest first.
- * The caller holds the owner's lock.
+ * Writes everything that a dead owner acknowledged into SQLite, and leaves an empty journal.
+ * Idempotent and crash-safe: a segment is removed only after its checkpoint is durable, oldest
+ * first. The caller holds the owner's lock.
  * @throws StoreFailure "corrupt" naming file and offset
  */
 export async function recoverJournal(dependencies: {
@@ -70,8 +71,7 @@ async function remove(directory: string, files: readonly string[]): Promise<void
 }
 
 /**
- * Moves a segment into SQLite in one durable transaction; may be repeated.
- * @throws StoreFailure
+ * Writes a segment into SQLite in one durable transaction; may be repeated. @throws StoreFailure
  */
 export function checkpointSegment(file: string, rows: SqliteRows): void {
   const { entries, buffer } = readSegment(file);

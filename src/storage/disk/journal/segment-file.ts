@@ -93,7 +93,7 @@ export interface JournalLayout {
   readonly segmentBytes: number;
 }
 
-/** Bytes of the largest frame that fits into an empty segment, with a seal behind it. */
+/** Bytes of the largest frame that fits into an empty segment, followed by the empty frame that seals it. */
 export function frameBytesLimit(layout: JournalLayout): number {
   return layout.segmentBytes - segmentHeaderBytes - 2 * frameHeaderBytes;
 }
@@ -143,7 +143,7 @@ export class SegmentFile {
     }
   }
 
-  /** True when a frame of this many bytes fits, with a seal behind it. */
+  /** True when a frame of this many bytes fits, followed by the empty frame that seals it. */
   fits(frameBytes: number): boolean {
     return this.#at + frameBytes + frameHeaderBytes <= this.#segmentBytes;
   }
@@ -204,8 +204,8 @@ async function takeFreeFile(
 }
 
 /**
- * Removes a moved segment from the journal, keeping the file for reuse if few are kept. Safe to
- * retry after a failure.
+ * Removes a checkpointed segment from the journal, and keeps its file for reuse unless enough are
+ * kept. Safe to retry after a failure.
  */
 export async function recycleSegment(
   files: JournalFiles,

@@ -1,9 +1,10 @@
 /**
- * Bytes of the journal. A segment begins with a header (magic, generation, salt, flags). Frames
- * follow, each one write and one sync, holding whole plans only.
+ * The format of the journal. A segment begins with a header (magic, generation, salt, flags).
+ * Frames follow, each written and synced at once and holding only whole write batches. A frame
+ * without entries seals the segment.
  *
- * The salt is new with every use of a segment, so frames of an earlier use of the file, and bytes
- * that a caller made to look like a frame, never pass for one. A frame without entries seals.
+ * The salt is new with every use of a segment file. So neither frames of an earlier use nor values
+ * that a caller made to look like a frame can pass for one.
  */
 
 import { readdirSync, readFileSync } from "node:fs";

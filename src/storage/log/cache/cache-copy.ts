@@ -1,7 +1,8 @@
 /**
- * One unbroken copy of a log's records in SQLite. Frames gather in an overlay and are moved in
- * segments, each with its mark in one transaction. A crash therefore leaves the state after some
- * earlier frame, and the log has the rest.
+ * One copy of a log's records in SQLite, from the checkpoint it was loaded from until it is
+ * discarded. Frames collect in an overlay and are written in segments, each in one transaction with
+ * its log position. A crash therefore leaves the state after some earlier frame, and the log has
+ * the rest.
  */
 
 import { existsSync } from "node:fs";
@@ -33,14 +34,14 @@ import {
 } from "./cache-file.ts";
 import { cacheFullError, removeCopy, sizeOfCopy } from "./cache-place.ts";
 
-/** A segment is sealed at this weight, or this long after its first frame. */
+/** A segment is sealed when it has this size, or this long after its first frame. */
 const segmentBytes = 2 * 1024 * 1024;
 const segmentMsMax = 2_000;
 
 /** What an entry costs in memory beyond its name and bytes. */
 const entryWeight = 128;
 
-/** The checkpoint of a smaller database is made so quickly that the mover does it on the side. */
+/** Below this database size, a log checkpoint is so quick that the segment worker writes it too. */
 const ownThreadBytesMin = 1024 * 1024;
 
 interface Segment {
@@ -58,23 +59,26 @@ export class CacheCopy implements Omit<Replica, "replace"> {
   readonly #records: OverlaidRows;
   readonly #queue: CheckpointQueue<Segment>;
   readonly #segmentWorker: Checkpointer;
-  /** A thread of its own: frames have to be moved while a checkpoint is made. */
+  /** A second thread, because segments must be written while a log checkpoint is made. */
   readonly #checkpointWorker: Checkpointer;
   readonly #onDamage: (cause: StoreFailure) => StoreFailure;
   readonly #hasThreads = hasCheckpointerProgram();
   /** The segment that is being filled: the last write of each name. */
   #open = new Map<string, JournalEntry>();
   #openBytes = 0;
-  /** After the last sealed segment. */
+  /** The database's state once the last sealed segment is written. */
   #state: CacheState;
   #timer: NodeJS.Timeout | undefined;
   #isWorkerStarted = false;
-  /** True from the store's first key note to its second, while plaintext is being replaced. */
+  /**
+   * True while `lockd encrypt` replaces plaintext: between the first and second encryption
+   * metadata.
+   */
   #isConverting = false;
   #isDiscarded = false;
   #closed: Promise<void> | undefined;
 
-  /** @param onDamage is called with damage, and returns what to throw */
+  /** @param onDamage is called when the copy is damaged, and returns what to throw */
   constructor(rows: SqliteRows, onDamage: (cause: StoreFailure) => StoreFailure) {
     this.cache = { directory: path.dirname(rows.path), saved: () => this.#save() };
     this.#rows = rows;
@@ -106,7 +110,7 @@ export class CacheCopy implements Omit<Replica, "replace"> {
   }
 
   changesSince(cursor: string | undefined, limit: number): ReturnType<Replica["changesSince"]> {
-    // A foreign cursor is "corrupt" too, but no fault of the file.
+    // Checked here, because an unknown cursor is "corrupt" too but must not discard the copy.
     sequenceOf(cursor, this.position.seq, "the shared log");
     return this.#read(() => this.#records.changesSince(cursor, limit));
   }
@@ -208,7 +212,7 @@ export class CacheCopy implements Omit<Replica, "replace"> {
     this.#queue.add({ path: this.#rows.path, entries, from, to: this.#state });
   }
 
-  /** Small segments behind a slow one would only use up the room. */
+  /** Small segments behind a slow one would only fill the queue. */
   #sealWhenIdle(): void {
     if (this.#queue.isEmpty) this.#seal();
     else this.#timer?.refresh();
@@ -234,7 +238,7 @@ export class CacheCopy implements Omit<Replica, "replace"> {
     this.#isWorkerStarted ||= this.#hasThreads && this.#closed === undefined;
     try {
       await (this.#isWorkerStarted ? this.#segmentWorker.perform(job) : this.#performHere(job));
-      // After a deletion, the mover may have written to another file than the one that is read.
+      // If the file was deleted, the worker may have written to a new file of the same name.
       const isSame = existsSync(this.#rows.path) && stateOf(this.#rows).moves === to.moves;
       if (!isSame) throw this.#replacedError();
     } catch (error) {

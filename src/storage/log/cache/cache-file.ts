@@ -1,6 +1,6 @@
 /**
- * The database of a cache: the rows of a disk store, with the log's mark beside them. Each row ends
- * in a checksum, because a checkpoint would carry damage from here into the store for good.
+ * The database of a cache: the rows of a disk store, and the log position. Each row ends in a
+ * checksum, because checkpoints are made from the cache and would make its damage permanent.
  */
 
 import { existsSync, rmSync, statSync, writeFileSync } from "node:fs";
@@ -31,13 +31,19 @@ const stateKey = "cache 1";
 const checksumBytes = 4;
 const salt = 1;
 
-/** Changes with every transaction. A copy without one was never finished. */
+/**
+ * Stored as JSON with every transaction; a copy without it was never finished. `moves` counts the
+ * segments written, and `mark` is the log position.
+ */
 export interface CacheState {
   readonly moves: number;
   readonly mark: LogPosition;
 }
 
-/** What takes too long for the event loop. */
+/**
+ * Work for the checkpointer's thread. `take` writes a segment; `checkpoint` encodes a log
+ * checkpoint.
+ */
 export type CacheJob =
   | {
       readonly kind: "take";
@@ -93,7 +99,7 @@ export function stateOf(rows: SqliteRows): CacheState {
 
 /**
  * Makes a copy with the records of a checkpoint. Its state is written only when they are durable,
- * so one that a crash has torn has none.
+ * so a copy that a crash has torn has no state.
  * @throws StoreFailure, SQLite and file system errors, and what `blocks` throws
  */
 export async function createCopy(
@@ -116,7 +122,10 @@ export async function createCopy(
   }
 }
 
-/** Undefined for one that is unfinished, damaged, copied, or was changed since it was closed. */
+/**
+ * Undefined if the copy is unfinished, damaged, copied from elsewhere, or changed since it was
+ * closed.
+ */
 export function reopenCopy(copy: string): SqliteRows | undefined {
   let rows: SqliteRows | undefined;
   try {
@@ -138,11 +147,11 @@ export function markCleanlyClosed(copy: string): void {
     if (existsSync(`${databaseOf(copy)}-wal`)) return;
     writeFileSync(stampFileOf(copy), stampOf(copy), { mode: 0o600 });
   } catch {
-    // It then counts as a copy whose process has crashed.
+    // The copy is then treated like that of a crashed process.
   }
 }
 
-/** The rows without their checksums. Reads throw StoreFailure "corrupt" where one does not fit. */
+/** The rows without their checksums. Reads throw StoreFailure "corrupt" if a checksum is wrong. */
 export function checksummedRows(rows: SqliteRows): ReadRows {
   const checked = (name: string, { bytes, tag }: StoredObject): StoredObject => {
     const end = bytes.length - checksumBytes;
@@ -204,14 +213,17 @@ function writeCheckpoint(rows: SqliteRows, job: CheckpointJob): WrittenCheckpoin
   return { number: position.number, size };
 }
 
-/** After the store's keys have changed. What a reader or a full disk prevents is tried again. */
+/**
+ * Erases what was stored before the storage keys changed. If a reader or a full disk prevents that,
+ * the next segment tries again.
+ */
 function eraseOldData(rows: SqliteRows, encryptionMetadata: string | undefined): void {
   if (encryptionMetadata === undefined) return;
   const copy = path.dirname(rows.path);
   const erased = textOf(erasedFileOf(copy));
   if (erased === encryptionMetadata) return;
   try {
-    // Only an index from before the first key note is plaintext.
+    // The index is plaintext only if the store was not encrypted before.
     if (erased === undefined) rmSync(path.join(copy, "index"), { recursive: true, force: true });
     rows.eraseOldData();
     writeFileSync(erasedFileOf(copy), encryptionMetadata, { mode: 0o600 });
@@ -236,7 +248,7 @@ function damagedError(rows: SqliteRows): StoreFailure {
 /** Most of an insert's cost is per statement. */
 const rowsAtOnce = 16;
 
-/** The event loop gets a turn after this many rows, about 10 ms. */
+/** Yields to the event loop after this many rows, about 10 ms. */
 const rowsPerTurn = 2_000;
 
 /** Name, sequence and bytes of one row after the other, as a statement takes them. */
@@ -245,8 +257,9 @@ type RowValues = readonly (string | number | Uint8Array)[];
 const columns = 3;
 
 /**
- * There is no journal: after a failure or a crash the file may hold anything. Once this resolves,
- * it is durable, and `SqliteRows.open` completes it.
+ * Loads a new database in bulk, several times faster than transactions could. There is no rollback
+ * journal, so after a failure or a crash the file may hold anything. Once this resolves, the file
+ * is durable, and `SqliteRows.open` completes it.
  * @param batches in the order of names; each is written before the next is read
  * @throws SQLite and file system errors, and what `batches` throws
  */
@@ -269,7 +282,8 @@ async function fillRows(file: string, batches: AsyncIterable<RowValues>): Promis
   } finally {
     db.close();
   }
-  // Not left to SQLite, which would hold up the event loop. No connection has locks to lose now.
+  // SQLite's own sync would block the event loop. Opening the file is safe: no connection holds
+  // locks on it.
   await using handle = await open(file, "r+");
   await handle.sync();
 }

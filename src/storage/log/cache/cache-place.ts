@@ -1,7 +1,7 @@
 /**
- * Where the caches of shared logs live: `<root>/<store>/<slot>/<copy>/lockd.db`. One process at a
- * time holds a slot. A copy is never repaired or started over: the next one gets another name, so
- * nothing that still has the old one open can touch it. Nothing in here loads SQLite.
+ * Where the caches of shared logs are: `<root>/<store>/<slot>/<copy>/lockd.db`. One process at a
+ * time holds a slot. A copy is never repaired or reused: the next one gets a new name, so a thread
+ * that still has the old one open cannot touch it. Nothing in this file loads SQLite.
  */
 
 import { readdirSync, readFileSync, statSync } from "node:fs";
@@ -18,7 +18,9 @@ const storeName = /^[0-9a-f]{32}$/;
 const slotName = /^[0-9]+$/;
 const copyName = /^copy-/;
 
-/** Undefined for a user without a home. Root keeps out of a user's, as after `sudo -E`. */
+/**
+ * Undefined for a user without a home. Root does not use another user's home, as after `sudo -E`.
+ */
 export function cacheRoot(env: Readonly<Record<string, string | undefined>>): string | undefined {
   const { LOCKD_CACHE_DIR: chosen, XDG_CACHE_HOME: base = "", HOME: home = "" } = env;
   if (chosen) return path.resolve(chosen);
@@ -54,7 +56,7 @@ export function databaseOf(copy: string): string {
   return path.join(copy, "lockd.db");
 }
 
-/** Holds the key note since which the copy has no older data, not even in unused space. */
+/** Holds the encryption metadata for which older data was last erased, unused pages included. */
 export function erasedFileOf(copy: string): string {
   return path.join(copy, "erased");
 }

@@ -1,7 +1,7 @@
 /**
- * The replica of a process: in a file where that pays and is possible, else in memory. A server
- * always wants the file. A command wants it only for a store so large that loading its checkpoint
- * takes longer than loading SQLite.
+ * Chooses where a process keeps its replica: in a file if that is faster and possible, else in
+ * memory. A server always tries the file. A command does so only for a store so large that loading
+ * its checkpoint takes longer than loading SQLite.
  */
 import type { LogCache } from "../../../engine/ports/shared-log.ts";
 import { StoreFailure } from "../../../engine/ports/store.ts";
@@ -21,17 +21,18 @@ import {
 } from "./cache-place.ts";
 import type { FileCache } from "./file-cache.ts";
 
-/** A command makes a cache for a checkpoint of this size, and opens a database of that size. */
+/** A command makes a cache from a checkpoint of this size, and reopens a database of that size. */
 export const checkpointBytesMin = 256 * 1024;
 const databaseBytesMin = 256 * 1024;
 
-/** Servers of one store on one machine that get a file. Commands use only the first slot. */
+/** So many servers of one store on one machine get a cache. Commands use only the first slot. */
 const slotsMax = 16;
 
-/** Never fails: a cache that cannot be had is done without. */
+/** Never fails: without a usable cache, the replica is in memory. */
 export async function openReplica(url: LogUrl, options: PersistentStoreOptions): Promise<Replica> {
   const { cacheDirectory, ports, settings } = options.log ?? {};
-  // The URL says nothing about blobs that the caller brings along.
+  // If the caller supplies the blobs, the URL does not identify the store, so no cache can be
+  // chosen.
   if (cacheDirectory === undefined && ports?.blobs !== undefined) return new MemoryReplica();
   const root = cacheDirectory ?? cacheRoot(settings?.env ?? process.env);
   if (root === undefined) {
@@ -88,7 +89,7 @@ class CachedReplica implements Replica {
   async reopen(): Promise<void> {
     if (this.#isCommand && sizeOfCopy(copiesIn(slotOf(this.#store, 0))[0]) < databaseBytesMin)
       return;
-    // What stands in the way here does so again in `replace`, which reports it.
+    // The same failure recurs in `replace`, which reports it.
     const copy = await this.#withFiles((files) => files.reopen()).catch(() => undefined);
     this.#records = copy ?? this.#records;
   }
@@ -134,7 +135,7 @@ class CachedReplica implements Replica {
       return await this.#withFiles((files) => files.renew(position, read()));
     } catch (error) {
       if (sourceError !== undefined) throw sourceError;
-      // What is too large for a server's disk is hardly fit for its memory.
+      // A store that is too large for a server's disk will hardly fit into its memory.
       const isFull = error instanceof StoreFailure && error.kind === "full";
       if (isFull && isLarge && !this.#isCommand) throw cacheFullError(error);
       reportUnusable(this.#options, error instanceof Error ? error.message : String(error));
@@ -165,7 +166,7 @@ class CachedReplica implements Replica {
     return reason;
   }
 
-  /** Empties the caches of this store that nobody holds and that are older than its keys. */
+  /** Empties this store's unused slots if they hold data from before its current storage keys. */
   #eraseOutdatedSlots(encryptionMetadata: string | undefined): void {
     if (encryptionMetadata === undefined) return;
     const erase = async (): Promise<void> => {
@@ -176,7 +177,7 @@ class CachedReplica implements Replica {
   }
 }
 
-/** Only worth saying for a server, which then needs memory for the whole store. */
+/** Only a server reports this, because it then needs memory for the whole store. */
 function reportUnusable({ gear, onNotice }: PersistentStoreOptions, reason: string): void {
   if (gear === "shared") return;
   const advice = "all records are kept in memory; set LOCKD_CACHE_DIR to a local directory";

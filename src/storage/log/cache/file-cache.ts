@@ -44,7 +44,7 @@ export class FileCache {
     return undefined;
   }
 
-  /** A copy of a checkpoint in place of the last. @throws StoreFailure */
+  /** Replaces the current copy by one loaded from a checkpoint. @throws StoreFailure */
   async renew(position: LogPosition, blocks: RecordBlocks): Promise<CacheCopy> {
     await this.#copy?.discard();
     const slot = await this.#holdSlot();
@@ -94,6 +94,7 @@ export class FileCache {
 /** A cache that nobody has opened for this long is deleted. */
 const unusedMsMax = 30 * 24 * 60 * 60 * 1000;
 
+/** One slot of a store's cache, held under a lock that ends with the process. */
 class CacheSlot {
   readonly directory: string;
   readonly #lock: OwnerLock;
@@ -133,7 +134,7 @@ class CacheSlot {
     return new CacheSlot(directory, lock);
   }
 
-  /** False once somebody has deleted the lock, so that another process may take the slot. */
+  /** False once the lock file was deleted, which lets another process take the slot. */
   get isHeld(): boolean {
     return existsSync(lockFileOf(this.directory));
   }
@@ -174,7 +175,9 @@ async function emptyUnusedSlots(root: string): Promise<void> {
   await emptySlots(storesIn(root).flatMap(slotsIn).filter(isUnused));
 }
 
-/** Whoever can write a cache can change the store, through the next checkpoint. */
+/**
+ * Whoever can write a cache can change the store through the next checkpoint, so only its user may.
+ */
 async function makePrivate(store: string): Promise<void> {
   makeDirectory(store, 0o700);
   const found = lstatSync(store);
