@@ -1,2 +1,2 @@
 // Forwarding
-export { Interrupted, reasonOf, UsageError } from "../api/usage-error.ts";
+export { reasonOf, UsageError } from "../api/usage-error.ts";

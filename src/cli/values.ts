@@ -1,10 +1,8 @@
 // Forwarding
 export {
-  listItems,
   parseDuration,
   parseSize,
   parseSwitch,
   parseTimeLimit,
-  parseTtlSeconds,
   parseWhole,
 } from "../platform/values.ts";

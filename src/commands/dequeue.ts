@@ -5,10 +5,11 @@ import { Flags } from "../cli/flags.ts";
 import { jsonText, note, noteIfForm, noteLines, writeOut } from "../cli/output/output.ts";
 import { clusterLine, deliveryJson, deliveryLines } from "../cli/queue/delivery-output.ts";
 import { queueArgs, takeFlags, takeInput } from "../cli/queue/queue-input.ts";
-import { endEmpty, isEmptyQueue, newPayloadPath, takeMessage } from "../cli/queue/take-message.ts";
+import { endEmpty, newPayloadPath, takeMessage } from "../cli/queue/take-message.ts";
 import { noteIsland } from "../cli/run/own-transaction.ts";
 import { joinTxn } from "../cli/txn/join-txn.ts";
 import { waitFlags, waitSecondsOf } from "../cli/wait-flags.ts";
+import { isEmptyQueue } from "../client/queue/deliveries.ts";
 import { firstGiven } from "../platform/values.ts";
 
 export default class Dequeue extends BaseCommand {

@@ -1,5 +1,6 @@
 /** Values as they appear in messages: counts, times, shell words, and URLs without secrets. */
 import { controlCharacters } from "../api/control-characters.ts";
+import { LockdApiError, LockdError } from "../api/errors.ts";
 
 /** Replaces each control character by `?`, for a cell or a field whose width matters. */
 export function plainText(text: string): string {
@@ -50,4 +51,12 @@ export const plainShellWord = /^[A-Za-z0-9_./:@%+,=-]*$/;
 /** Quotes a word for a suggested shell command, only when it has special characters. */
 export function shellWord(text: string): string {
   return text !== "" && plainShellWord.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
+}
+
+/** An error's code, and its message without the code and without secrets. */
+export function describeFailure(error: unknown): { code: string; detail: string } {
+  const code = error instanceof LockdError ? error.code : "internal";
+  const message = error instanceof Error ? error.message : String(error);
+  const detail = error instanceof LockdApiError ? error.detail || "no detail" : message;
+  return { code, detail: withoutSecrets(detail) };
 }

@@ -6,9 +6,10 @@ import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { pagesOf } from "../../api/pages.ts";
 import type { QueueAddress } from "../../api/queues.ts";
 import type { DamagedTxn, TxnSummary } from "../../api/transactions.ts";
+import { listedQueues } from "../../client/queue/bulk-calls.ts";
 import { spanText } from "../../platform/text.ts";
 import { heldForMs } from "../lease/lease-output.ts";
-import { counted, listedQueues } from "../queue/queue-summary.ts";
+import { counted } from "../queue/queue-summary.ts";
 import type { CheckFacts, Finding, Metric } from "./judge.ts";
 
 const metric = (name: string, value: number, unit: Metric["unit"] = "") => ({ name, value, unit });

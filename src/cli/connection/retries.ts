@@ -1,13 +1,13 @@
 /** What `--retries` means for the calls of a command. */
+
+import { reasonOf } from "../../api/usage-error.ts";
 import type { HttpLockdOptions } from "../../client/transports/http/http-options.ts";
-import { firstGiven } from "../lease/lease-input.ts";
+import { plainText, withoutSecrets } from "../../platform/text.ts";
+import { firstGiven, parseWhole } from "../../platform/values.ts";
 import { note } from "../output/output.ts";
-import { plainText, withoutSecrets } from "../output/plain-text.ts";
-import { reasonOf } from "../usage-error.ts";
-import { parseWhole } from "../values.ts";
 import { clientLog } from "./client-log.ts";
 import { clientSetting, type LoadedConfig } from "./config-file.ts";
-import type { ConnectInput } from "./connect.ts";
+import type { ConnectInput } from "./mode.ts";
 
 /** Milliseconds of pauses that need no explanation. */
 const silentMs = 1_000;

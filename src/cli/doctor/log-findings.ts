@@ -7,7 +7,7 @@ import { type CheckedStore, verifiedStore } from "../store/verified-store.ts";
 import { statOf } from "./config-findings.ts";
 import { encryptionFindings, isLockedOut } from "./encryption-findings.ts";
 import { type Finding, failed, fine, warned } from "./finding.ts";
-import { isRefusal } from "./server-findings.ts";
+import { isRefusalFinding } from "./server-findings.ts";
 import {
   checkFindings,
   logDirectoryFindings,
@@ -71,7 +71,7 @@ export async function ownerFindings({ owner }: LogFacts, askServer: AskServer): 
   const answers = await Promise.all(endpoints.map(askServer));
   const reached = answers.find(([first]) => first?.level !== "fail");
   if (reached !== undefined) return [fine(name, `${node}; commands go through it`), ...reached];
-  const refusal = answers.flat().find(isRefusal);
+  const refusal = answers.flat().find(isRefusalFinding);
   if (refusal !== undefined)
     return [fine(name, `${node}; commands have to go through it`), refusal];
   const text = `${node} owns the log and cannot be reached, so commands here fail`;

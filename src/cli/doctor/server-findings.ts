@@ -100,7 +100,7 @@ export function roleFinding(label: string, status: HaStatus): Finding[] {
 }
 
 /** True for the finding about a server that is there, but does not accept this client. */
-export function isRefusal({ level, text }: Finding): boolean {
+export function isRefusalFinding({ level, text }: Finding): boolean {
   return level === "fail" && text.includes(refusing);
 }
 

@@ -85,6 +85,7 @@ export function casInput(flags: Given<typeof casFlags>): CasConditions {
   };
 }
 
-export { keyName, sameKey } from "../../api/names.ts";
 // Forwarding
+
+export { keyName, sameKey } from "../../api/names.ts";
 export { firstGiven } from "../../platform/values.ts";

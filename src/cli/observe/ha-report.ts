@@ -4,10 +4,10 @@ import type { HaStatus } from "../../api/observation.ts";
 import { writeFields } from "../../api/operations/fields.ts";
 import { haStatus } from "../../api/operations/observation.ts";
 import { reasonOf } from "../../api/usage-error.ts";
+import { isRefusal, refusedPauseMs } from "../../client/queue/reconnect.ts";
 import { plainText } from "../../platform/text.ts";
 import type { Connection } from "../connection/connect.ts";
 import { columns } from "../output/plain-text.ts";
-import { isRefusal, refusedPauseMs } from "../queue/reconnect.ts";
 
 /** A frozen server must not hold up the report on the others. */
 const answerMsMax = 5_000;

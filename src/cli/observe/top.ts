@@ -7,12 +7,12 @@ import type { Overview, OverviewLease } from "../../api/observation.ts";
 import { writeFields } from "../../api/operations/fields.ts";
 import { observationCalls } from "../../api/operations/observation.ts";
 import { appliedText } from "../../api/transactions.ts";
+import { isRefusal } from "../../client/queue/reconnect.ts";
 import { plainText, spanText } from "../../platform/text.ts";
 import { cellWidth, clean, cut, sized, wrapped } from "../output/cells.ts";
 import { jsonText, note, writeOut } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
 import { pauseOrAbort } from "../pause.ts";
-import { isRefusal } from "../queue/reconnect.ts";
 
 /** Frames overwrite each other and erase the remainder; clearing the screen first would flicker. */
 const home = "\u001b[H";

@@ -5,13 +5,13 @@ import { writeFields } from "../../api/operations/fields.ts";
 import { queueCalls } from "../../api/operations/queues.ts";
 import type { QueueAddress, Queues } from "../../api/queues.ts";
 import { reasonOf, UsageError } from "../../api/usage-error.ts";
+import { mayRetry, reconnectPauseMs } from "../../client/queue/reconnect.ts";
 import { firstGiven, parseTimeLimit } from "../../platform/values.ts";
 import { Flags, type Given } from "../flags.ts";
 import { type FormFlags, note, writeOut } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
 import { pauseOrAbort } from "../pause.ts";
 import { queueInput, wholeInput } from "../queue/queue-input.ts";
-import { mayRetry, reconnectPauseMs } from "../queue/reconnect.ts";
 import type { watchFlags } from "./watch.ts";
 
 /** The flags of `lockd watch` for watching a queue's head. */

@@ -2,7 +2,7 @@
 import { errorEntry } from "../../api/error-registry.ts";
 import { LockdApiError, LockdError } from "../../api/errors.ts";
 import { exitCodeOf, UsageError } from "../../api/usage-error.ts";
-import { plainText, withoutSecrets } from "../../platform/text.ts";
+import { describeFailure, plainText } from "../../platform/text.ts";
 import { flagFor } from "../suggestion.ts";
 import { asLines } from "./plain-text.ts";
 
@@ -21,8 +21,8 @@ export function failureReport(error: unknown): FailureReport {
     return { exitCode, text: text + asLines(error.text), json: { ...json, [member]: count } };
   }
   const exitCode = exitCodeOf(error);
+  const { detail } = describeFailure(error);
   if (!(error instanceof LockdError)) {
-    const detail = withoutSecrets(error instanceof Error ? error.message : String(error));
     return {
       exitCode,
       text: asLines(`lockd: internal: ${detail}`),
@@ -30,8 +30,6 @@ export function failureReport(error: unknown): FailureReport {
     };
   }
   const api = error instanceof LockdApiError ? error : undefined;
-  // `detail` is the message without its code prefix.
-  const detail = withoutSecrets(api === undefined ? error.message : api.detail || "no detail");
   const retryAfter = api?.retryAfterMs;
   const shown = api === undefined ? detail : plainText(detail);
   // The API calls a held key `waiting`, as it does an empty queue; but by now nobody is waiting.
@@ -73,12 +71,6 @@ function nextStep({ code, cause, outcomeUnknown }: LockdError): string | undefin
   }
   const isMissing = (cause as NodeJS.ErrnoException | undefined)?.code === "ENOENT";
   return code === "invalid_bundle" && isMissing ? "check the path" : errorEntry(code)?.next;
-}
-
-/** The error's code and detail, for places with no room for a full report. */
-export function describeFailure(error: unknown) {
-  const { json } = failureReport(error);
-  return { code: String(json.error), detail: String(json.detail) };
 }
 
 interface OclifParseError extends Error {
@@ -175,5 +167,6 @@ export class PartlyDone extends LockdError {
   }
 }
 
-// Forwarding
 export { exitCodeOf } from "../../api/usage-error.ts";
+// Forwarding
+export { describeFailure } from "../../platform/text.ts";

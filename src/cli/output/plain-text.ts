@@ -49,11 +49,4 @@ export function table(head: readonly string[], rows: readonly (readonly string[]
 }
 
 // Forwarding
-export {
-  isoTime,
-  plainText,
-  plural as numbered,
-  spanText,
-  withoutSecrets,
-  withoutToken,
-} from "../../platform/text.ts";
+export { plural as numbered, spanText, withoutSecrets, withoutToken } from "../../platform/text.ts";

@@ -12,6 +12,7 @@ import type {
   Queues,
 } from "../../api/queues.ts";
 import { UsageError } from "../../api/usage-error.ts";
+import { closePayload } from "../../client/queue/deliveries.ts";
 import { damagedLetters } from "../../client/queue/queue-terms.ts";
 import { abortLater } from "../../platform/pause.ts";
 import { isoTime } from "../../platform/text.ts";
@@ -23,7 +24,6 @@ import { note, writeResult } from "../output/output.ts";
 import { asLines, table } from "../output/plain-text.ts";
 import { Progress, type ProgressMode, progressFlag, progressMode } from "../output/progress.ts";
 import { namedQueueFlags, queueAndRest, queueArgs } from "./queue-input.ts";
-import { closePayload } from "./take-message.ts";
 
 /**
  * Letters per call: few enough to keep progress and signals responsive, and enough to make the

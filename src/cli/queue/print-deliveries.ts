@@ -6,14 +6,15 @@ import { exitCodes } from "../../api/error-registry.ts";
 import { printJson } from "../../api/json-text.ts";
 import type { Delivery, DequeueRequest, Queues } from "../../api/queues.ts";
 import { reasonOf } from "../../api/usage-error.ts";
+import { isEmptyQueue } from "../../client/queue/deliveries.ts";
 import { addressOf } from "../../client/queue/queue-terms.ts";
+import { mayRetry, reconnectPauseMs } from "../../client/queue/reconnect.ts";
 import { collected } from "../input/input.ts";
 import { noteShortDelivery } from "../lease/short-lease.ts";
 import { writeOut } from "../output/output.ts";
 import { pauseOrAbort } from "../pause.ts";
 import { deliveryJson } from "./delivery-output.ts";
-import { mayRetry, reconnectPauseMs } from "./reconnect.ts";
-import { endEmpty, isEmptyQueue, writePayload } from "./take-message.ts";
+import { endEmpty, writePayload } from "./take-message.ts";
 
 /** Largest payload that is printed as text rather than base64. */
 const textBytesMax = 64 * 1024;

@@ -1,34 +1,5 @@
 /** Queue listings and lost-payload warnings, shared by `queue ls`, `doctor` and `work`. */
-import { LockdApiError } from "../../api/errors.ts";
-import type { LockdCall } from "../../api/lockd.ts";
-import { pagesOf } from "../../api/pages.ts";
-import type { QueueAddress, QueueListRequest, QueueSummary, Queues } from "../../api/queues.ts";
-
-/** Lists all queues, or the named one, and checks them for lost payloads. */
-export async function checkedQueues(
-  queues: Pick<Queues, "list">,
-  address: QueueAddress,
-  call: LockdCall = {},
-): Promise<readonly QueueSummary[]> {
-  try {
-    return await listedQueues(queues, { ...address, checkPayloads: true }, call);
-  } catch (error) {
-    // Older servers reject `checkPayloads`.
-    if (!(error instanceof LockdApiError) || error.code !== "invalid_body") throw error;
-    return await listedQueues(queues, address, call);
-  }
-}
-
-export async function listedQueues(
-  queues: Pick<Queues, "list">,
-  request: QueueListRequest,
-  call: LockdCall,
-): Promise<readonly QueueSummary[]> {
-  const all: QueueSummary[] = [];
-  const read = (cursor: string | undefined) => queues.list({ ...request, cursor }, call);
-  for await (const page of pagesOf(read)) all.push(...page.queues);
-  return all;
-}
+import type { QueueSummary } from "../../api/queues.ts";
 
 /** One warning for each queue that has lost payloads. */
 export function lostPayloadLines(queues: readonly QueueSummary[]): readonly string[] {
@@ -48,3 +19,6 @@ export function counted(
   const kind = name === "dead" ? "dead" : "messages";
   return `${queue[name]}${queue.atLeast?.includes(kind) === true ? "+" : ""}`;
 }
+
+// Forwarding
+export { checkedQueues } from "../../client/queue/bulk-calls.ts";

@@ -1,58 +1,25 @@
-/** Dequeues a message and writes its payload; returns the message to the queue if that fails. */
-
 import { randomUUID } from "node:crypto";
-import { open } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { chunksOf } from "../../api/bodies.ts";
 import { exitCodes } from "../../api/error-registry.ts";
-import { failure, LockdError } from "../../api/errors.ts";
 import type { BodyOut, LockdCall } from "../../api/lockd.ts";
 import type { Delivery, DequeueRequest, Queues } from "../../api/queues.ts";
-import { reasonOf } from "../../api/usage-error.ts";
-import { addressOf } from "../../client/queue/queue-terms.ts";
-import { abortLater } from "../../platform/pause.ts";
-import { writing } from "../../platform/replace-file.ts";
+import { receiveOne, savePayload } from "../../client/queue/deliveries.ts";
 import { noteShortDelivery } from "../lease/short-lease.ts";
 import { note, writeOut } from "../output/output.ts";
 
-/** Timeout of the nack that returns a message. */
-const giveBackMsMax = 5_000;
-
-/**
- * Dequeues one message and writes its payload to `payloadPath`. The message is returned to the
- * queue at once if the write fails, or if it arrives after the signal aborted.
- */
-export async function takeMessage(
+/** Dequeues one message and writes its payload; returns the message to its queue if that fails. */
+export function takeMessage(
   queues: Queues,
   request: DequeueRequest,
-  target: { readonly call: LockdCall; readonly payloadPath: string },
+  { call, payloadPath }: { readonly call: LockdCall; readonly payloadPath: string },
 ): Promise<Delivery> {
-  const { signal } = target.call;
-  const call = { ...target.call, signal: signal === undefined ? undefined : abortLater(signal) };
-  const [delivery] = await queues.dequeue({ ...request, pageSize: 1 }, call);
-  if (delivery === undefined) throw failure("waiting", `queue ${request.queue} is empty`);
-  try {
-    signal?.throwIfAborted();
-    await writePayload(delivery.payload, target.payloadPath);
+  const receive = async (delivery: Delivery): Promise<void> => {
+    await writePayload(delivery.payload, payloadPath);
     noteShortDelivery(delivery, request);
-    return delivery;
-  } catch (error) {
-    await giveBack(queues, delivery);
-    throw error;
-  }
-}
-
-/** Nacks without counting a failure. Best effort: the message also returns when its lease ends. */
-export async function giveBack(queues: Queues, delivery: Delivery): Promise<void> {
-  const { correlationId } = delivery;
-  const signal = AbortSignal.timeout(giveBackMsMax);
-  try {
-    const request = { ...addressOf(delivery), intent: "defer" };
-    await queues.nack(request, { signal, correlationId: correlationId || undefined });
-  } catch (error) {
-    note(`message ${delivery.messageId} comes back when its lease ends: ${reasonOf(error)}`);
-  }
+  };
+  return receiveOne(queues, request, { call, receive, warn: note });
 }
 
 /** A unique temporary path, for when the user named no payload file. */
@@ -60,35 +27,10 @@ export function newPayloadPath(): string {
   return path.join(tmpdir(), `lockd-queue-${randomUUID()}.bin`);
 }
 
-/** Writes a payload to a file (mode 0600 if new), or to stdout for `-`. @throws file_unwritable */
+/** Writes a payload to a file, or to stdout for `-`. @throws file_unwritable */
 export async function writePayload(payload: BodyOut, file: string): Promise<void> {
-  if (file === "-") {
-    for await (const chunk of chunksOf(payload)) await writeOut(chunk);
-    return;
-  }
-  try {
-    const handle = await writing(file, () => open(file, "w", 0o600));
-    try {
-      for await (const chunk of chunksOf(payload)) {
-        await writing(file, () => handle.appendFile(chunk));
-      }
-    } finally {
-      await handle.close();
-    }
-  } catch (error) {
-    await closePayload(payload);
-    throw error;
-  }
-}
-
-/** Discards a payload, closing its stream if it has one. */
-export async function closePayload(payload: BodyOut): Promise<void> {
-  if (!(payload instanceof Uint8Array)) await payload.close();
-}
-
-/** True when the error only means that no message arrived in time. */
-export function isEmptyQueue(error: unknown): boolean {
-  return error instanceof LockdError && error.code === "waiting";
+  if (file !== "-") return await savePayload(payload, file);
+  for await (const chunk of chunksOf(payload)) await writeOut(chunk);
 }
 
 /** Reports an empty queue; the legacy `lockd client ...` form exits with 0 in this case. */
@@ -96,3 +38,9 @@ export function endEmpty(longForm: boolean): void {
   note("no messages available (try again later)");
   process.exitCode = longForm ? exitCodes.ok : exitCodes.wouldBlock;
 }
+
+// Forwarding
+export { closePayload } from "../../client/queue/deliveries.ts";
+export const giveBack = (queues: Queues, delivery: Delivery) =>
+  import("../../client/queue/deliveries.ts").then((to) => to.giveBack(queues, delivery, note));
+export { isEmptyQueue } from "../../client/queue/deliveries.ts";

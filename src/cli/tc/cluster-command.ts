@@ -2,12 +2,11 @@
 import { failure, LockdApiError, LockdTransportError } from "../../api/errors.ts";
 import type { IslandsStatus } from "../../api/islands.ts";
 import type { Lockd } from "../../api/lockd.ts";
-import { plainText } from "../../platform/text.ts";
+import { describeFailure, plainText } from "../../platform/text.ts";
 import { BaseCommand } from "../base-command.ts";
 import type { Connection } from "../connection/connect.ts";
 import type { ConnectInput } from "../connection/mode.ts";
 import { Flags, type Given, trustFlags } from "../flags.ts";
-import { describeFailure } from "../output/failure-report.ts";
 import { note } from "../output/output.ts";
 import { pauseOrAbort } from "../pause.ts";
 import { waitFlags, waitMsOf } from "../wait-flags.ts";

@@ -7,10 +7,9 @@ import { nearest } from "../../api/nearest.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { parseEndpoints } from "../../client/transports/http/endpoints.ts";
-import { withoutSecrets } from "../../platform/text.ts";
+import { describeFailure, withoutSecrets } from "../../platform/text.ts";
 import { type ConnectInput, clientConfig } from "../connection/mode.ts";
 import { connectIsland, type NamedIsland, namedIslands } from "../connection/named-islands.ts";
-import { describeFailure } from "../output/failure-report.ts";
 
 /** The fewest leading characters that may stand for a hash. */
 const prefixLengthMin = 4;

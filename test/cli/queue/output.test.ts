@@ -9,7 +9,7 @@ import {
   deliveryLines,
   settledLines,
 } from "../../../src/cli/queue/delivery-output.ts";
-import { mayRetry, reconnectPauseMs } from "../../../src/cli/queue/reconnect.ts";
+import { mayRetry, reconnectPauseMs } from "../../../src/client/queue/reconnect.ts";
 
 const delivery: Delivery = {
   ...{ namespace: "shop", queue: "jobs", messageId: "m", correlationId: "c" },

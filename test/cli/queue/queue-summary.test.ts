@@ -2,7 +2,8 @@
 import { expect, test } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
 import type { QueueListRequest, QueueSummary } from "../../../src/api/queues.ts";
-import { checkedQueues, lostPayloadLines } from "../../../src/cli/queue/queue-summary.ts";
+import { lostPayloadLines } from "../../../src/cli/queue/queue-summary.ts";
+import { checkedQueues } from "../../../src/client/queue/bulk-calls.ts";
 
 const summary = (queue: string, lostPayloads?: number): QueueSummary => ({
   ...{ namespace: "n", queue, ready: 1, delayed: 0, inFlight: 0, dead: 0 },

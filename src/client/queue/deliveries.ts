@@ -1,0 +1,86 @@
+/** Taking and returning deliveries, for callers that use the `Queues` interface directly. */
+import { open } from "node:fs/promises";
+import { chunksOf } from "../../api/bodies.ts";
+import { failure, LockdError } from "../../api/errors.ts";
+import type { BodyOut, LockdCall } from "../../api/lockd.ts";
+import type { Delivery, DequeueRequest, Queues } from "../../api/queues.ts";
+import { reasonOf } from "../../api/usage-error.ts";
+import { abortLater } from "../../platform/pause.ts";
+import { writing } from "../../platform/replace-file.ts";
+import { addressOf } from "./queue-terms.ts";
+
+/** Timeout of the nack that returns a message. */
+const giveBackMsMax = 5_000;
+
+interface ReceiveOptions {
+  readonly call: LockdCall;
+  /** Reads the payload. If it fails, the message returns to its queue. */
+  readonly receive: (delivery: Delivery) => Promise<void>;
+  readonly warn: (text: string) => void;
+}
+
+/**
+ * Dequeues one message and hands it to `receive`. A message that arrives just after the call's
+ * signal has aborted returns to its queue at once. @throws waiting when the queue is empty
+ */
+export async function receiveOne(
+  queues: Queues,
+  request: DequeueRequest,
+  options: ReceiveOptions,
+): Promise<Delivery> {
+  const { signal } = options.call;
+  const call = { ...options.call, signal: signal === undefined ? undefined : abortLater(signal) };
+  const [delivery] = await queues.dequeue({ ...request, pageSize: 1 }, call);
+  if (delivery === undefined) throw failure("waiting", `queue ${request.queue} is empty`);
+  try {
+    signal?.throwIfAborted();
+    await options.receive(delivery);
+    return delivery;
+  } catch (error) {
+    await giveBack(queues, delivery, options.warn);
+    throw error;
+  }
+}
+
+/** Nacks without counting a failure. Best effort: the message also returns when its lease ends. */
+export async function giveBack(
+  queues: Queues,
+  delivery: Delivery,
+  warn: (text: string) => void,
+): Promise<void> {
+  const { correlationId } = delivery;
+  const signal = AbortSignal.timeout(giveBackMsMax);
+  try {
+    const request = { ...addressOf(delivery), intent: "defer" };
+    await queues.nack(request, { signal, correlationId: correlationId || undefined });
+  } catch (error) {
+    warn(`message ${delivery.messageId} comes back when its lease ends: ${reasonOf(error)}`);
+  }
+}
+
+/** Writes a payload to a file, which gets mode 0600 if it is new. @throws file_unwritable */
+export async function savePayload(payload: BodyOut, file: string): Promise<void> {
+  try {
+    const handle = await writing(file, () => open(file, "w", 0o600));
+    try {
+      for await (const chunk of chunksOf(payload)) {
+        await writing(file, () => handle.appendFile(chunk));
+      }
+    } finally {
+      await handle.close();
+    }
+  } catch (error) {
+    await closePayload(payload);
+    throw error;
+  }
+}
+
+/** Discards a payload, closing its stream if it has one. */
+export async function closePayload(payload: BodyOut): Promise<void> {
+  if (!(payload instanceof Uint8Array)) await payload.close();
+}
+
+/** True when the error only means that no message arrived in time. */
+export function isEmptyQueue(error: unknown): boolean {
+  return error instanceof LockdError && error.code === "waiting";
+}
