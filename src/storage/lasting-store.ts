@@ -69,5 +69,5 @@ export interface PersistentStore extends Store {
   /** Of a log opened with `erasesOldData`: nothing is left of the frames before this one. */
   readonly oldestFrame?: number | undefined;
   /** Durable when it resolves. @throws StoreFailure */
-  replaceKeyNote(note: string): Promise<void>;
+  replaceKeyNote(metadata: string): Promise<void>;
 }

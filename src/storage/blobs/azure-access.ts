@@ -17,7 +17,7 @@ export interface AzureAccess {
   readonly file?: string;
 }
 
-type Candidate = readonly [origin: string, value: string | undefined];
+type SettingCandidate = readonly [origin: string, value: string | undefined];
 type Refuse = (why: string) => Error;
 
 const accountVariables = [
@@ -46,7 +46,8 @@ export function azureAccess(
   settings: BlobSettings,
 ): { readonly access: AzureAccess; readonly secret: string } {
   const env = settings.env ?? process.env;
-  const variables = (names: readonly string[]) => names.map((name): Candidate => [name, env[name]]);
+  const variables = (names: readonly string[]) =>
+    names.map((name): SettingCandidate => [name, env[name]]);
   const account = url.account ?? firstOf(variables(accountVariables))?.value ?? "";
   const label = `azure://${account}/${url.container}/${url.prefix}`.slice(0, -1);
   const refuse: Refuse = (why) => failure("invalid_store", `${label}: ${why}`);
@@ -84,7 +85,7 @@ export function azureAccess(
   return { access: { ...location, source, origin: chosen.origin }, secret };
 }
 
-function firstOf(candidates: readonly Candidate[]) {
+function firstOf(candidates: readonly SettingCandidate[]) {
   const [origin, value] = candidates.find(([, text]) => text?.trim()) ?? [];
   return origin === undefined || value === undefined ? undefined : { origin, value: value.trim() };
 }

@@ -22,8 +22,8 @@ export class BucketAgents {
   /** Connections to a proxy that belong to no request yet, so that no request can end them. */
   readonly #connecting = new Set<AbortController>();
 
-  constructor(trust: { readonly secureContext?: SecureContext } = {}) {
-    this.#options = { keepAlive: true, timeout: idleMsMax, noDelay: true, ...trust };
+  constructor(certificates: { readonly secureContext?: SecureContext } = {}) {
+    this.#options = { keepAlive: true, timeout: idleMsMax, noDelay: true, ...certificates };
   }
 
   agentFor({ protocol }: RequestTarget, proxy: URL | undefined): http.Agent {

@@ -151,10 +151,10 @@ async function lifecycleRules(
   }
   const fix = "add a lifecycle rule with NoncurrentVersionExpiration and ExpiredObjectDeleteMarker";
   try {
-    const kept = await s3.keepsOldVersions(logFolders, signal);
+    const retained = await s3.keepsOldVersions(logFolders, signal);
     const what =
-      kept === "markers" ? "a marker for all that lockd deletes" : "all that lockd deletes";
-    return kept && { warning: `the bucket has versioning, and keeps for ever ${what}`, fix };
+      retained === "markers" ? "a marker for all that lockd deletes" : "all that lockd deletes";
+    return retained && { warning: `the bucket has versioning, and keeps for ever ${what}`, fix };
   } catch (error) {
     return {
       warning: `versioning cannot be read: ${messageOf(error)}`,
@@ -208,15 +208,19 @@ const unsafeServices: readonly (readonly [RegExp, warning: string, fix: string])
   ],
 ];
 
-interface Service {
+interface ServiceInfo {
   /** The endpoint as a URL. */
   readonly origin: string;
   readonly bucket: string;
   readonly isMinio?: boolean | undefined;
 }
 
-/** The check `Service`, which is only there to warn. */
-export async function serviceWarning({ origin, bucket, isMinio }: Service): Promise<StoreCheck[]> {
+/** The check `ServiceInfo`, which is only there to warn. */
+export async function serviceWarning({
+  origin,
+  bucket,
+  isMinio,
+}: ServiceInfo): Promise<StoreCheck[]> {
   const check = { name: "Service", ok: true };
   const named = unsafeServices.find(([pattern]) => pattern.test(`${hostnameOf(origin)}/${bucket}`));
   if (named !== undefined) return [{ ...check, warning: named[1], fix: named[2] }];

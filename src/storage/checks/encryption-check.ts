@@ -49,10 +49,10 @@ export async function checkCrypto(
   return `key ${keys.active.id}, records: ${records.count}, bodies: ${bodies.count}${rest}`;
 }
 
-type Check = (isLate: () => boolean) => void | Promise<void>;
+type DecryptionCheck = (isLate: () => boolean) => void | Promise<void>;
 
 async function checkEach(
-  checks: AsyncIterable<Check>,
+  checks: AsyncIterable<DecryptionCheck>,
   readMsMax: number,
 ): Promise<DecryptionFindings> {
   const endsAt = performance.now() + readMsMax;
@@ -72,7 +72,7 @@ async function checkEach(
   return found;
 }
 
-async function* recordChecks(store: Store): AsyncGenerator<Check> {
+async function* recordChecks(store: Store): AsyncGenerator<DecryptionCheck> {
   for (let after: string | undefined; ; ) {
     const { objects, more } = await store.scan("", { after, limit: pageSize });
     for (const { bytes } of objects) yield () => refuseUnreadable(bytes);
@@ -81,7 +81,7 @@ async function* recordChecks(store: Store): AsyncGenerator<Check> {
   }
 }
 
-async function* bodyChecks(store: Store): AsyncGenerator<Check> {
+async function* bodyChecks(store: Store): AsyncGenerator<DecryptionCheck> {
   for (let after: string | undefined; ; ) {
     const { names, next } = await store.listStreams("", { after, limit: pageSize });
     for (const name of names) {

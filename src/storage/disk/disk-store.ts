@@ -13,18 +13,18 @@ import type { ContentFiles } from "./content-files.ts";
 import { whenFree } from "./sqlite-failure.ts";
 import { SqliteRows } from "./sqlite-rows.ts";
 
-type Rows = { refuseIfReplaced(): void };
+type ReplaceableRows = { refuseIfReplaced(): void };
 
 /** The base class of the disk store in both access modes. It handles the large bodies. */
 export abstract class DiskStore extends RecordStore implements PersistentStore {
   abstract readonly capabilities: StoreCapabilities;
   protected readonly content: ContentFiles;
-  readonly #rows: Rows;
+  readonly #rows: ReplaceableRows;
 
   constructor(dependencies: {
     readonly directory: string;
     readonly content: ContentFiles;
-    rows: Rows;
+    rows: ReplaceableRows;
   }) {
     super(`disk://${dependencies.directory}`);
     this.content = dependencies.content;

@@ -325,9 +325,9 @@ export class SqliteRows {
   }
 
   /** One durable transaction; what `run` throws undoes it. */
-  #write<T>(run: () => T, roomBytes = freeBytesMin): T {
+  #write<T>(run: () => T, freeBytes = freeBytesMin): T {
     this.#call(() => {
-      requireFreeSpace(this.path, roomBytes);
+      requireFreeSpace(this.path, freeBytes);
       this.#statements.begin.run();
     });
     let result: T;

@@ -111,13 +111,13 @@ function associatedData(header: Buffer, context: string): Buffer {
 }
 
 /** One message of AES-256-GCM. No two messages under a key may have the same nonce. */
-interface Message {
+interface GcmMessage {
   readonly key: KeyObject;
   readonly nonce: Buffer;
   readonly associated: Buffer;
 }
 
-function encryptMessage({ key, nonce, associated }: Message, plain: Uint8Array) {
+function encryptMessage({ key, nonce, associated }: GcmMessage, plain: Uint8Array) {
   const cipher = createCipheriv("aes-256-gcm", key, nonce).setAAD(associated);
   const text = cipher.update(plain);
   cipher.final();
@@ -125,7 +125,7 @@ function encryptMessage({ key, nonce, associated }: Message, plain: Uint8Array) 
 }
 
 /** Takes the ciphertext with its tag behind it. @throws StoreFailure "corrupt" */
-function decryptMessage(message: Message, context: string, bytes: Buffer): Buffer {
+function decryptMessage(message: GcmMessage, context: string, bytes: Buffer): Buffer {
   if (bytes.length < tagBytes) throw notAuthenticError(context);
   const decipher = createDecipheriv("aes-256-gcm", message.key, message.nonce);
   decipher.setAAD(message.associated).setAuthTag(bytes.subarray(-tagBytes));

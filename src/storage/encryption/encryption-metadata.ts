@@ -84,7 +84,7 @@ export function refuseForgedMetadata(text: string, label: string, roots: Storage
 }
 
 function damagedMetadataError(label: string): Error {
-  const problem = "its note of keys is damaged or was changed; restore it from a backup";
+  const problem = "its encryption metadata is damaged or was changed; restore it from a backup";
   return failure("store_unusable", `${label} is encrypted, and ${problem}`);
 }
 

@@ -42,7 +42,7 @@ export interface DocumentTerms {
 
 export const beyondLimits: DocumentTerms = { terms: [], searchText: undefined };
 
-class BeyondLimit extends Error {}
+class BeyondLimitError extends Error {}
 
 /** Opens a state that is stored as a separate object rather than inline. */
 export type OpenState = (name: string) => Promise<ObjectStream | undefined>;
@@ -67,7 +67,7 @@ export async function stateTerms(
     if (walk.fieldCount !== countFields(text, walk.fieldCount)) return beyondLimits;
     return { terms: walk.terms, searchText: walk.searchText() };
   } catch (error) {
-    if (error instanceof BeyondLimit || error instanceof SyntaxError) return beyondLimits;
+    if (error instanceof BeyondLimitError || error instanceof SyntaxError) return beyondLimits;
     throw error;
   }
 }
@@ -108,16 +108,16 @@ class DocumentWalk {
   }
 
   object(value: JsonObject, path: number, depth: number): void {
-    if (depth > depthIndexedMax) throw new BeyondLimit();
+    if (depth > depthIndexedMax) throw new BeyondLimitError();
     for (const name of Object.keys(value)) {
       this.fieldCount += 1;
-      if (name.length > fieldNameUnitsMax) throw new BeyondLimit();
+      if (name.length > fieldNameUnitsMax) throw new BeyondLimitError();
       this.#value(value[name], this.#paths.child(path, fieldStep(name)), depth + 1);
     }
   }
 
   #array(values: readonly unknown[], path: number, depth: number): void {
-    if (depth > depthIndexedMax) throw new BeyondLimit();
+    if (depth > depthIndexedMax) throw new BeyondLimitError();
     if (values.length === 0) return;
     const elements = this.#paths.child(path, elementStep);
     for (const value of values) this.#value(value, elements, depth + 1);
@@ -157,7 +157,7 @@ class DocumentWalk {
   #add(term: Term): void {
     const known = `${term[0]} ${term[1]} ${term[2]}`;
     if (this.#known.has(known)) return;
-    if (this.#known.size >= termsPerDocumentMax) throw new BeyondLimit();
+    if (this.#known.size >= termsPerDocumentMax) throw new BeyondLimitError();
     this.#known.add(known);
     this.terms.push(term);
   }

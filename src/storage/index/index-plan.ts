@@ -36,28 +36,28 @@ export type Probe =
   | { readonly kind: "present"; readonly of: TermKind }
   | { readonly kind: "part"; readonly text: string };
 
-export type IndexPlan =
+export type QueryPlan =
   /** The index cannot narrow the search: every document is a candidate. */
   | { readonly kind: "all" }
   | { readonly kind: "lookup"; readonly path: Path; readonly probes: readonly Probe[] }
-  | { readonly kind: "every"; readonly of: readonly IndexPlan[] }
-  | { readonly kind: "some"; readonly of: readonly IndexPlan[] };
+  | { readonly kind: "every"; readonly of: readonly QueryPlan[] }
+  | { readonly kind: "some"; readonly of: readonly QueryPlan[] };
 
 /** How far the planner's clock may be ahead of the clock that documents are matched with. */
 const clockSlackMs = 60_000;
 
-const all: IndexPlan = { kind: "all" };
+const all: QueryPlan = { kind: "all" };
 const { text, number, numericText, instant, date, container } = termKinds;
 const lowest = -Number.MAX_VALUE;
 const highest = Number.MAX_VALUE;
 
 /** @param nowMs wall time, for macros */
-export function indexPlanOf({ root }: CheckedSelector, nowMs: number): IndexPlan {
+export function queryPlanOf({ root }: CheckedSelector, nowMs: number): QueryPlan {
   return planOf(root, nowMs, false);
 }
 
 /** Negated clauses cannot narrow the search: documents that lack the term satisfy them too. */
-function planOf(node: SelectorNode, nowMs: number, negated: boolean): IndexPlan {
+function planOf(node: SelectorNode, nowMs: number, negated: boolean): QueryPlan {
   switch (node.kind) {
     case "all":
       return all;
@@ -78,7 +78,7 @@ function planOf(node: SelectorNode, nowMs: number, negated: boolean): IndexPlan 
   }
 }
 
-function clausePlan(clause: Clause, nowMs: number): IndexPlan {
+function clausePlan(clause: Clause, nowMs: number): QueryPlan {
   const { path } = clause;
   switch (clause.kind) {
     case "eq": {
@@ -139,7 +139,7 @@ function sameTime(value: string): Probe[] {
   return [only(same, seconds), { kind: "range", of: other, ...near }];
 }
 
-function textPlan(clause: TextClause): IndexPlan {
+function textPlan(clause: TextClause): QueryPlan {
   const { path } = clause;
   const values = clause.any ?? (clause.value === undefined ? [] : [clause.value]);
   if (values.every((value) => value === "")) {
@@ -201,9 +201,9 @@ function timeOf(literal: string, nowMs: number): Temporal {
   return parseTemporal(literal) ?? { kind: "date", day: 0 };
 }
 
-function datePlan({ path, comparators }: DateClause, nowMs: number): IndexPlan {
+function datePlan({ path, comparators }: DateClause, nowMs: number): QueryPlan {
   const bounds: Comparator[] = [];
-  const lookups: IndexPlan[] = [];
+  const lookups: QueryPlan[] = [];
   for (const { operator, text: literal } of comparators) {
     if (operator === "value") lookups.push({ kind: "lookup", path, probes: sameTime(literal) });
     else bounds.push({ operator: operator === "since" ? "gte" : operator, text: literal });

@@ -1,7 +1,7 @@
 /** Executes an index plan against the terms; gives up when it finds too many documents. */
 import type Database from "better-sqlite3";
 import { prepareOnce } from "./index-database.ts";
-import type { IndexPlan, Probe } from "./index-plan.ts";
+import type { Probe, QueryPlan } from "./index-plan.ts";
 import { pathsOf, type StoredPaths } from "./stored-paths.ts";
 import { mayBeTruncated, termKinds, trigramQuery } from "./term.ts";
 
@@ -11,7 +11,7 @@ const clausesLookedUpMax = 64;
 /** With this few candidates, matching them is cheaper than looking up another clause. */
 const fewDocuments = 32;
 
-type Lookup = Extract<IndexPlan, { readonly kind: "lookup" }>;
+type Lookup = Extract<QueryPlan, { readonly kind: "lookup" }>;
 
 /** Ids of documents; undefined: too many, every document is a candidate. */
 type DocumentSet = ReadonlySet<number> | undefined;
@@ -28,7 +28,7 @@ interface LookupScope {
 /** Rough ranking of probes by cost and result size; the cheapest runs first. */
 const probeCosts = { text: 0, range: 2, prefix: 1, part: 3, present: 4 } as const;
 
-function costOf(plan: IndexPlan): number {
+function costOf(plan: QueryPlan): number {
   if (plan.kind === "all") return Number.POSITIVE_INFINITY;
   if (plan.kind !== "lookup") return 2;
   const costs = plan.probes.map((probe) =>
@@ -49,7 +49,7 @@ export class PlanLookup {
     this.#paths = paths;
   }
 
-  documents(plan: IndexPlan, scope: LookupScope): DocumentSet {
+  documents(plan: QueryPlan, scope: LookupScope): DocumentSet {
     switch (plan.kind) {
       case "all":
         return undefined;
@@ -66,7 +66,7 @@ export class PlanLookup {
    * Fast path for equality lookups: the keys in byte order, with one statement per representation
    * of the value. Undefined for any other plan, or when there are too many keys.
    */
-  fewKeys(plan: IndexPlan, { root }: Pick<LookupScope, "root">): readonly string[] | undefined {
+  fewKeys(plan: QueryPlan, { root }: Pick<LookupScope, "root">): readonly string[] | undefined {
     if (plan.kind !== "lookup" || !plan.probes.every(isEquality)) return undefined;
     const paths = pathsOf(plan.path, root, this.#paths);
     if (paths === undefined) return undefined;
@@ -89,7 +89,7 @@ export class PlanLookup {
     return keysOfNumber.all(path, probe.of, probe.from, fewKeysMax + 1);
   }
 
-  #every(plans: readonly IndexPlan[], scope: LookupScope): DocumentSet {
+  #every(plans: readonly QueryPlan[], scope: LookupScope): DocumentSet {
     let result: DocumentSet;
     for (const plan of [...plans].sort((one, other) => costOf(one) - costOf(other))) {
       if (result !== undefined && result.size <= fewDocuments) return result;
@@ -100,7 +100,7 @@ export class PlanLookup {
     return result;
   }
 
-  #some(plans: readonly IndexPlan[], scope: LookupScope): DocumentSet {
+  #some(plans: readonly QueryPlan[], scope: LookupScope): DocumentSet {
     const union = new Set<number>();
     for (const plan of plans) {
       const found = this.documents(plan, scope);

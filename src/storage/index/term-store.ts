@@ -4,7 +4,7 @@
  */
 import type { NamedObject } from "../../engine/ports/store.ts";
 import type { CandidateQuery, IndexStand } from "../../engine/query/candidates.ts";
-import type { IndexPlan } from "./index-plan.ts";
+import type { QueryPlan } from "./index-plan.ts";
 
 /** Holds the terms of an index and its cursor in the store's change feed. */
 export interface TermStore {
@@ -45,7 +45,7 @@ export interface RecordBatch {
 export type BatchOutcome = "applied" | "overtaken";
 
 export interface KeyLookup extends Omit<CandidateQuery, "selector"> {
-  readonly plan: IndexPlan;
+  readonly plan: QueryPlan;
 }
 
 /** Keys in byte order; `incomplete` when the index has not seen all records yet. */

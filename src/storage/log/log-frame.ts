@@ -81,7 +81,7 @@ const commonShape = {
   number: isAmount,
   id: isText,
   time: isAmount,
-  keyNote: (note: unknown) => note === undefined || isText(note),
+  keyNote: (metadata: unknown) => metadata === undefined || isText(metadata),
 };
 
 const frameShape: Shape<Omit<LogFrame, "entries">> = {

@@ -126,7 +126,7 @@ describe("an encrypted store", () => {
     expect(String(await place.using(options, (lockd) => stateOf(lockd, "a")))).toContain(marker);
   });
 
-  test("does not open when its note of keys is damaged or gone", async () => {
+  test("does not open when its encryption metadata is damaged or gone", async () => {
     const place = new EncryptedPlace();
     const bundle = place.bundle("old");
     await place.using({ bundle }, (lockd) => setState(lockd, "a"));

@@ -6,7 +6,7 @@ import type Database from "better-sqlite3";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { checkSelector } from "../../../src/lql/selector/check-selector.ts";
 import { openForReading, openForWriting } from "../../../src/storage/index/index-database.ts";
-import { indexPlanOf } from "../../../src/storage/index/index-plan.ts";
+import { queryPlanOf } from "../../../src/storage/index/index-plan.ts";
 import { IndexReader } from "../../../src/storage/index/index-reader.ts";
 import { StoredPaths } from "../../../src/storage/index/stored-paths.ts";
 import { termKinds } from "../../../src/storage/index/term.ts";
@@ -71,7 +71,7 @@ function interrupted(db: Database.Database, happens: () => void): Database.Datab
 async function find(happens: (db: Database.Database) => void) {
   const db = openForReading(path.join(directory, "1.db"), place);
   const reader = new IndexReader(interrupted(db, () => happens(db)));
-  const plan = indexPlanOf(checkSelector({ eq: { field: "/a", value: "7" } }), 0);
+  const plan = queryPlanOf(checkSelector({ eq: { field: "/a", value: "7" } }), 0);
   const lookup = { namespace: "default", plan, after: undefined, limit: 10 };
   const first = await reader.find(lookup);
   const second = await reader.find(lookup);

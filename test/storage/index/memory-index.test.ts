@@ -8,7 +8,7 @@ import { checkSelector } from "../../../src/lql/selector/check-selector.ts";
 import { parseSelector } from "../../../src/lql/selector/parse-selector.ts";
 import type { OpenState } from "../../../src/storage/index/document-terms.ts";
 import { EncryptedIndex } from "../../../src/storage/index/encrypted-index.ts";
-import { indexPlanOf } from "../../../src/storage/index/index-plan.ts";
+import { queryPlanOf } from "../../../src/storage/index/index-plan.ts";
 import type { IndexSnapshots } from "../../../src/storage/index/index-snapshots.ts";
 import { MemoryIndex } from "../../../src/storage/index/memory-index.ts";
 import type { RecordBatch } from "../../../src/storage/index/term-store.ts";
@@ -34,7 +34,7 @@ function batch(records: NamedObject[], since?: string, complete = true): RecordB
 }
 
 async function found(index: Pick<EncryptedIndex, "find">, text: string): Promise<unknown> {
-  const plan = indexPlanOf(checkSelector(parseSelector(text)), 0);
+  const plan = queryPlanOf(checkSelector(parseSelector(text)), 0);
   const page = await index.find({ namespace: "default", plan, after: undefined, limit: 10 });
   return page?.kind === "keys" ? page.keys : page;
 }

@@ -4,7 +4,7 @@ import { compileSelector } from "../../../src/lql/match/compile-selector.ts";
 import { printPath } from "../../../src/lql/path.ts";
 import { checkSelector } from "../../../src/lql/selector/check-selector.ts";
 import { parseSelector } from "../../../src/lql/selector/parse-selector.ts";
-import { type IndexPlan, indexPlanOf } from "../../../src/storage/index/index-plan.ts";
+import { type QueryPlan, queryPlanOf } from "../../../src/storage/index/index-plan.ts";
 import { type IndexedStore, indexKinds } from "./indexed-store.ts";
 
 const document = JSON.stringify({
@@ -106,9 +106,9 @@ test.each<[string, unknown]>([
   ["and.0.not.or.0.not.exists{/a},and.0.not.or.1.exists{/b}", "/a"],
   ["and.0.not.and.0.not.exists{/a},and.0.not.and.1.not.exists{/b}", { some: ["/a", "/b"] }],
 ])("%j is looked up by %j", (text, expected) => {
-  const show = (plan: IndexPlan): unknown => {
+  const show = (plan: QueryPlan): unknown => {
     if (plan.kind === "lookup") return printPath(plan.path);
     return plan.kind === "all" ? "all" : { [plan.kind]: plan.of.map(show) };
   };
-  expect(show(indexPlanOf(checkSelector(parseSelector(text)), 0))).toEqual(expected);
+  expect(show(queryPlanOf(checkSelector(parseSelector(text)), 0))).toEqual(expected);
 });

@@ -44,7 +44,7 @@ const entryWeight = 128;
 /** Below this database size, a log checkpoint is so quick that the segment worker writes it too. */
 const ownThreadBytesMin = 1024 * 1024;
 
-interface Segment {
+interface CacheSegment {
   readonly path: string;
   readonly entries: readonly JournalEntry[];
   readonly from: CacheState;
@@ -57,7 +57,7 @@ export class CacheCopy implements Omit<Replica, "replace"> {
   readonly #rows: SqliteRows;
   readonly #overlay: Overlay;
   readonly #records: OverlaidRows;
-  readonly #queue: CheckpointQueue<Segment>;
+  readonly #queue: CheckpointQueue<CacheSegment>;
   readonly #segmentWorker: Checkpointer;
   /** A second thread, because segments must be written while a log checkpoint is made. */
   readonly #checkpointWorker: Checkpointer;
@@ -231,7 +231,7 @@ export class CacheCopy implements Omit<Replica, "replace"> {
     this.#refuseWhenClosed();
   }
 
-  async #writeSegment({ entries, from, to }: Segment): Promise<void> {
+  async #writeSegment({ entries, from, to }: CacheSegment): Promise<void> {
     if (this.#isDiscarded) return;
     const job = segmentJob(entries, { from, to });
     // Starting a thread takes longer than a short command's only segment.

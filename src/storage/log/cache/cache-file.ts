@@ -6,7 +6,7 @@
 import { existsSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { open } from "node:fs/promises";
 import path from "node:path";
-import { setImmediate as nextTurn } from "node:timers/promises";
+import { setImmediate as yieldToEventLoop } from "node:timers/promises";
 import {
   listLimitMax,
   type ObjectPage,
@@ -249,7 +249,7 @@ function damagedError(rows: SqliteRows): StoreFailure {
 const rowsAtOnce = 16;
 
 /** Yields to the event loop after this many rows, about 10 ms. */
-const rowsPerTurn = 2_000;
+const rowsPerYield = 2_000;
 
 /** Name, sequence and bytes of one row after the other, as a statement takes them. */
 type RowValues = readonly (string | number | Uint8Array)[];
@@ -268,15 +268,15 @@ async function fillRows(file: string, batches: AsyncIterable<RowValues>): Promis
   try {
     const insert = prepareForFilling(db);
     const [many, one] = [insert(rowsAtOnce), insert(1)];
-    let sinceTurn = 0;
+    let sinceYield = 0;
     for await (const values of batches) {
       for (let at = 0; at < values.length; ) {
         const count = values.length - at >= rowsAtOnce * columns ? rowsAtOnce : 1;
         (count === 1 ? one : many).run(...values.slice(at, at + count * columns));
         at += count * columns;
-        sinceTurn += count;
+        sinceYield += count;
       }
-      if (sinceTurn >= rowsPerTurn) sinceTurn = await nextTurn(0);
+      if (sinceYield >= rowsPerYield) sinceYield = await yieldToEventLoop(0);
     }
     db.exec("COMMIT");
   } finally {
