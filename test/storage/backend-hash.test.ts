@@ -68,7 +68,7 @@ test("two processes that open an empty store at once agree", async () => {
   expect(new Set(names).size).toBe(1);
 });
 
-test("a write whose answer was lost is found again", async () => {
+test("a write whose response was lost is found again", async () => {
   const store = new ScriptedStore();
   store.scripts.push({ kind: "lose-answer" });
   const name = await backendHash({ store, storeUrl: "disk:///somewhere", random });

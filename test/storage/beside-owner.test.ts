@@ -53,7 +53,7 @@ test("every kind of read includes what is still in the owner's journal", async (
   expect(changed).toEqual(await owner.changesSince?.(cursor, 10));
 });
 
-test("what was acknowledged is seen while segments are filled, moved and used again", async () => {
+test("acknowledged writes are seen while segments are checkpointed and reused", async () => {
   const filler = "x".repeat(200_000);
   for (let round = 1; round <= 130; round += 1) {
     await Promise.all([put(owner, "k/count", String(round)), put(owner, `n/${round % 7}`, filler)]);

@@ -7,12 +7,12 @@ import path from "node:path";
 import { afterAll, beforeEach, describe, expect, test } from "vitest";
 import { type AccessMode, openStore } from "../../src/storage/open.ts";
 
-const place = mkdtempSync(path.join(tmpdir(), "lockd-btrfs-"));
-const directory = path.join(place, "mounted");
+const root = mkdtempSync(path.join(tmpdir(), "lockd-btrfs-"));
+const directory = path.join(root, "mounted");
 
 /** False where there is no Btrfs, or no right to mount one. */
 const isMounted = (() => {
-  const image = path.join(place, "image");
+  const image = path.join(root, "image");
   writeFileSync(image, "");
   truncateSync(image, 200 * 1024 * 1024);
   mkdirSync(directory);
@@ -22,7 +22,7 @@ const isMounted = (() => {
 
 afterAll(() => {
   if (isMounted) execFileSync("umount", ["-l", directory]);
-  rmSync(place, { recursive: true, force: true });
+  rmSync(root, { recursive: true, force: true });
 });
 
 describe("on a full copy-on-write file system", () => {
@@ -50,7 +50,7 @@ describe("on a full copy-on-write file system", () => {
   });
 
   test.each(["exclusive", "shared"] as const)(
-    "in the %s gear writes are refused until there is room; reads keep working",
+    "in %s mode writes are refused until there is room; reads keep working",
     async (gear) => {
       const url = `disk://${directory}/${gear}`;
       const store = await openStore(url, { gear });
@@ -98,7 +98,7 @@ describe("on a full copy-on-write file system", () => {
   });
 
   test.each(["exclusive", "shared"] as const)(
-    "a process that used a store in the %s gear exits normally",
+    "a process that used a store in %s mode exits normally",
     async (gear) => {
       const used = await storeProcess(path.join(directory, `ended-${gear}`), gear);
       fill(0);

@@ -66,7 +66,7 @@ async function killedWriter(
   return acknowledged;
 }
 
-describe.each(["shared", "exclusive"] as const)("kill -9 of a writer in the %s gear", (gear) => {
+describe.each(["shared", "exclusive"] as const)("kill -9 of a writer in %s mode", (gear) => {
   test("nothing acknowledged is lost, nothing is torn, ten times over", async () => {
     const directory = directoryOf("kill");
     let acknowledgedInAll = 0;
@@ -181,35 +181,32 @@ function mounted(options: string): string | undefined {
 }
 
 describe("on a file system of our own", () => {
-  test.for(["shared", "exclusive"] as const)(
-    "a full disk in the %s gear",
-    async (gear, { skip }) => {
-      const directory = mounted("size=24m") ?? skip("needs the right to mount");
-      const store = await opened(directory, gear);
-      await put(store, "kept", "before");
-      const ballast = path.join(directory, "ballast");
-      writeFileSync(ballast, "");
-      for (let free = true; free; ) {
-        try {
-          writeFileSync(ballast, Buffer.alloc(64 * 1024), { flag: "a" });
-        } catch {
-          free = false;
-        }
+  test.for(["shared", "exclusive"] as const)("a full disk in %s mode", async (gear, { skip }) => {
+    const directory = mounted("size=24m") ?? skip("needs the right to mount");
+    const store = await opened(directory, gear);
+    await put(store, "kept", "before");
+    const ballast = path.join(directory, "ballast");
+    writeFileSync(ballast, "");
+    for (let free = true; free; ) {
+      try {
+        writeFileSync(ballast, Buffer.alloc(64 * 1024), { flag: "a" });
+      } catch {
+        free = false;
       }
-      let failure: unknown;
-      for (let n = 0; failure === undefined && n < 2000; n += 1) {
-        failure = await put(store, `n/${n}`, Buffer.alloc(16_000, n)).then(
-          () => undefined,
-          (error: unknown) => error,
-        );
-      }
-      expect(failure).toMatchObject({ kind: "full" });
-      expect(await textOf(store, "kept")).toBe("before");
-      rmSync(ballast);
-      await put(store, "kept", "after");
-      expect(await textOf(store, "kept")).toBe("after");
-    },
-  );
+    }
+    let failure: unknown;
+    for (let n = 0; failure === undefined && n < 2000; n += 1) {
+      failure = await put(store, `n/${n}`, Buffer.alloc(16_000, n)).then(
+        () => undefined,
+        (error: unknown) => error,
+      );
+    }
+    expect(failure).toMatchObject({ kind: "full" });
+    expect(await textOf(store, "kept")).toBe("before");
+    rmSync(ballast);
+    await put(store, "kept", "after");
+    expect(await textOf(store, "kept")).toBe("after");
+  });
 
   test("a read-only file system is refused at open", async ({ skip }) => {
     const directory = mounted("size=24m") ?? skip("needs the right to mount");

@@ -31,8 +31,8 @@ async function textOf(body: BodyOut): Promise<string> {
 }
 
 describe.each([
-  ["in the exclusive gear", "exclusive", "sqlite"],
-  ["in the shared gear", "shared", "sqlite"],
+  ["in exclusive mode", "exclusive", "sqlite"],
+  ["in shared mode", "shared", "sqlite"],
   ["turned into a shared log", "exclusive", "log"],
 ] as const)("%s", (_title, gear, kind) => {
   let directory: string;

@@ -5,14 +5,14 @@ import path from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { makeDirectory } from "../../src/storage/make-directory.ts";
 
-let place: string;
+let root: string;
 beforeEach(() => {
-  place = mkdtempSync(path.join(tmpdir(), "lockd-directory-"));
+  root = mkdtempSync(path.join(tmpdir(), "lockd-directory-"));
 });
-afterEach(() => rmSync(place, { recursive: true, force: true }));
+afterEach(() => rmSync(root, { recursive: true, force: true }));
 
 test("creates missing directories and leaves existing ones alone", () => {
-  const deep = path.join(place, "a", "b", "c");
+  const deep = path.join(root, "a", "b", "c");
   makeDirectory(deep, 0o700);
   makeDirectory(deep, 0o755);
   expect(statSync(deep).mode & 0o777).toBe(0o700);
@@ -21,14 +21,14 @@ test("creates missing directories and leaves existing ones alone", () => {
 });
 
 test("accepts a link to a directory, but not a file or a dangling link", () => {
-  symlinkSync(place, path.join(place, "link"));
-  makeDirectory(path.join(place, "link", "a"), 0o700);
-  expect(statSync(path.join(place, "a")).isDirectory()).toBe(true);
-  writeFileSync(path.join(place, "file"), "");
-  expect(() => makeDirectory(path.join(place, "file"), 0o700)).toThrow(/^not a directory$/);
-  expect(() => makeDirectory(path.join(place, "file", "a"), 0o700)).toThrow("ENOTDIR");
-  symlinkSync("nothing", path.join(place, "dangling"));
-  expect(() => makeDirectory(path.join(place, "dangling", "a"), 0o700)).toThrow("EEXIST");
+  symlinkSync(root, path.join(root, "link"));
+  makeDirectory(path.join(root, "link", "a"), 0o700);
+  expect(statSync(path.join(root, "a")).isDirectory()).toBe(true);
+  writeFileSync(path.join(root, "file"), "");
+  expect(() => makeDirectory(path.join(root, "file"), 0o700)).toThrow(/^not a directory$/);
+  expect(() => makeDirectory(path.join(root, "file", "a"), 0o700)).toThrow("ENOTDIR");
+  symlinkSync("nothing", path.join(root, "dangling"));
+  expect(() => makeDirectory(path.join(root, "dangling", "a"), 0o700)).toThrow("EEXIST");
 });
 
 test("fails instead of looping where nothing can be created", ({ skip }) => {

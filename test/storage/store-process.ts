@@ -1,6 +1,6 @@
 /**
  * A process that uses a store and its index, and closes both when it is told to. Arguments:
- * directory, gear.
+ * directory, access mode.
  */
 import { once } from "node:events";
 import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";

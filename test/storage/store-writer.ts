@@ -1,6 +1,6 @@
 /**
  * A process that writes to a store until it is killed, and says on stdout what was acknowledged.
- * Arguments: directory, gear, first number.
+ * Arguments: directory, access mode, first number.
  */
 import { randomBytes } from "node:crypto";
 import type { AccessMode } from "../../src/storage/open.ts";

@@ -18,11 +18,11 @@ test.each([
   ["aws://b/p?region=us-east-2&path-style=1", "aws://b/p?path-style=true&region=us-east-2"],
   ["aws://b?endpoint=http://h:1", "aws://b?endpoint=h:1&insecure=true&region=eu-north-1"],
   ["azure://acct/box/p", "azure://acct/box/p?endpoint=https://acct.blob.core.windows.net"],
-])("%s is %s for every island", (given, url) => {
-  expect(witnessUrl(given, settings)).toBe(url);
+])("%s is %s for every island", (text, url) => {
+  expect(witnessUrl(text, settings)).toBe(url);
   const others = { ...settings, awsRegion: "ap-south-1", azureEndpoint: "https://other" };
   expect(witnessUrl(url, others)).toBe(url);
-  expect(parseStoreUrl(url).kind).toBe(parseStoreUrl(given).kind);
+  expect(parseStoreUrl(url).kind).toBe(parseStoreUrl(text).kind);
 });
 
 test("a copy at a host that the environment chooses is another voter", async () => {

@@ -1,7 +1,7 @@
 /** Executes an index plan against the terms; gives up when it finds too many documents. */
 import type Database from "better-sqlite3";
 import { prepareOnce } from "./index-database.ts";
-import type { Probe, QueryPlan } from "./index-plan.ts";
+import type { Probe, QueryPlan } from "./query-plan.ts";
 import { pathsOf, type StoredPaths } from "./stored-paths.ts";
 import { mayBeTruncated, termKinds, trigramQuery } from "./term.ts";
 

@@ -81,7 +81,7 @@ export class StoreIndex implements NamespaceIndex {
     const { namespace, selector, after, limit, signal } = query;
     const { terms, clock } = this.#dependencies;
     // Every commit loads this file, but only a query needs LQL.
-    const { queryPlanOf } = await import("./index-plan.ts");
+    const { queryPlanOf } = await import("./query-plan.ts");
     const plan = queryPlanOf(selector, clock.wallMs());
     // Read first: a commit published during the lookup may be found, yet still counts as pending.
     const pending = this.#pendingOf(namespace);

@@ -4,7 +4,7 @@
  */
 import type { NamedObject } from "../../engine/ports/store.ts";
 import type { CandidateQuery, IndexStand } from "../../engine/query/candidates.ts";
-import type { QueryPlan } from "./index-plan.ts";
+import type { QueryPlan } from "./query-plan.ts";
 
 /** Holds the terms of an index and its cursor in the store's change feed. */
 export interface TermStore {

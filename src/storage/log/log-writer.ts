@@ -130,7 +130,10 @@ interface PreparedFrame {
   readonly results: readonly ApplyResult[];
 }
 
-/** The write batches that wait for a frame. Their preconditions are checked only when the frame is prepared, against exactly the state before it, and again if another writer takes its number. */
+/**
+ * The write batches that wait for a frame. Their preconditions are checked only when the frame is
+ * prepared, against exactly the state before it, and again if another writer takes its number.
+ */
 class WriteQueue {
   /**
    * Writes that nobody waits for; the next frame carries them along. Undefined deletes the name.

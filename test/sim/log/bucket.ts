@@ -3,27 +3,27 @@ import type { BlobPage, ByteRange, Got, ListedBlob } from "../../../src/storage/
 import type { Rng } from "../rng.ts";
 import type { Scheduler } from "../scheduler.ts";
 import { epochMs } from "../sim-clock.ts";
-import { lagMsMax } from "./troubles.ts";
+import { lagMsMax } from "./log-faults.ts";
 
-export interface Held extends ListedBlob {
+export interface BucketObject extends ListedBlob {
   readonly bytes: Buffer;
   /** Virtual time from which it could be read. */
   readonly sinceMs: number;
 }
 
 export interface BucketWatcher {
-  created(object: Held): void;
-  deleted(object: Held): void;
+  created(object: BucketObject): void;
+  deleted(object: BucketObject): void;
 }
 
 /** A request that nobody waits for any more. */
-interface Straggler {
+interface LateRequest {
   readonly name: string;
   land(): void;
 }
 
 export class Bucket {
-  objects = new Map<string, Held>();
+  objects = new Map<string, BucketObject>();
   readonly watchers: BucketWatcher[] = [];
   readonly #scheduler: Scheduler;
   readonly #rng: Rng;
@@ -31,9 +31,9 @@ export class Bucket {
   /** How far the clocks of the store's own machines differ. */
   readonly #spreadMs: number;
   readonly #pageSize: number;
-  readonly #stragglers = new Set<Straggler>();
+  readonly #lateRequests = new Set<LateRequest>();
   /** Deleted so recently that a listing may still show them. */
-  #gone: { readonly object: Held; readonly atMs: number }[] = [];
+  #gone: { readonly object: BucketObject; readonly atMs: number }[] = [];
   #era = 0;
 
   constructor(scheduler: Scheduler, rng: Rng, spreadMs = rng.pick([0, 0, 900])) {
@@ -56,16 +56,16 @@ export class Bucket {
     this.#scheduler.after(delayMs, () => era === this.#era && land());
   }
 
-  /** As `arrive`, but the request may also slip in just before a rival for its name. */
-  straggle(name: string, delayMs: number, land: () => void): void {
-    const straggler: Straggler = { name, land: () => this.#stragglers.delete(straggler) && land() };
-    this.#stragglers.add(straggler);
-    this.arrive(delayMs, straggler.land);
+  /** As `arrive`, but the request may also land just before another request for the same name. */
+  arriveLate(name: string, delayMs: number, land: () => void): void {
+    const request: LateRequest = { name, land: () => this.#lateRequests.delete(request) && land() };
+    this.#lateRequests.add(request);
+    this.arrive(delayMs, request.land);
   }
 
   /** True if the name was free. @param agoMs by how much the object is dated back */
   create(name: string, bytes: Buffer, agoMs = 0): boolean {
-    for (const rival of this.#stragglers) {
+    for (const rival of this.#lateRequests) {
       if (rival.name === name && this.#rng.chance(0.4)) rival.land();
     }
     if (this.objects.has(name)) return false;
@@ -116,7 +116,7 @@ export class Bucket {
     return () => {
       this.objects = new Map(objects);
       this.#gone = [];
-      this.#stragglers.clear();
+      this.#lateRequests.clear();
       this.#era += 1;
     };
   }

@@ -1,4 +1,4 @@
-/** What is done with one open store: reads, plans and bodies, each reported to the oracle. */
+/** What is done with one open store: reads, batches and bodies, each reported to the oracle. */
 import {
   type BatchStep,
   LogOwned,
@@ -12,11 +12,11 @@ import type { LogStore } from "../../../src/storage/log/log-store.ts";
 import type { Replica } from "../../../src/storage/log/replica.ts";
 import { wholeBody } from "../answer.ts";
 import type { Rng } from "../rng.ts";
+import { shortTimes } from "./log-faults.ts";
 import type { Violate } from "./log-truth.ts";
 import { bodyIn, keys, type Oracle, textOf } from "./oracle.ts";
-import { shortTimes } from "./troubles.ts";
 
-export interface CallerParts {
+export interface CallerDependencies {
   readonly store: LogStore;
   readonly replica: Replica;
   /** The store expects `catchUp` at the start of each call. */
@@ -25,35 +25,42 @@ export interface CallerParts {
   readonly rng: Rng;
   readonly violate: Violate;
   readonly note: (text: string) => void;
-  /** True while an owner's reads are not promised to be new. */
+  /** True while an owner's reads may rightly be stale, because its clocks have stopped. */
   readonly isExcused: () => boolean;
   readonly pause: (delayMs: number) => Promise<void>;
   readonly newName: () => string;
 }
 
-type Found = readonly (StoredObject | undefined)[];
+type ReadResults = readonly (StoredObject | undefined)[];
 
-/** A failure that any call may meet; all others are bugs. */
+/** True for a failure that any call may have; all others are bugs. */
 export function isExpected(error: unknown): boolean {
   return error instanceof StoreFailure && error.kind !== "corrupt";
 }
 
 export class Callers {
-  readonly #parts: CallerParts;
-  /** Bodies that a plan is still to name. */
+  readonly #dependencies: CallerDependencies;
+  /** Bodies that a batch is still to name. */
   readonly #uploads = new Set<string>();
-  #seen: Found = [];
+  #seen: ReadResults = [];
   #timeMs = 0;
 
-  constructor(parts: CallerParts) {
-    this.#parts = parts;
+  constructor(dependencies: CallerDependencies) {
+    this.#dependencies = dependencies;
   }
 
   /** One call of any kind. Never rejects. */
   async call(): Promise<void> {
-    const { rng, store, violate, note } = this.#parts;
+    const { rng, store, violate, note } = this.#dependencies;
     const own = store.capabilities.exclusive ? 1 : 0;
-    const weights = { read: 4, write: 8, upload: 1.5, download: 1, recall: 4 * own, sweep: own };
+    const weights = {
+      read: 4,
+      write: 8,
+      upload: 1.5,
+      download: 1,
+      readFromCache: 4 * own,
+      sweep: own,
+    };
     try {
       await this[rng.weighted(weights)]();
     } catch (error) {
@@ -65,36 +72,38 @@ export class Callers {
     this.#timeMs = timeMs;
   }
 
-  async read(): Promise<Found> {
+  async read(): Promise<ReadResults> {
     const since = await this.#begin();
-    return this.#saw(await this.#parts.store.getMany(keys), since);
+    return this.#recordRead(await this.#dependencies.store.getMany(keys), since);
   }
 
-  /** An engine that is alone answers from its cache, and asks the store only whether it may. */
-  async recall(): Promise<void> {
+  /**
+   * An owner's engine reads from its cache, and only checks with the store that its lease is valid.
+   */
+  async readFromCache(): Promise<void> {
     const since = this.#since();
-    await this.#parts.store.log.catchUp();
-    this.#saw(this.#parts.replica.getMany(keys), since);
+    await this.#dependencies.store.log.catchUp();
+    this.#recordRead(this.#dependencies.replica.getMany(keys), since);
   }
 
   async write(): Promise<boolean> {
-    const { rng, oracle } = this.#parts;
-    const told = keys.map((key) => oracle.toldTag(key));
-    const tags = rng.chance(0.5) ? told : this.#seen.map((object) => object?.tag);
+    const { rng, oracle } = this.#dependencies;
+    const observed = keys.map((key) => oracle.observedTag(key));
+    const tags = rng.chance(0.5) ? observed : this.#seen.map((object) => object?.tag);
     const first = rng.below(3);
-    const places = rng.chance(0.4) ? [first, (first + 1) % 3] : [first];
-    const step = (id: string, place: number): BatchStep => {
-      const name = keys[place] as string;
-      const when = rng.chance(0.3) ? ({ kind: "any" } as const) : unchanged(tags[place]);
-      if (place !== first && rng.chance(0.5)) return { kind: "delete", name, when };
+    const keyIndexes = rng.chance(0.4) ? [first, (first + 1) % 3] : [first];
+    const step = (id: string, keyIndex: number): BatchStep => {
+      const name = keys[keyIndex] as string;
+      const when = rng.chance(0.3) ? ({ kind: "any" } as const) : unchanged(tags[keyIndex]);
+      if (keyIndex !== first && rng.chance(0.5)) return { kind: "delete", name, when };
       return { kind: "put", name, bytes: Buffer.from(id), when };
     };
-    return this.#apply((id) => places.map((place) => step(id, place)));
+    return this.#apply((id) => keyIndexes.map((keyIndex) => step(id, keyIndex)));
   }
 
   /** Replaces the file's body, sometimes so slowly that others take the upload for abandoned. */
   async upload(): Promise<void> {
-    const { store, rng, pause, newName } = this.#parts;
+    const { store, rng, pause, newName } = this.#dependencies;
     const name = newName();
     async function* source(): AsyncGenerator<Uint8Array> {
       yield Buffer.from(name);
@@ -103,7 +112,7 @@ export class Callers {
     try {
       await this.#begin();
       await store.putStream(name, source());
-      for (let looks = rng.chance(0.25) ? rng.below(14) : 0; looks > 0; looks -= 1) {
+      for (let polls = rng.chance(0.25) ? rng.below(14) : 0; polls > 0; polls -= 1) {
         await pause(shortTimes.trustMs / 3);
         await this.read().catch((error: unknown) => {
           if (!(error instanceof LogOwned)) throw error;
@@ -122,7 +131,7 @@ export class Callers {
   }
 
   async download(): Promise<void> {
-    const { store, oracle, violate } = this.#parts;
+    const { store, oracle, violate } = this.#dependencies;
     const name = bodyIn(textOf((await this.read()).at(-1)?.bytes));
     if (name === undefined) return;
     const stream = await store.getStream(name);
@@ -133,9 +142,9 @@ export class Callers {
     violate("L07 bodies", `${name} cannot be read while a key names it`);
   }
 
-  /** An engine that is alone deletes all bodies that neither a key nor a call of its own needs. */
+  /** An owner's engine deletes all bodies that neither a key nor a call of its own needs. */
   async sweep(): Promise<void> {
-    const { store } = this.#parts;
+    const { store } = this.#dependencies;
     const { names } = await store.listStreams("", { limit: 100 });
     const idle = names.filter((name) => !this.#uploads.has(name));
     const named = bodyIn(textOf((await this.read()).at(-1)?.bytes));
@@ -143,35 +152,35 @@ export class Callers {
   }
 
   async #apply(make: (id: string) => WriteBatch): Promise<boolean> {
-    const { store, oracle, note } = this.#parts;
+    const { store, oracle, note } = this.#dependencies;
     const since = await this.#begin();
     const attempt = oracle.attempt(make, store.capabilities.exclusive);
     note(`sends ${attempt.id}: ${attempt.batch.map(({ name, when }) => `${name} ${when.kind}`)}`);
     const result = await store.apply(attempt.batch).catch((error: unknown) => {
-      oracle.answered(attempt, undefined, since());
+      oracle.checkResult(attempt, undefined, since());
       throw error;
     });
     note(`${attempt.id} ${result.kind}`);
-    oracle.answered(attempt, result, since());
+    oracle.checkResult(attempt, result, since());
     return result.kind === "applied";
   }
 
   async #begin(): Promise<() => number> {
     const since = this.#since();
-    if (this.#parts.catchesUp) await this.#parts.store.log.catchUp();
+    if (this.#dependencies.catchesUp) await this.#dependencies.store.log.catchUp();
     return since;
   }
 
-  /** The oldest version on which the answer to a call that begins now may rest. */
+  /** The oldest version that a call that begins now may return. */
   #since(): () => number {
-    const { oracle, store, isExcused } = this.#parts;
-    const { told } = oracle;
-    return () => (store.capabilities.exclusive && isExcused() ? 0 : told);
+    const { oracle, store, isExcused } = this.#dependencies;
+    const { observed } = oracle;
+    return () => (store.capabilities.exclusive && isExcused() ? 0 : observed);
   }
 
-  #saw(found: Found, since: () => number): Found {
-    this.#parts.note(`reads ${found.map((one) => one?.tag ?? "-")}`);
-    this.#parts.oracle.read(found, since());
+  #recordRead(found: ReadResults, since: () => number): ReadResults {
+    this.#dependencies.note(`reads ${found.map((one) => one?.tag ?? "-")}`);
+    this.#dependencies.oracle.read(found, since());
     this.#seen = found;
     return found;
   }

@@ -1,7 +1,7 @@
 /**
- * One life of a node whose engine runs on a shared log: a server with one engine for each
- * ownership, or a command that opens the store again when it has lost it. When the faults end, all
- * go on as commands, so that every node can answer and an idle one has no timers.
+ * One run of a node whose engine uses a shared log: a server with one engine for each ownership, or
+ * a command that reopens the store when its handle ends. When the faults end, all go on as
+ * commands, so that every node can respond and an idle one has no timers.
  */
 import { failure } from "../../../src/api/errors.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
@@ -17,10 +17,10 @@ import type { Rng } from "../rng.ts";
 import type { Scheduler } from "../scheduler.ts";
 import { isExpected } from "./callers.ts";
 import type { LogCluster } from "./log-cluster.ts";
+import { leaseMs, shortTimes } from "./log-faults.ts";
 import { simPorts } from "./sim-ports.ts";
-import { leaseMs, shortTimes } from "./troubles.ts";
 
-export interface EngineLifeParts {
+export interface EngineLifeDependencies {
   readonly cluster: LogCluster;
   readonly node: SimNode;
   readonly scheduler: Scheduler;
@@ -44,15 +44,15 @@ const beforeCreate = async (): Promise<undefined> => undefined;
 export class EngineLife {
   /** Stands for whichever engine the node has when it is called. */
   readonly engine: Engine;
-  readonly #parts: EngineLifeParts;
+  readonly #dependencies: EngineLifeDependencies;
   readonly #life: number;
   #isServer: boolean;
   #session: Session | undefined;
   #opening: Promise<Session> | undefined;
 
-  constructor(parts: EngineLifeParts) {
-    const { cluster, node, rng } = parts;
-    this.#parts = parts;
+  constructor(dependencies: EngineLifeDependencies) {
+    const { cluster, node, rng } = dependencies;
+    this.#dependencies = dependencies;
     this.#life = node.process.life;
     this.#isServer = !cluster.isAtRest && rng.chance(cluster.serverShare);
     this.engine = this.#front((engine) => engine) as Engine;
@@ -62,14 +62,14 @@ export class EngineLife {
 
   /** Where a client of this node ends up: mostly at a node that believes it owns the log. */
   route(): SimNode {
-    const { cluster, rng, node } = this.#parts;
+    const { cluster, rng, node } = this.#dependencies;
     const owners = [...cluster.lives.values()].filter((life) => life.#owns());
     if (this.#owns() || owners.length === 0 || rng.chance(0.05)) return node;
-    return rng.pick(owners).#parts.node;
+    return rng.pick(owners).#dependencies.node;
   }
 
   retire(): void {
-    const { process } = this.#parts.node;
+    const { process } = this.#dependencies.node;
     process.deliver(this.#life, () => {
       this.#isServer = false;
       this.#end(this.#session);
@@ -77,7 +77,7 @@ export class EngineLife {
   }
 
   #owns(): boolean {
-    const isAlive = this.#parts.node.process.isAlive(this.#life);
+    const isAlive = this.#dependencies.node.process.isAlive(this.#life);
     return isAlive && this.#session?.store.capabilities.exclusive === true;
   }
 
@@ -86,10 +86,11 @@ export class EngineLife {
       if (groups.has(name)) return this.#front((engine) => Reflect.get(engine, name));
       return async (...args: unknown[]) => {
         const { engine, store } = await callStore(() => this.#caughtUp());
-        const answer = await (partOf(engine) as Methods)[name]?.(...args);
-        // What a sweep has deleted rides on the next frame, and the checks do not wait for one.
+        const result = await (partOf(engine) as Methods)[name]?.(...args);
+        // What a sweep has deleted is deferred to the next frame, and the checks do not wait for
+        // one.
         if (name === "sweep") await store.listStreams("", { limit: 1 });
-        return answer;
+        return result;
       };
     };
     return new Proxy({}, { get });
@@ -109,7 +110,8 @@ export class EngineLife {
   }
 
   #opened(): Promise<Session> {
-    const { CommandWriter, LogStore, unwrapOutcomeUnknown, openHandle } = this.#parts.cluster.code;
+    const { CommandWriter, LogStore, unwrapOutcomeUnknown, openHandle } =
+      this.#dependencies.cluster.code;
     this.#opening ??= unwrapOutcomeUnknown(openHandle(this.#logNode(), { beforeCreate }))
       .then((handle) => new LogStore(new CommandWriter(handle, true), { onClosed: async () => {} }))
       .then((store) => this.#begin(store))
@@ -120,7 +122,7 @@ export class EngineLife {
   }
 
   async #serve(): Promise<void> {
-    const { cluster, node, rng } = this.#parts;
+    const { cluster, node, rng } = this.#dependencies;
     const logNode = this.#logNode();
     const { pause } = logNode.requests.ports;
     const standby = new cluster.code.LogStandby(logNode, beforeCreate);
@@ -143,16 +145,16 @@ export class EngineLife {
 
   /** Hands the log over after a while, as a server that is stopped. */
   #own(store: LogStore): void {
-    const { clock, rng } = this.#parts;
+    const { clock, rng } = this.#dependencies;
     const session = this.#begin(store);
     const timer = clock.schedule(rng.between(0, 10 * leaseMs), () => this.#end(session));
     store.log.ended.addEventListener("abort", () => timer.cancel());
   }
 
   #begin(store: LogStore): Session {
-    const { cluster, engineOn } = this.#parts;
-    const session = { store, engine: engineOn(cluster.sealed(store), store.log.clock) };
-    this.#parts.note(store.capabilities.exclusive ? "owns the log" : "has opened the log");
+    const { cluster, engineOn } = this.#dependencies;
+    const session = { store, engine: engineOn(cluster.withEncryption(store), store.log.clock) };
+    this.#dependencies.note(store.capabilities.exclusive ? "owns the log" : "has opened the log");
     this.#session = session;
     store.log.ended.addEventListener("abort", () => this.#end(session));
     return session;
@@ -160,15 +162,15 @@ export class EngineLife {
 
   #end(session: Session | undefined): void {
     if (session === undefined || session !== this.#session) return;
-    this.#parts.note("closes its engine");
+    this.#dependencies.note("closes its engine");
     this.#session = undefined;
     void session.engine.close();
   }
 
   /** At rest the usual times apply: the checks let minutes pass between two sweeps. */
   #logNode(): LogNode {
-    const { cluster, node, scheduler, clock, random, rng, note } = this.#parts;
-    const { bucket, troubles, code } = cluster;
+    const { cluster, node, scheduler, clock, random, rng, note } = this.#dependencies;
+    const { bucket, faults, code } = cluster;
     const machine: MachineClock = {
       wallMs: () => clock.wallMs(),
       monotonicMs: () => clock.monotonicMs(),
@@ -177,7 +179,7 @@ export class EngineLife {
       read: () => ({ boot: "", upMs: clock.monotonicMs(), wallMs: clock.wallMs() }),
     };
     const ports = simPorts(
-      { bucket, troubles, scheduler, rng, note, process: node.process, link: { state: "works" } },
+      { bucket, faults, scheduler, rng, note, process: node.process, link: { state: "works" } },
       { machine, random, times: cluster.isAtRest ? logTimes : shortTimes },
     );
     const requests = new code.LogRequests(ports);

@@ -8,10 +8,10 @@ const budget = 300;
 
 /** Begins at the mutant's known seed. After a change of the log, that seed plays something else. */
 export async function hunt(mutant: LogMutant): Promise<LogReport | undefined> {
-  const { seed, patches = [], twist, focus } = mutant;
+  const { seed, patches = [], setupBug, focus } = mutant;
   const code = await patched(patches);
   for (const next of seedsFrom(seed, budget)) {
-    const report = await runLogSeed(next, { code, twist, focus });
+    const report = await runLogSeed(next, { code, setupBug, focus });
     if (report.violations.length > 0) return report;
   }
   return undefined;

@@ -18,16 +18,16 @@ import type { StoreTruth } from "../store-truth.ts";
 import { Bucket } from "./bucket.ts";
 import type { EngineLife } from "./engine-life.ts";
 import { type LogCode, product } from "./log-code.ts";
+import { drawLogFaults, type LogFaults } from "./log-faults.ts";
 import { LogTruth, type TrueFrame, type Violate } from "./log-truth.ts";
 import { textOf } from "./oracle.ts";
-import { drawTroubles, type Troubles } from "./troubles.ts";
 
 /** Asks a world to run on a shared log. */
 export interface OnLog {
   readonly code?: LogCode;
 }
 
-export interface LogClusterParts {
+export interface LogClusterDependencies {
   readonly scheduler: Scheduler;
   readonly rng: Rng;
   readonly truth: StoreTruth;
@@ -46,7 +46,7 @@ const keys: StorageKeys = {
 export class LogCluster {
   readonly code: LogCode;
   readonly bucket: Bucket;
-  readonly troubles: Troubles;
+  readonly faults: LogFaults;
   readonly violate: Violate;
   readonly serverShare: number;
   /** The latest life of each node. */
@@ -57,19 +57,19 @@ export class LogCluster {
   readonly #isEncrypted: boolean;
   readonly #values = new ValueCipher(keys, {});
 
-  constructor({ code = product }: OnLog, parts: LogClusterParts) {
+  constructor({ code = product }: OnLog, parts: LogClusterDependencies) {
     const { scheduler, truth, faults, violate } = parts;
     const rng = parts.rng.fork("log");
     this.code = code;
     this.violate = violate;
     this.#truth = truth;
     this.bucket = new Bucket(scheduler, rng, 0);
-    this.troubles = drawTroubles(rng);
+    this.faults = drawLogFaults(rng);
     // The checks of a run without faults of the store expect that no call fails.
-    const isCalm = !faults.isEnabled("store-answer-lost");
-    if (isCalm) this.troubles.stop();
+    const isFaultFree = !faults.isEnabled("store-answer-lost");
+    if (isFaultFree) this.faults.stop();
     // Nor, if nodes have no faults either, that an engine is closed.
-    this.isAtRest = isCalm && !faults.isEnabled("node-pause");
+    this.isAtRest = isFaultFree && !faults.isEnabled("node-pause");
     this.serverShare = rng.pick(this.isAtRest ? [0] : [0, 0.5, 1, 1]);
     this.#isEncrypted = rng.chance(0.25);
     // Mirroring waits for nothing outside, so it is over before the next event.
@@ -80,13 +80,13 @@ export class LogCluster {
     void parts.healed.then(() => {
       if (this.isAtRest) return;
       this.isAtRest = true;
-      this.troubles.stop();
+      this.faults.stop();
       for (const life of this.lives.values()) life.retire();
     });
   }
 
   /** The store as an engine gets it. */
-  sealed(store: Store): Store {
+  withEncryption(store: Store): Store {
     return this.#isEncrypted ? encryptedStore(store, { keys, rootKeys: keys }) : store;
   }
 

@@ -1,6 +1,6 @@
 /**
  * The log's code as the simulator runs it: the product itself, or a copy with a seeded bug. Most of
- * its rules stand in private methods, so a copy is made from the source text.
+ * its rules are in private methods, so a copy is made from the source text.
  */
 import path from "node:path";
 import { CommandWriter } from "../../../src/storage/log/command-writer.ts";

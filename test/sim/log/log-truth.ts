@@ -8,7 +8,7 @@ import {
   decodeCheckpointHead,
 } from "../../../src/storage/log/checkpoint.ts";
 import { decodeLogFrame, type LogFrame } from "../../../src/storage/log/log-frame.ts";
-import type { Bucket, Held } from "./bucket.ts";
+import type { Bucket, BucketObject } from "./bucket.ts";
 
 export type Violate = (property: string, text: string) => void;
 
@@ -24,7 +24,7 @@ export interface TrueFrame extends LogFrame {
 export class LogTruth {
   /** Frame `n` is at `n - 1`. */
   readonly frames: TrueFrame[] = [];
-  /** Frames that were created under a number which clean-up had freed. */
+  /** Frames that were created under a number which garbage collection had freed. */
   ghosts = 0;
   checkpoints = 0;
   onFrame: ((frame: TrueFrame) => void) | undefined;
@@ -35,7 +35,7 @@ export class LogTruth {
     bucket.watchers.push({ created: (object) => this.#created(object), deleted: () => {} });
   }
 
-  #created(object: Held): void {
+  #created(object: BucketObject): void {
     const [folder, digits] = object.name.split("/");
     const number = Number(digits);
     if (folder === "checkpoint") void this.#checkCheckpoint(number, object);
@@ -45,7 +45,7 @@ export class LogTruth {
     else this.#violate("L01 one history", `${object.name} leaves a gap`);
   }
 
-  #append({ name, bytes, sinceMs }: Held): void {
+  #append({ name, bytes, sinceMs }: BucketObject): void {
     const frame = decodeLogFrame(bytes, name);
     const last = this.frames.at(-1);
     const seq = last?.seq ?? 0;
@@ -63,7 +63,7 @@ export class LogTruth {
     this.onFrame?.(landed);
   }
 
-  async #checkCheckpoint(number: number, { name, bytes }: Held): Promise<void> {
+  async #checkCheckpoint(number: number, { name, bytes }: BucketObject): Promise<void> {
     this.checkpoints += 1;
     const frame = this.frames[number - 1];
     const records = new Map<string, JournalEntry>();

@@ -4,11 +4,11 @@ import { SimProcess } from "../process.ts";
 import type { Rng } from "../rng.ts";
 import type { Scheduler } from "../scheduler.ts";
 import { epochMs } from "../sim-clock.ts";
+import { leaseMs } from "./log-faults.ts";
 import type { StoreLink } from "./sim-blobs.ts";
-import { leaseMs } from "./troubles.ts";
 
-/** Only the process stands still; its timers too; or the machine with all its clocks. */
-export type Stillness = "freeze" | "sleep" | "clocks-stop";
+/** What is paused: only the process; its timers too; or the machine with all its clocks. */
+export type PauseKind = "freeze" | "sleep" | "clocks-stop";
 
 export class Machine {
   readonly process = new SimProcess();
@@ -20,7 +20,7 @@ export class Machine {
   #wallOffsetMs: number;
   #sleptMs = 0;
   #stoppedMs = 0;
-  #still: { readonly how: Stillness; readonly sinceMs: number } | undefined;
+  #paused: { readonly how: PauseKind; readonly sinceMs: number } | undefined;
   #misledUpMs = -Infinity;
 
   constructor(scheduler: Scheduler, rng: Rng) {
@@ -30,20 +30,22 @@ export class Machine {
     this.#wallOffsetMs = rng.pick([0, 0, -3_600_000, 3_600_000]);
   }
 
-  /** True while a lease may run that began before time passed which no clock here has seen. */
+  /**
+   * True while a lease may be running that began before a pause which no clock here has counted.
+   */
   get isMisled(): boolean {
     return this.#upMs() - this.#misledUpMs < leaseMs;
   }
 
-  standStill(how: Stillness): void {
-    this.#still = { how, sinceMs: this.#scheduler.now };
+  pause(how: PauseKind): void {
+    this.#paused = { how, sinceMs: this.#scheduler.now };
     this.process.freeze();
   }
 
-  goOn(): void {
-    if (this.#still === undefined) return;
-    const { how, sinceMs } = this.#still;
-    this.#still = undefined;
+  resume(): void {
+    if (this.#paused === undefined) return;
+    const { how, sinceMs } = this.#paused;
+    this.#paused = undefined;
     if (how === "sleep") this.#sleptMs += this.#scheduler.now - sinceMs;
     if (how === "clocks-stop") {
       this.#stoppedMs += this.#scheduler.now - sinceMs;
@@ -57,7 +59,7 @@ export class Machine {
     if (byMs < 0 && !this.#upCountsSleep) this.#misledUpMs = this.#upMs();
   }
 
-  /** The clock port of the life that runs now. */
+  /** The clock port of the current run of the process. */
   clock(): MachineClock {
     const { process } = this;
     const { life } = process;

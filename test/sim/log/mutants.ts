@@ -1,6 +1,6 @@
 /** The rules of the shared log, each taken away, and some bugs that are easy to make besides. */
 import type { Patch } from "../patched-source.ts";
-import type { Focus, Twist } from "./world.ts";
+import type { Focus, SetupBug } from "./world.ts";
 
 export interface LogMutant {
   readonly name: string;
@@ -8,7 +8,7 @@ export interface LogMutant {
   /** Where the search begins: a seed that found it. */
   readonly seed: number;
   readonly patches?: readonly Patch[];
-  readonly twist?: Twist;
+  readonly setupBug?: SetupBug;
   readonly focus?: Focus;
 }
 
@@ -31,7 +31,7 @@ export const logMutants: readonly LogMutant[] = [
   },
   {
     name: "one",
-    bug: "a frame counts as soon as it is sent",
+    bug: "a frame is taken as committed as soon as it is sent",
     seed: 1,
     patches: [
       [
@@ -47,48 +47,48 @@ export const logMutants: readonly LogMutant[] = [
     name: "frameId",
     bug: "a frame is taken for one's own by its writer",
     seed: 33,
-    focus: { troubles: ["lands-late", "request-lost", "crash"], serverShare: 1 },
+    focus: { faults: ["lands-late", "request-lost", "crash"], serverShare: 1 },
     patches: [["log-handle", "frame.id === sent?.id", "frame.writer === sent?.writer"]],
-    twist: { writesUnderName: true },
+    setupBug: { writesUnderName: true },
   },
   {
     name: "redecide",
-    bug: "a plan keeps its verdict after a lost number",
+    bug: "a batch keeps its result after a lost race",
     seed: 2,
     patches: [["log-writer", "= firstFailingStep(", "= queued.step ??= firstFailingStep("]],
   },
   {
     name: "trust",
-    bug: "answers count however long the node was away",
+    bug: "a handle never becomes stale",
     seed: 15,
     patches: [["log-handle", isTrusted, "0 <"]],
   },
   {
     name: "end",
-    bug: "every frame that is read renews the trust",
+    bug: "every frame that is read keeps the handle from becoming stale",
     seed: 15,
-    focus: { troubles: ["link-crawls"], serverShare: 0.3 },
+    focus: { faults: ["link-crawls"], serverShare: 0.3 },
     patches: [["log-handle", isTrusted, "-this.#confirmedAt + (this.#confirmedAt = at) <"]],
   },
   {
     name: "storeClock",
-    bug: "the trust is measured by the machine's clock",
+    bug: "staleness is measured by the machine's clock",
     seed: 1,
-    focus: { troubles: ["clocks-stop"], serverShare: 0 },
+    focus: { faults: ["clocks-stop"], serverShare: 0 },
     patches: [["log-handle", isTrusted, "this.msSinceTail() <"]],
   },
   {
     name: "newest",
     bug: "a cache is used although a checkpoint is newer",
     seed: 40,
-    focus: { troubles: ["crash", "lands-late"], serverShare: 0.3 },
+    focus: { faults: ["crash", "lands-late"], serverShare: 0.3 },
     patches: [["open-handle", "Math.max(1, newest)", "1"]],
   },
   {
     name: "sameLine",
     bug: "a cache is used whatever frame the log has at its number",
     seed: 1,
-    focus: { troubles: ["set-back", "crash"], serverShare: 0.3 },
+    focus: { faults: ["set-back", "crash"], serverShare: 0.3 },
     patches: [
       ["log-handle", "this.#decode(blob, this.position.number).id !== this.position.id", "false"],
     ],
@@ -97,11 +97,11 @@ export const logMutants: readonly LogMutant[] = [
     name: "oneCommit",
     bug: "a cache saves its records and their number apart",
     seed: 1,
-    twist: { tearsCaches: true },
+    setupBug: { tearsCaches: true },
   },
   {
     name: "counted",
-    bug: "the replica takes a frame's records while it is on its way",
+    bug: "the replica takes a frame's records while it is in flight",
     seed: 1,
     patches: [
       ["log-handle", create, `replica.applyFrame(frame.entries, this.position); ${create}`],
@@ -109,7 +109,7 @@ export const logMutants: readonly LogMutant[] = [
   },
   {
     name: "keep",
-    bug: "clean-up deletes behind a checkpoint of any age",
+    bug: "garbage collection deletes behind a checkpoint of any age",
     seed: 2,
     patches: [["log-maintenance", "at - written > requests.ports.times.keepMs", "true"]],
   },
@@ -117,12 +117,12 @@ export const logMutants: readonly LogMutant[] = [
     name: "visible",
     bug: "a checkpoint is dated from the beginning of an upload that may take any time",
     seed: 32,
-    focus: { troubles: ["upload-slow", "listing-lags", "request-slow", "crash"], serverShare: 0.6 },
-    twist: { hasEndlessUploads: true },
+    focus: { faults: ["upload-slow", "listing-lags", "request-slow", "crash"], serverShare: 0.6 },
+    setupBug: { hasEndlessUploads: true },
   },
   {
     name: "lastStays",
-    bug: "clean-up also deletes the checkpoint that it goes by",
+    bug: "garbage collection also deletes the first retained checkpoint",
     seed: 20,
     patches: [
       [
@@ -140,16 +140,16 @@ export const logMutants: readonly LogMutant[] = [
   },
   {
     name: "ask",
-    bug: "a command answers reads while a server owns the log",
+    bug: "a command serves reads while a server owns the log",
     seed: 10,
-    focus: { troubles: ["answer-slow"], serverShare: 0.5 },
+    focus: { faults: ["answer-slow"], serverShare: 0.5 },
     patches: [["command-writer", "const owned =", "waiting?.resolve(); const owned ="]],
   },
   {
     name: "fromBegin",
-    bug: "an owner's lease runs from the answer to its append",
+    bug: "an owner's lease runs from the response to its append",
     seed: 3,
-    focus: { troubles: ["stalls-in-write"], serverShare: 0.6 },
+    focus: { faults: ["stalls-in-write"], serverShare: 0.6 },
     patches: [
       [
         "owner-writer",
@@ -160,52 +160,52 @@ export const logMutants: readonly LogMutant[] = [
   },
   {
     name: "refusal",
-    bug: "an owner answers a conflict without its lease",
+    bug: "an owner reports a conflict without its lease",
     seed: 14,
-    focus: { troubles: ["sleep"], serverShare: 0.6 },
+    focus: { faults: ["sleep"], serverShare: 0.6 },
     patches: [
       ["owner-writer", "!prepared.needsFrame && this.isLeaseValid()", "!prepared.needsFrame"],
     ],
   },
   {
     name: "quiet",
-    bug: "an owner goes on reading while its release is on its way",
+    bug: "an owner goes on reading while its release is in flight",
     seed: 3,
-    focus: { troubles: ["answer-slow"], serverShare: 0.6 },
+    focus: { faults: ["answer-slow"], serverShare: 0.6 },
     patches: [["owner-writer", "    this.#stopReading();\n", "this.#timer?.cancel();"]],
   },
   {
     name: "afresh",
-    bug: "a node that has to open anew says that its last frame does not count",
+    bug: "a node that has to open anew says that its last frame is not committed",
     seed: 17,
     patches: [["log-writer", "if (mayHaveCommitted)", "if (false)"]],
   },
   {
     name: "forget",
-    bug: "a writer goes on although a frame has forgotten its upload",
+    bug: "a writer goes on although a frame has a tombstone for its upload",
     seed: 5,
-    focus: { troubles: [], serverShare: 0 },
+    focus: { faults: [], serverShare: 0 },
     patches: [["log-bodies", "this.#unrecordedUploads().has(idIn(name))", "false"]],
   },
   {
     name: "clocks",
     bug: "an owner's reads are relied on although its clocks stood still",
     seed: 1,
-    focus: { troubles: ["clocks-stop"], serverShare: 0.6 },
-    twist: { excusesNobody: true },
+    focus: { faults: ["clocks-stop"], serverShare: 0.6 },
+    setupBug: { excusesNobody: true },
   },
   {
     name: "owner stays",
     bug: "an owner keeps what it knows after a frame of somebody else",
     seed: 1,
-    focus: { troubles: ["sleep"], serverShare: 0.6 },
+    focus: { faults: ["sleep"], serverShare: 0.6 },
     patches: [
       ["owner-writer", "throw handle.end(this.#passiveError(`", "void (this.#passiveError(`"],
     ],
   },
   {
     name: "no look",
-    bug: "a refused create is taken for a lost number without a look",
+    bug: "a refused create is taken for a lost race without a poll",
     seed: 1,
     patches: [["log-handle", create, `${create} if (!created.made) return false;`]],
   },
@@ -235,7 +235,7 @@ export const logMutants: readonly LogMutant[] = [
   },
   {
     name: "sequences",
-    bug: "sequences are not counted anew after a lost number",
+    bug: "sequence numbers are not assigned again after a lost race",
     seed: 6,
     patches: [
       [
@@ -249,7 +249,7 @@ export const logMutants: readonly LogMutant[] = [
     name: "owner's sweep",
     bug: "a command names its upload although a server has owned the store meanwhile",
     seed: 14,
-    focus: { troubles: [], serverShare: 0.4 },
+    focus: { faults: [], serverShare: 0.4 },
     patches: [["log-bodies", 'kind === "claim" &&', "false &&"]],
   },
   {

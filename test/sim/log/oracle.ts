@@ -1,6 +1,7 @@
 /**
- * Holds what callers are told against the true history. Each plan begins with a put of its own id,
- * and a body holds its own name, so the oracle needs no help from the nodes to recognise them.
+ * Checks the results that callers get against the true history. Each batch begins with a put of its
+ * own id, and a body holds its own name, so the oracle needs no help from the nodes to recognise
+ * them.
  */
 import type {
   ApplyResult,
@@ -9,13 +10,13 @@ import type {
   WriteBatch,
 } from "../../../src/engine/ports/store.ts";
 import type { JournalEntry } from "../../../src/storage/common/entry-frame.ts";
-import type { Bucket, Held } from "./bucket.ts";
+import type { Bucket, BucketObject } from "./bucket.ts";
 import type { LogTruth, TrueFrame, Violate } from "./log-truth.ts";
 
 /** Only the last one names bodies. */
 export const keys = ["a", "b", "c", "file"] as const;
 
-/** The keys after one plan. Its place in the list of all is its number. */
+/** The keys after one batch. Its index in the list of all versions is its number. */
 type Version = ReadonlyMap<string, { readonly tag: string; readonly text: string }>;
 
 export interface Attempt {
@@ -32,16 +33,16 @@ export function textOf(bytes: Uint8Array | undefined): string {
   return Buffer.from(bytes ?? []).toString();
 }
 
-/** A value is `<plan>` or `<plan> <body>`. */
+/** A value is `<batch>` or `<batch> <body>`. */
 export function bodyIn(text: string | undefined): string | undefined {
   return text?.split(" ")[1];
 }
 
 export class Oracle {
-  /** The newest version that any caller has heard of. */
-  told = 0;
-  /** Called when a caller has heard of a version that nobody knew. */
-  onNews: (() => void) | undefined;
+  /** The newest version that any caller has observed. */
+  observed = 0;
+  /** Called when a caller is the first to observe a version. */
+  onObserved: (() => void) | undefined;
   readonly counts = { acknowledged: 0, reads: 0 };
   readonly #versions: Version[] = [new Map()];
   readonly #attempts = new Map<string, Attempt>();
@@ -66,12 +67,12 @@ export class Oracle {
     return bodyIn(this.#versions.at(-1)?.get("file")?.text);
   }
 
-  /** A key's tag as one caller may have it from another. */
-  toldTag(key: string): VersionTag | undefined {
-    return this.#versions[this.told]?.get(key)?.tag as VersionTag | undefined;
+  /** A key's tag in the newest observed version, as if one caller had passed it to another. */
+  observedTag(key: string): VersionTag | undefined {
+    return this.#versions[this.observed]?.get(key)?.tag as VersionTag | undefined;
   }
 
-  /** @param make is given the new plan's id */
+  /** @param make is given the new batch's id */
   attempt(make: (id: string) => WriteBatch, isExclusive: boolean): Attempt {
     const id = `p${this.#attempts.size}`;
     const attempt = { id, batch: make(id), isExclusive };
@@ -79,7 +80,7 @@ export class Oracle {
     return attempt;
   }
 
-  /** @param since what was told when the call began */
+  /** @param since the value of `observed` when the call began */
   read(found: readonly (StoredObject | undefined)[], since: number): void {
     this.counts.reads += 1;
     const fits = (version: Version): boolean =>
@@ -87,11 +88,11 @@ export class Oracle {
         const [is, read] = [version.get(key), found[at]];
         return is?.tag === read?.tag && (is?.text ?? "") === textOf(read?.bytes);
       });
-    this.#tell(`a read of ${found.map((one) => textOf(one?.bytes) || "-")}`, since, fits);
+    this.#checkRead(`a read of ${found.map((one) => textOf(one?.bytes) || "-")}`, since, fits);
   }
 
   /** @param result undefined for a failure, which promises that nothing happened */
-  answered(attempt: Attempt, result: ApplyResult | undefined, since: number): void {
+  checkResult(attempt: Attempt, result: ApplyResult | undefined, since: number): void {
     const { id, batch, landed } = attempt;
     if (result?.kind === "unknown") return;
     if (result?.kind === "applied") {
@@ -99,14 +100,14 @@ export class Oracle {
       const version = this.#versions[landed ?? -1];
       const isThere = batch.every(({ name }, at) => version?.get(name)?.tag === result.tags[at]);
       if (!isThere) this.#violate("L04 acknowledged", `${id} is not in the log as it was told`);
-      this.#heard(landed ?? 0);
+      this.#observe(landed ?? 0);
       return;
     }
     attempt.isRefused = true;
     if (landed !== undefined) this.#violate("L04 acknowledged", `${id} counts, and was refused`);
     if (result === undefined) return;
     const fits = (version: Version): boolean => firstUnmet(batch, version) === result.step;
-    this.#tell(`the conflict of ${id}`, since, fits);
+    this.#checkRead(`the conflict of ${id}`, since, fits);
   }
 
   /** Returns what sets the store and its history back to now. */
@@ -117,20 +118,20 @@ export class Oracle {
       putBack();
       this.#truth.frames.splice(0, Infinity, ...frames);
       this.#versions.splice(0, Infinity, ...versions);
-      this.told = Math.min(this.told, this.newest);
+      this.observed = Math.min(this.observed, this.newest);
     };
   }
 
-  #heard(number: number): void {
-    if (number <= this.told) return;
-    this.told = number;
-    this.onNews?.();
+  #observe(number: number): void {
+    if (number <= this.observed) return;
+    this.observed = number;
+    this.onObserved?.();
   }
 
-  #tell(what: string, since: number, fits: (version: Version) => boolean): void {
+  #checkRead(what: string, since: number, fits: (version: Version) => boolean): void {
     for (let number = since; number <= this.newest; number += 1) {
       if (!fits(this.#versions[number] as Version)) continue;
-      this.#heard(number);
+      this.#observe(number);
       return;
     }
     const old = this.#versions.findLastIndex(fits);
@@ -172,18 +173,18 @@ export class Oracle {
     if (!isThere) this.#violate("L07 bodies", `${what} names ${body}, which is gone`);
   }
 
-  #deleted(object: Held): void {
+  #deleted(object: BucketObject): void {
     const body = bodyOf(object);
     if (body === undefined || body !== this.namedBody) return;
     this.#violate("L07 bodies", `${body} is deleted while a key names it`);
   }
 }
 
-function bodyOf({ name, bytes }: Held): string | undefined {
+function bodyOf({ name, bytes }: BucketObject): string | undefined {
   return name.startsWith("content/") ? textOf(bytes) : undefined;
 }
 
-/** No plan of this world has a name twice. */
+/** No batch of this world has a name twice. */
 function firstUnmet(batch: WriteBatch, version: Version): number {
   return batch.findIndex(({ name, when }) => {
     const wanted = when.kind === "tag" ? when.tag : undefined;

@@ -1,31 +1,31 @@
-/** One run of the shared log: servers and commands among faults; then everybody must get on. */
+/** One run of the shared log: servers and commands under faults; then all must make progress. */
 import { Rng } from "../rng.ts";
 import { Scheduler } from "../scheduler.ts";
 import type { Replayed } from "../seed-plan.ts";
 import { Trace } from "../trace.ts";
 import type { Violation } from "../violation.ts";
 import { Bucket } from "./bucket.ts";
-import { type Cache, Life } from "./life.ts";
+import { type Cache, Incarnation } from "./incarnation.ts";
 import { type LogCode, product } from "./log-code.ts";
+import { drawLogFaults, type LogFault, type LogFaults, leaseMs, shortTimes } from "./log-faults.ts";
 import { LogTruth } from "./log-truth.ts";
-import { Machine, type Stillness } from "./machine.ts";
+import { Machine, type PauseKind } from "./machine.ts";
 import { Oracle } from "./oracle.ts";
-import { drawTroubles, leaseMs, shortTimes, type Trouble, type Troubles } from "./troubles.ts";
 
 /** Seeded bugs that lie outside the log's code. */
-export interface Twist {
+export interface SetupBug {
   readonly hasEndlessUploads?: boolean;
-  /** All lives of a process write under one name. */
+  /** All runs of a process use the same writer id. */
   readonly writesUnderName?: boolean;
-  /** A cache may have a newer mark than records. */
+  /** A cache may have a newer position than records. */
   readonly tearsCaches?: boolean;
-  /** An owner's reads have to be new even if its clocks stood still. */
+  /** An owner's reads must be current even if its clocks have stopped. */
   readonly excusesNobody?: boolean;
 }
 
 /** Narrows a run to what a rare bug needs. */
 export interface Focus {
-  readonly troubles: readonly Trouble[];
+  readonly faults: readonly LogFault[];
   readonly serverShare: number;
 }
 
@@ -33,7 +33,7 @@ export interface LogOptions {
   readonly focus?: Focus | undefined;
   readonly trace?: boolean;
   readonly code?: LogCode;
-  readonly twist?: Twist | undefined;
+  readonly setupBug?: SetupBug | undefined;
 }
 
 export interface LogReport extends Replayed {
@@ -44,27 +44,27 @@ export interface LogReport extends Replayed {
 interface Host {
   readonly name: string;
   readonly machine: Machine;
-  life?: Life;
+  life?: Incarnation;
 }
 
-const troubledMs = 6 * shortTimes.keepMs;
+const faultyMs = 6 * shortTimes.keepMs;
 const roundMs = 4_000;
-const stillnesses = ["freeze", "sleep", "clocks-stop"] as const;
+const pauseKinds = ["freeze", "sleep", "clocks-stop"] as const;
 
 export class LogWorld {
   readonly rng: Rng;
   readonly scheduler: Scheduler;
-  readonly troubles: Troubles;
+  readonly faults: LogFaults;
   readonly bucket: Bucket;
   readonly truth: LogTruth;
   readonly oracle: Oracle;
   readonly code: LogCode;
-  readonly twist: Twist;
+  readonly setupBug: SetupBug;
   readonly trace: Trace;
   readonly violations: Violation[] = [];
   /** By machine: makes a call there. */
   readonly listeners = new Map<string, () => void>();
-  isCalm = false;
+  isFaultFree = false;
   readonly #hosts: readonly Host[];
   readonly #serverShare: number;
   /** All that processes have ever left behind, oldest first. */
@@ -77,16 +77,16 @@ export class LogWorld {
     const violate = (property: string, text: string): void => this.violate(property, text);
     this.rng = rng;
     this.code = options.code ?? product;
-    this.twist = options.twist ?? {};
+    this.setupBug = options.setupBug ?? {};
     this.trace = new Trace(options.trace ?? false);
     this.scheduler = new Scheduler(rng.fork("ties"));
-    this.troubles = drawTroubles(rng, options.focus?.troubles);
+    this.faults = drawLogFaults(rng, options.focus?.faults);
     this.bucket = new Bucket(this.scheduler, rng.fork("bucket"));
     this.truth = new LogTruth(this.bucket, violate);
     this.oracle = new Oracle(this.bucket, this.truth, violate);
     this.#serverShare = options.focus?.serverShare ?? rng.pick([0, 0.3, 0.6, 1]);
     const echoShare = rng.pick([0.05, 0.2]);
-    this.oracle.onNews = () => {
+    this.oracle.onObserved = () => {
       for (const echo of this.listeners.values()) {
         if (rng.chance(echoShare)) this.scheduler.after(rng.between(0, 5), echo);
       }
@@ -117,20 +117,23 @@ export class LogWorld {
       this.#start(host, undefined);
       this.#round(host);
       host.machine.link.onCreate = () => {
-        if (!this.troubles.strikes("stalls-in-write")) return;
-        this.#later(0, () => this.#standStill(host, this.rng.pick(stillnesses)));
+        if (!this.faults.strikes("stalls-in-write")) return;
+        this.#later(0, () => this.#pause(host, this.rng.pick(pauseKinds)));
       };
     }
-    await this.#pass(troubledMs);
+    await this.#pass(faultyMs);
   }
 
-  /** Without faults, those who lived through them go on, and so does a newcomer with any cache. */
+  /**
+   * Once the faults end, the surviving processes must make progress, and so must a new one with any
+   * cache.
+   */
   async converge(): Promise<void> {
     const { oracle, rng } = this;
-    this.isCalm = true;
-    this.troubles.stop();
+    this.isFaultFree = true;
+    this.faults.stop();
     for (const host of this.#hosts) {
-      host.machine.goOn();
+      host.machine.resume();
       host.machine.link.state = "works";
       if (!host.machine.process.up) this.#start(host, this.#caches.at(-1));
     }
@@ -148,8 +151,8 @@ export class LogWorld {
     for (const cache of [undefined, this.#caches.at(-1), rng.pick(this.#caches)]) {
       const machine = new Machine(this.scheduler, rng);
       let outcome: string | undefined;
-      oracle.told = oracle.newest;
-      new Life(this, { name: "newcomer", machine, cache }).goOn().then(
+      oracle.observed = oracle.newest;
+      new Incarnation(this, { name: "newcomer", machine, cache }).checkProgress().then(
         () => (outcome = ""),
         (error: unknown) => (outcome = String(error)),
       );
@@ -168,7 +171,7 @@ export class LogWorld {
 
   #start(host: Host, cache: Cache | undefined): void {
     host.machine.process.revive();
-    host.life = new Life(this, { ...host, cache });
+    host.life = new Incarnation(this, { ...host, cache });
     void host.life.run(this.rng.chance(this.#serverShare) ? "server" : "command");
   }
 
@@ -177,9 +180,9 @@ export class LogWorld {
     if (!machine.process.up || life === undefined) return undefined;
     this.note(`${name} is killed`);
     machine.process.kill();
-    machine.goOn();
+    machine.resume();
     const cache = life.cache();
-    const isTorn = this.twist.tearsCaches === true && this.#caches.length > 0;
+    const isTorn = this.setupBug.tearsCaches === true && this.#caches.length > 0;
     this.#caches.push(
       isTorn ? { ...this.rng.pick(this.#caches), position: cache.position } : cache,
     );
@@ -202,35 +205,35 @@ export class LogWorld {
   }
 
   #strike(host: Host): void {
-    const { rng, troubles } = this;
+    const { rng, faults } = this;
     const { machine, name } = host;
     const longMs = this.#longMs();
-    for (const how of stillnesses) if (troubles.strikes(how)) this.#standStill(host, how);
-    if (!machine.process.frozen && troubles.strikes("wall-set")) {
+    for (const how of pauseKinds) if (faults.strikes(how)) this.#pause(host, how);
+    if (!machine.process.frozen && faults.strikes("wall-set")) {
       machine.setWall(rng.pick([-1, 1]) * rng.pick([5_000, 60_000, 86_400_000]));
     }
     for (const state of ["cut", "crawls"] as const) {
-      if (machine.link.state !== "works" || !troubles.strikes(`link-${state}`)) continue;
+      if (machine.link.state !== "works" || !faults.strikes(`link-${state}`)) continue;
       this.note(`${name} link: ${state}`);
       machine.link.state = state;
       const lastsMs = state === "cut" ? longMs : 2 * shortTimes.keepMs;
       this.#later(lastsMs, () => (machine.link.state = "works"));
     }
-    if (troubles.strikes("crash")) this.#crash(host, rng.pick([0, 500, longMs]));
+    if (faults.strikes("crash")) this.#crash(host, rng.pick([0, 500, longMs]));
     if (rng.chance(0.05)) this.#setBack = this.oracle.copy();
-    if (this.#setBack !== undefined && troubles.strikes("set-back")) {
+    if (this.#setBack !== undefined && faults.strikes("set-back")) {
       this.note("the store is set back");
       for (const one of this.#hosts) this.#crash(one, leaseMs + rng.between(0, leaseMs));
       this.#setBack();
     }
   }
 
-  #standStill({ name, machine }: Host, how: Stillness): void {
+  #pause({ name, machine }: Host, how: PauseKind): void {
     const { life, up, frozen } = machine.process;
     if (!up || frozen) return;
     this.note(`${name} stands still: ${how}`);
-    machine.standStill(how);
-    this.#later(this.#longMs(), () => machine.process.isAlive(life) && machine.goOn());
+    machine.pause(how);
+    this.#later(this.#longMs(), () => machine.process.isAlive(life) && machine.resume());
   }
 
   /** Up to what would be three hours with the usual times. */
@@ -239,7 +242,7 @@ export class LogWorld {
   }
 
   #later(delayMs: number, run: () => unknown): void {
-    this.scheduler.after(delayMs, () => this.isCalm || run());
+    this.scheduler.after(delayMs, () => this.isFaultFree || run());
   }
 }
 

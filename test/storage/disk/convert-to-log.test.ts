@@ -41,7 +41,7 @@ async function expectWhole(store: Store): Promise<void> {
 }
 
 describe("a conversion", () => {
-  test("keeps records, bodies and the key note, and nothing of the database", async (context) => {
+  test("keeps records, bodies and encryption metadata, but no database", async (context) => {
     const directory = ownDirectory(context);
     await filled(directory, "a note");
     expect(await locationOf(`disk://${directory}?shared=1`)).toMatchObject({ kind: "sqlite" });
@@ -120,7 +120,7 @@ describe("a new directory", () => {
     expect(await locationOf(`disk://${directory}?shared=0`)).toMatchObject({ kind: "log" });
   });
 
-  test("becomes one store when the founder of a log overtakes", async (context) => {
+  test("becomes one store when the creator of a log overtakes", async (context) => {
     const url = `disk://${ownDirectory(context)}/new`;
     async function foundingNote(): Promise<undefined> {
       const first = await openStore(`${url}?shared=1`, { gear: "shared" });
@@ -132,7 +132,7 @@ describe("a new directory", () => {
     await second.close();
   });
 
-  test("becomes one store when the founder of a database overtakes", async (context) => {
+  test("becomes one store when the creator of a database overtakes", async (context) => {
     const directory = ownDirectory(context);
     const opening = openStore(`disk://${directory}?shared=1`, { gear: "shared" });
     const first = await openDiskStore({ directory, gear: "shared" });

@@ -26,7 +26,7 @@ describe.each([
   ["deleted", (file: string) => unlinkSync(file)],
   ["emptied", (file: string) => truncateSync(file, 0)],
 ])("a database that was %s", (_name, lose) => {
-  test("is refused in every gear, and nothing is made in its place", async () => {
+  test("is refused in every access mode, and nothing is made in its place", async () => {
     await tokenOf("k");
     const file = path.join(directory, "lockd.db");
     lose(file);

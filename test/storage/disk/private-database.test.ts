@@ -34,7 +34,7 @@ function locksOn(name: string): number {
   return lines.filter((line) => line.includes(`:${ino} `)).length;
 }
 
-test("an owner keeps its locks while another thread moves the journal", async ({ skip }) => {
+test("an owner keeps its locks while another thread checkpoints the journal", async ({ skip }) => {
   skip(!existsSync("/proc/locks"), "needs /proc/locks");
   const store = await openStore(`disk://${directory}`, { gear: "exclusive" });
   const atFirst = locksOn("lockd.db");
@@ -78,7 +78,7 @@ test("whatever the umask, others can neither read nor lock nor change what is st
   }
 });
 
-test("an older store whose lock anybody could take is mended by its next owner", async () => {
+test("an older store whose lock anybody could take is fixed by its next owner", async () => {
   const opened = async () =>
     (await openStore(`disk://${directory}`, { gear: "exclusive" })).close();
   await opened();

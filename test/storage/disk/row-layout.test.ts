@@ -49,7 +49,7 @@ async function fill(store: Store): Promise<void> {
   await store.apply([{ kind: "delete", name: "x/space/3", when: { kind: "any" } }]);
 }
 
-async function lookOver(store: Store) {
+async function readAll(store: Store) {
   const { objects } = await store.scan("", { limit: 1_000 });
   const changes = await store.changesSince?.(undefined, 1_000);
   return { objects, changes, names: (await store.list("k/", { limit: 1_000 })).names };
@@ -62,7 +62,7 @@ test.each<AccessMode>(["shared", "exclusive"])("%s: answers like a new database"
   makeFirstLayout();
   await withStore("old", gear, fill);
   await withStore("new", gear, fill);
-  const seen = await withStore("old", gear, lookOver);
+  const seen = await withStore("old", gear, readAll);
   expect(seen.objects).toHaveLength(59);
-  expect(seen).toEqual(await withStore("new", gear, lookOver));
+  expect(seen).toEqual(await withStore("new", gear, readAll));
 });

@@ -30,7 +30,7 @@ function dataKeyOf(bytes: Buffer): Buffer {
   return unwrap.update(bytes.subarray(12, 52));
 }
 
-function valueByTheBook(bytes: Buffer): Buffer {
+function referenceDecryptValue(bytes: Buffer): Buffer {
   const both = Buffer.from(hkdfSync("sha256", dataKeyOf(bytes), "", "lockd/value/v1", 64));
   const mac = createHmac("sha256", both.subarray(32)).update("\0\0\0\x03k/a");
   expect(mac.update(bytes.subarray(0, -16)).digest().subarray(0, 16)).toEqual(bytes.subarray(-16));
@@ -39,7 +39,7 @@ function valueByTheBook(bytes: Buffer): Buffer {
   return decipher.update(bytes.subarray(56, -16));
 }
 
-function chunkByTheBook(bytes: Buffer, nonce: Buffer, message: Buffer): string {
+function referenceDecryptChunk(bytes: Buffer, nonce: Buffer, message: Buffer): string {
   const decipher = createDecipheriv("aes-256-gcm", dataKeyOf(bytes), nonce);
   decipher.setAAD(Buffer.concat([bytes.subarray(0, 4), Buffer.from("k/a")]));
   decipher.setAuthTag(message.subarray(-16));
@@ -59,7 +59,7 @@ describe("a value", () => {
       const plain = plains[at] as Buffer;
       expect(bytes.toString("hex", 0, 12)).toBe(`89560100${keys.active.id}`);
       expect(bytes).toHaveLength(plain.length + valueOverheadBytes);
-      expect(valueByTheBook(bytes).equals(plain)).toBe(true);
+      expect(referenceDecryptValue(bytes).equals(plain)).toBe(true);
       expect(cipher.decrypt("k/a", bytes).equals(plain)).toBe(true);
       expect(bytes.readUInt32BE(52)).toBeGreaterThanOrEqual(firstUnused);
       firstUnused = bytes.readUInt32BE(52) + Math.ceil(plain.length / 16);
@@ -87,8 +87,8 @@ describe("a value", () => {
   test("does not decrypt under another name or root key", () => {
     const other = cipher.encrypt("k/b", Buffer.from("text"));
     expect(thrownBy(() => cipher.decrypt("k/a", other))).toMatchObject(refusal);
-    const stranger = new ValueCipher({ active: newRootKey(), retired: [] });
-    expect(() => stranger.decrypt("k/b", other)).toThrow(`unknown key ${keys.active.id}`);
+    const otherCipher = new ValueCipher({ active: newRootKey(), retired: [] });
+    expect(() => otherCipher.decrypt("k/b", other)).toThrow(`unknown key ${keys.active.id}`);
   });
 
   test("is compressed only if that makes it smaller", () => {
@@ -118,10 +118,14 @@ describe("a body", () => {
   test("has the documented bytes", async () => {
     const bytes = await bytesOf(cipher.encrypt("k/a", inPieces(Buffer.alloc(chunk + 2, "x"))));
     expect(bytes.toString("hex", 0, 12)).toBe(`89420100${keys.active.id}`);
-    const first = chunkByTheBook(bytes, Buffer.alloc(12), bytes.subarray(header, header + stored));
+    const first = referenceDecryptChunk(
+      bytes,
+      Buffer.alloc(12),
+      bytes.subarray(header, header + stored),
+    );
     expect(first).toHaveLength(chunk);
     const lastNonce = Buffer.from("000000000000000000000101", "hex");
-    expect(chunkByTheBook(bytes, lastNonce, bytes.subarray(header + stored))).toBe("xx");
+    expect(referenceDecryptChunk(bytes, lastNonce, bytes.subarray(header + stored))).toBe("xx");
   });
 
   test.each([false, true])("comes back with its size (compressed: %s)", async (compress) => {

@@ -60,7 +60,7 @@ interface Frame {
   readonly content: Buffer;
 }
 
-/** Changes the frames and mends every checksum, as anybody without the key could. */
+/** Changes the frames and fixes every checksum, as anybody without the key could. */
 function forged(backup: Buffer, change: (frames: Frame[]) => Frame[]): Buffer {
   const frames: Frame[] = [];
   for (let at = 16; at < backup.length; at += 12 + backup.readUInt32LE(at + 4)) {
@@ -68,11 +68,11 @@ function forged(backup: Buffer, change: (frames: Frame[]) => Frame[]): Buffer {
     frames.push({ kind: backup.toString("latin1", at, at + 1), content });
   }
   return change(frames).reduce(
-    (before, { kind, content: given }) => {
+    (before, { kind, content: args }) => {
       const sha256 = kind === "E" ? createHash("sha256").update(before).digest("hex") : undefined;
       const content = sha256
-        ? Buffer.from(JSON.stringify({ ...JSON.parse(String(given)), sha256 }))
-        : given;
+        ? Buffer.from(JSON.stringify({ ...JSON.parse(String(args)), sha256 }))
+        : args;
       const head = Buffer.alloc(12);
       head.write(kind);
       head.writeUInt32LE(content.length, 4);

@@ -47,7 +47,7 @@ function replaceRecord(place: EncryptedPlace, key: string, bytes: Buffer): void 
 
 describe("a new store", () => {
   test.each([false, true])(
-    "founded with a server bundle hides its data (snappy: %s)",
+    "created with a server bundle hides its data (snappy: %s)",
     async (on) => {
       const place = new EncryptedPlace();
       await place.using({ bundle: place.bundle("old"), compress: on }, fill);
@@ -82,7 +82,7 @@ describe("a new store", () => {
     expect(existsSync(place.store)).toBe(false);
   });
 
-  test("is of one kind when several found it at once", async () => {
+  test("is of one kind when several create it at once", async () => {
     const place = new EncryptedPlace();
     const founders = [place.bundle("old"), place.bundle("new")].map((bundle) =>
       place.using({ bundle }, (lockd) => setState(lockd, "a")),
@@ -188,7 +188,7 @@ describe("an encrypted store", () => {
     }
   });
 
-  test("takes the largest plan through its journal", async () => {
+  test("takes the largest batch through its journal", async () => {
     const place = new EncryptedPlace();
     const encryption = { bundle: place.bundle("old") };
     const store = await openStore(place.url, { gear: "exclusive", encryption });

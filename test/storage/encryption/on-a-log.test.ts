@@ -40,8 +40,8 @@ class Bucket {
 const saved = async (lockd: Lockd): Promise<Buffer> => bytesOf(await lockd.backups.save({}));
 
 /** Answers no request about content before ten are on their way. */
-function onlyTogether<More extends unknown[], Answer>(
-  call: (name: string, ...more: More) => Promise<Answer>,
+function onlyTogether<More extends unknown[], Result>(
+  call: (name: string, ...more: More) => Promise<Result>,
 ): typeof call {
   const { promise, resolve } = Promise.withResolvers<void>();
   let count = 0;
@@ -53,7 +53,7 @@ function onlyTogether<More extends unknown[], Answer>(
   };
 }
 
-test("encrypting says that old objects stay, and deletes them after the keep time", async () => {
+test("encrypting reports old objects, and deletes them after the retention time", async () => {
   const bundle = new EncryptedPlace().bundle("old");
   const bucket = new Bucket();
   await bucket.using({}, fill);
@@ -92,7 +92,7 @@ test.each(["plaintext", "encrypted"])("a %s backup goes to a log and back", asyn
   await from.using(keys, fill);
   const backup = await from.using(keys, saved);
   const bucket = new Bucket();
-  // Founded in plaintext, so that the restore has to encrypt it.
+  // Created in plaintext, so that the restore has to encrypt it.
   await bucket.using({}, (lockd) => lockd.describe({ key: "none" }).catch(() => {}));
   await bucket.using(keys, (lockd) => lockd.backups.restore({}, backup));
   expect(bucket.namesWithMarker().length === 0).toBe(kind === "encrypted");

@@ -57,8 +57,8 @@ function breaking(inner: Store, steps: number): Store {
     return result;
   };
   return storeWith(inner, {
-    apply: (plan) => written(() => inner.apply(plan)),
-    putStream: (...given) => written(() => inner.putStream(...given)),
+    apply: (batch) => written(() => inner.apply(batch)),
+    putStream: (...args) => written(() => inner.putStream(...args)),
     deleteStream: (name) => written(() => inner.deleteStream(name)),
   });
 }
@@ -103,16 +103,16 @@ describe("encrypting again", () => {
     const inner = new ScriptedStore();
     await under(inner, old).putStream("b/x", inPieces(Buffer.from(marker)));
     const racing = storeWith(inner, {
-      async putStream(...given) {
+      async putStream(...args) {
         await under(inner, rotated).deleteStream("b/x");
-        return inner.putStream(...given);
+        return inner.putStream(...args);
       },
     });
     await toItsEnd(new Reencryption(racing, { keys: rotated }));
     expect([...inner.streams.keys()]).toEqual([]);
   });
 
-  test("a reader finds a body that moves between its looks", async () => {
+  test("a reader finds a body that moves between its reads", async () => {
     const inner = new ScriptedStore();
     await under(inner, old).putStream("b/x", inPieces(Buffer.from(marker)));
     const racing = storeWith(inner, {
@@ -268,13 +268,13 @@ describe("converting a plaintext store", () => {
     const place = new EncryptedPlace();
     const encryption = { bundle: place.bundle("old") };
     await place.using(encryption, (lockd) => setState(lockd, "a"));
-    const bare = await openLastingStore(place.url, { gear: "shared" });
-    const { crc: _crc, ...members } = {
-      ...JSON.parse(bare.encryptionMetadata ?? ""),
+    const inner = await openLastingStore(place.url, { gear: "shared" });
+    const { crc: _crc, ...fields } = {
+      ...JSON.parse(inner.encryptionMetadata ?? ""),
       isConverting: true,
     };
-    await bare.replaceKeyNote(JSON.stringify({ ...members, crc: crc32(JSON.stringify(members)) }));
-    await bare.close();
+    await inner.replaceKeyNote(JSON.stringify({ ...fields, crc: crc32(JSON.stringify(fields)) }));
+    await inner.close();
     expect(await storeEncryption(place.url)).toMatchObject({ isConverting: true });
     await expect(encryptStore(place.url, { encryption })).rejects.toThrow("was changed");
   });

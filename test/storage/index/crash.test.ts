@@ -90,7 +90,7 @@ function filesWithMarker(): string[] {
 
 describe("a process killed while it commits and publishes", () => {
   for (const gear of ["exclusive", "shared"] as const) {
-    test(`${gear} gear`, async () => {
+    test(`${gear} mode`, async () => {
       for (const reports of [1, 2, 5, 12, 31]) {
         const child = await startWriter(gear, "a", reports);
         child.kill("SIGKILL");

@@ -8,8 +8,8 @@ import { fc } from "../../support/seeded-fc.ts";
 import { IndexedStore, serverBundle } from "./indexed-store.ts";
 
 const kinds = {
-  "disk://, exclusive gear": () => IndexedStore.onDisk("exclusive"),
-  "disk://, shared gear": () => IndexedStore.onDisk("shared"),
+  "disk://, exclusive mode": () => IndexedStore.onDisk("exclusive"),
+  "disk://, shared mode": () => IndexedStore.onDisk("shared"),
   "disk://, encrypted": async () =>
     IndexedStore.onDisk("exclusive", {
       bundle: await serverBundle(),

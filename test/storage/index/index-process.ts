@@ -1,6 +1,6 @@
 /**
- * A process that commits and publishes documents until it is killed. Arguments: directory, gear,
- * name, path of a bundle. Reports its progress after each publication.
+ * A process that commits and publishes documents until it is killed. Arguments: directory, access
+ * mode, name, path of a bundle. Reports its progress after each publication.
  */
 
 import { checkSelector } from "../../../src/lql/selector/check-selector.ts";

@@ -6,22 +6,22 @@ import type Database from "better-sqlite3";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { checkSelector } from "../../../src/lql/selector/check-selector.ts";
 import { openForReading, openForWriting } from "../../../src/storage/index/index-database.ts";
-import { queryPlanOf } from "../../../src/storage/index/index-plan.ts";
 import { IndexReader } from "../../../src/storage/index/index-reader.ts";
+import { queryPlanOf } from "../../../src/storage/index/query-plan.ts";
 import { StoredPaths } from "../../../src/storage/index/stored-paths.ts";
 import { termKinds } from "../../../src/storage/index/term.ts";
 
-const place = "here";
+const identity = "here";
 let directory: string;
 let writer: Database.Database;
 let path_: number;
 
 beforeEach(() => {
   directory = mkdtempSync(path.join(tmpdir(), "lockd-reader-"));
-  writer = openForWriting(path.join(directory, "1.db"), place);
-  const book = new StoredPaths(writer);
-  const root = book.root("default");
-  path_ = book.child(root, ".a");
+  writer = openForWriting(path.join(directory, "1.db"), identity);
+  const paths = new StoredPaths(writer);
+  const root = paths.root("default");
+  path_ = paths.child(root, ".a");
   writer.exec(`
     INSERT INTO namespaces VALUES(1, 'default', ${root}, 1, 0, 2);
     INSERT INTO docs(id, ns, key, loose) VALUES(1, 1, 'moves', 0), (2, 1, 'stays', 0);
@@ -46,11 +46,11 @@ function interrupted(db: Database.Database, happens: () => void): Database.Datab
   const statement = (made: Database.Statement): Database.Statement =>
     new Proxy(made, {
       get: (target, name) => {
-        const member = Reflect.get(target, name);
-        if (typeof member !== "function") return member;
-        if (name === "pluck" || name === "raw") return () => statement(member.call(target));
-        return (...given: unknown[]) => {
-          const result = member.apply(target, given);
+        const value = Reflect.get(target, name);
+        if (typeof value !== "function") return value;
+        if (name === "pluck" || name === "raw") return () => statement(value.call(target));
+        return (...args: unknown[]) => {
+          const result = value.apply(target, args);
           if (name === "all" && !over) {
             over = true;
             happens();
@@ -62,14 +62,14 @@ function interrupted(db: Database.Database, happens: () => void): Database.Datab
   return new Proxy(db, {
     get: (target, name) => {
       if (name === "prepare") return (sql: string) => statement(target.prepare(sql));
-      const member = Reflect.get(target, name);
-      return typeof member === "function" ? member.bind(target) : member;
+      const value = Reflect.get(target, name);
+      return typeof value === "function" ? value.bind(target) : value;
     },
   });
 }
 
 async function find(happens: (db: Database.Database) => void) {
-  const db = openForReading(path.join(directory, "1.db"), place);
+  const db = openForReading(path.join(directory, "1.db"), identity);
   const reader = new IndexReader(interrupted(db, () => happens(db)));
   const plan = queryPlanOf(checkSelector({ eq: { field: "/a", value: "7" } }), 0);
   const lookup = { namespace: "default", plan, after: undefined, limit: 10 };
@@ -119,7 +119,7 @@ test("a document that several lookups of one query find is named once", async ()
 });
 
 test("an index of the first format is not read: it lacks times as databases write them", () => {
-  const open = () => openForReading(path.join(directory, "1.db"), place).close();
+  const open = () => openForReading(path.join(directory, "1.db"), identity).close();
   open();
   writer.exec("UPDATE meta SET value = 1 WHERE key = 'format'");
   expect(open).toThrow(/has format 1/);

@@ -42,7 +42,7 @@ export function serverBundle(): Promise<string> {
   return bundle;
 }
 
-/** Both kinds of index. The encrypted one has parts so small that every batch begins a new one. */
+/** Both kinds of index. The encrypted one has shards so small that every batch begins a new one. */
 export const indexKinds = {
   plaintext: () => IndexedStore.onDisk("shared"),
   encrypted: async () =>

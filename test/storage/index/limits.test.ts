@@ -24,7 +24,7 @@ const beyond: Readonly<Record<string, string>> = {
   "too many terms": list(termsPerDocumentMax + 1),
   "too deep": nested(depthIndexedMax + 2),
   "too long a name": JSON.stringify({ ["n".repeat(fieldNameUnitsMax + 1)]: 1 }),
-  "a member twice": '{"a":1,"a":2}',
+  "a field twice": '{"a":1,"a":2}',
 };
 
 const within: Readonly<Record<string, string>> = {
@@ -138,14 +138,14 @@ describe.each(Object.entries(indexKinds))("an index on disk, %s", (_kind, open) 
       await indexed.put(`default:k${n}`, JSON.stringify({ n, even: n % 2 === 0 }));
     }
     await indexed.index.flush("default");
-    const ask = () => indexed.candidates("default", selector("/even=true"));
-    const before = await ask();
+    const query = () => indexed.candidates("default", selector("/even=true"));
+    const before = await query();
     const rebuilding = indexed.index.rebuild("default", {});
     const second = await indexed.index.rebuild("default", {});
     expect(second.rebuilt).toBe(false);
-    expect(await ask()).toEqual(before);
+    expect(await query()).toEqual(before);
     expect((await rebuilding).rebuilt).toBe(true);
-    expect(await ask()).toEqual(before);
+    expect(await query()).toEqual(before);
     expect((await indexed.index.rebuild("default", {})).rebuilt).toBe(true);
   });
 });

@@ -8,9 +8,9 @@ import { checkSelector } from "../../../src/lql/selector/check-selector.ts";
 import { parseSelector } from "../../../src/lql/selector/parse-selector.ts";
 import type { OpenState } from "../../../src/storage/index/document-terms.ts";
 import { EncryptedIndex } from "../../../src/storage/index/encrypted-index.ts";
-import { queryPlanOf } from "../../../src/storage/index/index-plan.ts";
 import type { IndexSnapshots } from "../../../src/storage/index/index-snapshots.ts";
 import { MemoryIndex } from "../../../src/storage/index/memory-index.ts";
+import { queryPlanOf } from "../../../src/storage/index/query-plan.ts";
 import type { RecordBatch } from "../../../src/storage/index/term-store.ts";
 
 const limits = { bytesMax: 2 ** 30, partBytes: 2 ** 27 };

@@ -4,7 +4,7 @@ import { compileSelector } from "../../../src/lql/match/compile-selector.ts";
 import { printPath } from "../../../src/lql/path.ts";
 import { checkSelector } from "../../../src/lql/selector/check-selector.ts";
 import { parseSelector } from "../../../src/lql/selector/parse-selector.ts";
-import { type QueryPlan, queryPlanOf } from "../../../src/storage/index/index-plan.ts";
+import { type QueryPlan, queryPlanOf } from "../../../src/storage/index/query-plan.ts";
 import { type IndexedStore, indexKinds } from "./indexed-store.ts";
 
 const document = JSON.stringify({

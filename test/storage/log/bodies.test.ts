@@ -118,25 +118,28 @@ describe("parts", () => {
 });
 
 describe("clean-up", () => {
-  function story(title: string, tell: (log: TimedLog) => Promise<void>): void {
+  function timedTest(title: string, run: (log: TimedLog) => Promise<void>): void {
     test(title, () => {
       const log = new TimedLog();
-      return log.run(() => tell(log));
+      return log.run(() => run(log));
     });
   }
 
-  story("deletes a forgotten body after the keep time, for readers elsewhere", async (log) => {
-    const store = await withBody(log, partBytes + 1);
-    const opened = await (await log.command()).getStream("b/1");
-    await store.deleteStream("b/1");
-    expect(await store.getStream("b/1")).toBeUndefined();
-    await pass(log, keepMs - 2 * stepMs, store);
-    expect(await whole(opened)).toHaveLength(partBytes + 1);
-    await pass(log, 3 * stepMs, store);
-    expect(partsIn(log)).toEqual([]);
-  });
+  timedTest(
+    "deletes the parts of a body after the retention time, for readers elsewhere",
+    async (log) => {
+      const store = await withBody(log, partBytes + 1);
+      const opened = await (await log.command()).getStream("b/1");
+      await store.deleteStream("b/1");
+      expect(await store.getStream("b/1")).toBeUndefined();
+      await pass(log, keepMs - 2 * stepMs, store);
+      expect(await whole(opened)).toHaveLength(partBytes + 1);
+      await pass(log, 3 * stepMs, store);
+      expect(partsIn(log)).toEqual([]);
+    },
+  );
 
-  story("waits for its own readers and snapshots, however long they take", async (log) => {
+  timedTest("waits for its own readers and snapshots, however long they take", async (log) => {
     const store = await withBody(log);
     const [opened, snapshot] = [await store.getStream("b/1"), await store.snapshot()];
     await store.deleteStream("b/1");
@@ -149,7 +152,7 @@ describe("clean-up", () => {
     expect(partsIn(log)).toEqual([]);
   });
 
-  story("deletes what a failed upload left", async (log) => {
+  timedTest("deletes what a failed upload left", async (log) => {
     const store = await log.command();
     await pass(log, stepMs, store);
     async function* failing(): AsyncGenerator<Uint8Array> {
@@ -161,7 +164,7 @@ describe("clean-up", () => {
     expect([partsIn(log), await store.getStream("b/1")]).toEqual([[], undefined]);
   });
 
-  story("finds the parts of a process that died, and keeps named ones", async (log) => {
+  timedTest("finds the parts of a process that died, and keeps named ones", async (log) => {
     const store = await withBody(log);
     const named = partsIn(log);
     await (await log.command()).putStream("b/2", chunksOf(patterned(5)));
@@ -171,20 +174,23 @@ describe("clean-up", () => {
     expect(partsIn(log)).toEqual(named);
   });
 
-  story("stops an uploader that stalled, before it can name parts that are gone", async (log) => {
-    const [store, stalled] = [await log.command(), await log.command()];
-    await stalled.putStream("b/1", chunksOf(patterned(5)));
-    await pass(log, dayMs + 2 * stepMs, store, stalled);
-    await expect(put(stalled, "k/a", "names b/1")).rejects.toThrow("took so long");
-    expect(await store.get("k/a")).toBeUndefined();
-  });
+  timedTest(
+    "stops an uploader that stalled, before it can name parts that are gone",
+    async (log) => {
+      const [store, stalled] = [await log.command(), await log.command()];
+      await stalled.putStream("b/1", chunksOf(patterned(5)));
+      await pass(log, dayMs + 2 * stepMs, store, stalled);
+      await expect(put(stalled, "k/a", "names b/1")).rejects.toThrow("took so long");
+      expect(await store.get("k/a")).toBeUndefined();
+    },
+  );
 
-  story(
+  timedTest(
     "keeps the parts of an uploader that names them just before it is too late",
     async (log) => {
       const [store, late] = [await log.command(), await log.command()];
       await late.putStream("b/1", chunksOf(patterned(5)));
-      // The last step finds the stray; the frame that forgets it has not been sent yet.
+      // The last step finds the orphan; the frame with its tombstone has not been sent yet.
       await pass(log, dayMs + 1, store, late);
       await put(late, "k/a", "names b/1");
       await pass(log, 2 * keepMs, store);
@@ -192,7 +198,7 @@ describe("clean-up", () => {
     },
   );
 
-  story("leaves its own slow upload alone", async (log) => {
+  timedTest("leaves its own slow upload alone", async (log) => {
     const store = await log.command();
     async function* slow(): AsyncGenerator<Uint8Array> {
       yield patterned(partBytes);

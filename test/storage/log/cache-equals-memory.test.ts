@@ -54,7 +54,7 @@ function allOf(records: Pick<Replica, "scan">, prefix: string, limit: number) {
   return all.map(shown);
 }
 
-function answers(replica: Replica, seed: number) {
+function readResults(replica: Replica, seed: number) {
   const rng = new Rng(seed);
   const names = Array.from({ length: 6 }, () => someName(rng));
   const prefix = ["", ...prefixes][rng.below(prefixes.length + 1)] ?? "";
@@ -126,8 +126,8 @@ test.each(seeds)("seed %i", async (seed) => {
       expect(allOf(snapshot, "", 50)).toEqual(expected);
       snapshot.close();
     }
-    const asked = rng.next();
-    expect(answers(file, asked)).toEqual(answers(memory, asked));
+    const readSeed = rng.next();
+    expect(readResults(file, readSeed)).toEqual(readResults(memory, readSeed));
     await new Promise(setImmediate);
   }
   expect(file.cache).toBeDefined();

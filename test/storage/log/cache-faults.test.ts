@@ -10,7 +10,7 @@ import { until } from "../../support/until.ts";
 import { replicaIn } from "./cache-process.ts";
 import { CachedLog, put, textOf } from "./cached-log.ts";
 
-test("a killed process leaves the records of exactly the frame that its mark names", async () => {
+test("a killed process leaves the records of exactly the frame at its position", async () => {
   const { root } = new CachedLog();
   const child = fork(path.join(import.meta.dirname, "cache-process.ts"), [root], {
     execArgv: [],

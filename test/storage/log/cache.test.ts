@@ -30,11 +30,13 @@ async function served({ isLarge = false } = {}): Promise<{ log: CachedLog; copy:
   await put(server, "k/a", secret);
   if (isLarge) await put(server, "k/large", randomBytes(2 * checkpointBytesMin));
   await server.close();
-  return { log, copy: (await readAlong(log)).copy };
+  return { log, copy: (await followAsStandby(log)).copy };
 }
 
 /** Where a standby keeps its cache, and what it finds under `k/a`. */
-async function readAlong(log: CachedLog): Promise<{ copy: string; text: string | undefined }> {
+async function followAsStandby(
+  log: CachedLog,
+): Promise<{ copy: string; text: string | undefined }> {
   const node = await standbyNode(log);
   await new LogStandby(node, undefined).follow();
   const text = node.replica.get("k/a")?.bytes.toString();
@@ -68,7 +70,7 @@ test("a server continues its private cache; a second one takes another slot", as
   const server = await log.server();
   expect(directoryOf(server)).toBe(copy);
   expect([await textOf(server, "k/a"), await textOf(server, "k/b")]).toEqual([secret, "meanwhile"]);
-  expect(path.relative(copy, (await readAlong(log)).copy)).toMatch(/^\.\.\/\.\.\/1\//);
+  expect(path.relative(copy, (await followAsStandby(log)).copy)).toMatch(/^\.\.\/\.\.\/1\//);
   await server.close();
   const places = log.files().flatMap((file) => [file, path.dirname(file)]);
   expect(places.filter((place) => (fs.statSync(place).mode & 0o077) !== 0)).toEqual([]);
@@ -135,7 +137,7 @@ describe("is thrown away in silence", () => {
   test.each(Object.entries(cases))("%s", async (_title, spoil) => {
     const { log, copy } = await served();
     await spoil(path.join(copy, "lockd.db"));
-    const next = await readAlong(log);
+    const next = await followAsStandby(log);
     expect(next.text).toBe(secret);
     expect([fs.existsSync(copy), fs.existsSync(next.copy)]).toEqual([false, true]);
     expect(log.notices).toEqual([]);
@@ -154,7 +156,7 @@ describe("says when the store has lost what the cache knows", () => {
     const { log } = await served({ isLarge: true });
     const kept = new Set(log.blobs.objects.keys());
     await write(log, 3);
-    await readAlong(log);
+    await followAsStandby(log);
     await log.blobs.delete([...log.blobs.objects.keys()].filter((name) => !kept.has(name)));
     return log;
   }
@@ -172,11 +174,11 @@ describe("says when the store has lost what the cache knows", () => {
   test.each(Object.entries(cases))("%s", async (_title, then) => {
     const log = await setBack();
     await then(log);
-    const { text } = await readAlong(log);
+    const { text } = await followAsStandby(log);
     const command = await log.elsewhere("shared");
     expect(text).toBe(await textOf(command, "k/a"));
     await command.close();
-    await readAlong(log);
+    await followAsStandby(log);
     expect(log.notices).toEqual(["storage.log.set_back"]);
   });
 
@@ -189,13 +191,13 @@ describe("says when the store has lost what the cache knows", () => {
     expect(warn.mock.calls).toEqual([[expect.stringMatching(/has lost frame 8, .*fencing/)]]);
   });
 
-  test("but not when clean-up has passed the cache", async () => {
+  test("but not when garbage collection has passed the cache", async () => {
     const { log } = await served();
     const old = [...log.blobs.objects.keys()];
     await write(log, 40);
     await log.blobs.delete(old);
     log.aheadMs = logTimes.keepMs;
-    expect([(await readAlong(log)).text, log.notices]).toEqual(["other", []]);
+    expect([(await followAsStandby(log)).text, log.notices]).toEqual(["other", []]);
   });
 });
 
@@ -280,7 +282,7 @@ test("damage that shows only later reaches neither a reader nor a checkpoint", a
   await until(() => server.log?.ended.aborted === true);
   await server.close();
   expect(log.notices).toEqual(["storage.log.cache_discarded"]);
-  expect((await readAlong(log)).text).toBe(secret);
+  expect((await followAsStandby(log)).text).toBe(secret);
 });
 
 test("a standby whose cache is deleted makes a new one", async () => {
@@ -319,7 +321,7 @@ describe("when the store is encrypted, no plaintext stays", () => {
     await owner.close();
   }
 
-  test("in a cache that reads along, nor in its index", async () => {
+  test("in a cache that follows the log, nor in its index", async () => {
     const { log, copy } = await served();
     fs.mkdirSync(path.join(copy, "index"));
     fs.writeFileSync(path.join(copy, "index/1.db"), secret);

@@ -4,12 +4,12 @@ import type { Engine } from "../../../src/engine/engine.ts";
 import { LogOwned, StoreFailure } from "../../../src/engine/ports/store.ts";
 import { TimedLog } from "./timed-log.ts";
 
-const asked = { owner: "worker", ttlSeconds: 30, blockSeconds: -1 };
+const request = { owner: "worker", ttlSeconds: 30, blockSeconds: -1 };
 
 /** Acquire, update, release. `before` runs before each of them. */
 async function cycle(engine: Engine, key: string, before: () => unknown = () => {}): Promise<void> {
   await before();
-  const { leaseId, txnId, fencingToken } = await engine.acquire({ key, ...asked });
+  const { leaseId, txnId, fencingToken } = await engine.acquire({ key, ...request });
   const claim = { key, leaseId, txnId, fencingToken };
   await before();
   await engine.update(claim, Buffer.from(JSON.stringify({ fencingToken })));
@@ -43,8 +43,8 @@ test("a transaction of two keys is one frame for each call", async () => {
   const engine = log.engine(await log.run(() => log.owner()));
   const cost = await log.measure(async () => {
     const txnId = "0000000000000000000g";
-    const first = await engine.acquire({ key: "a", ...asked, txnId });
-    const second = await engine.acquire({ key: "b", ...asked, txnId });
+    const first = await engine.acquire({ key: "a", ...request, txnId });
+    const second = await engine.acquire({ key: "b", ...request, txnId });
     await engine.update(first, Buffer.from("1"));
     await engine.update(second, Buffer.from("1"));
     await engine.release(second);
@@ -83,7 +83,7 @@ test("commands alone clean up after themselves, and each needs few round trips",
   for (let round = 0; round < 100; round += 1) {
     const { ms } = await log.measure(async () => {
       const engine = log.engine(await log.command());
-      await engine.acquire({ key: `k${round}`, ...asked });
+      await engine.acquire({ key: `k${round}`, ...request });
     });
     if (round > 0) longestMs = Math.max(longestMs, ms);
     await log.run(() => commandCycle(log, "counter"));
@@ -93,14 +93,14 @@ test("commands alone clean up after themselves, and each needs few round trips",
   expect(log.blobs.objects.size).toBeLessThan(100);
 });
 
-test("a command lists twice, and a standby that reads along never", async () => {
+test("a command lists twice, and a standby that follows the log never", async () => {
   const log = new TimedLog();
   await log.run(() => commandCycle(log, "a"));
   expect(await log.measure(() => commandCycle(log, "a"))).toMatchObject({ list: 2, frames: 3 });
   const standby = log.standby();
   await log.run(() => standby.follow());
-  const look = () => log.scheduler.sleep(1_000).then(() => standby.follow());
-  expect(await log.measure(() => look().then(look))).toMatchObject({ list: 0, get: 2 });
+  const poll = () => log.scheduler.sleep(1_000).then(() => standby.follow());
+  expect(await log.measure(() => poll().then(poll))).toMatchObject({ list: 0, get: 2 });
 });
 
 test("fifty commands at once are done in five seconds", async () => {
@@ -138,7 +138,7 @@ test("of ten commands that never rest, none starves", async () => {
   expect(Math.min(...counts)).toBeGreaterThan(Math.max(...counts) / 3);
 });
 
-test("an owner that gives the log up is followed at the next look", async () => {
+test("an owner that gives the log up is followed at the next poll", async () => {
   const log = new TimedLog();
   const standby = log.standby();
   const claim = { node: "b", endpoints: [], leaseMs: 10_000 };

@@ -1,4 +1,7 @@
-/** The probe at founding and at a server's start, on stores that misbehave in one way each. */
+/**
+ * The probe at a store's creation and at a server's start, on stores that misbehave in one way
+ * each.
+ */
 import { expect, test } from "vitest";
 import type { BlobBody, Created, Got } from "../../../src/storage/blobs/blobs.ts";
 import { verifyAtStart } from "../../../src/storage/log/create-once.ts";
@@ -58,7 +61,7 @@ test.for<[string, Creating]>([
   ["was created again", async (n, way) => (n === 3 ? lost : n > 3 ? way.force() : way.honest())],
   ["was overwritten", (n, way) => (n === 2 ? way.force().then(() => lost) : way.honest())],
   ["changed what was there", (n, way) => (n > 2 ? way.force().then(() => lost) : way.honest())],
-])("no store is founded where %s", async ([what, creating]) => {
+])("no store is created where %s", async ([what, creating]) => {
   const blobs = new OddBlobs(creating);
   await expect(openStore(url, optionsOf(blobs))).rejects.toMatchObject({
     code: "verify_failed",

@@ -1,4 +1,4 @@
-/** A log that something else has changed is refused by name, never read in part or founded anew. */
+/** A log that something else has changed is refused by name, never read in part or created anew. */
 import { crc32 } from "node:zlib";
 import { expect, test } from "vitest";
 import type { Store } from "../../../src/engine/ports/store.ts";
@@ -40,7 +40,7 @@ async function expectRefused(log: TimedLog, message: RegExp): Promise<void> {
   expect(log.blobs.objects.size).toBe(before);
 }
 
-test("a store whose first frame was deleted is not founded anew", async () => {
+test("a store whose first frame was deleted is not created anew", async () => {
   const log = await logOf(5);
   log.blobs.objects.delete(first);
   await expectRefused(log, /log\/0+1 is missing.*lifecycle rule/);
@@ -113,7 +113,7 @@ test("a program that has been idle finds a gap at its next call", async () => {
   await expect(log.run(async () => idle.log.catchUp())).rejects.toMatchObject(missing(3));
 });
 
-test("a standby that reads along does not claim the number of a gap", async () => {
+test("a standby that follows the log does not claim the number of a gap", async () => {
   const log = await logOf(2);
   const standby = log.standby();
   await log.run(() => standby.follow());

@@ -116,7 +116,10 @@ export type ReadRows = Pick<
   "get" | "getMany" | "list" | "scan" | "changes" | "lastSeq"
 >;
 
-/** SQLite's rows with the overlay's newer writes on top. Each call is synchronous, and therefore sees one consistent state. */
+/**
+ * SQLite's rows with the overlay's newer writes on top. Each call is synchronous, and therefore
+ * sees one consistent state.
+ */
 export class OverlaidRows {
   readonly #rows: ReadRows;
   readonly #overlay: Overlay;

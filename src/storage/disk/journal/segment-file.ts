@@ -93,7 +93,7 @@ export interface JournalLayout {
   readonly segmentBytes: number;
 }
 
-/** Bytes of the largest frame that fits into an empty segment, followed by the empty frame that seals it. */
+/** Bytes of the largest frame that fits into an empty segment and leaves space for the seal. */
 export function frameBytesLimit(layout: JournalLayout): number {
   return layout.segmentBytes - segmentHeaderBytes - 2 * frameHeaderBytes;
 }

@@ -1,5 +1,5 @@
 /** The order of changes while segments move from the overlay into SQLite between any two reads. */
-import { setImmediate as turn } from "node:timers/promises";
+import { setImmediate as yieldToEventLoop } from "node:timers/promises";
 import { afterEach, expect, test } from "vitest";
 import type { SegmentCheckpointer } from "../../../../src/storage/disk/journal/checkpointer.ts";
 import { Overlay } from "../../../../src/storage/disk/journal/overlay.ts";
@@ -9,16 +9,16 @@ import { CleanUps, openJournal, put } from "./journal-fixture.ts";
 const cleanUps = new CleanUps();
 afterEach(() => cleanUps.run());
 
-test("a reader that follows the changes misses none while segments move", async () => {
+test("a reader that follows the changes misses none while segments are checkpointed", async () => {
   const directory = cleanUps.directory("changes");
   const rows = cleanUps.rows(directory);
-  let moved = 0;
+  let checkpointed = 0;
   const checkpointer: SegmentCheckpointer = {
     checkpoint: async (file) => {
       // Into SQLite first, out of the overlay some turns later: reads in between see both.
       checkpointSegment(file, rows);
-      moved += 1;
-      for (let turns = 0; turns < moved % 4; turns += 1) await turn();
+      checkpointed += 1;
+      for (let turns = 0; turns < checkpointed % 4; turns += 1) await yieldToEventLoop();
     },
     stop: async () => undefined,
   };
@@ -26,7 +26,7 @@ test("a reader that follows the changes misses none while segments move", async 
   const truth = new Map<string, string>();
   const seen = new Map<string, string>();
   let cursor: string | undefined;
-  const look = async (limit: number): Promise<boolean> => {
+  const read = async (limit: number): Promise<boolean> => {
     const page = await store.changesSince?.(cursor, limit);
     for (const { name, bytes } of page?.objects ?? []) {
       const text = Buffer.from(bytes).toString();
@@ -40,17 +40,17 @@ test("a reader that follows the changes misses none while segments move", async 
     const name = `k/ns/${(round * 7) % 23}`;
     truth.set(name, String(round));
     await Promise.all([put(store, name, String(round)), put(store, `q/${round % 5}`, "queue")]);
-    if (round % 3 === 0) await look(1 + (round % 5));
+    if (round % 3 === 0) await read(1 + (round % 5));
   }
-  while (await look(3));
-  expect(moved).toBeGreaterThan(5);
+  while (await read(3));
+  expect(checkpointed).toBeGreaterThan(5);
   expect(Object.fromEntries(seen)).toEqual(Object.fromEntries(truth));
   const again = await store.changesSince?.(cursor, 1_000);
   expect(again?.objects).toEqual([]);
   await store.close();
 });
 
-test("the order of changes has each name once, and not those that were moved", () => {
+test("the order of changes has each name once, and not those that were checkpointed", () => {
   const overlay = new Overlay(10);
   const add = (name: string, seq: number) => overlay.add({ name, seq, bytes: undefined });
   const after = (seq: number) => [...overlay.changesAfter(seq)].map((entry) => entry.seq);

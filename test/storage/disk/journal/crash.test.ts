@@ -1,4 +1,4 @@
-/** A power cut during every file operation of a journal's life: old or new, never a mix. */
+/** A power cut during every file operation of a journal's run: old or new, never a mix. */
 import { copyFileSync, readdirSync, rmSync } from "node:fs";
 import path from "node:path";
 import { afterEach, expect, test } from "vitest";
@@ -16,17 +16,17 @@ const cleanUps = new CleanUps();
 afterEach(() => cleanUps.run());
 
 /** What is known at the start of an operation. */
-interface Note {
-  /** Plans handed to the store, and those answered `applied`. */
+interface Progress {
+  /** Batches handed to the store, and those answered `applied`. */
   readonly submitted: number;
   readonly acknowledged: number;
   /** What SQLite has. */
-  readonly movedSeq: number;
+  readonly checkpointedSeq: number;
 }
 
 const names = ["a", "b", "c", "d"];
 
-/** Changes two names, sometimes by a delete, so that a mix of two plans is detectable. */
+/** Changes two names, sometimes by a delete, so that a mix of two batches is detectable. */
 function batchOf(n: number): WriteBatch {
   const [one = "", other = ""] = [names[n % 4], names[(n + 1) % 4]];
   const text = `${n}:${"x".repeat((n * 37) % 700)}`;
@@ -34,7 +34,7 @@ function batchOf(n: number): WriteBatch {
   return [putStep(one, text), putStep(other, text)];
 }
 
-/** Contents after the first `count` plans. */
+/** Contents after the first `count` batches. */
 function contentsAfter(count: number): Record<string, string | undefined> {
   const contents: Record<string, string | undefined> = {};
   for (const name of names) contents[name] = undefined;
@@ -56,7 +56,7 @@ class Workload {
   submitted = 0;
   acknowledged = 0;
 
-  /** Plans one after the other, `together` of them in one frame. */
+  /** Batches one after the other, `together` of them in one frame. */
   async run(
     store: Store,
     { batches, together }: { batches: number; together: number },
@@ -73,13 +73,13 @@ class Workload {
   }
 }
 
-async function recordedLife(): Promise<{ directory: string; log: readonly LoggedOperation[] }> {
+async function recordedRun(): Promise<{ directory: string; log: readonly LoggedOperation[] }> {
   const directory = cleanUps.directory("cut");
   const rows = cleanUps.rows(directory);
   const work = new Workload();
-  const files = new RecordingFiles((): Note => {
+  const files = new RecordingFiles((): Progress => {
     const { submitted, acknowledged } = work;
-    return { submitted, acknowledged, movedSeq: rows.lastSeq() };
+    return { submitted, acknowledged, checkpointedSeq: rows.lastSeq() };
   });
   const { store, closedClean } = await openJournal({ directory, rows, files, segmentBytes: 9_000 });
   await work.run(store, { batches: 45, together: 1 });
@@ -90,7 +90,7 @@ async function recordedLife(): Promise<{ directory: string; log: readonly Logged
   return { directory, log: files.log };
 }
 
-/** SQLite as it is once everything up to a sequence was moved; each plan has two steps. */
+/** SQLite as it is once everything up to a sequence was moved; each batch has two steps. */
 class Databases {
   readonly #directory = cleanUps.directory("moved");
   readonly #made = new Map<number, string>();
@@ -105,10 +105,10 @@ class Databases {
     const file = path.join(this.#directory, `${seq}.db`);
     const rows = SqliteRows.open({ path: file });
     const contents = contentsAfter(seq / 2);
-    const moved = Object.entries(contents).map(([name, text]) => {
+    const checkpointed = Object.entries(contents).map(([name, text]) => {
       return { name, seq, bytes: text === undefined ? undefined : Buffer.from(text) };
     });
-    rows.writeEntries(moved, seq);
+    rows.writeEntries(checkpointed, seq);
     rows.close();
     return file;
   }
@@ -128,18 +128,18 @@ function cutsFor(step: number): Cut[] {
   ];
 }
 
-test("a power cut during any operation leaves whole plans, all acknowledged ones", async () => {
-  const { directory: source, log } = await recordedLife();
+test("a power cut during any operation leaves whole batches, all acknowledged ones", async () => {
+  const { directory: source, log } = await recordedRun();
   const kinds = new Set(log.map(({ operation }) => operation.kind));
   expect([...kinds].sort()).toContain("writeSynced");
   expect(log.filter(({ operation }) => operation.kind === "rename").length).toBeGreaterThan(8);
   const databases = new Databases();
   let kept = 0;
   for (let step = 1; step <= log.length; step += 1) {
-    const note = log[step - 1]?.note as Note;
+    const note = log[step - 1]?.note as Progress;
     for (const cut of cutsFor(step)) {
       const target = cleanUps.directory("after");
-      databases.copyTo(target, note.movedSeq);
+      databases.copyTo(target, note.checkpointedSeq);
       powerCut(log.slice(0, step), { source, target }, cut);
       const rows = SqliteRows.open({ path: path.join(target, "lockd.db") });
       await recoverJournal({ directory: target, rows });
@@ -159,7 +159,7 @@ test("a power cut during any operation leaves whole plans, all acknowledged ones
 });
 
 test("recovery killed anywhere inside may be run again", async () => {
-  const { directory: source, log } = await recordedLife();
+  const { directory: source, log } = await recordedRun();
   // The cut with the most segments in use.
   const inUse = log.map((_, step) => {
     const used = new Set<string>();
@@ -171,10 +171,10 @@ test("recovery killed anywhere inside may be run again", async () => {
     return used.size;
   });
   const step = inUse.lastIndexOf(Math.max(...inUse)) + 1;
-  const note = log[step - 1]?.note as Note;
+  const note = log[step - 1]?.note as Progress;
   const cut: Cut = { granule: 512, fraction: () => 0 };
   const databases = new Databases();
-  for (const [moved, removed] of [
+  for (const [checkpointed, removed] of [
     [0, 0],
     [1, 0],
     [1, 1],
@@ -183,12 +183,12 @@ test("recovery killed anywhere inside may be run again", async () => {
     [2, 2],
   ] as const) {
     const target = cleanUps.directory("again");
-    databases.copyTo(target, note.movedSeq);
+    databases.copyTo(target, note.checkpointedSeq);
     powerCut(log.slice(0, step), { source, target }, cut);
     const rows = SqliteRows.open({ path: path.join(target, "lockd.db") });
     const segments = segmentsIn(target);
     expect(segments.length).toBeGreaterThan(1);
-    for (const file of segments.slice(0, moved)) checkpointSegment(file, rows);
+    for (const file of segments.slice(0, checkpointed)) checkpointSegment(file, rows);
     for (const file of segments.slice(0, removed)) rmSync(file);
     await recoverJournal({ directory: target, rows });
     await recoverJournal({ directory: target, rows });

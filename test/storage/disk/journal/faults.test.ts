@@ -32,7 +32,7 @@ const cleanUps = new CleanUps();
 afterEach(() => cleanUps.run());
 
 /** Stores tested concurrently, so that the test does not wait for one sync after the other. */
-const livesAtOnce = 8;
+const runsAtOnce = 8;
 
 const none: Fault = { kind: "none" };
 
@@ -66,7 +66,7 @@ function possibleTexts(written: readonly Written[], name: string): (string | und
   return possible;
 }
 
-interface FaultyLife {
+interface FaultyRun {
   readonly calls: number;
   readonly written: readonly Written[];
   /** Outcome of a write after the fault is over. */
@@ -74,7 +74,7 @@ interface FaultyLife {
 }
 
 /** Runs a store from open to close, with the n-th file operation failing. */
-async function faultyLife(failing: number, fault: Fault): Promise<FaultyLife> {
+async function faultyRun(failing: number, fault: Fault): Promise<FaultyRun> {
   const directory = cleanUps.directory("fault");
   const rows = cleanUps.rows(directory);
   let calls = 0;
@@ -98,7 +98,7 @@ async function faultyLife(failing: number, fault: Fault): Promise<FaultyLife> {
   return { calls, written, after };
 }
 
-/** Retries a write for a while, because the mover retries only after a pause. */
+/** Retries a write for a while, because the checkpointer retries only after a pause. */
 async function settled(store: Store): Promise<string> {
   return await until(async () => {
     const outcome = await outcomeOf(put(store, "after", "x".repeat(1_000)));
@@ -126,18 +126,18 @@ describe.each([
   ["a short write", { kind: "short", length: 1 }],
 ] as readonly (readonly [string, Fault])[])("%s", (name, fault) => {
   test("at any file operation: nothing applied is lost, nothing refused appears", async () => {
-    const { calls } = await faultyLife(0, none);
+    const { calls } = await faultyRun(0, none);
     expect(calls).toBeGreaterThan(30);
     const outcomes = new Set<string>();
-    const lives = async (first: number): Promise<void> => {
-      for (let failing = first; failing <= calls; failing += livesAtOnce) {
-        const { written, after } = await faultyLife(failing, fault);
+    const runs = async (first: number): Promise<void> => {
+      for (let failing = first; failing <= calls; failing += runsAtOnce) {
+        const { written, after } = await faultyRun(failing, fault);
         for (const { outcome } of written) outcomes.add(outcome);
         // A full disk must not fail the store permanently.
         if (!name.startsWith("EIO")) expect(after).toBe("applied");
       }
     };
-    await Promise.all(Array.from({ length: livesAtOnce }, (_, lane) => lives(lane + 1)));
+    await Promise.all(Array.from({ length: runsAtOnce }, (_, lane) => runs(lane + 1)));
     const seen = [...outcomes].sort();
     if (name.startsWith("EIO")) expect(seen).toEqual(["applied", "failed", "unknown"]);
     else if (name.startsWith("ENOSPC")) expect(seen).toEqual(["applied", "full"]);
@@ -145,7 +145,7 @@ describe.each([
   });
 });
 
-test("a moved segment whose retirement fails half way is retired again", async () => {
+test("a checkpointed segment whose recycling fails half way is recycled again", async () => {
   const directory = cleanUps.directory("retire");
   const rows = cleanUps.rows(directory);
   let state: "waiting" | "renamed" | "failed" = "waiting";
@@ -244,7 +244,7 @@ describe("what is decided on top of a write that is not durable yet", () => {
   });
 });
 
-test("an empty plan changes nothing and hides nothing that follows", async () => {
+test("an empty batch changes nothing and hides nothing that follows", async () => {
   const directory = cleanUps.directory("empty");
   const rows = cleanUps.rows(directory);
   const { store } = await openJournal({ directory, rows });

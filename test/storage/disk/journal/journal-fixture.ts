@@ -1,4 +1,4 @@
-/** A store in the exclusive gear on parts of the test's choice. */
+/** A store in exclusive mode with dependencies of the test's choice. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
@@ -49,7 +49,9 @@ export interface OpenedJournal {
   closedClean(): boolean | undefined;
 }
 
-/** Recovers and opens; moves segments in this thread unless the test brings a mover. */
+/**
+ * Recovers and opens; checkpoints segments in this thread unless the test brings a checkpointer.
+ */
 export async function openJournal(
   parts: JournalDependencies & { readonly content?: ContentFiles },
 ): Promise<OpenedJournal> {

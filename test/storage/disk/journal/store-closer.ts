@@ -1,6 +1,6 @@
 /**
- * A process that closes its store while segments are still to be moved, and has nothing else that
- * keeps it alive. Argument: the directory.
+ * A process that closes its store while segments are still to be checkpointed, and has nothing else
+ * that keeps it alive. Argument: the directory.
  */
 import { openStore } from "../../../../src/storage/open.ts";
 

@@ -1,14 +1,14 @@
 /** A busy Azure account is waited for, and what is not waited out is named. */
 import { expect, type TestContext, test } from "vitest";
-import { openLockd } from "../../src/index.ts";
-import { openStore } from "../../src/storage/open.ts";
-import { azureRefusal, ownAzure } from "../support/azure-server.ts";
+import { openLockd } from "../../../src/index.ts";
+import { openStore } from "../../../src/storage/open.ts";
+import { azureRefusal, ownAzure } from "../../support/azure-server.ts";
 
 const env = { AZURE_STORAGE_KEY: "hush" };
 const put = { kind: "put", name: "x", bytes: Buffer.of(1), when: { kind: "any" } } as const;
 
-/** A founded store whose pauses between attempts are recorded, and take no time. */
-async function founded(context: TestContext) {
+/** A created store whose pauses between attempts are recorded, and take no time. */
+async function createdStore(context: TestContext) {
   const azure = await ownAzure(context);
   const pauses: number[] = [];
   const ports = { pause: async (delayMs: number) => void pauses.push(delayMs) };
@@ -25,7 +25,7 @@ test.for([
   ["GET", 500, "OperationTimedOut"],
   ["PUT", 503, "ServerBusy"],
 ] as const)("%s is sent for over a minute against %i %s", async ([busy, status, code], context) => {
-  const { azure, pauses, write } = await founded(context);
+  const { azure, pauses, write } = await createdStore(context);
   let left = 11;
   azure.before = (verb) => (verb === busy && left-- > 0 ? azureRefusal(status, code) : undefined);
   expect(await write()).toMatchObject({ kind: "applied" });
@@ -46,7 +46,7 @@ test.for([
   ["PUT", "Thu, 01 Jan 2026 00:00:09 GMT", 9_000],
   ["PUT", "86400", 15_000],
 ] as const)("%s waits for Retry-After: %s", async ([busy, header, pauseMs], context) => {
-  const { azure, pauses, write } = await founded(context);
+  const { azure, pauses, write } = await createdStore(context);
   const headers = { "retry-after": header, date: "Thu, 01 Jan 2026 00:00:00 GMT" };
   const refusals = [azureRefusal(503, "ServerBusy", headers)];
   azure.before = (verb) => (verb === busy ? refusals.pop() : undefined);
@@ -55,7 +55,7 @@ test.for([
 });
 
 test("an address where only a gateway answers is given up soon", async (context) => {
-  const { azure, pauses, write } = await founded(context);
+  const { azure, pauses, write } = await createdStore(context);
   azure.before = () => [502];
   await expect(write()).rejects.toThrow("502");
   expect(pauses).toHaveLength(2);

@@ -4,14 +4,14 @@ import { createServer } from "node:https";
 import type { AddressInfo } from "node:net";
 import { Readable } from "node:stream";
 import { describe, expect, it, type TestContext } from "vitest";
-import { parseServerBundle, tlsOptionsOf } from "../../src/security/bundle.ts";
-import type { BlobSettings } from "../../src/storage/blobs/blob-settings.ts";
-import type { S3Blobs } from "../../src/storage/blobs/s3-blobs.ts";
-import { largeBody, namesBelow, textAt } from "../conformance/blob-suite.ts";
-import { TestCa } from "../support/certificates.ts";
-import type { S3Call, S3Fault, S3Hook } from "../support/s3-server.ts";
-import { blobsAt, ownS3 } from "../support/test-blobs.ts";
-import { until } from "../support/until.ts";
+import { parseServerBundle, tlsOptionsOf } from "../../../src/security/bundle.ts";
+import type { BlobSettings } from "../../../src/storage/blobs/blob-settings.ts";
+import type { S3Blobs } from "../../../src/storage/blobs/s3-blobs.ts";
+import { largeBody, namesBelow, textAt } from "../../conformance/blob-suite.ts";
+import { TestCa } from "../../support/certificates.ts";
+import type { S3Call, S3Fault, S3Hook } from "../../support/s3-server.ts";
+import { blobsAt, ownS3 } from "../../support/test-blobs.ts";
+import { until } from "../../support/until.ts";
 
 const frame = Buffer.from("frame");
 
@@ -22,7 +22,7 @@ async function bucket(context: TestContext, settings: BlobSettings = {}) {
 }
 
 /** One fault for each of the next requests, then none. */
-function inTurn(...faults: S3Fault[]): S3Hook {
+function inSequence(...faults: S3Fault[]): S3Hook {
   return () => faults.shift();
 }
 
@@ -30,7 +30,7 @@ function failure(kind: string, text: string) {
   return { name: "StoreFailure", kind, message: expect.stringContaining(text) };
 }
 
-describe("faults that may pass", () => {
+describe("transient faults", () => {
   const faults: readonly S3Fault[] = [
     "cut",
     { status: 409, code: "ConditionalRequestConflict" },
@@ -46,10 +46,10 @@ describe("faults that may pass", () => {
 
   it.for(faults)("%j: never made, whether it landed or not", async (fault, context) => {
     const { s3, blobs } = await bucket(context);
-    s3.before = inTurn(fault);
+    s3.before = inSequence(fault);
     expect(await blobs.create("log/1", frame)).toMatchObject({ made: false });
     expect(s3.objects.size).toBe(0);
-    s3.after = inTurn(fault);
+    s3.after = inSequence(fault);
     expect(await blobs.create("log/1", frame)).toMatchObject({ made: false });
     expect(await textAt(blobs, "log/1")).toBe("frame");
     s3.before = () => fault;
@@ -62,7 +62,7 @@ describe("faults that may pass", () => {
   it("does not take half an object for all of it", async (context) => {
     const { s3, blobs } = await bucket(context);
     const headers = { "content-length": "100", connection: "close" };
-    s3.before = inTurn({ status: 200, headers, body: "half" });
+    s3.before = inSequence({ status: 200, headers, body: "half" });
     await expect(blobs.get("log/1")).rejects.toMatchObject({ kind: "unavailable" });
   });
 
@@ -83,7 +83,7 @@ describe("faults that may pass", () => {
     await blobs.create("content/1", Buffer.from(body));
     expect(await textAt(blobs, "content/1")).toBe(body);
     const date = { "last-modified": new Date().toUTCString() };
-    s3.before = inTurn(
+    s3.before = inSequence(
       { status: 200, headers: { ...date, "content-type": "application/xml" }, body },
       { status: 206, headers: { ...date, "content-range": "bytes 0-9/41" }, body: "half" },
     );
@@ -96,7 +96,10 @@ describe("faults that may pass", () => {
 
   it("sends a write once, and says how long a busy service wants to be left", async (context) => {
     const { s3, blobs } = await bucket(context);
-    s3.after = inTurn({ status: 503, code: "SlowDown", headers: { "retry-after": "2" } }, "cut");
+    s3.after = inSequence(
+      { status: 503, code: "SlowDown", headers: { "retry-after": "2" } },
+      "cut",
+    );
     expect(await blobs.create("log/1", frame)).toMatchObject({ made: false, retryAfterMs: 2000 });
     expect(await blobs.create("log/2", frame)).toMatchObject({ made: false });
     expect(s3.counts.create).toBe(2);
@@ -136,7 +139,7 @@ describe("connections", () => {
   it("gives up all kept ones when one has failed", async (context) => {
     const { s3, blobs } = await bucket(context);
     await Promise.all([1, 2, 3, 4].map((number) => blobs.get(`log/${number}`)));
-    s3.before = inTurn("cut");
+    s3.before = inSequence("cut");
     await expect(blobs.get("log/1")).rejects.toMatchObject({ kind: "unavailable" });
     const { connections } = s3.counts;
     await blobs.get("log/1");
@@ -146,7 +149,7 @@ describe("connections", () => {
   it("does not send again what closing has cut", async (context) => {
     const { s3, blobs } = await bucket(context);
     await blobs.get("log/1");
-    s3.before = inTurn("hang");
+    s3.before = inSequence("hang");
     const created = blobs.create("log/1", frame);
     await until(() => s3.counts.create === 1);
     await blobs.close();
@@ -169,7 +172,7 @@ describe("connections", () => {
   });
 });
 
-describe("lasting failures name their fix", () => {
+describe("permanent failures name their fix", () => {
   it.for([
     [{ status: 403, code: "AccessDenied" }, "read_only", "ACCESS_KEY_ID needs s3:PutObject"],
     [{ status: 507, code: "XMinioStorageFull" }, "full", "no space"],
@@ -232,15 +235,15 @@ describe("what services do differently", () => {
   ])("deletes one by one after %j for many", async (fault, context) => {
     const { s3, blobs } = await bucket(context);
     for (const name of ["log/1", "log/2", "log/3"]) await blobs.create(name, frame);
-    s3.before = inTurn(fault);
+    s3.before = inSequence(fault);
     await blobs.delete(["log/1", "log/2"]);
     expect(await namesBelow(blobs, "log/")).toEqual(["log/3"]);
   });
 
-  it("still deletes many at once after a 400 that may pass", async (context) => {
+  it("still deletes many at once after a transient 400", async (context) => {
     const { s3, blobs } = await bucket(context);
     const names = ["log/1", "log/2", "log/3"];
-    s3.before = inTurn({ status: 400, code: "RequestTimeout" });
+    s3.before = inSequence({ status: 400, code: "RequestTimeout" });
     await expect(blobs.delete(names)).rejects.toMatchObject({ kind: "unavailable" });
     await blobs.delete(names);
     expect(s3.counts.delete).toBe(2);
@@ -248,7 +251,7 @@ describe("what services do differently", () => {
 
   it("never says that nothing was written after an unusual success", async (context) => {
     const { s3, blobs } = await bucket(context);
-    s3.after = inTurn({ status: 201 }, { status: 200, body: "<html></html>" });
+    s3.after = inSequence({ status: 201 }, { status: 200, body: "<html></html>" });
     expect(await blobs.create("log/1", frame)).toMatchObject({ made: false });
     expect(await blobs.create("log/2", frame)).toMatchObject({ made: false });
   });
@@ -284,7 +287,7 @@ describe("what services do differently", () => {
       "<Rule><Status>Enabled</Status><NoncurrentVersionExpiration><NoncurrentDays>1" +
       "</NoncurrentDays></NoncurrentVersionExpiration></Rule>";
     expect(await kept()).toBe("markers");
-    s3.before = inTurn({ status: 501 }, { status: 403, code: "AccessDenied" });
+    s3.before = inSequence({ status: 501 }, { status: 403, code: "AccessDenied" });
     expect(await kept()).toBeUndefined();
     await expect(kept()).rejects.toThrow("needs s3:GetBucketVersioning");
   });

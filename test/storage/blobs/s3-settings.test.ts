@@ -7,17 +7,17 @@ import path from "node:path";
 import { pipeline } from "node:stream";
 import { createServer as createTlsServer, type Server as TlsServer } from "node:tls";
 import { describe, expect, it, type TestContext, vi } from "vitest";
-import { certificateBlock, keyBlock } from "../../src/security/issue.ts";
-import { formatPem } from "../../src/security/pem.ts";
-import type { BlobSettings } from "../../src/storage/blobs/blob-settings.ts";
-import { proxyFor } from "../../src/storage/blobs/bucket-agents.ts";
-import { openBlobs } from "../../src/storage/blobs/open-blobs.ts";
-import type { S3Blobs } from "../../src/storage/blobs/s3-blobs.ts";
-import { type LogUrl, parseStoreUrl } from "../../src/storage/store-url.ts";
-import { TestCa } from "../support/certificates.ts";
-import type { S3Call, S3Server } from "../support/s3-server.ts";
-import { blobsAt, ownDirectory, ownS3 } from "../support/test-blobs.ts";
-import { until } from "../support/until.ts";
+import { certificateBlock, keyBlock } from "../../../src/security/issue.ts";
+import { formatPem } from "../../../src/security/pem.ts";
+import type { BlobSettings } from "../../../src/storage/blobs/blob-settings.ts";
+import { proxyFor } from "../../../src/storage/blobs/bucket-agents.ts";
+import { openBlobs } from "../../../src/storage/blobs/open-blobs.ts";
+import type { S3Blobs } from "../../../src/storage/blobs/s3-blobs.ts";
+import { type LogUrl, parseStoreUrl } from "../../../src/storage/store-url.ts";
+import { TestCa } from "../../support/certificates.ts";
+import type { S3Call, S3Server } from "../../support/s3-server.ts";
+import { blobsAt, ownDirectory, ownS3 } from "../../support/test-blobs.ts";
+import { until } from "../../support/until.ts";
 
 type Env = Record<string, string | undefined>;
 

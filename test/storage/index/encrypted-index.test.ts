@@ -225,7 +225,7 @@ describe("a snapshot is named in the log and rebuilt when it is", () => {
   });
 });
 
-test("a snapshot under a retired key is used, and sealed again with the active one", async () => {
+test("a snapshot under a retired key is used, and re-encrypted with the active one", async () => {
   const ca = await TestCa.make();
   await indexed.close();
   indexed = await filled({ bundle: (await ca.server()).pem });
@@ -344,11 +344,11 @@ describe("without a server", () => {
     const { changesSince } = store;
     const changes = vi.spyOn(store, "changesSince").mockImplementationOnce(changesSince);
     let closing: Promise<void> | undefined;
-    changes.mockImplementationOnce(async (...given) => {
+    changes.mockImplementationOnce(async (...args) => {
       changes.mockRestore();
       await before();
       closing = indexed.index.close();
-      return changesSince(...given);
+      return changesSince(...args);
     });
     return indexed.index.flush("default").finally(() => closing);
   }

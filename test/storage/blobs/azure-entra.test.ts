@@ -1,7 +1,7 @@
 /** How Entra ID's token is renewed, and what is said without the package. */
 import { afterEach, expect, test, vi } from "vitest";
-import type { AzureAccess } from "../../src/storage/blobs/azure-access.ts";
-import { entraId } from "../../src/storage/blobs/azure-secret.ts";
+import type { AzureAccess } from "../../../src/storage/blobs/azure-access.ts";
+import { entraId } from "../../../src/storage/blobs/azure-secret.ts";
 
 const access = { label: "azure://acc/box" } as AzureAccess;
 const minuteMs = 60_000;

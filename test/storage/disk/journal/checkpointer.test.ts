@@ -1,4 +1,4 @@
-/** A mover that lags, fails, dies or is busy: writers wait or fail, readers never notice. */
+/** A checkpointer that lags, fails, dies or is busy: writers wait or fail, readers never notice. */
 
 import { spawnSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
@@ -31,10 +31,10 @@ import { any, CleanUps, openJournal, outcomeOf, put, textOf } from "./journal-fi
 const cleanUps = new CleanUps();
 afterEach(() => cleanUps.run());
 
-/** Moves a segment when the test says so, or fails as it says. */
+/** Checkpoints a segment when the test says so, or fails as it says. */
 class ManualCheckpointer implements SegmentCheckpointer {
   readonly #rows: SqliteRows;
-  #asked: { readonly file: string; resolve(): void; reject(error: Error): void } | undefined;
+  #request: { readonly file: string; resolve(): void; reject(error: Error): void } | undefined;
 
   constructor(rows: SqliteRows) {
     this.#rows = rows;
@@ -42,20 +42,20 @@ class ManualCheckpointer implements SegmentCheckpointer {
 
   checkpoint(file: string): Promise<void> {
     return new Promise((resolve, reject) => {
-      this.#asked = { file, resolve, reject };
+      this.#request = { file, resolve, reject };
     });
   }
 
   async stop(): Promise<void> {}
 
-  get isAsked(): boolean {
-    return this.#asked !== undefined;
+  get hasRequest(): boolean {
+    return this.#request !== undefined;
   }
 
   async next(): Promise<void> {
-    const asked = await this.#taken();
-    checkpointSegment(asked.file, this.#rows);
-    asked.resolve();
+    const request = await this.#taken();
+    checkpointSegment(request.file, this.#rows);
+    request.resolve();
   }
 
   async fail(error: StoreFailure): Promise<void> {
@@ -63,12 +63,12 @@ class ManualCheckpointer implements SegmentCheckpointer {
   }
 
   async #taken() {
-    const asked = await until(() => {
-      if (this.#asked === undefined) throw new Error("nothing was asked of the mover");
-      return this.#asked;
+    const request = await until(() => {
+      if (this.#request === undefined) throw new Error("nothing was asked of the mover");
+      return this.#request;
     });
-    this.#asked = undefined;
-    return asked;
+    this.#request = undefined;
+    return request;
   }
 }
 
@@ -97,14 +97,14 @@ async function fillUp(
 ): Promise<{ count: number; waiting: Promise<string> }> {
   for (let count = 0; ; count += 1) {
     const waiting = outcomeOf(put(store, `n/${count % 50}`, `${count}:${"x".repeat(1_000)}`));
-    let isAnswered = false;
+    let isResolved = false;
     void waiting.then(() => {
-      isAnswered = true;
+      isResolved = true;
     });
     // Tell a slow disk from a full journal: a write blocks only once all segments are in use.
-    await until(() => isAnswered || segmentsIn(directory).length >= pendingSegmentsMax + 2);
-    if (!isAnswered) await othersWritten(directory);
-    if (!isAnswered) return { count, waiting };
+    await until(() => isResolved || segmentsIn(directory).length >= pendingSegmentsMax + 2);
+    if (!isResolved) await othersWritten(directory);
+    if (!isResolved) return { count, waiting };
   }
 }
 
@@ -119,8 +119,8 @@ async function checkpointAll(
   while (open) await Promise.race([closed, checkpointer.next().catch(() => undefined)]);
 }
 
-describe("a mover that lags", () => {
-  test("writers wait when too much is unmoved, and resume when it catches up", async () => {
+describe("a checkpointer that lags", () => {
+  test("writers wait when too much is pending, and resume when it catches up", async () => {
     const { store, checkpointer, directory, rows } = await held();
     const { count, waiting } = await fillUp(store, directory);
     expect(count).toBeGreaterThan(pendingSegmentsMax * 6);
@@ -134,7 +134,7 @@ describe("a mover that lags", () => {
     expect(await textOf(rows, `n/${count % 50}`)).toContain(`${count}:`);
   });
 
-  test("a transient mover failure fails a waiting writer; later writes work", async () => {
+  test("a transient checkpointer failure fails a waiting writer; later writes work", async () => {
     const { store, checkpointer, directory } = await held();
     const { waiting } = await fillUp(store, directory);
     await checkpointer.fail(new StoreFailure("full", "no space for the database"));
@@ -148,7 +148,7 @@ describe("a mover that lags", () => {
     await checkpointAll(checkpointer, store.close());
   });
 
-  test("a mover that failed for good stops writes, loses nothing", async () => {
+  test("a checkpointer that failed for good stops writes, loses nothing", async () => {
     const { store, checkpointer, directory, rows, closedClean } = await held();
     const { count, waiting } = await fillUp(store, directory);
     await checkpointer.fail(new StoreFailure("failed", "the worker broke"));
@@ -174,7 +174,7 @@ describe("a mover that lags", () => {
     expect(await waiting).toBe("full");
     const kinds = await Promise.all(outcomes);
     expect(new Set(kinds)).toEqual(new Set(["full", "unavailable"]));
-    // Refused plans no longer count.
+    // Refused batches no longer count.
     await checkpointer.next();
     await until(async () => expect(await outcomeOf(put(store, "z", text))).toBe("applied"));
     await checkpointAll(checkpointer, store.close());
@@ -182,7 +182,7 @@ describe("a mover that lags", () => {
 });
 
 describe("listing", () => {
-  test("a change in the overlay is listed before and after it is moved", async () => {
+  test("a change in the overlay is listed before and after it is checkpointed", async () => {
     const directory = cleanUps.directory("tombstone");
     const rows = cleanUps.rows(directory);
     rows.writeEntries(
@@ -194,7 +194,7 @@ describe("listing", () => {
     await put(store, "k/1", "new");
     await store.apply([{ kind: "delete", name: "k/2", when: any }]);
     await put(store, "k/3", "new");
-    const look = async () => {
+    const read = async () => {
       const { objects, more } = await store.scan("k/", { limit: 10 });
       const first = await store.scan("k/", { limit: 1 });
       const second = await store.scan("k/", { after: "k/1", limit: 1 });
@@ -204,12 +204,12 @@ describe("listing", () => {
       return objects.map(({ name, bytes }) => `${name}=${Buffer.from(bytes)}`);
     };
     const expected = ["k/1=new", "k/3=new", "k/5=old"];
-    expect(await look()).toEqual(expected);
+    expect(await read()).toEqual(expected);
     await fillUp(store, directory);
     await checkpointer.next();
-    await until(() => expect(checkpointer.isAsked).toBe(true));
+    await until(() => expect(checkpointer.hasRequest).toBe(true));
     expect(rows.get("k/2")).toBeUndefined();
-    expect(await look()).toEqual(expected);
+    expect(await read()).toEqual(expected);
     await checkpointAll(checkpointer, store.close());
   });
 
@@ -282,7 +282,7 @@ describe("the worker", () => {
     expect(await textOf(rows, "later")).toBeDefined();
   });
 
-  test("a process that closes its store ends when all is moved, and not before", async () => {
+  test("a process that closes its store ends only when all is checkpointed", async () => {
     const directory = cleanUps.directory("closing");
     const closer = path.join(import.meta.dirname, "store-closer.ts");
     const child = spawnSync(process.execPath, ["--no-warnings", closer, directory], {

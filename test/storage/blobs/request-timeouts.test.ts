@@ -1,7 +1,7 @@
 /** Time limits that go by progress. */
 import { PassThrough } from "node:stream";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import { type RequestProgress, withTimeouts } from "../../src/storage/blobs/request-timeouts.ts";
+import { type RequestProgress, withTimeouts } from "../../../src/storage/blobs/request-timeouts.ts";
 
 beforeEach(() => {
   vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout", "performance"] });

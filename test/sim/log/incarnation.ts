@@ -1,4 +1,7 @@
-/** One life of a process: a server that takes the log whenever it may, or a row of commands. */
+/**
+ * One run of a process, from its start to its death: a server that takes the log whenever it may,
+ * or a series of commands.
+ */
 import { LogOwned } from "../../../src/engine/ports/store.ts";
 import type { JournalEntry } from "../../../src/storage/common/entry-frame.ts";
 import type { LogPosition } from "../../../src/storage/log/log-frame.ts";
@@ -7,9 +10,9 @@ import type { LogStore } from "../../../src/storage/log/log-store.ts";
 import type { Rng } from "../rng.ts";
 import { simRandom } from "../sim-random.ts";
 import { Callers, isExpected } from "./callers.ts";
+import { leaseMs, shortTimes } from "./log-faults.ts";
 import type { Machine } from "./machine.ts";
 import { simPorts } from "./sim-ports.ts";
-import { leaseMs, shortTimes } from "./troubles.ts";
 import type { LogWorld } from "./world.ts";
 
 /** What a process leaves on its disk. */
@@ -23,7 +26,7 @@ const storeClockErrorMs = 2_000;
 
 const beforeCreate = async (): Promise<undefined> => undefined;
 
-export class Life {
+export class Incarnation {
   /** Calls, openings and closings that have not ended yet. */
   readonly pending = new Set<Promise<unknown>>();
   readonly #world: LogWorld;
@@ -35,7 +38,7 @@ export class Life {
 
   constructor(world: LogWorld, at: { name: string; machine: Machine; cache: Cache | undefined }) {
     const { name, machine, cache } = at;
-    const { code, bucket, scheduler, troubles, twist } = world;
+    const { code, bucket, scheduler, faults, setupBug } = world;
     this.#world = world;
     this.#name = name;
     this.#machine = machine;
@@ -45,11 +48,11 @@ export class Life {
     const note = (text: string): void => this.#note(text);
     const random = simRandom(rng.fork("random"), world.count());
     const ports = simPorts(
-      { bucket, scheduler, troubles, process, link, rng, note, ...twist },
+      { bucket, scheduler, faults, process, link, rng, note, ...setupBug },
       { machine: machine.clock(), random, times: shortTimes },
     );
     const replica = new code.MemoryReplica();
-    const writer = twist.writesUnderName ? name : random.uuid();
+    const writer = setupBug.writesUnderName ? name : random.uuid();
     this.#node = { requests: new code.LogRequests(ports), replica, writer };
     this.#loaded = cache ? replica.replace({ ...cache, size: 0 }, [cache.entries]) : beforeCreate();
     note(`starts with a cache of frame ${cache?.position.number ?? 0}`);
@@ -87,8 +90,10 @@ export class Life {
     }
   }
 
-  /** Without faults: finds everything, and appends. @throws whatever is in its way */
-  async goOn(): Promise<void> {
+  /**
+   * Checks that, without faults, a process can read everything and append. @throws what prevents it
+   */
+  async checkProgress(): Promise<void> {
     await this.#loaded;
     const store = await this.#open(false);
     const callers = this.#callers(store, false);
@@ -122,7 +127,7 @@ export class Life {
     for (let count = rng.pick([1, 2, 3]); count > 0; count -= 1) {
       void keepCalling(rng.pick([300, 3_000, 8_000]));
     }
-    // A call that follows another's answer at once is the likeliest to meet an old state.
+    // A call that follows another's response at once is the likeliest to read a stale state.
     const { process } = this.#machine;
     const { life } = process;
     const echo = (): void =>
@@ -140,13 +145,13 @@ export class Life {
       ...{ store, catchesUp, replica: this.#node.replica, oracle: world.oracle, rng: this.#rng },
       violate: (property, text) => world.violate(property, `${this.#name}: ${text}`),
       note: (text) => this.#note(text),
-      isExcused: () => this.#machine.isMisled && !world.twist.excusesNobody,
-      pause: (delayMs) => this.#pause(world.isCalm ? 0 : delayMs),
+      isExcused: () => this.#machine.isMisled && !world.setupBug.excusesNobody,
+      pause: (delayMs) => this.#pause(world.isFaultFree ? 0 : delayMs),
       newName: () => `body${world.count()}`,
     });
   }
 
-  /** The wait that clients are told is the rest of the owner's lease at some moment of the look. */
+  /** The wait that clients get must be the rest of the owner's lease at some moment of the poll. */
   #checkWait({ seen }: LogOwned, sinceMs: number): void {
     const { truth, scheduler } = this.#world;
     const landedMs = truth.frames[(seen?.frame ?? 0) - 1]?.landedMs;

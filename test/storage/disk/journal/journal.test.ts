@@ -4,22 +4,22 @@ import { type FileHandle, open } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterEach, describe, expect, test, vi } from "vitest";
-import type { Store } from "../../src/engine/ports/store.ts";
+import type { Store } from "../../../../src/engine/ports/store.ts";
 import {
   decodeFrame,
   encodeFrame,
   type JournalEntry,
-} from "../../src/storage/common/entry-frame.ts";
-import { recoverJournal } from "../../src/storage/disk/journal/recovery.ts";
+} from "../../../../src/storage/common/entry-frame.ts";
+import { recoverJournal } from "../../../../src/storage/disk/journal/recovery.ts";
 import {
   encodeSegmentHeader,
   readSegment,
   segmentsIn,
-} from "../../src/storage/disk/journal/segment-format.ts";
-import { SqliteRows } from "../../src/storage/disk/sqlite-rows.ts";
-import { openStore } from "../../src/storage/open.ts";
-import { fc } from "../support/seeded-fc.ts";
-import { until } from "../support/until.ts";
+} from "../../../../src/storage/disk/journal/segment-format.ts";
+import { SqliteRows } from "../../../../src/storage/disk/sqlite-rows.ts";
+import { openStore } from "../../../../src/storage/open.ts";
+import { fc } from "../../../support/seeded-fc.ts";
+import { until } from "../../../support/until.ts";
 
 const any = { kind: "any" } as const;
 const cleanUps: (() => void | Promise<void>)[] = [];
@@ -236,7 +236,7 @@ describe("failing writes", () => {
   });
 });
 
-test("many segments are rolled, moved and reused without losing anything", async () => {
+test("many segments are rolled, checkpointed and reused without losing anything", async () => {
   const directory = directoryOf("roll");
   const store = await openStore(`disk://${directory}`, { gear: "exclusive" });
   const text = (n: number) => `${n}:${"x".repeat(16_000)}`;
@@ -247,7 +247,7 @@ test("many segments are rolled, moved and reused without losing anything", async
   }
   const page = await store.list("n/", { limit: 1000 });
   expect(page.names).toHaveLength(50);
-  // The worker moves full segments in the background; its progress shows in SQLite's files.
+  // The worker checkpoints full segments in the background; its progress shows in SQLite's files.
   const moved = () =>
     ["lockd.db", "lockd.db-wal"].some(
       (file) => readFileSync(path.join(directory, file)).length > 500_000,

@@ -25,8 +25,8 @@ const usualRates = {
   "set-back": 0.006,
 } as const;
 
-export type Trouble = keyof typeof usualRates;
-export type Troubles = Faults<Trouble>;
+export type LogFault = keyof typeof usualRates;
+export type LogFaults = Faults<LogFault>;
 
 const focusedStrength = 5;
 
@@ -34,10 +34,10 @@ const focusedStrength = 5;
  * Each run has its own subset, so that no fault hides what another would show.
  * @param only these faults instead, and more of them
  */
-export function drawTroubles(rng: Rng, only?: readonly Trouble[]): Troubles {
+export function drawLogFaults(rng: Rng, only?: readonly LogFault[]): LogFaults {
   const share = rng.pick([0.3, 0.5, 0.7, 1]);
-  const rates = new Map<Trouble, number>();
-  for (const [kind, rate] of Object.entries(usualRates) as [Trouble, number][]) {
+  const rates = new Map<LogFault, number>();
+  for (const [kind, rate] of Object.entries(usualRates) as [LogFault, number][]) {
     if (only?.includes(kind)) rates.set(kind, rate * focusedStrength);
     else if (!only && rng.chance(share)) rates.set(kind, rate * rng.pick([0.3, 1, 1, 2]));
   }
@@ -49,7 +49,9 @@ export const leaseMs = 10_000;
 /** How far a listing lags, and how long an upload takes that is dated from its beginning. */
 export const lagMsMax = 5_000;
 
-/** The keep time is no longer than it has to be: trust, a listing, an upload, and the clocks. */
+/**
+ * The shortest safe retention time: staleness, plus a listing's lag, an upload, and clock error.
+ */
 export const shortTimes: LogTimes = {
   trustMs: 30_000,
   keepMs: 30_000 + 2 * lagMsMax + 3_000,

@@ -3,8 +3,8 @@ import { mkdirSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:
 import path from "node:path";
 import { inspect } from "node:util";
 import { expect, type TestContext, test } from "vitest";
-import { azureRefusal, ownAzure } from "../support/azure-server.ts";
-import { blobsAt, ownDirectory } from "../support/test-blobs.ts";
+import { azureRefusal, ownAzure } from "../../support/azure-server.ts";
+import { blobsAt, ownDirectory } from "../../support/test-blobs.ts";
 
 async function withFile(context: TestContext) {
   const azure = await ownAzure(context);

@@ -2,10 +2,10 @@
 import { readdirSync, renameSync, utimesSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { expect, type TestContext, test, vi } from "vitest";
-import { directoryBlobs } from "../../src/storage/disk/log-directory.ts";
-import { numberedName } from "../../src/storage/log/log-objects.ts";
-import { namesBelow, textAt } from "../conformance/blob-suite.ts";
-import { ownDirectory } from "../support/test-blobs.ts";
+import { directoryBlobs } from "../../../src/storage/disk/log-directory.ts";
+import { numberedName } from "../../../src/storage/log/log-objects.ts";
+import { namesBelow, textAt } from "../../conformance/blob-suite.ts";
+import { ownDirectory } from "../../support/test-blobs.ts";
 
 const bytes = Buffer.from("x");
 const frame = (number: number): string => numberedName("log/", number);

@@ -7,7 +7,7 @@ const create: WriteBatch = [
   { kind: "put", name: "a", bytes: Buffer.of(1), when: { kind: "absent" } },
 ];
 
-test("a plan is not refused on a look that began before it", async () => {
+test("a batch is not refused on a poll that began before it", async () => {
   const log = new TimedLog();
   await log.run(async () => {
     const [one, other] = [await log.command(0, false), await log.command()];
