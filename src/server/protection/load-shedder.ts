@@ -5,7 +5,7 @@
  * only while this server is backed up, and then makes new work give way to the holders of leases:
  * see docs/decisions/0018-what-default-limits-do.md.
  */
-import { setImmediate } from "node:timers/promises";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { failure } from "../../api/errors.ts";
 import type { LeaseAddress, LockdCall } from "../../api/lockd.ts";
 import type { QrfState } from "../../api/observation.ts";
@@ -185,7 +185,7 @@ export class LoadShedder {
     const timer = clock.schedule(plan.sampleMs, async () => {
       // The sample queues like a call, which measures the backlog in the sockets and in the line.
       // From the end of a turn on: most calls over HTTP are made only then.
-      await setImmediate();
+      await nextTurn();
       const [fromMs, arrivals] = [clock.monotonicMs(), this.#arrivals];
       await this.#line.join();
       if (this.#timer !== timer) return;
