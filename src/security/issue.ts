@@ -1,4 +1,5 @@
 /** Issues certificates. Its library takes 100 ms to load, so load this file only to issue one. */
+import "reflect-metadata";
 import {
   createPublicKey,
   generateKeyPairSync,
@@ -11,7 +12,6 @@ import * as x509 from "@peculiar/x509";
 import { type Role, usages } from "./certificate.ts";
 import { type Claims, claimUris } from "./claims.ts";
 import type { PemBlock } from "./pem.ts";
-import "reflect-metadata";
 
 export interface CertifiedKey {
   readonly certificate: X509Certificate;
