@@ -22,8 +22,8 @@ the body and the result | engine/limits jsonBytesMaxDefault
 the body of a mutate | server/endpoints/keys mutateBodyBytesMax
 one stored record | engine/ports/store recordBytesMax
 attachments of | engine/keys/attachments/stage-attachment attachmentsPerKeyMax
-an attachment | engine/keys/attachments/checked-attachment attachmentBytesMaxDefault
-its name; | engine/keys/attachments/checked-attachment attachmentNameBytesMax \
+an attachment | engine/keys/attachments/engine-attachments attachmentBytesMaxDefault
+its name; | engine/keys/attachments/engine-attachments attachmentNameBytesMax \
   attachmentTypeLengthMax
 the name of a queue | api/names queueBytesMax
 attributes; | engine/queues/requests attributesBytesMax contentTypeLengthMax
@@ -39,15 +39,15 @@ the endpoint | api/endpoints endpointLengthMax
 a path | lql/path pathSegmentsMax pathLengthMax
 clauses | lql/selector/selector selectorClausesMax selectorNestingMax
 its path segments | lql/selector/selector selectorPartsMax
-its numbers | lql/json/parse-keeping-digits delicateNumbersMax
+its numbers | lql/json/parse-keeping-digits preciseNumbersMax
 rows in a page | engine/query/query-request queryRowsMax
 expressions | lql/mutation/lql-text mutationsMax separatorsMax
 segments of one of its paths; in | lql/mutation/parse-mutations mutationPathSegmentsMax \
   mutationSegmentsMax wildcardSegmentsMax
 its nesting | lql/mutation/parse-mutations blockDepthMax nestedBlockLengthMax
 leases in a page | api/observation overviewLeasesMax namesMax
-a filter | engine/observe/overview overviewFilterLengthMax \
-  engine/observe/stored-names prefixLengthMax
+a filter | engine/observe/overview overviewFilterLengthMax engine/observe/stored-names \
+  prefixLengthMax
 any text | server/limits textLengthMax
 any list | server/limits listItemsMax
 the JSON body | server/limits bodyBytesMaxDefault
@@ -68,10 +68,10 @@ a .pause in a body | server/http/stalled-bodies announced unannounced
 the least that a body | server/http/stalled-bodies bytesMin
 requests pipelined | server/http/pipelines pipelinedRequestsMax
 open calls | server/websocket/upgrade callsMaxDefault
-a WebSocket message | api/websocket/protocol messageBytesMax \
-  server/websocket/session messageValuesMax messageCallsMax
+a WebSocket message | api/websocket/protocol messageBytesMax server/websocket/session \
+  messageValuesMax messageCallsMax
 a body that is read | api/websocket/protocol frameBodyBytesMax
-acquires that wait | engine/keys/leases/waiting-room waitersPerKeyMax waitersMax
+acquires that wait | engine/keys/leases/wait-queues waitersPerKeyMax waitersMax
 consumers that wait | cli/serve/serve-plan consumersMaxDefault
 subscriptions | engine/queues/queue-directory queueStreamsMax
 streams of changes | engine/observe/engine-observation changeStreamsMax
