@@ -6,15 +6,15 @@ import { type Connection, connect } from "./connection/connect.ts";
 import { useContextNamespace } from "./connection/contexts.ts";
 import type { ConnectInput } from "./connection/mode.ts";
 import { globalFlags } from "./flags.ts";
+import { parseFailure, plainWords } from "./grammar.ts";
 import {
   failEvaluation,
   failEvaluationOnSignals,
   isEvaluated,
   ownWords,
 } from "./output/eval-output.ts";
-import { failureReport, parseFailure } from "./output/failure-report.ts";
+import { failureReport } from "./output/failure-report.ts";
 import { note, noteLines } from "./output/output.ts";
-import { plainWords } from "./plain-words.ts";
 import { refuseBytes } from "./run/given-bytes.ts";
 import { interruption } from "./run/signals.ts";
 
@@ -205,7 +205,7 @@ export abstract class BaseCommand {
    */
   protected async onIslands(form: string, part: () => Promise<void>): Promise<void> {
     if (!this.input.typed.has("all-islands")) return await part();
-    const { runOnAllIslands } = await import("./connection/all-islands.ts");
+    const { runOnAllIslands } = await import("./connection/named-islands.ts");
     await runOnAllIslands(this.input, form, async (input) => {
       this.input = input;
       await part();

@@ -193,3 +193,11 @@ export const trustFlags = {
   }),
   output: outputIn("text", "json"),
 };
+
+export const progressFlag = {
+  progress: Flags.string({
+    options: ["auto", "json", "off"],
+    default: "auto",
+    description: "on stderr; auto is a bar on a terminal",
+  }),
+} as const;

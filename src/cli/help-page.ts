@@ -1,6 +1,7 @@
 /** Finds the help pages, which the build writes in advance (scripts/help-pages.ts). */
 import { existsSync, fstatSync, readFileSync } from "node:fs";
 import path from "node:path";
+import { nearest } from "../api/nearest.ts";
 
 /** Pages that are about no command: `lockd help flags`. */
 export const helpSubjects = {
@@ -35,4 +36,39 @@ export function styledFor(descriptor: number, page: string, env: NodeJS.ProcessE
   // Asking `node:tty` would load the whole network stack.
   if (isPlain || !fstatSync(descriptor).isCharacterDevice()) return page;
   return page.replace(/^[A-Z][A-Z ,]+$/gm, "\x1b[1m$&\x1b[22m");
+}
+
+/** Names that other tools use for lockd's commands. */
+const otherNames: Readonly<Record<string, string>> = {
+  acquire: "lock",
+  dequeue: "pop pull receive",
+  dev: "try",
+  enqueue: "send push publish",
+  get: "cat read",
+  keepalive: "renew",
+  query: "find search",
+  release: "unlock",
+  remove: "delete rm",
+  run: "exec",
+  serve: "server start",
+  status: "show who",
+  "top --once": "ls list ps keys",
+  tui: "dashboard ui",
+  "txn begin": "begin transaction",
+  "txn commit": "commit",
+  "txn rollback": "rollback",
+  update: "put write",
+  work: "consume worker",
+};
+
+/** Suggests a command for an unknown one: by synonym, else by closest spelling. */
+export function commandFor(typed: readonly string[], known: readonly string[]): string | undefined {
+  const [first = ""] = typed;
+  const entries = Object.entries(otherNames);
+  const [meant] = entries.find(([, names]) => names.split(" ").includes(first)) ?? [];
+  if (meant !== undefined) return meant;
+  const whole = nearest(typed.join(" "), known);
+  // After a topic, suggest only commands of that topic.
+  const isTopic = known.some((command) => command.startsWith(`${first} `));
+  return whole ?? (isTopic ? undefined : nearest(first, known));
 }

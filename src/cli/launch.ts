@@ -5,7 +5,6 @@ import path from "node:path";
 import { UsageError } from "../api/usage-error.ts";
 import { homeDirectory } from "../platform/home-directory.ts";
 import { withoutSecrets } from "../platform/text.ts";
-import type { Outline } from "./completion/plan.ts";
 import { loadConfig, serverValue } from "./connection/config-file.ts";
 import { ownWords } from "./output/eval-output.ts";
 import { failureReport } from "./output/failure-report.ts";
@@ -16,6 +15,7 @@ import {
   fullTopic,
   loadCommand,
   longestCommand,
+  type Outline,
   type Program,
   type ProgramOutline,
   readManifest,
@@ -119,14 +119,13 @@ async function helpOrSuggest(program: Program, words: readonly string[]): Promis
   const named = asksForHelp ? plain.slice(plain[1] === "client" ? 2 : 1) : plain;
   const command = longestCommand(named, program.ids);
   if (asksForHelp && command !== undefined) return showHelp(program, command.id, "full");
-  const { helpSubjects } = await import("./help-page.ts");
+  const { commandFor, helpSubjects } = await import("./help-page.ts");
   const topic = fullTopic(named.join(":"), program.ids);
   const ids = Object.values(program.ids).filter((id) => !program.hidden.includes(id));
   const subjects = asksForHelp ? Object.keys(helpSubjects) : [];
   const isTopic = subjects.includes(topic) || ids.some((id) => id.startsWith(`${topic}:`));
   if (named.length === 0 || isTopic) return showHelp(program, topic);
   if (topic === "help") return showHelp(program, "");
-  const { commandFor } = await import("./suggestion.ts");
   const typed = named.slice(0, 2);
   const known = [...ids, ...subjects].map((id) => id.replaceAll(":", " "));
   const near = commandFor(typed, known);

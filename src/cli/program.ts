@@ -2,7 +2,6 @@
 import { readFileSync } from "node:fs";
 import path from "node:path";
 import type { BaseCommand, CommandContext } from "./base-command.ts";
-import type { CommandOutline } from "./completion/plan.ts";
 
 /** The parts of a flag needed to find the command name on a command line. */
 export interface FlagShape {
@@ -109,4 +108,32 @@ type CommandClass = Pick<typeof BaseCommand, "baseFlags" | "flags"> &
 export async function loadCommand(id: string): Promise<CommandClass> {
   const { default: Command } = await import(`../commands/${id.replaceAll(":", "/")}.ts`);
   return Command as CommandClass;
+}
+
+export interface FlagOutline {
+  readonly name: string;
+  readonly char?: string;
+  readonly type: "option" | "boolean";
+  readonly description?: string;
+  readonly options?: readonly string[];
+  readonly multiple?: boolean;
+  readonly allowNo?: boolean;
+  readonly hidden?: boolean;
+}
+
+export interface CommandOutline {
+  readonly id: string;
+  readonly summary?: string;
+  readonly hidden?: boolean;
+  readonly strict?: boolean;
+  readonly aliases?: readonly string[];
+  readonly hiddenAliases?: readonly string[];
+  readonly flags: Readonly<Record<string, FlagOutline>>;
+  readonly args?: Readonly<Record<string, { readonly options?: readonly string[] }>>;
+}
+
+export interface Outline {
+  readonly commands: Readonly<Record<string, CommandOutline>>;
+  /** Description of each topic, by its words joined with colons. */
+  readonly topics: Readonly<Record<string, { readonly description?: string }>>;
 }

@@ -1,2 +1,3 @@
 // Forwarding
+
 export { reasonOf, UsageError } from "../api/usage-error.ts";

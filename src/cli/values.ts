@@ -1,4 +1,5 @@
 // Forwarding
+
 export {
   parseDuration,
   parseSize,

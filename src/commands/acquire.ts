@@ -1,7 +1,7 @@
 import { writeFields } from "../api/operations/fields.ts";
 import { keyCalls } from "../api/operations/keys.ts";
 import { BaseCommand } from "../cli/base-command.ts";
-import { atTxnPlace } from "../cli/connection/kept-place.ts";
+import { atTxnPlace } from "../cli/connection/hand-off.ts";
 import { Flags, keyArgs, keyFlags, leaseFlags, outputIn } from "../cli/flags.ts";
 import { acquireLease, acquireTxn, mayBeShared } from "../cli/lease/acquire.ts";
 import { typedKey } from "../cli/lease/lease-input.ts";

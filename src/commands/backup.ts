@@ -1,17 +1,19 @@
+import path from "node:path";
 import { BaseCommand } from "../cli/base-command.ts";
-import { Flags, requiredArg } from "../cli/flags.ts";
+import { locationText } from "../cli/connection/mode.ts";
+import { Flags, progressFlag, requiredArg } from "../cli/flags.ts";
 import { jsonText, note, noteLines, writeOut } from "../cli/output/output.ts";
 import { asLines } from "../cli/output/plain-text.ts";
-import { progressFlag, progressMode } from "../cli/output/progress.ts";
+import { Progress, progressMode } from "../cli/output/progress.ts";
 import {
   backupWarnings,
   countsJson,
   countsText,
   refuseIncomplete,
-  saveBackup,
+  refuseMissingStore,
+  withOwnerAccess,
 } from "../cli/store/backup.ts";
-import { refuseMissingStore, withOwnerAccess } from "../cli/store/backup-place.ts";
-import { withoutSecrets } from "../platform/text.ts";
+import { saveBackup } from "../client/admin/backup-files.ts";
 
 export default class Backup extends BaseCommand {
   static override summary = "Copy a store into one file while it is used";
@@ -46,15 +48,16 @@ export default class Backup extends BaseCommand {
     await refuseMissingStore(this.input);
     const call = this.interruptibleCall();
     const { lockd, mode } = await this.connect(await withOwnerAccess(this.input, "read"));
+    const { target } = args;
+    const work = { label: toFile ? path.basename(target) : "backup", total: undefined };
     const { header, end } = await saveBackup(lockd.backups, {
-      target: args.target,
+      target: toFile ? target : writeOut,
       namespaces: flags.namespace ?? [],
       force: flags.force,
       failIfEmpty: flags["fail-if-empty"],
-      progress: progressMode(flags, isTerminal),
+      tap: (bytes) => new Progress(work, progressMode(flags, isTerminal)).of(bytes),
       call,
     });
-    const { target } = args;
     const { createdAtMs, namespaces, keyId } = header;
     const key = keyId === undefined ? "" : `, encrypted with storage key ${keyId}`;
     const counts = countsJson({ ...end, createdAtMs });
@@ -63,9 +66,9 @@ export default class Backup extends BaseCommand {
       : asLines(`${target}: ${countsText(end)}${key}`);
     if (toFile) await writeOut(text);
     else noteLines(text);
-    const place = withoutSecrets(mode.kind === "inline" ? mode.storeUrl : mode.endpoints);
+    const location = locationText(mode);
     // Beside a piped backup, the JSON has stderr to itself.
-    if (toFile || !flags.json) for (const line of backupWarnings(end, place)) note(line);
+    if (toFile || !flags.json) for (const line of backupWarnings(end, location)) note(line);
     refuseIncomplete(end);
   }
 }

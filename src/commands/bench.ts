@@ -1,14 +1,15 @@
 import { BaseCommand } from "../cli/base-command.ts";
-import { benchPlan, measureNames, requireYesForRemote } from "../cli/bench/bench-plan.ts";
+import { benchJson, benchmark, benchPlan, benchText, requireYesForRemote } from "../cli/bench.ts";
 import { clientConfig, selectMode } from "../cli/connection/mode.ts";
 import { Flags } from "../cli/flags.ts";
 import { writeResult } from "../cli/output/output.ts";
+import { measureNames } from "../client/admin/bench.ts";
 
 export default class Bench extends BaseCommand {
   static override summary = "Benchmark this store or server against the raw disk or bare HTTP";
   static override description =
     "Cycles of leases, updates, messages and transactions for --seconds each, with as many " +
-    "clients as --clients, and in the same run a yardstick: raw synced writes in the store's " +
+    "clients as --clients, and in the same run a baseline: raw synced writes in the store's " +
     "directory or bucket, or a bare HTTP server on this machine. Works in a namespace of its own " +
     "and removes its states and messages, also after Ctrl-C; one bench at a time. It is a load, " +
     "and a cloud bills each request: for a server on another machine say --yes.";
@@ -35,17 +36,16 @@ export default class Bench extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(Bench);
-    const plan = benchPlan(flags);
+    const options = benchPlan(flags);
     const config = await clientConfig(this.input);
     const mode = selectMode(this.input, config);
     requireYesForRemote(mode, flags.yes);
-    const { logOptionsOf } = await import("../cli/store/store-place.ts");
+    const { logOptionsOf } = await import("../cli/store/store-options.ts");
     const log =
       mode.kind === "inline" ? await logOptionsOf(mode.storeUrl, config, process.env) : undefined;
     const signal = this.interruptible();
     const connection = await this.connect();
-    const { benchJson, benchText, runBench } = await import("../cli/bench/run-bench.ts");
-    const result = await runBench(connection, { ...plan, log }, signal);
+    const result = await benchmark(connection, { ...options, log }, signal);
     await writeResult(flags, benchJson(result), benchText(result));
   }
 }

@@ -1,11 +1,11 @@
 import type { Delivery } from "../api/queues.ts";
 import { BaseCommand } from "../cli/base-command.ts";
-import { atTxnPlace, keptPlaceLines } from "../cli/connection/kept-place.ts";
+import { atTxnPlace, keptPlaceLines } from "../cli/connection/hand-off.ts";
 import { Flags } from "../cli/flags.ts";
 import { jsonText, note, noteIfForm, noteLines, writeOut } from "../cli/output/output.ts";
-import { clusterLine, deliveryJson, deliveryLines } from "../cli/queue/delivery-output.ts";
 import { queueArgs, takeFlags, takeInput } from "../cli/queue/queue-input.ts";
-import { endEmpty, newPayloadPath, takeMessage } from "../cli/queue/take-message.ts";
+import { clusterLine, deliveryJson, deliveryLines } from "../cli/queue/queue-output.ts";
+import { endEmpty, newPayloadPath, takeMessage } from "../cli/queue/receive.ts";
 import { noteIsland } from "../cli/run/own-transaction.ts";
 import { joinTxn } from "../cli/txn/join-txn.ts";
 import { waitFlags, waitSecondsOf } from "../cli/wait-flags.ts";

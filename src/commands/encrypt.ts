@@ -1,8 +1,9 @@
 import { UsageError } from "../api/usage-error.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { clientConfig, selectMode } from "../cli/connection/mode.ts";
+import { progressFlag } from "../cli/flags.ts";
 import { writeResult } from "../cli/output/output.ts";
-import { progressFlag, progressMode } from "../cli/output/progress.ts";
+import { progressMode } from "../cli/output/progress.ts";
 import { commandEncryption } from "../cli/serve/encryption-plan.ts";
 import {
   encryptedJson,
@@ -10,7 +11,7 @@ import {
   encryptPlace,
   refuseUndecrypted,
 } from "../cli/store/encrypt.ts";
-import { logOptionsOf } from "../cli/store/store-place.ts";
+import { logOptionsOf } from "../cli/store/store-options.ts";
 
 export default class Encrypt extends BaseCommand {
   static override summary = "Encrypt a plaintext store, or finish a rotation of its key";

@@ -1,8 +1,8 @@
 import { UsageError } from "../api/usage-error.ts";
 import { BaseCommand } from "../cli/base-command.ts";
-import { atTxnPlace } from "../cli/connection/kept-place.ts";
+import { atTxnPlace } from "../cli/connection/hand-off.ts";
 import { Flags, optionalArg, outputIn } from "../cli/flags.ts";
-import { noteLongVisibility } from "../cli/lease/short-lease.ts";
+import { noteLongVisibility } from "../cli/lease/lease-notes.ts";
 import { writeResult } from "../cli/output/output.ts";
 import {
   bulkFlags,

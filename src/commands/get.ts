@@ -1,7 +1,7 @@
 import { failure } from "../api/errors.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { Flags, keyArgs, leaseFlags } from "../cli/flags.ts";
-import { readerOf } from "../cli/lease/read-as.ts";
+import { readerOf } from "../cli/lease/lease-input.ts";
 import { memberLines, note, noteIfForm, noteLines } from "../cli/output/output.ts";
 import { printState, type StateType, stateTypes } from "../cli/state/state-format.ts";
 

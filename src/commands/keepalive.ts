@@ -1,12 +1,12 @@
+import { setTimeout as sleep } from "node:timers/promises";
 import { BaseCommand } from "../cli/base-command.ts";
 import { Flags, keyArgs, leaseFlags, outputIn } from "../cli/flags.ts";
 import { leaseInput } from "../cli/lease/lease-input.ts";
+import { noteShortLease } from "../cli/lease/lease-notes.ts";
 import { timeText } from "../cli/lease/lease-output.ts";
-import { noteShortLease } from "../cli/lease/short-lease.ts";
 import { exportLine } from "../cli/output/eval-output.ts";
 import { formOf, jsonText, writeOut } from "../cli/output/output.ts";
 import { asLines } from "../cli/output/plain-text.ts";
-import { pauseOrAbort } from "../cli/pause.ts";
 import { isoTime } from "../platform/text.ts";
 import { parseTimeLimit, parseTtlSeconds } from "../platform/values.ts";
 
@@ -38,7 +38,7 @@ export default class KeepAlive extends BaseCommand {
       if (isFirst) await noteShortLease(lockd, { ...lease, expiresAtUnix, ttlSeconds, renewedAt });
       isFirst = false;
       await writeOut(rendered(expiresAtUnix, output, everyMs > 0));
-    } while (everyMs > 0 && (await pauseOrAbort(everyMs, call.signal)));
+    } while (everyMs > 0 && (await sleep(everyMs, true, call).catch(() => false)));
   }
 }
 

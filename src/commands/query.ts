@@ -1,9 +1,8 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { note } from "../cli/output/output.ts";
-import { oddTimeNote } from "../cli/query/odd-times.ts";
-import { noteEnd, printKeys, queryFlags, queryInput } from "../cli/query/query.ts";
-import { QueryPages } from "../cli/query/query-pages.ts";
-import { writeRows } from "../cli/query/query-rows.ts";
+import { noteEnd, printKeys, queryFlags, queryInput, writeRows } from "../cli/query.ts";
+import { oddTimeNote } from "../client/query/odd-times.ts";
+import { QueryPages } from "../client/query/query-pages.ts";
 
 export default class Query extends BaseCommand {
   static override summary = "Find keys, or whole documents, by what is in them";

@@ -1,9 +1,14 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { destructiveFlags, Flags, keyArgs, leaseFlags, outputIn } from "../cli/flags.ts";
-import { leaseToForce } from "../cli/lease/forced-release.ts";
 import { leaseInput } from "../cli/lease/lease-input.ts";
 import { releaseLines } from "../cli/lease/lease-output.ts";
-import { changesLost, releaseLease, wouldRelease, wouldReleaseText } from "../cli/lease/release.ts";
+import {
+  changesLost,
+  leaseToForce,
+  releaseLease,
+  wouldRelease,
+  wouldReleaseText,
+} from "../cli/lease/release.ts";
 import { formOf, writeOut, writeResult } from "../cli/output/output.ts";
 import { asLines } from "../cli/output/plain-text.ts";
 import { noteReleased, noteRollback, refuseToDecide } from "../cli/run/own-transaction.ts";

@@ -1,10 +1,19 @@
 import { BaseCommand } from "../cli/base-command.ts";
-import { requiredArg } from "../cli/flags.ts";
+import { encryptionFindings } from "../cli/doctor/encryption-findings.ts";
+import { progressFlag, requiredArg } from "../cli/flags.ts";
+import { openFileBody } from "../cli/input/input.ts";
 import { note, writeResult } from "../cli/output/output.ts";
 import { asLines } from "../cli/output/plain-text.ts";
-import { progressFlag, progressMode } from "../cli/output/progress.ts";
-import { countsJson, countsText, restoreFile, restoreWarnings } from "../cli/store/backup.ts";
-import { newStore, withOwnerAccess } from "../cli/store/backup-place.ts";
+import { Progress, progressMode } from "../cli/output/progress.ts";
+import {
+  countsJson,
+  countsText,
+  newStore,
+  restoreWarnings,
+  withOwnerAccess,
+} from "../cli/store/backup.ts";
+import { restoreBackup } from "../client/admin/backup-files.ts";
+import { plainText } from "../platform/text.ts";
 
 export default class Restore extends BaseCommand {
   static override summary = "Fill an empty store from a backup";
@@ -26,17 +35,21 @@ export default class Restore extends BaseCommand {
     const { flags, args } = await this.parse(Restore);
     const call = this.interruptibleCall();
     const { lockd, mode } = await this.connect(await withOwnerAccess(this.input, "write"));
-    const made = await newStore(this.input, mode);
-    const result = await restoreFile(lockd.backups, {
-      source: args.source,
-      progress: progressMode(flags),
+    const created = await newStore(this.input, mode);
+    const { body, size: total, close } = await openFileBody(args.source);
+    const result = await restoreBackup(lockd.backups, body, {
+      tap: (label) => (bytes) => new Progress({ label, total }, progressMode(flags)).of(bytes),
+      admit: created?.requireKey,
       call,
-      admit: made?.requireKey,
-    });
+    }).finally(close);
     const moment = new Date(result.createdAtMs).toISOString();
     const text = asLines(`restored ${countsText(result)}, as of ${moment}`);
     await writeResult(flags, countsJson(result), text);
     for (const line of restoreWarnings(result)) note(line);
-    await made?.noteIfPlaintext();
+    if (created === undefined) return;
+    const { store, encryption, log } = created;
+    for (const { text, fix } of await encryptionFindings(store, encryption, { log })) {
+      if (fix !== undefined) note(plainText(`note: ${text}; ${fix}`));
+    }
   }
 }

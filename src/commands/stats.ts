@@ -1,7 +1,7 @@
 import { writeFields } from "../api/operations/fields.ts";
 import { queueCalls } from "../api/operations/queues.ts";
 import { BaseCommand } from "../cli/base-command.ts";
-import { atQueuePlace } from "../cli/connection/kept-place.ts";
+import { atQueuePlace } from "../cli/connection/hand-off.ts";
 import { allIslandsFlag, outputIn } from "../cli/flags.ts";
 import { formOf, memberLines, writeResult } from "../cli/output/output.ts";
 import { queueArgs, queueFlags, queueInput } from "../cli/queue/queue-input.ts";

@@ -1,8 +1,8 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { Flags } from "../cli/flags.ts";
 import { note } from "../cli/output/output.ts";
-import { printDeliveries } from "../cli/queue/print-deliveries.ts";
 import { queueArgs, takeFlags, takeInput, wholeInput } from "../cli/queue/queue-input.ts";
+import { printDeliveries } from "../cli/queue/receive.ts";
 import { clientEnvironment } from "../cli/run/run-environment.ts";
 import { waitFlags, waitSecondsOf } from "../cli/wait-flags.ts";
 import { workFlags, workTerms } from "../cli/work/work-plan.ts";

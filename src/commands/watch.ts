@@ -1,7 +1,13 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { keyArgs } from "../cli/flags.ts";
-import { showChanges, watchFlags, watchPlan } from "../cli/observe/watch.ts";
-import { watchedQueue, watchedQueueFlags, watchQueue } from "../cli/observe/watch-queue.ts";
+import {
+  showChanges,
+  watchedQueue,
+  watchedQueueFlags,
+  watchFlags,
+  watchPlan,
+  watchQueue,
+} from "../cli/observe/watch.ts";
 import { note } from "../cli/output/output.ts";
 import { waitAs, waitFlags } from "../cli/wait-flags.ts";
 

@@ -1,5 +1,5 @@
 /** The user's home and config directories, and the expansion of `~` in paths. */
-import { accessSync, constants, existsSync } from "node:fs";
+import { accessSync, constants, existsSync, readFileSync } from "node:fs";
 import { userInfo } from "node:os";
 import path from "node:path";
 import { pathToFileURL } from "node:url";
@@ -94,4 +94,27 @@ export function expandStoreUrl(url: string, env: NodeJS.ProcessEnv): string {
 function homeOf(text: string, env: NodeJS.ProcessEnv): string {
   const inside = text.replace(homeWord, "").replace(/\?.*/s, "");
   return requireHome(homeDirectory(env, inside || undefined));
+}
+
+/** Why the store in the home directory may not be the one that the user has in mind. */
+export function doubtAboutHome(env: NodeJS.ProcessEnv): string | undefined {
+  const home = env.LOCKD_CONFIG_DIR ? undefined : homeDirectory(env);
+  if (home === undefined) return undefined;
+  const store = storeIn(home);
+  if (!existsSync(home)) return `the home ${home} does not exist, so ${store} is a new store`;
+  const caller = env.SUDO_UID ? env.SUDO_HOME || homeOfUser(env.SUDO_UID) : undefined;
+  if (caller === undefined || storeIn(caller) === store) return undefined;
+  if (existsSync(store) && !existsSync(storeIn(caller))) return undefined;
+  const others = `whose locks do not exclude those of ${env.SUDO_USER ?? "the caller"}`;
+  return `under sudo the store is ${store}, ${others} in ${storeIn(caller)}; choose with --store`;
+}
+
+function storeIn(home: string): string {
+  return path.join(home, ".lockd", "store");
+}
+
+/** For sudo before 1.9.16, which does not set SUDO_HOME. */
+function homeOfUser(uid: string): string | undefined {
+  const lines = orUndefined(() => readFileSync("/etc/passwd", "utf8").split("\n")) ?? [];
+  return lines.map((line) => line.split(":")).find((fields) => fields[2] === uid)?.[5];
 }

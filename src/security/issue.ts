@@ -116,4 +116,5 @@ function newSerial(): string {
 }
 
 // Forwarding
+
 export type { CertifiedKey as Issued };

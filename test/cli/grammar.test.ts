@@ -1,9 +1,10 @@
 /** One grammar for all commands, including those that are yet to be written. */
+
 import path from "node:path";
 import { parse } from "@oclif/core/parser";
 import { describe, expect, test } from "vitest";
+import { plainWords } from "../../src/cli/grammar.ts";
 import { arrangeWords } from "../../src/cli/launch.ts";
-import { plainWords } from "../../src/cli/plain-words.ts";
 import { readManifest, readProgram } from "../../src/cli/program.ts";
 import { waitAs, waitSecondsOf } from "../../src/cli/wait-flags.ts";
 import { commandClass } from "../support/command-class.ts";

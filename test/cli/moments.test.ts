@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import { delaySeconds, lifetimeSeconds, msUntil } from "../../src/cli/moments.ts";
+import { delaySeconds, lifetimeSeconds, msUntil } from "../../src/cli/input/moments.ts";
 import { note } from "../../src/cli/output/output.ts";
 
 vi.mock("../../src/cli/output/output.ts", () => ({ note: vi.fn() }));

@@ -1,2 +1,3 @@
 // Forwarding
+
 export { admissionOf, bundleProblems } from "../../security/inspect-bundle.ts";

@@ -21,7 +21,7 @@ import type { CertificateOptions } from "../../security/issue.ts";
 import type { WrittenBundle } from "../../security/issue-bundle.ts";
 import { type BundleTarget, blocksAt, fileFor } from "../../security/save-bundle.ts";
 import { Flags, type Given, outputIn } from "../flags.ts";
-import { msUntil } from "../moments.ts";
+import { msUntil } from "../input/moments.ts";
 import { type FormFlags, note, writeResult } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
 import { placeOf } from "./bundle-places.ts";

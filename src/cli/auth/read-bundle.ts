@@ -1,2 +1,3 @@
 // Forwarding
+
 export { familyOf, readCa } from "../../security/bundle-file.ts";

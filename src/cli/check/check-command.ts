@@ -7,7 +7,8 @@ import { parseTimeLimit } from "../../platform/values.ts";
 import { BaseCommand } from "../base-command.ts";
 import type { ConnectFlags } from "../connection/mode.ts";
 import { Flags, type Given } from "../flags.ts";
-import { failureReport, parseFailure } from "../output/failure-report.ts";
+import { parseFailure } from "../grammar.ts";
+import { failureReport } from "../output/failure-report.ts";
 import { jsonText, writeOut } from "../output/output.ts";
 import {
   type CheckFacts,

@@ -9,7 +9,7 @@ import type { DamagedTxn, TxnSummary } from "../../api/transactions.ts";
 import { listedQueues } from "../../client/queue/bulk-calls.ts";
 import { spanText } from "../../platform/text.ts";
 import { heldForMs } from "../lease/lease-output.ts";
-import { counted } from "../queue/queue-summary.ts";
+import { counted } from "../queue/queue-output.ts";
 import type { CheckFacts, Finding, Metric } from "./judge.ts";
 
 const metric = (name: string, value: number, unit: Metric["unit"] = "") => ({ name, value, unit });

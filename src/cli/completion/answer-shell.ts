@@ -3,6 +3,8 @@
  * `nospace` or `files`), then one candidate per line. Never reports errors.
  */
 import { parseTimeLimit } from "../../platform/values.ts";
+import type { Outline } from "../program.ts";
+import { type Candidate, type CompletionPlan, planCompletion } from "./candidates.ts";
 import {
   isOfferable,
   lineLengthMax,
@@ -10,7 +12,6 @@ import {
   type TypedLine,
   writtenRest,
 } from "./command-line.ts";
-import { type Candidate, type CompletionPlan, type Outline, planCompletion } from "./plan.ts";
 
 /** A slower answer is of no use to someone who has just pressed Tab. */
 const liveNamesMsDefault = 150;

@@ -5,7 +5,7 @@ import { connect } from "../connection/connect.ts";
 import { readContexts, useContextNamespace } from "../connection/contexts.ts";
 import { type ConnectInput, clientConfig, selectMode } from "../connection/mode.ts";
 import { namedIslands } from "../connection/named-islands.ts";
-import type { CompletionPlan, TypedWords } from "./plan.ts";
+import type { CompletionPlan, TypedWords } from "./candidates.ts";
 
 /** More candidates than this are too many to read. */
 const candidatesMax = 100;
@@ -29,7 +29,7 @@ export async function liveNames(
   const mode = selectMode(input, config);
   // Completion must not create a store.
   if (mode.kind === "inline") {
-    const { logOptionsOf } = await import("../store/store-place.ts");
+    const { logOptionsOf } = await import("../store/store-options.ts");
     const { storeExists } = await import("../../storage/open.ts");
     const log = await logOptionsOf(mode.storeUrl, config, env);
     if (!(await storeExists(mode.storeUrl, log))) return [];

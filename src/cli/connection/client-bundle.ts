@@ -7,13 +7,12 @@ import { orUndefined } from "../../api/or-undefined.ts";
 import { reasonOf, UsageError } from "../../api/usage-error.ts";
 import { expandHome, knownConfigDirectory } from "../../platform/home-directory.ts";
 import { firstGiven } from "../../platform/values.ts";
-import { expandPath } from "../../security/bundle-file.ts";
+import { bundleFilesIn, expandPath } from "../../security/bundle-file.ts";
 import { type Role, rolesOf } from "../../security/certificate.ts";
 import { readCredentials } from "../../security/client-credentials.ts";
 import { clientValue, type LoadedConfig } from "./config-file.ts";
 import { addedNames, leavesExports } from "./hand-off.ts";
 import { type ConnectInput, islandNames, type Mode } from "./mode.ts";
-import { isTcBundle, tcBundleFor } from "./tc-bundle.ts";
 
 type ClientRole = Exclude<Role, "server">;
 
@@ -153,4 +152,22 @@ export function discoverBundle(
     problems.push(...all.map(({ source }) => `${source} is for another role`));
   }
   return { credentials: undefined, source: "discovery", problems };
+}
+
+export function isTcBundle({ uris }: Credentials): boolean {
+  return rolesOf(uris).some(({ role }) => role === "tc");
+}
+
+/**
+ * The one TC client bundle of the same CA as a client bundle, beside it or else in `directory`.
+ * Another CA's would be meant for another island.
+ */
+export function tcBundleFor(client: Credentials, directory?: string): Credentials | undefined {
+  for (const place of [path.dirname(client.source), ...(directory ? [directory] : [])]) {
+    const found = (orUndefined(() => bundleFilesIn(place, "tc-client")) ?? [])
+      .flatMap((file) => orUndefined(() => readCredentials(file)) ?? [])
+      .filter((one) => isTcBundle(one) && one.tls.ca.some((ca) => client.tls.ca.includes(ca)));
+    if (found.length === 1) return found[0];
+  }
+  return undefined;
 }

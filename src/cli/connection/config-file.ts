@@ -101,6 +101,7 @@ function textOf(value: unknown): string | undefined {
 }
 
 // Forwarding
+
 export {
   configDirectory,
   defaultServerBundle,

@@ -3,16 +3,15 @@
 import type { Credentials } from "../../api/credentials.ts";
 import type { Lockd } from "../../api/lockd.ts";
 import { UsageError } from "../../api/usage-error.ts";
-import type { HttpLockdOptions } from "../../client/transports/http/http-options.ts";
+import { doubtAboutHome } from "../../platform/home-directory.ts";
 import { plainText, withoutSecrets } from "../../platform/text.ts";
-import { firstGiven, listItems, parseSwitch, parseTimeout } from "../../platform/values.ts";
-import { note } from "../output/output.ts";
+import { firstGiven, listItems } from "../../platform/values.ts";
+import { note, noteOnce } from "../output/output.ts";
 import { clientLog } from "./client-log.ts";
-import { clientSetting, clientValue, type LoadedConfig, serverValue } from "./config-file.ts";
+import { clientValue, type LoadedConfig, serverValue } from "./config-file.ts";
 import { handedOff } from "./hand-off.ts";
 import {
   allIslandNames,
-  type ConnectFlags,
   type ConnectInput,
   clientConfig,
   inlineVariable,
@@ -22,9 +21,7 @@ import {
   type PlaceKind,
   selectMode,
 } from "./mode.ts";
-import { retriesOf, retryOptions } from "./retries.ts";
-import { routeTo } from "./server-route.ts";
-import { doubtAboutHome, noteOnce } from "./store-notes.ts";
+import { carriage, openServer, retriesOf, routeTo, timeLimits } from "./server-options.ts";
 
 export interface Connection {
   readonly lockd: Lockd;
@@ -87,33 +84,6 @@ function noteClientBundle(input: ConnectInput, config: LoadedConfig, file: strin
   note(`note: ${what}, and is ignored without --server; only a server bundle encrypts a store`);
 }
 
-/** In milliseconds; undefined for the default. @throws UsageError */
-function timeLimits(flags: ConnectFlags, config: LoadedConfig) {
-  const limit = (name: "timeout" | "close-timeout" | "keepalive-timeout"): number | undefined => {
-    const text = firstGiven(flags[name], clientSetting(config, name)) ?? "0";
-    return parseTimeout(text, `--${name}`);
-  };
-  return {
-    httpTimeoutMs: limit("timeout"),
-    closeTimeoutMs: limit("close-timeout"),
-    keepAliveTimeoutMs: limit("keepalive-timeout"),
-  };
-}
-
-/**
- * How calls travel. Opening the wire adds a tenth to the time of a short command, so it is not
- * always wanted. @throws UsageError
- */
-function carriage({ env }: ConnectInput, config: LoadedConfig, isWireWanted: boolean) {
-  const setting = firstGiven(env.LOCKD_CLIENT_WIRE, clientValue(config, "wire")) ?? "auto";
-  if (setting !== "auto" && setting !== "never") {
-    const what = "LOCKD_CLIENT_WIRE or client.wire";
-    throw new UsageError(`${what} must be auto or never, not "${plainText(setting)}"`);
-  }
-  const wire = isWireWanted && setting === "auto" ? "first" : "never";
-  return { httpLibrary: "node", wire } as const;
-}
-
 async function openInline(
   input: ConnectInput,
   config: LoadedConfig,
@@ -168,27 +138,6 @@ async function openInline(
   return { lockd, mode: { ...mode, variables }, mayFailOver, worksInline: () => inline };
 }
 
-async function openServer(
-  input: ConnectInput,
-  config: LoadedConfig,
-  options: HttpLockdOptions,
-): Promise<Lockd> {
-  const { flags, typed, stays = false } = input;
-  const { HttpLockd } = await import("../../client/transports/http/http-lockd.ts");
-  const { inheritedTraceContext } = await import("../../platform/trace-context.ts");
-  const shuffle = clientSetting(config, "endpoint-shuffle");
-  return new HttpLockd({
-    ...options,
-    ...carriage(input, config, stays),
-    ...retryOptions(input, config),
-    traceContext: inheritedTraceContext(process.env),
-    shuffle:
-      typed.has("endpoint-shuffle") || shuffle === undefined
-        ? (flags["endpoint-shuffle"] ?? true)
-        : parseSwitch(shuffle, "endpoint-shuffle"),
-  });
-}
-
 interface EachOptions {
   /** Connect to each endpoint separately, instead of using one client for all. */
   readonly each: boolean;
@@ -236,5 +185,6 @@ function endpoints(input: ConnectInput, config: LoadedConfig, each: boolean): re
 }
 
 // Forwarding
+
 export type { ConnectFlags, ConnectInput, Mode } from "./mode.ts";
 export { clientConfig, selectMode } from "./mode.ts";

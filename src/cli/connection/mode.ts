@@ -9,6 +9,7 @@ import type { Credentials } from "../../api/credentials.ts";
 import { nearest } from "../../api/nearest.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { configDirectory, expandStoreUrl } from "../../platform/home-directory.ts";
+import { withoutSecrets } from "../../platform/text.ts";
 import { firstGiven, parseTtlSeconds } from "../../platform/values.ts";
 import type { Given, globalFlags } from "../flags.ts";
 import { clientValue, type LoadedConfig, loadConfig, serverValue } from "./config-file.ts";
@@ -180,3 +181,14 @@ function defaultStoreUrl(env: NodeJS.ProcessEnv): string {
 
 /** Environment variables by their names. */
 export type Variables = Readonly<Record<string, string>>;
+
+/** The store or the servers, for messages. */
+export function locationText(mode: Mode): string {
+  return withoutSecrets(mode.kind === "inline" ? mode.storeUrl : mode.endpoints);
+}
+
+/** `input` with these servers, tried in order, in place of its own. */
+export function inputAt(input: ConnectInput, endpoints: readonly string[]): ConnectInput {
+  const flags = { ...input.flags, server: endpoints.join(","), inline: false };
+  return { ...input, flags, typed: new Set([...input.typed, "server"]) };
+}

@@ -1,10 +1,15 @@
 /** Islands by their names: those under `client.islands` in the config file, and contexts. */
+
+import { printJson } from "../../api/json-text.ts";
 import { nearest } from "../../api/nearest.ts";
 import { UsageError } from "../../api/usage-error.ts";
+import { plainText } from "../../platform/text.ts";
+import { failureReport } from "../output/failure-report.ts";
+import { collectOut, note, noteLines, prettyJson, writeOut } from "../output/output.ts";
 import { clientValue, type LoadedConfig } from "./config-file.ts";
 import { type Connection, connect } from "./connect.ts";
 import { readContexts } from "./contexts.ts";
-import { type ConnectInput, clientConfig, islandNames } from "./mode.ts";
+import { allIslandNames, type ConnectInput, clientConfig, islandNames } from "./mode.ts";
 
 export interface NamedIsland {
   readonly name: string;
@@ -75,4 +80,46 @@ export function islandInput(input: ConnectInput, island: NamedIsland): ConnectIn
 export async function connectIsland(input: ConnectInput, name: string): Promise<Connection> {
   const all = namedIslands(await clientConfig(input), input.env);
   return await connect(islandInput(input, knownIsland(all, name)));
+}
+
+/**
+ * An island that fails is reported and does not stop the others; the first such failure gives the
+ * exit code. JSON becomes one object, by the names of the islands.
+ * @throws UsageError
+ */
+export async function runOnAllIslands(
+  input: ConnectInput,
+  form: string,
+  run: (input: ConnectInput) => Promise<void>,
+): Promise<void> {
+  const other = [...placeFlags, "endpoint"].find(
+    (flag) => flag !== "context" && input.typed.has(flag),
+  );
+  if (other !== undefined) throw new UsageError(`--all-islands and --${other} cannot be combined`);
+  const config = await clientConfig(input);
+  const islands = namedIslands(config, input.env);
+  const members: string[] = [];
+  for (const name of allIslandNames(config)) {
+    const part = () => run(islandInput(input, knownIsland(islands, name)));
+    const add = (json: string) => members.push(`${printJson(name)}:${json}`);
+    try {
+      if (form === "text") await writeOut(`# island: ${plainText(name)}\n`).then(part);
+      else add(compact(await collectOut(part), form));
+    } catch (error) {
+      const { exitCode, json, text } = failureReport(error);
+      process.exitCode ||= exitCode;
+      add(printJson(json));
+      const named = text.replace("lockd: ", () => `lockd: island ${plainText(name)}: `);
+      if (input.typed.has("json")) note(printJson({ island: name, ...json }));
+      else noteLines(named);
+      if (json.error === "interrupted") break;
+    }
+  }
+  if (form !== "text") await writeOut(prettyJson(`{${members.join(",")}}`));
+}
+
+/** Not parsed, so that the numbers in documents keep all their digits. */
+function compact(printed: string, form: string): string {
+  const text = form === "lines" ? `[${printed.trimEnd().replaceAll("\n", ",")}]` : printed;
+  return text.replace(/("[^"\\]*(?:\\.[^"\\]*)*")|\s+/g, "$1");
 }

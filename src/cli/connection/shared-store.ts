@@ -5,7 +5,7 @@ import type { LocalLockdOptions } from "../../client/transports/in-process/local
 import { commandBlobSettings } from "../store/blob-settings.ts";
 import type { LoadedConfig } from "./config-file.ts";
 import type { ConnectInput, Mode, Variables } from "./mode.ts";
-import { routeTo } from "./server-route.ts";
+import { routeTo } from "./server-options.ts";
 
 interface SharedStore {
   readonly options: Pick<LocalLockdOptions, "log" | "takesTurn" | "ownerAccess">;

@@ -6,7 +6,7 @@ import { shellWord, withoutSecrets } from "../../platform/text.ts";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
 import type { LogOptions } from "../../storage/lasting-store.ts";
 import { type Finding, failed, fine, warned } from "./finding.ts";
-import { storeSocket } from "./store-socket.ts";
+import { storeSocket } from "./server-findings.ts";
 
 const name = "encryption";
 

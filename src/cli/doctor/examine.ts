@@ -3,7 +3,11 @@
 import { existsSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { reasonOf, UsageError } from "../../api/usage-error.ts";
-import { expandStoreUrl, knownConfigDirectory } from "../../platform/home-directory.ts";
+import {
+  doubtAboutHome,
+  expandStoreUrl,
+  knownConfigDirectory,
+} from "../../platform/home-directory.ts";
 import { shellWord } from "../../platform/text.ts";
 import { expandPath } from "../../security/bundle-file.ts";
 import { namedBundle } from "../connection/client-bundle.ts";
@@ -17,11 +21,10 @@ import {
   type Mode,
   selectMode,
 } from "../connection/mode.ts";
-import { doubtAboutHome } from "../connection/store-notes.ts";
 import { encryptionPlan } from "../serve/encryption-plan.ts";
 import { haPlan } from "../serve/ha-plan.ts";
 import { readSettings } from "../serve/settings.ts";
-import { logOptionsOf } from "../store/store-place.ts";
+import { logOptionsOf } from "../store/store-options.ts";
 import { configFindings } from "./config-findings.ts";
 import { credentialFindings } from "./credential-findings.ts";
 import { encryptionFindings } from "./encryption-findings.ts";
@@ -36,9 +39,8 @@ import {
   readLimits,
   versionFindings,
 } from "./machine-findings.ts";
-import { serverFindings } from "./server-findings.ts";
+import { serverFindings, storeSocket } from "./server-findings.ts";
 import { storeFindings } from "./store-findings.ts";
-import { storeSocket } from "./store-socket.ts";
 
 const serversMax = 16;
 

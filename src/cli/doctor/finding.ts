@@ -1,7 +1,7 @@
 /** The report of `lockd doctor`: one line per check, and a fix for each problem. */
 
-import { plainText, plural, withoutSecrets } from "../../platform/text.ts";
-import { asLines } from "../output/plain-text.ts";
+import { plural, withoutSecrets } from "../../platform/text.ts";
+import { asLines, columns } from "../output/plain-text.ts";
 
 export type Level = "ok" | "warn" | "fail";
 
@@ -36,13 +36,12 @@ export function diagnosisOf(found: readonly Finding[]): Diagnosis {
 }
 
 export function diagnosisText({ findings, failures, warnings }: Diagnosis): string {
-  const width = Math.max(...findings.map(({ name }) => name.length));
-  const lines = findings.flatMap(({ name, level, text, fix }) => [
-    `${level.padEnd(4)}  ${name.padEnd(width)}  ${plainText(text)}`,
-    ...(fix === undefined ? [] : [`${" ".repeat(6 + width)}  fix: ${plainText(fix)}`]),
+  const rows = findings.flatMap(({ name, level, text, fix }) => [
+    [level.padEnd(4), name, text],
+    ...(fix === undefined ? [] : [["", "", `fix: ${fix}`]]),
   ]);
   const verdict = `${plural(failures, "failure")}, ${plural(warnings, "warning")}`;
-  return asLines([...lines, verdict]);
+  return columns(rows) + asLines(verdict);
 }
 
 export function diagnosisJson({ findings, failures, warnings }: Diagnosis) {

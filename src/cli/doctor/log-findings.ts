@@ -1,9 +1,9 @@
 /** Checks a store that is a shared log, and the server that owns it. */
 
 import { reasonOf } from "../../api/usage-error.ts";
+import { type CheckedStore, verifiedStore } from "../../client/admin/verify-store.ts";
 import type { LogFacts } from "../../storage/log/stored-log.ts";
 import type { StoreReport } from "../../storage/verify.ts";
-import { type CheckedStore, verifiedStore } from "../store/verified-store.ts";
 import { statOf } from "./config-findings.ts";
 import { encryptionFindings, isLockedOut } from "./encryption-findings.ts";
 import { type Finding, failed, fine, warned } from "./finding.ts";

@@ -1,5 +1,7 @@
 /** Checks servers: reachability, version, clock, and which of them owns the store. */
 
+import net from "node:net";
+import path from "node:path";
 import { errorEntry, exitCodes } from "../../api/error-registry.ts";
 import { LockdError } from "../../api/errors.ts";
 import { islandProblems, islandsSummary } from "../../api/island-health.ts";
@@ -7,7 +9,10 @@ import type { IslandsStatus } from "../../api/islands.ts";
 import type { Lockd } from "../../api/lockd.ts";
 import type { HaStatus, Overview } from "../../api/observation.ts";
 import { reasonOf } from "../../api/usage-error.ts";
+import { isLinkedSocket, socketName } from "../../client/transports/in-process/owner-socket.ts";
+import { usableSocketPath } from "../../platform/socket-path.ts";
 import { spanText } from "../../platform/text.ts";
+import { statOf } from "./config-findings.ts";
 import { type Finding, failed, fine, warned } from "./finding.ts";
 
 /** Tolerated difference between a server's clock and this machine's. */
@@ -163,4 +168,30 @@ function versionFinding(label: string, own: string, theirs: string | undefined):
   if (theirs === own) return fine("server version", `${label} has ${theirs}, as this program`);
   const text = `${label} has ${theirs ?? "an unknown version"}, this program ${own}`;
   return warned("server version", text, "upgrade the older of the two");
+}
+
+const connectMsMax = 2_000;
+
+/** Undefined if there is none; one that a killed server left does not listen. */
+export async function storeSocket(storeUrl: string) {
+  const { parseStoreUrl } = await import("../../storage/store-url.ts");
+  const parsed = parseStoreUrl(storeUrl);
+  if (parsed.kind !== "disk") return undefined;
+  const socketPath = path.join(parsed.directory, socketName);
+  if (statOf(parsed.directory) === undefined) return undefined;
+  const via = usableSocketPath(socketPath);
+  if (via === undefined) return { socketPath, via, listens: false };
+  if (statOf(socketPath)?.isSocket() !== true || isLinkedSocket(socketPath)) return undefined;
+  return { socketPath, via, listens: await listens(via) };
+}
+
+function listens(socketPath: string): Promise<boolean> {
+  return new Promise((resolve) => {
+    const socket = net.connect({ path: socketPath, timeout: connectMsMax });
+    const end = (result: boolean) => (): void => {
+      socket.destroy();
+      resolve(result);
+    };
+    socket.on("connect", end(true)).on("error", end(false)).on("timeout", end(true));
+  });
 }

@@ -3,14 +3,14 @@
 import { accessSync, constants } from "node:fs";
 import path from "node:path";
 import { reasonOf } from "../../api/usage-error.ts";
+import type { StorePlace } from "../../client/admin/existing-store.ts";
+import { verifiedStore } from "../../client/admin/verify-store.ts";
 import { checkedQueues } from "../../client/queue/bulk-calls.ts";
 import { shellWord, withoutSecrets } from "../../platform/text.ts";
 import type { FileSystem } from "../../storage/disk/file-systems.ts";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
 import type { StoreCheck } from "../../storage/verify.ts";
-import { lostPayloadLines } from "../queue/queue-summary.ts";
-import type { StorePlace } from "../store/store-place.ts";
-import { verifiedStore } from "../store/verified-store.ts";
+import { lostPayloadLines } from "../queue/queue-output.ts";
 import { namesIn, statOf } from "./config-findings.ts";
 import { encryptionFindings, isLockedOut } from "./encryption-findings.ts";
 import { type Finding, failed, fine, warned } from "./finding.ts";

@@ -50,3 +50,62 @@ async function* refusedAsUsage(chunks: AsyncIterable<Uint8Array>): AsyncGenerato
 function asUsage(error: unknown): unknown {
   return error instanceof NotText ? new UsageError(error.message, error) : error;
 }
+
+/** Larger payloads must be enqueued individually, as files. */
+const lineBytesMax = 16 * 1024 * 1024;
+
+export interface InputLine {
+  /** Not yet validated as UTF-8. */
+  readonly bytes: Uint8Array;
+  /** Counted from 1. */
+  readonly number: number;
+}
+
+const newline = 0x0a;
+
+/**
+ * Yields the non-blank lines, converted to UTF-8.
+ * @throws UsageError for a line longer than 16 MiB, or for malformed UTF-16
+ */
+export async function* inputLines(
+  source: AsyncIterable<Uint8Array>,
+  name: string,
+): AsyncGenerator<InputLine> {
+  const pieces: Uint8Array[] = [];
+  let bytes = 0;
+  let number = 0;
+  const take = (): InputLine => {
+    const line = Buffer.concat(pieces);
+    pieces.length = 0;
+    bytes = 0;
+    number += 1;
+    return { bytes: line, number };
+  };
+  for await (const chunk of utf8Chunks(source, name)) {
+    let from = 0;
+    for (;;) {
+      const end = chunk.indexOf(newline, from);
+      const piece = chunk.subarray(from, end === -1 ? undefined : end);
+      bytes += piece.length;
+      if (bytes > lineBytesMax) throw tooLong(number + 1);
+      pieces.push(piece);
+      if (end === -1) break;
+      const line = take();
+      if (!isBlank(line)) yield line;
+      from = end + 1;
+    }
+  }
+  const last = take();
+  if (!isBlank(last)) yield last;
+}
+
+/** True for ASCII white space only. */
+function isBlank({ bytes }: InputLine): boolean {
+  return bytes.every((byte) => byte === 0x20 || (byte >= 0x09 && byte <= 0x0d));
+}
+
+function tooLong(number: number): UsageError {
+  return new UsageError(
+    `line ${number} is longer than ${lineBytesMax} bytes; enqueue it by itself with --file`,
+  );
+}

@@ -5,6 +5,7 @@ import { type FileHandle, open, readFile } from "node:fs/promises";
 import type { ReplayableBody } from "../../api/bodies.ts";
 import { emptyInput, UsageError, unreadableFile } from "../../api/usage-error.ts";
 import { fileBody } from "../../platform/body-spool.ts";
+import { collected } from "../../platform/bytes/chunks.ts";
 
 /** A file, or standard input when the argument is `-` or missing. */
 export interface CommandInput {
@@ -32,24 +33,6 @@ export function commandInput(argument: string | undefined): CommandInput {
       }
     },
   };
-}
-
-/** All bytes of a stream in one piece. */
-export async function collected(source: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
-  const chunks: Uint8Array[] = [];
-  for await (const chunk of source) chunks.push(Buffer.from(chunk));
-  return Buffer.concat(chunks);
-}
-
-/** Passes chunks through until the signal aborts. @throws the signal's reason */
-export async function* untilAborted(
-  source: AsyncIterable<Uint8Array>,
-  signal: AbortSignal | undefined,
-): AsyncGenerator<Uint8Array> {
-  for await (const chunk of source) {
-    signal?.throwIfAborted();
-    yield chunk;
-  }
 }
 
 /** A file opened for upload. A regular file can be resent, up to its size when opened. */

@@ -18,8 +18,7 @@ import {
 import { runLeasesVariable } from "../run/process-tree.ts";
 import { type Joining, joinTxn } from "../txn/join-txn.ts";
 import { txnLocalOf } from "../txn/txn-locality.ts";
-import { noteShortLease } from "./short-lease.ts";
-import { explainingWait } from "./waiting.ts";
+import { explainingWait, noteShortLease } from "./lease-notes.ts";
 
 /**
  * Acquires a key, possibly inside `lockd run` or `lockd work`. If the enclosing transaction already

@@ -1,8 +1,7 @@
 /** Output of the lease commands: assignments for `eval`, text and JSON. */
 import type { AcquireResult, StatusResult } from "../../api/keys.ts";
 import { isoTime, plainText, spanText, withoutToken } from "../../platform/text.ts";
-import { addedNames, addedVariable } from "../connection/hand-off.ts";
-import { placeOfVariable } from "../connection/kept-place.ts";
+import { addedNames, addedVariable, placeOfVariable } from "../connection/hand-off.ts";
 import type { Mode } from "../connection/mode.ts";
 import { exportLine, unsetLine } from "../output/eval-output.ts";
 import { note } from "../output/output.ts";

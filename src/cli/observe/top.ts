@@ -1,4 +1,5 @@
 /** `lockd top`: an overview as a plain table, drawn in place on a terminal. */
+import { setTimeout as sleep } from "node:timers/promises";
 import { LockdError } from "../../api/errors.ts";
 import { islandsSummary } from "../../api/island-health.ts";
 import { printJson } from "../../api/json-text.ts";
@@ -12,7 +13,6 @@ import { plainText, spanText } from "../../platform/text.ts";
 import { cellWidth, clean, cut, sized, wrapped } from "../output/cells.ts";
 import { jsonText, note, writeOut } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
-import { pauseOrAbort } from "../pause.ts";
 
 /** Frames overwrite each other and erase the remainder; clearing the screen first would flicker. */
 const home = "\u001b[H";
@@ -59,7 +59,7 @@ export async function topLoop(options: TopOptions): Promise<void> {
         if (screen === undefined) note(text);
         else await screen.fail(text);
       }
-      if (!(await pauseOrAbort(refreshMs, signal))) break;
+      await sleep(refreshMs, undefined, { signal }).catch(() => {});
     }
   } finally {
     screen?.close();

@@ -4,13 +4,17 @@ import { printJson } from "../../api/json-text.ts";
 import type { ChangeEvent, ChangeKind, Observation } from "../../api/observation.ts";
 import { writeFields } from "../../api/operations/fields.ts";
 import { observationCalls } from "../../api/operations/observation.ts";
-import { UsageError } from "../../api/usage-error.ts";
+import { queueCalls } from "../../api/operations/queues.ts";
+import type { QueueAddress, Queues } from "../../api/queues.ts";
+import { reasonOf, UsageError } from "../../api/usage-error.ts";
+import { reconnecting } from "../../client/queue/reconnect.ts";
+import { SystemClock } from "../../platform/clock.ts";
 import { plainText } from "../../platform/text.ts";
 import { firstGiven, parseTimeLimit, parseWhole } from "../../platform/values.ts";
 import { Flags, type Given, keyFlags } from "../flags.ts";
 import { type FormFlags, formOf, note, writeOut } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
-import { queueFlags } from "../queue/queue-input.ts";
+import { queueFlags, queueInput, wholeInput } from "../queue/queue-input.ts";
 
 /** The flags of `lockd watch` for change events; those for a queue's head are in watch-queue.ts. */
 export const watchFlags = {
@@ -72,10 +76,7 @@ export async function showChanges(
   call: { readonly signal: AbortSignal; readonly correlationId: string | undefined },
   onReady: () => void,
 ): Promise<void> {
-  const [{ followChanges }, { SystemClock }] = await Promise.all([
-    import("../../client/observation/follow-changes.ts"),
-    import("../../platform/clock.ts"),
-  ]);
+  const { followChanges } = await import("../../client/observation/follow-changes.ts");
   const { request, count, limitMs, keepsStates, asJson } = plan;
   const over = new AbortController();
   const limit = !limitMs ? undefined : setTimeout(() => over.abort(), limitMs);
@@ -167,4 +168,103 @@ function timeText(unixMs: number): string {
 export function missedText({ missed }: ChangeEvent, keepsStates: boolean): string {
   const what = missed === undefined ? "events may have been missed" : `missed ${missed} events`;
   return keepsStates ? `${what}; newer states are shown again` : what;
+}
+
+/** The flags of `lockd watch` for watching a queue's head. */
+export const watchedQueueFlags = {
+  queue: Flags.string({
+    char: "q",
+    description: "whether a queue has a message; JSON [env: LOCKD_QUEUE_NAME]",
+  }),
+  "until-available": Flags.boolean({ description: "with -q: end when there is a message" }),
+  "wait-timeout": Flags.string({ description: "with -q: give up after so long, exit code 10" }),
+} as const;
+
+export interface WatchedQueue {
+  readonly address: QueueAddress;
+  /** Exit after this many events; undefined for no limit. */
+  readonly count: number | undefined;
+  readonly untilAvailable: boolean;
+  readonly waitTimeoutMs: number | undefined;
+  readonly asText: boolean;
+}
+
+/**
+ * Undefined when no queue is watched. `subjects` are the values of the other things one can watch;
+ * `LOCKD_QUEUE_NAME` applies only when none of them is given.
+ * @throws UsageError
+ */
+export function watchedQueue(
+  flags: Given<typeof watchedQueueFlags & typeof watchFlags> & FormFlags,
+  subjects: readonly (string | boolean | undefined)[],
+  env: NodeJS.ProcessEnv,
+): WatchedQueue | undefined {
+  const isNamed = subjects.some((subject) => subject !== undefined && subject !== false);
+  const named = firstGiven(flags.queue);
+  if (named !== undefined && isNamed) {
+    throw new UsageError("watch one of: a key, --prefix, --queue, --messages, --txn, --all");
+  }
+  const waitTimeout = flags["wait-timeout"] ?? flags.for;
+  if (isNamed || firstGiven(named, env.LOCKD_QUEUE_NAME) === undefined) {
+    if (flags["until-available"] !== true && flags["wait-timeout"] === undefined) return undefined;
+    throw new UsageError("--until-available and --wait-timeout need --queue");
+  }
+  return {
+    address: queueInput(flags, undefined, env),
+    count: wholeInput(flags.count, "--count", 1),
+    untilAvailable: flags["until-available"] === true,
+    waitTimeoutMs:
+      waitTimeout === undefined ? undefined : parseTimeLimit(waitTimeout, "--wait-timeout"),
+    asText: flags.output === "text" && flags.json !== true,
+  };
+}
+
+/**
+ * Prints events until the exit condition is met, reconnecting after transient failures.
+ * @throws timeout, the signal's reason, permanent server errors
+ */
+export async function watchQueue(
+  queues: Pick<Queues, "watch">,
+  watched: WatchedQueue,
+  call: { readonly signal: AbortSignal; readonly correlationId: string | undefined },
+): Promise<void> {
+  const { waitTimeoutMs, count = Number.POSITIVE_INFINITY, asText } = watched;
+  const limit = new AbortController();
+  const timeUp = (): void => {
+    const message = "what was waited for did not happen within --wait-timeout";
+    limit.abort(new LockdTimeoutError("timeout", message, { operation: "watch" }));
+  };
+  const timer = !waitTimeoutMs ? undefined : setTimeout(timeUp, waitTimeoutMs);
+  const signal = AbortSignal.any([call.signal, limit.signal]);
+  async function* open() {
+    yield* await queues.watch(watched.address, { ...call, signal });
+  }
+  let seen = 0;
+  let last = "";
+  try {
+    for await (const event of reconnecting(open, {
+      clock: new SystemClock(),
+      signal,
+      isFinal: () => waitTimeoutMs === 0,
+      onOutage: (error) => note(`lockd watch: ${reasonOf(error)}`),
+    })) {
+      const { changedAtUnix, available, headMessageId } = event;
+      // Each connection starts with the current state, which may already have been printed.
+      const state = `${available} ${headMessageId ?? "-"}`;
+      if (state !== last) {
+        last = state;
+        seen += 1;
+        const json = (): string => JSON.stringify(writeFields(queueCalls.watch.answer, event));
+        await writeOut(asLines(asText ? `${changedAtUnix} ${state}` : json()));
+      }
+      if ((watched.untilAvailable && available) || seen >= count) return;
+      // With `--no-wait`, the current state is all that the user asked for.
+      if (waitTimeoutMs !== 0) continue;
+      if (!watched.untilAvailable && watched.count === undefined) return;
+      timeUp();
+      signal.throwIfAborted();
+    }
+  } finally {
+    clearTimeout(timer);
+  }
 }

@@ -96,4 +96,5 @@ export function unsetLine(name: string): string {
 }
 
 // Forwarding
+
 export { shellWord } from "../../platform/text.ts";

@@ -1,9 +1,8 @@
 /** Turns an error into its text or JSON for stderr, and its exit code. */
 import { errorEntry } from "../../api/error-registry.ts";
 import { LockdApiError, LockdError } from "../../api/errors.ts";
-import { exitCodeOf, UsageError } from "../../api/usage-error.ts";
+import { exitCodeOf } from "../../api/usage-error.ts";
 import { describeFailure, plainText } from "../../platform/text.ts";
-import { flagFor } from "../suggestion.ts";
 import { asLines } from "./plain-text.ts";
 
 export interface FailureReport {
@@ -73,66 +72,6 @@ function nextStep({ code, cause, outcomeUnknown }: LockdError): string | undefin
   return code === "invalid_bundle" && isMissing ? "check the path" : errorEntry(code)?.next;
 }
 
-interface OclifParseError extends Error {
-  readonly parse?: { readonly input?: { readonly flags?: Readonly<Record<string, unknown>> } };
-  readonly flags?: readonly string[];
-  /** The required arguments that are missing. */
-  readonly args?: readonly { readonly name?: string; readonly description?: string }[];
-  readonly oclif?: { readonly exit?: number };
-}
-
-/** Converts oclif's parse errors to usage errors, suggesting the closest flag for a typo. */
-export function parseFailure(error: unknown, command: string): unknown {
-  if (error instanceof UsageError) return unwrapped(error);
-  if (error instanceof LockdError || !(error instanceof Error)) return error;
-  const failed = error as OclifParseError;
-  if (failed.parse === undefined && failed.oclif?.exit !== 2) return error;
-  const first =
-    missingArguments(failed) ??
-    failed.message
-      .split("\n")
-      .map((line) => line.trim())
-      .filter(
-        (line) => line !== "" && !/^(See more help|The following errors? occurred)/.test(line),
-      )
-      .map(plainWords)
-      .join("; ");
-  const unknown = failed.flags?.[0];
-  const known = Object.keys(failed.parse?.input?.flags ?? {}).map((name) => `--${name}`);
-  const near = unknown === undefined ? undefined : flagFor(unknown, known);
-  const hint = near === undefined ? "" : `; did you mean ${near}?`;
-  return new UsageError(
-    `${first}${hint} (see lockd ${command.replaceAll(":", " ")} --help)`,
-    error,
-  );
-}
-
-/** Extracts the message of a flag's parser from the two lines that oclif wraps it in. */
-function unwrapped(error: UsageError): UsageError {
-  const [, own] = /^Parsing --\S+ *\n\s*(.*?)\n*(See more help.*)?$/s.exec(error.message) ?? [];
-  return own === undefined ? error : new UsageError(own, error);
-}
-
-/** Rephrases oclif's messages in lockd's style. */
-function plainWords(line: string): string {
-  return line
-    .replace(/^Missing required flag (\S+)$/, "--$1 is required")
-    .replace(/^Nonexistent flag: /, "unknown flag ")
-    .replace(/^Nonexistent flags: /, "unknown flags ")
-    .replace(
-      /^(--[\w-]+)=\S* cannot also be provided when using (--[\w-]+)$/,
-      "$1 and $2 cannot be combined",
-    );
-}
-
-/** oclif lists missing arguments as a table, which reads badly on one line. */
-function missingArguments({ message, args = [] }: OclifParseError): string | undefined {
-  if (!message.startsWith("Missing ") || args.length === 0) return undefined;
-  return args
-    .map(({ name = "", description = "" }) => `${name.toUpperCase()} is missing: ${description}`)
-    .join("; ");
-}
-
 export interface DonePart {
   /** The error that stopped the work. */
   readonly cause: unknown;
@@ -167,6 +106,7 @@ export class PartlyDone extends LockdError {
   }
 }
 
-export { exitCodeOf } from "../../api/usage-error.ts";
 // Forwarding
+
+export { exitCodeOf } from "../../api/usage-error.ts";
 export { describeFailure } from "../../platform/text.ts";

@@ -8,6 +8,8 @@ import { escapeControls } from "../../api/control-characters.ts";
 import { exitCodes } from "../../api/error-registry.ts";
 import { failure } from "../../api/errors.ts";
 import { printJson, stringEnd } from "../../api/json-text.ts";
+import type { Content } from "../../platform/replace-file.ts";
+import { plainText } from "../../platform/text.ts";
 import { asLines } from "./plain-text.ts";
 
 /** Two spaces of indent and one newline at the end. */
@@ -156,4 +158,22 @@ export function prettyJson(compact: string): string {
     else out += character;
   }
   return `${out}\n`;
+}
+
+/** Writes to standard output, or atomically to a file. @throws file_unwritable */
+export async function writeTo(file: string | undefined, content: Content): Promise<void> {
+  if (file !== undefined && file !== "-") {
+    const { replaceFile } = await import("../../platform/replace-file.ts");
+    return await replaceFile(file, content);
+  }
+  if (typeof content === "string" || content instanceof Uint8Array) return await writeOut(content);
+  for await (const chunk of content) await writeOut(chunk);
+}
+
+const noted = new Set<string>();
+
+/** Says each text once, however often the store is opened. */
+export function noteOnce(text: string, isWarning = false): void {
+  if (!noted.has(text)) note(`${isWarning ? "warning" : "note"}: ${plainText(text)}`);
+  noted.add(text);
 }

@@ -49,4 +49,5 @@ export function table(head: readonly string[], rows: readonly (readonly string[]
 }
 
 // Forwarding
+
 export { plural as numbered, spanText, withoutSecrets, withoutToken } from "../../platform/text.ts";

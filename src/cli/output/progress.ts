@@ -4,18 +4,9 @@
  */
 
 import { plainText, spanText } from "../../platform/text.ts";
-import { Flags } from "../flags.ts";
 import { asLines } from "./plain-text.ts";
 
 export type ProgressMode = "bar" | "json" | "off";
-
-export const progressFlag = {
-  progress: Flags.string({
-    options: ["auto", "json", "off"],
-    default: "auto",
-    description: "on stderr; auto is a bar on a terminal",
-  }),
-} as const;
 
 export interface Work {
   readonly label: string;

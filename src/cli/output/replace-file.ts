@@ -1,2 +1,3 @@
 // Forwarding
+
 export { replaceFile, writing } from "../../platform/replace-file.ts";

@@ -1,14 +1,15 @@
 /** `lockd enqueue --jsonl`: many messages, one JSON object a line. */
 
-import { LockdError } from "../../api/errors.ts";
+import type { LockdError } from "../../api/errors.ts";
 import { isJsonObject, JsonText, parseJson, plainJson } from "../../api/json-text.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import type { EnqueueResult, QueueAddress, Queues } from "../../api/queues.ts";
 import { reasonOf, UsageError } from "../../api/usage-error.ts";
+import { enqueueAll } from "../../client/queue/bulk-calls.ts";
 import type { Given } from "../flags.ts";
 import { commandInput } from "../input/input.ts";
-import { lineText, utf8Chunks } from "../input/input-text.ts";
-import { delaySeconds, lifetimeSeconds } from "../moments.ts";
+import { inputLines, lineText } from "../input/input-text.ts";
+import { delaySeconds, lifetimeSeconds } from "../input/moments.ts";
 import { note, writeOut } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
 import { type bulkFlags, enqueueJson, type MessageTerms } from "./enqueue-input.ts";
@@ -20,7 +21,7 @@ const progressMs = 1_000;
 /** Limit on concurrent enqueues. */
 const bulkParallelMax = 64;
 
-interface Target {
+interface BulkTarget {
   readonly queues: Pick<Queues, "enqueue">;
   readonly address: QueueAddress;
   readonly defaults: MessageTerms;
@@ -30,7 +31,7 @@ interface Target {
 /** Enqueues the file's messages and prints a summary. @throws the first failure */
 export async function runBulk(
   flags: Given<typeof bulkFlags>,
-  target: Target,
+  target: BulkTarget,
   /** Print one JSON result per line on standard output. */
   asJson: boolean,
 ): Promise<void> {
@@ -63,7 +64,7 @@ export async function runBulk(
   }
 }
 
-export interface BulkParts extends Target {
+export interface BulkOptions extends BulkTarget {
   /** The file name, for error messages. */
   readonly name: string;
   readonly parallel: number;
@@ -73,40 +74,24 @@ export interface BulkParts extends Target {
   readonly failed: (line: number, error: LockdError) => void;
 }
 
-/**
- * Stops at the first failure unless `continueOnError` is set; messages already enqueued stay.
- * `error` is the first failure, which determines the exit code.
- */
-export async function bulkEnqueue(source: AsyncIterable<Uint8Array>, parts: BulkParts) {
-  const lines = inputLines(source, parts.name);
-  let enqueued = 0;
-  let failed = 0;
+/** `error` is the first failure, which determines the exit code. */
+export async function bulkEnqueue(source: AsyncIterable<Uint8Array>, options: BulkOptions) {
+  const { queues, address, defaults, name } = options;
   let first: LockdError | undefined;
-  const worker = async (): Promise<void> => {
-    for (;;) {
-      if (first !== undefined && !parts.continueOnError) return;
-      const next = await lines.next();
-      if (next.done === true) return;
-      const { bytes, number } = next.value;
-      try {
-        const { payload, terms } = parseMessageLine(lineText(bytes), parts.defaults);
-        const request = { ...parts.address, ...terms };
-        const result = await parts.queues.enqueue(request, payload, parts.call);
-        enqueued += 1;
-        await parts.done(result);
-      } catch (error) {
-        // An interrupt or an unexpected error is not this line's fault.
-        if (!(error instanceof LockdError) || error.code === "interrupted") throw error;
-        failed += 1;
-        const place = `${parts.name}, line ${number}`;
-        first ??=
-          error instanceof UsageError ? new UsageError(`${place}: ${error.message}`, error) : error;
-        parts.failed(number, error);
-      }
-    }
-  };
-  await Promise.all(Array.from({ length: parts.parallel }, worker));
-  return { enqueued, failed, error: first };
+  const counts = await enqueueAll(queues, inputLines(source, name), {
+    ...options,
+    messageOf: ({ bytes }) => {
+      const { payload, terms } = parseMessageLine(lineText(bytes), defaults);
+      return { request: { ...address, ...terms }, payload };
+    },
+    onEnqueued: options.done,
+    onFailed: ({ number }, error) => {
+      const message = `${name}, line ${number}: ${error.message}`;
+      first ??= error instanceof UsageError ? new UsageError(message, error) : error;
+      options.failed(number, error);
+    },
+  });
+  return { ...counts, error: first };
 }
 
 type Fields = Readonly<Record<string, unknown>>;
@@ -200,63 +185,4 @@ function secondsBy(parse: typeof secondsInput) {
 function objectOf(value: unknown, name: string): unknown {
   if (isJsonObject(plainJson(value))) return value;
   throw new UsageError(`${name} must be an object`);
-}
-
-/** Larger payloads must be enqueued individually, as files. */
-const lineBytesMax = 16 * 1024 * 1024;
-
-export interface InputLine {
-  /** Not yet validated as UTF-8. */
-  readonly bytes: Uint8Array;
-  /** Counted from 1. */
-  readonly number: number;
-}
-
-const newline = 0x0a;
-
-/**
- * Yields the non-blank lines, converted to UTF-8.
- * @throws UsageError for a line longer than 16 MiB, or for malformed UTF-16
- */
-export async function* inputLines(
-  source: AsyncIterable<Uint8Array>,
-  name: string,
-): AsyncGenerator<InputLine> {
-  const pieces: Uint8Array[] = [];
-  let bytes = 0;
-  let number = 0;
-  const take = (): InputLine => {
-    const line = Buffer.concat(pieces);
-    pieces.length = 0;
-    bytes = 0;
-    number += 1;
-    return { bytes: line, number };
-  };
-  for await (const chunk of utf8Chunks(source, name)) {
-    let from = 0;
-    for (;;) {
-      const end = chunk.indexOf(newline, from);
-      const piece = chunk.subarray(from, end === -1 ? undefined : end);
-      bytes += piece.length;
-      if (bytes > lineBytesMax) throw tooLong(number + 1);
-      pieces.push(piece);
-      if (end === -1) break;
-      const line = take();
-      if (!isBlank(line)) yield line;
-      from = end + 1;
-    }
-  }
-  const last = take();
-  if (!isBlank(last)) yield last;
-}
-
-/** True for ASCII white space only. */
-function isBlank({ bytes }: InputLine): boolean {
-  return bytes.every((byte) => byte === 0x20 || (byte >= 0x09 && byte <= 0x0d));
-}
-
-function tooLong(number: number): UsageError {
-  return new UsageError(
-    `line ${number} is longer than ${lineBytesMax} bytes; enqueue it by itself with --file`,
-  );
 }

@@ -3,7 +3,6 @@
 import { LockdError } from "../../api/errors.ts";
 import { beginningOf, reasonText } from "../../api/last-error.ts";
 import type { LockdCall } from "../../api/lockd.ts";
-import { pagesOf } from "../../api/pages.ts";
 import type {
   DamagedLetter,
   DeadLetter,
@@ -12,17 +11,17 @@ import type {
   Queues,
 } from "../../api/queues.ts";
 import { UsageError } from "../../api/usage-error.ts";
-import { closePayload } from "../../client/queue/deliveries.ts";
+import { deadLetterSteps, previewDeadLetters } from "../../client/queue/bulk-calls.ts";
 import { damagedLetters } from "../../client/queue/queue-terms.ts";
 import { abortLater } from "../../platform/pause.ts";
 import { isoTime } from "../../platform/text.ts";
 import { BaseCommand } from "../base-command.ts";
-import { destructiveFlags, Flags, outputIn } from "../flags.ts";
+import { destructiveFlags, Flags, outputIn, progressFlag } from "../flags.ts";
 import { confirm } from "../input/prompt.ts";
 import { PartlyDone } from "../output/failure-report.ts";
 import { note, writeResult } from "../output/output.ts";
 import { asLines, table } from "../output/plain-text.ts";
-import { Progress, type ProgressMode, progressFlag, progressMode } from "../output/progress.ts";
+import { Progress, type ProgressMode, progressMode } from "../output/progress.ts";
 import { namedQueueFlags, queueAndRest, queueArgs } from "./queue-input.ts";
 
 /**
@@ -63,7 +62,12 @@ export abstract class LettersCommand extends BaseCommand {
     const { queues } = (await this.connect()).lockd;
     const member = members[kind];
     if (flags["dry-run"]) {
-      const { count, messageIds, damaged } = await lettersOf(queues, address, chosen, call);
+      const { count, messageIds, damaged } = await previewDeadLetters(
+        queues,
+        address,
+        chosen,
+        call,
+      );
       const json = { dry_run: true, [member]: count, message_ids: messageIds };
       const more = count > messageIds.length ? [`and ${count - messageIds.length} more`] : [];
       const lines = [`would be ${member}: ${count}`, ...messageIds, ...more];
@@ -127,29 +131,19 @@ export async function changeLetters(queues: Queues, work: LetterWork): Promise<n
   throw new PartlyDone({ ...done, cause, count, isUnsure: false, goesOn: false });
 }
 
-/**
- * Yields the result of each call. Visits each letter once and skips those that fail again
- * meanwhile; otherwise a consumer that keeps failing would make this loop forever.
- */
+/** Yields the result of each call. */
 async function* steps(
   queues: Queues,
   { kind, address, chosen, stop }: LetterWork,
   call: LockdCall,
 ): AsyncGenerator<DeadLetterChange> {
-  for (const messageId of chosen ?? []) {
+  const change = (choice: { messageId?: string; cursor?: string | undefined }) => {
     stop.throwIfAborted();
-    yield await queues[kind]({ ...address, messageId }, call);
-  }
-  let cursor: string | undefined;
-  let more = chosen === undefined;
-  while (more) {
-    stop.throwIfAborted();
-    const step = await queues[kind]({ ...address, all: true, limit: batchSize, cursor }, call);
-    yield step;
-    cursor = step.cursor;
-    // Older servers return no cursor and restart from the beginning.
-    more = step.more && (cursor !== undefined || step.changed > 0);
-  }
+    return queues[kind]({ ...address, ...choice }, call);
+  };
+  const all = { all: true, limit: batchSize };
+  if (chosen === undefined) yield* deadLetterSteps((cursor) => change({ ...all, cursor }));
+  else for (const messageId of chosen) yield await change({ messageId });
 }
 
 /** The total for the progress display; undefined when progress is off or the count is not exact. */
@@ -164,45 +158,6 @@ async function countLetters(
   const page = await queues.list({ namespace, queue }, call).catch(() => undefined);
   const found = page?.queues.find((one) => one.queue === queue);
   return found?.atLeast?.includes("dead") === true ? undefined : found?.dead;
-}
-
-/** A dry run lists this many ids and only counts the rest. */
-const namedMax = 1_000;
-
-/** A dry run stops counting after this many pages. */
-const pagesMax = 10_000;
-
-/** For a dry run: the number of affected letters, the first ids, and the unreadable letters. */
-async function lettersOf(
-  queues: Queues,
-  address: QueueAddress,
-  chosen: readonly string[] | undefined,
-  call: LockdCall,
-) {
-  const messageIds: string[] = [];
-  const damaged: DamagedLetter[] = [];
-  let count = 0;
-  for (const messageId of new Set(chosen)) {
-    try {
-      const { payload } = await queues.deadLetter({ ...address, messageId }, call);
-      await closePayload(payload);
-      messageIds.push(messageId);
-      count += 1;
-    } catch (error) {
-      // A missing letter is skipped.
-      if (!(error instanceof LockdError) || error.code !== "message_not_found") throw error;
-    }
-  }
-  if (chosen !== undefined) return { count, messageIds, damaged };
-  const read = (cursor: string | undefined) =>
-    queues.deadLetters({ ...address, cursor, limit: 1_000 }, call);
-  for await (const page of pagesOf(read, pagesMax)) {
-    count += page.letters.length;
-    messageIds.push(...page.letters.map(({ messageId }) => messageId));
-    messageIds.splice(namedMax);
-    damaged.push(...page.damaged);
-  }
-  return { count, messageIds, damaged };
 }
 
 /** Reasons are truncated to this in the table; JSON output and `dlq show` have the full text. */

@@ -11,7 +11,7 @@ import { maxDeliveriesDefault } from "../../client/queue/queue-terms.ts";
 import { firstGiven } from "../../platform/values.ts";
 import { Flags, type Given } from "../flags.ts";
 import { commandInput } from "../input/input.ts";
-import { delaySeconds, lifetimeSeconds } from "../moments.ts";
+import { delaySeconds, lifetimeSeconds } from "../input/moments.ts";
 import { note } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
 import { secondsInput, wholeInput } from "./queue-input.ts";

@@ -1,3 +1,8 @@
 // Forwarding
-export { mayRetry, reconnectPauseMs, refusedPauseMs } from "../../client/queue/reconnect.ts";
-export { isRefusal } from "../../client/queue/reconnect.ts";
+
+export {
+  isRefusal,
+  mayRetry,
+  reconnectPauseMs,
+  refusedPauseMs,
+} from "../../client/queue/reconnect.ts";

@@ -18,12 +18,12 @@ import { attachmentCalls, attachmentInfo } from "../../api/operations/attachment
 import { writeFields } from "../../api/operations/fields.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { verifiedBody } from "../../client/attachments.ts";
+import { abortableChunks } from "../../platform/bytes/chunks.ts";
 import { firstGiven } from "../../platform/values.ts";
 import { Flags, type Given } from "../flags.ts";
-import { openFileBody, untilAborted } from "../input/input.ts";
-import { jsonText, writeOut } from "../output/output.ts";
+import { openFileBody } from "../input/input.ts";
+import { jsonText, writeOut, writeTo } from "../output/output.ts";
 import { Progress, type ProgressFlags, progressMode } from "../output/progress.ts";
-import { writeTo } from "./state-format.ts";
 
 export const publicFlag = {
   public: Flags.boolean({ description: "what is committed, without a lease" }),
@@ -110,7 +110,7 @@ export async function saveAttachment(
   const total = attachment.size < 0 ? undefined : attachment.size;
   const progress = new Progress({ label: attachment.name, total }, mode);
   try {
-    await writeTo(file, untilAborted(progress.of(checked), signal));
+    await writeTo(file, abortableChunks(progress.of(checked), signal));
   } finally {
     await checked.close();
   }

@@ -13,12 +13,13 @@ import {
 } from "../../client/mutate-local.ts";
 import { applyMutations } from "../../lql/mutation/apply-mutations.ts";
 import type { Mutation } from "../../lql/mutation/mutation.ts";
+import { collected } from "../../platform/bytes/chunks.ts";
 import { encodeText, encodingOf } from "../../platform/bytes/text-encoding.ts";
 import { optionalArg } from "../flags.ts";
-import { collected, commandInput } from "../input/input.ts";
+import { commandInput } from "../input/input.ts";
 import { fileText } from "../input/input-text.ts";
-import { prettyJson } from "../output/output.ts";
-import { compactInput, writeTo } from "./state-format.ts";
+import { prettyJson, writeTo } from "../output/output.ts";
+import { compactInput } from "./state-format.ts";
 
 export const mutationArgs = { mutation: optionalArg("LQL expression, several allowed") };
 

@@ -4,12 +4,12 @@ import path from "node:path";
 import type { StateResult, UpdateRequest, UpdateResult } from "../../api/keys.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { emptyInput, UsageError } from "../../api/usage-error.ts";
+import { collected } from "../../platform/bytes/chunks.ts";
 import { positionAfter } from "../../platform/bytes/text-encoding.ts";
-import { type Content, replaceFile } from "../../platform/replace-file.ts";
-import { collected, commandInput } from "../input/input.ts";
+import { commandInput } from "../input/input.ts";
 import { fileText, textChunks } from "../input/input-text.ts";
 import { jsonToYaml, yamlToJson } from "../input/yaml-json.ts";
-import { prettyJson, writeOut } from "../output/output.ts";
+import { prettyJson, writeTo } from "../output/output.ts";
 
 export const stateTypes = ["auto", "raw", "json", "yaml"] as const;
 export type StateType = (typeof stateTypes)[number];
@@ -79,13 +79,6 @@ export async function printState(
 async function* withLineEnd(body: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array | string> {
   yield* body;
   yield "\n";
-}
-
-/** Writes to standard output, or atomically to a file. @throws file_unwritable */
-export async function writeTo(file: string | undefined, content: Content): Promise<void> {
-  if (file !== undefined && file !== "-") return await replaceFile(file, content);
-  if (typeof content === "string" || content instanceof Uint8Array) return await writeOut(content);
-  for await (const chunk of content) await writeOut(chunk);
 }
 
 /** Reads the input and stages it; JSON and YAML are checked here, raw text is streamed. */

@@ -5,7 +5,7 @@ import { expandHome } from "../../platform/home-directory.ts";
 import { parseSize, parseTimeLimit } from "../../platform/values.ts";
 import type { BlobSettings, RetryPolicy } from "../../storage/blobs/blob-settings.ts";
 import type { LoadedConfig } from "../connection/config-file.ts";
-import { noteOnce } from "../connection/store-notes.ts";
+import { noteOnce } from "../output/output.ts";
 import { readers, readSettings, type SettingName, type SettingValues } from "../serve/settings.ts";
 
 /** The vendors' own variables are left to the adapters, which get `env`. @throws UsageError */

@@ -1,12 +1,12 @@
 /** `lockd encrypt`: runs the conversion and words its result. */
 import { failure, LockdApiError } from "../../api/errors.ts";
 import { UsageError } from "../../api/usage-error.ts";
+import type { StorePlace } from "../../client/admin/existing-store.ts";
 import { plural } from "../../platform/text.ts";
 import type { Encrypted } from "../../storage/encryption/encrypt-store.ts";
 import { asLines } from "../output/plain-text.ts";
 import { Progress, type ProgressMode, sizeText } from "../output/progress.ts";
 import { refuseDamage } from "./backup.ts";
-import type { StorePlace } from "./store-place.ts";
 
 /** @throws invalid_store, invalid_bundle, store_encrypted, UsageError, store errors */
 export async function encryptPlace(

@@ -1,17 +1,24 @@
 /** What the commands about members, leader and voters have in common. */
-import { failure, LockdApiError, LockdTransportError } from "../../api/errors.ts";
+
+import { failure, LockdApiError } from "../../api/errors.ts";
 import type { IslandsStatus } from "../../api/islands.ts";
 import type { Lockd } from "../../api/lockd.ts";
-import { describeFailure, plainText } from "../../platform/text.ts";
+import {
+  callLeader,
+  checkIsIsland,
+  statusOf,
+  type WaitOptions,
+} from "../../client/admin/cluster.ts";
+import { SystemClock } from "../../platform/clock.ts";
+import { plainText } from "../../platform/text.ts";
 import { BaseCommand } from "../base-command.ts";
+import { clusterInput, connectPeer, type ReachFlags } from "../connection/cluster-servers.ts";
 import type { Connection } from "../connection/connect.ts";
-import type { ConnectInput } from "../connection/mode.ts";
+import { IslandNames } from "../connection/island-names.ts";
+import { type ConnectInput, inputAt } from "../connection/mode.ts";
 import { Flags, type Given, trustFlags } from "../flags.ts";
 import { note } from "../output/output.ts";
-import { pauseOrAbort } from "../pause.ts";
 import { waitFlags, waitMsOf } from "../wait-flags.ts";
-import { IslandNames } from "./island-names.ts";
-import { clusterInput, connectPeer, inputAt, type ReachFlags } from "./reach.ts";
 
 export const clusterFlags = {
   endpoint: Flags.string({
@@ -78,71 +85,27 @@ export abstract class LeaderCommand extends ClusterCommand {
   }
 }
 
-/** A standby, and any server asked with a certificate without claims, tell it in two parts. */
-export async function statusOf(lockd: Lockd): Promise<IslandsStatus> {
-  try {
-    return await lockd.islands.status({});
-  } catch (error) {
-    const { code } = describeFailure(error);
-    if (code !== "node_passive" && code !== "namespace_forbidden") throw error;
-    const { endpoints: members, ...seen } = await lockd.cluster.members({});
-    const leader = members.length === 0 ? undefined : await lockd.cluster.leader({});
-    const { leaderEndpoint, term, expiresAtMs: leaderExpiresAtMs } = leader ?? {};
-    // Neither part says whose view it is.
-    const whose = { backendHash: "", selfEndpoint: members.length === 0 ? undefined : "" };
-    return { ...seen, ...whose, members, leaderEndpoint, term, leaderExpiresAtMs };
-  }
-}
-
-/** @throws tc_not_configured for a server that takes no part in any cluster */
-export function checkIsIsland({ selfEndpoint }: IslandsStatus, who = "this server"): void {
-  if (selfEndpoint !== undefined) return;
-  throw failure("tc_not_configured", `${who} runs without --self, and belongs to no cluster`);
-}
-
-/** Rethrows; a server without `--self` says `tc_unavailable` too, though no retry will help. */
-export async function explainUnavailable(lockd: Lockd, error: unknown): Promise<never> {
-  const isUnavailable = describeFailure(error).code === "tc_unavailable";
-  const status = isUnavailable ? await statusOf(lockd).catch(() => undefined) : undefined;
-  if (status !== undefined) checkIsIsland(status);
-  throw error;
-}
-
-export const pollMs = 250;
-
-/** Does `change` at the leader, and waits while there is none or it does not answer. */
-export async function atLeader<Result>(
+/** Runs `change` on the leader, and says on stderr why it waits, if it has to. */
+export function atLeader<Result>(
   { input, connection, names }: ClusterView,
-  { waitMs, signal }: { readonly waitMs: number; readonly signal: AbortSignal },
+  { waitMs, signal }: Omit<WaitOptions, "clock">,
   change: (lockd: Lockd) => Promise<Result>,
 ): Promise<Result> {
-  const endMs = performance.now() + waitMs;
   let noted = "";
-  for (;;) {
-    let leader: string | undefined;
-    try {
-      return await change(connection.lockd).catch(async (error: unknown) => {
-        leader = leaderNamedBy(error);
-        if (leader === undefined) throw error;
-        const { lockd } = await connectPeer(input, connection, leader);
-        return await change(lockd).finally(() => lockd.close());
-      });
-    } catch (error) {
-      const isSilent = leader !== undefined && error instanceof LockdTransportError && !error.fatal;
-      const isElecting =
-        leaderNamedBy(error) !== undefined ||
-        (describeFailure(error).code === "tc_unavailable" &&
-          (await statusOf(connection.lockd)).leaderEndpoint === undefined);
-      if (!isSilent && !isElecting) throw withNames(error, names);
-      if (performance.now() + pollMs > endMs) throw error;
-      const why = isSilent
-        ? `the leader ${names.server(leader ?? "")} does not answer; waiting for it, or the next`
-        : "waiting for a leader to be elected";
+  return callLeader(connection.lockd, change, {
+    clock: new SystemClock(),
+    waitMs,
+    signal,
+    connect: async (leader) => (await connectPeer(input, connection, leader)).lockd,
+    onWait: (leader) => {
+      const why =
+        leader === undefined
+          ? "waiting for a leader to be elected"
+          : `the leader ${names.server(leader)} does not answer; waiting for it, or the next`;
       if (why !== noted && !input.typed.has("json")) note(plainText(why));
       noted = why;
-      if (!(await pauseOrAbort(pollMs, signal))) throw signal.reason;
-    }
-  }
+    },
+  }).catch((error: unknown) => Promise.reject(withNames(error, names)));
 }
 
 function withNames(error: unknown, names: IslandNames): unknown {
@@ -152,9 +115,4 @@ function withNames(error: unknown, names: IslandNames): unknown {
   // Only the hashes: where an island answers is worth reading.
   const named = detail.replace(/island [\da-f]{12}\b/g, (hash) => names.inText(hash));
   return failure(code, named, { cause: error });
-}
-
-function leaderNamedBy(error: unknown): string | undefined {
-  const isRefusal = error instanceof LockdApiError && error.code === "tc_not_leader";
-  return isRefusal ? error.leaderEndpoint : undefined;
 }

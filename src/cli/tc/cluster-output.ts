@@ -10,9 +10,9 @@ import type {
 import { writeFields } from "../../api/operations/fields.ts";
 import { islandCalls } from "../../api/operations/islands.ts";
 import { plainText, plural, spanText } from "../../platform/text.ts";
+import type { IslandNames } from "../connection/island-names.ts";
 import { type FormFlags, writeResult } from "../output/output.ts";
 import { columns, paragraphs, table } from "../output/plain-text.ts";
-import type { IslandNames } from "./island-names.ts";
 
 function labels(some: readonly Omit<Voter, "storeId">[], names: IslandNames): string {
   return some.map(({ backendHash = "", store }) => store ?? names.label(backendHash)).join(", ");

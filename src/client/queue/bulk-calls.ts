@@ -1,8 +1,20 @@
 /** Queue operations that take many calls: listing, changing dead letters, enqueueing in bulk. */
-import { LockdApiError } from "../../api/errors.ts";
+
+import { LockdApiError, LockdError } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import { pagesOf } from "../../api/pages.ts";
-import type { QueueAddress, QueueListRequest, QueueSummary, Queues } from "../../api/queues.ts";
+import type {
+  DamagedLetter,
+  DeadLetter,
+  DeadLetterChange,
+  EnqueueRequest,
+  EnqueueResult,
+  QueueAddress,
+  QueueListRequest,
+  QueueSummary,
+  Queues,
+} from "../../api/queues.ts";
+import { closePayload } from "./deliveries.ts";
 
 /** Lists all queues, or the named one, and checks them for lost payloads. */
 export async function checkedQueues(
@@ -28,4 +40,124 @@ export async function listedQueues(
   const read = (cursor: string | undefined) => queues.list({ ...request, cursor }, call);
   for await (const page of pagesOf(read)) all.push(...page.queues);
   return all;
+}
+
+/** A dry run lists this many ids and only counts the rest. */
+const namedMax = 1_000;
+
+/** A dry run stops counting after this many pages. */
+const pagesMax = 10_000;
+
+/**
+ * For a dry run of redrive or purge: the number of affected letters, the first ids, and the
+ * unreadable letters.
+ */
+export async function previewDeadLetters(
+  queues: Queues,
+  address: QueueAddress,
+  chosen: readonly string[] | undefined,
+  call: LockdCall,
+) {
+  const messageIds: string[] = [];
+  const damaged: DamagedLetter[] = [];
+  let count = 0;
+  for (const messageId of new Set(chosen)) {
+    try {
+      const { payload } = await queues.deadLetter({ ...address, messageId }, call);
+      await closePayload(payload);
+      messageIds.push(messageId);
+      count += 1;
+    } catch (error) {
+      // A missing letter is skipped.
+      if (!(error instanceof LockdError) || error.code !== "message_not_found") throw error;
+    }
+  }
+  if (chosen !== undefined) return { count, messageIds, damaged };
+  const read = (cursor: string | undefined) =>
+    queues.deadLetters({ ...address, cursor, limit: 1_000 }, call);
+  for await (const page of pagesOf(read, pagesMax)) {
+    count += page.letters.length;
+    messageIds.push(...page.letters.map(({ messageId }) => messageId));
+    messageIds.splice(namedMax);
+    damaged.push(...page.damaged);
+  }
+  return { count, messageIds, damaged };
+}
+
+/** Up to `limit` dead letters, oldest first; unreadable ones count towards the limit. */
+export async function listDeadLetters(
+  queues: Pick<Queues, "deadLetters">,
+  address: QueueAddress,
+  limit: number,
+  call: LockdCall,
+) {
+  const letters: DeadLetter[] = [];
+  const damaged: DamagedLetter[] = [];
+  const left = (): number => limit - letters.length - damaged.length;
+  let hasMore = false;
+  const read = (cursor: string | undefined) =>
+    queues.deadLetters({ ...address, cursor, limit: Math.min(1_000, left()) }, call);
+  for await (const page of pagesOf(read)) {
+    letters.push(...page.letters);
+    damaged.push(...page.damaged);
+    hasMore = page.cursor !== undefined;
+    if (left() <= 0) break;
+  }
+  return { letters, damaged, hasMore };
+}
+
+/**
+ * Redrives or purges in steps, and yields the result of each call. The cursor visits each letter
+ * once; without it, a consumer that keeps failing the redriven letters would make this endless.
+ */
+export async function* deadLetterSteps(
+  change: (cursor: string | undefined) => Promise<DeadLetterChange>,
+): AsyncGenerator<DeadLetterChange> {
+  let cursor: string | undefined;
+  for (let hasMore = true; hasMore; ) {
+    const step = await change(cursor);
+    yield step;
+    cursor = step.cursor;
+    // Older servers return no cursor and start anew, so stop when a step has changed nothing.
+    hasMore = step.more && (cursor !== undefined || step.changed > 0);
+  }
+}
+
+interface EnqueueAllOptions<Item> {
+  /** Enqueues in flight at once; above 1 the order of the messages may change. */
+  readonly parallel: number;
+  readonly continueOnError: boolean;
+  /** May throw a `LockdError`, which counts as a failure of that item. */
+  readonly messageOf: (item: Item) => { request: EnqueueRequest; payload: Uint8Array };
+  readonly onEnqueued: (result: EnqueueResult) => Promise<void>;
+  readonly onFailed: (item: Item, error: LockdError) => void;
+  readonly call: LockdCall;
+}
+
+/** Enqueues a message for each item. After a failure, those already enqueued stay. */
+export async function enqueueAll<Item>(
+  queues: Pick<Queues, "enqueue">,
+  items: AsyncIterator<Item>,
+  options: EnqueueAllOptions<Item>,
+): Promise<{ enqueued: number; failed: number }> {
+  const counts = { enqueued: 0, failed: 0 };
+  const work = async (): Promise<void> => {
+    while (counts.failed === 0 || options.continueOnError) {
+      const next = await items.next();
+      if (next.done === true) return;
+      try {
+        const { request, payload } = options.messageOf(next.value);
+        const result = await queues.enqueue(request, payload, options.call);
+        counts.enqueued += 1;
+        await options.onEnqueued(result);
+      } catch (error) {
+        // An interrupt or an unexpected error is not this item's fault.
+        if (!(error instanceof LockdError) || error.code === "interrupted") throw error;
+        counts.failed += 1;
+        options.onFailed(next.value, error);
+      }
+    }
+  };
+  await Promise.all(Array.from({ length: options.parallel }, work));
+  return counts;
 }

@@ -1,9 +1,12 @@
-/** Retry policy for broken connections and unavailable servers. */
+/** The retry policy of long-running commands, which outlast broken connections and outages. */
 
 import { exitCodes } from "../../api/error-registry.ts";
 import { LockdApiError, LockdError, LockdTransportError } from "../../api/errors.ts";
 import { exitCodeOf } from "../../api/usage-error.ts";
+import type { ClientClock } from "../../platform/client-ports.ts";
 import { doublingPauses } from "../retry/backoff.ts";
+import { giveUp, type RetryPolicy, retryAfter, retryStream, StreamEnded } from "../retry/retry.ts";
+import { isEmptyQueue } from "./deliveries.ts";
 
 /** The pause doubles with each consecutive failure, up to the maximum. */
 const pauseMs = doublingPauses(250, 30_000);
@@ -34,3 +37,31 @@ export function reconnectPauseMs(failures: number, error?: unknown): number {
 
 /** The pause after a refusal: servers block an address that keeps failing its handshakes. */
 export const refusedPauseMs = 60_000;
+
+interface ReconnectOptions {
+  readonly clock: ClientClock;
+  readonly signal: AbortSignal;
+  /** True for an error that ends the stream although another attempt could succeed. */
+  readonly isFinal: (error: unknown) => boolean;
+  /** Called for the first of several failures in a row. */
+  readonly onOutage: (error: unknown) => void;
+}
+
+/**
+ * Yields the items of a stream, and reopens it whenever it ends, finds its queue empty or fails
+ * transiently. @throws the signal's reason, permanent errors
+ */
+export function reconnecting<Item>(
+  open: () => AsyncIterable<Item>,
+  { clock, signal, isFinal, onOutage }: ReconnectOptions,
+): AsyncGenerator<Item> {
+  const policy: RetryPolicy = (error, failures) => {
+    if (signal.aborted) return giveUp(signal.reason);
+    const hasEnded = error instanceof StreamEnded;
+    const hasFailed = !hasEnded && !isEmptyQueue(error);
+    if ((!hasEnded && isFinal(error)) || (hasFailed && !mayRetry(error))) return giveUp(error);
+    if (hasFailed && failures === 1) onOutage(error);
+    return retryAfter(reconnectPauseMs(failures - 1, error));
+  };
+  return retryStream(open, { clock, signal, policy, endless: true });
+}

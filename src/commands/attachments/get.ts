@@ -1,7 +1,6 @@
 import { BaseCommand } from "../../cli/base-command.ts";
-import { Flags, keyArgs, leaseFlags } from "../../cli/flags.ts";
-import { readerOf } from "../../cli/lease/read-as.ts";
-import { progressFlag } from "../../cli/output/progress.ts";
+import { Flags, keyArgs, leaseFlags, progressFlag } from "../../cli/flags.ts";
+import { readerOf } from "../../cli/lease/lease-input.ts";
 import {
   publicFlag,
   saveAttachment,

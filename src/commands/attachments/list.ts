@@ -1,6 +1,6 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { keyArgs, leaseFlags, outputIn } from "../../cli/flags.ts";
-import { readerOf } from "../../cli/lease/read-as.ts";
+import { readerOf } from "../../cli/lease/lease-input.ts";
 import { formOf, writeOut } from "../../cli/output/output.ts";
 import { listText, publicFlag } from "../../cli/state/attachments.ts";
 

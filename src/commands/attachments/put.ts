@@ -1,9 +1,8 @@
 import { UsageError } from "../../api/usage-error.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
-import { dataFlags, Flags, keyArgs, leaseFlags } from "../../cli/flags.ts";
+import { dataFlags, Flags, keyArgs, leaseFlags, progressFlag } from "../../cli/flags.ts";
 import { leaseInput } from "../../cli/lease/lease-input.ts";
 import { jsonText, writeOut } from "../../cli/output/output.ts";
-import { progressFlag } from "../../cli/output/progress.ts";
 import { attachmentJson, knownVersion, sendAttachment } from "../../cli/state/attachments.ts";
 import { parseSize } from "../../platform/values.ts";
 

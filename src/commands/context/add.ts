@@ -1,7 +1,7 @@
 import { failure } from "../../api/errors.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
-import { contextInput, noteContextOverrides } from "../../cli/connection/context-settings.ts";
 import { type ContextFile, changeContexts, contextName } from "../../cli/connection/contexts.ts";
+import { contextInput, noteContextOverrides } from "../../cli/context.ts";
 import { destructiveFlags, Flags, requiredArg } from "../../cli/flags.ts";
 import { writeResult } from "../../cli/output/output.ts";
 import { asLines } from "../../cli/output/plain-text.ts";

@@ -1,6 +1,6 @@
 import { BaseCommand } from "../../cli/base-command.ts";
-import { contextListJson, contextListText } from "../../cli/connection/context-settings.ts";
 import { readContexts } from "../../cli/connection/contexts.ts";
+import { contextListJson, contextListText } from "../../cli/context.ts";
 import { writeList } from "../../cli/output/output.ts";
 
 const noContexts = "no contexts; make one with lockd context add NAME --server URL";

@@ -1,7 +1,7 @@
 import { UsageError } from "../../api/usage-error.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
-import { contextJson, contextText } from "../../cli/connection/context-settings.ts";
 import { activeContext, knownContext, readContexts } from "../../cli/connection/contexts.ts";
+import { contextJson, contextText } from "../../cli/context.ts";
 import { optionalArg } from "../../cli/flags.ts";
 import { writeResult } from "../../cli/output/output.ts";
 

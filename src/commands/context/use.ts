@@ -1,7 +1,7 @@
 import { UsageError } from "../../api/usage-error.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
-import { noteContextOverrides } from "../../cli/connection/context-settings.ts";
 import { changeContexts, knownContext } from "../../cli/connection/contexts.ts";
+import { noteContextOverrides } from "../../cli/context.ts";
 import { Flags, optionalArg } from "../../cli/flags.ts";
 import { writeResult } from "../../cli/output/output.ts";
 import { asLines } from "../../cli/output/plain-text.ts";

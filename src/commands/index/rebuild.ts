@@ -1,10 +1,10 @@
 import { UsageError } from "../../api/usage-error.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
-import { destructiveFlags, Flags } from "../../cli/flags.ts";
-import { progressFlag, progressMode } from "../../cli/output/progress.ts";
-import { printRebuilds } from "../../cli/query/print-rebuilds.ts";
+import { destructiveFlags, Flags, progressFlag } from "../../cli/flags.ts";
+import { progressMode } from "../../cli/output/progress.ts";
 import { storeFlags } from "../../cli/serve/settings.ts";
-import { serverPlace } from "../../cli/store/store-place.ts";
+import { printRebuilds } from "../../cli/store/rebuild-index.ts";
+import { serverPlace } from "../../cli/store/store-options.ts";
 import { parseTimeLimit } from "../../platform/values.ts";
 
 export default class IndexRebuild extends BaseCommand {

@@ -1,7 +1,7 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { allIslandsFlag, keyFlags, outputIn } from "../../cli/flags.ts";
 import { formOf } from "../../cli/output/output.ts";
-import { writeNamespaceConfig } from "../../cli/query/query.ts";
+import { writeNamespaceConfig } from "../../cli/query.ts";
 import { firstGiven } from "../../platform/values.ts";
 
 export default class NamespaceGet extends BaseCommand {

@@ -2,10 +2,11 @@ import { failure } from "../../api/errors.ts";
 import { clusterCalls } from "../../api/operations/cluster.ts";
 import { writeFields } from "../../api/operations/fields.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
+import { clusterInput } from "../../cli/connection/cluster-servers.ts";
 import { allIslandsFlag } from "../../cli/flags.ts";
 import { formOf, memberLines, writeResult } from "../../cli/output/output.ts";
-import { clusterFlags, explainUnavailable } from "../../cli/tc/cluster-command.ts";
-import { clusterInput } from "../../cli/tc/reach.ts";
+import { clusterFlags } from "../../cli/tc/cluster-command.ts";
+import { explainUnavailable } from "../../client/admin/cluster.ts";
 import { isoTime } from "../../platform/text.ts";
 
 export default class TcLeader extends BaseCommand {

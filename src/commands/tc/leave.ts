@@ -1,9 +1,10 @@
 import { BaseCommand } from "../../cli/base-command.ts";
+import { serverInput } from "../../cli/connection/cluster-servers.ts";
 import { serverBundleFlag } from "../../cli/flags.ts";
 import { formOf, note } from "../../cli/output/output.ts";
-import { clusterFlags, explainUnavailable, statusOf } from "../../cli/tc/cluster-command.ts";
+import { clusterFlags } from "../../cli/tc/cluster-command.ts";
 import { writeEndpoints } from "../../cli/tc/cluster-output.ts";
-import { serverInput } from "../../cli/tc/reach.ts";
+import { explainUnavailable, statusOf } from "../../client/admin/cluster.ts";
 import { plainText } from "../../platform/text.ts";
 
 export default class TcLeave extends BaseCommand {

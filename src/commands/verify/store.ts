@@ -4,8 +4,9 @@ import { outputIn } from "../../cli/flags.ts";
 import { writeResult } from "../../cli/output/output.ts";
 import { haPlan } from "../../cli/serve/ha-plan.ts";
 import { readSettings, storeFlags, typedSettings } from "../../cli/serve/settings.ts";
-import { serverPlace } from "../../cli/store/store-place.ts";
-import { verifiedStore, verifyText } from "../../cli/store/verified-store.ts";
+import { serverPlace } from "../../cli/store/store-options.ts";
+import { verifyText } from "../../cli/store/verify-output.ts";
+import { verifiedStore } from "../../client/admin/verify-store.ts";
 
 export default class VerifyStore extends BaseCommand {
   static override summary = "Check that a store can be trusted";

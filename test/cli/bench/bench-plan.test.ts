@@ -1,11 +1,7 @@
 /** Limits of a benchmark, and its load generator. */
 import { expect, test } from "vitest";
-import {
-  benchPlan,
-  isOnThisMachine,
-  requireYesForRemote,
-} from "../../../src/cli/bench/bench-plan.ts";
-import { load, loadOf } from "../../../src/cli/bench/load.ts";
+import { benchPlan, isOnThisMachine, requireYesForRemote } from "../../../src/cli/bench.ts";
+import { loadOf, runLoad } from "../../../src/client/admin/bench.ts";
 
 test.each([
   ["unix:///run/lockd.sock", true],
@@ -56,7 +52,7 @@ test("one client's failure stops all, after runs in progress have finished", asy
     running -= 1;
     if (client === 1 && most > 1) throw new Error("broken");
   };
-  await expect(load({ clients: 3, ms: 60_000, signal, once })).rejects.toThrow("broken");
+  await expect(runLoad({ clients: 3, ms: 60_000, signal, once })).rejects.toThrow("broken");
   expect([running, most]).toEqual([0, 3]);
 });
 
@@ -68,7 +64,7 @@ test("an abort stops the load between runs and throws its reason", async () => {
     await new Promise((resolve) => setTimeout(resolve, 2));
     under -= 1;
   };
-  const running = load({ clients: 2, ms: 60_000, signal: controller.signal, once });
+  const running = runLoad({ clients: 2, ms: 60_000, signal: controller.signal, once });
   setTimeout(() => controller.abort(new Error("enough")), 20);
   await expect(running).rejects.toThrow("enough");
   expect(under).toBe(0);

@@ -1,7 +1,8 @@
 /** What is offered at the cursor, and how it is quoted. */
 import { expect, test } from "vitest";
+import { planCompletion } from "../../../src/cli/completion/candidates.ts";
 import { isOfferable, readLine, writtenRest } from "../../../src/cli/completion/command-line.ts";
-import { type Outline, planCompletion } from "../../../src/cli/completion/plan.ts";
+import type { Outline } from "../../../src/cli/program.ts";
 
 const option = (name: string, more: object = {}) => ({ name, type: "option" as const, ...more });
 const server = option("server", { char: "s" });

@@ -4,8 +4,8 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterAll, expect, onTestFinished, test } from "vitest";
 import { loadConfig } from "../../../src/cli/connection/config-file.ts";
-import { doubtAboutHome } from "../../../src/cli/connection/store-notes.ts";
 import {
+  doubtAboutHome,
   expandHome,
   expandStoreUrl,
   homeDirectory,

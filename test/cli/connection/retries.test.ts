@@ -4,7 +4,7 @@ import path from "node:path";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { exitCodes } from "../../../src/api/error-registry.ts";
 import type { Delivery } from "../../../src/api/queues.ts";
-import { retryOptions } from "../../../src/cli/connection/retries.ts";
+import { retryOptions } from "../../../src/cli/connection/server-options.ts";
 import { note } from "../../../src/cli/output/output.ts";
 import type { Monotonic } from "../../../src/engine/ports/clock.ts";
 import { SystemClock } from "../../../src/platform/clock.ts";

@@ -15,7 +15,7 @@ import {
 } from "../../../src/cli/output/output.ts";
 import { escapedJson } from "../../../src/cli/output/plain-text.ts";
 import { progressLine } from "../../../src/cli/output/progress.ts";
-import { writeRows } from "../../../src/cli/query/query-rows.ts";
+import { writeRows } from "../../../src/cli/query.ts";
 import { printState } from "../../../src/cli/state/state-format.ts";
 import { openTelemetry } from "../../../src/platform/telemetry.ts";
 import { line, lineText } from "../../../src/tui/view/line.ts";

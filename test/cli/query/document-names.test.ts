@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { DocumentNames } from "../../../src/cli/query/query-rows.ts";
+import { DocumentNames } from "../../../src/cli/query.ts";
 
 test.each([
   ["orders", "orders.json"],

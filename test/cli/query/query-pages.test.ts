@@ -1,10 +1,10 @@
 /** What `lockd query` makes of pages, of times that it cannot read, and of half characters. */
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { collectOut } from "../../../src/cli/output/output.ts";
-import { oddTimeNote } from "../../../src/cli/query/odd-times.ts";
-import { QueryPages } from "../../../src/cli/query/query-pages.ts";
-import { writeRows } from "../../../src/cli/query/query-rows.ts";
+import { writeRows } from "../../../src/cli/query.ts";
 import { printState } from "../../../src/cli/state/state-format.ts";
+import { oddTimeNote } from "../../../src/client/query/odd-times.ts";
+import { QueryPages } from "../../../src/client/query/query-pages.ts";
 import { recordName } from "../../../src/engine/keys/key-record.ts";
 import { parseSelector } from "../../../src/lql/selector/parse-selector.ts";
 import { testEngine } from "../../support/test-engine.ts";

@@ -3,12 +3,8 @@
 import { describe, expect, test } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
 import type { EnqueueRequest } from "../../../src/api/queues.ts";
-import {
-  bulkEnqueue,
-  type InputLine,
-  inputLines,
-  parseMessageLine,
-} from "../../../src/cli/queue/bulk-enqueue.ts";
+import { type InputLine, inputLines } from "../../../src/cli/input/input-text.ts";
+import { bulkEnqueue, parseMessageLine } from "../../../src/cli/queue/bulk-enqueue.ts";
 import { attributesInput, enqueueTerms } from "../../../src/cli/queue/enqueue-input.ts";
 import { deliveryInput, namedQueue, queueInput } from "../../../src/cli/queue/queue-input.ts";
 import { fc } from "../../support/seeded-fc.ts";

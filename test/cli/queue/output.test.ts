@@ -4,11 +4,7 @@ import { apiErrorOf, failure, LockdTransportError } from "../../../src/api/error
 import { reasonText } from "../../../src/api/last-error.ts";
 import type { Delivery } from "../../../src/api/queues.ts";
 import { columns } from "../../../src/cli/output/plain-text.ts";
-import {
-  deliveryJson,
-  deliveryLines,
-  settledLines,
-} from "../../../src/cli/queue/delivery-output.ts";
+import { deliveryJson, deliveryLines, settledLines } from "../../../src/cli/queue/queue-output.ts";
 import { mayRetry, reconnectPauseMs } from "../../../src/client/queue/reconnect.ts";
 
 const delivery: Delivery = {

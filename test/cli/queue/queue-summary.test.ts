@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
 import type { QueueListRequest, QueueSummary } from "../../../src/api/queues.ts";
-import { lostPayloadLines } from "../../../src/cli/queue/queue-summary.ts";
+import { lostPayloadLines } from "../../../src/cli/queue/queue-output.ts";
 import { checkedQueues } from "../../../src/client/queue/bulk-calls.ts";
 
 const summary = (queue: string, lostPayloads?: number): QueueSummary => ({

@@ -1,6 +1,6 @@
 /** The transaction check of `verify store`. */
 import { expect, test } from "vitest";
-import { checkTransactions } from "../../../src/cli/store/verified-store.ts";
+import { checkTransactions } from "../../../src/client/admin/verify-store.ts";
 
 /** A transaction list of `pages` pages, each with `damagedEach` damaged records. */
 function listOf(pages: number, damagedEach: number) {

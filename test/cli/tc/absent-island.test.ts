@@ -5,7 +5,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
 import type { TxnListResult } from "../../../src/api/transactions.ts";
 import { exitCodeOf } from "../../../src/api/usage-error.ts";
-import { IslandNames, islandsByName } from "../../../src/cli/tc/island-names.ts";
+import { IslandNames, islandsByName } from "../../../src/cli/connection/island-names.ts";
 import { withRetries } from "../../../src/cli/txn/decide.ts";
 import { listText } from "../../../src/cli/txn/txn-output.ts";
 

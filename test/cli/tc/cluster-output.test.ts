@@ -1,8 +1,8 @@
 import { describe, expect, it } from "vitest";
 import type { IslandSighting, IslandsStatus } from "../../../src/api/islands.ts";
+import { IslandNames } from "../../../src/cli/connection/island-names.ts";
 import type { NamedIsland } from "../../../src/cli/connection/named-islands.ts";
 import { adviceOf, clusterText } from "../../../src/cli/tc/cluster-output.ts";
-import { IslandNames } from "../../../src/cli/tc/island-names.ts";
 
 const [eu, us] = ["ab12cd".padEnd(64, "0"), "ab12ef".padEnd(64, "1")];
 const urls = { [eu]: "https://eu:9341", [us]: "https://us:9341" };

@@ -5,7 +5,7 @@ import { mkdtempSync, readdirSync, rmSync, utimesSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { expect, type TestContext, test, vi } from "vitest";
-import { verifyText } from "../../../src/cli/store/verified-store.ts";
+import { verifyText } from "../../../src/cli/store/verify-output.ts";
 import type { StoreReport, VerifyOptions } from "../../../src/storage/checks/report.ts";
 import { type AccessMode, openStore } from "../../../src/storage/open.ts";
 import { verifyStore } from "../../../src/storage/verify.ts";

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { expect, test } from "vitest";
-import { verifyText } from "../../../src/cli/store/verified-store.ts";
+import { verifyText } from "../../../src/cli/store/verify-output.ts";
 import { serviceWarning } from "../../../src/storage/checks/bucket-checks.ts";
 import { mountOptions } from "../../../src/storage/checks/shared-directory-checks.ts";
 import { parseStoreUrl } from "../../../src/storage/store-url.ts";

@@ -10,7 +10,7 @@ import path from "node:path";
 import { orUndefined } from "../../../api/or-undefined.ts";
 import { StoreFailure } from "../../../engine/ports/store.ts";
 import { hash } from "../../../platform/bytes/checksums.ts";
-import { passwdHome } from "../../../security/home-directory.ts";
+import { passwdHome } from "../../../platform/home-directory.ts";
 import { existingAbove } from "../../disk/store-directory.ts";
 import type { LogUrl } from "../../store-url.ts";
 

@@ -2,19 +2,19 @@
 
 import { existsSync } from "node:fs";
 import path from "node:path";
-import { reasonOf, UsageError } from "../../api/usage-error.ts";
-import { parseEndpoints } from "../../client/transports/http/endpoints.ts";
-import { expandHome } from "../../platform/home-directory.ts";
-import { withoutSecrets } from "../../platform/text.ts";
-import { firstGiven, parseWhole } from "../../platform/values.ts";
-import { note } from "../output/output.ts";
-import { columns, table } from "../output/plain-text.ts";
+import { reasonOf, UsageError } from "../api/usage-error.ts";
+import { parseEndpoints } from "../client/transports/http/endpoints.ts";
+import { expandHome } from "../platform/home-directory.ts";
+import { withoutSecrets } from "../platform/text.ts";
+import { firstGiven, parseWhole } from "../platform/values.ts";
 import {
   type Context,
   type ContextFile,
   type ContextSetting,
   contextSettings,
-} from "./contexts.ts";
+} from "./connection/contexts.ts";
+import { note } from "./output/output.ts";
+import { columns, table } from "./output/plain-text.ts";
 
 /** Takes only flags from the command line, never environment variables. @throws UsageError */
 export function contextInput(

@@ -1,17 +1,15 @@
-/** `verify store`: the storage checks, plus a check of transaction records that needs an engine. */
-
+/** Verifies a store: the checks of storage, and one of transaction records that needs an engine. */
 import { pagesOf } from "../../api/pages.ts";
 import type { Transactions } from "../../api/transactions.ts";
 import { reasonOf } from "../../api/usage-error.ts";
 import type { StoreCheck, StoreReport, VerifyOptions } from "../../storage/verify.ts";
-import { jsonText } from "../output/output.ts";
-import { asLines } from "../output/plain-text.ts";
-import type { StorePlace } from "./store-place.ts";
+import type { StorePlace } from "./existing-store.ts";
 
 const checkName = "StoredTransactions";
 
 /** Page size and page limit; no store should have more open transactions than their product. */
 const pageSize = 1_000;
+
 const pagesMax = 100;
 
 /** This many damaged transactions are named; the rest are only counted. */
@@ -39,7 +37,7 @@ async function hasTransactions(place: CheckedStore, report: StoreReport): Promis
 
 /** Goes through the server that owns the store, if there is one. */
 async function transactionsCheck({ store, encryption, log }: StorePlace): Promise<StoreCheck> {
-  const { LocalLockd } = await import("../../client/transports/in-process/local-lockd.ts");
+  const { LocalLockd } = await import("../transports/in-process/local-lockd.ts");
   const lockd = new LocalLockd({ store, encryption, log });
   try {
     return await checkTransactions(lockd.transactions);
@@ -68,37 +66,4 @@ export async function checkTransactions(
   const more = damaged.length - namedMax;
   const rest = more > 0 ? `; and ${more} more` : "";
   return { name: checkName, ok: false, error: damaged.slice(0, namedMax).join("; ") + rest };
-}
-
-/** The report of `verify store` for people. */
-export function verifyText(report: StoreReport): string {
-  const lines = [...headLines(report), ""];
-  if (report.checks.length === 0) {
-    lines.push("Storage verification not implemented for this backend");
-    return asLines(lines);
-  }
-  for (const { name, ok, error, warning, info, fix } of report.checks) {
-    const more = error ?? (warning === undefined ? info : `warning: ${warning}`);
-    lines.push(`${ok ? "✔" : "✘"} ${name}${more === undefined ? "" : `: ${more}`}`);
-    if (fix !== undefined) lines.push(`  fix: ${fix}`);
-  }
-  lines.push(report.passed ? "Storage verification succeeded." : "Storage verification failed.");
-  const policy = report.recommended_policy;
-  if (policy) lines.push("", "Recommended AWS IAM policy:");
-  return asLines(lines) + (policy ? jsonText(policy) : "");
-}
-
-function headLines(report: StoreReport): string[] {
-  const { store, provider, endpoint, insecure, bucket, prefix, credentials: key, hint } = report;
-  const facts = {
-    Store: store,
-    Provider: provider,
-    Endpoint: endpoint && `${endpoint} (insecure:${insecure})`,
-    "Bucket/Container": bucket,
-    Prefix: prefix,
-    AccessKey:
-      key && `${key.access_key || "none"} (has_secret:${key.has_secret} source:${key.source})`,
-    Hint: hint,
-  };
-  return Object.entries(facts).flatMap(([name, value]) => (value ? [`${name}: ${value}`] : []));
 }

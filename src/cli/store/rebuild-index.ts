@@ -2,11 +2,11 @@
 
 import { failure } from "../../api/errors.ts";
 import { normalizeNamespace } from "../../api/names.ts";
+import { requireStore, type StorePlace } from "../../client/admin/existing-store.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { writeOut } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
 import { Progress, type ProgressMode } from "../output/progress.ts";
-import { requireStore, type StorePlace } from "../store/store-place.ts";
 
 interface RebuildPlan extends StorePlace {
   /** Undefined: all namespaces. */

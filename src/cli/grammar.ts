@@ -2,7 +2,10 @@
  * The grammar that all commands share. Scripts are written for getopt and Go's pflag, which take
  * more than oclif's parser does, so a command line is first rewritten into a form that it knows.
  */
+
 import type { Interfaces } from "@oclif/core";
+import { LockdError } from "../api/errors.ts";
+import { nearest } from "../api/nearest.ts";
 import { UsageError } from "../api/usage-error.ts";
 import { parseSwitch } from "../platform/values.ts";
 import { ownWords } from "./output/eval-output.ts";
@@ -146,4 +149,77 @@ function flagIn(word: string, flags: Grammar["flags"]) {
   if (name === undefined || flag === undefined) return undefined;
   if (plain === undefined && flag.type !== "boolean") return undefined;
   return { name, flag, attached: value ?? rest?.replace(/^=/, ""), isNegated: plain === undefined };
+}
+
+interface OclifParseError extends Error {
+  readonly parse?: { readonly input?: { readonly flags?: Readonly<Record<string, unknown>> } };
+  readonly flags?: readonly string[];
+  /** The required arguments that are missing. */
+  readonly args?: readonly { readonly name?: string; readonly description?: string }[];
+  readonly oclif?: { readonly exit?: number };
+}
+
+/** Converts oclif's parse errors to usage errors, suggesting the closest flag for a typo. */
+export function parseFailure(error: unknown, command: string): unknown {
+  if (error instanceof UsageError) return unwrapped(error);
+  if (error instanceof LockdError || !(error instanceof Error)) return error;
+  const failed = error as OclifParseError;
+  if (failed.parse === undefined && failed.oclif?.exit !== 2) return error;
+  const first =
+    missingArguments(failed) ??
+    failed.message
+      .split("\n")
+      .map((line) => line.trim())
+      .filter(
+        (line) => line !== "" && !/^(See more help|The following errors? occurred)/.test(line),
+      )
+      .map(rephrase)
+      .join("; ");
+  const unknown = failed.flags?.[0];
+  const known = Object.keys(failed.parse?.input?.flags ?? {}).map((name) => `--${name}`);
+  const near = unknown === undefined ? undefined : flagFor(unknown, known);
+  const hint = near === undefined ? "" : `; did you mean ${near}?`;
+  return new UsageError(
+    `${first}${hint} (see lockd ${command.replaceAll(":", " ")} --help)`,
+    error,
+  );
+}
+
+/** Extracts the message of a flag's parser from the two lines that oclif wraps it in. */
+function unwrapped(error: UsageError): UsageError {
+  const [, own] = /^Parsing --\S+ *\n\s*(.*?)\n*(See more help.*)?$/s.exec(error.message) ?? [];
+  return own === undefined ? error : new UsageError(own, error);
+}
+
+/** oclif lists missing arguments as a table, which reads badly on one line. */
+function missingArguments({ message, args = [] }: OclifParseError): string | undefined {
+  if (!message.startsWith("Missing ") || args.length === 0) return undefined;
+  return args
+    .map(({ name = "", description = "" }) => `${name.toUpperCase()} is missing: ${description}`)
+    .join("; ");
+}
+
+/** Rephrases oclif's messages in lockd's style. */
+function rephrase(line: string): string {
+  return line
+    .replace(/^Missing required flag (\S+)$/, "--$1 is required")
+    .replace(/^Nonexistent flag: /, "unknown flag ")
+    .replace(/^Nonexistent flags: /, "unknown flags ")
+    .replace(
+      /^(--[\w-]+)=\S* cannot also be provided when using (--[\w-]+)$/,
+      "$1 and $2 cannot be combined",
+    );
+}
+
+/** What flock(1) calls lockd's flags. */
+const flockFlags: ReadonlyMap<string, string> = new Map([
+  ["-w", "--wait"],
+  ["--nb", "--no-wait"],
+  ["--nonblock", "--no-wait"],
+  ["--nonblocking", "--no-wait"],
+]);
+
+/** Suggests one of a command's flags for an unknown one: by synonym, else by closest spelling. */
+function flagFor(typed: string, known: readonly string[]): string | undefined {
+  return nearest(flockFlags.get(typed) ?? typed, known);
 }

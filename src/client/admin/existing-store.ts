@@ -1,32 +1,16 @@
-/** The store that a maintenance command opens itself, and where its keys are. */
+/** A store that a maintenance task opens directly, and must not create by opening it. */
 import { statSync } from "node:fs";
 import path from "node:path";
 import { failure } from "../../api/errors.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
 import type { LogOptions } from "../../storage/lasting-store.ts";
-import { type LoadedConfig, loadConfig } from "../connection/config-file.ts";
-import { commandEncryption } from "../serve/encryption-plan.ts";
-import { serverStore, typedSettings } from "../serve/settings.ts";
 
 export interface StorePlace {
   /** Store URL. */
   readonly store: string;
   readonly encryption: EncryptionOptions;
   readonly log?: LogOptions | undefined;
-}
-
-/** Undefined unless the store is a shared log. @throws invalid_store, UsageError */
-export async function logOptionsOf(
-  store: string,
-  config: LoadedConfig,
-  env: NodeJS.ProcessEnv,
-  flags: Readonly<Record<string, unknown>> = {},
-): Promise<LogOptions | undefined> {
-  const { locationOf } = await import("../../storage/store-place.ts");
-  if ((await locationOf(store)).kind !== "log") return undefined;
-  const { commandBlobSettings } = await import("./blob-settings.ts");
-  return { settings: commandBlobSettings(config, env, typedSettings(flags)) };
 }
 
 /** For commands that must not create the store by opening it. @throws not_found, store errors */
@@ -47,18 +31,4 @@ export async function requireStore(store: string, log: LogOptions | undefined): 
 function canSearch(directory: string): boolean {
   const look = () => statSync(path.join(directory, "lockd.db"), { throwIfNoEntry: false }) ?? true;
   return orUndefined(look) !== undefined;
-}
-
-type PlaceFlags = Parameters<typeof serverStore>[0] & {
-  readonly bundle?: string | undefined;
-  readonly "disable-storage-encryption"?: boolean | undefined;
-};
-
-/** By the server's settings. @throws UsageError when no store is set */
-export async function serverPlace(flags: PlaceFlags, env: NodeJS.ProcessEnv): Promise<StorePlace> {
-  const store = await serverStore(flags, env);
-  const config = await loadConfig(flags.config, env);
-  const { bundle, "disable-storage-encryption": disabled } = flags;
-  const encryption = commandEncryption({ bundle, disabled, env, config });
-  return { store, encryption, log: await logOptionsOf(store, config, env, flags) };
 }

@@ -1,33 +1,11 @@
 /** Decides what to complete at the cursor; a pure function of the manifest and the typed words. */
-import { idsByName, longestCommand } from "../program.ts";
-
-export interface FlagOutline {
-  readonly name: string;
-  readonly char?: string;
-  readonly type: "option" | "boolean";
-  readonly description?: string;
-  readonly options?: readonly string[];
-  readonly multiple?: boolean;
-  readonly allowNo?: boolean;
-  readonly hidden?: boolean;
-}
-
-export interface CommandOutline {
-  readonly id: string;
-  readonly summary?: string;
-  readonly hidden?: boolean;
-  readonly strict?: boolean;
-  readonly aliases?: readonly string[];
-  readonly hiddenAliases?: readonly string[];
-  readonly flags: Readonly<Record<string, FlagOutline>>;
-  readonly args?: Readonly<Record<string, { readonly options?: readonly string[] }>>;
-}
-
-export interface Outline {
-  readonly commands: Readonly<Record<string, CommandOutline>>;
-  /** Description of each topic, by its words joined with colons. */
-  readonly topics: Readonly<Record<string, { readonly description?: string }>>;
-}
+import {
+  type CommandOutline,
+  type FlagOutline,
+  idsByName,
+  longestCommand,
+  type Outline,
+} from "../program.ts";
 
 export interface Candidate {
   readonly word: string;

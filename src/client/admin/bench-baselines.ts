@@ -8,12 +8,7 @@ import path from "node:path";
 import { Worker } from "node:worker_threads";
 import type { LogOptions } from "../../storage/lasting-store.ts";
 import type { LogUrl } from "../../storage/store-url.ts";
-import { type Load, load, loadOf } from "./load.ts";
-
-export interface Yardstick {
-  readonly name: "synced write" | "store write" | "bare HTTP";
-  readonly load: Load;
-}
+import { loadOf, runLoad, type Yardstick } from "./bench.ts";
 
 /** About the size of a lease record. */
 const recordBytes = 512;
@@ -22,8 +17,36 @@ const recordBytes = 512;
 const requestBytes = 300;
 const answerBytes = 330;
 
+interface BaselineOptions {
+  /** The store, if the benchmark has named one and not a server; `log` is set for a shared log. */
+  readonly store: { readonly url: string; readonly log: LogOptions | undefined } | undefined;
+  /** How calls reach a server; undefined if they run in this process. */
+  readonly transport: EchoOptions["transport"] | undefined;
+  readonly clients: number;
+  readonly ms: number;
+  readonly signal: AbortSignal;
+}
+
+/** Measures the baselines that apply: writes to the store, and a round trip to a server. */
+export async function measureBaselines(options: BaselineOptions): Promise<Yardstick[]> {
+  const { store, transport } = options;
+  const baselines: Yardstick[] = [];
+  if (store !== undefined) {
+    const { locationOf } = await import("../../storage/store-place.ts");
+    const location = await locationOf(store.url);
+    if (location.kind === "sqlite") {
+      baselines.push(await syncedWriteYardstick(location.directory, options));
+    }
+    if (location.kind === "log") {
+      baselines.push(await storeWriteYardstick(location.url, { ...options, log: store.log }));
+    }
+  }
+  if (transport !== undefined) baselines.push(await bareHttpYardstick({ ...options, transport }));
+  return baselines;
+}
+
 /** One writer that appends and syncs, as a journal would. */
-export async function syncedWriteYardstick(
+async function syncedWriteYardstick(
   directory: string,
   { ms, signal }: { readonly ms: number; readonly signal: AbortSignal },
 ): Promise<Yardstick> {
@@ -39,7 +62,7 @@ export async function syncedWriteYardstick(
 const storeWritesMax = 200;
 
 /** One writer that creates one object after the other, as a shared log does. */
-export async function storeWriteYardstick(
+async function storeWriteYardstick(
   url: LogUrl,
   options: {
     readonly ms: number;
@@ -82,7 +105,7 @@ const echoProgram = `
   server.listen(workerData.listen, () => parentPort.postMessage(server.address()));
 `;
 
-export interface EchoOptions {
+interface EchoOptions {
   /** The transport by which lockd is reached; TCP goes over loopback. */
   readonly transport: "unix" | "tcp";
   readonly clients: number;
@@ -91,7 +114,7 @@ export interface EchoOptions {
 }
 
 /** Uses the same HTTP client as the commands, so that only the server differs. */
-export async function bareHttpYardstick(options: EchoOptions): Promise<Yardstick> {
+async function bareHttpYardstick(options: EchoOptions): Promise<Yardstick> {
   const { transport, clients, ms, signal } = options;
   const socketPath = path.join(tmpdir(), `lockd-bench-${randomUUID().slice(0, 8)}.sock`);
   const listen = transport === "unix" ? { path: socketPath } : { host: "127.0.0.1", port: 0 };
@@ -100,7 +123,7 @@ export async function bareHttpYardstick(options: EchoOptions): Promise<Yardstick
   try {
     const [address] = (await once(echo, "message")) as [string | { port: number }];
     const target = typeof address === "string" ? { socketPath } : { port: address.port };
-    const result = await load({ clients, ms, signal, once: () => ask({ ...target, agent }) });
+    const result = await runLoad({ clients, ms, signal, once: () => ask({ ...target, agent }) });
     return { name: "bare HTTP", load: result };
   } finally {
     agent.destroy();

@@ -1,0 +1,102 @@
+/** How commands reach the servers of a cluster, the leader among them. */
+import type { Credentials } from "../../api/credentials.ts";
+import { endpointRule, normalEndpoint } from "../../api/endpoints.ts";
+import { UsageError } from "../../api/usage-error.ts";
+import { withoutSecrets } from "../../platform/text.ts";
+import { readBundleFile } from "../../security/bundle-file.ts";
+import { alsoTrusting, credentialsIn } from "../../security/client-credentials.ts";
+import { readTrustDirectory } from "../../security/trust-directory.ts";
+import { serverPlaces } from "../auth/bundle-places.ts";
+import { isTcBundle } from "./client-bundle.ts";
+import { type Connection, connect } from "./connect.ts";
+import { islandAt, islandsByName } from "./island-names.ts";
+import { type ConnectInput, clientConfig, inputAt, selectMode } from "./mode.ts";
+import { islandInput } from "./named-islands.ts";
+
+export interface ReachFlags {
+  readonly endpoint?: readonly string[] | undefined;
+  readonly "trust-dir"?: string | undefined;
+  readonly "server-bundle"?: string | undefined;
+}
+
+/** @throws UsageError */
+export function endpointInput(text: string, flag: string): string {
+  const endpoint = normalEndpoint(text);
+  if (endpoint !== undefined) return endpoint;
+  throw new UsageError(`${flag} "${withoutSecrets(text)}" must be ${endpointRule}`);
+}
+
+/** An operator's question fails soon, and a bundle that may coordinate is preferred. */
+function forOperator(input: ConnectInput): ConnectInput {
+  const { flags, typed } = input;
+  const shuffle = typed.has("endpoint-shuffle") && flags["endpoint-shuffle"] === true;
+  return {
+    ...input,
+    flags: { timeout: "5s", retries: "-1", ...flags, "endpoint-shuffle": shuffle },
+    typed: new Set([...typed, "endpoint-shuffle"]),
+    takesTcBundle: true,
+    needsTcBundle: true,
+  };
+}
+
+/** Also trusts the CAs of the other islands, as a server on this machine does. */
+async function trusting(input: ConnectInput, flags: ReachFlags): Promise<ConnectInput> {
+  const places = await serverPlaces(input.flags, input.env);
+  const present = (found: Credentials) => {
+    const files = readTrustDirectory(places.trustDirectory(flags["trust-dir"]));
+    return alsoTrusting(
+      found,
+      files.flatMap(({ certificates }) => certificates.map(String)),
+    );
+  };
+  return { ...input, present };
+}
+
+/**
+ * Where a `tc` command connects: `--endpoint`, else as other commands do, else to the server that
+ * the settings of this machine describe. @throws UsageError
+ */
+export async function clusterInput(given: ConnectInput, flags: ReachFlags): Promise<ConnectInput> {
+  const input = forOperator(await trusting(given, flags));
+  const texts = (flags.endpoint ?? []).flatMap((text) => text.split(","));
+  const endpoints = texts.map((text) => endpointInput(text, "--endpoint"));
+  if (endpoints.length > 1 && input.flags["disable-mtls"] === true) {
+    throw new UsageError("--disable-mtls takes one --endpoint: several servers need mutual TLS");
+  }
+  if (endpoints.length > 0) return inputAt(input, endpoints);
+  const mode = selectMode(input, await clientConfig(input));
+  if (mode.kind === "server" || mode.source !== "default" || input.typed.has("store")) return input;
+  const self = (await serverPlaces(input.flags, input.env)).self();
+  if (self !== undefined) return inputAt(input, [endpointInput(self, "self")]);
+  throw new UsageError("name a server with --endpoint, --server, --island or --context");
+}
+
+/** As {@link clusterInput}, with the certificate by which this machine's server is known. */
+export async function serverInput(given: ConnectInput, flags: ReachFlags): Promise<ConnectInput> {
+  if (given.typed.has("bundle")) {
+    throw new UsageError("this command speaks for a server; name its bundle with --server-bundle");
+  }
+  const input = await clusterInput(given, flags);
+  if (input.flags["disable-mtls"] === true) return input;
+  const file = (await serverPlaces(input.flags, input.env)).bundle(flags["server-bundle"]);
+  return { ...input, credentials: credentialsIn(readBundleFile(file, "server"), file) };
+}
+
+/**
+ * Connects to another server of the cluster: with the TC client bundle of its island, if that has a
+ * name here, else with the one in use. The caller closes it.
+ */
+export async function connectPeer(
+  given: ConnectInput,
+  own: Connection,
+  endpoint: string,
+): Promise<Connection> {
+  const input = forOperator(given.present === undefined ? await trusting(given, {}) : given);
+  const island = islandAt(await islandsByName(input), endpoint);
+  if (island !== undefined) {
+    const named = await connect(islandInput(input, island));
+    if (named.credentials === undefined || isTcBundle(named.credentials)) return named;
+    await named.lockd.close();
+  }
+  return await connect({ ...inputAt(input, [endpoint]), credentials: own.credentials });
+}

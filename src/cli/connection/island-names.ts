@@ -1,0 +1,156 @@
+/** From the names that people give islands to backend hashes, and back. */
+import { normalEndpoint } from "../../api/endpoints.ts";
+import { LockdTransportError } from "../../api/errors.ts";
+import { shortHash } from "../../api/island-health.ts";
+import type { IslandsStatus } from "../../api/islands.ts";
+import { nearest } from "../../api/nearest.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
+import { UsageError } from "../../api/usage-error.ts";
+import { parseEndpoints } from "../../client/transports/http/endpoints.ts";
+import { describeFailure, withoutSecrets } from "../../platform/text.ts";
+import { type ConnectInput, clientConfig } from "./mode.ts";
+import { connectIsland, type NamedIsland, namedIslands } from "./named-islands.ts";
+
+/** The fewest leading characters that may stand for a hash. */
+const prefixLengthMin = 4;
+
+export async function islandsByName(input: ConnectInput): Promise<readonly NamedIsland[]> {
+  return namedIslands(await clientConfig(input), input.env);
+}
+
+function urlsOf(endpoints: string | undefined): readonly string[] {
+  const parsed = orUndefined(() => parseEndpoints(endpoints ?? "", {})) ?? [];
+  return parsed.flatMap(({ url }) => normalEndpoint(url) ?? []);
+}
+
+export function islandAt(all: readonly NamedIsland[], endpoint: string): NamedIsland | undefined {
+  return all.find(({ endpoints }) => urlsOf(endpoints).includes(endpoint));
+}
+
+/** An island or another resource manager, and where it listens. */
+export interface KnownBackend {
+  readonly backendHash: string;
+  readonly endpoints: readonly string[];
+}
+
+export class IslandNames {
+  readonly #named: readonly NamedIsland[];
+  readonly #backends: readonly KnownBackend[];
+
+  constructor(named: readonly NamedIsland[], backends: readonly KnownBackend[]) {
+    this.#named = named;
+    this.#backends = backends;
+  }
+
+  /**
+   * @param seen `asked` are the endpoints at which `status` was asked, perhaps through a proxy
+   */
+  static async of(
+    input: ConnectInput,
+    seen: { status: IslandsStatus; asked?: string | undefined; others?: readonly KnownBackend[] },
+  ): Promise<IslandNames> {
+    const { status, asked, others = [] } = seen;
+    const islands = status.islands.map(({ backendHash, endpoint }) => {
+      return { backendHash, endpoints: endpoint === undefined ? [] : [endpoint] };
+    });
+    // Several endpoints may be of several islands, and any may have answered.
+    const urls = urlsOf(asked);
+    const own = { backendHash: status.backendHash, endpoints: urls.length === 1 ? urls : [] };
+    const all = [...islands, own, ...others].filter(({ backendHash }) => backendHash !== "");
+    return new IslandNames(await islandsByName(input), all);
+  }
+
+  get hasNames(): boolean {
+    return this.#named.length > 0;
+  }
+
+  nameOf(backendHash: string): string | undefined {
+    return this.#named.find((island) => this.#hashOf(island) === backendHash)?.name;
+  }
+
+  /** The name, or else the beginning of the hash. */
+  label(backendHash: string): string {
+    return this.nameOf(backendHash) ?? shortHash(backendHash);
+  }
+
+  /** `eu (https://eu:9341)`, or the endpoint alone. */
+  server(endpoint: string): string {
+    const name = this.#nameAt(endpoint);
+    return name === undefined ? endpoint : `${name} (${endpoint})`;
+  }
+
+  /** Puts names into a text of a server's, which knows islands by hash and endpoint only. */
+  inText(text: string): string {
+    const mention = /island ([\da-f]{12})\b(?: \(https?:[^\s)]+\))?|https?:\/\/[^\s,;)]+/g;
+    return text.replace(mention, (found, short: string | undefined) => {
+      if (short === undefined) return this.#nameAt(found) ?? found;
+      const known = this.#backends.find(({ backendHash }) => backendHash.startsWith(short));
+      return (known && this.nameOf(known.backendHash)) ?? found;
+    });
+  }
+
+  /**
+   * The hash for a name, an endpoint, a hash or its beginning; undefined if nothing fits. An island
+   * whose name gives no known endpoint is asked.
+   * @throws UsageError when several fit, or that island does not tell; transport errors
+   */
+  async find(text: string, input: ConnectInput): Promise<string | undefined> {
+    const named = this.#named.find(({ name }) => name === text);
+    if (named !== undefined) return this.#hashOf(named) ?? (await askHash(input, text));
+    const hashes = [...new Set(this.#backends.map(({ backendHash }) => backendHash))];
+    if (hashes.includes(text)) return text;
+    const fitting = hashes.filter((hash) => hash.startsWith(text.toLowerCase()));
+    if (text.length < prefixLengthMin || fitting.length === 0) return this.#hashAt(urlsOf(text));
+    if (fitting.length === 1) return fitting[0];
+    throw new UsageError(`several backend hashes begin with "${text}": ${fitting.join(", ")}`);
+  }
+
+  /** As `find`. @throws UsageError also when nothing fits */
+  async hashOf(text: string, input: ConnectInput): Promise<string> {
+    const hash = await this.find(text, input);
+    if (hash === undefined) throw this.unknown(text);
+    return hash;
+  }
+
+  unknown(text: string): UsageError {
+    const labels = [...new Set(this.#backends.map(({ backendHash }) => this.label(backendHash)))];
+    const near = nearest(text, [...labels, ...this.#named.map(({ name }) => name)]);
+    const hint = near === undefined ? `known are ${labels.join(", ")}` : `did you mean "${near}"?`;
+    return new UsageError(
+      `"${withoutSecrets(text)}" is no name, endpoint or backend hash of an island; ${hint}`,
+    );
+  }
+
+  #nameAt(endpoint: string): string | undefined {
+    const hash = this.#hashAt([endpoint]);
+    return (hash && this.nameOf(hash)) ?? islandAt(this.#named, endpoint)?.name;
+  }
+
+  #hashOf({ backendHash, endpoints }: NamedIsland): string | undefined {
+    return backendHash ?? this.#hashAt(urlsOf(endpoints));
+  }
+
+  #hashAt(urls: readonly string[]): string | undefined {
+    const at = this.#backends.find(({ endpoints }) => endpoints.some((one) => urls.includes(one)));
+    return at?.backendHash;
+  }
+}
+
+async function askHash(input: ConnectInput, name: string): Promise<string> {
+  const { lockd } = await connectIsland(input, name);
+  try {
+    return (await lockd.islands.status({})).backendHash;
+  } catch (error) {
+    if (error instanceof LockdTransportError && !error.fatal) {
+      const text = `island "${name}" does not answer (${describeFailure(error).detail})`;
+      throw new LockdTransportError("transport", text, { endpoints: error.endpoints });
+    }
+    throw new UsageError(
+      `island "${name}" does not tell its backend hash (${describeFailure(error).detail}); ` +
+        `name it by the hash that lockd tc list shows, or set client.islands.${name}.backend-hash`,
+      error,
+    );
+  } finally {
+    await lockd.close();
+  }
+}

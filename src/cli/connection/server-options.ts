@@ -1,0 +1,142 @@
+/** What a command presents to the servers at some endpoints. */
+
+import type { Lockd } from "../../api/lockd.ts";
+import { reasonOf, UsageError } from "../../api/usage-error.ts";
+import type { HttpLockdOptions } from "../../client/transports/http/http-options.ts";
+import { plainText, withoutSecrets } from "../../platform/text.ts";
+import { firstGiven, parseSwitch, parseTimeout, parseWhole } from "../../platform/values.ts";
+import { note } from "../output/output.ts";
+import { clientLog } from "./client-log.ts";
+import { clientSetting, clientValue, type LoadedConfig } from "./config-file.ts";
+import { addedNames, leavesExports } from "./hand-off.ts";
+import type { ConnectFlags, ConnectInput, Mode, Variables } from "./mode.ts";
+
+interface Route extends Pick<HttpLockdOptions, "credentials" | "bundleAdvice"> {
+  readonly endpoints: string;
+  readonly variables: Variables;
+}
+
+/** Whether to use mutual TLS, and with which bundle; loads its code only for `https://`. */
+export async function routeTo(
+  input: ConnectInput,
+  config: LoadedConfig,
+  mode: Mode & { readonly kind: "server" },
+): Promise<Route> {
+  const { parseEndpoints } = await import("../../client/transports/http/endpoints.ts");
+  const disableMtls = isMtlsDisabled(input, config, mode);
+  const urls = parseEndpoints(mode.endpoints, { disableMtls }).map(({ url }) => url);
+  // With their schemes spelled out, they mean the same to a command without the switch.
+  const endpoints = disableMtls ? urls.join(",") : mode.endpoints;
+  if (!urls.some((url) => url.startsWith("https:"))) return { endpoints, variables: {} };
+  if (disableMtls) {
+    const bundleAdvice = "no bundle is used, because mutual TLS is disabled (--disable-mtls)";
+    return { endpoints, bundleAdvice, variables: { LOCKD_CLIENT_DISABLE_MTLS: "1" } };
+  }
+  const { findClientBundle } = await import("./client-bundle.ts");
+  const { credentials: found, source, problems } = findClientBundle(input, config, mode);
+  const credentials = found && (input.present?.(found) ?? found);
+  if (credentials === undefined) {
+    const bundleAdvice = ["no client bundle found; provide --bundle", ...problems].join("; ");
+    return { endpoints, bundleAdvice, variables: {} };
+  }
+  clientLog(input, config)?.("debug", `client.bundle source=${source} ${credentials.source}`);
+  return { endpoints, credentials, variables: { LOCKD_CLIENT_BUNDLE: credentials.source } };
+}
+
+function isMtlsDisabled(
+  input: ConnectInput,
+  config: LoadedConfig,
+  mode: Mode & { readonly kind: "server" },
+): boolean {
+  const { flags, typed, env } = input;
+  const { island } = mode;
+  const isOfOtherServer =
+    leavesExports(input, config, mode) && addedNames(env).includes("LOCKD_CLIENT_DISABLE_MTLS");
+  if (typed.has("disable-mtls")) return flags["disable-mtls"] === true;
+  if (flags["disable-mtls"] === true && !isOfOtherServer) return true;
+  // An explicit `false` in the environment wins over the file.
+  if (flags["disable-mtls"] === false && island === undefined && !config.context?.typed)
+    return false;
+  const key = `islands.${island}.disable-mtls`;
+  const ofIsland = island === undefined ? undefined : clientValue(config, key);
+  if (ofIsland !== undefined) return parseSwitch(ofIsland, `client.${key}`);
+  return parseSwitch(clientSetting(config, "disable-mtls") ?? "false", "client.disable_mtls");
+}
+
+/** In milliseconds; undefined for the default. @throws UsageError */
+export function timeLimits(flags: ConnectFlags, config: LoadedConfig) {
+  const limit = (name: "timeout" | "close-timeout" | "keepalive-timeout"): number | undefined => {
+    const text = firstGiven(flags[name], clientSetting(config, name)) ?? "0";
+    return parseTimeout(text, `--${name}`);
+  };
+  return {
+    httpTimeoutMs: limit("timeout"),
+    closeTimeoutMs: limit("close-timeout"),
+    keepAliveTimeoutMs: limit("keepalive-timeout"),
+  };
+}
+
+/**
+ * How calls travel. Opening the wire adds a tenth to the time of a short command, so it is not
+ * always wanted. @throws UsageError
+ */
+export function carriage({ env }: ConnectInput, config: LoadedConfig, isWireWanted: boolean) {
+  const setting = firstGiven(env.LOCKD_CLIENT_WIRE, clientValue(config, "wire")) ?? "auto";
+  if (setting !== "auto" && setting !== "never") {
+    const what = "LOCKD_CLIENT_WIRE or client.wire";
+    throw new UsageError(`${what} must be auto or never, not "${plainText(setting)}"`);
+  }
+  const wire = isWireWanted && setting === "auto" ? "first" : "never";
+  return { httpLibrary: "node", wire } as const;
+}
+
+export async function openServer(
+  input: ConnectInput,
+  config: LoadedConfig,
+  options: HttpLockdOptions,
+): Promise<Lockd> {
+  const { flags, typed, stays = false } = input;
+  const { HttpLockd } = await import("../../client/transports/http/http-lockd.ts");
+  const { inheritedTraceContext } = await import("../../platform/trace-context.ts");
+  const shuffle = clientSetting(config, "endpoint-shuffle");
+  return new HttpLockd({
+    ...options,
+    ...carriage(input, config, stays),
+    ...retryOptions(input, config),
+    traceContext: inheritedTraceContext(process.env),
+    shuffle:
+      typed.has("endpoint-shuffle") || shuffle === undefined
+        ? (flags["endpoint-shuffle"] ?? true)
+        : parseSwitch(shuffle, "endpoint-shuffle"),
+  });
+}
+
+/** Milliseconds of pauses that need no explanation. */
+const silentMs = 1_000;
+
+/** Undefined unless somebody has chosen a number. @throws UsageError */
+export function retriesOf({ flags }: ConnectInput, config: LoadedConfig): number | undefined {
+  const text = firstGiven(flags.retries, clientSetting(config, "retries"));
+  return text === undefined ? undefined : Math.max(0, parseWhole(text, "--retries", -1));
+}
+
+/** @throws UsageError */
+export function retryOptions(input: ConnectInput, config: LoadedConfig): HttpLockdOptions {
+  const failureRetries = retriesOf(input, config);
+  const isAsked = failureRetries !== undefined;
+  const insists = input.insists === "always" || (input.insists === "if-asked" && isAsked);
+  let pausedMs = 0;
+  const onRetry = (error: unknown, retry: number, pauseMs: number): void => {
+    const reason = plainText(withoutSecrets(reasonOf(error)));
+    const isNews = pausedMs < silentMs && pausedMs + pauseMs >= silentMs;
+    pausedMs += pauseMs;
+    clientLog(input, config)?.("warn", `client.retry retry ${retry}: ${reason}`);
+    if (isNews && !isQuiet(input)) note(`trying again (see --retries): ${reason}`);
+  };
+  return { failureRetries, insistence: insists ? { isAsked, onRetry } : undefined };
+}
+
+/** With `--json`, stderr is one error object. */
+function isQuiet({ typed }: ConnectInput): boolean {
+  return typed.has("json") || typed.has("quiet");
+}

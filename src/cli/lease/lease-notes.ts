@@ -1,0 +1,121 @@
+/** Says for whom `lockd acquire` or `lockd run` is waiting. */
+
+import { ForbiddenError, LockdError, LockdTransportError } from "../../api/errors.ts";
+import type { AcquireRequest } from "../../api/keys.ts";
+import type { Lockd } from "../../api/lockd.ts";
+import { acquiredKeyText, normalizeNamespace } from "../../api/names.ts";
+import type { Delivery, DequeueRequest } from "../../api/queues.ts";
+import { withoutRetries } from "../../api/transport-call.ts";
+import { type AskedLease, deliveryShortenedTo, shortenedTo } from "../../client/short-lease.ts";
+import { plainText, spanText, withoutSecrets } from "../../platform/text.ts";
+import { type ConnectInput, clientConfig, maxTtlSecondsOf } from "../connection/mode.ts";
+import { noteOnce } from "../output/output.ts";
+
+/** Milliseconds of waiting that need no explanation. */
+const silentMs = 1_000;
+
+type Awaited = AcquireRequest & { readonly slots?: number | undefined };
+
+/** Settles like `acquiring`; if that takes a while, says once what it waits for. */
+export async function explainingWait<T>(
+  acquiring: Promise<T>,
+  lockd: Pick<Lockd, "status">,
+  request: Awaited,
+  say: (text: string) => void,
+): Promise<T> {
+  const { key, blockSeconds = 0 } = request;
+  // A wait that ends by then is explained by its failure.
+  const isBrief = blockSeconds !== 0 && blockSeconds * 1_000 <= silentMs;
+  if (key === undefined || isBrief) return await acquiring;
+  const done = new AbortController();
+  let isUnreached = false;
+  const explain = async (): Promise<void> => {
+    const text = await waitText(lockd, { ...request, key }, done.signal).catch((error: unknown) => {
+      // A certificate that may only write cannot see the holder.
+      if (error instanceof ForbiddenError) return key;
+      if (error instanceof LockdTransportError && !isUnreached && !done.signal.aborted) {
+        isUnreached = true;
+        say(plainText(`waiting for the server: ${withoutSecrets(error.message)}`));
+      }
+      if (error instanceof LockdError || done.signal.aborted) return undefined;
+      throw error;
+    });
+    if (done.signal.aborted) return;
+    if (text === undefined) timer.refresh();
+    else say(plainText(`waiting for ${text}`));
+  };
+  const timer = setTimeout(() => void explain(), silentMs);
+  try {
+    return await acquiring;
+  } finally {
+    clearTimeout(timer);
+    done.abort();
+  }
+}
+
+/** Undefined if nobody holds it just now. */
+async function waitText(
+  lockd: Pick<Lockd, "status">,
+  { namespace, slots, ...asked }: Awaited & { readonly key: string },
+  signal: AbortSignal,
+): Promise<string | undefined> {
+  const key = acquiredKeyText(asked.key, normalizeNamespace(namespace, "default"));
+  const call = withoutRetries({ signal });
+  if (slots === undefined) {
+    const status = await lockd.status({ namespace, key }, call);
+    return status.held ? `${status.namespace}/${key}, held by ${status.owner}` : undefined;
+  }
+  const { holdersText, namedHoldersMax, slotKey } = await import("../../client/slots.ts");
+  const found = await Promise.all(
+    Array.from({ length: Math.min(slots, namedHoldersMax) }, (_, at) =>
+      lockd.status({ namespace, key: slotKey(key, at + 1) }, call),
+    ),
+  );
+  if (!found.every(({ held }) => held)) return undefined;
+  const owners = found.map(({ owner = "" }) => owner);
+  return `a slot of ${found[0]?.namespace}/${key}, held by ${holdersText(owners, slots)}`;
+}
+
+export function shortLeaseText(what: string, grantedSeconds: number, askedSeconds: number): string {
+  const [granted, asked] = [grantedSeconds, askedSeconds].map((one) => spanText(one * 1_000));
+  const advice = "set LOCKD_MAX_TTL, for the server if there is one";
+  return `the lease of ${what} lasts about ${granted}, not ${asked}; to raise the limit, ${advice}`;
+}
+
+const clock = { wallMs: () => Date.now(), monotonicMs: () => performance.now() };
+
+/** `renewedAt` is by `performance.now()`. @returns the seconds that were granted */
+export async function noteShortLease(
+  lockd: Pick<Lockd, "status">,
+  lease: AskedLease,
+): Promise<number> {
+  const { key = "", ttlSeconds } = lease;
+  const granted = await shortenedTo(lockd, clock, lease);
+  if (granted !== undefined) noteOnce(shortLeaseText(key, granted, ttlSeconds), true);
+  return granted ?? ttlSeconds;
+}
+
+/** Warns once for all deliveries of a request, in the command's own way if it has one. */
+export function noteShortDelivery(
+  delivery: Delivery,
+  request: DequeueRequest,
+  say = (text: string): void => noteOnce(text, true),
+): void {
+  const { queue, visibilityTimeoutSeconds: asked = 0 } = request;
+  const granted = deliveryShortenedTo(delivery, asked);
+  if (granted === undefined || warned.has(request)) return;
+  warned.add(request);
+  say(shortLeaseText(`a message of ${queue}`, granted, asked));
+}
+
+const warned = new WeakSet<DequeueRequest>();
+
+/** A consumer cannot tell that the producer's time was cut, so the producer is warned. */
+export async function noteLongVisibility(input: ConnectInput, askedSeconds = 0): Promise<void> {
+  if (askedSeconds === 0) return;
+  const { leaseTtlSecondsMaxDefault } = await import("../../engine/limits.ts");
+  const max = maxTtlSecondsOf(input.env, await clientConfig(input)) ?? leaseTtlSecondsMaxDefault;
+  if (askedSeconds <= max) return;
+  const unless = "unless LOCKD_MAX_TTL is higher for the server, or else for the consumer";
+  noteOnce(`--visibility is cut to ${spanText(max * 1_000)} at each delivery, ${unless}`, true);
+}

@@ -1,0 +1,131 @@
+/** Receives messages for `lockd dequeue` and `lockd subscribe`, and writes them out. */
+
+import { isUtf8 } from "node:buffer";
+import { randomUUID } from "node:crypto";
+import { tmpdir } from "node:os";
+import path from "node:path";
+import { chunksOf } from "../../api/bodies.ts";
+import { exitCodes } from "../../api/error-registry.ts";
+import { printJson } from "../../api/json-text.ts";
+import type { BodyOut, LockdCall } from "../../api/lockd.ts";
+import type { Delivery, DequeueRequest, Queues } from "../../api/queues.ts";
+import { reasonOf } from "../../api/usage-error.ts";
+import { isEmptyQueue, receiveOne, savePayload } from "../../client/queue/deliveries.ts";
+import { addressOf } from "../../client/queue/queue-terms.ts";
+import { reconnecting } from "../../client/queue/reconnect.ts";
+import { collected } from "../../platform/bytes/chunks.ts";
+import { SystemClock } from "../../platform/clock.ts";
+import { noteShortDelivery } from "../lease/lease-notes.ts";
+import { note, writeOut } from "../output/output.ts";
+import { deliveryJson } from "./queue-output.ts";
+
+/** Dequeues one message and writes its payload; returns the message to its queue if that fails. */
+export function takeMessage(
+  queues: Queues,
+  request: DequeueRequest,
+  { call, payloadPath }: { readonly call: LockdCall; readonly payloadPath: string },
+): Promise<Delivery> {
+  const receive = async (delivery: Delivery): Promise<void> => {
+    await writePayload(delivery.payload, payloadPath);
+    noteShortDelivery(delivery, request);
+  };
+  return receiveOne(queues, request, { call, receive, warn: note });
+}
+
+/** A unique temporary path, for when the user named no payload file. */
+export function newPayloadPath(): string {
+  return path.join(tmpdir(), `lockd-queue-${randomUUID()}.bin`);
+}
+
+/** Writes a payload to a file, or to stdout for `-`. @throws file_unwritable */
+export async function writePayload(payload: BodyOut, file: string): Promise<void> {
+  if (file !== "-") return await savePayload(payload, file);
+  for await (const chunk of chunksOf(payload)) await writeOut(chunk);
+}
+
+/** Reports an empty queue; the legacy `lockd client ...` form exits with 0 in this case. */
+export function endEmpty(longForm: boolean): void {
+  note("no messages available (try again later)");
+  process.exitCode = longForm ? exitCodes.ok : exitCodes.wouldBlock;
+}
+
+/** Largest payload that is printed as text rather than base64. */
+const textBytesMax = 64 * 1024;
+
+export interface PrintOptions {
+  readonly take: DequeueRequest;
+  readonly max: number;
+  readonly ack: boolean;
+  /** If set, payloads are written here as `<message_id>.bin` instead of being printed. */
+  readonly payloadDirectory: string | undefined;
+  readonly signal: AbortSignal;
+  readonly say: (text: string) => void;
+}
+
+/** @returns the exit code @throws permanent queue errors */
+export async function printDeliveries(queues: Queues, options: PrintOptions): Promise<number> {
+  const { signal, max, take, say } = options;
+  // Printing is part of the stream, because reading a payload can break like the stream itself.
+  async function* printAll(): AsyncGenerator<void> {
+    signal.throwIfAborted();
+    const stream = await queues.subscribe(take, { signal });
+    try {
+      for await (const delivery of stream) {
+        noteShortDelivery(delivery, take);
+        yield await printDelivery(queues, delivery, options);
+      }
+    } finally {
+      await stream.close();
+    }
+  }
+  let printed = 0;
+  try {
+    for await (const _ of reconnecting(printAll, {
+      clock: new SystemClock(),
+      signal,
+      isFinal: (error) => isEmptyQueue(error) && take.waitSeconds !== 0,
+      onOutage: (error) => say(`${(error as Error).message}; trying again`),
+    })) {
+      printed += 1;
+      if (printed >= max || signal.aborted) break;
+    }
+  } catch (error) {
+    if (signal.aborted) return exitCodes.ok;
+    if (!isEmptyQueue(error)) throw error;
+    if (printed > 0) return exitCodes.ok;
+    endEmpty(false);
+    return exitCodes.wouldBlock;
+  }
+  return exitCodes.ok;
+}
+
+async function printDelivery(
+  queues: Queues,
+  delivery: Delivery,
+  { payloadDirectory, ack, say }: PrintOptions,
+): Promise<void> {
+  const { payload, messageId } = delivery;
+  if (payloadDirectory === undefined) {
+    const bytes = payload instanceof Uint8Array ? payload : await collected(payload);
+    const json = { ...deliveryJson(delivery, undefined), ...payloadFields(bytes) };
+    await writeOut(`${printJson(json)}\n`);
+  } else {
+    const file = path.join(payloadDirectory, `${messageId}.bin`);
+    await writePayload(payload, file);
+    await writeOut(`${printJson(deliveryJson(delivery, file))}\n`);
+  }
+  if (!ack) return;
+  try {
+    const { correlationId } = delivery;
+    await queues.ack(addressOf(delivery), { correlationId: correlationId || undefined });
+  } catch (error) {
+    say(`message ${messageId}: ${reasonOf(error)}`);
+  }
+}
+
+/** Small text as it is, anything else as base64. */
+function payloadFields(bytes: Uint8Array): { payload: string } | { payload_base64: string } {
+  const buffer = Buffer.from(bytes);
+  const isText = bytes.length <= textBytesMax && isUtf8(bytes);
+  return isText ? { payload: buffer.toString() } : { payload_base64: buffer.toString("base64") };
+}

@@ -1,0 +1,34 @@
+/** The store that a maintenance command opens itself, and where its keys are. */
+
+import type { StorePlace } from "../../client/admin/existing-store.ts";
+import type { LogOptions } from "../../storage/lasting-store.ts";
+import { type LoadedConfig, loadConfig } from "../connection/config-file.ts";
+import { commandEncryption } from "../serve/encryption-plan.ts";
+import { serverStore, typedSettings } from "../serve/settings.ts";
+
+/** Undefined unless the store is a shared log. @throws invalid_store, UsageError */
+export async function logOptionsOf(
+  store: string,
+  config: LoadedConfig,
+  env: NodeJS.ProcessEnv,
+  flags: Readonly<Record<string, unknown>> = {},
+): Promise<LogOptions | undefined> {
+  const { locationOf } = await import("../../storage/store-place.ts");
+  if ((await locationOf(store)).kind !== "log") return undefined;
+  const { commandBlobSettings } = await import("./blob-settings.ts");
+  return { settings: commandBlobSettings(config, env, typedSettings(flags)) };
+}
+
+type PlaceFlags = Parameters<typeof serverStore>[0] & {
+  readonly bundle?: string | undefined;
+  readonly "disable-storage-encryption"?: boolean | undefined;
+};
+
+/** By the server's settings. @throws UsageError when no store is set */
+export async function serverPlace(flags: PlaceFlags, env: NodeJS.ProcessEnv): Promise<StorePlace> {
+  const store = await serverStore(flags, env);
+  const config = await loadConfig(flags.config, env);
+  const { bundle, "disable-storage-encryption": disabled } = flags;
+  const encryption = commandEncryption({ bundle, disabled, env, config });
+  return { store, encryption, log: await logOptionsOf(store, config, env, flags) };
+}

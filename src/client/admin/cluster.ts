@@ -1,0 +1,186 @@
+/** An operator's work on a cluster: reading its status, calling its leader, joining an island. */
+
+import { failure, LockdApiError, LockdTransportError } from "../../api/errors.ts";
+import { hasCompany, islandProblems } from "../../api/island-health.ts";
+import type { IslandsStatus } from "../../api/islands.ts";
+import type { Lockd } from "../../api/lockd.ts";
+import { UsageError } from "../../api/usage-error.ts";
+import type { ClientClock } from "../../platform/client-ports.ts";
+import { describeFailure } from "../../platform/text.ts";
+import { giveUp, type RetryPolicy, retry, retryAfter } from "../retry/retry.ts";
+
+/** A standby, and any server asked with a certificate without claims, tell it in two parts. */
+export async function statusOf(lockd: Lockd): Promise<IslandsStatus> {
+  try {
+    return await lockd.islands.status({});
+  } catch (error) {
+    const { code } = describeFailure(error);
+    if (code !== "node_passive" && code !== "namespace_forbidden") throw error;
+    const { endpoints: members, ...seen } = await lockd.cluster.members({});
+    const leader = members.length === 0 ? undefined : await lockd.cluster.leader({});
+    const { leaderEndpoint, term, expiresAtMs: leaderExpiresAtMs } = leader ?? {};
+    // Neither part says whose view it is.
+    const whose = { backendHash: "", selfEndpoint: members.length === 0 ? undefined : "" };
+    return { ...seen, ...whose, members, leaderEndpoint, term, leaderExpiresAtMs };
+  }
+}
+
+/** @throws tc_not_configured for a server that takes no part in any cluster */
+export function checkIsIsland({ selfEndpoint }: IslandsStatus, who = "this server"): void {
+  if (selfEndpoint !== undefined) return;
+  throw failure("tc_not_configured", `${who} runs without --self, and belongs to no cluster`);
+}
+
+/** Rethrows; a server without `--self` says `tc_unavailable` too, though no retry will help. */
+export async function explainUnavailable(lockd: Lockd, error: unknown): Promise<never> {
+  const isUnavailable = describeFailure(error).code === "tc_unavailable";
+  const status = isUnavailable ? await statusOf(lockd).catch(() => undefined) : undefined;
+  if (status !== undefined) checkIsIsland(status);
+  throw error;
+}
+
+/** Interval of the polls for a leader and for a joining island. */
+const pollMs = 250;
+
+function leaderNamedBy(error: unknown): string | undefined {
+  const isRefusal = error instanceof LockdApiError && error.code === "tc_not_leader";
+  return isRefusal ? error.leaderEndpoint : undefined;
+}
+
+export interface WaitOptions {
+  readonly clock: ClientClock;
+  readonly waitMs: number;
+  readonly signal: AbortSignal;
+}
+
+interface LeaderOptions extends WaitOptions {
+  /** Opens a client for the leader's endpoint; it is closed after the attempt. */
+  readonly connect: (endpoint: string) => Promise<Lockd>;
+  /** Called before each pause, with the leader that does not respond, or none in an election. */
+  readonly onWait: (silentLeader: string | undefined) => void;
+}
+
+/** Runs `change` on the leader, and retries while there is none or it does not respond. */
+export function callLeader<Result>(
+  server: Lockd,
+  change: (lockd: Lockd) => Promise<Result>,
+  { clock, waitMs, signal, connect, onWait }: LeaderOptions,
+): Promise<Result> {
+  const endMs = clock.monotonicMs() + waitMs;
+  let leader: string | undefined;
+  const attempt = (): Promise<Result> =>
+    change(server).catch(async (error: unknown) => {
+      leader = leaderNamedBy(error);
+      if (leader === undefined) throw error;
+      const lockd = await connect(leader);
+      return await change(lockd).finally(() => lockd.close());
+    });
+  const policy: RetryPolicy = async (error) => {
+    const isSilent = leader !== undefined && error instanceof LockdTransportError && !error.fatal;
+    const isElecting =
+      leaderNamedBy(error) !== undefined ||
+      (describeFailure(error).code === "tc_unavailable" &&
+        (await statusOf(server)).leaderEndpoint === undefined);
+    if ((!isSilent && !isElecting) || clock.monotonicMs() + pollMs > endMs) return giveUp(error);
+    onWait(isSilent ? leader : undefined);
+    return retryAfter(pollMs);
+  };
+  return retry(attempt, { clock, signal, policy });
+}
+
+interface JoinOptions extends WaitOptions {
+  /** The endpoint of the joining server. */
+  readonly self: string;
+  /** Replaces the backend hashes in a message by the user's names for those islands. */
+  readonly withNames: (text: string, status: IslandsStatus) => Promise<string>;
+}
+
+/**
+ * Announces the server `own` to the server `other`, and resolves when both are in one cluster.
+ * @throws tc_not_joined, with the reason
+ */
+export async function joinCluster(own: Lockd, other: Lockd, options: JoinOptions) {
+  const { self, clock, waitMs, signal } = options;
+  const before = await checkedSelf(own, self);
+  const theirs = await statusOf(other).catch(explainDistrust);
+  checkIsIsland(theirs, "the other server");
+  // Once announced, the servers of two clusters would elect one leader.
+  if (!isSameCluster(before, theirs) && hasCompany(before) && hasCompany(theirs)) {
+    const why = "each already has other islands or a witness, and clusters never merge";
+    throw failure("tc_not_joined", `${self} was not announced: ${why}`);
+  }
+  const request = { selfEndpoint: self };
+  // A server that has left the cluster stays out until it gets the announcement itself. That call
+  // may fail, because a server need not trust its own CA.
+  await own.cluster.announce(request, { signal }).catch(() => {});
+  await other.cluster.announce(request, { signal });
+  const endMs = clock.monotonicMs() + waitMs;
+  const notYet = new Error("the island is still joining");
+  const poll = async () => {
+    const [status, ours] = await Promise.all([statusOf(other), statusOf(own)]);
+    const island = status.islands.find(
+      (one) => one.backendHash === before.backendHash || one.endpoint === self,
+    );
+    const hasJoined = island?.reachable && island.role !== "joining" && isSameCluster(status, ours);
+    const isMutual = status.members.every((one) => ours.members.includes(one));
+    const isLate = clock.monotonicMs() + pollMs > endMs;
+    if (hasJoined && (isMutual || isLate)) return { status, island };
+    if (!isLate) throw notYet;
+    const why = await whyNotJoined(status, ours, options);
+    throw failure("tc_not_joined", `${self} is announced, but has not come over: ${why}`);
+  };
+  const policy: RetryPolicy = (error) => (error === notYet ? retryAfter(pollMs) : giveUp(error));
+  return await retry(poll, { clock, signal, policy });
+}
+
+/** A standby does not know its cluster, and is given the benefit of the doubt. */
+function isSameCluster(one: IslandsStatus, other: IslandsStatus): boolean {
+  const isUnknown = [one, other].some(({ selfEndpoint, config }) => selfEndpoint === "" && !config);
+  return isUnknown || one.config?.clusterId === other.config?.clusterId;
+}
+
+function explainDistrust(error: unknown): never {
+  const { code, detail } = describeFailure(error);
+  if (code !== "tls_fatal") throw error;
+  const way = "on each side: lockd tc trust add with the other's lockd tc ca-export, then SIGHUP";
+  const text = `${detail}; islands with different CAs must trust each other; ${way}`;
+  throw new LockdTransportError(code, text, { cause: error });
+}
+
+/** A member that is not there would hold up elections, so nothing is announced on trust. */
+async function checkedSelf(own: Lockd, self: string): Promise<IslandsStatus> {
+  const status = await statusOf(own).catch((error: unknown) => {
+    const { detail } = describeFailure(error);
+    throw failure("tc_not_joined", `the server that is to join does not answer: ${detail}`);
+  });
+  checkIsIsland(status, self);
+  if (status.selfEndpoint === self || status.selfEndpoint === "") return status;
+  throw new UsageError(`the server at ${self} calls itself ${status.selfEndpoint}; use that URL`);
+}
+
+/** `status` is the view of the server that got the announcement, `ours` that of the newcomer. */
+async function whyNotJoined(
+  status: IslandsStatus,
+  ours: IslandsStatus,
+  { self, withNames }: JoinOptions,
+): Promise<string> {
+  const other = status.selfEndpoint || "the other server";
+  const island = status.islands.find(({ endpoint }) => endpoint === self);
+  if (island?.role === "foreign") return "it is of another cluster, and clusters do not merge";
+  if (!status.members.includes(self)) {
+    return `${other} has the same server bundle; each server needs its own`;
+  }
+  const expected = status.selfEndpoint ? [status.selfEndpoint] : status.members;
+  if (!expected.every((one) => ours.members.includes(one))) {
+    return (
+      `${other} does not reach it, or is not trusted by it: run lockd tc trust add on the ` +
+      "joining side and send SIGHUP; a server that was refused tries again after a pause"
+    );
+  }
+  if (island?.reachable !== true) {
+    return `${other} cannot ask it; each server needs a TC client bundle (lockd auth new tcclient)`;
+  }
+  const problem = islandProblems(status).find(({ blocks }) => blocks);
+  if (problem !== undefined) return await withNames(`${problem.text}; ${problem.fix}`, status);
+  return "it is not admitted yet; see tc.*.waiting in the servers' logs";
+}

@@ -1,0 +1,19 @@
+/** Helpers for streams of bytes. */
+
+/** All bytes of a stream in one piece. */
+export async function collected(source: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
+  const chunks: Uint8Array[] = [];
+  for await (const chunk of source) chunks.push(Buffer.from(chunk));
+  return Buffer.concat(chunks);
+}
+
+/** Passes chunks through until the signal aborts. @throws the signal's reason */
+export async function* abortableChunks(
+  source: AsyncIterable<Uint8Array>,
+  signal: AbortSignal | undefined,
+): AsyncGenerator<Uint8Array> {
+  for await (const chunk of source) {
+    signal?.throwIfAborted();
+    yield chunk;
+  }
+}

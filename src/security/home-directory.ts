@@ -1,2 +1,0 @@
-// Forwarding
-export { passwdHome } from "../platform/home-directory.ts";
