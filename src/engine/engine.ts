@@ -13,6 +13,7 @@ import type * as api from "../api/lockd.ts";
 import { EngineBackups } from "./backup/engine-backups.ts";
 import { TokenFloor } from "./backup/restore-mark.ts";
 import { noCluster } from "./consensus/no-island.ts";
+import { mintTxnId } from "./consensus/txn-ids.ts";
 import { EngineAttachments } from "./keys/attachments/engine-attachments.ts";
 import { describeKey, keyStatus } from "./keys/describe-key.ts";
 import {
@@ -43,8 +44,7 @@ import { GarbageCollector } from "./records/garbage.ts";
 import { Orphans, type SweepBudget, Sweeper, type SweepSummary } from "./sweep/sweeper.ts";
 import { EngineTransactions } from "./transactions/engine-transactions.ts";
 import type { IslandCode } from "./transactions/island-code.ts";
-import { LeasedTxns } from "./transactions/joining.ts";
-import { mintTxnId } from "./transactions/minted-ids.ts";
+import { LeasedTxns } from "./transactions/txn-scope.ts";
 
 const noCall: api.LockdCall = {};
 
@@ -90,7 +90,7 @@ export class Engine implements api.ServedLockd {
       startedAt: this.#startedAt,
       liveLeases: () => this.liveLeases(),
       draining: () => this.#drainUntil !== undefined,
-      islands: () => this.transactions.across.island?.status(),
+      islands: () => this.transactions.island?.status({}),
     });
   });
   readonly #queries = new Lazy(() => new EngineQueries(this.#deps));
@@ -102,8 +102,8 @@ export class Engine implements api.ServedLockd {
   readonly #waitQueues = new Lazy(() => new WaitQueues(this.#options));
   readonly #sweeper = new Lazy(() => this.#newSweeper());
   readonly #transactions = new Lazy(() => {
-    const parts = { ...this.#deps, options: this.#options, shell: this.#deps.keys };
-    return new EngineTransactions(parts, this.meter, this.#leased.get());
+    const deps = { ...this.#deps, options: this.#options };
+    return new EngineTransactions(deps, this.meter, this.#leased.get());
   });
   readonly #writer = new Lazy(() => new StateWriter(this.#deps));
 
@@ -194,14 +194,14 @@ export class Engine implements api.ServedLockd {
   }
 
   get islands(): Islands {
-    return this.transactions.across.islands;
+    return this.transactions.islands;
   }
 
   /**
    * An engine with `EngineOptions.island` awaits this before its first call. @throws store errors
    */
   startIsland(code: IslandCode): Promise<void> {
-    return this.transactions.across.start(code);
+    return this.transactions.startIsland(code);
   }
 
   get meter(): Meter {
@@ -310,7 +310,7 @@ export class Engine implements api.ServedLockd {
     this.#watch?.close();
     await this.#waitQueues.made?.close();
     // First, since calls to other islands would keep the queues from closing.
-    await this.#transactions.made?.across.stop();
+    await this.#transactions.made?.stopIsland();
     this.#observation.made?.close();
     await this.#queues.made?.close();
     await this.#transactions.made?.close();

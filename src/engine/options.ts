@@ -6,7 +6,7 @@ import type { IslandOptions } from "./ports/peers.ts";
 import type { WaitBoard } from "./ports/wait-board.ts";
 import type { NamespaceIndex } from "./query/candidates.ts";
 import type { QueueSettings } from "./queues/live-queue.ts";
-import type { TxnSettings } from "./transactions/txn-parts.ts";
+import type { TxnSettings } from "./transactions/dependencies.ts";
 
 /** The engine's configuration and ports; defaults are resolved by the caller. */
 export interface EngineOptions extends EnginePorts {

@@ -3,9 +3,9 @@ import type { Marks, VoterConfig } from "../../src/api/islands.ts";
 import {
   type AcceptorState,
   admitted,
-  isOlder,
   raiseWatermarks,
 } from "../../src/engine/consensus/acceptor-state.ts";
+import { isOlder } from "../../src/engine/consensus/txn-ids.ts";
 import { isVoting } from "../../src/engine/consensus/voters.ts";
 import { forget } from "./forgetting.ts";
 import { present, type Sight } from "./handover.ts";

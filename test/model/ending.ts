@@ -1,5 +1,5 @@
 /** When the faults stop, everything must come to an end. */
-import { isOlder } from "../../src/engine/consensus/acceptor-state.ts";
+import { isOlder } from "../../src/engine/consensus/txn-ids.ts";
 import { majorityOf } from "../../src/engine/consensus/voters.ts";
 import { bringBack, intact, matesOf, recover } from "./damage.ts";
 import { ask } from "./events.ts";

@@ -1,6 +1,7 @@
 /** Forgetting old votes. The mark is arbitrary, as a wrong clock would propose it. */
 import type { VoterConfig } from "../../src/api/islands.ts";
-import { isOlder, raiseWatermarks } from "../../src/engine/consensus/acceptor-state.ts";
+import { raiseWatermarks } from "../../src/engine/consensus/acceptor-state.ts";
+import { isOlder } from "../../src/engine/consensus/txn-ids.ts";
 import { majorityOf } from "../../src/engine/consensus/voters.ts";
 import type { Store } from "./store.ts";
 import type { Steps } from "./world.ts";

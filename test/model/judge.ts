@@ -1,6 +1,7 @@
 /** Sees everything, takes no part, and ends a run at the first broken promise. */
 import type { Ballot, Outcome, VoterConfig } from "../../src/api/islands.ts";
-import { type AcceptorState, isOlder } from "../../src/engine/consensus/acceptor-state.ts";
+import type { AcceptorState } from "../../src/engine/consensus/acceptor-state.ts";
+import { isOlder } from "../../src/engine/consensus/txn-ids.ts";
 import { isAmong, majorityOf } from "../../src/engine/consensus/voters.ts";
 import type { Store } from "./store.ts";
 import { configText, txnName } from "./words.ts";

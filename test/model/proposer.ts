@@ -1,6 +1,5 @@
 /** Questions to the voters, and the transactions that raise them. */
 import type * as api from "../../src/api/islands.ts";
-import { isOlder } from "../../src/engine/consensus/acceptor-state.ts";
 import {
   ballotAbove,
   firstBallot,
@@ -8,6 +7,7 @@ import {
   isYes,
   voted,
 } from "../../src/engine/consensus/ballots.ts";
+import { isOlder } from "../../src/engine/consensus/txn-ids.ts";
 import { majorityOf } from "../../src/engine/consensus/voters.ts";
 import type { Plan, Store } from "./store.ts";
 import { txnName } from "./words.ts";

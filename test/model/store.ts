@@ -4,7 +4,6 @@ import {
   type AcceptorState,
   applyConfig,
   isBeforeRecovery,
-  isOlder,
   notHere,
   opened,
   raiseWatermarks,
@@ -12,6 +11,7 @@ import {
   startVoting,
 } from "../../src/engine/consensus/acceptor-state.ts";
 import { isYes, noVote, takenOver, voted } from "../../src/engine/consensus/ballots.ts";
+import { isOlder } from "../../src/engine/consensus/txn-ids.ts";
 import type { StoredVote } from "../../src/engine/consensus/vote-records.ts";
 import { isVoting } from "../../src/engine/consensus/voters.ts";
 import { changeText, txnName, voteText } from "./words.ts";

@@ -28,6 +28,7 @@ import {
 import { messageCodec } from "../queues/message-codec.ts";
 import { requeued } from "../queues/transitions.ts";
 import type { Codec } from "../records/record-kind.ts";
+import { txnSettings } from "../transactions/dependencies.ts";
 import {
   decodeTxn,
   encodeMarker,
@@ -35,7 +36,6 @@ import {
   markerCodec,
   txnCodec,
 } from "../transactions/txn-codec.ts";
-import { txnSettings } from "../transactions/txn-parts.ts";
 import {
   type DecisionMarker,
   isDecided,

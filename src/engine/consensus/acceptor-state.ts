@@ -160,13 +160,3 @@ export function notHere({ storeId, config }: AcceptorState, why: string): LockdE
   const known = config === undefined ? "" : `; it knows epoch ${config.epoch}`;
   return failure("tc_voters_changed", `store ${storeId} ${why}${known}`);
 }
-
-/** The Unix time at which an xid was made: its first 32 bits. */
-export function birthOf(txnId: string): number {
-  return Math.floor(Number.parseInt(txnId.slice(0, 7), 32) / 8);
-}
-
-/** True if the id was made before the mark. */
-export function isOlder(txnId: string, markUnix: number): boolean {
-  return markUnix > 0 && birthOf(txnId) < markUnix;
-}

@@ -4,13 +4,13 @@
  */
 import { failure } from "../../api/errors.ts";
 import type * as api from "../../api/islands.ts";
+import type { Clock, Monotonic } from "../ports/clock.ts";
 import { listLimitMax } from "../ports/store.ts";
 import { BatchBuilder, type View, type Write } from "../records/decision.ts";
 import {
   type AcceptorState,
   applyConfig,
   isBeforeRecovery,
-  isOlder,
   notHere,
   raiseWatermarks,
   refusal,
@@ -25,6 +25,7 @@ import {
   checkVotes,
 } from "./checked-votes.ts";
 import { forgotten } from "./refusals.ts";
+import { isOlder } from "./txn-ids.ts";
 import { type VoteRecords, votesPerPlanMax } from "./vote-records.ts";
 import { isVoting } from "./voters.ts";
 
@@ -33,9 +34,9 @@ const scannedPagesMax = 50;
 
 /** Who is told what the book has durably written. */
 export interface BookObserver {
-  accepted(txnId: string, state: api.Outcome): void;
-  told(txnId: string, state: api.Outcome): void;
-  standing(standing: AcceptorState): void;
+  onAccepted(txnId: string, state: api.Outcome): void;
+  onLearned(txnId: string, state: api.Outcome): void;
+  onStateChange(standing: AcceptorState): void;
 }
 
 export class Acceptor {
@@ -68,7 +69,7 @@ export class Acceptor {
       }
       return next(stored);
     });
-    this.#observer?.standing(standing);
+    this.#observer?.onStateChange(standing);
     return standing;
   }
 
@@ -217,8 +218,8 @@ export class Acceptor {
       return [];
     }
     const done = (): void => {
-      if (told !== undefined) this.#observer?.told(txnId, told);
-      else if (accepted !== undefined) this.#observer?.accepted(txnId, accepted.state);
+      if (told !== undefined) this.#observer?.onLearned(txnId, told);
+      else if (accepted !== undefined) this.#observer?.onAccepted(txnId, accepted.state);
     };
     return [this.votes.written(standing, after, done)];
   }
@@ -260,4 +261,45 @@ export function standingOf(standing: AcceptorState): api.StoreStanding {
   const own = { backendHash, storeId, config, votedEpoch, joinsFrom, votesFrom };
   const next = isYes(standing.next, firstBallot) ? undefined : standing.next;
   return { ...own, next, open: 0, inDoubt: 0, held: undefined };
+}
+
+/** Milliseconds after its vote at which an island asks for an outcome that it has not learned. */
+export const outcomeOverdueMs = 5_000;
+
+/** Votes that `UnlearnedVotes` tracks; any more transactions wait for their deadlines. */
+const unlearnedMax = 100_000;
+
+/** The transactions for which this island has accepted a proposal, and learned no outcome yet. */
+export class UnlearnedVotes {
+  readonly #clock: Clock;
+  readonly #votes = new Map<string, { readonly state: api.Outcome; readonly at: Monotonic }>();
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  add(txnId: string, state: api.Outcome): void {
+    const at = this.#votes.get(txnId)?.at ?? this.#clock.monotonicMs();
+    if (this.#votes.size < unlearnedMax) this.#votes.set(txnId, { state, at });
+  }
+
+  delete(txnId: string): void {
+    this.#votes.delete(txnId);
+  }
+
+  isOverdue(txnId: string): boolean {
+    const nowMs = this.#clock.monotonicMs();
+    return nowMs - (this.#votes.get(txnId)?.at ?? nowMs) >= outcomeOverdueMs;
+  }
+
+  /** By transaction id: the state that this island has accepted, and when it first voted. */
+  overdue(): ReadonlyMap<string, { readonly state: api.Outcome; readonly votedAtUnix: number }> {
+    const offsetMs = this.#clock.wallMs() - this.#clock.monotonicMs();
+    const late = [...this.#votes].filter(([txnId]) => this.isOverdue(txnId));
+    return new Map(
+      late.map(([txnId, { state, at }]) => {
+        return [txnId, { state, votedAtUnix: Math.floor((at + offsetMs) / 1000) }];
+      }),
+    );
+  }
 }

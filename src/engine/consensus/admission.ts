@@ -6,12 +6,13 @@
 import { failure } from "../../api/errors.ts";
 import type * as api from "../../api/islands.ts";
 import type { Monotonic } from "../ports/clock.ts";
-import { type AcceptorState, admitted, isOlder, raiseWatermarks } from "./acceptor-state.ts";
+import { type AcceptorState, admitted, raiseWatermarks } from "./acceptor-state.ts";
 import { checkConfig } from "./checked-votes.ts";
 import type { Directory } from "./directory.ts";
 import { pagesOf } from "./handover.ts";
 import type { IslandParts, Sighted } from "./island-parts.ts";
 import type { Proposer } from "./proposer.ts";
+import { isOlder } from "./txn-ids.ts";
 
 /** Readings of a newcomer's votes in one go; the second finds it paused. */
 const readingsMax = 3;

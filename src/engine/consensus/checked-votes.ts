@@ -1,8 +1,8 @@
 /** Validates what other servers send, beyond the types that the wire checks. */
 import { failure } from "../../api/errors.ts";
 import type * as api from "../../api/islands.ts";
-import { checkTxnId } from "../transactions/checked-txn.ts";
 import { firstBallot, isBallot } from "./ballots.ts";
+import { checkTxnId } from "./txn-ids.ts";
 
 function need(isSo: boolean, what: string): void {
   if (!isSo) throw failure("invalid_body", what);

@@ -1,12 +1,15 @@
 /** What the parts of an island share. */
 import type { StoreStanding, Voter } from "../../api/islands.ts";
-import type { EngineOptions } from "../options.ts";
+import type { Clock } from "../ports/clock.ts";
 import type { IslandOptions } from "../ports/peers.ts";
+import type { Random } from "../ports/random.ts";
 import type { LogFields } from "../ports/telemetry.ts";
 import type { Acceptor } from "./acceptor.ts";
 import type { AcceptorState } from "./acceptor-state.ts";
 
-export interface IslandParts extends IslandOptions, Pick<EngineOptions, "clock" | "random"> {
+export interface IslandParts extends IslandOptions {
+  readonly clock: Clock;
+  readonly random: Random;
   readonly backendHash: string;
   readonly retentionSeconds: number;
   readonly book: Acceptor;

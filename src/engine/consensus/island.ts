@@ -1,11 +1,13 @@
 /** The engine of a server with `--self` as one island among others: its parts, and their life. */
 import { failure } from "../../api/errors.ts";
 import type * as api from "../../api/islands.ts";
-import type { EngineOptions } from "../options.ts";
+import type { Clock } from "../ports/clock.ts";
+import type { Meter } from "../ports/metrics.ts";
 import type { IslandOptions } from "../ports/peers.ts";
-import type { TxnMeter, TxnSettings } from "../transactions/txn-parts.ts";
-import { Acceptor, standingOf } from "./acceptor.ts";
-import { type AcceptorState, isOlder, opened, raiseWatermarks } from "./acceptor-state.ts";
+import type { Random } from "../ports/random.ts";
+import type { Telemetry } from "../ports/telemetry.ts";
+import { Acceptor, standingOf, UnlearnedVotes } from "./acceptor.ts";
+import { type AcceptorState, opened, raiseWatermarks } from "./acceptor-state.ts";
 import { Arrival, checkChoice } from "./admission.ts";
 import { checkConfig } from "./checked-votes.ts";
 import { Directory } from "./directory.ts";
@@ -16,23 +18,40 @@ import { islandsStatus } from "./islands-status.ts";
 import { MembershipReconciler } from "./membership-reconciler.ts";
 import { OperatorChanges } from "./operator-changes.ts";
 import { Proposer } from "./proposer.ts";
+import { isOlder } from "./txn-ids.ts";
 import type { VoteRecords } from "./vote-records.ts";
 import { isVoting } from "./voters.ts";
 
-/** The island's transactions, as its votes see them. */
-export interface IslandTxns {
-  /** Ids of the undecided transactions over islands of which this one holds something. */
-  held(): Promise<readonly string[]>;
-  inDoubt(): number;
-  accepted(txnId: string, state: api.Outcome): void;
-  told(txnId: string, state: api.Outcome): void;
+/** What consensus needs to know of the island's transactions. */
+export interface IslandTransactions {
+  /** The undecided distributed transactions that have participants on this island. */
+  undecidedIds(): Promise<readonly string[]>;
+  inDoubtCount(): number;
+  /** Called when this island's acceptor has durably learned an outcome. */
+  onLearned(txnId: string, state: api.Outcome): void;
+}
+
+interface Dependencies {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly telemetry: Telemetry;
+  readonly meter: Pick<Meter, "observe">;
+  readonly backendHash: string;
+  readonly retentionSeconds: number;
+  readonly votes: VoteRecords;
+  readonly transactions: IslandTransactions;
 }
 
 export class Island implements api.Islands {
-  readonly parts: IslandParts;
+  readonly options: IslandOptions;
+  readonly backendHash: string;
+  readonly clock: Clock;
+  readonly acceptor: Acceptor;
+  readonly unlearned: UnlearnedVotes;
   readonly directory: Directory;
   readonly proposer: Proposer;
-  readonly #txns: IslandTxns;
+  readonly #parts: IslandParts;
+  readonly #txns: IslandTransactions;
   readonly #steward: MembershipReconciler;
   readonly #arrival: Arrival;
   readonly #operator: OperatorChanges;
@@ -41,41 +60,62 @@ export class Island implements api.Islands {
   #running: Promise<void> | undefined;
   #open = 0;
 
-  constructor(
-    options: EngineOptions & TxnSettings & { readonly island: IslandOptions },
-    votes: VoteRecords,
-    txns: IslandTxns,
-    meter: Pick<TxnMeter, "observe">,
-  ) {
-    const { clock, random, telemetry, backendHash, retentionSeconds } = options;
-    const standing = (now: AcceptorState): void => {
-      this.#standing = now;
-    };
+  constructor(deps: Dependencies, options: IslandOptions) {
+    const { clock, random, telemetry, meter, backendHash, retentionSeconds, transactions } = deps;
+    this.options = options;
+    this.backendHash = backendHash;
+    this.clock = clock;
+    this.unlearned = new UnlearnedVotes(clock);
+    this.acceptor = new Acceptor(deps.votes, {
+      onAccepted: (txnId, state) => this.unlearned.add(txnId, state),
+      onLearned: (txnId, state) => {
+        this.unlearned.delete(txnId);
+        transactions.onLearned(txnId, state);
+      },
+      onStateChange: (standing) => {
+        this.#standing = standing;
+      },
+    });
     const parts: IslandParts = {
-      ...options.island,
+      ...options,
       ...{ clock, random, backendHash, retentionSeconds },
-      book: new Acceptor(votes, { accepted: txns.accepted, told: txns.told, standing }),
+      book: this.acceptor,
       ended: this.#ending.signal,
       standing: () => this.#standing ?? notStarted(),
       answered: ({ store, backendHash: hash = "" }, ms) =>
         meter.observe("tc.vote.duration_ms", [store ?? hash], ms),
       log: (level, event, fields) => telemetry[level]("tc.voters", event, fields),
     };
-    this.parts = parts;
-    this.#txns = txns;
+    this.#parts = parts;
+    this.#txns = transactions;
     const directory = new Directory(parts, this);
     const proposer = new Proposer(parts, directory, () => this.#steward.outdated());
     const others = { directory, proposer, handover: new Handover(parts, directory, proposer) };
     this.directory = directory;
     this.proposer = proposer;
     this.#steward = new MembershipReconciler(parts, others);
-    this.#arrival = new Arrival(parts, txns.held);
+    this.#arrival = new Arrival(parts, () => transactions.undecidedIds());
     this.#operator = new OperatorChanges(parts, others, this.#steward);
+  }
+
+  /** Aborted when the engine closes. */
+  get ended(): AbortSignal {
+    return this.#ending.signal;
+  }
+
+  /** The newest voter configuration that this store knows; undefined before it is in a cluster. */
+  get config(): api.VoterConfig | undefined {
+    return this.#parts.standing().config;
+  }
+
+  /** True if this server's decisions may reach further than its own store. */
+  get hasOthers(): boolean {
+    return this.config === undefined || this.config.islands.length > 1;
   }
 
   /** `changed` is called when members or leader change. @throws store errors */
   async start(changed: () => void): Promise<void> {
-    const { book, node, place, isRestored, backendHash, random, ended, log } = this.parts;
+    const { book, node, place, isRestored, backendHash, random, ended, log } = this.#parts;
     if (backendHash === "") throw failure("backend_hash_unavailable", "the store has no name");
     const isOnly = node.join.every((endpoint) => endpoint === node.self);
     const opening = { place, isRestored, backendHash, isOnly, newId: random.uuid() };
@@ -92,8 +132,8 @@ export class Island implements api.Islands {
     const active = {
       backendHash,
       records: book.votes.records,
-      storeId: () => this.parts.standing().storeId,
-      status: () => islandsStatus(this),
+      storeId: () => this.#parts.standing().storeId,
+      status: () => islandsStatus(this.#parts, this),
     };
     const onChange = (): void => {
       this.#steward.wake();
@@ -111,42 +151,44 @@ export class Island implements api.Islands {
   }
 
   async status(): Promise<api.IslandsStatus> {
-    return islandsStatus(this);
+    return islandsStatus(this.#parts, this);
   }
 
   vote(request: api.VoteRequest): Promise<api.VoteResult> {
-    return this.parts.book.vote(request);
+    return this.#parts.book.vote(request);
   }
 
   async book(request: api.BookRequest): Promise<api.BookPage> {
-    const page = await this.parts.book.book(request);
+    const page = await this.#parts.book.book(request);
     if (request.last === true) this.#steward.wake();
     return page;
   }
 
   async standing({ withHeld }: api.StandingRequest): Promise<api.StoreStanding> {
-    const held = withHeld === true ? await this.#txns.held() : undefined;
-    const counts = { open: this.#open, inDoubt: this.#txns.inDoubt(), held };
+    const held = withHeld === true ? await this.#txns.undecidedIds() : undefined;
+    const counts = { open: this.#open, inDoubt: this.#txns.inDoubtCount(), held };
     const { silentWitnesses } = this.directory;
-    return { ...standingOf(this.parts.standing()), ...counts, silentWitnesses };
+    return { ...standingOf(this.#parts.standing()), ...counts, silentWitnesses };
   }
 
   async admit(request: api.AdmitRequest): Promise<api.StoreStanding> {
-    if (this.parts.standing().config === undefined) {
+    if (this.#parts.standing().config === undefined) {
       await checkChoice(this.directory, checkConfig(request.config));
     }
     const { config } = await this.#arrival.admit(request);
-    this.parts.log("info", "tc.cluster.joined", { cluster_id: config?.clusterId });
+    this.#parts.log("info", "tc.cluster.joined", { cluster_id: config?.clusterId });
     this.#steward.wake();
     return this.standing({});
   }
 
   async close({ joinsFrom = 0 }: { joinsFrom?: number | undefined }): Promise<{ open: number }> {
-    if (joinsFrom > latestMark(this.parts)) {
+    if (joinsFrom > latestMark(this.#parts)) {
       throw failure("txn_pending", "that is younger than this island's --tc-decision-retention");
     }
-    await this.parts.book.change(undefined, (now) => raiseWatermarks(now, { joinsFrom }));
-    this.#open = (await this.#txns.held()).filter((txnId) => isOlder(txnId, joinsFrom)).length;
+    await this.#parts.book.change(undefined, (now) => raiseWatermarks(now, { joinsFrom }));
+    this.#open = (await this.#txns.undecidedIds()).filter((txnId) =>
+      isOlder(txnId, joinsFrom),
+    ).length;
     return { open: this.#open };
   }
 

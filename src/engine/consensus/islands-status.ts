@@ -1,10 +1,14 @@
 /** The islands and witnesses as one server has last seen them. */
 import type * as api from "../../api/islands.ts";
-import type { Sighting } from "./directory.ts";
-import type { Island } from "./island.ts";
+import type { Directory, Sighting } from "./directory.ts";
+import type { IslandParts } from "./island-parts.ts";
+import type { Proposer } from "./proposer.ts";
 import { isAlone } from "./voters.ts";
 
-export function islandsStatus({ parts, directory, proposer }: Island): api.IslandsStatus {
+export function islandsStatus(
+  parts: IslandParts,
+  { directory, proposer }: { readonly directory: Directory; readonly proposer: Proposer },
+): api.IslandsStatus {
   const { node, backendHash: own } = parts;
   const { config, joinsFrom, votesFrom } = parts.standing();
   const leader = node.liveLeader();

@@ -1,13 +1,14 @@
 /** What an operator does to the voters: names them, gives an island up, founds them anew. */
 import { failure } from "../../api/errors.ts";
 import type * as api from "../../api/islands.ts";
-import { applyConfig, isOlder } from "./acceptor-state.ts";
+import { applyConfig } from "./acceptor-state.ts";
 import { highest } from "./ballots.ts";
 import { checkOutcomes } from "./checked-votes.ts";
 import { pagesOf } from "./handover.ts";
 import type { IslandParts } from "./island-parts.ts";
 import type { MembershipReconciler, StewardParts } from "./membership-reconciler.ts";
 import { noLeader, notFounded, notLeader } from "./refusals.ts";
+import { isOlder } from "./txn-ids.ts";
 import { votesPerPlanMax } from "./vote-records.ts";
 import {
   type ConfigChange,

@@ -12,8 +12,10 @@ import { jsonCodec } from "../records/frame.ts";
 import { RecordKind, type Ref } from "../records/record-kind.ts";
 import type { Records } from "../records/records.ts";
 import { scanPages } from "../store-failure.ts";
-import { type AcceptorState, isOlder } from "./acceptor-state.ts";
+import type { AcceptorState } from "./acceptor-state.ts";
 import { noVote } from "./ballots.ts";
+import { forgotten } from "./refusals.ts";
+import { isOlder } from "./txn-ids.ts";
 
 /** Under `.lockd/`, so that backups leave them out: a vote must never exist twice. */
 export const acceptorStateName = ".lockd/tc/store";
@@ -107,6 +109,15 @@ export class VoteRecords {
     const vote = this.vote(view, standing, txnId);
     if (vote.told !== undefined || isOlder(txnId, standing.votesFrom)) return [];
     return [this.written(standing, { ...vote, told })];
+  }
+
+  /** The outcome, if this store has learned it. @throws txn_not_found if it has forgotten it */
+  learnedOutcome(txnId: string): Promise<Outcome | undefined> {
+    return this.records.change((view) => {
+      const standing = this.standing(view);
+      if (standing !== undefined && isOlder(txnId, standing.votesFrom)) throw forgotten(txnId);
+      return { kind: "keep", answer: standing && this.vote(view, standing, txnId).told };
+    });
   }
 
   /** Pages of votes in the order of their ids, the void ones included. @throws store errors */

@@ -1,15 +1,17 @@
 /** Validates transaction requests. The order of the checks decides which error a caller sees. */
 import { failure } from "../../api/errors.ts";
-import { isXidText, normalizeKey, normalizeNamespace, shown } from "../../api/names.ts";
+import { normalizeKey, normalizeNamespace, shown } from "../../api/names.ts";
 import type {
   ApplyRequest,
   DecideRequest,
   TxnListRequest,
   TxnParticipant,
 } from "../../api/transactions.ts";
+import { checkTxnId } from "../consensus/txn-ids.ts";
 import { saysShared } from "../keys/checked-requests.ts";
-import { type DecisionRequest, tooManyParticipants, txnParticipantsMax } from "./decide-txn.ts";
-import { messagePart, type Participant, type TxnRecord } from "./txn-record.ts";
+import { tooManyParticipants, txnParticipantsMax } from "./decide/decide-txn.ts";
+import type { ApiRequest } from "./route/router.ts";
+import { messagePart, type Outcome, type Participant, type TxnState } from "./txn-record.ts";
 
 /** Transactions per page of a listing: default and maximum. */
 const txnListDefault = 100;
@@ -20,25 +22,21 @@ export const backendHashLengthMax = 256;
 
 const backendHashPattern = new RegExp(`^[!-~]{1,${backendHashLengthMax}}$`);
 
-const stateOfWord = new Map<string, TxnRecord["state"]>([
+const stateOfWord = new Map<string, TxnState>([
   ["pending", "pending"],
   ["prepare", "pending"],
   ["commit", "commit"],
   ["rollback", "rollback"],
 ]);
 
-/** @throws missing_txn_id, invalid_txn_id */
-export function checkTxnId(raw: string | undefined): string {
-  const txnId = raw?.trim() ?? "";
-  if (txnId === "") throw failure("missing_txn_id", "no transaction id given");
-  if (!isXidText(txnId)) {
-    throw failure("invalid_txn_id", `"${txnId.slice(0, 40)}" is not an xid`);
-  }
-  return txnId;
+/** A client's request, in the form that the router takes. */
+interface CheckedRequest<State extends TxnState> extends Omit<ApiRequest, "authorize"> {
+  readonly state: State;
+  readonly participants: readonly Participant[];
 }
 
 /** @throws invalid_state, invalid_namespace, invalid_key, invalid_backend_hash, invalid_body */
-export function checkDecide(request: DecideRequest): DecisionRequest {
+export function checkDecide(request: DecideRequest): CheckedRequest<TxnState> {
   const txnId = checkTxnId(request.txnId);
   const state = stateOfWord.get(request.state?.trim().toLowerCase() ?? "");
   if (state === undefined) {
@@ -48,27 +46,25 @@ export function checkDecide(request: DecideRequest): DecisionRequest {
       `"${shown}" is not a transaction state; use pending, commit or rollback`,
     );
   }
-  return { txnId, state, ...checkedRest(request) };
+  return { txnId, state, ...checkCommonFields(request) };
 }
 
-export function checkApply(
-  state: "commit" | "rollback",
-  request: ApplyRequest,
-): DecisionRequest & { readonly state: "commit" | "rollback" } {
-  return { txnId: checkTxnId(request.txnId), state, ...checkedRest(request) };
+export function checkApply(state: Outcome, request: ApplyRequest): CheckedRequest<Outcome> {
+  return { txnId: checkTxnId(request.txnId), state, ...checkCommonFields(request) };
 }
 
-function checkedRest(request: DecideRequest) {
-  const tcTerm = positive(request.tcTerm, "the term");
-  const expiresAtUnix = positive(request.expiresAtUnix, "the expiry");
+function checkCommonFields(request: DecideRequest) {
+  const tcTerm = checkWholeNumber(request.tcTerm, "the term");
+  const expiresAtUnix = checkWholeNumber(request.expiresAtUnix, "the expiry");
   const { participants: named = [] } = request;
   if (named.length > txnParticipantsMax) throw tooManyParticipants(checkTxnId(request.txnId));
   const participants = named.map(checkParticipant);
-  return { participants, expiresAtUnix, tcTerm, shared: saysShared(request) };
+  const declaresDistributed = saysShared(request);
+  return { participants, expiresAtUnix, tcTerm, declaresDistributed, trigger: "client" } as const;
 }
 
 /** A non-negative whole number; 0 when absent. */
-function positive(raw: number | string | undefined, what: string): number {
+function checkWholeNumber(raw: number | string | undefined, what: string): number {
   if (raw === undefined || raw === "") return 0;
   const value = typeof raw === "number" ? raw : /^\d+$/.test(raw.trim()) ? Number(raw) : Number.NaN;
   if (!Number.isSafeInteger(value) || value < 0) {
@@ -79,9 +75,9 @@ function positive(raw: number | string | undefined, what: string): number {
 
 /** A key must be a valid one, but is kept verbatim: it is a name that was normalised before. */
 function checkParticipant(raw: TxnParticipant): Participant {
-  const given = raw.namespace?.trim() ?? "";
-  if (given === "") throw failure("invalid_namespace", "a participant without a namespace");
-  const namespace = normalizeNamespace(given, given);
+  const trimmed = raw.namespace?.trim() ?? "";
+  if (trimmed === "") throw failure("invalid_namespace", "a participant without a namespace");
+  const namespace = normalizeNamespace(trimmed, trimmed);
   const key = raw.key?.trim() ?? "";
   if (key === "") throw failure("invalid_key", "a participant without a key");
   if (/\s/.test(key)) throw failure("invalid_key", `key "${shown(key)}" contains white space`);

@@ -1,11 +1,15 @@
-/** The transactions of one engine: the public operations, and hooks for leases and queues. */
+/**
+ * The transactions of one engine: the calls of the API, and the hooks for keys and queues. This
+ * file validates requests and connects the layers; `route/router.ts` is where a commit begins.
+ */
 import { failure, LockdApiError } from "../../api/errors.ts";
+import type { Islands } from "../../api/islands.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import { type Caller, everywhere, somewhere } from "../../api/operations/operation.ts";
-import { toCoordinate, toDecideFor } from "../../api/operations/transactions.ts";
+import { toCoordinate, toDecideFor, toOperate } from "../../api/operations/transactions.ts";
 import type * as api from "../../api/transactions.ts";
-import { VoteRecords } from "../consensus/vote-records.ts";
-import type { EngineParts } from "../engine-parts.ts";
+import { noIslands } from "../consensus/no-island.ts";
+import { checkTxnId } from "../consensus/txn-ids.ts";
 import {
   type KeyRecord,
   keyOfRecordName,
@@ -18,151 +22,149 @@ import type { Meter } from "../ports/metrics.ts";
 import type { LogFields } from "../ports/telemetry.ts";
 import type { View, Write } from "../records/decision.ts";
 import { type ChangeExtras, keep, write } from "../transition.ts";
-import { AcrossIslands } from "./across-islands.ts";
-import { Applier } from "./applier.ts";
-import { checkApply, checkDecide, checkTxnId } from "./checked-txn.ts";
-import { Coordinator } from "./coordinator.ts";
-import { conflict, endingOf, type Permit } from "./decide-txn.ts";
-import { ExpiredMarkers, Finisher } from "./finisher.ts";
-import { Joining, type JoiningTerms, type LeasedTxns } from "./joining.ts";
-import { toldOutcome } from "./leading.ts";
-import { Recovery } from "./recovery.ts";
-import { SharedJoins } from "./shared-joins.ts";
-import { TxnLog } from "./txn-log.ts";
-import { localParticipant, type Place, TxnMeter, type TxnParts, txnSettings } from "./txn-parts.ts";
-import { type DecidedRecord, isDecided, type Outcome } from "./txn-record.ts";
-import { requireStakes } from "./txn-rights.ts";
-import { TxnViews } from "./txn-views.ts";
+import { stateOrThrow } from "./apply/outcome-applier.ts";
+import { assembleLayers, type TxnDependencies, type TxnLayers } from "./assemble.ts";
+import { checkApply, checkDecide } from "./checked-txn.ts";
+import { TxnViews } from "./explain/txn-views.ts";
+import type { IslandCode, ServedIsland } from "./island-code.ts";
+import type { Joining, JoinOptions } from "./joining.ts";
+import type { Recovery } from "./recovery.ts";
+import type { Authorizer } from "./route/router.ts";
+import {
+  conflict,
+  type DecidedRecord,
+  isDecided,
+  localParticipant,
+  type Outcome,
+  type ParticipantAddress,
+} from "./txn-record.ts";
+import { requireRights } from "./txn-rights.ts";
+import type { LeasedTxns } from "./txn-scope.ts";
 
-type DecisionTerms = Omit<JoiningTerms, "sends">;
+/** The lease or delivery through which its holder decides a transaction. */
+type DecidingLease = Omit<JoinOptions, "sends">;
 
 /** Errors that leave the outcome in doubt: the lease and its staged changes must be kept. */
-const openCodes = /^(txn_conflict|txn_not_found|txn_coordinator_unavailable|tc_.*)$/;
-
-function pending(txnId: string): LockdApiError {
-  return failure("txn_pending", `transaction ${txnId} is not decided yet`);
-}
-
-function placeOf(name: string): Place {
-  return { namespace: namespaceOfRecord(name), key: keyOfRecordName(name) };
-}
-
-/**
- * A decision reaches the recorded participants too, which only the engine knows. An id without any
- * could be anybody's, unless the caller says that it is a local one.
- */
-function permitOf(
-  { participants = [], txnLocal }: api.DecideRequest,
-  { caller }: LockdCall = {},
-  hasOthers = false,
-): Permit | undefined {
-  if (caller === undefined) return undefined;
-  const otherwise = txnLocal === true ? somewhere : everywhere;
-  const namesIslands = participants.some(({ backendHash = "" }) => backendHash !== "");
-  return (recorded, isShared, isSettled) => {
-    // A holder who has decided by a release or an ack may learn what came of it.
-    const isQuestion = (): boolean => !namesIslands && isSettled?.() === true;
-    if (isShared && hasOthers && !isQuestion()) caller.require(toCoordinate());
-    caller.require(toDecideFor([...participants, ...recorded], otherwise));
-  };
-}
+const inDoubtCodes = /^(txn_conflict|txn_not_found|txn_coordinator_unavailable|tc_.*)$/;
 
 export class EngineTransactions implements api.Transactions {
   readonly recovery: Recovery;
   readonly joining: Joining;
-  readonly across: AcrossIslands;
-  readonly #parts: TxnParts;
-  readonly #applier: Applier;
-  readonly #coordinator: Coordinator;
-  readonly #finisher: Finisher;
+  readonly #deps: TxnDependencies;
+  readonly #layers: TxnLayers;
   readonly #views: TxnViews;
+  /** In a server with `--self`, from `startIsland` on. */
+  #served: ServedIsland | undefined;
 
-  constructor(parts: EngineParts, meter: Meter, leased: LeasedTxns) {
-    const { options, shell } = parts;
-    this.#parts = {
-      ...parts,
-      settings: txnSettings(options.transactions),
-      log: new TxnLog(options.store, shell),
-      meter: new TxnMeter(options, meter),
-      leased,
-      messages: () => parts.queues().participants,
-      votes: new VoteRecords(options.store, shell.records),
-      joins: new SharedJoins(() => this.#parts),
-      shared: () => this.across.shared,
-      island: () => this.across.island,
-      chaser: () => this.across.chaser,
-    };
-    const markers = new ExpiredMarkers(this.#parts);
-    this.#applier = new Applier(this.#parts);
-    this.#finisher = new Finisher(this.#parts);
-    this.#coordinator = new Coordinator(this.#parts, this.#applier, this.#finisher, markers);
-    this.joining = new Joining(this.#parts);
-    this.recovery = new Recovery(this.#parts, this.#coordinator, this.#finisher, markers);
-    this.across = new AcrossIslands(this.#parts, this.#coordinator, this.recovery);
-    this.#views = new TxnViews(this.#parts, this.#applier, this.across);
+  constructor(deps: TxnDependencies, meter: Meter, leased: LeasedTxns) {
+    this.#deps = deps;
+    this.#layers = assembleLayers(deps, meter, leased, () => this.#served?.island);
+    this.recovery = this.#layers.recovery;
+    this.joining = this.#layers.joining;
+    const islands = (): Islands => this.islands;
+    this.#views = new TxnViews({ ...this.#layers, islands, served: () => this.#served });
+  }
+
+  /** Undefined except in a server with `--self`. */
+  get island(): Islands | undefined {
+    return this.#served?.island;
+  }
+
+  get islands(): Islands {
+    return this.island ?? noIslands(this.#layers.settings.backendHash, this.#layers.votes);
+  }
+
+  /** Does nothing unless the engine has island options. @throws store errors */
+  async startIsland(code: IslandCode): Promise<void> {
+    const { island: options, random, telemetry } = this.#deps.options;
+    if (options === undefined) return;
+    this.#served = new code.ServedIsland({ ...this.#layers, random, telemetry }, options);
+    await this.#served.start();
+  }
+
+  async stopIsland(): Promise<void> {
+    await this.#served?.stop();
+  }
+
+  async close(): Promise<void> {
+    await this.stopIsland();
+    await this.recovery.stop();
+    await this.#layers.finisher.idle();
   }
 
   async decide(request: api.DecideRequest, call?: LockdCall): Promise<api.TxnResult> {
-    const permit = permitOf(request, call, this.across.hasOthers);
-    const checked = { ...checkDecide(request), permit };
+    const { router, distributed, votes } = this.#layers;
+    const authorize = authorizerOf(request, call, this.#served?.island.hasOthers);
+    const checked = checkDecide(request);
     const { txnId } = checked;
     const { forwarded, clusterId, onBehalfOf } = request;
     if (forwarded !== undefined) {
       const caller = onBehalfOf && call?.caller?.actingFor?.(onBehalfOf);
-      return this.across.forwarded({ ...checked, caller }, clusterId);
+      const status = await distributed.decideForwarded({ ...checked, caller }, clusterId);
+      const { expiresAtUnix } = status;
+      const state = stateOrThrow(status);
+      return expiresAtUnix === undefined ? { txnId, state } : { txnId, state, expiresAtUnix };
     }
-    if (clusterId !== undefined) this.across.shared.checkCluster(clusterId);
+    if (clusterId !== undefined) distributed.checkCluster(clusterId);
     try {
-      const caller = call?.caller && (await this.#admitted(txnId, call.caller));
-      return { txnId, state: await this.#coordinator.decide({ ...checked, caller }) };
+      const caller = call?.caller && (await this.#checkLeaseRights(txnId, call.caller));
+      return { txnId, state: stateOrThrow(await router.decide({ ...checked, authorize, caller })) };
     } catch (error) {
-      // A release or an ack takes fewer rights, and its sender must learn the outcome.
+      // A release or an ack takes fewer rights than this call, and its sender must be able to find
+      // out the outcome.
       const isForbidden = error instanceof LockdApiError && error.code === "namespace_forbidden";
-      const isQuestion = isForbidden && clusterId !== undefined;
-      const state = isQuestion ? await toldOutcome(this.#parts, txnId) : undefined;
+      const isInquiry = isForbidden && clusterId !== undefined;
+      const state = isInquiry ? await votes.learnedOutcome(txnId) : undefined;
       if (state === undefined) throw error;
       return { txnId, state };
     }
   }
 
-  /** Checks the rights for the keys that are held under the id. @throws namespace_forbidden */
-  async #admitted(txnId: string, caller: Caller): Promise<Caller> {
-    await this.#parts.loadLeases();
-    requireStakes(caller, txnId, this.#parts.leased.stakes(txnId));
-    return caller;
-  }
-
+  /** The call by which a leader, or an external coordinator, has this store apply an outcome. */
   async apply(
-    outcome: "commit" | "rollback",
+    outcome: Outcome,
     request: api.ApplyRequest,
     call?: LockdCall,
   ): Promise<api.TxnResult> {
-    const checked = { ...checkApply(outcome, request), permit: permitOf(request, call) };
-    const { txnId, participants = [] } = checked;
-    const isTold = await this.across.isTold(checked, request.clusterId);
+    const { router, distributed, log } = this.#layers;
+    const checked = checkApply(outcome, request);
+    const { txnId } = checked;
+    const isFanOut = await distributed.isFanOut(checked, request.clusterId);
     this.#checkTarget(request.targetBackendHash?.trim() ?? "");
-    const options = { localOnly: true };
-    if (isTold && participants.length > 0) return this.across.told(checked, call);
-    if (participants.length > 0) {
-      const caller = call?.caller && (await this.#admitted(txnId, call.caller));
-      return { txnId, state: await this.#coordinator.decide({ ...checked, caller }, options) };
+    if (checked.participants.length === 0) {
+      const record = await log.find(txnId);
+      if (record === undefined) return { txnId, state: (await log.requireMarker(txnId)).state };
+      if (!isDecided(record)) throw pending(txnId);
+      return { txnId, state: stateOrThrow(await router.finishHere(record, "client")) };
     }
-    const { log } = this.#parts;
-    const known = await log.find(txnId);
-    if (known === undefined) return { txnId, state: (await log.remembered(txnId)).state };
-    if (!isDecided(known)) throw pending(txnId);
-    return { txnId, state: await this.#coordinator.decide(endingOf(known), options) };
+    if (isFanOut) {
+      // Other islands learn the outcome from this one's votes, so the caller needs rights in all
+      // namespaces, and not only in those that take part here.
+      call?.caller?.require(toOperate());
+      return { txnId, state: stateOrThrow(await distributed.learn(checked)) };
+    }
+    const caller = call?.caller && (await this.#checkLeaseRights(txnId, call.caller));
+    const authorize = authorizerOf(request, call);
+    const status = await router.decideHere({ ...checked, authorize, caller });
+    return { txnId, state: stateOrThrow(status) };
   }
 
   async replay(request: api.TxnIdRequest, call?: LockdCall): Promise<api.TxnResult> {
+    const { log } = this.#layers;
     const txnId = checkTxnId(request.txnId);
-    await this.across.catchUp(txnId, call);
-    call?.caller?.require(toDecideFor((await this.#known(txnId)).participants, somewhere));
+    const caller = call?.caller;
+    await this.recovery.catchUp(txnId, caller);
+    if (caller !== undefined) {
+      const { participants } = (await log.find(txnId)) ?? (await log.requireMarker(txnId));
+      caller.require(toDecideFor(participants, somewhere));
+    }
     return { txnId, state: await this.recovery.replay(txnId) };
   }
 
-  resolve(request: api.ResolveRequest): Promise<api.ResolveResult> {
-    return this.across.resolve(request);
+  async resolve(request: api.ResolveRequest): Promise<api.ResolveResult> {
+    const { txnId, state } = checkDecide(request);
+    if (state === "pending") throw failure("invalid_state", "resolve to commit or to rollback");
+    return this.recovery.resolve(txnId, request.force === true ? state : undefined);
   }
 
   list(request: api.TxnListRequest): Promise<api.TxnListResult> {
@@ -173,37 +175,31 @@ export class EngineTransactions implements api.Transactions {
     return this.#views.explain(request, call);
   }
 
-  /** The record, or the marker of a finished transaction. @throws txn_not_found */
-  async #known(txnId: string) {
-    const { log } = this.#parts;
-    return (await log.find(txnId)) ?? (await log.remembered(txnId));
-  }
-
   /**
-   * Decides the transaction of an explicit lease that is being released; applying the decision ends
+   * Decides the transaction of an explicit lease that is being released; applying the outcome ends
    * the lease. @throws txn_pending, namespace_forbidden, errors from applying
    */
   release(claim: LeaseClaim, outcome: Outcome, lease: Lease, caller?: Caller): Promise<Outcome> {
     const { expiresAtUnix, shared } = lease;
-    const terms = { places: [claim], expiresAtUnix, shared: shared === true, caller };
-    return this.#decideWith(claim.txnId ?? "", outcome, terms);
+    const deciding = { places: [claim], expiresAtUnix, shared: shared === true, caller };
+    return this.#decideForLease(claim.txnId ?? "", outcome, deciding);
   }
 
   /**
-   * Stages a change that ends its lease, and commits the joint transaction if there is one: in the
-   * same plan where that can be done. @throws txn_conflict when it was rolled back meanwhile
+   * Stages a change that ends its lease, and commits the lease's explicit transaction if it has
+   * one: in the same write batch, where possible. @throws txn_conflict if that was rolled back
    */
-  async stageLast<Answer extends { readonly released: boolean }>(
+  async stageLast<Result extends { readonly released: boolean }>(
     claim: LeaseClaim,
-    stage: (sequel: ChangeExtras["sequel"]) => Promise<Answer>,
+    stage: (sequel: ChangeExtras["sequel"]) => Promise<Result>,
     caller: Caller | undefined,
-  ): Promise<Answer> {
-    const { shell } = this.#parts;
+  ): Promise<Result> {
+    const { keys, router } = this.#layers;
     const name = recordName(claim.namespace, claim.key);
     let isCommitted = false;
-    const sequel = (plan: View): readonly Write[] => {
-      const lease = plan.look(shell.ref(name))?.lease;
-      const [first, ...rest] = (lease && this.#coordinator.committed(plan, lease.txnId)) ?? [];
+    const commitWrites = (batch: View): readonly Write[] => {
+      const lease = batch.look(keys.ref(name))?.lease;
+      const [first, ...rest] = (lease && router.commitWrites(batch, lease.txnId)) ?? [];
       if (first === undefined) return [];
       const done = (): void => {
         isCommitted = true;
@@ -211,151 +207,173 @@ export class EngineTransactions implements api.Transactions {
       };
       return [{ ...first, done }, ...rest];
     };
-    const staged = await stage(sequel);
+    const staged = await stage(commitWrites);
     if (staged.released) return staged;
-    if (!isCommitted) await this.#commitStaged(claim, caller);
+    if (!isCommitted) {
+      const expiresAtUnix = (await keys.read(name))?.lease?.expiresAtUnix ?? 0;
+      const deciding = { places: [claim], expiresAtUnix, caller };
+      await this.settleDelivery(claim.txnId ?? "", "commit", deciding);
+    }
     return { ...staged, released: true };
-  }
-
-  async #commitStaged(claim: LeaseClaim, caller: Caller | undefined): Promise<void> {
-    const record = await this.#parts.shell.read(recordName(claim.namespace, claim.key));
-    const terms = { places: [claim], expiresAtUnix: record?.lease?.expiresAtUnix ?? 0, caller };
-    await this.settleDelivery(claim.txnId ?? "", "commit", terms);
   }
 
   /**
    * Ack or nack of an explicit delivery: decides its transaction.
    * @throws txn_conflict when it was decided the other way, txn_pending, errors from applying
    */
-  async settleDelivery(txnId: string, outcome: Outcome, terms: DecisionTerms): Promise<void> {
-    const state = await this.#decideWith(txnId, outcome, terms);
+  async settleDelivery(txnId: string, outcome: Outcome, lease: DecidingLease): Promise<void> {
+    const state = await this.#decideForLease(txnId, outcome, lease);
     if (state !== outcome) throw conflict(txnId, state);
   }
 
-  async #decideWith(
-    txnId: string,
-    outcome: Outcome,
-    { places, expiresAtUnix, shared: presumesShared, caller }: DecisionTerms,
-  ): Promise<Outcome> {
-    const participants = places.map((place) => localParticipant(this.#parts, place));
-    const request = { txnId, state: outcome, participants, expiresAtUnix, presumesShared, caller };
-    const state = await this.#coordinator.decide(request);
-    if (state === "pending") throw pending(txnId);
-    return state;
-  }
-
   /**
-   * Resolves the joint transaction of an expired lease. An existing decision is applied. Otherwise
-   * all participants are rolled back, and the rollback is durable before any staged change is
-   * discarded, or a concurrent commit would lose a part. If the outcome is in doubt, nothing
-   * changes.
-   * @throws store errors
+   * Resolves the explicit transaction of an expired lease. An existing outcome is applied.
+   * Otherwise all participants are rolled back, and the rollback is durable before any staged
+   * change is discarded, or a concurrent commit would lose a part. If the outcome is in doubt,
+   * nothing changes. @throws store errors
    */
-  async resolveLease(name: string, undecided: KeyRecord): Promise<void> {
-    const { meter } = this.#parts;
-    const txnId = undecided.staged?.txnId ?? "";
-    const place = placeOf(name);
-    const participants = [localParticipant(this.#parts, place)];
-    const fields = { txn_id: txnId, ...place };
+  async resolveLease(name: string, { staged, lease }: KeyRecord): Promise<void> {
+    const { meter, settings, router } = this.#layers;
+    const txnId = staged?.txnId ?? "";
+    const address = addressOf(name);
+    const participants = [localParticipant(settings, address)];
+    const fields = { txn_id: txnId, ...address };
     try {
-      const presumesShared = undecided.lease?.shared === true;
-      const rollback = { txnId, state: "rollback", participants, presumesShared } as const;
-      const { state } = await this.#coordinator.settle(rollback, { isTolerant: true });
-      const resolved = { ...fields, lease_id: undecided.lease?.id, state };
+      const rollback = { txnId, state: "rollback", participants, trigger: "cleanup" } as const;
+      const { state } = await router.resolveExpiredLease(rollback, lease?.shared === true);
+      const resolved = { ...fields, lease_id: lease?.id, state };
       if (state !== "pending") meter.log("info", "txn.lease.resolved", resolved);
     } catch (error) {
-      this.#inDoubt(error, fields, undecided.lease?.shared);
+      this.#reportInDoubt(error, fields, lease?.shared);
     }
   }
 
-  /** Throws the error unless it only leaves the outcome open; any error of another island does. */
-  #inDoubt(error: unknown, fields: LogFields, isShared = false): "in doubt" {
-    if (!(error instanceof LockdApiError) || !(isShared || openCodes.test(error.code))) throw error;
-    // The chaser reports shared ones, once for all who wait.
-    const level = isShared && this.across.chaser !== undefined ? "debug" : "warn";
-    this.#parts.meter.log(level, "txn.in_doubt", { ...fields, code: error.code });
-    return "in doubt";
-  }
-
   /**
-   * Called before an expired delivery of the transaction is redelivered. An existing decision is
+   * Called before an expired delivery of the transaction is redelivered. An existing outcome is
    * applied now, or a committed message would be delivered again. An undecided transaction stays
    * open, unless it has `sends`: then it is durably rolled back first. Returns the record if the
    * transaction was already decided, and "in doubt" if the message must stay where it is.
    */
   async finishLapsed(txnId: string): Promise<DecidedRecord | "in doubt" | undefined> {
-    const record = await this.#parts.log.find(txnId);
+    const { log, router } = this.#layers;
+    const record = await log.find(txnId);
     if (record === undefined) return undefined;
-    const { tcTerm } = record;
-    const options = { isTolerant: true, localOnly: true };
     if (isDecided(record)) {
-      await this.#coordinator.settle(endingOf(record), options);
+      await router.finishHere(record, "cleanup");
       return record;
     }
     if (record.sends !== true) return undefined;
-    const localOnly = record.shared !== true;
-    return this.#coordinator
-      .settle({ txnId, tcTerm, state: "rollback" }, { ...options, localOnly })
+    const { tcTerm, shared } = record;
+    return router
+      .resolveExpiredLease({ txnId, tcTerm, state: "rollback", trigger: "cleanup" })
       .then(
         () => undefined,
-        (error: unknown) => this.#inDoubt(error, { txn_id: txnId }, record.shared),
+        (error: unknown) => this.#reportInDoubt(error, { txn_id: txnId }, shared),
       );
   }
 
-  /** True when an implicit lease's transaction has become a joint one, as far as is known here. */
+  /** True if an implicit lease's transaction has got a record, as far as this process knows. */
   isJoined(txnId: string): boolean {
-    return this.#parts.log.isKnown(txnId);
+    return this.#layers.log.isKnown(txnId);
   }
 
   /** Rolls back a transaction whose deadline has passed, so that it cannot be revived. */
   async expire(txnId: string): Promise<void> {
-    const record = await this.#parts.log.find(txnId);
-    if (record !== undefined) {
-      await this.#coordinator.settle(endingOf(record), { isTolerant: true });
-    }
+    const record = await this.#layers.log.find(txnId);
+    if (record !== undefined) await this.#layers.router.finish(record, "cleanup");
   }
 
   /**
-   * Called when `name` was acquired under `txnId`. If that id belongs to another key's implicit
-   * lease, that lease becomes a participant too. Best effort.
+   * Called when the key `name` was acquired under `txnId`. If that id belongs to another key's
+   * implicit lease, that lease becomes explicit, and its key a participant. Best effort.
    */
   async join({ txnId, shared }: Lease, name: string, caller?: Caller): Promise<void> {
-    const { shell, meter, leased } = this.#parts;
-    const first = leased.mintedFor(txnId);
+    const { keys, meter, leased } = this.#layers;
+    const first = leased.implicitKeyOf(txnId);
     if (first === undefined || first === name) return;
     try {
       // The first lease may have become known only after the acquire was checked.
-      if (caller !== undefined) await this.#admitted(txnId, caller);
-      await shell.transact(first, (record, nowUnix) => {
+      if (caller !== undefined) await this.#checkLeaseRights(txnId, caller);
+      await keys.transact(first, (record, nowUnix) => {
         if (record.lease?.txnId !== txnId || record.lease.explicit) return keep(undefined);
         const lease = { ...record.lease, explicit: true, ...(shared && { shared }) };
         return write({ ...record, lease, updatedAtUnix: nowUnix }, undefined);
       });
-      const { lease, staged } = (await shell.read(first)) ?? {};
+      const { lease, staged } = (await keys.read(first)) ?? {};
       if (lease === undefined || staged === undefined) return;
-      const terms = {
-        places: [placeOf(first)],
-        expiresAtUnix: lease.expiresAtUnix,
-        shared: shared === true,
-      };
-      await this.joining.enlist(lease.txnId, terms);
+      const { expiresAtUnix } = lease;
+      const options = { places: [addressOf(first)], expiresAtUnix, shared: shared === true };
+      await this.joining.enlist(lease.txnId, options);
     } catch (error) {
       meter.log("warn", "txn.join.failed", { txn_id: txnId, error: String(error) });
     }
   }
 
-  async close(): Promise<void> {
-    await this.across.stop();
-    await this.recovery.stop();
-    await this.#finisher.idle();
+  async #decideForLease(
+    txnId: string,
+    outcome: Outcome,
+    { places, expiresAtUnix, shared, caller }: DecidingLease,
+  ): Promise<Outcome> {
+    const { settings, router } = this.#layers;
+    const participants = places.map((address) => localParticipant(settings, address));
+    const request = { txnId, state: outcome, participants, expiresAtUnix, caller };
+    const status = await router.decideForLease({ ...request, trigger: "client" }, shared);
+    const state = stateOrThrow(status);
+    if (state === "pending") throw pending(txnId);
+    return state;
+  }
+
+  /** Checks the rights for the keys that are leased under the id. @throws namespace_forbidden */
+  async #checkLeaseRights(txnId: string, caller: Caller): Promise<Caller> {
+    await this.#deps.loadLeases();
+    requireRights(caller, txnId, this.#layers.leased.requiredRights(txnId));
+    return caller;
+  }
+
+  /** Rethrows an error unless it only leaves the outcome open, as any from another island does. */
+  #reportInDoubt(error: unknown, fields: LogFields, isDistributed = false): "in doubt" {
+    if (!(error instanceof LockdApiError)) throw error;
+    if (!isDistributed && !inDoubtCodes.test(error.code)) throw error;
+    // The in-doubt resolver warns of distributed transactions, once for all calls that wait.
+    const level = isDistributed && this.#served !== undefined ? "debug" : "warn";
+    this.#layers.meter.log(level, "txn.in_doubt", { ...fields, code: error.code });
+    return "in doubt";
   }
 
   #checkTarget(target: string): void {
-    const { backendHash } = this.#parts.settings;
+    const { backendHash } = this.#layers.settings;
     if (target === "" || target === backendHash) return;
     if (backendHash === "") {
       throw failure("backend_hash_unavailable", "this island does not know its own hash");
     }
     throw failure("txn_backend_mismatch", `this is island ${backendHash}, not ${target}`);
   }
+}
+
+function pending(txnId: string): LockdApiError {
+  return failure("txn_pending", `transaction ${txnId} is not decided yet`);
+}
+
+function addressOf(name: string): ParticipantAddress {
+  return { namespace: namespaceOfRecord(name), key: keyOfRecordName(name) };
+}
+
+/**
+ * A decision also affects the recorded participants, which only the engine knows. An id without
+ * any could belong to anybody's transaction, unless the caller declares it local.
+ */
+function authorizerOf(
+  { participants: named = [], txnLocal }: api.DecideRequest,
+  { caller }: LockdCall = {},
+  hasOtherIslands = false,
+): Authorizer | undefined {
+  if (caller === undefined) return undefined;
+  const otherwise = txnLocal === true ? somewhere : everywhere;
+  const namesIslands = named.some(({ backendHash = "" }) => backendHash !== "");
+  return ({ participants, isDistributed, isFinal }) => {
+    // A holder that has decided by a release or an ack may ask what the outcome is.
+    const isInquiry = (): boolean => !namesIslands && isFinal();
+    if (isDistributed && hasOtherIslands && !isInquiry()) caller.require(toCoordinate());
+    caller.require(toDecideFor([...named, ...participants], otherwise));
+  };
 }

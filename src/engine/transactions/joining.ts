@@ -1,18 +1,28 @@
 /**
  * How keys and messages join a transaction. A staged change and its entry in the transaction's
- * record are written in one plan, so a concurrent decision cannot miss a participant.
+ * record are written in one write batch, so a concurrent decision cannot miss a participant.
  */
 import type { Caller } from "../../api/operations/operation.ts";
-import { BusyMap } from "../../platform/bytes/busy-map.ts";
-import { type KeyRecord, type Lease, namespaceOfRecord, recordName } from "../keys/key-record.ts";
+import { type KeyRecord, recordName } from "../keys/key-record.ts";
 import type { LeaseClaim } from "../keys/leases/lease-rules.ts";
 import { put, type View, type Write } from "../records/decision.ts";
 import { unlessDamaged } from "../store-failure.ts";
 import type { ChangeExtras, ViewTransition } from "../transition.ts";
-import { conflict, decideTxn } from "./decide-txn.ts";
-import { localParticipant, type Place, type TxnParts, timesOf } from "./txn-parts.ts";
-import { isDecided, isKey, isSameParticipant, type Participant } from "./txn-record.ts";
-import { requireStakes, type Stake, stakesOf } from "./txn-rights.ts";
+import { decideTxn } from "./decide/decide-txn.ts";
+import type { PaxosDecider } from "./decide/paxos-decider.ts";
+import { type TxnServices, timesOf } from "./dependencies.ts";
+import type { Enlister } from "./route/leader-calls.ts";
+import {
+  conflict,
+  isDecided,
+  isKey,
+  isSameParticipant,
+  localParticipant,
+  type Participant,
+  type ParticipantAddress,
+} from "./txn-record.ts";
+import { type RequiredRight, requireRights, rightsFor } from "./txn-rights.ts";
+import type { LeasedTxns, TxnScope } from "./txn-scope.ts";
 
 interface StagingExtras extends Pick<ChangeExtras, "object" | "sequel"> {
   /**
@@ -23,8 +33,8 @@ interface StagingExtras extends Pick<ChangeExtras, "object" | "sequel"> {
   readonly caller?: Caller | undefined;
 }
 
-export interface JoiningTerms {
-  readonly places: readonly Place[];
+export interface JoinOptions {
+  readonly places: readonly ParticipantAddress[];
   /** The transaction stays open at least until then. */
   readonly expiresAtUnix: number;
   /** Sets `TxnRecord.sends`: the participant is a staged message or a bound delivery. */
@@ -45,11 +55,19 @@ type Membership =
   /** The commit was abandoned before it reached this participant, and its marker remains. */
   | { readonly kind: "missed commit"; readonly decidedAtMs: number };
 
-export class Joining {
-  readonly #parts: TxnParts;
+interface Dependencies
+  extends Pick<TxnServices, "clock" | "settings" | "keys" | "log" | "votes" | "meter"> {
+  readonly scope: TxnScope;
+  readonly leased: LeasedTxns;
+  readonly enlister: Enlister;
+  readonly paxos: Pick<PaxosDecider, "enlisted">;
+}
 
-  constructor(parts: TxnParts) {
-    this.#parts = parts;
+export class Joining {
+  readonly #deps: Dependencies;
+
+  constructor(deps: Dependencies) {
+    this.#deps = deps;
   }
 
   /**
@@ -57,12 +75,12 @@ export class Joining {
    * the key's own record is written.
    * @throws txn_conflict when the transaction is decided already
    */
-  transact<Answer>(
+  transact<Result>(
     claim: LeaseClaim,
-    decide: ViewTransition<Answer>,
+    decide: ViewTransition<Result>,
     { object, renewal, sequel, caller }: StagingExtras = {},
-  ): Promise<Answer> {
-    const { shell, log } = this.#parts;
+  ): Promise<Result> {
+    const { keys, log } = this.#deps;
     const also = (view: View, { lease, staged }: KeyRecord): readonly Write[] => {
       if (lease?.explicit !== true) return [];
       const { txnId, expiresAtUnix } = lease;
@@ -71,25 +89,27 @@ export class Joining {
       if (renewal === true ? !isOpen : staged === undefined) return [];
       // A key without staged changes is no participant, but keeps the transaction open.
       const { namespace, key } = claim;
-      const place: Place = isKey(claim) ? { namespace, key } : { namespace, key, staged: true };
-      const places = staged === undefined ? [] : [place];
+      const address: ParticipantAddress = isKey(claim)
+        ? { namespace, key }
+        : { namespace, key, staged: true };
+      const places = staged === undefined ? [] : [address];
       const shared = renewal === true ? undefined : lease.shared === true;
       return this.joined(view, txnId, { places, expiresAtUnix, shared, renewal, caller });
     };
     const name = recordName(claim.namespace, claim.key);
-    return this.announcing(() => shell.transact(name, decide, { object, also, sequel }));
+    return this.announcing(() => keys.transact(name, decide, { object, also, sequel }));
   }
 
   /** Every change that calls `joined` runs inside this. */
-  announcing<Answer>(change: () => Promise<Answer>): Promise<Answer> {
-    return this.#parts.joins.announcing(change);
+  announcing<Result>(change: () => Promise<Result>): Promise<Result> {
+    return this.#deps.enlister.run(change);
   }
 
-  /** Writes `joined` as a plan of its own, for what is already staged or delivered. */
-  enlist(txnId: string, terms: JoiningTerms): Promise<void> {
+  /** Writes `joined` as a write batch of its own, for what is already staged or delivered. */
+  enlist(txnId: string, options: JoinOptions): Promise<void> {
     return this.announcing(() =>
-      this.#parts.shell.records.change((view) => {
-        return { kind: "write", writes: this.joined(view, txnId, terms), answer: undefined };
+      this.#deps.keys.records.change((view) => {
+        return { kind: "write", writes: this.joined(view, txnId, options), answer: undefined };
       }),
     );
   }
@@ -99,16 +119,16 @@ export class Joining {
    * @throws txn_conflict when it is decided already
    */
   async participants(txnId: string): Promise<readonly Participant[]> {
-    const known = await this.#parts.log.find(txnId);
+    const known = await this.#deps.log.find(txnId);
     if (known === undefined) return [];
     if (isDecided(known)) throw conflict(txnId, known.state);
     return known.participants;
   }
 
-  /** See `SharedJoins.isShared`. */
-  isShared(view: View, txnId: string, says: boolean | undefined): boolean {
-    const { joins, log } = this.#parts;
-    return joins.isShared(view, txnId, log.look(view, txnId), says);
+  /** See `TxnScope.isDistributed`. */
+  isShared(view: View, txnId: string, declared: boolean | undefined): boolean {
+    const { scope, log } = this.#deps;
+    return scope.isDistributed(view, txnId, log.look(view, txnId), declared);
   }
 
   /**
@@ -117,18 +137,19 @@ export class Joining {
    * @throws namespace_forbidden, txn_conflict if the id is another island's
    */
   admit(view: View, txnId: string, caller: Caller | undefined): void {
-    const { log, joins, leased } = this.#parts;
-    joins.refuseForeign(view, txnId);
+    const { log, scope, leased } = this.#deps;
+    scope.refuseForeignId(view, txnId);
     if (caller === undefined) return;
     const read = unlessDamaged(() => view.look(log.ref(txnId)));
     const record = "value" in read ? read.value : undefined;
     const participants = record?.state === "pending" ? record.participants : [];
-    requireStakes(caller, txnId, [...this.#stakes(txnId, participants), ...leased.stakes(txnId)]);
+    const rights = [...this.#rightsFor(txnId, participants), ...leased.requiredRights(txnId)];
+    requireRights(caller, txnId, rights);
   }
 
   /** Those of `participants`, and on the leader those of the other islands. */
-  #stakes(txnId: string, participants: readonly Participant[]): Stake[] {
-    return stakesOf([...participants, ...this.#parts.shared().leading.enlisted(txnId)]);
+  #rightsFor(txnId: string, participants: readonly Participant[]): RequiredRight[] {
+    return rightsFor([...participants, ...this.#deps.paxos.enlisted(txnId)]);
   }
 
   /**
@@ -140,35 +161,38 @@ export class Joining {
   openness(
     view: View,
     txnId: string,
-    says: boolean | undefined,
+    declared: boolean | undefined,
   ): { readonly openness: "open" | "overdue" | "over"; readonly shared: boolean } {
-    const { log, joins, leased, votes } = this.#parts;
+    const { log, scope, leased, votes } = this.#deps;
     const nowUnix = Math.floor(view.nowMs / 1000);
     const read = unlessDamaged(() => log.look(view, txnId));
     const known = "value" in read ? read.value : { record: undefined, marker: undefined };
     const { record, marker } = known;
-    const isShared = (): boolean => joins.isShared(view, txnId, known, says);
+    const isDistributed = (): boolean => scope.isDistributed(view, txnId, known, declared);
     if (record !== undefined && !isDecided(record)) {
-      return { openness: record.expiresAtUnix <= nowUnix ? "overdue" : "open", shared: isShared() };
+      return {
+        openness: record.expiresAtUnix <= nowUnix ? "overdue" : "open",
+        shared: isDistributed(),
+      };
     }
     const hasEnded =
       "damage" in read ||
       record !== undefined ||
       (marker !== undefined && marker.expiresAtUnix > nowUnix) ||
-      (isShared() && joins.closed(view, txnId) !== undefined);
+      (isDistributed() && scope.closedError(view, txnId) !== undefined);
     if (!hasEnded || leased.expiresAtUnix(txnId) > nowUnix) {
-      return { openness: "open", shared: isShared() };
+      return { openness: "open", shared: isDistributed() };
     }
     // The new id is of the kind that the call names, or else of the old one's.
-    const wanted = says ?? isShared();
+    const wanted = declared ?? isDistributed();
     return { openness: "over", shared: wanted && votes.standing(view) !== undefined };
   }
 
   /** Looks a participant up in its transaction's record, or else in the marker. */
-  async membership(txnId: string, place: Place): Promise<Membership> {
-    const { log } = this.#parts;
+  async membership(txnId: string, address: ParticipantAddress): Promise<Membership> {
+    const { log } = this.#deps;
     const record = await log.find(txnId);
-    const own = localParticipant(this.#parts, place);
+    const own = localParticipant(this.#deps.settings, address);
     const isOwn = (one: Participant): boolean => isSameParticipant(one, own);
     if (record?.participants.some(isOwn) === true) return { kind: "member" };
     if (record !== undefined) {
@@ -183,11 +207,11 @@ export class Joining {
   }
 
   /**
-   * The writes that make a plan conditional on the transaction staying undecided, for taking over
-   * one of its expired deliveries. Undefined if the transaction must be resolved first.
+   * The writes that make a write batch conditional on the transaction staying undecided, for taking
+   * over one of its expired deliveries. Undefined if the transaction must be resolved first.
    */
   stillOpen(view: View, txnId: string): readonly Write[] | undefined {
-    const { log } = this.#parts;
+    const { log } = this.#deps;
     const record = view.look(log.ref(txnId));
     if (record === undefined) return [];
     if (isDecided(record) || record.sends === true) return undefined;
@@ -195,109 +219,40 @@ export class Joining {
   }
 
   /**
-   * The writes that add keys and messages to a transaction, for the plan that stages or delivers
-   * them. @throws txn_conflict when it is decided already, namespace_forbidden
+   * The writes that add keys and messages to a transaction, for the write batch that stages or
+   * delivers them. @throws txn_conflict when it is decided already, namespace_forbidden
    */
-  joined(view: View, txnId: string, { places, ...terms }: JoiningTerms): readonly Write[] {
-    const { log, meter, leased, joins } = this.#parts;
-    const participants = places.map((place) => localParticipant(this.#parts, place));
-    const expiresAtUnix = Math.max(terms.expiresAtUnix, leased.expiresAtUnix(txnId));
+  joined(view: View, txnId: string, { places, ...options }: JoinOptions): readonly Write[] {
+    const { log, meter, leased, scope, enlister } = this.#deps;
+    const participants = places.map((address) => localParticipant(this.#deps.settings, address));
+    const expiresAtUnix = Math.max(options.expiresAtUnix, leased.expiresAtUnix(txnId));
     const known = log.look(view, txnId);
-    const shared = joins.isShared(view, txnId, known, terms.shared);
+    const shared = scope.isDistributed(view, txnId, known, options.shared);
     const request = {
-      ...terms,
+      ...options,
       txnId,
       state: "pending",
       participants,
       expiresAtUnix,
       shared,
     } as const;
-    const decision = decideTxn(known, request, timesOf(this.#parts));
+    const decision = decideTxn(known, request, timesOf(this.#deps));
     if (decision.kind === "refuse") throw decision.error;
-    if (decision.kind !== "recorded") throw conflict(txnId, "decided");
+    if (decision.kind === "remembered") throw conflict(txnId, "decided");
     const { record, changed } = decision;
     if (isDecided(record)) throw conflict(txnId, record.state);
-    const { caller, renewal = false } = terms;
+    const { caller, renewal = false } = options;
     if (caller !== undefined) {
-      requireStakes(caller, txnId, this.#stakes(txnId, known.record?.participants ?? []));
+      requireRights(caller, txnId, this.#rightsFor(txnId, known.record?.participants ?? []));
     }
-    const joined = shared ? joins.joining(view, { ...record, caller }, renewal) : undefined;
+    if (shared && !renewal) {
+      scope.refuseClosed(view, txnId);
+      enlister.requireEnlisted({ ...record, caller });
+    }
     if (!changed) return [];
-    return log.recorded(view, record, () => {
+    return log.recordWrites(view, record, () => {
       meter.count("txn.decisions.recorded", ["pending"]);
-      joined?.();
+      if (shared) enlister.extendLater(record);
     });
-  }
-}
-
-/** Maximum number of transactions that `LeasedTxns` tracks. */
-const leasedTxnsMax = 100_000;
-
-interface LeasedKey {
-  /** The name of the key's record. */
-  readonly name: string;
-  lease: Lease;
-  isStaged: boolean;
-}
-
-/**
- * Which keys are leased under which transaction, as far as this process granted or renewed their
- * leases. Best effort: bounded, and lost with the process until the next renewal.
- */
-export class LeasedTxns {
-  /** By transaction id. Arrays, not maps: every grant creates one, and nearly all hold one key. */
-  readonly #keys = new BusyMap<string, LeasedKey[]>();
-
-  /**
-   * The key whose implicit lease began the transaction: when somebody acquires another key under
-   * its id, that lease has to become part of a joint transaction.
-   */
-  mintedFor(txnId: string): string | undefined {
-    return this.#keys.get(txnId)?.find(({ lease }) => !lease.explicit)?.name;
-  }
-
-  /**
-   * What the transaction's leases say; undefined if it has none that were asked for under its id.
-   */
-  isShared(txnId: string): boolean | undefined {
-    const first = this.#keys.get(txnId)?.find(({ lease }) => lease.explicit);
-    return first && first.lease.shared === true;
-  }
-
-  /**
-   * When the transaction's last lease expires; 0 if none is known. A transaction stays open that
-   * long even if none of its leased keys is a participant yet.
-   */
-  expiresAtUnix(txnId: string): number {
-    let last = 0;
-    for (const { lease } of this.#keys.get(txnId) ?? []) last = Math.max(last, lease.expiresAtUnix);
-    return last;
-  }
-
-  /** What the transaction's leases ask of whoever enters it; see `txn-rights.ts`. */
-  stakes(txnId: string): Stake[] {
-    return (this.#keys.get(txnId) ?? []).map(({ name, isStaged }) => {
-      return { namespace: namespaceOfRecord(name), access: isStaged ? "write" : "any" };
-    });
-  }
-
-  note(name: string, before: KeyRecord | undefined, after: Partial<KeyRecord>): void {
-    const { lease, staged } = after;
-    const ended = before?.lease;
-    if (ended === lease && before?.staged === staged) return;
-    if (ended !== undefined && ended.txnId !== lease?.txnId) this.#forget(name, ended);
-    if (lease === undefined) return;
-    const keys = this.#keys.get(lease.txnId);
-    const known = keys?.find((key) => key.name === name);
-    const key = { name, lease, isStaged: staged !== undefined };
-    if (known !== undefined) Object.assign(known, key);
-    else if (keys !== undefined) keys.push(key);
-    else if (this.#keys.size < leasedTxnsMax) this.#keys.set(lease.txnId, [key]);
-  }
-
-  #forget(name: string, { txnId }: Lease): void {
-    const others = this.#keys.get(txnId)?.filter((key) => key.name !== name) ?? [];
-    if (others.length === 0) this.#keys.delete(txnId);
-    else this.#keys.set(txnId, others);
   }
 }

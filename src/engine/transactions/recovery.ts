@@ -2,47 +2,69 @@
  * Finishes recorded transactions: at startup, during traffic, in the idle sweep, and singly on
  * request. Every step is idempotent, so a crash during recovery is recovered like any other.
  */
+import { failure, LockdApiError } from "../../api/errors.ts";
+import type { Caller } from "../../api/operations/operation.ts";
+import { toOperate } from "../../api/operations/transactions.ts";
+import type { ResolveResult } from "../../api/transactions.ts";
 import { txnReplayIntervalMs, txnReplayRecordsMax, txnReplayRunMsMax } from "../limits.ts";
 import { type Monotonic, within } from "../ports/clock.ts";
 import type { NamedObject } from "../ports/store.ts";
 import { callStore } from "../store-failure.ts";
 import type { SweepPhase } from "../sweep/sweeper.ts";
-import type { Coordinator, Settled } from "./coordinator.ts";
-import { endingOf } from "./decide-txn.ts";
-import type { ExpiredMarkers, Finisher } from "./finisher.ts";
+import type { ExpiredMarkers, Finisher } from "./apply/finisher.ts";
+import { type OutcomeApplier, stateOrThrow, type TxnStatus } from "./apply/outcome-applier.ts";
+import { dueOutcome } from "./decide/decide-txn.ts";
+import type { DecisionRecorder } from "./decide/decision-recorder.ts";
+import type { PaxosDecider } from "./decide/paxos-decider.ts";
+import type { TxnServices } from "./dependencies.ts";
+import { type DistributedRouter, splitOutcome } from "./route/distributed-router.ts";
+import type { TxnRouter } from "./route/router.ts";
 import { decodeTxn } from "./txn-codec.ts";
-import { isLocal, type SweepMode, type TxnParts } from "./txn-parts.ts";
-import { isDecided, markerPrefix, type TxnRecord, txnName, txnPrefix } from "./txn-record.ts";
+import type { SweepMode } from "./txn-meter.ts";
+import {
+  isDecided,
+  isLocal,
+  markerPrefix,
+  type Outcome,
+  type TxnRecord,
+  type TxnState,
+  txnName,
+  txnPrefix,
+} from "./txn-record.ts";
+import type { TxnScope } from "./txn-scope.ts";
 
 /** Longest time in milliseconds that a consumer waits for a recovery scan. */
 const txnReplayInlineMsMax = 250;
 
 /** Transactions recovered concurrently. */
-const txnRecoveryWidth = 512;
+const txnRecoveryConcurrency = 512;
+
+interface Dependencies extends Omit<TxnServices, "messages" | "votes"> {
+  readonly scope: TxnScope;
+  readonly router: TxnRouter;
+  readonly distributed: Pick<DistributedRouter, "learn">;
+  readonly paxos: Pick<PaxosDecider, "inquire">;
+  readonly recorder: Pick<DecisionRecorder, "recordForced">;
+  readonly applier: Pick<OutcomeApplier, "applyHere">;
+  readonly finisher: Finisher;
+  readonly markers: ExpiredMarkers;
+  readonly island: () => { readonly hasOthers: boolean } | undefined;
+  /** True if an `InDoubtResolver` runs, or is about to. */
+  readonly hasResolver: boolean;
+}
 
 export class Recovery {
   /** Resolves when startup recovery has finished every transaction that it can. */
   started: Promise<void> = Promise.resolve();
-  readonly #parts: TxnParts;
-  readonly #coordinator: Coordinator;
-  readonly #finisher: Finisher;
-  readonly #markers: ExpiredMarkers;
+  readonly #deps: Dependencies;
   #cursor: string | undefined;
   #lastRunAt: Monotonic | undefined;
   #running: Promise<void> | undefined;
   #isStopped = false;
   #isStarting = false;
 
-  constructor(
-    parts: TxnParts,
-    coordinator: Coordinator,
-    finisher: Finisher,
-    markers: ExpiredMarkers,
-  ) {
-    this.#parts = parts;
-    this.#coordinator = coordinator;
-    this.#finisher = finisher;
-    this.#markers = markers;
+  constructor(deps: Dependencies) {
+    this.#deps = deps;
   }
 
   /** Phases of the idle sweep, which stops between two records when a request arrives. */
@@ -51,10 +73,10 @@ export class Recovery {
       {
         prefix: txnPrefix,
         record: async (object) => {
-          await this.#driveAll(this.#due([object], "idle"), "idle");
+          await this.#recoverAll(this.#dueRecords([object], "idle"), "idle");
         },
       },
-      { prefix: markerPrefix, record: (marker) => this.#markers.forget(marker) },
+      { prefix: markerPrefix, record: (marker) => this.#deps.markers.deleteIfExpired(marker) },
     ];
   }
 
@@ -70,26 +92,26 @@ export class Recovery {
    * are served meanwhile. Never rejects: failures are retried during traffic.
    */
   async #start(): Promise<void> {
-    const { log, meter, options } = this.#parts;
-    if (!options.store.capabilities.exclusive) return;
+    const { log, meter, store } = this.#deps;
+    if (!store.capabilities.exclusive) return;
     const due: TxnRecord[] = [];
     try {
       const found = (record: TxnRecord): void => {
-        if (this.#isOurs(record)) due.push(record);
+        if (this.#isRecoverable(record)) due.push(record);
       };
-      await log.load(found, (name, error) => meter.unreadable(name, error, "replay"));
+      await log.load(found, (name, error) => meter.reportUnreadable(name, error, "replay"));
     } catch (error) {
       meter.log("warn", "txn.load.error", { error: String(error) });
       return;
     }
-    await this.#driveAll(due, "replay");
+    await this.#recoverAll(due, "replay");
   }
 
   /** Called on requests; occasionally scans a page of records in the background. */
   traffic(): void {
-    const { options, log } = this.#parts;
+    const { store, log } = this.#deps;
     // Most transactions leave no record: on a shared store, scan only if this process uses them.
-    if (options.store.capabilities.exclusive || log.isUsed) void this.#look();
+    if (store.capabilities.exclusive || log.isUsed) void this.#scanIfDue();
   }
 
   /**
@@ -97,11 +119,11 @@ export class Recovery {
    * committed message must not be redelivered. Undefined when there is nothing to wait for.
    */
   messageTraffic(): Promise<void> | undefined {
-    const { clock } = this.#parts.options;
+    const { clock } = this.#deps;
     // Apply the decisions of a crashed process before delivering the first message.
     if (this.#isStarting) return within(clock, txnReplayRunMsMax, this.started);
-    const look = this.#look();
-    return look && within(clock, txnReplayInlineMsMax, look);
+    const scan = this.#scanIfDue();
+    return scan && within(clock, txnReplayInlineMsMax, scan);
   }
 
   /** Starts no further scans, and waits for the one in progress. */
@@ -109,20 +131,20 @@ export class Recovery {
     this.#isStopped = true;
     await this.started;
     await this.#running;
-    await this.#markers.stop();
+    await this.#deps.markers.stop();
   }
 
   /** Finishes one transaction if it is due. @throws txn_not_found, errors from applying */
-  async replay(txnId: string): Promise<TxnRecord["state"]> {
-    const { log, meter, shell, options } = this.#parts;
+  async replay(txnId: string): Promise<TxnState> {
+    const { log, meter, keys, clock } = this.#deps;
     const label = (state?: string): string => state ?? "unknown";
     return meter.time("replay", { txn_id: txnId }, label, async () => {
       const record = await log.find(txnId);
-      if (record === undefined) return (await log.remembered(txnId)).state;
-      if (!isDue(record, shell.nowUnix())) return record.state;
-      const startedMs = options.clock.monotonicMs();
-      const { state, error } = await this.drive(record, "manual");
-      const fields = { txn_id: txnId, state, duration_ms: options.clock.monotonicMs() - startedMs };
+      if (record === undefined) return (await log.requireMarker(txnId)).state;
+      if (dueOutcome(record, keys.nowUnix()) === undefined) return record.state;
+      const startedMs = clock.monotonicMs();
+      const { state, error } = await this.finish(record, "manual");
+      const fields = { txn_id: txnId, state, duration_ms: clock.monotonicMs() - startedMs };
       if (error !== undefined) {
         meter.count("txn.sweep.failed", ["manual"]);
         meter.log("warn", "txn.replay.failed", { ...fields, error: String(error) });
@@ -134,10 +156,52 @@ export class Recovery {
     });
   }
 
+  /** Finishes a transaction that is due, on all islands. */
+  finish(record: TxnRecord, mode: SweepMode): Promise<TxnStatus> {
+    return this.#abandonIfOverdue(record, mode, () => this.#deps.router.finish(record, mode));
+  }
+
+  /** Applies the outcome of a distributed transaction, if the voters have one that is new here. */
+  async catchUp(txnId: string, caller?: Caller): Promise<void> {
+    const { scope, log, paxos, distributed, island } = this.#deps;
+    if (!(await scope.readIsDistributed(txnId))) return;
+    const hasOthers = island()?.hasOthers === true;
+    if (hasOthers) caller?.require(toOperate());
+    const own = await log.findOutcome(txnId);
+    if (own !== undefined) {
+      // If the voters cannot be asked, this island's record is all that is known.
+      const voted = hasOthers ? await paxos.inquire(txnId).catch(() => own) : own;
+      if (voted !== undefined && voted !== own) throw splitOutcome(txnId, voted);
+      return;
+    }
+    const state = await paxos.inquire(txnId);
+    if (state === undefined) return;
+    stateOrThrow(await distributed.learn({ txnId, state, trigger: "cleanup" }));
+  }
+
+  /**
+   * An operator's last resort. Applies the real outcome if it can be found out; otherwise `forced`,
+   * on this island only. @throws txn_pending, tc_unavailable
+   */
+  async resolve(txnId: string, forced: Outcome | undefined): Promise<ResolveResult> {
+    try {
+      await this.catchUp(txnId);
+      const state = await this.replay(txnId);
+      if (state !== "pending") return { txnId, state };
+    } catch (error) {
+      const isInDoubt = error instanceof LockdApiError && /^(tc_|txn_not_found)/.test(error.code);
+      const record = await this.#deps.log.find(txnId);
+      if (!isInDoubt || record?.state !== "pending") throw error;
+      if (forced !== undefined) return this.#force(txnId, forced);
+      throw failure("tc_unavailable", `nobody can tell the outcome: ${error.detail}`);
+    }
+    const detail = `transaction ${txnId} is not decided yet; commit it or roll it back`;
+    throw failure("txn_pending", detail);
+  }
+
   /** Starts a scan of one page if one is due; undefined otherwise. */
-  #look(): Promise<void> | undefined {
-    const { options, settings, log, meter } = this.#parts;
-    const { clock, store } = options;
+  #scanIfDue(): Promise<void> | undefined {
+    const { clock, store, settings, log, meter } = this.#deps;
     if (store.capabilities.exclusive && log.size === 0) return undefined;
     const now = clock.monotonicMs();
     // With a longer interval than the default, the first scan also waits for a full interval.
@@ -148,7 +212,7 @@ export class Recovery {
       return undefined;
     }
     this.#lastRunAt = now;
-    this.#running = this.#page(() => clock.monotonicMs() - now > txnReplayRunMsMax)
+    this.#running = this.#scanPage(() => clock.monotonicMs() - now > txnReplayRunMsMax)
       .catch((error: unknown) => {
         meter.log("warn", "txn.replay.failed", { error: String(error) });
       })
@@ -158,30 +222,30 @@ export class Recovery {
     return this.#running;
   }
 
-  async #page(isOver: () => boolean): Promise<void> {
-    const { store } = this.#parts.options;
+  async #scanPage(isOver: () => boolean): Promise<void> {
+    const { store } = this.#deps;
     const options = { after: this.#cursor, limit: txnReplayRecordsMax };
     const { objects, more } = await callStore(() => store.scan(txnPrefix, options));
-    const due = this.#due(objects, "transparent");
-    const begun = await this.#driveAll(due, "transparent", isOver);
-    if (begun === due.length) {
+    const due = this.#dueRecords(objects, "transparent");
+    const started = await this.#recoverAll(due, "transparent", isOver);
+    if (started === due.length) {
       this.#cursor = more ? objects.at(-1)?.name : undefined;
       return;
     }
     // Interrupted: the next scan resumes after the last transaction that was started.
-    const last = due[begun - 1];
+    const last = due[started - 1];
     if (last !== undefined) this.#cursor = txnName(last.txnId);
   }
 
   /** Decodes the records and keeps those that are due. */
-  #due(objects: readonly NamedObject[], mode: SweepMode): readonly TxnRecord[] {
-    const { meter } = this.#parts;
+  #dueRecords(objects: readonly NamedObject[], mode: SweepMode): readonly TxnRecord[] {
+    const { meter } = this.#deps;
     return objects.flatMap(({ name, bytes }) => {
       try {
         const record = decodeTxn(name, bytes);
-        return this.#isOurs(record) ? record : [];
+        return this.#isRecoverable(record) ? record : [];
       } catch (error) {
-        meter.unreadable(name, error, mode);
+        meter.reportUnreadable(name, error, mode);
         return [];
       }
     });
@@ -191,21 +255,21 @@ export class Recovery {
    * Finishes the records concurrently, so that their writes are batched. Returns how many it
    * started before it had to stop.
    */
-  async #driveAll(
+  async #recoverAll(
     records: readonly TxnRecord[],
     mode: SweepMode,
     isOver = (): boolean => false,
   ): Promise<number> {
     if (records.length === 0) return 0;
-    const { meter, options } = this.#parts;
-    const startedMs = options.clock.monotonicMs();
-    let begun = 0;
+    const { meter, clock } = this.#deps;
+    const startedMs = clock.monotonicMs();
+    let started = 0;
     let failed = 0;
     const work = async (): Promise<void> => {
-      for (let record = records[begun]; record !== undefined; record = records[begun]) {
+      for (let record = records[started]; record !== undefined; record = records[started]) {
         if (this.#isStopped || isOver()) return;
-        begun += 1;
-        const { error } = await this.drive(record, mode, record.shared).catch((error: unknown) => ({
+        started += 1;
+        const { error } = await this.#recover(record, mode).catch((error: unknown) => ({
           error,
         }));
         if (error === undefined) continue;
@@ -215,7 +279,7 @@ export class Recovery {
         meter.log("warn", "txn.recovery.failed", fields);
       }
     };
-    const width = Math.min(txnRecoveryWidth, records.length);
+    const width = Math.min(txnRecoveryConcurrency, records.length);
     const fields = { mode, transactions: records.length };
     await meter.time(
       "sweep",
@@ -223,46 +287,56 @@ export class Recovery {
       () => mode,
       () => Promise.all(Array.from({ length: width }, work)),
     );
-    meter.count("txn.sweep.applied", [mode], begun - failed);
+    meter.count("txn.sweep.applied", [mode], started - failed);
     meter.count("txn.sweep.failed", [mode], failed);
     meter.log("info", "txn.sweeper.summary", {
       mode,
       looked: records.length,
-      applied: begun - failed,
+      applied: started - failed,
       failed,
-      duration_ms: options.clock.monotonicMs() - startedMs,
+      duration_ms: clock.monotonicMs() - startedMs,
     });
-    return begun;
+    return started;
   }
 
-  /** Due, and to be ended without other islands; the `Chaser` has the patience for the rest. */
-  #isOurs(record: TxnRecord): boolean {
-    const { shell, options } = this.#parts;
-    if (!isDue(record, shell.nowUnix())) return false;
+  /** True if it is due and needs no other island; `InDoubtResolver` takes care of the rest. */
+  #isRecoverable(record: TxnRecord): boolean {
+    const { keys, settings, hasResolver } = this.#deps;
+    if (dueOutcome(record, keys.nowUnix()) === undefined) return false;
     if (record.shared !== true) return true;
-    if (!isDecided(record)) return options.island === undefined;
+    if (!isDecided(record)) return !hasResolver;
     const open = record.participants.filter(({ applied }) => !applied);
-    return open.length === 0 || open.some((one) => isLocal(this.#parts, one));
+    return open.length === 0 || open.some((one) => isLocal(settings, one));
   }
 
-  /** Ends a transaction that is due, as far as it can be. */
-  async drive(record: TxnRecord, mode: SweepMode, localOnly = false): Promise<Settled> {
-    const { meter, shell } = this.#parts;
+  /** Distributed transactions are applied here only: an absent island must not stall a scan. */
+  async #recover(record: TxnRecord, mode: SweepMode): Promise<TxnStatus> {
+    if (record.shared !== true) return this.finish(record, mode);
+    return this.#abandonIfOverdue(record, mode, () => this.#deps.router.finishHere(record, mode));
+  }
+
+  /** Runs `finish`. If that fails for an outcome whose retries have run out, gives it up. */
+  async #abandonIfOverdue(
+    record: TxnRecord,
+    mode: SweepMode,
+    finish: () => Promise<TxnStatus>,
+  ): Promise<TxnStatus> {
+    const { meter, keys, finisher } = this.#deps;
     if (!isDecided(record)) meter.count("txn.sweep.pending_expired", [mode]);
-    const settled = await this.#coordinator.settle(endingOf(record), {
-      isTolerant: true,
-      mode,
-      localOnly,
-    });
-    const isOverdue = isDecided(record) && record.expiresAtUnix <= shell.nowUnix();
-    if (settled.error === undefined || !isOverdue) return settled;
-    await this.#finisher.abandon(record, mode);
+    const status = await finish();
+    const isOverdue = isDecided(record) && record.expiresAtUnix <= keys.nowUnix();
+    if (status.error === undefined || !isOverdue) return status;
+    await finisher.abandon(record, mode);
     // A manual replay reports the unreachable participants; automatic recovery is done with them.
-    return mode === "manual" ? settled : { ...settled, error: undefined };
+    return mode === "manual" ? status : { state: status.state };
   }
-}
 
-/** Decided, or pending beyond its deadline. */
-function isDue(record: TxnRecord, nowUnix: number): boolean {
-  return isDecided(record) || record.expiresAtUnix <= nowUnix;
+  async #force(txnId: string, state: Outcome): Promise<ResolveResult> {
+    const { meter, recorder, applier } = this.#deps;
+    const decision = await recorder.recordForced({ txnId, state, trigger: "cleanup" });
+    const status = await applier.applyHere(decision);
+    meter.count("txn.heuristic");
+    meter.log("error", "txn.heuristic", { txn_id: txnId, state, reason: "forced by an operator" });
+    return { txnId, state: stateOrThrow(status), heuristic: true };
+  }
 }

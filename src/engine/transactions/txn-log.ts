@@ -13,31 +13,33 @@ import { scanPages } from "../store-failure.ts";
 import { markerCodec, txnCodec } from "./txn-codec.ts";
 import {
   type DecisionMarker,
+  isDecided,
   markerName,
+  type Outcome,
+  type StoredTxn,
   type TxnRecord,
-  type TxnView,
   txnName,
   txnPrefix,
 } from "./txn-record.ts";
 
-/** Bytes of transactions kept in memory when this process is the only writer. */
-const knownBytesMax = 64 * 1024 * 1024;
+/** Bytes of transactions cached in memory when this process is the only writer. */
+const cachedBytesMax = 64 * 1024 * 1024;
 
 /** Records read in one page when a process starts. */
 const txnLoadPageSize = 1_000;
 
 export class TxnLog {
   readonly #store: Store;
-  readonly #shell: KeyRepository;
-  readonly #txns = new RecordKind(txnCodec, { bytesMax: knownBytesMax, isLasting: false });
+  readonly #keys: KeyRepository;
+  readonly #txns = new RecordKind(txnCodec, { bytesMax: cachedBytesMax, isLasting: false });
   readonly #markers = new RecordKind(markerCodec, { bytesMax: 0, isLasting: false });
-  /** True once this process has used a joint transaction. */
+  /** True once this process has used an explicit transaction. */
   isUsed = false;
   #unreadable = 0;
 
-  constructor(store: Store, shell: KeyRepository) {
+  constructor(store: Store, keys: KeyRepository) {
     this.#store = store;
-    this.#shell = shell;
+    this.#keys = keys;
   }
 
   ref(txnId: string): Ref<TxnRecord> {
@@ -49,7 +51,7 @@ export class TxnLog {
   }
 
   /** The marker is read only if there is no record. */
-  look(view: View, txnId: string): TxnView {
+  look(view: View, txnId: string): StoredTxn {
     this.isUsed = true;
     const record = view.look(this.ref(txnId));
     const marker = record === undefined ? view.look(this.markerRef(txnId)) : undefined;
@@ -60,7 +62,7 @@ export class TxnLog {
    * The writes that store `next`. A new record is conditional on the marker being unchanged, or a
    * transaction that was rolled back and finished meanwhile would start again.
    */
-  recorded(view: View, next: TxnRecord, done?: () => void): readonly Write[] {
+  recordWrites(view: View, next: TxnRecord, done?: () => void): readonly Write[] {
     const { record, marker } = this.look(view, next.txnId);
     const own = put(this.ref(next.txnId), next, done);
     if (record !== undefined) return [own];
@@ -71,7 +73,7 @@ export class TxnLog {
    * The writes that replace the record with its marker. If there is no record, both writes are
    * conditional, because another process may have decided meanwhile.
    */
-  finished(view: View, marker: DecisionMarker, done?: () => void): readonly Write[] {
+  finishWrites(view: View, marker: DecisionMarker, done?: () => void): readonly Write[] {
     const isRecorded = this.look(view, marker.txnId).record !== undefined;
     const ref = this.markerRef(marker.txnId);
     const own = remove(this.ref(marker.txnId), done);
@@ -80,17 +82,29 @@ export class TxnLog {
 
   /** @throws store errors */
   find(txnId: string): Promise<TxnRecord | undefined> {
-    return this.#shell.records.known(this.ref(txnId));
+    return this.#keys.records.known(this.ref(txnId));
   }
 
   /** Undefined once the marker has expired. @throws store errors */
   async findMarker(txnId: string): Promise<DecisionMarker | undefined> {
-    const marker = await this.#shell.records.known(this.markerRef(txnId));
-    return marker && marker.expiresAtUnix > this.#shell.nowUnix() ? marker : undefined;
+    const marker = await this.#keys.records.known(this.markerRef(txnId));
+    return marker && marker.expiresAtUnix > this.#keys.nowUnix() ? marker : undefined;
+  }
+
+  /** The outcome as this store has recorded it, in the record or the marker. */
+  async findOutcome(txnId: string): Promise<Outcome | undefined> {
+    const { state } = (await this.find(txnId)) ?? (await this.findMarker(txnId)) ?? {};
+    return state === "pending" ? undefined : state;
+  }
+
+  /** This island's record of a distributed transaction, while that is undecided. */
+  async findUndecidedDistributed(txnId: string): Promise<TxnRecord | undefined> {
+    const record = await this.find(txnId);
+    return record?.shared === true && !isDecided(record) ? record : undefined;
   }
 
   /** As `findMarker`, but the marker must exist. @throws txn_not_found */
-  async remembered(txnId: string): Promise<DecisionMarker> {
+  async requireMarker(txnId: string): Promise<DecisionMarker> {
     const marker = await this.findMarker(txnId);
     if (marker !== undefined) return marker;
     throw failure("txn_not_found", `nothing is known of transaction ${txnId}`);

@@ -4,10 +4,12 @@
  * The record is authoritative: once its decision is durable, every participant follows it. When all
  * have applied it, the record is replaced by a marker that remembers the outcome.
  */
+import { failure, type LockdApiError } from "../../api/errors.ts";
 import { byBytes } from "../../platform/bytes/byte-order.ts";
-import type { DecisionTimes } from "./decide-txn.ts";
 
 export type Outcome = "commit" | "rollback";
+
+export type TxnState = "pending" | Outcome;
 
 export interface Participant {
   /** The participant's island; empty while this island does not know its own hash. */
@@ -21,9 +23,12 @@ export interface Participant {
   readonly staged?: true;
 }
 
+/** Names a participant on this island: a key, or the key that stands for a message. */
+export type ParticipantAddress = Pick<Participant, "namespace" | "key" | "staged">;
+
 export interface TxnRecord {
   readonly txnId: string;
-  readonly state: "pending" | Outcome;
+  readonly state: TxnState;
   /** Sorted by hash, namespace and key; unique. */
   readonly participants: readonly Participant[];
   /** Pending: when it is rolled back. Decided: when attempts to apply it are abandoned. */
@@ -51,6 +56,9 @@ export interface DecidedRecord extends TxnRecord {
   readonly state: Outcome;
 }
 
+/** What a participant needs to know in order to apply an outcome. */
+export type DecidedOutcome = Pick<DecidedRecord, "txnId" | "state" | "decidedAtMs" | "sends">;
+
 /** A decision all participants have applied, remembered for late callers. */
 export interface DecisionMarker {
   readonly txnId: string;
@@ -65,9 +73,22 @@ export interface DecisionMarker {
   readonly shared?: true;
 }
 
-export interface TxnView {
+/** What a store has of one transaction. The marker is read only if there is no record. */
+export interface StoredTxn {
   readonly record: TxnRecord | undefined;
   readonly marker: DecisionMarker | undefined;
+}
+
+/** The current time and the configured durations. */
+export interface DecisionTimes {
+  readonly nowUnix: number;
+  readonly nowMs: number;
+  readonly retentionSeconds: number;
+  readonly defaultTtlSeconds: number;
+}
+
+export function conflict(txnId: string, state: string): LockdApiError {
+  return failure("txn_conflict", `transaction ${txnId} is already decided: ${state}`);
 }
 
 export function isDecided(record: TxnRecord): record is DecidedRecord {
@@ -90,6 +111,19 @@ export const messagePart = /^(q\/[^/]+\/)(?:msg|state)(\/[^/]+)$/;
 /** True for an ordinary key, false for a message or its state. */
 export function isKey({ key }: Pick<Participant, "key">): boolean {
   return !(key.startsWith("q/") && messagePart.test(key));
+}
+
+type OwnIsland = Pick<Participant, "backendHash">;
+
+export function localParticipant(own: OwnIsland, address: ParticipantAddress): Participant {
+  const { namespace, key, staged } = address;
+  const { backendHash } = own;
+  return { backendHash, namespace, key, applied: false, ...(staged && { staged }) };
+}
+
+/** True for a participant on this island. */
+export function isLocal(own: OwnIsland, { backendHash }: Participant): boolean {
+  return backendHash === "" || backendHash === own.backendHash;
 }
 
 /** True when both name one participant: an empty hash stands for any. */
@@ -141,17 +175,17 @@ type MarkerTimes = Pick<DecisionTimes, "nowUnix" | "retentionSeconds">;
 /** The marker of a decision that all participants have applied. */
 export function markerOf(record: DecidedRecord, times: MarkerTimes): DecisionMarker {
   const participants = record.participants.map((one) => ({ ...one, applied: true }));
-  return remembered({ ...record, participants }, times);
+  return toMarker({ ...record, participants }, times);
 }
 
 /** The marker of an abandoned decision: unreached participants come first and stay unapplied. */
 export function abandonedMarkerOf(record: DecidedRecord, times: MarkerTimes): DecisionMarker {
   const missing = record.participants.filter(({ applied }) => !applied);
   const reached = record.participants.filter(({ applied }) => applied);
-  return remembered({ ...record, participants: [...missing, ...reached] }, times);
+  return toMarker({ ...record, participants: [...missing, ...reached] }, times);
 }
 
-function remembered(record: DecidedRecord, times: MarkerTimes): DecisionMarker {
+function toMarker(record: DecidedRecord, times: MarkerTimes): DecisionMarker {
   const { txnId, state, tcTerm, createdAtUnix, decidedAtMs, participants } = record;
   return {
     txnId,

@@ -9,27 +9,31 @@ import type { KeyRecord } from "../keys/key-record.ts";
 import type { LeaseClaim } from "../keys/leases/lease-rules.ts";
 import { isKey, type Participant } from "./txn-record.ts";
 
-/** What a transaction has in one namespace. */
-export interface Stake {
+/** The access that a caller needs in one namespace of a transaction. */
+export interface RequiredRight {
   readonly namespace: string;
   readonly access: "write" | "any";
 }
 
 /** One entry for each namespace. A key is a participant only once it has staged changes. */
-export function stakesOf(participants: readonly Participant[]): Stake[] {
-  const stakes = new Map<string, Stake["access"]>();
+export function rightsFor(participants: readonly Participant[]): RequiredRight[] {
+  const rights = new Map<string, RequiredRight["access"]>();
   for (const participant of participants) {
     const { namespace, staged } = participant;
-    if (staged === true || isKey(participant)) stakes.set(namespace, "write");
-    else if (!stakes.has(namespace)) stakes.set(namespace, "any");
+    if (staged === true || isKey(participant)) rights.set(namespace, "write");
+    else if (!rights.has(namespace)) rights.set(namespace, "any");
   }
-  return Array.from(stakes, ([namespace, access]) => ({ namespace, access }));
+  return Array.from(rights, ([namespace, access]) => ({ namespace, access }));
 }
 
 /** @throws namespace_forbidden */
-export function requireStakes(caller: Caller, txnId: string, stakes: readonly Stake[]): void {
+export function requireRights(
+  caller: Caller,
+  txnId: string,
+  rights: readonly RequiredRight[],
+): void {
   try {
-    caller.require(stakes);
+    caller.require(rights);
   } catch (error) {
     if (!(error instanceof LockdApiError) || error.code !== "namespace_forbidden") throw error;
     const rule = `joining or deciding transaction ${txnId} takes rights wherever it has a part`;

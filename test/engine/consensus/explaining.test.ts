@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import { islandProblems } from "../../../src/api/island-health.ts";
 import { statusText } from "../../../src/cli/lease/lease-output.ts";
 import { explanationText, listText } from "../../../src/cli/txn/txn-output.ts";
-import { explainShared } from "../../../src/engine/transactions/explain-shared.ts";
+import { explainDistributed } from "../../../src/engine/transactions/explain/explain-distributed.ts";
 import { hashOf, Islands, type IslandsOptions } from "../../support/islands.ts";
 import { meterTotal, recordedSeries } from "../../support/recording-meter.ts";
 import { decide, roles, stage } from "./story.ts";
@@ -155,7 +155,7 @@ describe("explain claims only what it knows", () => {
     const status = await islands.status({});
     const own = await transactions.explain({ ...found, clusterId: status.config?.clusterId });
     const silent = { backendHash: hashOf(leader), failure: "connection reset" };
-    const { story } = explainShared({
+    const { story } = explainDistributed({
       ...{ txnId: found.txnId, status, voters: [], nowUnix: found.expiresAtUnix },
       islands: [{ backendHash: hashOf(other), found: own }, silent],
     });
@@ -211,7 +211,7 @@ describe("explain claims only what it knows", () => {
           ]
         : one,
     );
-    const { story } = explainShared({
+    const { story } = explainDistributed({
       ...{ txnId, status: { ...before, islands: moved }, voters: [], nowUnix: 0 },
       islands: [{ backendHash: hashOf(leader), found }, { backendHash: hashOf(other) }],
     });

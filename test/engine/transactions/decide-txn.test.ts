@@ -1,6 +1,10 @@
 /** `decideTxn`, case by case. */
 import { describe, expect, test } from "vitest";
-import { type DecisionRequest, decideTxn } from "../../../src/engine/transactions/decide-txn.ts";
+import {
+  decideTxn,
+  dueOutcome,
+  type RecordUpdate,
+} from "../../../src/engine/transactions/decide/decide-txn.ts";
 import type {
   DecisionMarker,
   Participant,
@@ -41,7 +45,7 @@ function marker(fields: Partial<DecisionMarker> = {}): DecisionMarker {
   };
 }
 
-function ask(fields: Partial<DecisionRequest> = {}): DecisionRequest {
+function ask(fields: Partial<RecordUpdate> = {}): RecordUpdate {
   return { txnId, state: "commit", participants: [], expiresAtUnix: 0, tcTerm: 0, ...fields };
 }
 
@@ -190,19 +194,14 @@ describe("a decision", () => {
 });
 
 describe("recovery decides nothing that is not due", () => {
-  test("a transaction that was kept alive meanwhile is left alone", () => {
-    const view = { record: record(), marker: undefined };
-    const expire = ask({ state: "rollback", only: "expired" });
-    expect(decideTxn(view, expire, times)).toMatchObject({ changed: false });
-    const late = { ...times, nowUnix: 1_020 };
-    expect(decideTxn(view, expire, late)).toMatchObject({ record: { state: "rollback" } });
+  test("a pending transaction is left alone until its deadline, and then rolled back", () => {
+    expect(dueOutcome(record(), 1_019)).toBeUndefined();
+    expect(dueOutcome(record(), 1_020)).toBe("rollback");
   });
 
-  test("finishing an old decision does not touch a new use of the id", () => {
-    const carryOn = ask({ only: "decided" });
-    const view = { record: record(), marker: undefined };
-    expect(decideTxn(view, carryOn, times)).toMatchObject({ changed: false });
-    expect(decideTxn(nothing, carryOn, times)).toEqual({ kind: "gone" });
+  test("a decided transaction keeps its outcome, before and after its deadline", () => {
+    expect(dueOutcome(record({ state: "commit" }), 1_019)).toBe("commit");
+    expect(dueOutcome(record({ state: "commit" }), 1_020)).toBe("commit");
   });
 });
 

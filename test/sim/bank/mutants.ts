@@ -4,7 +4,7 @@ import { type KeyRecord, recordPrefix } from "../../../src/engine/keys/key-recor
 import { decodeRecord, encodeRecord } from "../../../src/engine/keys/record-codec.ts";
 import type { BatchStep, Store, WriteBatch } from "../../../src/engine/ports/store.ts";
 import { MessageParticipants } from "../../../src/engine/queues/message-participants.ts";
-import { Applier } from "../../../src/engine/transactions/applier.ts";
+import { ParticipantApplier } from "../../../src/engine/transactions/apply/participant-applier.ts";
 import type { Mutant } from "../mutant.ts";
 import { replaced } from "../replaced.ts";
 import { withApply } from "../with-apply.ts";
@@ -90,10 +90,10 @@ export const bankMutants: readonly Mutant[] = [
     bug: "a commit is applied to its keys but not to its messages",
     install: () =>
       replaced(
-        Applier.prototype,
-        "applied",
+        ParticipantApplier.prototype,
+        "writes",
         (original) =>
-          function (this: Applier, view, decided, participants) {
+          function (this: ParticipantApplier, view, decided, participants) {
             return original.call(this, view, decided, participants.filter(isNoMessage));
           },
       ),
@@ -106,13 +106,14 @@ export const recoveryMutant: Mutant = {
   bug: "recovery after a crash assumes that the messages are settled",
   install: () =>
     replaced(
-      Applier.prototype,
+      ParticipantApplier.prototype,
       "apply",
       (original) =>
-        async function (this: Applier, decided, participants, isTolerant) {
-          const some = isTolerant ? participants.filter(isNoMessage) : participants;
-          const report = await original.call(this, decided, some, isTolerant);
-          return isTolerant ? { ...report, done: [...participants] } : report;
+        async function (this: ParticipantApplier, decided, participants, trigger) {
+          const isRecovery = trigger !== "client";
+          const some = isRecovery ? participants.filter(isNoMessage) : participants;
+          const report = await original.call(this, decided, some, trigger);
+          return isRecovery ? { ...report, done: [...participants] } : report;
         },
     ),
 };

@@ -75,10 +75,11 @@ export const islandMutants: readonly IslandMutant[] = [
     play: plays.lapsedLease,
     patches: [
       [
-        "transactions/shared-txns",
-        "this.#ask(request, options)",
-        "this.follow(request, request.state, {})",
+        "transactions/route/router",
+        "this.#deps.distributed.resolve(request)",
+        "this.#deps.distributed.learn(request)",
       ],
+      ["transactions/route/router", "distributed.expire(rollback)", "distributed.learn(rollback)"],
     ],
   },
   {
@@ -168,12 +169,12 @@ export const islandMutants: readonly IslandMutant[] = [
     play: plays.foreignLeader,
     patches: [
       [
-        "transactions/to-leader",
+        "transactions/route/leader-calls",
         "if (isAlone(config))",
         `if (leader?.isSelf === false) return { term: leader.term, leader: leader.endpoint };
         if (isAlone(config))`,
       ],
-      ["transactions/shared-txns", "clusterId === own", "true"],
+      ["transactions/route/distributed-router", "clusterId === own", "true"],
     ],
   },
   {

@@ -1,6 +1,6 @@
 /** What people do to islands, well or badly: name voters, replace stores, join, remove, recover. */
 import type { Voter, VoterConfig } from "../../../src/api/islands.ts";
-import { isOlder } from "../../../src/engine/consensus/acceptor-state.ts";
+import { isOlder } from "../../../src/engine/consensus/txn-ids.ts";
 import { isVoting, majorityOf } from "../../../src/engine/consensus/voters.ts";
 import { Disk } from "./disk.ts";
 import { lateMsMax } from "./peer-network.ts";

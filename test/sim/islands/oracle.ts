@@ -1,7 +1,7 @@
 /** Sees every answer and every durable write, and holds them against each other as they happen. */
 import type { Outcome, TxnVote, VoterConfig } from "../../../src/api/islands.ts";
-import { isOlder } from "../../../src/engine/consensus/acceptor-state.ts";
 import { isYes } from "../../../src/engine/consensus/ballots.ts";
+import { isOlder } from "../../../src/engine/consensus/txn-ids.ts";
 import { isVoting, majorityOf } from "../../../src/engine/consensus/voters.ts";
 import type { TxnRecord } from "../../../src/engine/transactions/txn-record.ts";
 import type { Violation } from "../violation.ts";

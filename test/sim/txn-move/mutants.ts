@@ -1,6 +1,6 @@
 /** The seeded bugs of messages in transactions which the simulator must find. */
 import { QueueRecords } from "../../../src/engine/queues/queue-records.ts";
-import { Applier } from "../../../src/engine/transactions/applier.ts";
+import { ParticipantApplier } from "../../../src/engine/transactions/apply/participant-applier.ts";
 import { EngineTransactions } from "../../../src/engine/transactions/engine-transactions.ts";
 import type { Mutant } from "../mutant.ts";
 import { replaced } from "../replaced.ts";
@@ -26,10 +26,10 @@ export const moveMutants: readonly Mutant[] = [
     bug: "a commit leaves the last of its messages as it is, and calls it applied",
     install: () =>
       replaced(
-        Applier.prototype,
-        "applied",
+        ParticipantApplier.prototype,
+        "writes",
         (original) =>
-          function (this: Applier, view, decided, participants) {
+          function (this: ParticipantApplier, view, decided, participants) {
             const count = decided.state === "commit" ? participants.length - 1 : Infinity;
             return original.call(this, view, decided, participants.slice(0, Math.max(1, count)));
           },
@@ -44,7 +44,7 @@ export const moveMutants: readonly Mutant[] = [
         "finishLapsed",
         () => async () => undefined,
       );
-      const unchecked = replaced(Applier.prototype, "firstLost", () => () => undefined);
+      const unchecked = replaced(ParticipantApplier.prototype, "firstLost", () => () => undefined);
       return () => {
         unasked();
         unchecked();

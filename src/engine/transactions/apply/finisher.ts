@@ -1,16 +1,17 @@
 /**
- * Finishes decided transactions: once every participant has applied the decision, the record is
+ * Finishes decided transactions: once every participant has applied the outcome, the record is
  * replaced by a marker. This runs after the caller has its response; recovery finishes whatever a
  * crash or overload leaves behind.
  */
 
-import { txnReplayRecordsMax, txnReplayRunMsMax } from "../limits.ts";
-import type { Monotonic } from "../ports/clock.ts";
-import type { NamedObject } from "../ports/store.ts";
-import type { Decision } from "../records/decision.ts";
-import { deleteUnchanged, scanPages } from "../store-failure.ts";
-import { decodeMarker } from "./txn-codec.ts";
-import { participantsText, type SweepMode, type TxnParts, timesOf } from "./txn-parts.ts";
+import { txnReplayRecordsMax, txnReplayRunMsMax } from "../../limits.ts";
+import type { Monotonic } from "../../ports/clock.ts";
+import type { NamedObject } from "../../ports/store.ts";
+import type { Decision } from "../../records/decision.ts";
+import { deleteUnchanged, scanPages } from "../../store-failure.ts";
+import { type TxnServices, timesOf } from "../dependencies.ts";
+import { decodeMarker } from "../txn-codec.ts";
+import { participantsText, type SweepMode } from "../txn-meter.ts";
 import {
   abandonedMarkerOf,
   type DecidedRecord,
@@ -19,26 +20,28 @@ import {
   markerOf,
   markerPrefix,
   type Participant,
-} from "./txn-record.ts";
+} from "../txn-record.ts";
 
 /** Transactions being finished concurrently; any more are left to recovery. */
 const txnFinishingMax = 10_000;
 
 const nothing: Decision<undefined> = { kind: "keep", answer: undefined };
 
+type Dependencies = Pick<TxnServices, "store" | "clock" | "settings" | "keys" | "log" | "meter">;
+
 export class Finisher {
-  readonly #parts: TxnParts;
+  readonly #deps: Dependencies;
   readonly #running = new Set<Promise<void>>();
 
-  constructor(parts: TxnParts) {
-    this.#parts = parts;
+  constructor(deps: Dependencies) {
+    this.#deps = deps;
   }
 
-  /** Finishes in the background. `done`: participants that have newly applied the decision. */
-  later({ txnId }: DecidedRecord, done: readonly Participant[], mode?: SweepMode): void {
+  /** Finishes in the background. `done`: participants that have newly applied the outcome. */
+  finishLater({ txnId }: DecidedRecord, done: readonly Participant[], mode?: SweepMode): void {
     if (this.#running.size >= txnFinishingMax) return;
     const work = this.#finish(txnId, done, mode).catch((error: unknown) => {
-      const { meter } = this.#parts;
+      const { meter } = this.#deps;
       if (mode !== undefined) meter.count("txn.sweep.cleanup_failed", [mode]);
       meter.log("warn", "txn.finish.failed", { txn_id: txnId, error: String(error) });
     });
@@ -57,10 +60,10 @@ export class Finisher {
    * @throws store errors
    */
   async abandon({ txnId }: DecidedRecord, mode: SweepMode): Promise<void> {
-    const { log, meter, shell } = this.#parts;
-    await shell.records.change((view) => {
+    const { log, meter, keys } = this.#deps;
+    await keys.records.change((view) => {
       const record = view.look(log.ref(txnId));
-      const times = timesOf(this.#parts);
+      const times = timesOf(this.#deps);
       if (record === undefined || !isDecided(record)) return nothing;
       const { state, expiresAtUnix } = record;
       const missing = record.participants.filter(({ applied }) => !applied);
@@ -76,7 +79,7 @@ export class Finisher {
           participant_count: missing.length,
         });
       };
-      const writes = log.finished(view, abandonedMarkerOf(record, times), done);
+      const writes = log.finishWrites(view, abandonedMarkerOf(record, times), done);
       return { kind: "write", writes, answer: undefined };
     });
   }
@@ -86,8 +89,8 @@ export class Finisher {
     done: readonly Participant[],
     mode: SweepMode | undefined,
   ): Promise<void> {
-    const { log, meter, shell } = this.#parts;
-    await shell.records.change((view) => {
+    const { log, meter, keys } = this.#deps;
+    await keys.records.change((view) => {
       const record = view.look(log.ref(txnId));
       if (record === undefined || !isDecided(record)) return nothing;
       const isNew = (one: Participant): boolean =>
@@ -99,19 +102,19 @@ export class Finisher {
         const count = (): void => {
           if (mode !== undefined) meter.count("txn.sweep.cleanup_deleted", [mode]);
         };
-        const writes = log.finished(view, markerOf(record, timesOf(this.#parts)), count);
+        const writes = log.finishWrites(view, markerOf(record, timesOf(this.#deps)), count);
         return { kind: "write", writes, answer: undefined };
       }
       if (!record.participants.some(isNew)) return nothing;
       // Record the progress, so that those participants are not applied again.
-      const writes = log.recorded(view, { ...record, participants });
+      const writes = log.recordWrites(view, { ...record, participants });
       return { kind: "write", writes, answer: undefined };
     });
   }
 }
 
-/** Markers deleted in one plan; few, so that other writes do not wait long. */
-const markersPerPlanMax = 64;
+/** Markers deleted in one batch; few, so that other writes do not wait long. */
+const markersPerBatchMax = 64;
 
 /**
  * Deletes markers whose retention has ended: in the idle sweep, and in bounded background runs
@@ -119,41 +122,40 @@ const markersPerPlanMax = 64;
  * every transaction's marker forever.
  */
 export class ExpiredMarkers {
-  readonly #parts: TxnParts;
-  #lookedAt: Monotonic | undefined;
-  #looking: Promise<void> | undefined;
+  readonly #deps: Dependencies;
+  #sweptAt: Monotonic | undefined;
+  #sweeping: Promise<void> | undefined;
   #isStopped = false;
 
-  constructor(parts: TxnParts) {
-    this.#parts = parts;
+  constructor(deps: Dependencies) {
+    this.#deps = deps;
   }
 
   /** For the idle sweep: deletes the marker if it has expired. @throws store errors */
-  async forget(marker: NamedObject): Promise<void> {
+  async deleteIfExpired(marker: NamedObject): Promise<void> {
     if (this.#isExpired(marker, "idle")) await this.#delete([marker], "idle");
   }
 
   /** Called after each decision; starts a background run at most once per replay interval. */
-  decided(): void {
-    const { options, settings, meter } = this.#parts;
-    const now = options.clock.monotonicMs();
-    const isEarly =
-      this.#lookedAt !== undefined && now - this.#lookedAt < settings.replayIntervalMs;
-    if (isEarly || this.#looking !== undefined || this.#isStopped) return;
-    this.#lookedAt = now;
-    this.#looking = this.#deleteOldest(now)
+  sweepIfDue(): void {
+    const { clock, settings, meter } = this.#deps;
+    const now = clock.monotonicMs();
+    const isEarly = this.#sweptAt !== undefined && now - this.#sweptAt < settings.replayIntervalMs;
+    if (isEarly || this.#sweeping !== undefined || this.#isStopped) return;
+    this.#sweptAt = now;
+    this.#sweeping = this.#deleteOldest(now)
       .catch((error: unknown) => {
         meter.log("warn", "txn.markers.failed", { error: String(error) });
       })
       .finally(() => {
-        this.#looking = undefined;
+        this.#sweeping = undefined;
       });
   }
 
-  /** Starts no further plan, and waits for the one in progress. */
+  /** Starts no further batch, and waits for the one in progress. */
   async stop(): Promise<void> {
     this.#isStopped = true;
-    await this.#looking;
+    await this.#sweeping;
   }
 
   /**
@@ -161,30 +163,30 @@ export class ExpiredMarkers {
    * an expired one is the end. Where callers choose other ids, the idle sweep finds the rest.
    */
   async #deleteOldest(startedMs: Monotonic): Promise<void> {
-    const { store, clock } = this.#parts.options;
+    const { store, clock } = this.#deps;
     for await (const page of scanPages(store, markerPrefix, { limit: txnReplayRecordsMax })) {
       const expired = page.filter((marker) => this.#isExpired(marker, "transparent"));
       if (expired.length === 0) return;
-      for (let at = 0; at < expired.length; at += markersPerPlanMax) {
+      for (let at = 0; at < expired.length; at += markersPerBatchMax) {
         if (this.#isStopped || clock.monotonicMs() - startedMs > txnReplayRunMsMax) return;
-        await this.#delete(expired.slice(at, at + markersPerPlanMax), "transparent");
+        await this.#delete(expired.slice(at, at + markersPerBatchMax), "transparent");
       }
     }
   }
 
   #isExpired({ name, bytes }: NamedObject, mode: SweepMode): boolean {
     try {
-      return decodeMarker(name, bytes).expiresAtUnix <= this.#parts.shell.nowUnix();
+      return decodeMarker(name, bytes).expiresAtUnix <= this.#deps.keys.nowUnix();
     } catch (error) {
-      this.#parts.meter.unreadable(name, error, mode);
+      this.#deps.meter.reportUnreadable(name, error, mode);
       return false;
     }
   }
 
-  /** If a marker was renewed meanwhile, its whole plan fails and waits for the next run. */
+  /** If a marker was renewed meanwhile, its whole batch fails and waits for the next run. */
   async #delete(expired: readonly NamedObject[], mode: SweepMode): Promise<void> {
-    const { options, meter } = this.#parts;
-    const isDone = await deleteUnchanged(options.store, expired);
+    const { store, meter } = this.#deps;
+    const isDone = await deleteUnchanged(store, expired);
     const outcome = isDone ? "deleted" : "failed";
     meter.count(`txn.decision.marker.${outcome}`, [mode], expired.length);
   }

@@ -1,12 +1,12 @@
 /** Asks all islands and voters what they know of one shared transaction. Changes nothing. */
-import { LockdApiError } from "../../api/errors.ts";
-import type { TxnVote, Voter, VoterConfig } from "../../api/islands.ts";
-import { txnCalls } from "../../api/operations/transactions.ts";
-import type { TxnExplanation } from "../../api/transactions.ts";
-import { firstBallot } from "../consensus/ballots.ts";
-import type { Island } from "../consensus/island.ts";
-import { majorityOf } from "../consensus/voters.ts";
-import { within } from "../ports/clock.ts";
+import { LockdApiError } from "../../../api/errors.ts";
+import type { TxnVote, Voter, VoterConfig } from "../../../api/islands.ts";
+import { txnCalls } from "../../../api/operations/transactions.ts";
+import type { TxnExplanation } from "../../../api/transactions.ts";
+import { firstBallot } from "../../consensus/ballots.ts";
+import type { Island } from "../../consensus/island.ts";
+import { majorityOf } from "../../consensus/voters.ts";
+import { within } from "../../ports/clock.ts";
 
 /** Milliseconds that anybody gets to answer: a person is waiting. */
 const answerMs = 1_500;
@@ -17,44 +17,44 @@ interface Answer<Found> {
   readonly failure?: string | undefined;
 }
 
-export interface IslandAnswer extends Answer<TxnExplanation> {
+export interface IslandReport extends Answer<TxnExplanation> {
   readonly backendHash: string;
 }
 
-export interface VoterAnswer extends Answer<TxnVote> {
+export interface VoterReport extends Answer<TxnVote> {
   readonly voter: Voter;
 }
 
-export interface Answers {
+export interface ClusterReport {
   /** This island first. */
-  readonly islands: readonly IslandAnswer[];
+  readonly islands: readonly IslandReport[];
   /** Without the witnesses, unless they were needed. */
-  readonly voters: readonly VoterAnswer[];
+  readonly voters: readonly VoterReport[];
 }
 
 /** `own` is this island's part. Never rejects. */
-export async function askAround(
+export async function pollCluster(
   island: Island,
   config: VoterConfig,
   txnId: string,
   own: TxnExplanation | undefined,
-): Promise<Answers> {
-  const { directory, parts } = island;
-  const askIsland = async (backendHash: string): Promise<IslandAnswer> => {
+): Promise<ClusterReport> {
+  const { directory, backendHash: ownHash } = island;
+  const askIsland = async (backendHash: string): Promise<IslandReport> => {
     const request = { txnId, clusterId: config.clusterId };
     const part = directory.callIsland(backendHash, txnCalls.explain, request).catch(unlessUnknown);
     return { backendHash, ...(await briefly(island, part)) };
   };
-  const others = config.islands.filter((hash) => hash !== parts.backendHash);
+  const others = config.islands.filter((hash) => hash !== ownHash);
   const [islands, voters] = await Promise.all([
     Promise.all(others.map(askIsland)),
     askVoters(island, config, txnId),
   ]);
-  return { islands: [{ backendHash: parts.backendHash, found: own }, ...islands], voters };
+  return { islands: [{ backendHash: ownHash, found: own }, ...islands], voters };
 }
 
 async function askVoters(island: Island, { voters, epoch }: VoterConfig, txnId: string) {
-  const ask = async (voter: Voter): Promise<VoterAnswer> => {
+  const ask = async (voter: Voter): Promise<VoterReport> => {
     // Without a state, the first ballot only reads.
     const request = { storeId: voter.storeId, epoch, votes: [{ txnId, ballot: firstBallot }] };
     const reading = island.directory.storeOf(voter).vote(request);
@@ -73,7 +73,7 @@ async function askVoters(island: Island, { voters, epoch }: VoterConfig, txnId: 
 }
 
 async function briefly<Found>(
-  { parts }: Island,
+  { clock, ended }: Island,
   asking: Promise<Found | undefined>,
 ): Promise<Answer<Found>> {
   let answer: Answer<Found> = { failure: `no answer within ${answerMs} ms` };
@@ -85,7 +85,7 @@ async function briefly<Found>(
       answer = { failure: error instanceof Error ? error.message : String(error) };
     },
   );
-  await within(parts.clock, answerMs, answering, parts.ended);
+  await within(clock, answerMs, answering, ended);
   return answer;
 }
 

@@ -1,12 +1,12 @@
 /** Human-readable explanations of a transaction. Pure. */
 
-import type { TxnExplanation, TxnParticipantStory, TxnSummary } from "../../api/transactions.ts";
-import type { RestoreMark } from "../backup/restore-mark.ts";
-import { birthOf } from "../consensus/acceptor-state.ts";
-import type { KeyRecord } from "../keys/key-record.ts";
-import { heldUntilUnix } from "../keys/leases/lease-rules.ts";
-import type { ParticipantStanding } from "./txn-parts.ts";
-import { type DecisionMarker, isDecided, type Participant, type TxnRecord } from "./txn-record.ts";
+import type { TxnExplanation, TxnParticipantStory, TxnSummary } from "../../../api/transactions.ts";
+import type { RestoreMark } from "../../backup/restore-mark.ts";
+import { birthOf } from "../../consensus/txn-ids.ts";
+import type { KeyRecord } from "../../keys/key-record.ts";
+import { heldUntilUnix } from "../../keys/leases/lease-rules.ts";
+import type { ParticipantStatus } from "../dependencies.ts";
+import { type DecisionMarker, isDecided, type Participant, type TxnRecord } from "../txn-record.ts";
 
 /** True if it needs attention: pending past its deadline, or decided but not fully applied. */
 export function isInDoubt(record: TxnRecord, nowUnix: number): boolean {
@@ -19,7 +19,7 @@ export function summaryOf(record: TxnRecord, nowUnix: number): TxnSummary {
   return { ...shown, inDoubt: isInDoubt(record, nowUnix) };
 }
 
-export function keyStanding(txnId: string, record: KeyRecord | undefined): ParticipantStanding {
+export function keyStatusIn(txnId: string, record: KeyRecord | undefined): ParticipantStatus {
   if (record === undefined) return { now: "gone" };
   const { lease, staged, fencingToken } = record;
   const owner = staged?.txnId ?? lease?.txnId ?? txnId;
@@ -32,9 +32,9 @@ export function keyStanding(txnId: string, record: KeyRecord | undefined): Parti
   };
 }
 
-export function participantStory(
+export function describeParticipant(
   participant: Participant,
-  { now, owner, leaseExpiresAtUnix, fencingToken }: ParticipantStanding,
+  { now, owner, leaseExpiresAtUnix, fencingToken }: ParticipantStatus,
 ): TxnParticipantStory {
   return { ...participant, now, owner, leaseExpiresAtUnix, fencingToken };
 }

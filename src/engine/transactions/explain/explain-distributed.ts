@@ -1,5 +1,5 @@
 /** The story of a transaction over islands, put together from what each of them says. Pure. */
-import { failure } from "../../api/errors.ts";
+import { failure } from "../../../api/errors.ts";
 import {
   type IslandProblem,
   islandName,
@@ -9,23 +9,23 @@ import {
   type Quorum,
   quorumText,
   voterName,
-} from "../../api/island-health.ts";
-import type { IslandsStatus, Voter } from "../../api/islands.ts";
-import type * as api from "../../api/transactions.ts";
-import { compareBallots } from "../consensus/ballots.ts";
-import { forgotten } from "../consensus/refusals.ts";
-import type { Answers, IslandAnswer, VoterAnswer } from "./ask-around.ts";
+} from "../../../api/island-health.ts";
+import type { IslandsStatus, Voter } from "../../../api/islands.ts";
+import type * as api from "../../../api/transactions.ts";
+import { compareBallots } from "../../consensus/ballots.ts";
+import { forgotten } from "../../consensus/refusals.ts";
+import { isSameParticipant, type Outcome } from "../txn-record.ts";
 import { counted, restoredText, time } from "./explain-txn.ts";
-import { isSameParticipant, type Outcome } from "./txn-record.ts";
+import type { ClusterReport, IslandReport, VoterReport } from "./poll-cluster.ts";
 
-export interface Inquiry extends Answers {
+export interface Inquiry extends ClusterReport {
   readonly txnId: string;
   readonly status: IslandsStatus;
   readonly nowUnix: number;
 }
 
 /** @throws txn_not_found if nobody who answers knows of it */
-export function explainShared(asked: Inquiry): api.TxnExplanation {
+export function explainDistributed(asked: Inquiry): api.TxnExplanation {
   const inquiry = { ...asked, islands: asked.islands.map((one) => unlessReplaced(one, asked)) };
   const { txnId, islands, voters, status } = inquiry;
   const parts = islands.flatMap(({ found }) => found ?? []);
@@ -67,7 +67,7 @@ export function explainShared(asked: Inquiry): api.TxnExplanation {
 }
 
 /** What an undecided transaction waits for, given what keeps the islands from deciding. */
-export function awaitedOf(trouble: IslandProblem | undefined): string {
+export function waitReasonOf(trouble: IslandProblem | undefined): string {
   if (trouble?.kind === "not served") return "a server with --self";
   if (trouble?.kind === "not founded") return "the founding of the cluster";
   if (trouble?.kind === "no majority") return "a majority of the voters";
@@ -81,7 +81,7 @@ function unknown({ txnId, islands, voters }: Inquiry): Error {
   return failure("txn_not_found", `nothing is known of transaction ${txnId}${but}`);
 }
 
-function hasForgotten({ found, failure: error }: VoterAnswer): boolean {
+function hasForgotten({ found, failure: error }: VoterReport): boolean {
   return found === undefined && error === undefined;
 }
 
@@ -93,7 +93,7 @@ function successorOf(backendHash: string, { islands }: IslandsStatus): string | 
 }
 
 /** The answer of a successor says nothing about the island that was asked. */
-function unlessReplaced(answer: IslandAnswer, { status }: Inquiry): IslandAnswer {
+function unlessReplaced(answer: IslandReport, { status }: Inquiry): IslandReport {
   const backendHash = successorOf(answer.backendHash, status);
   if (backendHash === undefined) return answer;
   const failure = `${voterName({ backendHash })} has taken its address`;
@@ -128,7 +128,7 @@ function outcomeOf({ voters, status }: Inquiry): Outcome | undefined {
 
 /** Each participant as its own island describes it, or else as one that has heard of it. */
 function participantsOf(
-  islands: readonly IslandAnswer[],
+  islands: readonly IslandReport[],
   state: api.TxnState,
 ): readonly api.TxnParticipantStory[] {
   const all = islands.flatMap(({ backendHash, found }) =>
@@ -157,7 +157,7 @@ function nameIn({ islands }: IslandsStatus, voter: Omit<Voter, "storeId">): stri
   return island === undefined ? voterName(voter) : islandName(island);
 }
 
-function islandSentence(answer: IslandAnswer, status: IslandsStatus): string {
+function islandSentence(answer: IslandReport, status: IslandsStatus): string {
   const { backendHash, found, failure: error } = answer;
   const isHere = backendHash === status.backendHash;
   const name = isHere ? `${voterName(answer)} (here)` : nameIn(status, answer);
@@ -174,7 +174,7 @@ function islandSentence(answer: IslandAnswer, status: IslandsStatus): string {
   return `${name} has applied ${found.state} to ${some}${count}`;
 }
 
-function voteText({ found, failure: error }: VoterAnswer): string {
+function voteText({ found, failure: error }: VoterReport): string {
   if (error !== undefined) return `not known: ${error}`;
   if (found === undefined) return "forgotten";
   if (found.told !== undefined) return `knows that the outcome is ${found.told}`;
@@ -238,7 +238,7 @@ function awaitedStep(inquiry: Inquiry, deadline: number | undefined): End {
   const { txnId, islands, voters, status, nowUnix } = inquiry;
   const trouble = troubleOf(inquiry);
   const isBegun = voters.some(({ found }) => found?.accepted !== undefined);
-  const waitsFor = awaitedOf(trouble);
+  const waitsFor = waitReasonOf(trouble);
   if (trouble !== undefined) {
     const mayBeDecided = isBegun || trouble.kind !== "no leader";
     const held = deadline === undefined ? "" : ", and its keys stay held meanwhile";

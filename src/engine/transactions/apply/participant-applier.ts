@@ -1,0 +1,222 @@
+/**
+ * Applies a transaction's outcome to keys, messages and message states. Every step is idempotent,
+ * so it can be interrupted anywhere and repeated.
+ */
+
+import { LockdError } from "../../../api/errors.ts";
+import { type KeyRecord, recordName } from "../../keys/key-record.ts";
+import { discarded } from "../../keys/leases/lease-rules.ts";
+import { committed } from "../../keys/leases/release.ts";
+import { pause } from "../../ports/clock.ts";
+import {
+  BatchBuilder,
+  BatchTooLarge,
+  type View,
+  type Write,
+  writesOf,
+} from "../../records/decision.ts";
+import { isDamage } from "../../store-failure.ts";
+import type { Cleaned } from "../../transition.ts";
+import type { ParticipantStatus, TxnServices } from "../dependencies.ts";
+import type { Trigger } from "../txn-meter.ts";
+import {
+  type DecidedOutcome,
+  isKey,
+  isLocal,
+  messagePart,
+  type Participant,
+  type TxnRecord,
+} from "../txn-record.ts";
+
+/** Attempts to apply an outcome to participants before it is left to recovery. */
+const attemptsMax = 3;
+
+/** Milliseconds before the second attempt; doubled for each one after it. */
+const attemptPauseMs = 50;
+
+interface ApplyReport {
+  /** Participants that need no further attempt. */
+  readonly done: Participant[];
+  readonly failed: { readonly participant: Participant; readonly error: unknown }[];
+  retries: number;
+}
+
+type Dependencies = Pick<TxnServices, "clock" | "settings" | "keys" | "messages" | "meter">;
+
+export class ParticipantApplier {
+  readonly #deps: Dependencies;
+
+  constructor(deps: Dependencies) {
+    this.#deps = deps;
+  }
+
+  /**
+   * The writes that apply an outcome to participants on this island.
+   * @throws queue_message_lease_mismatch when a message no longer belongs to the transaction
+   */
+  writes(
+    view: View,
+    outcome: DecidedOutcome,
+    participants: readonly Participant[],
+  ): readonly Write[] {
+    const { keys: repository } = this.#deps;
+    const batch = new BatchBuilder(view);
+    const keys = participants.filter(isKey);
+    const names = keys.map(({ namespace, key }) => recordName(namespace, key));
+    const nowUnix = Math.floor(view.nowMs / 1000);
+    const records = batch.lookAll(names.map((name) => repository.ref(name)));
+    for (const [at, record] of records.entries()) {
+      const next = applyToKey(record, outcome, nowUnix);
+      if (next !== undefined) batch.add([repository.put(names[at] ?? "", record, next)]);
+    }
+    // Messages after keys: a consumer woken by a message must see the keys committed with it.
+    for (const participant of participants) {
+      if (isKey(participant)) continue;
+      batch.add(writesOf(this.#deps.messages().applied(batch, participant, outcome)));
+    }
+    return batch.writes;
+  }
+
+  /**
+   * Applies the outcome to participants on this island, in one batch if possible, so that it is
+   * never seen half applied. One participant's failure does not stop the others. A message that no
+   * longer belongs to the transaction is a failure for a client, and counts as done otherwise.
+   */
+  async apply(
+    outcome: DecidedOutcome,
+    participants: readonly Participant[],
+    trigger: Trigger,
+  ): Promise<ApplyReport> {
+    const { meter } = this.#deps;
+    const report: ApplyReport = { done: [], failed: [], retries: 0 };
+    await this.#applyTogether(outcome, participants, trigger, report);
+    const { state } = outcome;
+    meter.count("txn.apply.applied", [state], report.done.length);
+    meter.count("txn.apply.failed", [state], report.failed.length);
+    meter.count("txn.apply.retries", [state], report.retries);
+    return report;
+  }
+
+  /** The first message on this island that no longer belongs to the transaction. */
+  firstLost(view: View, { txnId, participants }: TxnRecord): Participant | undefined {
+    return participants.find((participant) => {
+      if (!isLocal(this.#deps.settings, participant)) return false;
+      const now = this.messageStatus(view, participant, txnId)?.now;
+      return now !== undefined && now !== "staged" && now !== "leased";
+    });
+  }
+
+  /** The status of a message participant; undefined for keys and message states. */
+  messageStatus(
+    view: View,
+    participant: Participant,
+    txnId: string,
+  ): ParticipantStatus | undefined {
+    if (isKey(participant)) return undefined;
+    return this.#deps.messages().standing(view, participant, txnId);
+  }
+
+  async #applyTogether(
+    outcome: DecidedOutcome,
+    participants: readonly Participant[],
+    trigger: Trigger,
+    report: ApplyReport,
+  ): Promise<void> {
+    if (participants.length === 0) return;
+    const error = await this.#writeWithRetries(outcome, participants, report);
+    const groups = isSeparable(error) ? split(participants, error) : [];
+    if (error === undefined) report.done.push(...participants);
+    else if (groups.length > 1) {
+      for (const group of groups) await this.#applyTogether(outcome, group, trigger, report);
+    } else if (trigger !== "client" && codeOf(error) === "queue_message_lease_mismatch") {
+      // A committed transaction lost a message to a redelivery; that can only be reported.
+      for (const { namespace, key } of outcome.state === "commit" ? participants : []) {
+        const { meter } = this.#deps;
+        meter.count("txn.heuristic");
+        meter.log("error", "txn.heuristic", { txn_id: outcome.txnId, namespace, key });
+      }
+      report.done.push(...participants);
+    } else {
+      report.failed.push(...participants.map((participant) => ({ participant, error })));
+    }
+  }
+
+  /** Writes the batch, retrying transient errors. Returns the last error, or undefined. */
+  async #writeWithRetries(
+    outcome: DecidedOutcome,
+    participants: readonly Participant[],
+    report: ApplyReport,
+  ): Promise<unknown> {
+    const { keys, clock } = this.#deps;
+    for (let attempt = 1; ; attempt += 1) {
+      try {
+        await keys.records.change((view) => {
+          const writes = this.writes(view, outcome, participants);
+          return { kind: "write", writes, answer: undefined };
+        });
+        return undefined;
+      } catch (error) {
+        if (isSeparable(error) || attempt >= attemptsMax) return error;
+        report.retries += 1;
+        await pause(clock, attemptPauseMs * 2 ** (attempt - 1));
+      }
+    }
+  }
+}
+
+/**
+ * The key after the outcome, or undefined if it holds nothing of the transaction: the outcome was
+ * applied before, or another transaction has the key by now. Idempotent.
+ */
+function applyToKey(
+  record: KeyRecord | undefined,
+  { txnId, state }: DecidedOutcome,
+  nowUnix: number,
+): Cleaned | undefined {
+  if (record === undefined) return undefined;
+  const { staged, lease } = record;
+  const owner = staged === undefined ? lease?.txnId : staged.txnId;
+  if (owner !== txnId) return undefined;
+  return state === "commit" ? committed(record, nowUnix) : discarded(record, nowUnix);
+}
+
+/** True for errors that a retry cannot fix but that splitting the participants may isolate. */
+export function isSeparable(error: unknown): boolean {
+  return (
+    error instanceof BatchTooLarge ||
+    isDamage(error) ||
+    codeOf(error) === "queue_message_lease_mismatch"
+  );
+}
+
+/**
+ * Splits the participants after a failed batch. A batch that was too large is halved. Otherwise the
+ * keys stay together, and each message goes alone with its state. One group: no split is possible.
+ */
+function split(
+  participants: readonly Participant[],
+  error: unknown,
+): readonly (readonly Participant[])[] {
+  const keys = participants.filter(isKey);
+  const units = new Map<string, Participant[]>();
+  // Keys first: a consumer woken by a message must see the keys committed with it.
+  for (const one of new Set([...keys, ...participants])) {
+    units.set(unitOf(one), [...(units.get(unitOf(one)) ?? []), one]);
+  }
+  const groups = [...units.values()];
+  if (error instanceof BatchTooLarge && groups.length > 1) {
+    const half = Math.ceil(groups.length / 2);
+    return [groups.slice(0, half).flat(), groups.slice(half).flat()];
+  }
+  const isMixed = keys.length > 0 && keys.length < participants.length;
+  return isMixed ? [keys, ...groups.filter(([one]) => one && !keys.includes(one))] : groups;
+}
+
+/** A message and its state are one unit: where the message fails, its state is not touched. */
+function unitOf({ namespace, key }: Participant): string {
+  return `${namespace}/${key.replace(messagePart, "$1$2")}`;
+}
+
+function codeOf(error: unknown): string {
+  return error instanceof LockdError ? error.code : "";
+}

@@ -1,0 +1,210 @@
+/**
+ * Makes a decision durable in this store. Nothing is applied earlier: the outcome is either written
+ * before its effects, or, for most transactions, in one write batch with them.
+ */
+import type { Caller } from "../../../api/operations/operation.ts";
+import {
+  also,
+  BatchTooLarge,
+  type Decision,
+  type View,
+  type Write,
+} from "../../records/decision.ts";
+import type { DurableDecision, OutcomeApplier } from "../apply/outcome-applier.ts";
+import { type TxnServices, timesOf } from "../dependencies.ts";
+import { participantsText, type Trigger } from "../txn-meter.ts";
+import {
+  isDecided,
+  isKey,
+  isLocal,
+  isSameParticipant,
+  mergedParticipants,
+  type Outcome,
+  type Participant,
+  type StoredTxn,
+  type TxnRecord,
+  type TxnState,
+} from "../txn-record.ts";
+import type { TxnScope } from "../txn-scope.ts";
+import { decideTxn, type RecordUpdate } from "./decide-txn.ts";
+
+/** A request to commit, roll back or join a transaction. */
+export interface DecisionRequest extends Omit<RecordUpdate, "sends" | "shared"> {
+  readonly trigger: Trigger;
+  /** The client's certificate, if there is one; `txn-rights.ts` says which rights it needs. */
+  readonly caller?: Caller | undefined;
+}
+
+export interface OutcomeRequest extends DecisionRequest {
+  readonly state: Outcome;
+}
+
+/** One try at the write batch that records a decision. */
+export interface BatchAttempt {
+  readonly view: View;
+  /** When the first try began, on the monotonic clock. */
+  readonly startedAtMs: number;
+  /** False once a batch that also applies the outcome has proved too large. */
+  readonly hasRoomToApply: boolean;
+}
+
+/** A distributed transaction's state, and the writes to the votes that go into the same batch. */
+type VoteStep = (view: View) => { readonly state: TxnState; readonly writes: readonly Write[] };
+
+interface Dependencies
+  extends Pick<TxnServices, "clock" | "settings" | "keys" | "log" | "votes" | "meter"> {
+  readonly scope: TxnScope;
+  readonly applier: OutcomeApplier;
+  /** Called when an outcome has been written into a record or marker. */
+  readonly onDecided: (txnId: string, outcome: Outcome) => void;
+  /** Called when this store knows a distributed transaction's outcome, even without a write. */
+  readonly onOutcomeKnown: (txnId: string) => void;
+}
+
+export class DecisionRecorder {
+  readonly #deps: Dependencies;
+
+  constructor(deps: Dependencies) {
+    this.#deps = deps;
+  }
+
+  /** As `Records.change`, for a function that calls `record`. */
+  async change<Result>(decide: (attempt: BatchAttempt) => Decision<Result>): Promise<Result> {
+    const { records } = this.#deps.keys;
+    const startedAtMs = this.#deps.clock.monotonicMs();
+    try {
+      return await records.change((view) => decide({ view, startedAtMs, hasRoomToApply: true }));
+    } catch (error) {
+      if (!(error instanceof BatchTooLarge)) throw error;
+      return records.change((view) => decide({ view, startedAtMs, hasRoomToApply: false }));
+    }
+  }
+
+  /**
+   * The writes that merge the request into the transaction's record. If the outcome can be applied
+   * in the same batch, they do that too. `onDurable` is called after the write.
+   */
+  record(
+    { view, startedAtMs, hasRoomToApply }: BatchAttempt,
+    stored: StoredTxn,
+    request: DecisionRequest & RecordUpdate,
+    onDurable?: () => void,
+  ): Decision<DurableDecision> {
+    const { log, applier } = this.#deps;
+    const { txnId, trigger, tcTerm = 0, shared } = request;
+    const next = decideTxn(stored, request, timesOf(this.#deps));
+    if (next.kind === "refuse") return next;
+    if (next.kind === "remembered") {
+      const { state, decidedAtMs } = next;
+      const outcome = { txnId, state, decidedAtMs, tcTerm, expiresAtUnix: 0 };
+      const unapplied = {
+        kind: "marker",
+        outcome: shared === true ? { ...outcome, shared } : outcome,
+        participants: mergedParticipants([], next.again),
+        trigger,
+      } as const;
+      return { kind: "keep", answer: { state, unapplied } };
+    }
+    const { record, changed } = next;
+    const { state } = record;
+    const done = (): void => {
+      onDurable?.();
+      if (changed) this.#report(record, startedAtMs);
+    };
+    const recordOnly = () => (changed ? log.recordWrites(view, record, done) : []);
+    // A "pending" request only joins; it never applies an outcome, even an existing one.
+    if (request.state === "pending" || !isDecided(record)) {
+      return { kind: "write", writes: recordOnly(), answer: { state } };
+    }
+    const batch = hasRoomToApply ? applier.batch(view, record, trigger, done) : undefined;
+    const { writes, record: remaining } = batch ?? { writes: recordOnly(), record };
+    if (remaining === undefined) return { kind: "write", writes, answer: { state } };
+    const unapplied = { kind: "record", record: remaining, trigger } as const;
+    return { kind: "write", writes, answer: { state, unapplied } };
+  }
+
+  /** Records this island's participants of a distributed transaction. @throws txn_conflict */
+  recordPending(request: DecisionRequest): Promise<DurableDecision> {
+    return this.recordDistributed(request, () => ({ state: "pending", writes: [] }));
+  }
+
+  /** Records an outcome that the voters have decided, and notes it beside this store's vote. */
+  recordLearned(request: OutcomeRequest): Promise<DurableDecision> {
+    const { votes } = this.#deps;
+    const { txnId, state } = request;
+    return this.recordDistributed(request, (view) => {
+      const acceptorState = votes.standing(view);
+      return { state, writes: acceptorState ? votes.told(view, acceptorState, txnId, state) : [] };
+    });
+  }
+
+  /**
+   * Records an outcome that an operator has forced. The votes stay untouched, so that the voters'
+   * outcome is still recognised when it arrives.
+   */
+  recordForced(request: OutcomeRequest): Promise<DurableDecision> {
+    return this.recordDistributed(request, () => ({ state: request.state, writes: [] }));
+  }
+
+  /**
+   * Records the state that `vote` yields for a distributed transaction, in one batch with its
+   * writes. @throws txn_conflict if this store has recorded the opposite outcome
+   */
+  async recordDistributed(request: DecisionRequest, vote: VoteStep): Promise<DurableDecision> {
+    const decision = await this.change((attempt) => this.#distributed(attempt, request, vote));
+    if (decision.state !== "pending") this.#deps.onOutcomeKnown(request.txnId);
+    return decision;
+  }
+
+  #distributed(
+    attempt: BatchAttempt,
+    request: DecisionRequest,
+    vote: VoteStep,
+  ): Decision<DurableDecision> {
+    const { log, scope, meter, settings } = this.#deps;
+    const { view } = attempt;
+    const { txnId } = request;
+    const stored = log.look(view, txnId);
+    const { state, writes } = vote(view);
+    const own = stored.record ?? stored.marker;
+    if (own !== undefined && !scope.isDistributed(view, txnId, stored)) {
+      // A local transaction that happens to have the same id is a different transaction.
+      return { kind: "write", writes, answer: { state } };
+    }
+    if (state === "pending") scope.refuseClosed(view, txnId);
+    else if (own?.shared === true && own.state !== "pending" && own.state !== state) {
+      meter.count("txn.heuristic");
+      meter.log("error", "txn.heuristic", { txn_id: txnId, state, forced: own.state });
+    }
+    // This island may have enlisted a message with the leader, and then not delivered it.
+    const takesPart = (one: Participant): boolean =>
+      isKey(one) ||
+      !isLocal(settings, one) ||
+      stored.record?.participants.some((other) => isSameParticipant(one, other)) === true;
+    const participants = (request.participants ?? []).filter(takesPart);
+    const update = { ...request, state, participants, shared: true } as const;
+    const decision = this.record(attempt, stored, update);
+    if (decision.kind === "keep") return { kind: "write", writes, answer: decision.answer };
+    return also(decision, writes);
+  }
+
+  /** Counts a written record; an outcome is also logged and published. */
+  #report(record: TxnRecord, startedAtMs: number): void {
+    const { meter, clock, onDecided } = this.#deps;
+    const { txnId, state, participants, expiresAtUnix, tcTerm } = record;
+    meter.count("txn.decisions.recorded", [state]);
+    if (!isDecided(record)) return;
+    const ms = clock.monotonicMs() - startedAtMs;
+    meter.observe("txn.decide.duration_ms", [state], ms);
+    meter.log("info", "txn.tc.decide.recorded", {
+      txn_id: txnId,
+      state,
+      participants: participantsText(participants),
+      participant_count: participants.length,
+      expires_at: expiresAtUnix,
+      tc_term: tcTerm,
+      duration_ms: ms,
+    });
+    onDecided(txnId, record.state);
+  }
+}

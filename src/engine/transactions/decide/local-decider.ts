@@ -1,0 +1,73 @@
+/**
+ * Decides local transactions. The transaction's record in this store is the only authority: the
+ * first outcome that is written there by compare-and-swap is final.
+ */
+import type { Decision, View, Write } from "../../records/decision.ts";
+import type { DurableDecision } from "../apply/outcome-applier.ts";
+import type { ParticipantApplier } from "../apply/participant-applier.ts";
+import type { TxnServices } from "../dependencies.ts";
+import {
+  conflict,
+  isDecided,
+  type Participant,
+  type StoredTxn,
+  type TxnState,
+} from "../txn-record.ts";
+import { hasTerms } from "./decide-txn.ts";
+import type { BatchAttempt, DecisionRecorder, DecisionRequest } from "./decision-recorder.ts";
+
+interface Dependencies extends Pick<TxnServices, "clock" | "meter"> {
+  readonly recorder: DecisionRecorder;
+  readonly participants: ParticipantApplier;
+}
+
+export class LocalDecider {
+  readonly #deps: Dependencies;
+
+  constructor(deps: Dependencies) {
+    this.#deps = deps;
+  }
+
+  /** A commit becomes a rollback if it comes after the deadline, or if a delivery is lost. */
+  decide(
+    attempt: BatchAttempt,
+    stored: StoredTxn,
+    request: DecisionRequest,
+  ): Decision<DurableDecision> {
+    const { recorder, meter } = this.#deps;
+    const { txnId } = request;
+    const lost = this.lostDelivery(attempt.view, stored, request.state);
+    if (lost !== undefined) {
+      const fields = { txn_id: txnId, namespace: lost.namespace, key: lost.key };
+      const rollback = { ...request, state: "rollback", trigger: "cleanup" } as const;
+      const report = (): void => meter.log("warn", "txn.delivery.lost", fields);
+      return recorder.record(attempt, stored, rollback, report);
+    }
+    const decision = recorder.record(attempt, stored, request);
+    if (decision.kind === "refuse" || request.state !== "commit") return decision;
+    const { state, unapplied } = decision.answer;
+    if (state !== "rollback" || unapplied?.kind !== "record") return decision;
+    // The client is to hear of the rollback, and not of a participant that the rollback has lost.
+    const error = hasTerms(unapplied.record, request) ? conflict(txnId, state) : undefined;
+    const cleanup = { ...unapplied, trigger: "cleanup" } as const;
+    return { ...decision, answer: { state, error, unapplied: cleanup } };
+  }
+
+  /** The writes that commit, apply and finish the transaction, if one batch can do all that. */
+  commitWrites(view: View, txnId: string, stored: StoredTxn): readonly Write[] | undefined {
+    const attempt = { view, startedAtMs: this.#deps.clock.monotonicMs(), hasRoomToApply: true };
+    const decision = this.decide(attempt, stored, { txnId, state: "commit", trigger: "client" });
+    if (decision.kind !== "write") return undefined;
+    const { state, unapplied } = decision.answer;
+    return state === "commit" && unapplied === undefined ? decision.writes : undefined;
+  }
+
+  /**
+   * The message whose loss forbids a commit (see `TxnRecord.sends`): the results of processing a
+   * message must not appear beside those of its next consumer.
+   */
+  lostDelivery(view: View, { record }: StoredTxn, wanted: TxnState): Participant | undefined {
+    if (wanted !== "commit" || record?.sends !== true || isDecided(record)) return undefined;
+    return this.#deps.participants.firstLost(view, record);
+  }
+}

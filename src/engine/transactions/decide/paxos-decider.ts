@@ -1,0 +1,187 @@
+/**
+ * Decides distributed transactions, on the leader: it collects the participants that the islands
+ * enlist, gets the outcome from the voters, and records it. An island that is alone in its cluster
+ * is its own leader, also when no server runs it.
+ */
+import { failure } from "../../../api/errors.ts";
+import { Acceptor } from "../../consensus/acceptor.ts";
+import type { Island } from "../../consensus/island.ts";
+import { notAnIsland } from "../../consensus/refusals.ts";
+import { isAlone, nameOf } from "../../consensus/voters.ts";
+import type { DurableDecision } from "../apply/outcome-applier.ts";
+import type { TxnServices } from "../dependencies.ts";
+import { isLocal, mergedParticipants, type Outcome, type Participant } from "../txn-record.ts";
+import { requireRights, rightsFor } from "../txn-rights.ts";
+import type { TxnScope } from "../txn-scope.ts";
+import { tooManyParticipants, txnParticipantsMax } from "./decide-txn.ts";
+import type { DecisionRecorder, DecisionRequest, OutcomeRequest } from "./decision-recorder.ts";
+
+/**
+ * Transactions whose remote participants the leader remembers. For any more, the islands find out
+ * the outcome themselves.
+ */
+const enlistmentsMax = 100_000;
+
+/** What other islands have enlisted for one transaction. */
+interface Enlistment {
+  readonly participants: readonly Participant[];
+  readonly expiresAtUnix: number;
+  /** A deadline from an earlier term is not trusted: another leader may have extended it since. */
+  readonly term: number;
+}
+
+interface Dependencies extends Pick<TxnServices, "settings" | "keys" | "log" | "votes"> {
+  readonly scope: TxnScope;
+  readonly recorder: DecisionRecorder;
+  readonly island: () => Pick<Island, "acceptor" | "config" | "directory" | "proposer"> | undefined;
+}
+
+/** Thrown to abandon the write batch of a store that turns out not to be the only voter. */
+const notSoleVoter = Symbol("not the only voter");
+
+export class PaxosDecider {
+  readonly #deps: Dependencies;
+  readonly #enlistments = new Map<string, Enlistment>();
+
+  constructor(deps: Dependencies) {
+    this.#deps = deps;
+  }
+
+  /** The outcome may differ from the requested one. @throws tc_unavailable, namespace_forbidden */
+  async decide(request: OutcomeRequest): Promise<DurableDecision> {
+    const { txnId } = request;
+    await this.#check(request);
+    const deadline = await this.deadline(request);
+    const isLate = deadline > 0 && deadline <= this.#deps.keys.nowUnix();
+    const proposal = isLate ? ({ ...request, state: "rollback" } as const) : request;
+    const decision =
+      (await this.#decideAsSoleVoter(proposal)) ?? (await this.#decideByMajority(proposal));
+    this.#enlistments.delete(txnId);
+    // Queued now, because the fan-out that follows takes long if an island is down.
+    this.#deps.island()?.proposer.spread({ txnId, state: decision.state as Outcome });
+    return decision;
+  }
+
+  /** Adds participants for a client of this server. @throws txn_conflict, and as `decide` */
+  async enlist(request: DecisionRequest): Promise<DurableDecision> {
+    const own = await this.#enlistRemote(request);
+    return this.#deps.recorder.recordPending({ ...request, participants: own });
+  }
+
+  /** As `enlist`, for another island: unless it names participants here, nothing is written. */
+  async enlistForwarded(request: DecisionRequest): Promise<DurableDecision> {
+    const own = await this.#enlistRemote(request);
+    if (own.length === 0) return { state: "pending", expiresAtUnix: await this.deadline(request) };
+    return this.#deps.recorder.recordPending({ ...request, participants: own });
+  }
+
+  /**
+   * The outcome, if there is one. Any island may call this. It proposes nothing new, but completes
+   * a decision that some voter has accepted. @throws tc_unavailable, txn_not_found
+   */
+  async inquire(txnId: string): Promise<Outcome | undefined> {
+    const learned = await this.#deps.votes.learnedOutcome(txnId);
+    const island = this.#deps.island();
+    if (learned !== undefined) return learned;
+    if (island === undefined) return this.requireReachableVoters().then(() => undefined);
+    const state = await island.proposer.inquire(txnId);
+    if (state !== undefined) island.proposer.spread({ txnId, state });
+    return state;
+  }
+
+  /** Without a server, only a store that is alone in its cluster decides. @throws tc_unavailable */
+  async requireReachableVoters(): Promise<void> {
+    if (this.#deps.island() !== undefined) return;
+    const config = (await this.#deps.votes.read())?.config;
+    if (config === undefined || !isAlone(config)) throw notAnIsland();
+  }
+
+  /** The participants that other islands have enlisted with this server. */
+  enlisted(txnId: string): readonly Participant[] {
+    return this.#enlistments.get(txnId)?.participants ?? [];
+  }
+
+  /** The latest deadline that any island is known to have; 0 if none is known. */
+  async deadline({ txnId, expiresAtUnix = 0, tcTerm }: DecisionRequest): Promise<number> {
+    const own = (await this.#deps.log.findUndecidedDistributed(txnId))?.expiresAtUnix ?? 0;
+    const remote = this.#enlistments.get(txnId);
+    const others = remote !== undefined && remote.term === tcTerm ? remote.expiresAtUnix : 0;
+    return Math.max(expiresAtUnix, own, others);
+  }
+
+  /** Drops the enlistments of transactions that are long overdue. */
+  pruneEnlistments(): void {
+    const { keys, settings } = this.#deps;
+    const beforeUnix = keys.nowUnix() - settings.maxTtlSeconds;
+    for (const [txnId, { expiresAtUnix }] of this.#enlistments) {
+      if (expiresAtUnix < beforeUnix) this.#enlistments.delete(txnId);
+    }
+  }
+
+  /** Refuses participants outside the cluster, and callers without rights on every island. */
+  async #check({ txnId, state, participants = [], caller }: DecisionRequest): Promise<void> {
+    const island = this.#deps.island();
+    const foreign = participants.find(({ backendHash }) =>
+      island?.directory.isStranger(backendHash),
+    );
+    if (foreign !== undefined && state !== "rollback") {
+      const detail = `${nameOf(foreign)} has not joined this cluster; see \`lockd tc list\``;
+      throw failure("tc_unavailable", detail, { retryAfterMs: 1_000 });
+    }
+    if (caller === undefined) return;
+    const own = (await this.#deps.log.findUndecidedDistributed(txnId))?.participants ?? [];
+    requireRights(caller, txnId, rightsFor([...own, ...this.enlisted(txnId)]));
+  }
+
+  /** If this store is the only voter, its vote, the record and the effects are one write batch. */
+  async #decideAsSoleVoter(proposal: OutcomeRequest): Promise<DurableDecision | undefined> {
+    const { votes, recorder } = this.#deps;
+    const island = this.#deps.island();
+    if (island !== undefined && island.config?.voters.length !== 1) return undefined;
+    const acceptor = island?.acceptor ?? new Acceptor(votes);
+    try {
+      return await recorder.recordDistributed(this.#withEnlisted(proposal), (view) => {
+        const vote = acceptor.decidedAlone(view, proposal.txnId, proposal.state);
+        if (vote === undefined) throw notSoleVoter;
+        return vote;
+      });
+    } catch (error) {
+      if (error !== notSoleVoter) throw error;
+      return undefined;
+    }
+  }
+
+  async #decideByMajority(proposal: OutcomeRequest): Promise<DurableDecision> {
+    const { txnId } = proposal;
+    const island = this.#deps.island();
+    if (island === undefined) throw notAnIsland();
+    const learned = await this.#deps.votes.learnedOutcome(txnId);
+    const state = learned ?? (await island.proposer.decide(txnId, proposal.state));
+    return this.#deps.recorder.recordLearned(this.#withEnlisted({ ...proposal, state }));
+  }
+
+  #withEnlisted(request: OutcomeRequest): OutcomeRequest {
+    const { txnId, participants = [] } = request;
+    return { ...request, participants: mergedParticipants(participants, this.enlisted(txnId)) };
+  }
+
+  /** Remembers the participants on other islands, in memory. Returns those on this island. */
+  async #enlistRemote(request: DecisionRequest): Promise<readonly Participant[]> {
+    const { txnId, participants = [], tcTerm: term = 0 } = request;
+    const { keys, settings, scope } = this.#deps;
+    await this.#check(request);
+    await keys.records.change((view) => {
+      return { kind: "keep", answer: scope.refuseClosed(view, txnId) };
+    });
+    const remote = participants.filter((one) => !isLocal(settings, one));
+    const before = this.#enlistments.get(txnId);
+    if (remote.length > 0 && (before !== undefined || this.#enlistments.size < enlistmentsMax)) {
+      const until = request.expiresAtUnix || keys.nowUnix() + settings.defaultTtlSeconds;
+      const all = mergedParticipants(before?.participants ?? [], remote);
+      if (all.length > txnParticipantsMax) throw tooManyParticipants(txnId);
+      const expiresAtUnix = Math.max(before?.expiresAtUnix ?? 0, until);
+      this.#enlistments.set(txnId, { participants: all, expiresAtUnix, term });
+    }
+    return participants.filter((one) => isLocal(settings, one));
+  }
+}

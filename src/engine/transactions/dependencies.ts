@@ -1,0 +1,75 @@
+/**
+ * The settings and the basic services of the transaction code. Nothing here routes, decides or
+ * applies. Each class picks the fields that it uses.
+ */
+import type { VoteRecords } from "../consensus/vote-records.ts";
+import type { KeyRepository } from "../keys/key-repository.ts";
+import { txnReplayIntervalMs } from "../limits.ts";
+import type { Clock } from "../ports/clock.ts";
+import type { Store } from "../ports/store.ts";
+import type { Decision, View } from "../records/decision.ts";
+import type { TxnLog } from "./txn-log.ts";
+import type { TxnMeter } from "./txn-meter.ts";
+import type { DecidedOutcome, DecisionTimes, Participant } from "./txn-record.ts";
+
+/** Seconds for which a finished transaction's outcome is remembered (`tc-decision-retention`). */
+const decisionRetentionSecondsDefault = 24 * 3600;
+
+export interface TxnSettings {
+  /** Identifies this island among others; empty while unknown. */
+  readonly backendHash: string;
+  readonly retentionSeconds: number;
+  readonly replayIntervalMs: number;
+}
+
+export function txnSettings(overrides: Partial<TxnSettings> = {}): TxnSettings {
+  return {
+    backendHash: "",
+    retentionSeconds: decisionRetentionSecondsDefault,
+    replayIntervalMs: txnReplayIntervalMs,
+    ...overrides,
+  };
+}
+
+/** The engine's TTLs of leases, which also bound how long a transaction stays open. */
+export interface LeaseTtls {
+  readonly defaultTtlSeconds: number;
+  readonly maxTtlSeconds: number;
+}
+
+/** A participant's current status, as `explain` shows it. */
+export interface ParticipantStatus {
+  readonly now: string;
+  readonly owner?: string | undefined;
+  readonly leaseExpiresAtUnix?: number | undefined;
+  readonly fencingToken?: number | undefined;
+}
+
+/** What transactions need of the queues. */
+export interface MessageApplier {
+  /**
+   * The writes that apply the outcome to a message or its state; none if it is applied already,
+   * because applying is repeated after a crash.
+   * @throws queue_message_lease_mismatch when the message no longer belongs to the transaction
+   */
+  applied(view: View, participant: Participant, outcome: DecidedOutcome): Decision<undefined>;
+  /** A message's status in the transaction; undefined if the participant is a key or a state. */
+  standing(view: View, participant: Participant, txnId: string): ParticipantStatus | undefined;
+}
+
+export interface TxnServices {
+  readonly store: Store;
+  readonly clock: Clock;
+  readonly settings: TxnSettings & LeaseTtls;
+  readonly keys: KeyRepository;
+  readonly messages: () => MessageApplier;
+  readonly log: TxnLog;
+  readonly votes: VoteRecords;
+  readonly meter: TxnMeter;
+}
+
+export function timesOf(services: Pick<TxnServices, "clock" | "settings">): DecisionTimes {
+  const { retentionSeconds, defaultTtlSeconds } = services.settings;
+  const nowMs = services.clock.wallMs();
+  return { nowUnix: Math.floor(nowMs / 1000), nowMs, retentionSeconds, defaultTtlSeconds };
+}

@@ -1,0 +1,212 @@
+/** Lists and explains transactions. Changes nothing. */
+import { failure } from "../../../api/errors.ts";
+import { islandProblems, voterName } from "../../../api/island-health.ts";
+import type { Islands, VoterConfig } from "../../../api/islands.ts";
+import type { LockdCall } from "../../../api/lockd.ts";
+import { isAllowed } from "../../../api/operations/operation.ts";
+import { toCoordinate } from "../../../api/operations/transactions.ts";
+import type * as api from "../../../api/transactions.ts";
+import { readRestoreMark } from "../../backup/restore-mark.ts";
+import type { Island } from "../../consensus/island.ts";
+import { birthOf, checkTxnId } from "../../consensus/txn-ids.ts";
+import { isAlone } from "../../consensus/voters.ts";
+import { recordName } from "../../keys/key-record.ts";
+import { txnReplayRecordsMax } from "../../limits.ts";
+import { scanPages, unlessDamaged } from "../../store-failure.ts";
+import type { ParticipantApplier } from "../apply/participant-applier.ts";
+import { checkList } from "../checked-txn.ts";
+import type { TxnServices } from "../dependencies.ts";
+import type { DistributedRouter } from "../route/distributed-router.ts";
+import { decodeTxn } from "../txn-codec.ts";
+import {
+  isDecided,
+  isLocal,
+  type Participant,
+  type TxnRecord,
+  txnName,
+  txnPrefix,
+} from "../txn-record.ts";
+import type { LeasedTxns } from "../txn-scope.ts";
+import { explainDistributed, waitReasonOf } from "./explain-distributed.ts";
+import {
+  afterRestore,
+  describeParticipant,
+  explainMarker,
+  explainRecord,
+  keyStatusIn,
+  summaryOf,
+} from "./explain-txn.ts";
+import type { ClusterReport } from "./poll-cluster.ts";
+
+/** What a server with `--self` adds to the views. */
+interface ClusterView {
+  readonly island: Pick<Island, "unlearned">;
+  pollCluster(config: VoterConfig, txnId: string, own?: api.TxnExplanation): Promise<ClusterReport>;
+}
+
+interface Dependencies extends Pick<TxnServices, "store" | "settings" | "keys" | "log"> {
+  readonly participants: Pick<ParticipantApplier, "messageStatus">;
+  readonly distributed: Pick<DistributedRouter, "checkCluster">;
+  readonly leased: LeasedTxns;
+  readonly islands: () => Pick<Islands, "status">;
+  readonly served: () => ClusterView | undefined;
+}
+
+export class TxnViews {
+  readonly #deps: Dependencies;
+
+  constructor(deps: Dependencies) {
+    this.#deps = deps;
+  }
+
+  async list(request: api.TxnListRequest): Promise<api.TxnListResult> {
+    const { state, inDoubt, after, limit } = checkList(request);
+    const found: api.TxnSummary[] = [];
+    const damaged: api.DamagedTxn[] = [];
+    let cursor: string | undefined;
+    for await (const txn of this.#all(after)) {
+      if ("detail" in txn) damaged.push(txn);
+      else if ((state ?? txn.state) === txn.state && (!inDoubt || txn.inDoubt)) found.push(txn);
+      if (found.length + damaged.length < limit) continue;
+      cursor = txn.txnId;
+      break;
+    }
+    return { transactions: await this.#withReasons(found), damaged, cursor };
+  }
+
+  /** In the order of their ids: the records, and what this island has only voted on. */
+  async *#all(after: string | undefined): AsyncGenerator<api.TxnSummary | api.DamagedTxn> {
+    const { store, served } = this.#deps;
+    const unlearned = served()?.island.unlearned.overdue();
+    const ids = [...(unlearned?.keys() ?? [])].filter((txnId) => txnId > (after ?? ""));
+    ids.sort().reverse();
+    const voted = (txnId = ""): api.TxnSummary =>
+      voteOnlySummary(txnId, unlearned?.get(txnId)?.votedAtUnix ?? 0);
+    const from = { limit: txnReplayRecordsMax, after: after && txnName(after) };
+    for await (const page of scanPages(store, txnPrefix, from)) {
+      for (const { name, bytes } of page) {
+        const txnId = name.slice(txnPrefix.length);
+        while ((ids.at(-1) ?? txnId) < txnId) yield voted(ids.pop());
+        if (ids.at(-1) === txnId) ids.pop();
+        const read = unlessDamaged(() => decodeTxn(name, bytes));
+        if ("damage" in read) yield { txnId, detail: read.damage };
+        else yield this.#summary(read.value, unlearned?.get(txnId)?.votedAtUnix);
+      }
+    }
+    while (ids.length > 0) yield voted(ids.pop());
+  }
+
+  #summary(record: TxnRecord, votedAtUnix: number | undefined): api.TxnSummary {
+    const participants = record.participants.map(withoutStaged);
+    const summary = summaryOf({ ...record, participants }, this.#deps.keys.nowUnix());
+    if (record.shared !== true || !(summary.inDoubt || votedAtUnix !== undefined)) return summary;
+    const inDoubtSinceUnix = isDecided(record)
+      ? Math.floor(record.decidedAtMs / 1000)
+      : Math.min(record.expiresAtUnix, votedAtUnix ?? record.expiresAtUnix);
+    return { ...summary, inDoubt: summary.inDoubt || !isDecided(record), inDoubtSinceUnix };
+  }
+
+  async #withReasons(all: readonly api.TxnSummary[]): Promise<readonly api.TxnSummary[]> {
+    const waits = ({ shared, inDoubt }: api.TxnSummary): boolean => shared === true && inDoubt;
+    if (!all.some(waits)) return all;
+    const problems = islandProblems(await this.#deps.islands().status({}));
+    const awaited = waitReasonOf(problems.find(({ blocks }) => blocks));
+    return all.map((txn) => {
+      if (!waits(txn)) return txn;
+      if (txn.state === "pending") return { ...txn, waitsFor: awaited };
+      const behind = txn.participants
+        .filter(({ applied }) => !applied)
+        .map((one) => (isLocal(this.#deps.settings, one) ? "this island" : voterName(one)));
+      return { ...txn, waitsFor: [...new Set(behind)].join(", ") };
+    });
+  }
+
+  async explain(request: api.ExplainRequest, call?: LockdCall): Promise<api.TxnExplanation> {
+    const txnId = checkTxnId(request.txnId);
+    const { log, keys, distributed, settings, leased } = this.#deps;
+    const own = await this.#explainOwn(txnId);
+    if (request.clusterId !== undefined) {
+      distributed.checkCluster(request.clusterId);
+      // A local transaction of the same id is another one.
+      if (own?.shared === true) return own;
+      throw failure("txn_not_found", `this island holds nothing of transaction ${txnId}`);
+    }
+    if (own !== undefined && own.shared !== true) return own;
+    const status = await this.#deps.islands().status({});
+    const { config } = status;
+    const served = this.#deps.served();
+    // Every release asks this of its lease's id, and local work must not wait for other islands.
+    const isLeasedHere = leased.expiresAtUnix(txnId) > 0 && leased.isDistributed(txnId) !== true;
+    const isLocalOne = own === undefined && (request.txnLocal === true || isLeasedHere);
+    const pollsCluster = served && config && !isLocalOne;
+    if ((config !== undefined && isAlone(config)) || (own === undefined && !pollsCluster)) {
+      return own ?? explainMarker(await log.requireMarker(txnId), []);
+    }
+    const { islands, voters } = pollsCluster
+      ? await served.pollCluster(config, txnId, own)
+      : { islands: [{ backendHash: settings.backendHash, found: own }], voters: [] };
+    const explanation = explainDistributed({
+      txnId,
+      status,
+      islands,
+      voters,
+      nowUnix: keys.nowUnix(),
+    });
+    if (isAllowed(call?.caller, toCoordinate())) return explanation;
+    // The caller's rights end at this island, and the server's own have fetched the rest.
+    const participants = explanation.participants.map((one) =>
+      isLocal(this.#deps.settings, one)
+        ? one
+        : { ...one, owner: undefined, fencingToken: undefined },
+    );
+    return { ...explanation, participants };
+  }
+
+  /** What this island has recorded or remembers. */
+  async #explainOwn(txnId: string): Promise<api.TxnExplanation | undefined> {
+    const { log, keys } = this.#deps;
+    const known = (await log.find(txnId)) ?? (await log.findMarker(txnId));
+    if (known === undefined) return undefined;
+    const participants = await Promise.all(
+      known.participants.map((one) => this.#describeParticipant(txnId, withoutStaged(one))),
+    );
+    const txn =
+      "decidedAtUnix" in known
+        ? explainMarker(known, participants)
+        : explainRecord(known, participants, keys.nowUnix());
+    if (known.shared !== true) return txn;
+    return afterRestore(txn, await readRestoreMark(this.#deps.store));
+  }
+
+  async #describeParticipant(
+    txnId: string,
+    participant: Participant,
+  ): Promise<api.TxnParticipantStory> {
+    // This island has no records of participants on other islands.
+    if (!isLocal(this.#deps.settings, participant)) {
+      return describeParticipant(participant, { now: "elsewhere" });
+    }
+    const { keys } = this.#deps;
+    const status = await keys.records.change((view) => ({
+      kind: "keep",
+      answer: this.#deps.participants.messageStatus(view, participant, txnId),
+    }));
+    if (status !== undefined) return describeParticipant(participant, status);
+    const record = await keys.read(recordName(participant.namespace, participant.key));
+    return describeParticipant(participant, keyStatusIn(txnId, record));
+  }
+}
+
+/** A transaction of which this island holds nothing but its vote. */
+function voteOnlySummary(txnId: string, votedAtUnix: number): api.TxnSummary {
+  return {
+    ...{ txnId, state: "pending", participants: [], tcTerm: 0, inDoubt: true, shared: true },
+    createdAtUnix: birthOf(txnId),
+    ...{ updatedAtUnix: votedAtUnix, expiresAtUnix: votedAtUnix, inDoubtSinceUnix: votedAtUnix },
+  };
+}
+
+/** `staged` serves the check of rights, and is no part of an answer. */
+function withoutStaged({ staged: _staged, ...participant }: Participant): Participant {
+  return participant;
+}

@@ -1,0 +1,159 @@
+/** Finds the leader, and makes an island's calls to it: forwarding a request, and enlisting. */
+import { LockdApiError } from "../../../api/errors.ts";
+import { txnCalls } from "../../../api/operations/transactions.ts";
+import type { Island } from "../../consensus/island.ts";
+import { noLeader, notFounded, notLeader } from "../../consensus/refusals.ts";
+import { isAlone } from "../../consensus/voters.ts";
+import { fanOutMsMax } from "../apply/fan-out.ts";
+import type { TxnStatus } from "../apply/outcome-applier.ts";
+import type { DecisionRequest } from "../decide/decision-recorder.ts";
+import type { TxnServices } from "../dependencies.ts";
+import type { TxnRecord } from "../txn-record.ts";
+import { rightsFor } from "../txn-rights.ts";
+
+export type LeaderAccess = Pick<
+  Island,
+  "backendHash" | "options" | "config" | "directory" | "ended"
+>;
+
+/** Where decisions are made now: at `leader`, or here if that is undefined. */
+interface Route {
+  readonly term: number;
+  readonly leader?: string | undefined;
+}
+
+/** @throws tc_unavailable */
+export function routeOf({ config, options, directory }: LeaderAccess): Route {
+  const leader = options.node.liveLeader();
+  if (config === undefined) throw notFounded();
+  if (isAlone(config)) return { term: leader?.term ?? 0 };
+  if (leader === undefined) throw noLeader();
+  const { term, endpoint, isSelf } = leader;
+  if (isSelf) return { term };
+  return directory.isStrangerAt(endpoint) ? { term } : { term, leader: endpoint };
+}
+
+/** Errors about the leader's server. A client would take them to be about this server. */
+const leaderServerCodes = new Set(["node_passive", "shutdown_draining"]);
+
+/** Returns the actual outcome, even if it is not the requested one. @throws tc_not_leader */
+export async function forward(
+  island: LeaderAccess,
+  leader: string,
+  request: Omit<DecisionRequest, "trigger">,
+): Promise<TxnStatus> {
+  const { txnId, state, expiresAtUnix = 0, participants: named = [], caller } = request;
+  const { peers, fanOut } = island.options;
+  // An empty hash means "this island", which the leader would take for its own.
+  const participants = named.map(({ namespace, key, backendHash, staged }) => {
+    return { namespace, key, backendHash: backendHash || island.backendHash, staged };
+  });
+  const clusterId = island.config?.clusterId;
+  const onBehalfOf = caller?.rights?.();
+  const sent = { txnId, state, participants, expiresAtUnix, clusterId, onBehalfOf, forwarded: "1" };
+  const timeoutMs = fanOut.timeoutMs + (state === "pending" ? 0 : fanOutMsMax(fanOut));
+  try {
+    return await peers.call(leader, txnCalls.decide, sent, { timeoutMs, signal: island.ended });
+  } catch (error) {
+    const isResponse = error instanceof LockdApiError && !leaderServerCodes.has(error.code);
+    if (!isResponse) throw notLeader(leader, error);
+    if (state === "pending" || error.code !== "txn_fanout_failed") throw error;
+    return { state, error };
+  }
+}
+
+/** Transactions for which this island remembers what it has enlisted. */
+const confirmationsMax = 100_000;
+
+/** This island's participants of a transaction, and the client that adds to them. */
+type EnlistRequest = Pick<TxnRecord, "txnId" | "participants" | "expiresAtUnix"> &
+  Pick<DecisionRequest, "caller">;
+
+/** What the leader of one term has confirmed. */
+interface Confirmation {
+  readonly term: number;
+  readonly expiresAtUnix: number;
+  /** The values of `permissionOf` that the leader has allowed. */
+  readonly permissions: Set<string>;
+}
+
+/** The leader is asked again for each further certificate, and for each further namespace. */
+function permissionOf({ caller, participants }: EnlistRequest): string {
+  return caller === undefined ? "" : JSON.stringify([caller.identity, rightsFor(participants)]);
+}
+
+/** Thrown to abandon a write batch that must wait until this island has enlisted. */
+class NotEnlisted {
+  readonly request: EnlistRequest;
+
+  constructor(request: EnlistRequest) {
+    this.request = request;
+  }
+}
+
+interface EnlisterDependencies extends Pick<TxnServices, "meter"> {
+  readonly island: () => LeaderAccess | undefined;
+}
+
+/**
+ * Tells the leader that this island takes part in a distributed transaction. That happens before
+ * anything is staged, so a call that the leader refuses leaves nothing behind. Only the leader
+ * knows the participants on all islands, so it also checks the caller's rights.
+ */
+export class Enlister {
+  readonly #deps: EnlisterDependencies;
+  readonly #confirmations = new Map<string, Confirmation>();
+
+  constructor(deps: EnlisterDependencies) {
+    this.#deps = deps;
+  }
+
+  /** Runs a change. If it fails `requireEnlisted`, enlists and runs the change again. */
+  run<Result>(change: () => Promise<Result>): Promise<Result> {
+    if (this.#deps.island() === undefined) return change();
+    return change().catch(async (error: unknown) => {
+      if (!(error instanceof NotEnlisted)) throw error;
+      await this.enlist(error.request);
+      return this.run(change);
+    });
+  }
+
+  /** For a change that adds participants, inside `run`. @throws tc_unavailable */
+  requireEnlisted(request: EnlistRequest): void {
+    const island = this.#deps.island();
+    if (island === undefined) return;
+    const { term, leader } = routeOf(island);
+    if (leader === undefined) return;
+    const confirmed = this.#confirmations.get(request.txnId);
+    const isAllowed = confirmed?.term === term && confirmed.permissions.has(permissionOf(request));
+    if (!isAllowed) throw new NotEnlisted(request);
+  }
+
+  /** Sends a later deadline to the leader in the background: a renewal never waits for that. */
+  extendLater({ txnId, participants, expiresAtUnix }: EnlistRequest): void {
+    const confirmed = this.#confirmations.get(txnId);
+    if (confirmed !== undefined && confirmed.expiresAtUnix >= expiresAtUnix) return;
+    this.enlist({ txnId, participants, expiresAtUnix }).catch((error: unknown) => {
+      this.#deps.meter.log("warn", "txn.enlist.failed", { txn_id: txnId, error: String(error) });
+    });
+  }
+
+  /** Does nothing on the leader itself. @throws as `forward`, namespace_forbidden */
+  async enlist(request: EnlistRequest): Promise<void> {
+    const { txnId, participants, expiresAtUnix, caller } = request;
+    const island = this.#deps.island();
+    if (island === undefined) return;
+    const { term, leader } = routeOf(island);
+    if (leader === undefined) return;
+    await forward(island, leader, { txnId, participants, expiresAtUnix, caller, state: "pending" });
+    if (this.#confirmations.size >= confirmationsMax) this.#confirmations.clear();
+    const before = this.#confirmations.get(txnId);
+    const permissions = before?.term === term ? before.permissions : new Set<string>();
+    permissions.add(permissionOf(request));
+    this.#confirmations.set(txnId, { term, expiresAtUnix, permissions });
+  }
+
+  forget(txnId: string): void {
+    this.#confirmations.delete(txnId);
+  }
+}

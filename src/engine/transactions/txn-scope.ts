@@ -1,0 +1,166 @@
+/** Whether a transaction is local or distributed, and whether a distributed one may be joined. */
+import { failure } from "../../api/errors.ts";
+import { BusyMap } from "../../platform/bytes/busy-map.ts";
+import type { Island } from "../consensus/island.ts";
+import { isMintedBy, isOlder, mayBeMinted } from "../consensus/txn-ids.ts";
+import { isAlone, nameOf } from "../consensus/voters.ts";
+import { type KeyRecord, type Lease, namespaceOfRecord } from "../keys/key-record.ts";
+import type { View } from "../records/decision.ts";
+import type { TxnServices } from "./dependencies.ts";
+import { conflict, type StoredTxn } from "./txn-record.ts";
+import type { RequiredRight } from "./txn-rights.ts";
+
+interface Dependencies extends Pick<TxnServices, "settings" | "keys" | "log" | "votes"> {
+  readonly leased: LeasedTxns;
+  readonly island: () => Pick<Island, "unlearned"> | undefined;
+}
+
+export class TxnScope {
+  readonly #deps: Dependencies;
+
+  constructor(deps: Dependencies) {
+    this.#deps = deps;
+  }
+
+  /**
+   * True if votes decide the transaction. What this island knows of it counts first, then what the
+   * call has `declared`. By default a new transaction is distributed on a store that has ever been
+   * served as an island, and local on any other.
+   * @throws txn_conflict if the call contradicts what is known, and there are other islands
+   */
+  isDistributed(view: View, txnId: string, txn: StoredTxn, declared?: boolean): boolean {
+    const { votes, leased } = this.#deps;
+    const { record, marker } = txn;
+    const stored =
+      record ?? (marker && marker.expiresAtUnix * 1000 > view.nowMs ? marker : undefined);
+    const known = stored === undefined ? leased.isDistributed(txnId) : stored.shared === true;
+    if (known !== undefined && (declared === undefined || declared === known)) return known;
+    if (known === undefined && declared === false) return false;
+    const acceptorState = votes.standing(view);
+    if (known === undefined) return acceptorState !== undefined;
+    if (acceptorState === undefined) return known;
+    if (acceptorState.config && isAlone(acceptorState.config)) return known;
+    const kind = known ? "over islands" : "a local one";
+    const detail = `transaction ${txnId} is ${kind} here, and the call says otherwise`;
+    throw failure("txn_conflict", detail);
+  }
+
+  /** As `isDistributed`, outside a change. */
+  readIsDistributed(txnId: string): Promise<boolean> {
+    const { keys, log } = this.#deps;
+    return keys.records.change((view) => {
+      return { kind: "keep", answer: this.isDistributed(view, txnId, log.look(view, txnId)) };
+    });
+  }
+
+  /** @throws txn_conflict if another island has minted the id, and so commits its lease alone */
+  refuseForeignId(view: View, txnId: string): void {
+    if (!mayBeMinted(txnId)) return;
+    const { votes, settings } = this.#deps;
+    if (isMintedBy(txnId, settings.backendHash)) return;
+    const islands = votes.standing(view)?.config?.islands;
+    const backendHash = islands?.find((one) => isMintedBy(txnId, one));
+    if (backendHash === undefined) return;
+    throw failure(
+      "txn_conflict",
+      `the id of transaction ${txnId} was made by ${nameOf({ backendHash })} and is valid only ` +
+        "there; to span islands, choose the id yourself (`lockd txn begin --islands`) and name " +
+        "it in every call, also the first",
+    );
+  }
+
+  /** Why nothing may join a distributed transaction any more; undefined while it is open. */
+  closedError(view: View, txnId: string): Error | undefined {
+    const { votes, island } = this.#deps;
+    const acceptorState = votes.standing(view);
+    if (acceptorState === undefined) return undefined;
+    // Reading the vote also makes a concurrent raise of the watermark wait for this write batch.
+    const { told: learned } = votes.vote(view, acceptorState, txnId);
+    if (learned !== undefined) return conflict(txnId, learned);
+    if (isOlder(txnId, acceptorState.joinsFrom)) {
+      return failure("txn_conflict", `transaction ${txnId}: id too old`);
+    }
+    return island()?.unlearned.isOverdue(txnId) ? conflict(txnId, "the votes are cast") : undefined;
+  }
+
+  /** @throws txn_conflict */
+  refuseClosed(view: View, txnId: string): void {
+    const error = this.closedError(view, txnId);
+    if (error !== undefined) throw error;
+  }
+}
+
+/** Maximum number of transactions that `LeasedTxns` tracks. */
+const leasedTxnsMax = 100_000;
+
+interface LeasedKey {
+  /** The name of the key's record. */
+  readonly name: string;
+  lease: Lease;
+  isStaged: boolean;
+}
+
+/**
+ * Which keys are leased under which transaction, as far as this process granted or renewed their
+ * leases. Best effort: bounded, and lost with the process until the next renewal.
+ */
+export class LeasedTxns {
+  /** By transaction id. Arrays, not maps: every grant creates one, and nearly all hold one key. */
+  readonly #keys = new BusyMap<string, LeasedKey[]>();
+
+  /**
+   * The key whose implicit lease began the transaction: when somebody acquires another key under
+   * its id, that lease has to become explicit.
+   */
+  implicitKeyOf(txnId: string): string | undefined {
+    return this.#keys.get(txnId)?.find(({ lease }) => !lease.explicit)?.name;
+  }
+
+  /**
+   * Whether the transaction's explicit leases are distributed; undefined if it has none.
+   */
+  isDistributed(txnId: string): boolean | undefined {
+    const first = this.#keys.get(txnId)?.find(({ lease }) => lease.explicit);
+    return first && first.lease.shared === true;
+  }
+
+  /**
+   * When the transaction's last lease expires; 0 if none is known. A transaction stays open that
+   * long even if none of its leased keys is a participant yet.
+   */
+  expiresAtUnix(txnId: string): number {
+    let last = 0;
+    for (const { lease } of this.#keys.get(txnId) ?? []) last = Math.max(last, lease.expiresAtUnix);
+    return last;
+  }
+
+  /**
+   * The rights that the transaction's leases require of a caller that joins it; see
+   * `txn-rights.ts`.
+   */
+  requiredRights(txnId: string): RequiredRight[] {
+    return (this.#keys.get(txnId) ?? []).map(({ name, isStaged }) => {
+      return { namespace: namespaceOfRecord(name), access: isStaged ? "write" : "any" };
+    });
+  }
+
+  note(name: string, before: KeyRecord | undefined, after: Partial<KeyRecord>): void {
+    const { lease, staged } = after;
+    const ended = before?.lease;
+    if (ended === lease && before?.staged === staged) return;
+    if (ended !== undefined && ended.txnId !== lease?.txnId) this.#forget(name, ended);
+    if (lease === undefined) return;
+    const keys = this.#keys.get(lease.txnId);
+    const known = keys?.find((key) => key.name === name);
+    const key = { name, lease, isStaged: staged !== undefined };
+    if (known !== undefined) Object.assign(known, key);
+    else if (keys !== undefined) keys.push(key);
+    else if (this.#keys.size < leasedTxnsMax) this.#keys.set(lease.txnId, [key]);
+  }
+
+  #forget(name: string, { txnId }: Lease): void {
+    const others = this.#keys.get(txnId)?.filter((key) => key.name !== name) ?? [];
+    if (others.length === 0) this.#keys.delete(txnId);
+    else this.#keys.set(txnId, others);
+  }
+}
