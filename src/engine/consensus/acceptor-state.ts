@@ -1,4 +1,7 @@
-/** A store's place among the voters, and every way in which it changes. Pure. */
+/**
+ * The state of one store as a Paxos acceptor, apart from its votes on transactions: its identity,
+ * the voter configuration that it knows, and its watermarks. All transitions are pure.
+ */
 import { failure, type LockdError } from "../../api/errors.ts";
 import type { Marks, Vote, VoteRequest, VoterConfig } from "../../api/islands.ts";
 import { noVote } from "./ballots.ts";
@@ -6,17 +9,20 @@ import { founding, isAlone, isAmong, isVoting } from "./voters.ts";
 
 export interface AcceptorState extends Marks {
   readonly storeId: string;
-  /** Where the store stood when it got its id. */
+  /** The store's location when it got its id. The field's name is part of the stored record. */
   readonly place: string;
   /** Undefined for a witness. */
   readonly backendHash?: string | undefined;
-  /** The newest that it knows. Learning of one ends its voting in all earlier ones. */
+  /** The newest voter configuration that the store knows. It votes in no earlier one. */
   readonly config?: VoterConfig | undefined;
-  /** The last epoch for which it has taken over the earlier votes, under this id. */
+  /** The last epoch in which the store, under its current id, has started to vote. */
   readonly votedEpoch: number;
-  /** Its vote on the successor of `config`. */
+  /** The store's vote on the configuration that is to follow `config`. */
   readonly next: Vote<VoterConfig>;
-  /** Counts the readings of its votes; each vote notes the pass in which it was written. */
+  /**
+   * Counts the scans of the store's votes. Each vote records the pass in which it was written, so
+   * that a later scan can ask for the changed ones only.
+   */
   readonly pass: number;
   /** Votes of earlier passes were cast in another cluster, and count as absent. */
   readonly voidBefore: number;
@@ -24,7 +30,7 @@ export interface AcceptorState extends Marks {
 
 export interface Opening extends Pick<AcceptorState, "place" | "backendHash"> {
   readonly isRestored: boolean;
-  /** The server was told of no other server. */
+  /** The server's `--join` list names no other server. */
   readonly isOnly: boolean;
   /** The id to take if the store needs a new one. */
   readonly newId: string;
@@ -33,8 +39,8 @@ export interface Opening extends Pick<AcceptorState, "place" | "backendHash"> {
 const blank = { votedEpoch: 0, next: noVote, joinsFrom: 0, votesFrom: 0, pass: 0, voidBefore: 0 };
 
 /**
- * The standing with which a store starts. One that is empty, copied or set back has forgotten what
- * it accepted, or shares that with its original, so it gets a new id and has no vote.
+ * The state with which a store starts. A store that is empty, copied or restored may lack votes
+ * that it has cast, or shares them with its original, so it gets a new id and no vote.
  */
 export function opened(stored: AcceptorState | undefined, opening: Opening): AcceptorState {
   const { place, backendHash, isRestored, isOnly, newId } = opening;
@@ -43,7 +49,8 @@ export function opened(stored: AcceptorState | undefined, opening: Opening): Acc
     ? stored
     : { ...blank, ...stored, storeId: newId, place, backendHash, votedEpoch: 0, next: noVote };
   if (!isKnown && standing.config !== undefined && isAlone(standing.config)) {
-    // The original may have joined others since. Only the server's own settings can tell.
+    // The original may have joined other islands since the copy was made. Only the server's
+    // `--join` list can tell.
     standing = { ...(isOnly ? standing : voided(standing)), config: undefined };
   }
   if (standing.config !== undefined || !isOnly) return standing;
@@ -59,7 +66,7 @@ function voided(standing: AcceptorState): AcceptorState {
   return { ...standing, pass, voidBefore: pass, votedEpoch: 0 };
 }
 
-/** Marks only rise. The same object if neither does. */
+/** Watermarks never fall. Returns the same object if neither rises. */
 export function raiseWatermarks(standing: AcceptorState, marks: Partial<Marks>): AcceptorState {
   const votesFrom = Math.max(standing.votesFrom, marks.votesFrom ?? 0);
   const joinsFrom = Math.max(standing.joinsFrom, marks.joinsFrom ?? 0, votesFrom);
@@ -68,9 +75,9 @@ export function raiseWatermarks(standing: AcceptorState, marks: Partial<Marks>):
 }
 
 /**
- * After hearing of a configuration that was decided. An island without one takes only the first
- * epoch, and that only while it has no other: this is what makes a founding unique.
- * @throws tc_voters_changed if it is of another cluster
+ * Adopts a configuration that has been decided. An island without a configuration accepts only one
+ * of epoch 1, and after that no other of epoch 1: so of rival bootstraps at most one completes.
+ * @throws tc_voters_changed if the configuration is another cluster's
  */
 export function applyConfig(standing: AcceptorState, config: VoterConfig): AcceptorState {
   const known = standing.config;
@@ -85,7 +92,7 @@ export function applyConfig(standing: AcceptorState, config: VoterConfig): Accep
     throw notHere(standing, "belongs to another cluster");
   }
   if (config.epoch <= known.epoch) return standing;
-  // A recovery that went without this store may have decided against what it has accepted.
+  // A recovery that did not include this store may have decided against its votes.
   const isSurvivor = config.recoveredAt === config.epoch && isAmong(config.previous, standing);
   const wasLost = isBeforeRecovery(known, config) && !isSurvivor;
   return { ...(wasLost ? voided(standing) : standing), config, next: noVote };
@@ -96,7 +103,7 @@ export function isBeforeRecovery(older: VoterConfig, newer: VoterConfig | undefi
   return older.epoch < (newer?.recoveredAt ?? 0);
 }
 
-/** After the last page of a handover for `config`. */
+/** Called once the store has received all the earlier votes that `config` requires. */
 export function startVoting(standing: AcceptorState, config: VoterConfig): AcceptorState {
   const isDue = standing.config?.epoch === config.epoch && standing.votedEpoch < config.epoch;
   return isDue && isAmong(config.voters, standing)
@@ -105,8 +112,8 @@ export function startVoting(standing: AcceptorState, config: VoterConfig): Accep
 }
 
 /**
- * After coming over to a cluster, under a new id: nobody can then count a vote that the store cast
- * while it was alone. @throws tc_voters_changed, txn_pending
+ * Joins a cluster under a new id, so that nobody can count a vote that the store cast while it was
+ * alone. @throws tc_voters_changed, txn_pending
  */
 export function admitted(
   standing: AcceptorState,
@@ -117,7 +124,8 @@ export function admitted(
   },
 ): AcceptorState {
   const { config, newId } = invitation;
-  // Only the sole voter has every outcome; one that was removed, or has not begun, may lack some.
+  // Only a sole voter has all outcomes. A store that was removed from the voters, or has not
+  // started to vote, may lack some.
   if (standing.config !== undefined && !(isAlone(standing.config) && isVoting(standing))) {
     throw notHere(standing, "has others with it already");
   }
@@ -134,8 +142,8 @@ export function admitted(
 }
 
 /**
- * After giving up a founding that can never count. It has not voted yet, and under a new id it is
- * like an emptied store to anybody who still counts on it.
+ * Gives up a bootstrap that can never complete. The store has not voted yet, and under its new id
+ * it looks like an emptied store to any island that still expects its vote.
  */
 export function unfounded(standing: AcceptorState, newId: string): AcceptorState {
   if (standing.config?.epoch !== 1 || standing.votedEpoch > 0) return standing;
@@ -148,7 +156,7 @@ export function refusal(
   { storeId, clusterId, epoch }: Pick<VoteRequest, "storeId" | "clusterId" | "epoch">,
 ): LockdError | undefined {
   if (storeId !== standing.storeId) return notHere(standing, `is not store ${storeId}`);
-  // Rival founders name the same store in the same epoch.
+  // Rival bootstraps can name the same store in the same epoch; only the cluster id differs.
   if (clusterId !== undefined && clusterId !== standing.config?.clusterId) {
     return notHere(standing, "belongs to another cluster");
   }

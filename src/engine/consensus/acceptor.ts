@@ -1,6 +1,6 @@
 /**
- * A voter: the votes of one store, be it an island's or a witness. It answers proposals, lets its
- * votes be read and handed over, and knows nothing of who else there is.
+ * The Paxos acceptor of one store, an island's or a witness. It responds to proposals, and exports
+ * and imports its votes during a reconfiguration. It never calls another server.
  */
 import { failure } from "../../api/errors.ts";
 import type * as api from "../../api/islands.ts";
@@ -29,10 +29,10 @@ import { isOlder } from "./txn-ids.ts";
 import { type VoteRecords, votesPerPlanMax } from "./vote-records.ts";
 import { isVoting } from "./voters.ts";
 
-/** Pages of votes that one call scans for changed ones, so that it answers in time. */
+/** Pages of votes that one call scans for changed ones, so that it responds in time. */
 const scannedPagesMax = 50;
 
-/** Who is told what the book has durably written. */
+/** Is notified of what the acceptor has durably written. */
 export interface BookObserver {
   onAccepted(txnId: string, state: api.Outcome): void;
   onLearned(txnId: string, state: api.Outcome): void;
@@ -41,7 +41,7 @@ export interface BookObserver {
 
 export class Acceptor {
   readonly votes: VoteRecords;
-  /** While this says so, nothing new is accepted: the island is coming over to others. */
+  /** While this returns true, no proposal is accepted: the island is joining a cluster. */
   isPaused: () => boolean = () => false;
   readonly #observer: BookObserver | undefined;
 
@@ -50,14 +50,17 @@ export class Acceptor {
     this.#observer = observer;
   }
 
-  /** @throws tc_unavailable if the store has none */
+  /** @throws tc_unavailable if the store has never been a voter or an island */
   async standing(): Promise<AcceptorState> {
     const standing = await this.votes.read();
     if (standing === undefined) throw noStanding();
     return standing;
   }
 
-  /** With `storeId`, only if that is still the store's. @throws tc_voters_changed */
+  /**
+   * Changes the acceptor state; with `storeId`, only if the store still has that id.
+   * @throws tc_voters_changed
+   */
   async change(
     storeId: string | undefined,
     next: (now: AcceptorState) => AcceptorState,
@@ -73,7 +76,10 @@ export class Acceptor {
     return standing;
   }
 
-  /** @throws tc_voters_changed, after the outcomes in `told` were noted */
+  /**
+   * Responds to proposals, and learns the outcomes in `request.told`.
+   * @throws tc_voters_changed; the outcomes are stored even then
+   */
   async vote(request: api.VoteRequest): Promise<api.VoteResult> {
     const entries = [...checkOutcomes(request.told), ...checkProposals(request.votes)];
     const votes: api.TxnVote[] = [];
@@ -86,7 +92,7 @@ export class Acceptor {
     const standing = await this.change(undefined, (now) => {
       this.#refuse(now, request);
       const vote = proposal === undefined ? now.next : voted(now.next, proposal);
-      // Accepting a mark raises `joinsFrom`, which every later voter takes over.
+      // Accepting a watermark raises `joinsFrom`, which every later voter inherits.
       return raiseWatermarks(vote === now.next ? now : { ...now, next: vote }, {
         joinsFrom: votesFrom ?? 0,
       });
@@ -95,8 +101,8 @@ export class Acceptor {
   }
 
   /**
-   * The outcome and the writes that decide it, for the plan that also applies it. Undefined unless
-   * this store is the only voter.
+   * The outcome and the writes that decide it, for the write batch that also applies it. Undefined
+   * unless this store is the only voter.
    */
   decidedAlone(view: View, txnId: string, wanted: api.Outcome) {
     const standing = this.#standing(view);
@@ -122,14 +128,14 @@ export class Acceptor {
       raiseWatermarks(applyConfig(now, config), marks),
     );
     for (const some of inPlans(checkVotes(request.votes))) await this.#take(storeId, config, some);
-    // A witness has no server that would tidy up.
+    // A witness has no server that would delete its old votes.
     if (standing.backendHash === undefined) await this.votes.deleteOlder(standing.votesFrom);
     if (request.last === true)
       standing = await this.change(storeId, (now) => startVoting(now, config));
     return { ...pageOf(standing), votes: [], more: false, after: undefined };
   }
 
-  /** The first page begins a new pass, so that a later reading can ask for what has changed. */
+  /** The first page begins a new pass, so that a later scan can ask for what has changed since. */
   async #read({ storeId = "", nextConfig, since = 0, after }: api.BookRequest) {
     const config = nextConfig && checkConfig(nextConfig);
     const standing = await this.change(storeId, (now) => {
@@ -149,12 +155,12 @@ export class Acceptor {
       votes.push(...changed);
       last = page.at(-1)?.txnId ?? last;
     }
-    // The marks are read last: they must cover whatever was forgotten during the scan.
+    // The watermarks are read last: they must cover every vote that was deleted during the scan.
     const { joinsFrom, votesFrom } = await this.change(storeId, (now) => now);
     return { ...pageOf(standing), joinsFrom, votesFrom, votes, more, after: last };
   }
 
-  /** Checks and writes in one plan, so that no promise can come in between. */
+  /** Checks and writes in one atomic change, so that no promise can come in between. */
   #cast(request: api.VoteRequest, entries: readonly (api.TxnOutcome | api.TxnProposal)[]) {
     return this.votes.records.change<readonly api.TxnVote[]>((view) => {
       const standing = this.#standing(view);
@@ -255,7 +261,7 @@ function* inPlans<Entry>(entries: readonly Entry[]): Generator<readonly Entry[]>
   }
 }
 
-/** What a store says of itself; only an island has something `held`. */
+/** The acceptor state as other islands see it. `Island` adds the counts of transactions. */
 export function standingOf(standing: AcceptorState): api.StoreStanding {
   const { backendHash, storeId, config, votedEpoch, joinsFrom, votesFrom } = standing;
   const own = { backendHash, storeId, config, votedEpoch, joinsFrom, votesFrom };

@@ -1,7 +1,7 @@
 /**
- * How an island that is new, or has been alone, comes over to a cluster that names it. The cluster
- * first decides once more all that the island has decided, so that every outcome stays true. What
- * the island holds undecided comes along.
+ * Admission: how an island that is new, or has been alone, joins a cluster whose configuration
+ * names it. The cluster first decides again every transaction that the island has decided, so that
+ * each outcome stays true. The island's undecided transactions become the cluster's.
  */
 import { failure } from "../../api/errors.ts";
 import type * as api from "../../api/islands.ts";
@@ -14,10 +14,10 @@ import type { IslandParts, Sighted } from "./island-parts.ts";
 import type { Proposer } from "./proposer.ts";
 import { isOlder } from "./txn-ids.ts";
 
-/** Readings of a newcomer's votes in one go; the second finds it paused. */
+/** Scans of a newcomer's votes in one invitation. By the second, the newcomer has paused. */
 const readingsMax = 3;
 
-/** The cluster's side. @throws tc_unavailable, or the newcomer's refusal */
+/** The cluster's side of an admission. @throws tc_unavailable, or the newcomer's refusal */
 export async function invite(
   parts: IslandParts,
   { directory, proposer }: { readonly directory: Directory; readonly proposer: Proposer },
@@ -27,7 +27,7 @@ export async function invite(
   const { backendHash, storeId, endpoint } = newcomer;
   const island = directory.island(backendHash);
   const decideAgain = async ({ txnId, told, accepted }: api.TxnVote): Promise<void> => {
-    // It was the only voter, so what it has accepted is decided.
+    // The newcomer was its only voter, so what it has accepted is decided.
     const state = told ?? accepted?.state;
     if (state === undefined || isOlder(txnId, invitation.votesFrom)) return;
     if ((await proposer.decide(txnId, state)) === state) return proposer.spread({ txnId, state });
@@ -59,14 +59,15 @@ export async function invite(
 }
 
 /**
- * An empty store does not know where it belongs, and any cluster that hears of it could take it
- * away from the others of its `--join` list, for good. So it goes to the largest cluster of that
- * list, and to a single island only when all of the list have been heard. If the list has no
- * cluster, its first island may go to another one, and the rest follow. @throws tc_unavailable
+ * Checks an invitation to an empty store. Such a store does not know its cluster, and any cluster
+ * that finds it could take it away from the other servers of its `--join` list, permanently. So it
+ * joins only the largest cluster among those servers, and a cluster of one island only after all of
+ * them have responded. If none of them has a cluster, the first may join any cluster, and the rest
+ * follow it. @throws tc_unavailable
  */
 export async function checkChoice(directory: Directory, config: api.VoterConfig): Promise<void> {
   if (objectionTo(directory, config) === undefined) return;
-  // The cluster may have been founded since the last look.
+  // The cluster may have been bootstrapped since the last poll.
   await directory.pollIslands();
   const objection = objectionTo(directory, config);
   if (objection !== undefined) throw failure("tc_unavailable", `this island ${objection}`);
@@ -91,10 +92,10 @@ function objectionTo(directory: Directory, config: api.VoterConfig): string | un
   return `has yet to hear from ${unheard.join(", ")}`;
 }
 
-/** The newcomer's side. */
+/** The newcomer's side of an admission. */
 export class Arrival {
   readonly #parts: IslandParts;
-  /** Ids of the undecided transactions over islands. */
+  /** Ids of the undecided distributed transactions that have participants on this island. */
   readonly #held: () => Promise<readonly string[]>;
   #running = 0;
   #pausedUntil = 0 as Monotonic;
@@ -117,7 +118,8 @@ export class Arrival {
       newId: random.uuid(),
     };
     const before = await book.change(storeId, (now) => {
-      // A trial: what would be refused in the end must neither pause this island nor mark it.
+      // A dry run: an invitation that would be refused in the end must neither pause this island
+      // nor raise its watermark.
       admitted(now, invitation);
       return raiseWatermarks(now, { joinsFrom });
     });
@@ -129,7 +131,7 @@ export class Arrival {
     try {
       await book.votes.settled();
       if (await this.#hasDecidedSince(Math.max(since, before.voidBefore))) {
-        // Stay paused for a moment, or a busy island would always be ahead of the reading.
+        // Stay paused for a moment, or a busy island would always be ahead of the cluster's scan.
         this.#pausedUntil = (clock.monotonicMs() + fanOut.timeoutMs) as Monotonic;
         throw failure("txn_pending", "this island has decided more since it was read");
       }

@@ -1,8 +1,9 @@
 /**
- * One question, answered once and for ever by a majority (single-decree Paxos). Pure.
+ * The rules of single-decree Paxos, as pure functions.
  *
- * Ballot `[0]` needs no promises, because it may only ever say "commit". Every other attempt takes
- * a ballot of its own, gathers promises, and proposes what these have accepted, if anything.
+ * Ballot `[0]` skips the first phase: it needs no promises, because the only value that may be
+ * proposed in it is "commit". Every other attempt takes a unique ballot, gathers promises from a
+ * majority, and proposes the value that was accepted in the highest ballot among them, if any.
  */
 import type { Ballot, Outcome, Proposal, TxnVote, Vote } from "../../api/islands.ts";
 
@@ -15,7 +16,10 @@ export function compareBallots(one: Ballot, other: Ballot): number {
   return one[0] - other[0] || Number(tag > otherTag) - Number(tag < otherTag);
 }
 
-/** A voter's answer to a proposal: the same object if it refuses, or has said so before. */
+/**
+ * An acceptor's vote after a proposal; one without `state` asks for a promise. Returns the same
+ * object if the acceptor refuses, or if the proposal is a repetition.
+ */
 export function voted<State>(vote: Vote<State>, { ballot, state }: Proposal<State>): Vote<State> {
   const order = compareBallots(ballot, vote.promised);
   if (order < 0) return vote;
@@ -41,9 +45,9 @@ export function highest<State>(votes: readonly Vote<State>[]): Vote<State> {
 }
 
 /**
- * The state to propose when more voters have promised than the `majority` that it takes. Any
- * majority of the promises is valid, so this uses the one that has accepted least. Undefined if
- * that majority has accepted nothing, which proves that nothing is decided.
+ * The value to propose when more voters have promised than a `majority`. Paxos allows any majority
+ * of the promises, so this uses the one whose highest accepted ballot is lowest. Undefined if that
+ * majority has accepted nothing, which proves that nothing is decided.
  */
 export function leastBinding<State>(votes: readonly Vote<State>[], majority: number) {
   const accepted = votes.flatMap((vote) => vote.accepted ?? []);
@@ -52,7 +56,7 @@ export function leastBinding<State>(votes: readonly Vote<State>[], majority: num
   return blank >= majority ? undefined : accepted.slice(0, majority - blank).at(-1)?.state;
 }
 
-/** A store's vote after it was handed another store's: the same object if that adds nothing. */
+/** Merges another store's vote into this store's. Returns the same object if that adds nothing. */
 export function takenOver(own: TxnVote, handed: TxnVote): TxnVote {
   const { promised, accepted } = highest<Outcome>([own, handed]);
   const told = handed.told ?? own.told;

@@ -1,4 +1,4 @@
-/** Validates what other servers send, beyond the types that the wire checks. */
+/** Validates the votes and configurations that other servers send, beyond their JSON types. */
 import { failure } from "../../api/errors.ts";
 import type * as api from "../../api/islands.ts";
 import { firstBallot, isBallot } from "./ballots.ts";
@@ -21,7 +21,7 @@ export function checkOutcomes(outcomes: readonly api.TxnOutcome[] = []): readonl
   return outcomes.map(({ txnId, state }) => ({ txnId: checkTxnId(txnId), state }));
 }
 
-/** Fills in the lists that the wire may leave out. */
+/** Also fills in the lists that the protocol may omit. */
 export function checkConfig(config: api.VoterConfig | undefined): api.VoterConfig {
   const { clusterId = "", epoch = 0, islands = [], voters = [], previous = [] } = config ?? {};
   need(clusterId !== "" && epoch > 0, "a configuration has a cluster id and an epoch");

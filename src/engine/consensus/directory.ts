@@ -1,4 +1,4 @@
-/** Which islands and witnesses there are, how each was last seen, and the way to each. */
+/** The known islands and witnesses: what each last reported of itself, and how to call it. */
 import { failure, LockdApiError } from "../../api/errors.ts";
 import type { Islands, StoreStanding, Voter, VoterConfig, VotingStore } from "../../api/islands.ts";
 import { islandCalls } from "../../api/operations/islands.ts";
@@ -15,7 +15,7 @@ export interface Sighting<Standing extends StoreStanding = StoreStanding> {
 }
 
 export interface Poll {
-  /** This one included, in the order of their endpoints. */
+  /** The islands that responded, this one included, in the order of their endpoints. */
   readonly islands: readonly Sighted[];
   /**
    * The endpoints of these islands, standbys included. A passive server that names no owner is not
@@ -28,9 +28,9 @@ type RemoteIsland = Pick<Islands, "vote" | "book" | "standing" | "admit" | "clos
 
 export class Directory {
   readonly witnesses: Witnesses;
-  /** URLs of the witnesses that failed the last poll, whether or not they have ever answered. */
+  /** URLs of the witnesses that failed the last poll, whether or not they have ever responded. */
   readonly #silent = new Set<string>();
-  /** The servers of `--join` that did not answer the last poll. */
+  /** The servers of `--join` that did not respond to the last poll. */
   awaited: readonly string[] = [];
   readonly #parts: IslandParts;
   readonly #own: RemoteIsland;
@@ -38,7 +38,7 @@ export class Directory {
   readonly #islands = new Map<string, Sighting<Sighted>>();
   /** By URL. */
   readonly #witnesses = new Map<string, Sighting>();
-  /** Of `--join`: the endpoints that have answered, and their backend hashes. */
+  /** Of the servers of `--join`: the endpoints that have responded, and their backend hashes. */
   readonly #heard = new Set<string>();
   readonly #listed = new Set<string>();
 
@@ -52,12 +52,12 @@ export class Directory {
     return this.#islands;
   }
 
-  /** The servers of `--join` that have not answered since this one started. */
+  /** The servers of `--join` that have not responded since this server started. */
   get unheard(): readonly string[] {
     return this.#parts.node.join.filter((endpoint) => !this.#heard.has(endpoint));
   }
 
-  /** Those that vote, and did not answer when last asked. */
+  /** The witnesses that are voters, and did not respond to the last poll. */
   get silentWitnesses(): readonly string[] {
     const voters = this.#parts.standing().config?.voters ?? [];
     return [...this.#silent].filter((url) => voters.some(({ store }) => store === url));
@@ -69,7 +69,10 @@ export class Directory {
     return [...this.#islands].filter(([, seen]) => isIn(seen)).map(([hash]) => hash);
   }
 
-  /** True for a single island that `--join` does not name: it comes over to those that it does. */
+  /**
+   * True for a cluster of one island that `--join` does not name. That island is to join the listed
+   * ones, and not the other way round.
+   */
   isOutsider(config: VoterConfig): boolean {
     const members = this.membersOf(config);
     return members.length <= 1 && !members.some((hash) => this.#listed.has(hash));
@@ -83,7 +86,9 @@ export class Directory {
     );
   }
 
-  /** True if no island of `--join` has a cluster, and this is the one that would found theirs. */
+  /**
+   * True if no island of `--join` has a cluster, and this is the one that would bootstrap theirs.
+   */
   get isFounder(): boolean {
     const listed = [...this.#listed].flatMap((hash) => this.#islands.get(hash)?.standing ?? []);
     return listed.every(({ config, endpoint }) => !config && endpoint >= this.#parts.node.self);
@@ -93,7 +98,7 @@ export class Directory {
     return store === undefined ? this.#islands.get(backendHash) : this.#witnesses.get(store);
   }
 
-  /** What the voter said last, if it answered then and is still that store. */
+  /** The voter's last report, if it responded to the last poll and still has the same store id. */
   present(voter: Voter): StoreStanding | undefined {
     const seen = this.sighting(voter);
     return seen?.isReachable && seen.standing.storeId === voter.storeId ? seen.standing : undefined;
@@ -107,20 +112,23 @@ export class Directory {
     return seen.standing.config?.clusterId !== own;
   }
 
-  /** Such a server cannot ask this cluster's voters, even if it leads. */
+  /**
+   * As `isOutsideCluster`. Such a server cannot ask this cluster's voters, even if it is the
+   * leader.
+   */
   isStrangerAt(endpoint: string): boolean {
     const seen = [...this.#islands.values()].find(({ standing }) => standing.endpoint === endpoint);
     return seen !== undefined && this.isStranger(seen.standing.backendHash);
   }
 
-  /** Where a backend may listen: first where its server last answered, then as registered. */
+  /** An island's endpoints: first the one at which it last responded, then the registered ones. */
   endpointsOf(backendHash: string): readonly string[] {
     const seen = this.#islands.get(backendHash)?.standing.endpoint;
     const registered = this.#parts.node.backends().get(backendHash) ?? [];
     return [...new Set([...(seen === undefined ? [] : [seen]), ...registered])];
   }
 
-  /** Asks every known server whose store it has. Never rejects. */
+  /** Asks every known server for the acceptor state of its store. Never rejects. */
   async pollIslands(): Promise<Poll> {
     const { node, backendHash, standing } = this.#parts;
     const others = (standing().config?.islands ?? []).filter((hash) => hash !== backendHash);
@@ -164,7 +172,10 @@ export class Directory {
     return island;
   }
 
-  /** A copy has the hash of its original, and must not draw the calls that are meant for that. */
+  /**
+   * Picks the original among servers with one backend hash. A copy of a store has the hash of its
+   * original, and must not receive the calls that are meant for the original.
+   */
   #original(same: readonly Sighted[]): readonly Sighted[] {
     const voters = this.#parts.standing().config?.voters ?? [];
     const own = same.find(({ endpoint }) => endpoint === this.#parts.node.self);
@@ -179,7 +190,7 @@ export class Directory {
     return [this.noteIsland(one)];
   }
 
-  /** Asks a witness for its standing; undefined if it does not answer. */
+  /** Reads a witness's acceptor state; undefined if it does not respond. */
   async pollWitness(url: string): Promise<StoreStanding | undefined> {
     const before = this.#witnesses.get(url);
     try {
@@ -211,7 +222,9 @@ export class Directory {
     );
   }
 
-  /** Tries the backend's endpoints in turn, until one answers that is no standby. */
+  /**
+   * Tries the island's endpoints one after another, until a server responds that is not a standby.
+   */
   async callIsland<Request, Answer>(
     backendHash: string,
     operation: PlainOperation<Request, Answer>,

@@ -1,11 +1,12 @@
 /**
- * A change of voters. The present ones decide on the next; each of those begins to vote only when
- * it has taken over the votes of a majority of the present ones, which stop voting by being read.
- * So the new voters are bound by all that the old ones have decided, or still could have.
+ * Reconfiguration: replacing the voters. The current voters decide on the next configuration by
+ * Paxos. A new voter starts to vote only after it has copied the votes of a majority of the old
+ * ones, and an old voter stops voting when its votes are read for that purpose. So the new voters
+ * are bound by everything that the old ones have decided, or could still have decided.
  *
- * Every step may be repeated, and finished by another server. A successor that a majority may have
- * accepted cannot be withdrawn. While its voters are away it is not proposed again, so that the
- * present voters go on deciding transactions.
+ * Every step may be repeated, and may be finished by another server. A next configuration that a
+ * majority may have accepted cannot be withdrawn. While its voters are unreachable it is not
+ * proposed again, so that the current voters go on deciding transactions.
  */
 import { failure } from "../../api/errors.ts";
 import type * as api from "../../api/islands.ts";
@@ -16,9 +17,9 @@ import type { IslandParts } from "./island-parts.ts";
 import type { Proposer } from "./proposer.ts";
 import { type ConfigChange, isAmong, majorityOf, nameOf, successor } from "./voters.ts";
 
-/** Outcomes that were copied while decisions went on. */
+/** What was copied in advance, while the old voters were still deciding. */
 interface Copied {
-  /** By the store id of the source: the reading that the targets have. */
+  /** By the store id of the source: the pass up to which the targets have its votes. */
   readonly passes: ReadonlyMap<string, number>;
   readonly targets: readonly api.Voter[];
 }
@@ -75,8 +76,8 @@ export class Handover {
   }
 
   /**
-   * Decides an unfinished change whose voters do not answer; false if there is none. That stops the
-   * present voters, which a recovery needs. @throws tc_unavailable
+   * Decides an unfinished reconfiguration whose voters do not respond; false if there is none. That
+   * stops the current voters, as `lockd tc recover` requires. @throws tc_unavailable
    */
   async forceBlockedChange(config: api.VoterConfig): Promise<boolean> {
     const pending = await this.#pending(config);
@@ -85,7 +86,7 @@ export class Handover {
     return true;
   }
 
-  /** Lets those voters of `config` begin that answer and have not. @throws tc_unavailable */
+  /** Starts the voters of `config` that respond and have not started yet. @throws tc_unavailable */
   async finish(config: api.VoterConfig, copied?: Copied): Promise<void> {
     const hasBegun = (voter: api.Voter): boolean =>
       (this.#directory.present(voter)?.votedEpoch ?? 0) >= config.epoch;
@@ -102,7 +103,7 @@ export class Handover {
   /** The successor that may be decided already, judging by the last poll. */
   async #pending(config: api.VoterConfig): Promise<api.VoterConfig | undefined> {
     const pending = leastBinding(this.#nextVotes(config), majorityOf(config.voters));
-    // The steward polls only the witnesses of configurations that are known to be decided.
+    // The reconciler polls only the witnesses of configurations that are known to be decided.
     const urls = pending?.voters.flatMap(({ store }) => store ?? []) ?? [];
     await Promise.all(urls.map((url) => this.#directory.pollWitness(url)));
     return pending;
@@ -122,7 +123,10 @@ export class Handover {
     await this.#parts.book.change(undefined, (now) => applyConfig(now, next));
   }
 
-  /** The first configuration counts when every voter has written it into a store without one. */
+  /**
+   * The first configuration takes effect once every voter has written it into a store that had
+   * none.
+   */
   async #found(config: api.VoterConfig): Promise<void> {
     const seen = config.voters.flatMap((voter) => this.#directory.present(voter) ?? []);
     const joinsFrom = Math.max(...seen.map((one) => one.joinsFrom));
@@ -131,14 +135,18 @@ export class Handover {
     if (failures.length > 0) throw stuck(config, failures);
   }
 
-  /** Reads sources in turn until they are enough; targets that fail are removed. */
+  /**
+   * Copies votes from one source after another, until the targets have enough. A target that fails
+   * is removed from `targets`.
+   */
   async #takeOver(
     config: api.VoterConfig,
     sources: readonly api.Voter[],
     targets: Set<api.Voter>,
     copied: Copied | undefined,
   ): Promise<void> {
-    // After a recovery no majority vouches for another, so every store that is left is needed.
+    // After a recovery the surviving stores are not a majority of anything, so all of them are
+    // needed.
     const isRecovery = config.recoveredAt === config.epoch;
     const needed = isRecovery ? config.previous.length : majorityOf(config.previous);
     const hasCopies =
@@ -152,10 +160,11 @@ export class Handover {
         const since = hasCopies ? copied.passes.get(storeId) : undefined;
         const reading = { storeId, since, nextConfig: config };
         const { votedEpoch } = await this.#copy(source, reading, targets, { config });
-        // A voter that has begun has all that a majority had.
+        // A voter that has started in the new epoch already has all the votes of a majority.
         if (votedEpoch >= config.epoch) return;
-        // One that never began in the last epoch has cast no vote in it, and now never will. It
-        // counts, beside one that began and so knows the epochs before.
+        // An old voter that never started in the previous epoch cast no vote in it, and now never
+        // will. It counts towards the majority, provided that some source did start, and so has the
+        // votes of the epochs before.
         if (!isAmong(config.previous, source)) continue;
         read.add(storeId);
         hasEarlier ||= votedEpoch === config.epoch - 1;
@@ -167,13 +176,14 @@ export class Handover {
     throw stuck(config, [`${read.size} of ${needed} earlier voters were read`, ...failures]);
   }
 
-  /** Known outcomes can be copied at any time, which keeps the pause in decisions short. */
+  /** Copies votes before the old voters stop, so that decisions pause only for the remainder. */
   async #copyOutcomes(config: api.VoterConfig, wanted: api.VoterConfig): Promise<Copied> {
     const targets = new Set(this.#present(wanted.voters));
     const passes = new Map<string, number>();
     for (const source of this.#present(config.voters).slice(0, majorityOf(config.voters))) {
       const { storeId } = source;
-      // Naming the present configuration closes nothing, but voids what a recovery has overruled.
+      // Naming the current configuration stops no voter, but voids votes that a recovery has
+      // overruled.
       const reading = { storeId, nextConfig: config };
       const first = await this.#copy(source, reading, targets, { config }).catch(() => undefined);
       if (first !== undefined) passes.set(storeId, first.pass);
@@ -183,7 +193,7 @@ export class Handover {
     return { passes, targets: [...targets] };
   }
 
-  /** Returns the first page. */
+  /** Copies the source's votes to the targets. Returns the first page. */
   async #copy(
     source: api.Voter,
     reading: api.BookRequest,
@@ -200,7 +210,7 @@ export class Handover {
     return first;
   }
 
-  /** Sends to all targets but `source`. Removes those that fail, and says why. */
+  /** Sends to all targets but `source`. Removes those that fail from `targets`, and returns why. */
   async #hand(targets: Set<api.Voter>, request: api.BookRequest, source?: api.Voter) {
     const failures: string[] = [];
     const hand = async (target: api.Voter): Promise<void> => {

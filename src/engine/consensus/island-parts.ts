@@ -1,4 +1,4 @@
-/** What the parts of an island share. */
+/** The settings and basic services of the consensus code. Each class picks the fields it uses. */
 import type { StoreStanding, Voter } from "../../api/islands.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { IslandOptions } from "../ports/peers.ts";
@@ -15,14 +15,14 @@ export interface IslandParts extends IslandOptions {
   readonly book: Acceptor;
   /** Aborted when the engine closes. */
   readonly ended: AbortSignal;
-  /** This store's, as last written. */
+  /** This store's acceptor state, as last written. */
   standing(): AcceptorState;
-  /** For the metrics: a voter has answered after so many milliseconds. */
+  /** For the metrics: a voter has responded after so many milliseconds. */
   answered(voter: Voter, ms: number): void;
   log(level: "debug" | "info" | "warn" | "error", event: string, fields: LogFields): void;
 }
 
-/** An island that has answered, and where. */
+/** An island's response to a poll, and the endpoint that sent it. */
 export interface Sighted extends StoreStanding {
   readonly backendHash: string;
   readonly endpoint: string;

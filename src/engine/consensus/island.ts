@@ -1,4 +1,7 @@
-/** The engine of a server with `--self` as one island among others: its parts, and their life. */
+/**
+ * One island's part in consensus: connects its acceptor, proposer and membership reconciler, and
+ * responds to the calls of other islands. Exists only in a server with `--self`.
+ */
 import { failure } from "../../api/errors.ts";
 import type * as api from "../../api/islands.ts";
 import type { Clock } from "../ports/clock.ts";

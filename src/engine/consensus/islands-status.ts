@@ -1,4 +1,4 @@
-/** The islands and witnesses as one server has last seen them. */
+/** Builds the status of the cluster (`lockd tc list`) from this server's last polls. */
 import type * as api from "../../api/islands.ts";
 import type { Directory, Sighting } from "./directory.ts";
 import type { IslandParts } from "./island-parts.ts";

@@ -1,7 +1,8 @@
 /**
- * Keeps a cluster in order: founds it, admits islands, lets new voters begin, forgets old votes.
- * Every island has a steward, and learns through it what the others know. Of those that see each
- * other only the first acts; that saves work, but nothing depends on it.
+ * The control loop of a cluster: bootstraps it, admits islands, starts new voters and raises the
+ * watermark. Every island runs one, and learns newer configurations through its polls. Among the
+ * islands that reach each other only the first one acts. That saves work; safety does not depend on
+ * it.
  */
 import type * as api from "../../api/islands.ts";
 import { Turns } from "../membership/loop.ts";
@@ -23,7 +24,7 @@ import {
   partInFounding,
 } from "./voters.ts";
 
-/** Milliseconds between rounds: at rest, while something is unfinished, and at the least. */
+/** Milliseconds between rounds: when idle, while something is unfinished, and at the least. */
 const roundMs = { calm: 5_000, busy: 1_000, least: 50 };
 
 export interface StewardParts {
@@ -32,11 +33,11 @@ export interface StewardParts {
   readonly handover: Handover;
 }
 
-/** How old the news of a witness may be while every voter answers. */
+/** Milliseconds between polls of a witness while every voter responds. */
 const witnessPollMs = 60_000;
 
 export class MembershipReconciler {
-  /** Runs an operator's change between two rounds. */
+  /** Held during a round, and during an operator's change. */
   readonly turns = new Turns();
   readonly #parts: IslandParts;
   readonly #with: StewardParts;
@@ -45,11 +46,13 @@ export class MembershipReconciler {
   #witnessesAt = 0 as Monotonic;
   #isOutdated = false;
   #deletedBelow = 0;
-  /** The epoch in which the last round found a voter that had not begun. */
+  /** The epoch in which the last round found a voter that had not started to vote. */
   #unbegunEpoch = 0;
-  /** The epoch in which a change was found under way, and until when its proposer may finish it. */
+  /**
+   * The epoch of a reconfiguration that is under way, and how long its proposer has to finish it.
+   */
   #changing = { epoch: 0, until: 0 as Monotonic };
-  /** What the last round has logged, so that a lasting trouble is reported once. */
+  /** The problems that the last round found, so that a persistent one is logged only once. */
   #reported = new Set<string>();
   #troubles = new Set<string>();
 
@@ -59,7 +62,7 @@ export class MembershipReconciler {
     this.#forgetAt = this.#later(parts.forgetIntervalMs);
   }
 
-  /** Ends with the engine; never rejects. */
+  /** Runs until the engine closes; never rejects. */
   async run(): Promise<void> {
     const { clock, ended } = this.#parts;
     ended.addEventListener("abort", () => this.wake(), { once: true });
@@ -80,7 +83,10 @@ export class MembershipReconciler {
     this.#sleep.abort();
   }
 
-  /** Asks all islands, and witnesses if `thorough`, and takes over what is newer there. */
+  /**
+   * Polls the islands, and adopts any newer configuration or watermark. Witnesses are polled when
+   * that is due, or with `withWitnesses`.
+   */
   async look(thorough = false): Promise<Poll> {
     const { directory } = this.#with;
     const { standing, book, forgetIntervalMs, clock } = this.#parts;
@@ -98,8 +104,9 @@ export class MembershipReconciler {
     const witnesses = [...(config?.voters ?? []), ...(config?.previous ?? [])];
     const hasAllBegun = config?.voters.every((voter) => this.#hasBegun(voter, config));
     const urls = new Set(witnesses.flatMap(({ store }) => store ?? []));
-    // A witness is asked seldom, since each request is paid for. But it may be the only one left
-    // that knows of newer voters, and while a voter is away, people must see if it answers.
+    // Witnesses are polled rarely, because each request to a bucket costs money. But a witness may
+    // be the only store left that knows a newer configuration, and while a voter is down, operators
+    // must see whether the witness responds.
     const isOneAway = config?.voters.some((voter) => directory.present(voter) === undefined);
     const isNeeded = isDue || !hasAllBegun || isOneAway || this.#isOutdated;
     this.#isOutdated = false;
@@ -111,7 +118,7 @@ export class MembershipReconciler {
     return poll;
   }
 
-  /** A voter has refused this island's configuration. */
+  /** Called when a voter has refused this island's configuration as outdated. */
   outdated(): void {
     this.#isOutdated = true;
     this.wake();
@@ -139,7 +146,7 @@ export class MembershipReconciler {
       this.wake();
       return true;
     }
-    // An island that is about to come over must not get ahead of the others' marks.
+    // An island that is about to join a cluster must not get ahead of that cluster's watermarks.
     if (!isAlone(config) || others.length === 0) await this.#forget(config);
     return false;
   }
@@ -161,11 +168,15 @@ export class MembershipReconciler {
     return true;
   }
 
-  /** A founding needs all its voters, and one may have been emptied or have founded with others. */
+  /**
+   * Abandons a bootstrap that cannot complete: it needs all its voters, and one of them has been
+   * emptied or has joined a rival bootstrap. True if it was abandoned.
+   */
   async #giveUpFounding(config: api.VoterConfig): Promise<boolean> {
     const { book, random, standing, log } = this.#parts;
     if (config.epoch > 1) return false;
-    // A store that was moved since is no voter any more, and needs proof that nobody has begun.
+    // A store that was moved since is no longer among the voters. It needs a rival cluster as proof
+    // that no voter has started.
     const hasRival = config.voters.some((voter) => {
       const { clusterId } = this.#with.directory.present(voter)?.config ?? config;
       return clusterId !== config.clusterId;
@@ -183,7 +194,10 @@ export class MembershipReconciler {
     return kept === undefined;
   }
 
-  /** Decisions wait for this, so an island that is not the first helps out after a round. */
+  /**
+   * Starts the voters that have not started. Decisions wait for this, so an island that is not the
+   * first steps in after one round.
+   */
   async #letBegin(config: api.VoterConfig, isFirst: boolean): Promise<boolean> {
     const { directory, handover } = this.#with;
     const waits = (voter: api.Voter): boolean =>
@@ -194,7 +208,7 @@ export class MembershipReconciler {
     if (!isFirst && !wasWaiting) return true;
     await handover.finish(config);
     if (!wasWaiting) this.wake();
-    // One that cannot begin, though a majority has, must not keep it from being replaced.
+    // A voter that cannot start must not block its own replacement once a majority has started.
     return !wasWaiting;
   }
 
@@ -204,8 +218,9 @@ export class MembershipReconciler {
   }
 
   /**
-   * A change that its proposer has given up could be taken up months later, when the stores that it
-   * names are gone. Deciding any successor now, if need be with the same voters, rules that out.
+   * A reconfiguration that its proposer has abandoned could be completed months later, when the
+   * stores that it names are gone. Deciding some next configuration now, with the same voters if
+   * need be, rules that out.
    */
   async #endAbandonedChange(config: api.VoterConfig): Promise<boolean> {
     const { handover } = this.#with;
@@ -220,12 +235,12 @@ export class MembershipReconciler {
       return true;
     } catch (error) {
       this.#trouble("tc.voters.waiting", { error: String(error) });
-      // The present voters go on meanwhile, and so does the rest of the round.
+      // The current voters keep voting meanwhile, and the round continues.
       return this.#parts.standing().config?.epoch !== config.epoch;
     }
   }
 
-  /** One step towards having all islands that answer in this cluster; false if there was none. */
+  /** Takes one step towards admitting every island that responds; false if none was taken. */
   async #admit(config: api.VoterConfig, others: readonly Sighted[]): Promise<boolean> {
     const { node } = this.#parts;
     const members = [...node.liveMembers(), ...node.join];
@@ -234,7 +249,8 @@ export class MembershipReconciler {
       const clusters = { endpoint, own: config.clusterId, other: theirs?.clusterId };
       this.#trouble("tc.cluster.foreign", clusters);
     }
-    // Of several that are alone the first admits the others, and all yield to a larger cluster.
+    // Among islands that are alone, the first admits the others; all of them defer to a larger
+    // cluster.
     const isSenior = (one: Sighted): boolean =>
       foreign.includes(one) || (one.config !== undefined && one.endpoint < node.self);
     if (isAlone(config) && others.some(isSenior)) return false;
@@ -271,7 +287,8 @@ export class MembershipReconciler {
 
   async #invite(config: api.VoterConfig, newcomer: Sighted): Promise<void> {
     const { directory } = this.#with;
-    // A voter that has begun knows every mark that was accepted before the newcomer was named.
+    // A voter that has started knows every watermark that was accepted before the newcomer was
+    // named.
     const voter = config.voters
       .flatMap((one) => directory.present(one) ?? [])
       .filter((one) => one.config?.clusterId === config.clusterId)

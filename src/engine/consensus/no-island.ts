@@ -1,4 +1,4 @@
-/** What an engine answers about cluster and islands when no server with `--self` runs it. */
+/** The cluster and island calls of an engine that is not run by a server with `--self`. */
 import type { Cluster } from "../../api/cluster.ts";
 import type { Islands } from "../../api/islands.ts";
 import { notAnIsland } from "./refusals.ts";

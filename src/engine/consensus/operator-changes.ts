@@ -1,4 +1,4 @@
-/** What an operator does to the voters: names them, gives an island up, founds them anew. */
+/** An operator's changes to the voters: `lockd tc vote`, `tc remove` and `tc recover`. */
 import { failure } from "../../api/errors.ts";
 import type * as api from "../../api/islands.ts";
 import { applyConfig } from "./acceptor-state.ts";
@@ -44,7 +44,7 @@ export class OperatorChanges {
         throw invalid("a voter is named twice");
       }
       const isSo = config.named === true && isSameVoters(voters, config.voters);
-      // An unfinished change would replace these voters after the answer.
+      // An unfinished reconfiguration would replace these voters after the response.
       if (isSo && !this.#with.handover.isChanging(config)) return { config };
       return this.#change(config, { voters, named: true });
     });
@@ -71,7 +71,10 @@ export class OperatorChanges {
     });
   }
 
-  /** What any store that is left has accepted counts as decided; the operator decides the rest. */
+  /**
+   * Creates new voters after the loss of a majority. A value that any surviving store has accepted
+   * counts as decided; the operator decides the remaining transactions.
+   */
   async recover(request: api.RecoverRequest): Promise<api.RecoverResult> {
     const { directory, handover } = this.#with;
     const chosen = new Map(
@@ -94,7 +97,7 @@ export class OperatorChanges {
         txnId,
         state: state ?? chosen.get(txnId) ?? "rollback",
       }));
-      // First the outcomes, so that they hold whoever finishes the handover.
+      // Store the outcomes first, so that they hold whichever server finishes the reconfiguration.
       for (const survivor of survivors) {
         for (let at = 0; at < told.length; at += votesPerPlanMax) {
           const some = told.slice(at, at + votesPerPlanMax);
@@ -115,11 +118,11 @@ export class OperatorChanges {
       }
       return { inDoubt: [], config: next };
     });
-    // A blocked change was decided instead, so it is now its voters that are lost.
+    // A blocked reconfiguration was decided instead, so now its voters are the lost ones.
     return result ?? this.recover(request);
   }
 
-  /** For every transaction that these stores hold undecided: what any of them knows of it. */
+  /** For each transaction that is undecided on these stores: the outcome that their votes imply. */
   async #heldOutcomes(
     config: api.VoterConfig,
     stores: readonly api.Voter[],
@@ -132,7 +135,7 @@ export class OperatorChanges {
       for (const txnId of remembered) votes.set(txnId, []);
     }
     for (const store of votes.size === 0 ? [] : stores) {
-      // Earlier voters that have not heard of `config` must not decide anything after this reading.
+      // Earlier voters that do not know `config` yet must not decide anything after this scan.
       const reading = { storeId: store.storeId, nextConfig: config };
       for await (const page of pagesOf(directory.storeOf(store), reading)) {
         for (const vote of page.votes) votes.get(vote.txnId)?.push(vote);
@@ -143,7 +146,7 @@ export class OperatorChanges {
     return new Map([...votes].map(([txnId, cast]) => [txnId, outcomeOf(cast)]));
   }
 
-  /** The islands and witnesses of this cluster that answer, under their present ids. */
+  /** The islands and witnesses of this cluster that respond, under their current store ids. */
   #stores(config: api.VoterConfig): readonly api.Voter[] {
     const urls = new Set(
       [...config.voters, ...config.previous].flatMap(({ store }) => store ?? []),
@@ -203,7 +206,7 @@ export class OperatorChanges {
       await this.#steward.look(true);
       const { config } = this.#parts.standing();
       if (config === undefined) throw notFounded();
-      // If that fails, so does the change, and says why.
+      // If this fails, the change fails too, and reports the reason.
       await this.#with.handover.finish(config).catch(() => {});
       await this.#steward.look(true);
       return change(this.#parts.standing().config ?? config).finally(() => this.#steward.wake());

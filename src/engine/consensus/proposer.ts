@@ -1,4 +1,7 @@
-/** Puts questions to the voters. Any number of servers may do so at once, on any question. */
+/**
+ * The Paxos proposer. It runs one instance for each distributed transaction, and one for each next
+ * voter configuration. Any number of servers may propose at once, in any instance.
+ */
 import { failure, LockdApiError, type LockdError } from "../../api/errors.ts";
 import type * as api from "../../api/islands.ts";
 import { pause } from "../ports/clock.ts";
@@ -9,21 +12,24 @@ import { forgotten, notFounded } from "./refusals.ts";
 import { patienceMs, VoteLine } from "./vote-line.ts";
 import { majorityOf, nameOf } from "./voters.ts";
 
-/** The longest random pause after a lost ballot: at first, and after many. Milliseconds. */
+/** Milliseconds of the longest random pause after a lost ballot: at first, and after many. */
 const backOffMs = { first: 10, last: 500 };
 
-/** `told` ends a question at once; an undefined answer means that it is forgotten. */
+/**
+ * A voter's response. `told`, the learned outcome, ends the instance at once. Undefined means that
+ * the transaction is below the voter's watermark.
+ */
 type Answer<State> = (api.Vote<State> & { readonly told?: State | undefined }) | undefined;
 
 type Ask<State> = (voter: api.Voter, isOver: () => boolean) => Promise<Answer<State>>;
 
 interface Question<State> {
-  /** For errors. */
+  /** Names the instance in error messages. */
   readonly subject: string;
   readonly wanted: State;
   /** Whether `wanted` may be proposed in the first ballot, without promises. */
   readonly isFirst: boolean;
-  /** The voters to ask now. */
+  /** The configuration whose voters are to be asked now. */
   config(): api.VoterConfig;
   asking(config: api.VoterConfig, proposal: api.Proposal<State>): Ask<State>;
   /** Runs between the promises and the proposal. Returns the state to propose, or throws. */
@@ -31,7 +37,7 @@ interface Question<State> {
 }
 
 interface Round<State> {
-  /** True if a majority said yes. */
+  /** True if a majority has promised or accepted. */
   isWon: boolean;
   readonly answers: Answer<State>[];
   readonly failures: { readonly voter: api.Voter; readonly error: unknown }[];
@@ -40,7 +46,7 @@ interface Round<State> {
 export class Proposer {
   readonly #parts: IslandParts;
   readonly #directory: Directory;
-  /** Called when a voter knows of other voters than this island does. */
+  /** Called when a voter knows another configuration than this island does. */
   readonly #outdated: () => void;
   readonly #lines = new Map<string, VoteLine>();
   readonly #deciding = new Map<string, Promise<api.Outcome>>();
@@ -52,8 +58,8 @@ export class Proposer {
   }
 
   /**
-   * The outcome, which is `wanted` unless another one is or may be decided.
-   * @throws tc_unavailable (the outcome is open), txn_not_found
+   * The outcome, which is `wanted` unless the other one is or may be decided already.
+   * @throws tc_unavailable (the outcome is unknown), txn_not_found
    */
   decide(txnId: string, wanted: api.Outcome): Promise<api.Outcome> {
     const running = this.#deciding.get(txnId);
@@ -69,7 +75,10 @@ export class Proposer {
     return deciding;
   }
 
-  /** The outcome, if a voter has accepted any; undefined: nothing is decided. @throws as decide */
+  /**
+   * Reads the votes, and completes the decision if some voter has accepted a value. Undefined if
+   * nothing is decided. @throws as `decide`
+   */
   async inquire(txnId: string): Promise<api.Outcome | undefined> {
     const config = this.#config();
     const ask = this.#asking(config, { txnId, ballot: firstBallot });
@@ -83,15 +92,17 @@ export class Proposer {
   }
 
   /**
-   * The successor of `config`, which may be somebody else's. Unless `isForced`, a successor is
-   * proposed only while a majority of its voters answers. @throws tc_unavailable
+   * Decides the configuration that follows `config`; another server's proposal may win. Unless
+   * `isForced`, a configuration is proposed only while a majority of its voters responds.
+   * @throws tc_unavailable
    */
   decideNext(config: api.VoterConfig, wanted: api.VoterConfig, { isForced = false } = {}) {
     const review = async (proposed: api.VoterConfig, ballot: api.Ballot) => {
       const refusal = await this.#cannotBegin(proposed);
       if (refusal === undefined) return proposed;
       if (proposed === wanted) throw refusal;
-      // An earlier attempt has left this successor. More promises may show that it is not decided.
+      // An earlier attempt proposed this configuration. More promises may show that it is not
+      // decided.
       const promises = await this.#allPromises(config, ballot);
       const needed = majorityOf(config.voters);
       if (promises.length < needed) throw refusal;
@@ -110,7 +121,7 @@ export class Proposer {
     });
   }
 
-  /** Resolves once a majority of `config` has accepted the mark. @throws tc_unavailable */
+  /** Resolves once a majority of `config` has accepted the watermark. @throws tc_unavailable */
   async acceptMark(config: api.VoterConfig, votesFrom: number): Promise<void> {
     const ask: Ask<never> = async (voter) => {
       await this.#directory.storeOf(voter).vote({ ...addressed(voter, config), votesFrom });
@@ -120,7 +131,9 @@ export class Proposer {
     if (!round.isWon) throw noMajority("what to forget", config, round);
   }
 
-  /** Tells the other islands an outcome soon, so that those who voted or hold keys need not ask. */
+  /**
+   * Queues an outcome for the other islands, so that voters and participants need not ask for it.
+   */
   spread(outcome: api.TxnOutcome): void {
     for (const backendHash of this.#parts.standing().config?.islands ?? []) {
       if (backendHash !== this.#parts.backendHash) this.#line({ backendHash }).tell(outcome);
@@ -131,7 +144,7 @@ export class Proposer {
     return this.#lines.get(backendHash)?.length ?? 0;
   }
 
-  /** Drops the lines to all but these islands and witnesses. */
+  /** Drops the queues of all but these islands and witnesses. */
   keep(names: readonly string[]): void {
     for (const [name, line] of this.#lines) {
       if (names.includes(name)) continue;
@@ -150,7 +163,8 @@ export class Proposer {
       if (state !== undefined) return state;
       const isOutdated = round.failures.some(({ error }) => isVotersChanged(error));
       if (isOutdated) this.#outdated();
-      // Voters that cannot be reached are the caller's to wait for; a contest ends by itself.
+      // Contention between proposers is retried here. Retrying unreachable voters is left to the
+      // caller.
       const isContested = round.answers.some((vote) => vote && !isYes(vote, ballot));
       const isLate = clock.monotonicMs() >= untilMs || ended.aborted;
       if (isLate || !(isOutdated || isContested)) throw noMajority(question.subject, config, round);
@@ -161,7 +175,7 @@ export class Proposer {
     }
   }
 
-  /** One ballot. `state` is the decision, if there is one now. */
+  /** Runs both phases for one ballot. `state` is the decided value, if there is one now. */
   async #attempt<State>(question: Question<State>, config: api.VoterConfig, ballot: api.Ballot) {
     const ask = (state?: State): Promise<Round<State>> =>
       this.#round(config, question.asking(config, { ballot, state }), (vote) =>
@@ -181,8 +195,9 @@ export class Proposer {
   }
 
   /**
-   * Asks the voters until a majority has said yes, or no longer can. A witness costs money and
-   * time, so it is asked only when the islands are too few, slow or unwilling.
+   * Runs one phase: asks the voters until a majority has agreed, or no longer can. A request to a
+   * witness costs money and time, so witnesses are asked only if the islands are too few, are slow
+   * or refuse.
    */
   #round<State>(
     { voters }: api.VoterConfig,
@@ -247,7 +262,7 @@ export class Proposer {
     return vote;
   }
 
-  /** Unlike a round, waits for every voter. */
+  /** The promises of all voters that respond. Unlike `#round`, this does not stop at a majority. */
   async #allPromises(config: api.VoterConfig, ballot: api.Ballot) {
     const answers = await Promise.all(
       config.voters.map((voter) => this.#askNext(voter, config, { ballot }).catch(() => undefined)),
@@ -255,7 +270,9 @@ export class Proposer {
     return answers.filter((vote) => vote !== undefined).filter((vote) => isYes(vote, ballot));
   }
 
-  /** An error unless a majority of these voters answers now, as the stores that were named. */
+  /**
+   * An error unless a majority of the voters of `next` responds, with the store ids that it names.
+   */
   async #cannotBegin(next: api.VoterConfig): Promise<LockdError | undefined> {
     const ask: Ask<never> = async (voter) => {
       const { storeId } = await this.#directory.storeOf(voter).standing({});
@@ -293,7 +310,7 @@ function votesOf<State>({ answers }: Round<State>): readonly api.Vote<State>[] {
   return answers.filter((answer) => answer !== undefined);
 }
 
-/** The outcome, if a voter knows it. @throws txn_not_found if one has forgotten it */
+/** The outcome, if a voter has learned it. @throws txn_not_found if a voter has deleted its vote */
 function endOf<State>({ answers }: Round<State>, txnId: string): State | undefined {
   if (answers.includes(undefined)) throw forgotten(txnId);
   return answers.find((answer) => answer?.told !== undefined)?.told;

@@ -1,4 +1,4 @@
-/** Why a question about a transaction over islands gets no outcome. */
+/** The errors of requests about distributed transactions. */
 import { failure, type LockdError } from "../../api/errors.ts";
 
 export function notAnIsland(): LockdError {

@@ -1,9 +1,9 @@
 /**
- * What a transaction id (an xid) tells by itself: when it was made, and which island minted it.
+ * What can be read from a transaction id (an xid): when it was made, and which island minted it.
  *
  * A server mints the id for a call that names none. The lease of such a call is committed by its
  * island alone, without votes, so no other island may take part. An island therefore writes its tag
- * where an xid has its machine id, and other islands refuse that tag without having to ask anybody.
+ * where an xid has its machine id, and other islands refuse that tag without a round trip.
  */
 import { failure } from "../../api/errors.ts";
 import { isXidText } from "../../api/names.ts";

@@ -1,16 +1,19 @@
-/** The way to one store's votes. What arrives while a batch is on its way forms the next batch. */
+/**
+ * Batches the proposals and outcomes that go to one store. One batch is in flight at a time;
+ * whatever arrives meanwhile forms the next.
+ */
 import type * as api from "../../api/islands.ts";
 import type { ScheduledCall } from "../ports/clock.ts";
 import type { IslandParts } from "./island-parts.ts";
 import { votesPerPlanMax } from "./vote-records.ts";
 
-/** Milliseconds that outcomes wait for a batch of votes to travel with. */
+/** Milliseconds for which outcomes wait for a batch of proposals that they can be sent with. */
 const toldDelayMs = 100;
 
-/** Milliseconds between attempts to tell outcomes to an island that does not answer. */
+/** Milliseconds between attempts to send outcomes to an island that does not respond. */
 const toldRetryMs = 1_000;
 
-/** Outcomes kept for such an island; it asks for what it has missed. */
+/** Outcomes queued for such an island. It asks for any further ones itself. */
 const toldKeptMax = 10_000;
 
 /** Milliseconds after which a voter counts as slow, and a witness is asked in its place. */
@@ -20,7 +23,7 @@ export interface Asked {
   readonly storeId: string;
   readonly epoch: number;
   readonly proposal: api.TxnProposal;
-  /** True once the answer is no longer needed. */
+  /** True once the response is no longer needed. */
   isOver(): boolean;
 }
 
@@ -45,13 +48,13 @@ export class VoteLine {
     return this.#waiting.length + this.#told.length;
   }
 
-  /** True if the last batch failed, or the present one is overdue. */
+  /** True if the last batch failed, or the current one is overdue. */
   get isSlow(): boolean {
     const nowMs = this.#parts.clock.monotonicMs();
     return this.#wasSlow || nowMs - (this.#sentAtMs ?? nowMs) > patienceMs;
   }
 
-  /** Undefined if the store has forgotten the transaction. */
+  /** Undefined if the transaction is below the store's watermark. */
   ask(asked: Asked): Promise<api.TxnVote | undefined> {
     const waiting = { ...asked, ...Promise.withResolvers<api.TxnVote | undefined>() };
     this.#waiting.push(waiting);
@@ -104,7 +107,10 @@ export class VoteLine {
     else this.#sendLater(this.#wasSlow ? toldRetryMs : toldDelayMs);
   }
 
-  /** Of one epoch and store id, and with each transaction once, so that answers can be matched. */
+  /**
+   * A batch has one epoch and store id, and each transaction once, so that responses can be
+   * matched.
+   */
   #nextBatch(): readonly Waiting[] {
     const batch = new Map<string, Waiting>();
     const rest: Waiting[] = [];

@@ -1,9 +1,10 @@
 /**
- * A store's standing and votes as records.
+ * Stores the acceptor state and the votes as records.
  *
- * Every vote depends on the standing. Where others write too, the standing is therefore part of
- * each plan. On an exclusive store that would let one plan through at a time, so there votes read
- * it from memory, and whoever changes it then waits for the plans that may have seen the old one.
+ * Every vote depends on the acceptor state. On a store with other writers, that record is therefore
+ * part of each write batch of votes. On an exclusive store this would allow only one batch at a
+ * time, so there votes read the state from memory, and a change of the state waits for the batches
+ * that may have seen the old one.
  */
 import type { Outcome, TxnVote } from "../../api/islands.ts";
 import { batchStepsMax, listLimitMax, type Store } from "../ports/store.ts";
@@ -22,14 +23,14 @@ export const acceptorStateName = ".lockd/tc/store";
 export const votePrefix = ".lockd/tc/votes/";
 
 export interface StoredVote extends TxnVote {
-  /** See `Standing.pass`. */
+  /** See `AcceptorState.pass`. */
   readonly pass: number;
 }
 
 export const acceptorStateCodec = jsonCodec<AcceptorState>({ letter: "I", noun: "standing" });
 export const voteCodec = jsonCodec<StoredVote>({ letter: "V", noun: "vote" });
 
-/** Votes in one plan, which leaves room for the standing. */
+/** Votes in one write batch, which leaves room for the acceptor state. */
 export const votesPerPlanMax = batchStepsMax - 1;
 
 export class VoteRecords {
@@ -40,7 +41,7 @@ export class VoteRecords {
     kind: new RecordKind(acceptorStateCodec, { bytesMax: 1024 * 1024, isLasting: true }),
     name: acceptorStateName,
   };
-  /** On an exclusive store, once it is known. */
+  /** The acceptor state of an exclusive store, once it has been read. */
   #cached: { readonly standing: AcceptorState | undefined } | undefined;
 
   constructor(store: Store, records: Records) {
@@ -58,12 +59,14 @@ export class VoteRecords {
     return this.records.change((view) => ({ kind: "keep", answer: this.standing(view) }));
   }
 
-  /** What makes a plan of votes depend on the standing that it has seen. */
+  /** The write that makes a batch of votes conditional on the acceptor state that it has seen. */
   guard(standing: AcceptorState): readonly Write[] {
     return this.#store.capabilities.exclusive ? [] : [put(this.#standing, standing)];
   }
 
-  /** When this resolves, no plan that has seen an earlier standing is still on its way. */
+  /**
+   * When this resolves, no write batch that has seen an earlier acceptor state is still in flight.
+   */
   async changeStanding(
     change: (stored: AcceptorState | undefined) => AcceptorState,
   ): Promise<AcceptorState> {
@@ -85,12 +88,12 @@ export class VoteRecords {
     return standing;
   }
 
-  /** Waits for the plans that have looked at a vote. */
+  /** Waits for the write batches in flight that have read a vote. */
   async settled(): Promise<void> {
     if (this.#store.capabilities.exclusive) await this.#votes.settled();
   }
 
-  /** Reads together what is not in memory. */
+  /** Prefetches the votes that are not in memory, in one read. */
   lookAll(view: View, txnIds: readonly string[]): void {
     view.lookAll(txnIds.map((txnId) => this.#ref(txnId)));
   }
@@ -104,14 +107,16 @@ export class VoteRecords {
     return put(this.#ref(vote.txnId), { ...vote, pass }, done);
   }
 
-  /** The write that notes an outcome, unless it is noted or forgotten. */
+  /**
+   * The write that stores a learned outcome, unless it is stored already or below the watermark.
+   */
   told(view: View, standing: AcceptorState, txnId: string, told: Outcome): readonly Write[] {
     const vote = this.vote(view, standing, txnId);
     if (vote.told !== undefined || isOlder(txnId, standing.votesFrom)) return [];
     return [this.written(standing, { ...vote, told })];
   }
 
-  /** The outcome, if this store has learned it. @throws txn_not_found if it has forgotten it */
+  /** The outcome, if this store has learned it. @throws txn_not_found below the watermark */
   learnedOutcome(txnId: string): Promise<Outcome | undefined> {
     return this.records.change((view) => {
       const standing = this.standing(view);
@@ -128,7 +133,7 @@ export class VoteRecords {
     }
   }
 
-  /** Deletes the votes below a mark that the standing has already. @throws store errors */
+  /** Deletes the votes below a watermark that is stored already. @throws store errors */
   async deleteOlder(votesFrom: number, signal?: AbortSignal): Promise<void> {
     for await (const page of this.pages()) {
       const old = page.filter(({ txnId }) => isOlder(txnId, votesFrom));

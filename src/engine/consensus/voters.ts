@@ -1,4 +1,4 @@
-/** Who votes: the first configuration, and the ones that should follow it. Pure. */
+/** Computes voter configurations: the first one, and those that should follow it. Pure. */
 import type { StoreStanding, Voter, VoterConfig } from "../../api/islands.ts";
 
 export { majorityOf, voterName as nameOf } from "../../api/island-health.ts";
@@ -7,7 +7,7 @@ export function isAmong(voters: readonly Voter[], { storeId }: Pick<Voter, "stor
   return voters.some((voter) => voter.storeId === storeId);
 }
 
-/** True for the cluster of an island that has nobody with it, not even a witness. */
+/** True for a cluster of one island without a witness. */
 export function isAlone({ islands, voters }: VoterConfig): boolean {
   return islands.length === 1 && voters.every(({ store }) => store === undefined);
 }
@@ -16,7 +16,7 @@ type Placed = Pick<StoreStanding, "storeId" | "votedEpoch"> & {
   readonly config?: VoterConfig | undefined;
 };
 
-/** True if the store has taken over the earlier votes, and now votes in its newest `config`. */
+/** True if the store has copied the earlier votes, and now votes in its newest configuration. */
 export function isVoting({ config, votedEpoch, storeId }: Placed): boolean {
   return config?.epoch === votedEpoch && isAmong(config.voters, { storeId });
 }
@@ -26,7 +26,10 @@ export function oddPart(candidates: readonly Voter[]): readonly Voter[] {
   return candidates.length % 2 === 0 ? candidates.slice(0, -1) : candidates;
 }
 
-/** Two founders who know the same stores propose the same, and so do not block each other. */
+/**
+ * The first configuration. Two servers that know the same stores compute the same one, and so do
+ * not block each other.
+ */
 export function founding(islands: readonly Voter[]): VoterConfig {
   return {
     clusterId: islands[0]?.storeId ?? "",
@@ -37,7 +40,9 @@ export function founding(islands: readonly Voter[]): VoterConfig {
   };
 }
 
-/** How far a voter of the first configuration is; "lost": it will never take it. */
+/**
+ * The progress of one voter of the first configuration; "lost" means that it will never adopt it.
+ */
 export function partInFounding(config: VoterConfig, voter: Voter, seen: Placed) {
   const { config: theirs = config } = seen;
   const isOurs = theirs.clusterId === config.clusterId;
@@ -54,10 +59,12 @@ export function successor(config: VoterConfig, change: ConfigChange): VoterConfi
   return { ...config, ...change, epoch: config.epoch + 1, previous: config.voters };
 }
 
-/** Far enough ahead of any epoch that the lost voters may have reached among themselves. */
+/** A recovery skips this many epochs, to get ahead of any that the lost voters may have reached. */
 const recoveryEpochs = 1_000;
 
-/** Founds the voters anew, on the votes of all stores that are left. */
+/**
+ * The configuration after the loss of a majority. It inherits the votes of all surviving stores.
+ */
 export function recovered(config: VoterConfig, survivors: readonly Voter[]): VoterConfig {
   const epoch = config.epoch + recoveryEpochs;
   const left = survivors.filter(({ store }) => store === undefined);
@@ -71,13 +78,13 @@ export function isSameHolder(one: Omit<Voter, "storeId">, other: Omit<Voter, "st
 }
 
 /**
- * Who should vote, given the stores of this cluster that answer. One that is away keeps its vote,
- * and one that has a new store id takes its own place again.
+ * The voters that the cluster should have, given its stores that respond. An unreachable voter
+ * keeps its vote, and a voter with a new store id replaces its former self.
  */
 export function dueVoters(config: VoterConfig, present: readonly Voter[]): readonly Voter[] {
   const current = (holder: Omit<Voter, "storeId">): Voter | undefined => {
     const voter = config.voters.find((one) => isSameHolder(one, holder));
-    // A copy that answers beside the original does not displace it.
+    // A copy that responds beside its original does not replace it.
     if (voter !== undefined && isAmong(present, voter)) return voter;
     return present.find((one) => isSameHolder(one, holder)) ?? voter;
   };

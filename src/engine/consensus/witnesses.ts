@@ -1,4 +1,7 @@
-/** Stores that vote without a server: whoever wants their vote writes it there. */
+/**
+ * Witnesses: stores that vote without a server. A proposer opens the store itself, and runs an
+ * `Acceptor` on it.
+ */
 import { failure } from "../../api/errors.ts";
 import type { VotingStore } from "../../api/islands.ts";
 import { within } from "../ports/clock.ts";
@@ -37,13 +40,13 @@ export class Witnesses {
     return this.#use(url, async (witness) => witness.url);
   }
 
-  /** Closes all but these. */
+  /** Closes all witnesses but these. */
   async keep(urls: readonly string[]): Promise<void> {
     const unused = [...this.#open].filter(([url]) => !urls.includes(url));
     await Promise.all(unused.map(([url, opening]) => this.#close(url, opening)));
   }
 
-  /** A store that has failed is opened anew for the next call. */
+  /** After a failure the store is closed, and opened again for the next call. */
   async #use<Answer>(url: string, use: (witness: OpenWitness) => Promise<Answer>): Promise<Answer> {
     const { clock, fanOut, ended } = this.#parts;
     ended.throwIfAborted();

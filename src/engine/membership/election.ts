@@ -1,7 +1,10 @@
 /**
- * The asking side of an election. A server leads while it and a majority of the live members have
- * granted it a lease, counted from before it asked. The leader is only where requests meet: the
- * majority follows the members, so a long partition has a leader on each side, and does no harm.
+ * The candidate's side of the leader election. A server leads while a majority of the live members,
+ * itself included, has granted it a lease, counted from before it asked.
+ *
+ * The leader is only the server to which islands send their requests; Paxos decides the outcomes.
+ * The majority is one of the members that are live, so a long partition has a leader on each side,
+ * which does no harm.
  */
 import type * as api from "../../api/cluster.ts";
 import { LockdApiError } from "../../api/errors.ts";
@@ -12,25 +15,27 @@ import { Grantor } from "./grantor.ts";
 import { Loop } from "./loop.ts";
 import { callPeer, type NodeParts, reasonOf } from "./node-parts.ts";
 
-/** Spread of the first tries, so that servers do not split the vote after losing their leader. */
+/**
+ * Staggers the first candidacies, so that servers do not split the vote after losing their leader.
+ */
 const skewMsMax = 500;
 const backoffMs = { first: 500, most: 3_000 };
-/** Between looks of a server that cannot stand. */
+/** Milliseconds between checks by a server that cannot be a candidate. */
 const idleMs = 1_000;
 
 export interface Electorate {
   /** Sorted. Includes this server, or is empty: then the election is off. */
   peers(): readonly string[];
-  /** False while servers are expected to turn up that are not among the peers yet. */
+  /** False while more servers are expected to announce themselves. */
   isComplete(): boolean;
-  /** The leader may be another now. */
+  /** Called when the leader may have changed. */
   changed(): void;
 }
 
 interface Lead {
   readonly term: number;
   readonly untilMs: number;
-  /** Who was asked last. */
+  /** The members that were asked in the last round. */
   readonly peers: readonly string[];
   readonly renewAtMs: number;
 }
@@ -41,10 +46,10 @@ export class Election {
   readonly #parts: NodeParts;
   readonly #id: string;
   readonly #electorate: Electorate;
-  /** By endpoint; a release must not overtake them. */
+  /** The requests in flight, by endpoint; a release must not overtake them. */
   readonly #requests = new Map<string, Promise<unknown>>();
   #lead: Lead | undefined;
-  /** When to stand next; undefined until a try is planned, which sets the skew. */
+  /** When to be a candidate next; undefined until the first, staggered attempt is scheduled. */
   #tries: { readonly atMs: number; readonly backoffMs: number; readonly among: string } | undefined;
   #storedTerm = 0;
 
@@ -67,7 +72,9 @@ export class Election {
     return { endpoint, term, expiresAtMs, isSelf };
   }
 
-  /** Names this server only while it leads, whatever it has granted to itself. */
+  /**
+   * The current leader. Names this server only while it leads, whatever it has granted to itself.
+   */
   info(): api.LeaderInfo {
     const lead = this.#lead;
     if (lead !== undefined && lead.untilMs > this.#nowMs && this.#isEligible) {
@@ -79,13 +86,17 @@ export class Election {
     return { ...info, leaderId: undefined, leaderEndpoint: undefined };
   }
 
-  /** This server has taken over a store with this highest term. */
+  /**
+   * Called when this server has become the owner of a store, with the highest term stored there.
+   */
   begin(storedTerm: number): void {
     this.#storedTerm = storedTerm;
     this.grantor.raise(storedTerm);
   }
 
-  /** Stops leading at once; resolves when all have been told, or have failed to answer. */
+  /**
+   * Stops leading at once; resolves when every member has been notified or has failed to respond.
+   */
   async stepDown(reason: string): Promise<void> {
     const lead = this.#lead;
     if (lead === undefined) return;
@@ -170,7 +181,7 @@ export class Election {
       const atMs = this.#nowMs + b * (1 + random.fraction());
       this.#tries = { atMs, backoffMs: Math.min(2 * b, backoffMs.most), among: peers.join() };
       void this.#release(term, peers);
-      // One split vote is normal. A lasting failure is reported once.
+      // One split vote is normal. A persistent failure is warned of once.
       const level = b === 4 * backoffMs.first ? "warn" : "debug";
       telemetry[level]("tc.leader", "tc.leader.election.failed", { term, error: reasonOf(error) });
       return;
@@ -178,7 +189,7 @@ export class Election {
     this.#electorate.changed();
   }
 
-  /** The others still hold this server's lease from before its restart. */
+  /** Resumes leading after a restart, while the other members still hold this server's lease. */
   async #resume(term: number, peers: readonly string[]): Promise<number> {
     const { telemetry, leaseMs } = this.#parts;
     const startMs = this.#nowMs;
@@ -248,8 +259,8 @@ export class Election {
       const isLive = (info.expiresAtMs ?? 0) > this.#parts.clock.wallMs();
       const isCandidate = isLive && info.leaderId === undefined;
       if (isLive && !isCandidate && info.leaderId !== this.#id) rivals += 1;
-      // Waiting for the lease to run out would not help in either case: a server that has seen a
-      // higher term never follows this one, even while all others do.
+      // Step down now, because waiting for the lease to expire would help in neither case: a server
+      // that has seen a higher term never follows this one, even while all others do.
       const isOutdated = !isCandidate && (info.term ?? 0) > term;
       if (this.#lead?.term === term && (isOutdated || peers.length - rivals < quorumOf(peers))) {
         void this.stepDown(`${endpoint} has seen another leader, in term ${info.term}`);
@@ -259,7 +270,10 @@ export class Election {
     return this.#round(peers, renewAt);
   }
 
-  /** This server has granted. Asks the others, and waits only until the result is certain. */
+  /**
+   * Asks the other members, and waits only until the result is certain. This server's own grant
+   * counts.
+   */
   #round(peers: readonly string[], ask: (endpoint: string) => Promise<unknown>): Promise<Tally> {
     const { promise, resolve } = Promise.withResolvers<Tally>();
     const failures: string[] = [];
@@ -285,13 +299,13 @@ export class Election {
     return promise;
   }
 
-  /** Never rejects: a lease that is not released runs out. */
+  /** Never rejects: a lease that is not released expires. */
   async #release(term: number, peers: readonly string[]): Promise<void> {
     const request = { leaderId: this.#id, term };
     const here = async (): Promise<unknown> => this.grantor.release(request);
     const there = async (endpoint: string): Promise<unknown> => {
       await this.#requests.get(endpoint);
-      // A later try in the same term would lose its grant.
+      // A later candidacy in the same term would lose its grant.
       const { holder, term: granted } = this.grantor.grant;
       if (holder?.id === this.#id && granted === term) return undefined;
       return this.#call(endpoint, clusterCalls.releaseLead, request);

@@ -1,4 +1,7 @@
-/** The answering side of an election: this server's grant, and the calls that change it. */
+/**
+ * The voter's side of the leader election: the lease that this server has granted, and the calls
+ * that change it.
+ */
 import type * as api from "../../api/cluster.ts";
 import { parseDecimal } from "../../api/decimals.ts";
 import { endpointRule, normalEndpoint } from "../../api/endpoints.ts";
@@ -12,8 +15,9 @@ export class Grantor {
   readonly #changed: () => void;
   #grant = table.noGrant();
   /**
-   * The last lease that its holder gave up. Servers that have not heard of that still name it, for
-   * one lease time. If they do so for longer, the release was late and its sender leads again.
+   * The last lease that its holder released. Servers that have not learned of the release still
+   * name that leader, for up to one lease time. If they do so for longer, the release was a delayed
+   * message, and its sender leads again.
    */
   #givenUp: (table.Claim & { readonly untilMs: number }) | undefined;
 
@@ -37,7 +41,7 @@ export class Grantor {
     return Math.round(this.#parts.clock.wallMs() + monotonicMs - this.#nowMs);
   }
 
-  /** Only an observed holder is shown. */
+  /** Shows the holder only once it has renewed the lease, and so has won the election. */
   info(): api.LeaderInfo {
     const { holder, term, untilMs, isObserved } = this.grant;
     return {
@@ -75,7 +79,9 @@ export class Grantor {
     return { released: true };
   }
 
-  /** Adopts the leader that the server at `source` names; true if there is a live one then. */
+  /**
+   * Adopts the leader that the server at `source` names; true if a live leader is known afterwards.
+   */
   follow(info: api.LeaderInfo, source: string): boolean {
     const { clock, leaseMs } = this.#parts;
     const { leaderId: id = "", term = 0, expiresAtMs = 0 } = info;

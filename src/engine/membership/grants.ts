@@ -1,7 +1,7 @@
 /**
- * The leader lease that one server has granted, as a table of pure steps. A grant is unobserved
- * until its holder renews it, which shows that the election was won. Only then does its term count
- * for good, so that failed candidates do not drive the terms up.
+ * The leader lease that one server has granted, and its pure transitions. A grant is "observed"
+ * once its holder has renewed it, which shows that the holder won the election. Only then does its
+ * term count permanently, so that failed candidates do not drive the terms up.
  */
 
 export interface Holder {
@@ -30,7 +30,7 @@ export interface Claim {
   readonly term: number;
 }
 
-/** Nothing granted, and no term up to `term` to be had. */
+/** No lease is granted, and the terms up to `term` are used up. */
 export function noGrant(term = 0): Grant {
   return { holder: undefined, term, untilMs: undefined, isObserved: false, observedTerm: term };
 }
@@ -39,7 +39,10 @@ export function isLive({ holder, untilMs = -Infinity }: Grant, nowMs: number): b
   return holder !== undefined && untilMs > nowMs;
 }
 
-/** An observed grant stays after its end; an unobserved one leaves no trace. */
+/**
+ * The grant as of `nowMs`. An observed grant keeps its term after it expires; an unobserved one
+ * leaves no trace.
+ */
 export function current(grant: Grant, nowMs: number): Grant {
   return grant.isObserved || isLive(grant, nowMs) ? grant : noGrant(grant.observedTerm);
 }
@@ -95,7 +98,7 @@ export function followed(
   return { holder: { id, endpoint }, term, untilMs, isObserved: true, observedTerm: term };
 }
 
-/** Takes in the highest term of a store. */
+/** Adopts the highest term that a store has recorded. */
 export function raised(grant: Grant, term: number): Grant {
   if (term > grant.term) return noGrant(term);
   return { ...grant, observedTerm: Math.max(grant.observedTerm, term) };

@@ -1,6 +1,7 @@
 /**
- * What a server that owns its store keeps there of the cluster. Leases stay in memory, and a record
- * is written only when its value changes: on a bucket every write is paid for.
+ * Persists the member list, the registry and the highest term in the store that this server owns.
+ * Leases stay in memory, and a record is written only when its value changes, because every write
+ * to a bucket costs money.
  */
 import type { Registry } from "../../api/cluster.ts";
 import { failure } from "../../api/errors.ts";
@@ -18,7 +19,7 @@ export interface KeptValues {
   /** The other servers, sorted by identity. */
   readonly members: readonly Member[];
   readonly registry: Registry;
-  /** The highest that anybody is known to have led in. */
+  /** The highest term in which any server is known to have led. */
   readonly term: number;
 }
 
@@ -41,7 +42,7 @@ export class OwnedStore {
     this.island = island;
   }
 
-  /** Writes what `change` returns, if that differs; answers with it. @throws store errors */
+  /** Returns the result of `change`, and writes it if it differs. @throws store errors */
   change<Which extends Name>(
     name: Which,
     change: (stored: KeptValues[Which]) => KeptValues[Which] = (stored) => stored,

@@ -1,4 +1,4 @@
-/** Background work in steps, and work that takes turns. */
+/** A background loop that can be woken, and a mutex. */
 import { pause } from "../ports/clock.ts";
 import { type NodeParts, reasonOf } from "./node-parts.ts";
 
@@ -40,12 +40,12 @@ export class Loop {
     }
   }
 
-  /** A step that is under way is followed by another at once. */
+  /** Runs the next step now, or right after the one in progress. */
   wake(): void {
     this.#sleep.abort();
   }
 
-  /** One step, after that which is under way. Never rejects. */
+  /** Runs one step, after the one in progress. Never rejects. */
   once(): Promise<number> {
     const { ended, telemetry } = this.#parts;
     return this.#turns

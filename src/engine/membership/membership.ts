@@ -1,6 +1,6 @@
 /**
- * Who is in the cluster. A server is a member here while it keeps announcing itself here; this one
- * announces itself to every server that it has heard of.
+ * The list of live servers. Another server is a member while it keeps announcing itself to this
+ * one, and this server announces itself to every server that it knows of.
  */
 import type * as api from "../../api/cluster.ts";
 import { endpointList } from "../../api/endpoints.ts";
@@ -14,7 +14,7 @@ import { callPeer, type NodeParts, reasonOf } from "./node-parts.ts";
 
 const sys = "tc.cluster.membership";
 
-/** Servers that are told of a leave at the same time. */
+/** Servers that are notified of a leave concurrently. */
 const leavesAtOnceMax = 16;
 
 interface Lease extends Member {
@@ -24,9 +24,9 @@ interface Lease extends Member {
 }
 
 export interface Surroundings {
-  /** Where the other islands have listened; they may have been gone for any time. */
+  /** The last known endpoints of the other islands, however old. */
   islandEndpoints(): readonly string[];
-  /** The members, or `isComplete`, may have changed. */
+  /** Called when the members, or `isComplete`, may have changed. */
   changed(): void;
 }
 
@@ -40,17 +40,19 @@ export class Membership {
   readonly #leaves = new Turns();
   /** The other servers, by identity. */
   readonly #leases = new Map<string, Lease>();
-  /** The members that the store named at the takeover, until they answer or their time ends. */
+  /**
+   * The members that were stored when this server became the owner, until they respond or expire.
+   */
   readonly #former = new Map<string, Lease>();
-  /** The members that each server named in its last answer. */
+  /** By endpoint: the members that the server named in its last response. */
   readonly #answers = new Map<string, readonly string[]>();
   readonly #underWay = new Map<string, Promise<void>>();
-  /** Those whose last announcement failed, so that it is reported once. */
+  /** The endpoints to which the last announcement failed, so that a failure is warned of once. */
   readonly #silent = new Set<string>();
   #mode: "member" | "leaving" | "left" = "member";
   #updatedAtMs: number;
   #roundAtMs = -Infinity;
-  /** The search for the others, after a start or a takeover; undefined before its round is over. */
+  /** When discovery ends, after a start or a failover; undefined until its first round is over. */
   #searchUntilMs: number | undefined;
 
   constructor(parts: NodeParts, identity: string, around: Surroundings) {
@@ -71,7 +73,9 @@ export class Membership {
     return this.#contacts().length === 0;
   }
 
-  /** False at first, while members that have answered have not announced themselves here yet. */
+  /**
+   * False during discovery, while members that have responded have not announced themselves here.
+   */
   get isComplete(): boolean {
     if (this.#searchUntilMs === undefined) return this.isAlone;
     if (this.#searchUntilMs <= this.#nowMs) return true;
@@ -91,7 +95,7 @@ export class Membership {
     };
   }
 
-  /** Takes an announcement; returns when that membership ends. */
+  /** Handles an announcement; returns the Unix milliseconds at which that membership expires. */
   admit({ identity, endpoint }: Member): number {
     const { self, clock, telemetry, ended } = this.#parts;
     if (identity === this.#identity) {
@@ -106,7 +110,7 @@ export class Membership {
       this.#former.delete(identity);
       if (!isKnown) {
         telemetry.info(sys, "tc.cluster.member.joined", { identity, endpoint });
-        // An announcement that is under way may have been sent before the other could answer.
+        // An announcement in flight may have been sent before the other server could respond.
         void Promise.resolve(this.#underWay.get(endpoint)).then(() => this.#announce(endpoint));
         this.#changed();
       }
@@ -114,7 +118,7 @@ export class Membership {
     return clock.wallMs() + this.#leaseMs;
   }
 
-  /** Another server has left. */
+  /** Called when another server has left. */
   remove(identity: string): void {
     const { endpoint } = this.#leases.get(identity) ?? {};
     this.#former.delete(identity);
@@ -126,7 +130,7 @@ export class Membership {
     this.#changed();
   }
 
-  /** This server has taken over a store that names these members. */
+  /** Called when this server has become the owner of a store, with the members stored there. */
   begin(members: readonly Member[]): void {
     for (const member of members) {
       const isNew = member.identity !== this.#identity && !this.#leases.has(member.identity);
@@ -135,7 +139,7 @@ export class Membership {
     this.#search();
   }
 
-  /** Announces this server to everybody; true if one of `--join` answered. Never rejects. */
+  /** Announces this server to all others; true if one of `--join` responded. Never rejects. */
   async round(): Promise<boolean> {
     const { join, clock } = this.#parts;
     const isSearching = this.#searchUntilMs === undefined;
@@ -147,14 +151,16 @@ export class Membership {
     }
     await Promise.all(contacts.map((endpoint) => this.#announce(endpoint)));
     if (isSearching) {
-      // By then each of them has had a round of its own.
+      // By then every other server has had a round of its own.
       this.#searchUntilMs = this.#nowMs + this.#leaseMs / 2;
       this.#around.changed();
     }
     return join.some((endpoint) => this.#answers.has(endpoint));
   }
 
-  /** Leaves if all others could be told. @throws tc_cluster_unavailable */
+  /**
+   * Leaves the cluster, provided that all members can be notified. @throws tc_cluster_unavailable
+   */
   leave(signal: AbortSignal | undefined): Promise<void> {
     return this.#leaves.take(async () => {
       if (this.hasLeft) return;
@@ -182,7 +188,7 @@ export class Membership {
     });
   }
 
-  /** Leaves at once, and tells each of the others once. Never rejects. */
+  /** Leaves at once, and tries once to notify each member. Never rejects. */
   async depart(): Promise<void> {
     const untold = new Map(this.hasLeft ? [] : this.#toTell().map((endpoint) => [endpoint, ""]));
     this.#mode = "left";
@@ -297,9 +303,10 @@ export class Membership {
     if (wasListed && !named.includes(self)) this.#warnOfTwin(endpoint);
     this.#silent.delete(endpoint);
     this.#answers.set(endpoint, named);
-    // So one member is enough to find all.
+    // Announce to newly named servers too, so that knowing one member is enough to find all.
     for (const other of named) if (!known.includes(other)) void this.#announce(other);
-    // After a quick restart the other still has this server as a member, and does not hurry.
+    // After a quick restart the other server still lists this one, and so does not announce itself
+    // early. Its response counts as an announcement.
     const former = this.#live(this.#former).find((one) => one.endpoint === endpoint);
     if (former === undefined || !named.includes(endpoint)) return;
     this.#former.delete(former.identity);
@@ -313,7 +320,10 @@ export class Membership {
     this.#parts.telemetry.warn(sys, "tc.cluster.identity.shared", fields);
   }
 
-  /** Takes those that were told out of `untold`, and notes there why the others were not. */
+  /**
+   * Removes the servers that were notified from `pending`, and records there why the others were
+   * not.
+   */
   async #tell(untold: Map<string, string>, signal: AbortSignal): Promise<void> {
     const line = [...untold.keys()].values();
     const work = async (): Promise<void> => {

@@ -1,4 +1,4 @@
-/** What a cluster node is given, and what its parts share. */
+/** The options and basic services of a cluster node. Each class picks the fields that it uses. */
 import { failure, LockdApiError } from "../../api/errors.ts";
 import { errorInfo } from "../../api/last-error.ts";
 import type { PlainOperation } from "../../api/operations/operation.ts";
@@ -30,7 +30,7 @@ export interface ClusterOptions {
 }
 
 export const leaderLeaseMsDefault = 15_000;
-/** A round takes two thirds of it, less 100 ms. */
+/** A call of the election may take two thirds of the lease, less 100 ms. */
 export const leaderLeaseMsMin = 500;
 
 /** `self` and `join` are normalised here. */

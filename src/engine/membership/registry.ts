@@ -1,6 +1,7 @@
 /**
- * Where each island, or other resource manager, is told outcomes. Every member has a copy. A change
- * from outside reaches all of them or none; an island keeps its own entry fresh with each.
+ * The registry: the endpoints to which outcomes are sent, for each island or external resource
+ * manager. Every member has a copy. A client's change reaches all members or none; an island
+ * refreshes its own entry with each member.
  */
 import type * as api from "../../api/cluster.ts";
 import { endpointRule, normalEndpoint } from "../../api/endpoints.ts";
@@ -27,14 +28,14 @@ export class Registry {
   readonly loop: Loop;
   readonly #parts: NodeParts;
   readonly #members: () => readonly string[];
-  /** Two lines: a server that waits for its peers must still apply what they send. */
+  /** Two mutexes: a server that waits for its peers must still apply the changes that they send. */
   readonly #replications = new Turns();
   readonly #writes = new Turns();
   #list: api.Registry = { backends: [], updatedAtMs: undefined };
   #backends: ReadonlyMap<string, readonly string[]> = new Map();
-  /** What a standby was told to remove; the store may still have it at the takeover. */
+  /** Entries that were removed while this server was a standby; the store may still have them. */
   readonly #removed = new Map<string, Pair>();
-  /** The own registration with each member. */
+  /** By member: when this island registers there next. */
   readonly #due = new Map<string, { atMs: number; hasFailed: boolean }>();
 
   constructor(parts: NodeParts, members: () => readonly string[]) {
@@ -51,7 +52,9 @@ export class Registry {
     return this.#backends;
   }
 
-  /** Merges the registries in memory and in the store, then calls `own`. @throws store errors */
+  /**
+   * Merges the registries in memory and in the store, then calls `onMerged`. @throws store errors
+   */
   begin(store: OwnedStore, own: () => void): Promise<void> {
     const { self, clock } = this.#parts;
     return this.#writes.take(async () => {
@@ -87,7 +90,10 @@ export class Registry {
     return this.#list.backends.find((one) => one.backendHash === backendHash) ?? none;
   }
 
-  /** A member that does not answer is passed over: often it is the one to be forgotten. */
+  /**
+   * Unregisters a backend everywhere. Skips members that do not respond: often the removed island
+   * is one.
+   */
   async forget(backendHash: string): Promise<void> {
     const forgetAt = async (member: string, { backends }: api.Registry): Promise<void> => {
       const { endpoints = [] } = backends.find((one) => one.backendHash === backendHash) ?? {};
@@ -120,7 +126,7 @@ export class Registry {
     if (await this.#apply(verb, pair)) differing.push(this.#parts.self);
     const failures = await this.#atEach(others, (member) => this.#applyAt(member, verb, pair));
     if (failures === "") return;
-    // Those that failed too: it may be only their answer that was lost.
+    // Undo on the members that failed too: perhaps only their response was lost.
     const inverse = verb === "register" ? "unregister" : "register";
     const error = await this.#atEach(differing, (member) => this.#applyAt(member, inverse, pair));
     if (error !== "") {
@@ -176,7 +182,9 @@ export class Registry {
     return this.#members().filter((endpoint) => endpoint !== this.#parts.self);
   }
 
-  /** Registers with each member by itself, so that one that is down keeps nobody from knowing. */
+  /**
+   * Registers with each member separately, so that one that is down does not hold up the others.
+   */
   #step(): number {
     const { kept, self, clock, telemetry, ended } = this.#parts;
     if (kept.store === undefined) return registerMs.again;

@@ -17,8 +17,9 @@ import { Registry } from "./registry.ts";
 const farewellMsMax = 2_000;
 
 /**
- * Answers from its construction on, and calls others after `start`. It is a standby except from
- * `activate`, which may come before `start` or after it, until that engine ends.
+ * Responds to calls from its construction on, and calls other servers after `start`. It acts as a
+ * standby except between `activate`, which may come before or after `start`, and the end of that
+ * engine.
  */
 export class ServerNode implements ClusterNode {
   readonly self: string;
@@ -32,7 +33,7 @@ export class ServerNode implements ClusterNode {
   #started: Promise<{ readonly hasJoined: boolean }> | undefined;
   #stopped: Promise<void> | undefined;
   #listener: (() => void) | undefined;
-  /** As they were when somebody was last told. */
+  /** The values as of the last notification. */
   #told = { members: "", isComplete: false, leader: "" };
 
   constructor(options: ClusterOptions) {
@@ -66,24 +67,25 @@ export class ServerNode implements ClusterNode {
 
   /**
    * To be called once the server listens. Resolves after the first announcements, within the
-   * fan-out's timeout. `hasJoined` is false if `join` names only others and none of them answered.
+   * fan-out's timeout. `hasJoined` is false if `join` names only other servers and none responded.
    */
   start(): Promise<{ readonly hasJoined: boolean }> {
     this.#started ??= this.#start();
     return this.#started;
   }
 
-  /** Gives up the lead and leaves, as far as the others answer in two seconds. Never rejects. */
+  /** Steps down and leaves, waiting up to two seconds for the other servers. Never rejects. */
   stop(): Promise<void> {
     const { clock, ended } = this.#parts;
-    // One that could not start may be the second of its identity, and must not remove the first.
+    // A server that failed to start may be a duplicate of a running one, and must not remove that
+    // one from the member lists.
     const depart = () => this.#started && this.#membership.depart();
     const farewell = () => Promise.all([this.#election.stepDown("the server stops"), depart()]);
     this.#stopped ??= within(clock, farewellMsMax, farewell(), ended).then(() => this.abort());
     return this.#stopped;
   }
 
-  /** Ends as a crash would: nobody is told. */
+  /** Ends as a crash would: no other server is notified. */
   abort(): void {
     this.#parts.kept.store = undefined;
     this.#ending.abort();
@@ -104,7 +106,7 @@ export class ServerNode implements ClusterNode {
       ended.addEventListener("abort", giveUp, { once: true });
       kept.store = store;
       this.#listener = changed;
-      // A copy of a store that was alone must not turn up among the servers of its original.
+      // A copy of a store that was alone must not contact the servers of its original.
       this.#membership.begin(island.status().config?.islands.length === 1 ? [] : members);
       this.#election.begin(term);
     });
@@ -147,7 +149,8 @@ export class ServerNode implements ClusterNode {
   async leave({ fanout }: api.LeaveRequest, call?: LockdCall): Promise<api.Members> {
     const identity = identityOf(call);
     if (identity !== this.#identity) this.#membership.remove(identity);
-    // No server tells itself. This is from one that shares the bundle, and only that one leaves.
+    // No server notifies itself. So a notification with this identity comes from another server
+    // that uses the same bundle, and only that one leaves.
     else if (fanout?.trim() !== "1") {
       await this.#membership.leave(call?.signal);
       await this.#election.stepDown("left the cluster");
@@ -210,7 +213,7 @@ export class ServerNode implements ClusterNode {
     return others.flatMap((hash) => this.backends().get(hash) ?? []);
   }
 
-  /** The parts call this freely; only a real change is passed on. */
+  /** Called on every possible change; passes on only actual ones. */
   #changed(): void {
     const before = this.#told;
     const leader = this.liveLeader();

@@ -1,4 +1,4 @@
-/** What an island needs of the world outside its store. */
+/** The ports through which an island reaches other servers and witnesses. */
 import type { Cluster } from "../../api/cluster.ts";
 import type { IslandsStatus } from "../../api/islands.ts";
 import type { PlainOperation } from "../../api/operations/operation.ts";
@@ -14,8 +14,8 @@ export interface PeerCall {
 export interface Peers {
   /**
    * One attempt at one endpoint; it ends by `timeoutMs`, or promptly on `signal`.
-   * @throws LockdApiError with the peer's answer; any other error means that none arrived, and the
-   * call may still take effect at any time
+   * @throws LockdApiError with the peer's response; any other error means that none arrived, and
+   *   the call may still take effect at any time
    */
   call<Request, Answer>(
     endpoint: string,
@@ -30,7 +30,7 @@ export interface Witness {
   readonly store: Store;
   /** Its URL without secrets, by which every island can open it. */
   readonly url: string;
-  /** Differs for a copy of the store, and is the same for all islands. */
+  /** The store's location. It differs for a copy of the store, and is the same for all islands. */
   readonly place: string;
 }
 
@@ -53,7 +53,7 @@ export interface ActiveIsland {
 
 /** One server's part in membership, election and registry. It outlives the server's engines. */
 export interface ClusterNode extends Cluster {
-  /** These three are normalised endpoints, the lists sorted. */
+  /** `self`, `join` and `liveMembers` are normalised endpoints; the lists are sorted. */
   readonly self: string;
   readonly join: readonly string[];
   /** Empty after this server has left. */
@@ -62,17 +62,18 @@ export interface ClusterNode extends Cluster {
   liveLeader(): Leader | undefined;
   /** The registry: endpoints by backend hash. */
   backends(): ReadonlyMap<string, readonly string[]>;
-  /** Unregisters all endpoints of a backend, on all members that answer. */
+  /** Unregisters all endpoints of a backend, on all members that respond. */
   forget(backendHash: string): Promise<void>;
   /**
-   * Lets this server store, register and lead, until `ended`; `changed` is called when members or
-   * leader change. If `join` names nobody else, this server leads by the time it resolves, unless
-   * its store knows of other live members.
+   * Called when this server owns its store. Until `ended`, the node persists its records there,
+   * registers the island and may lead; `changed` is called when members or leader change. If `join`
+   * names no other server, this one leads by the time the call resolves, unless its store knows of
+   * other live members.
    */
   activate(island: ActiveIsland, changed: () => void, ended: AbortSignal): Promise<void>;
 }
 
-/** How often and how patiently another island is called. */
+/** Timeout and retries of calls to another island. */
 export interface FanOutSettings {
   readonly timeoutMs: number;
   readonly attempts: number;
@@ -92,13 +93,13 @@ export interface IslandOptions {
   readonly peers: Peers;
   /** @throws when the URL is wrong, or its store does not open */
   openWitness(url: string): Promise<Witness>;
-  /** Where the store stands. A store that finds itself elsewhere is a copy, and has no vote. */
+  /** The store's location. A store that finds itself in another one is a copy, and has no vote. */
   readonly place: string;
-  /** The store was set back to an older copy, and has no vote either. */
+  /** The store was restored from an older copy, and has no vote either. */
   readonly isRestored: boolean;
   readonly fanOut: FanOutSettings;
-  /** Pause between attempts to forget old transactions. */
+  /** Pause between attempts to raise the watermark, below which votes are deleted. */
   readonly forgetIntervalMs: number;
-  /** For tests: awaited when an outcome is applied here, before other islands are told. */
+  /** For tests: awaited after an outcome is applied here, before it is sent to other islands. */
   readonly beforeFanOut?: ((txnId: string) => Promise<void>) | undefined;
 }

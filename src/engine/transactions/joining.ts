@@ -41,9 +41,9 @@ export interface JoinOptions {
   readonly sends?: true;
   /** Whether the transaction may span islands, if the call or its lease says so. */
   readonly shared?: boolean | undefined;
-  /** The participants have joined before, and only stay longer. */
+  /** The participants have joined before; only the deadline is extended. */
   readonly renewal?: boolean | undefined;
-  /** Who joins, if a certificate does: it needs rights for the participants that are there. */
+  /** The client's certificate, if there is one: it needs rights for the existing participants. */
   readonly caller?: Caller | undefined;
 }
 
@@ -147,16 +147,20 @@ export class Joining {
     requireRights(caller, txnId, rights);
   }
 
-  /** Those of `participants`, and on the leader those of the other islands. */
+  /**
+   * The rights that `participants` require, and on the leader also the participants of other
+   * islands.
+   */
   #rightsFor(txnId: string, participants: readonly Participant[]): RequiredRight[] {
     return rightsFor([...participants, ...this.#deps.paxos.enlisted(txnId)]);
   }
 
   /**
-   * Whether a new lease may join the transaction, and whether that lease is `shared`. A shell keeps
-   * sending the id it exported, so once that transaction has ended the id is "over" and not meant
-   * to be joined. The exception is an id that still has leases: the remainder of that transaction
-   * must not commit on its own. @throws txn_conflict if the call contradicts an open one
+   * Whether a new lease may join the transaction, and whether that lease is distributed (`shared`).
+   * A user's shell keeps sending the id that it exported, so once that transaction has ended the id
+   * is "over", and the lease gets a new one. The exception is an id that still has leases: the
+   * remainder of that transaction must not commit on its own.
+   * @throws txn_conflict if the call contradicts an open transaction
    */
   openness(
     view: View,

@@ -1,4 +1,4 @@
-/** Encoding of transaction records and decision markers: compact JSON in the common frame. */
+/** Encoding of transaction records and decision markers: compact JSON in the common envelope. */
 import { openedJson, sealedJson } from "../records/frame.ts";
 import type { Codec } from "../records/record-kind.ts";
 import { keptUnix } from "../time/kept-time.ts";
@@ -6,7 +6,8 @@ import type { DecisionMarker, Participant, TxnRecord } from "./txn-record.ts";
 
 const txnFrame = { letter: "T", noun: "transaction" };
 /**
- * A letter of its own, so that a lockd that knows no votes leaves it alone and never decides it.
+ * Distributed transactions have their own envelope letter, so that a version of lockd without votes
+ * never decides one.
  */
 const sharedFrame = { letter: "S", noun: "transaction" };
 const markerFrame = { letter: "D", noun: "transaction" };

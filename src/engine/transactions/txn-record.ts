@@ -44,11 +44,11 @@ export interface TxnRecord {
   readonly decidedAtMs: number;
   /**
    * True if it has staged messages or a bound delivery: one with `txn_bound`, or any delivery of a
-   * shared transaction. Losing a delivery then rolls the transaction back: the results of
+   * distributed transaction. Losing a delivery then rolls the transaction back: the results of
    * processing a message must not appear while the message itself goes to another consumer.
    */
   readonly sends?: true;
-  /** True if votes decide it, because it may span islands. */
+  /** True for a distributed transaction, which votes decide. The name is part of the protocol. */
   readonly shared?: true;
 }
 

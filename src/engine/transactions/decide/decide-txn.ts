@@ -79,7 +79,7 @@ export function dueOutcome(record: TxnRecord, nowUnix: number): Outcome | undefi
   return record.expiresAtUnix <= nowUnix ? "rollback" : undefined;
 }
 
-/** Answers from the marker of a finished transaction. */
+/** Responds from the marker of a finished transaction. */
 function fromMarker(marker: DecisionMarker, request: RecordUpdate): TxnDecision {
   const { state, decidedAtUnix } = marker;
   const refused = termError(marker, request);
@@ -112,7 +112,7 @@ export function hasTerms(known: KnownTerm, { tcTerm = 0 }: RecordUpdate): boolea
   return known.tcTerm !== 0 || tcTerm !== 0 || known.shared === true;
 }
 
-/** A term must never decrease. The outcome of a shared transaction is true in any term. */
+/** A term must never decrease. The outcome of a distributed transaction holds in any term. */
 function termError(known: KnownTerm, request: RecordUpdate): LockdApiError | undefined {
   const { txnId, tcTerm = 0 } = request;
   if (known.tcTerm === 0 || known.shared === true) return undefined;

@@ -47,7 +47,8 @@ export class LocalDecider {
     if (decision.kind === "refuse" || request.state !== "commit") return decision;
     const { state, unapplied } = decision.answer;
     if (state !== "rollback" || unapplied?.kind !== "record") return decision;
-    // The client is to hear of the rollback, and not of a participant that the rollback has lost.
+    // The client's error must be about the rollback, and not about a participant that is gone by
+    // now.
     const error = hasTerms(unapplied.record, request) ? conflict(txnId, state) : undefined;
     const cleanup = { ...unapplied, trigger: "cleanup" } as const;
     return { ...decision, answer: { state, error, unapplied: cleanup } };

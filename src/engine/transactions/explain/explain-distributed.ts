@@ -1,4 +1,4 @@
-/** The story of a transaction over islands, put together from what each of them says. Pure. */
+/** Explains a distributed transaction, from the reports of all islands and voters. Pure. */
 import { failure } from "../../../api/errors.ts";
 import {
   type IslandProblem,
@@ -24,7 +24,7 @@ export interface Inquiry extends ClusterReport {
   readonly nowUnix: number;
 }
 
-/** @throws txn_not_found if nobody who answers knows of it */
+/** @throws txn_not_found if no island or voter that responds knows the transaction */
 export function explainDistributed(asked: Inquiry): api.TxnExplanation {
   const inquiry = { ...asked, islands: asked.islands.map((one) => unlessReplaced(one, asked)) };
   const { txnId, islands, voters, status } = inquiry;
@@ -85,14 +85,16 @@ function hasForgotten({ found, failure: error }: VoterReport): boolean {
   return found === undefined && error === undefined;
 }
 
-/** The island whose server now answers at the address of this one, as after a move by backup. */
+/**
+ * The island that now responds at this island's endpoint, as after a move by backup and restore.
+ */
 function successorOf(backendHash: string, { islands }: IslandsStatus): string | undefined {
   const { endpoint, reachable } = islands.find((one) => one.backendHash === backendHash) ?? {};
   if (endpoint === undefined || reachable) return undefined;
   return islands.find((one) => one.endpoint === endpoint && one.reachable)?.backendHash;
 }
 
-/** The answer of a successor says nothing about the island that was asked. */
+/** The response of a successor says nothing about the island that was asked. */
 function unlessReplaced(answer: IslandReport, { status }: Inquiry): IslandReport {
   const backendHash = successorOf(answer.backendHash, status);
   if (backendHash === undefined) return answer;
@@ -105,7 +107,10 @@ function isRolledBackByRestore(part: api.TxnExplanation | undefined): boolean {
   return part?.state === "rollback" && part.restoredFromUnix !== undefined;
 }
 
-/** Without the voters' outcome: the state here, or anywhere once the votes are forgotten. */
+/**
+ * The state to show if the votes yield no outcome: this island's, or any island's once the votes
+ * are deleted.
+ */
 function unconfirmedState({ islands, voters, status }: Inquiry): api.TxnState {
   const parts = islands.slice(0, voters.some(hasForgotten) ? undefined : 1).map((one) => one.found);
   const mayAsk = status.selfEndpoint !== undefined && !voters.some(hasForgotten);
@@ -114,7 +119,10 @@ function unconfirmedState({ islands, voters, status }: Inquiry): api.TxnState {
   return (trusted ?? (mayAsk ? undefined : decided[0]))?.state ?? "pending";
 }
 
-/** By the votes alone: an island's own state may have been forced, or set by a restore. */
+/**
+ * The outcome according to the votes. An island's own state may have been forced, or set by a
+ * restore.
+ */
 function outcomeOf({ voters, status }: Inquiry): Outcome | undefined {
   const told = voters.find(({ found }) => found?.told !== undefined)?.found?.told;
   if (told !== undefined) return told;
@@ -126,7 +134,7 @@ function outcomeOf({ voters, status }: Inquiry): Outcome | undefined {
   )?.state;
 }
 
-/** Each participant as its own island describes it, or else as one that has heard of it. */
+/** Each participant as its own island describes it, or else as another island has recorded it. */
 function participantsOf(
   islands: readonly IslandReport[],
   state: api.TxnState,
@@ -183,7 +191,7 @@ function voteText({ found, failure: error }: VoterReport): string {
   return `has accepted ${accepted.state} in round ${accepted.ballot[0]}`;
 }
 
-/** By the answers just given; a witness that was not needed counts as last seen. */
+/** The quorum according to this poll. A witness that was not asked counts as it was last seen. */
 function quorumNow({ voters: answers, status }: Inquiry): Quorum {
   const voters = status.config?.voters ?? [];
   const missing = voters.filter((voter) => {
@@ -298,7 +306,7 @@ function decidedEnd(
   return { waitsFor: awaited.size === 0 ? undefined : [...awaited].join(", "), story };
 }
 
-/** What remains to be done or checked on one island; undefined if it is known to have followed. */
+/** What remains to be done or checked on one island; undefined if it has applied the outcome. */
 function openOn(
   backendHash: string,
   { islands, status }: Inquiry,

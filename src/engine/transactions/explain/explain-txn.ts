@@ -72,7 +72,7 @@ export function explainMarker(
     `began at ${time(marker.createdAtUnix)}`,
     `was decided at ${time(marker.decidedAtUnix)}: ${marker.state}`,
     ...(missing.length === 0 ? ["every participant has applied it"] : []),
-    // An abandoned decision names those it never reached.
+    // The marker of an abandoned outcome names the participants that it never reached.
     ...missing.map(
       ({ namespace, key }) =>
         `${namespace}/${key} never confirmed it before retries ended; check it by hand`,
@@ -83,7 +83,7 @@ export function explainMarker(
 }
 
 /**
- * Notes that the store was restored while a transaction over islands was under way. What the store
+ * Notes that the store was restored while a distributed transaction was under way. What the store
  * recorded from then on says nothing about the changes that the backup or the restore left out.
  */
 export function afterRestore(txn: TxnExplanation, mark: RestoreMark | undefined): TxnExplanation {

@@ -1,4 +1,4 @@
-/** Asks all islands and voters what they know of one shared transaction. Changes nothing. */
+/** Asks all islands and voters what they know of one distributed transaction. Changes nothing. */
 import { LockdApiError } from "../../../api/errors.ts";
 import type { TxnVote, Voter, VoterConfig } from "../../../api/islands.ts";
 import { txnCalls } from "../../../api/operations/transactions.ts";
@@ -8,10 +8,12 @@ import type { Island } from "../../consensus/island.ts";
 import { majorityOf } from "../../consensus/voters.ts";
 import { within } from "../../ports/clock.ts";
 
-/** Milliseconds that anybody gets to answer: a person is waiting. */
+/** Milliseconds for which each response is awaited; few, because a person is waiting. */
 const answerMs = 1_500;
 
-/** With neither `found` nor `failure`: it has answered, and knows nothing of the transaction. */
+/**
+ * With neither `found` nor `failure`, the peer has responded and knows nothing of the transaction.
+ */
 interface Answer<Found> {
   readonly found?: Found | undefined;
   readonly failure?: string | undefined;
@@ -32,7 +34,7 @@ export interface ClusterReport {
   readonly voters: readonly VoterReport[];
 }
 
-/** `own` is this island's part. Never rejects. */
+/** `own` is this island's explanation. Never rejects. */
 export async function pollCluster(
   island: Island,
   config: VoterConfig,
@@ -64,7 +66,7 @@ async function askVoters(island: Island, { voters, epoch }: VoterConfig, txnId: 
   const answers = await Promise.all(voters.filter(({ store }) => store === undefined).map(ask));
   const isTold = answers.some(({ found }) => found?.told !== undefined);
   const blank = answers.filter(({ found, failure }) => failure === undefined && !found?.accepted);
-  // Each request to a witness is paid for.
+  // Each request to a witness costs money, so they are asked only if the islands leave doubt.
   if (isTold || (blank.length === answers.length && blank.length >= majorityOf(voters))) {
     return answers;
   }

@@ -127,7 +127,7 @@ export class TxnViews {
     const own = await this.#explainOwn(txnId);
     if (request.clusterId !== undefined) {
       distributed.checkCluster(request.clusterId);
-      // A local transaction of the same id is another one.
+      // A local transaction that happens to have the same id is a different transaction.
       if (own?.shared === true) return own;
       throw failure("txn_not_found", `this island holds nothing of transaction ${txnId}`);
     }
@@ -135,7 +135,7 @@ export class TxnViews {
     const status = await this.#deps.islands().status({});
     const { config } = status;
     const served = this.#deps.served();
-    // Every release asks this of its lease's id, and local work must not wait for other islands.
+    // Every release asks about its lease's id, and local work must not wait for other islands.
     const isLeasedHere = leased.expiresAtUnix(txnId) > 0 && leased.isDistributed(txnId) !== true;
     const isLocalOne = own === undefined && (request.txnLocal === true || isLeasedHere);
     const pollsCluster = served && config && !isLocalOne;
@@ -153,7 +153,7 @@ export class TxnViews {
       nowUnix: keys.nowUnix(),
     });
     if (isAllowed(call?.caller, toCoordinate())) return explanation;
-    // The caller's rights end at this island, and the server's own have fetched the rest.
+    // The details from other islands were fetched with the server's rights, which the caller lacks.
     const participants = explanation.participants.map((one) =>
       isLocal(this.#deps.settings, one)
         ? one
@@ -162,7 +162,7 @@ export class TxnViews {
     return { ...explanation, participants };
   }
 
-  /** What this island has recorded or remembers. */
+  /** Explains this island's record or marker. */
   async #explainOwn(txnId: string): Promise<api.TxnExplanation | undefined> {
     const { log, keys } = this.#deps;
     const known = (await log.find(txnId)) ?? (await log.findMarker(txnId));
@@ -206,7 +206,7 @@ function voteOnlySummary(txnId: string, votedAtUnix: number): api.TxnSummary {
   };
 }
 
-/** `staged` serves the check of rights, and is no part of an answer. */
+/** `staged` serves the check of rights, and is not part of a response. */
 function withoutStaged({ staged: _staged, ...participant }: Participant): Participant {
   return participant;
 }

@@ -168,7 +168,7 @@ export class TxnRouter {
     return "wanted" in routed ? this.#askLeader(request, routed) : routed;
   }
 
-  /** The lease's word counts only while the store has neither a record nor a marker. */
+  /** `isLeaseDistributed` counts only while the store has neither a record nor a marker. */
   #routeByLease(request: DecisionRequest, isLeaseDistributed: boolean | undefined) {
     return this.#route(request, (view, stored) => {
       const isStored = (stored.record ?? stored.marker) !== undefined;
