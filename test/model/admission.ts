@@ -2,7 +2,7 @@
 import type { Marks, VoterConfig } from "../../src/api/islands.ts";
 import {
   type AcceptorState,
-  admitted,
+  joinCluster,
   raiseWatermarks,
 } from "../../src/engine/consensus/acceptor-state.ts";
 import { isOlder } from "../../src/engine/consensus/txn-ids.ts";
@@ -108,5 +108,5 @@ function arrived(
   const isChecked = world.keeps("sameEpoch") && world.keeps("alone");
   const epoch = isChecked ? invitation.epoch : (shown.config?.epoch ?? 0);
   const edited = { ...invitation, config: { ...config, islands }, epoch, newId };
-  return { ...admitted(shown, edited), config };
+  return { ...joinCluster(shown, edited), config };
 }

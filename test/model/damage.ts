@@ -3,7 +3,7 @@ import type { Voter, VoterConfig } from "../../src/api/islands.ts";
 import type { AcceptorState } from "../../src/engine/consensus/acceptor-state.ts";
 import { highest } from "../../src/engine/consensus/ballots.ts";
 import type { StoredVote } from "../../src/engine/consensus/vote-records.ts";
-import { isAlone, majorityOf, recovered } from "../../src/engine/consensus/voters.ts";
+import { isAlone, majorityOf, recoveryConfig } from "../../src/engine/consensus/voters.ts";
 import { Store } from "./store.ts";
 import type { World } from "./world.ts";
 
@@ -146,7 +146,7 @@ export function recover(home: Store): void {
     const chosen = state ?? world.rng.pick(["commit", "rollback"] as const);
     for (const store of survivors) store.follow(txnId, chosen);
   }
-  const next = recovered(
+  const next = recoveryConfig(
     config,
     survivors.map(({ voter }) => voter),
   );

@@ -1,6 +1,6 @@
 /** Sets a scene up, and lets its events happen. */
 import type { VoterConfig } from "../../src/api/islands.ts";
-import { founding } from "../../src/engine/consensus/voters.ts";
+import { bootstrapConfig } from "../../src/engine/consensus/voters.ts";
 import { type Backup, backUp, bringBack, empty, lose, recover, restore } from "./damage.ts";
 import { settle, stage } from "./proposer.ts";
 import type { Scene } from "./scenes.ts";
@@ -38,7 +38,9 @@ function cast(world: World, word: string): void {
   if (voters === undefined) return;
   const chosen = stores.filter(({ name }) => voters.includes(name));
   const config: VoterConfig = {
-    ...founding(stores.filter(({ name }) => islands.includes(name)).map(({ voter }) => voter)),
+    ...bootstrapConfig(
+      stores.filter(({ name }) => islands.includes(name)).map(({ voter }) => voter),
+    ),
     voters: chosen.map(({ voter }) => voter),
     named: chosen.some(({ holder }) => holder.store !== undefined) || undefined,
     // Alone, C has a past: its epoch is the one in which the others will give it a vote.

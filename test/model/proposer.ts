@@ -2,10 +2,10 @@
 import type * as api from "../../src/api/islands.ts";
 import {
   ballotAbove,
+  castVote,
   firstBallot,
   highest,
   isYes,
-  voted,
 } from "../../src/engine/consensus/ballots.ts";
 import { isOlder } from "../../src/engine/consensus/txn-ids.ts";
 import { majorityOf } from "../../src/engine/consensus/voters.ts";
@@ -127,7 +127,8 @@ export function* decideNext(
     ask: (_, voter, proposal) =>
       world.call(home, voter, "vote", (store) => {
         store.refuseOthers(voter.storeId, config);
-        return store.change(undefined, (now) => ({ ...now, next: voted(now.next, proposal) })).next;
+        return store.change(undefined, (now) => ({ ...now, next: castVote(now.next, proposal) }))
+          .next;
       }),
   });
   if (next !== undefined) world.judge.successor(next);

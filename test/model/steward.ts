@@ -5,16 +5,16 @@
 import type { Voter, VoterConfig } from "../../src/api/islands.ts";
 import {
   type AcceptorState,
+  abandonBootstrap,
   raiseWatermarks,
-  unfounded,
 } from "../../src/engine/consensus/acceptor-state.ts";
 import {
+  bootstrapConfig,
+  bootstrapProgress,
   dueVoters,
-  founding,
   isAlone,
   isAmong,
   isSameVoters,
-  partInFounding,
 } from "../../src/engine/consensus/voters.ts";
 import { invite } from "./admission.ts";
 import { forget } from "./forgetting.ts";
@@ -82,7 +82,7 @@ function* found({ home, seen }: Sight): Steps {
       backendHash !== undefined && (name === home.name || !world.rng.chance(world.weather.standby)),
   );
   if (active[0]?.[0] !== home.name || active.some(([, { config }]) => config)) return;
-  const config = founding(active.map(voterOf));
+  const config = bootstrapConfig(active.map(voterOf));
   yield;
   unlessRefused(() => home.change(undefined, (now) => home.informed(now, config)));
 }
@@ -95,14 +95,15 @@ function* giveUpFounding({ home, seen }: Sight, config: VoterConfig): Steps<bool
   if (config.epoch > 1 || !mayJudge) return false;
   const fates = config.voters.map((voter) => {
     const standing = seen.get(voter.backendHash ?? voter.store ?? "");
-    return standing ? partInFounding(config, voter, standing) : "unknown";
+    return standing ? bootstrapProgress(config, voter, standing) : "unknown";
   });
   const isDead =
     fates.includes("lost") && fates.every((one) => one === "lost" || one === "waiting");
   if (!isDead || !world.keeps("giveUp")) return false;
   yield;
   return (
-    home.change(undefined, (now) => unfounded(now, world.newId(home.name))).config === undefined
+    home.change(undefined, (now) => abandonBootstrap(now, world.newId(home.name))).config ===
+    undefined
   );
 }
 

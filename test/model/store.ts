@@ -4,13 +4,13 @@ import {
   type AcceptorState,
   applyConfig,
   isBeforeRecovery,
-  notHere,
-  opened,
+  openState,
   raiseWatermarks,
-  refusal,
   startVoting,
+  voteRefusal,
+  votersChanged,
 } from "../../src/engine/consensus/acceptor-state.ts";
-import { isYes, noVote, takenOver, voted } from "../../src/engine/consensus/ballots.ts";
+import { castVote, isYes, mergeVotes, noVote } from "../../src/engine/consensus/ballots.ts";
 import { isOlder } from "../../src/engine/consensus/txn-ids.ts";
 import type { StoredVote } from "../../src/engine/consensus/vote-records.ts";
 import { isVoting } from "../../src/engine/consensus/voters.ts";
@@ -73,7 +73,7 @@ export class Store {
   opened(stored: AcceptorState | undefined, isOnly = false): AcceptorState {
     const newId = this.world.newId(this.name);
     const { backendHash } = this.holder;
-    return opened(stored, { place: newId, backendHash, isRestored: false, isOnly, newId });
+    return openState(stored, { place: newId, backendHash, isRestored: false, isOnly, newId });
   }
 
   /** Its processes die. What it was writing is written or not. */
@@ -89,7 +89,8 @@ export class Store {
   /** With `storeId`, only if that is still this store's. */
   change(storeId: string | undefined, next: (now: AcceptorState) => AcceptorState): AcceptorState {
     const { world, standing: before } = this;
-    if ((storeId ?? before.storeId) !== before.storeId) throw notHere(before, "is another store");
+    if ((storeId ?? before.storeId) !== before.storeId)
+      throw votersChanged(before, "is another store");
     const after = next(before);
     this.standing = after;
     if (after !== before) this.#changed(before, after);
@@ -133,8 +134,8 @@ export class Store {
     const { epoch } = (this.world.keeps("oneConfig") ? config : standing.config) ?? {};
     const error =
       this.pauses > 0
-        ? notHere(standing, "is paused")
-        : refusal(standing, { storeId, clusterId, epoch });
+        ? votersChanged(standing, "is paused")
+        : voteRefusal(standing, { storeId, clusterId, epoch });
     if (error !== undefined) throw error;
   }
 
@@ -146,7 +147,7 @@ export class Store {
     const own = this.voteOn(txnId);
     if (own.told !== undefined) return this.#planned(own);
     const isCareless = state !== undefined && !world.keeps("keepPromise");
-    const vote = { ...own, ...voted(isCareless ? { ...own, promised: ballot } : own, proposal) };
+    const vote = { ...own, ...castVote(isCareless ? { ...own, promised: ballot } : own, proposal) };
     if (state === undefined || !isYes(vote, ballot) || vote.accepted?.state !== state) {
       return this.#planned(vote);
     }
@@ -197,13 +198,13 @@ export class Store {
     this.change(storeId, (now) => raiseWatermarks(this.informed(now, config), marks));
     for (const handed of page.votes ?? []) {
       if (world.keeps("latePage") && isBeforeRecovery(config, this.standing.config)) {
-        throw notHere(this.standing, "has been recovered since");
+        throw votersChanged(this.standing, "has been recovered since");
       }
       if (this.hasForgotten(handed.txnId)) continue;
       this.settle(handed.txnId);
       const promised = world.keeps("takePromises") ? handed.promised : handed.accepted?.ballot;
       const own = this.voteOn(handed.txnId);
-      this.#write(takenOver(own, { ...handed, promised: promised ?? noVote.promised }));
+      this.#write(mergeVotes(own, { ...handed, promised: promised ?? noVote.promised }));
     }
     return true;
   }

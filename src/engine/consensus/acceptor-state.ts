@@ -5,7 +5,7 @@
 import { failure, type LockdError } from "../../api/errors.ts";
 import type { Marks, Vote, VoteRequest, VoterConfig } from "../../api/islands.ts";
 import { noVote } from "./ballots.ts";
-import { founding, isAlone, isAmong, isVoting } from "./voters.ts";
+import { bootstrapConfig, isAlone, isAmong, isVoting } from "./voters.ts";
 
 export interface AcceptorState extends Marks {
   readonly storeId: string;
@@ -28,7 +28,7 @@ export interface AcceptorState extends Marks {
   readonly voidBefore: number;
 }
 
-export interface Opening extends Pick<AcceptorState, "place" | "backendHash"> {
+export interface OpenOptions extends Pick<AcceptorState, "place" | "backendHash"> {
   readonly isRestored: boolean;
   /** The server's `--join` list names no other server. */
   readonly isOnly: boolean;
@@ -42,36 +42,36 @@ const blank = { votedEpoch: 0, next: noVote, joinsFrom: 0, votesFrom: 0, pass: 0
  * The state with which a store starts. A store that is empty, copied or restored may lack votes
  * that it has cast, or shares them with its original, so it gets a new id and no vote.
  */
-export function opened(stored: AcceptorState | undefined, opening: Opening): AcceptorState {
-  const { place, backendHash, isRestored, isOnly, newId } = opening;
+export function openState(stored: AcceptorState | undefined, options: OpenOptions): AcceptorState {
+  const { place, backendHash, isRestored, isOnly, newId } = options;
   const isKnown = stored?.place === place && stored.backendHash === backendHash && !isRestored;
-  let standing: AcceptorState = isKnown
+  let state: AcceptorState = isKnown
     ? stored
     : { ...blank, ...stored, storeId: newId, place, backendHash, votedEpoch: 0, next: noVote };
-  if (!isKnown && standing.config !== undefined && isAlone(standing.config)) {
+  if (!isKnown && state.config !== undefined && isAlone(state.config)) {
     // The original may have joined other islands since the copy was made. Only the server's
     // `--join` list can tell.
-    standing = { ...(isOnly ? standing : voided(standing)), config: undefined };
+    state = { ...(isOnly ? state : voidVotes(state)), config: undefined };
   }
-  if (standing.config !== undefined || !isOnly) return standing;
+  if (state.config !== undefined || !isOnly) return state;
   return {
-    ...standing,
-    config: founding([{ storeId: standing.storeId, backendHash }]),
+    ...state,
+    config: bootstrapConfig([{ storeId: state.storeId, backendHash }]),
     votedEpoch: 1,
   };
 }
 
-function voided(standing: AcceptorState): AcceptorState {
-  const pass = standing.pass + 1;
-  return { ...standing, pass, voidBefore: pass, votedEpoch: 0 };
+function voidVotes(state: AcceptorState): AcceptorState {
+  const pass = state.pass + 1;
+  return { ...state, pass, voidBefore: pass, votedEpoch: 0 };
 }
 
 /** Watermarks never fall. Returns the same object if neither rises. */
-export function raiseWatermarks(standing: AcceptorState, marks: Partial<Marks>): AcceptorState {
-  const votesFrom = Math.max(standing.votesFrom, marks.votesFrom ?? 0);
-  const joinsFrom = Math.max(standing.joinsFrom, marks.joinsFrom ?? 0, votesFrom);
-  const isSame = votesFrom === standing.votesFrom && joinsFrom === standing.joinsFrom;
-  return isSame ? standing : { ...standing, joinsFrom, votesFrom };
+export function raiseWatermarks(state: AcceptorState, watermarks: Partial<Marks>): AcceptorState {
+  const votesFrom = Math.max(state.votesFrom, watermarks.votesFrom ?? 0);
+  const joinsFrom = Math.max(state.joinsFrom, watermarks.joinsFrom ?? 0, votesFrom);
+  const isSame = votesFrom === state.votesFrom && joinsFrom === state.joinsFrom;
+  return isSame ? state : { ...state, joinsFrom, votesFrom };
 }
 
 /**
@@ -79,23 +79,23 @@ export function raiseWatermarks(standing: AcceptorState, marks: Partial<Marks>):
  * of epoch 1, and after that no other of epoch 1: so of rival bootstraps at most one completes.
  * @throws tc_voters_changed if the configuration is another cluster's
  */
-export function applyConfig(standing: AcceptorState, config: VoterConfig): AcceptorState {
-  const known = standing.config;
+export function applyConfig(state: AcceptorState, config: VoterConfig): AcceptorState {
+  const known = state.config;
   if (known === undefined) {
-    const isFounder = config.epoch === 1 && isAmong(config.voters, standing);
-    if (isFounder || standing.backendHash === undefined) return { ...standing, config };
-    throw notHere(standing, "has not been admitted yet");
+    const isBootstrapVoter = config.epoch === 1 && isAmong(config.voters, state);
+    if (isBootstrapVoter || state.backendHash === undefined) return { ...state, config };
+    throw votersChanged(state, "has not been admitted yet");
   }
   const isRival =
     known.epoch === config.epoch && !config.voters.every((one) => isAmong(known.voters, one));
   if (known.clusterId !== config.clusterId || isRival) {
-    throw notHere(standing, "belongs to another cluster");
+    throw votersChanged(state, "belongs to another cluster");
   }
-  if (config.epoch <= known.epoch) return standing;
+  if (config.epoch <= known.epoch) return state;
   // A recovery that did not include this store may have decided against its votes.
-  const isSurvivor = config.recoveredAt === config.epoch && isAmong(config.previous, standing);
+  const isSurvivor = config.recoveredAt === config.epoch && isAmong(config.previous, state);
   const wasLost = isBeforeRecovery(known, config) && !isSurvivor;
-  return { ...(wasLost ? voided(standing) : standing), config, next: noVote };
+  return { ...(wasLost ? voidVotes(state) : state), config, next: noVote };
 }
 
 /** True if the voters of `newer` are not bound by what was accepted under `older`. */
@@ -104,19 +104,17 @@ export function isBeforeRecovery(older: VoterConfig, newer: VoterConfig | undefi
 }
 
 /** Called once the store has received all the earlier votes that `config` requires. */
-export function startVoting(standing: AcceptorState, config: VoterConfig): AcceptorState {
-  const isDue = standing.config?.epoch === config.epoch && standing.votedEpoch < config.epoch;
-  return isDue && isAmong(config.voters, standing)
-    ? { ...standing, votedEpoch: config.epoch }
-    : standing;
+export function startVoting(state: AcceptorState, config: VoterConfig): AcceptorState {
+  const isDue = state.config?.epoch === config.epoch && state.votedEpoch < config.epoch;
+  return isDue && isAmong(config.voters, state) ? { ...state, votedEpoch: config.epoch } : state;
 }
 
 /**
  * Joins a cluster under a new id, so that nobody can count a vote that the store cast while it was
  * alone. @throws tc_voters_changed, txn_pending
  */
-export function admitted(
-  standing: AcceptorState,
+export function joinCluster(
+  state: AcceptorState,
   invitation: Marks & {
     readonly config: VoterConfig;
     readonly newId: string;
@@ -126,45 +124,45 @@ export function admitted(
   const { config, newId } = invitation;
   // Only a sole voter has all outcomes. A store that was removed from the voters, or has not
   // started to vote, may lack some.
-  if (standing.config !== undefined && !(isAlone(standing.config) && isVoting(standing))) {
-    throw notHere(standing, "has others with it already");
+  if (state.config !== undefined && !(isAlone(state.config) && isVoting(state))) {
+    throw votersChanged(state, "has others with it already");
   }
-  if ((standing.config?.epoch ?? 0) !== (invitation.epoch ?? standing.config?.epoch ?? 0)) {
-    throw notHere(standing, "has changed since it was invited");
+  if ((state.config?.epoch ?? 0) !== (invitation.epoch ?? state.config?.epoch ?? 0)) {
+    throw votersChanged(state, "has changed since it was invited");
   }
-  if (!config.islands.includes(standing.backendHash ?? "")) {
-    throw notHere(standing, "is not named by that cluster");
+  if (!config.islands.includes(state.backendHash ?? "")) {
+    throw votersChanged(state, "is not named by that cluster");
   }
-  if (standing.votesFrom > invitation.votesFrom) {
+  if (state.votesFrom > invitation.votesFrom) {
     throw failure("txn_pending", "this island has forgotten transactions that the others have not");
   }
-  return raiseWatermarks({ ...voided(standing), storeId: newId, config, next: noVote }, invitation);
+  return raiseWatermarks({ ...voidVotes(state), storeId: newId, config, next: noVote }, invitation);
 }
 
 /**
  * Gives up a bootstrap that can never complete. The store has not voted yet, and under its new id
  * it looks like an emptied store to any island that still expects its vote.
  */
-export function unfounded(standing: AcceptorState, newId: string): AcceptorState {
-  if (standing.config?.epoch !== 1 || standing.votedEpoch > 0) return standing;
-  return { ...standing, storeId: newId, config: undefined };
+export function abandonBootstrap(state: AcceptorState, newId: string): AcceptorState {
+  if (state.config?.epoch !== 1 || state.votedEpoch > 0) return state;
+  return { ...state, storeId: newId, config: undefined };
 }
 
 /** Why the store must not vote on this request; undefined if it may. */
-export function refusal(
-  standing: AcceptorState,
+export function voteRefusal(
+  state: AcceptorState,
   { storeId, clusterId, epoch }: Pick<VoteRequest, "storeId" | "clusterId" | "epoch">,
 ): LockdError | undefined {
-  if (storeId !== standing.storeId) return notHere(standing, `is not store ${storeId}`);
+  if (storeId !== state.storeId) return votersChanged(state, `is not store ${storeId}`);
   // Rival bootstraps can name the same store in the same epoch; only the cluster id differs.
-  if (clusterId !== undefined && clusterId !== standing.config?.clusterId) {
-    return notHere(standing, "belongs to another cluster");
+  if (clusterId !== undefined && clusterId !== state.config?.clusterId) {
+    return votersChanged(state, "belongs to another cluster");
   }
-  if (epoch === standing.config?.epoch && isVoting(standing)) return undefined;
-  return notHere(standing, `does not vote in epoch ${epoch}`);
+  if (epoch === state.config?.epoch && isVoting(state)) return undefined;
+  return votersChanged(state, `does not vote in epoch ${epoch}`);
 }
 
-export function notHere({ storeId, config }: AcceptorState, why: string): LockdError {
+export function votersChanged({ storeId, config }: AcceptorState, why: string): LockdError {
   const known = config === undefined ? "" : `; it knows epoch ${config.epoch}`;
   return failure("tc_voters_changed", `store ${storeId} ${why}${known}`);
 }

@@ -11,12 +11,12 @@ import {
   type AcceptorState,
   applyConfig,
   isBeforeRecovery,
-  notHere,
   raiseWatermarks,
-  refusal,
   startVoting,
+  voteRefusal,
+  votersChanged,
 } from "./acceptor-state.ts";
-import { firstBallot, isYes, takenOver, voted } from "./ballots.ts";
+import { castVote, firstBallot, isYes, mergeVotes } from "./ballots.ts";
 import {
   checkConfig,
   checkNext,
@@ -24,37 +24,37 @@ import {
   checkProposals,
   checkVotes,
 } from "./checked-votes.ts";
-import { forgotten } from "./refusals.ts";
+import { txnForgotten } from "./errors.ts";
 import { isOlder } from "./txn-ids.ts";
-import { type VoteRecords, votesPerPlanMax } from "./vote-records.ts";
+import { type VoteRecords, votesPerBatchMax } from "./vote-records.ts";
 import { isVoting } from "./voters.ts";
 
 /** Pages of votes that one call scans for changed ones, so that it responds in time. */
 const scannedPagesMax = 50;
 
 /** Is notified of what the acceptor has durably written. */
-export interface BookObserver {
+export interface AcceptorObserver {
   onAccepted(txnId: string, state: api.Outcome): void;
   onLearned(txnId: string, state: api.Outcome): void;
-  onStateChange(standing: AcceptorState): void;
+  onStateChange(acceptorState: AcceptorState): void;
 }
 
 export class Acceptor {
   readonly votes: VoteRecords;
   /** While this returns true, no proposal is accepted: the island is joining a cluster. */
   isPaused: () => boolean = () => false;
-  readonly #observer: BookObserver | undefined;
+  readonly #observer: AcceptorObserver | undefined;
 
-  constructor(votes: VoteRecords, observer?: BookObserver) {
+  constructor(votes: VoteRecords, observer?: AcceptorObserver) {
     this.votes = votes;
     this.#observer = observer;
   }
 
   /** @throws tc_unavailable if the store has never been a voter or an island */
-  async standing(): Promise<AcceptorState> {
-    const standing = await this.votes.read();
-    if (standing === undefined) throw noStanding();
-    return standing;
+  async acceptorState(): Promise<AcceptorState> {
+    const acceptorState = await this.votes.read();
+    if (acceptorState === undefined) throw noAcceptorState();
+    return acceptorState;
   }
 
   /**
@@ -65,15 +65,15 @@ export class Acceptor {
     storeId: string | undefined,
     next: (now: AcceptorState) => AcceptorState,
   ): Promise<AcceptorState> {
-    const standing = await this.votes.changeStanding((stored) => {
-      if (stored === undefined) throw noStanding();
+    const acceptorState = await this.votes.changeAcceptorState((stored) => {
+      if (stored === undefined) throw noAcceptorState();
       if (stored.storeId !== (storeId ?? stored.storeId)) {
-        throw notHere(stored, `is not store ${storeId}`);
+        throw votersChanged(stored, `is not store ${storeId}`);
       }
       return next(stored);
     });
-    this.#observer?.onStateChange(standing);
-    return standing;
+    this.#observer?.onStateChange(acceptorState);
+    return acceptorState;
   }
 
   /**
@@ -83,66 +83,68 @@ export class Acceptor {
   async vote(request: api.VoteRequest): Promise<api.VoteResult> {
     const entries = [...checkOutcomes(request.told), ...checkProposals(request.votes)];
     const votes: api.TxnVote[] = [];
-    for (const some of inPlans(entries)) votes.push(...(await this.#cast(request, some)));
+    for (const some of inBatches(entries)) votes.push(...(await this.#cast(request, some)));
     const { next, votesFrom } = request;
     if (next === undefined && votesFrom === undefined) {
-      return { votes, votesFrom: (await this.standing()).joinsFrom };
+      return { votes, votesFrom: (await this.acceptorState()).joinsFrom };
     }
     const proposal = next && checkNext(next);
-    const standing = await this.change(undefined, (now) => {
-      this.#refuse(now, request);
-      const vote = proposal === undefined ? now.next : voted(now.next, proposal);
+    const acceptorState = await this.change(undefined, (now) => {
+      this.#throwIfRefused(now, request);
+      const vote = proposal === undefined ? now.next : castVote(now.next, proposal);
       // Accepting a watermark raises `joinsFrom`, which every later voter inherits.
       return raiseWatermarks(vote === now.next ? now : { ...now, next: vote }, {
         joinsFrom: votesFrom ?? 0,
       });
     });
-    return { votes, next: next && standing.next, votesFrom: standing.joinsFrom };
+    return { votes, next: next && acceptorState.next, votesFrom: acceptorState.joinsFrom };
   }
 
   /**
    * The outcome and the writes that decide it, for the write batch that also applies it. Undefined
    * unless this store is the only voter.
    */
-  decidedAlone(view: View, txnId: string, wanted: api.Outcome) {
-    const standing = this.#standing(view);
-    if (standing.config?.voters.length !== 1 || !isVoting(standing) || this.isPaused()) {
+  decideAsSoleVoter(view: View, txnId: string, wanted: api.Outcome) {
+    const acceptorState = this.#acceptorState(view);
+    if (acceptorState.config?.voters.length !== 1 || !isVoting(acceptorState) || this.isPaused()) {
       return undefined;
     }
-    if (isOlder(txnId, standing.votesFrom)) throw forgotten(txnId);
-    const { told, accepted } = this.votes.vote(view, standing, txnId);
+    if (isOlder(txnId, acceptorState.votesFrom)) throw txnForgotten(txnId);
+    const { told, accepted } = this.votes.vote(view, acceptorState, txnId);
     const state = told ?? accepted?.state ?? wanted;
     const writes = [
-      ...this.votes.told(view, standing, txnId, state),
-      ...this.votes.guard(standing),
+      ...this.votes.learnWrites(view, acceptorState, txnId, state),
+      ...this.votes.guard(acceptorState),
     ];
     return { state, writes };
   }
 
   async book(request: api.BookRequest): Promise<api.BookPage> {
-    if (request.config === undefined) return this.#read(request);
+    if (request.config === undefined) return this.#export(request);
     const config = checkConfig(request.config);
     const { storeId = "", joinsFrom = 0, votesFrom = 0 } = request;
-    const marks = { joinsFrom, votesFrom };
-    let standing = await this.change(storeId, (now) =>
-      raiseWatermarks(applyConfig(now, config), marks),
+    const watermarks = { joinsFrom, votesFrom };
+    let acceptorState = await this.change(storeId, (now) =>
+      raiseWatermarks(applyConfig(now, config), watermarks),
     );
-    for (const some of inPlans(checkVotes(request.votes))) await this.#take(storeId, config, some);
+    for (const some of inBatches(checkVotes(request.votes)))
+      await this.#import(storeId, config, some);
     // A witness has no server that would delete its old votes.
-    if (standing.backendHash === undefined) await this.votes.deleteOlder(standing.votesFrom);
+    if (acceptorState.backendHash === undefined)
+      await this.votes.deleteOlder(acceptorState.votesFrom);
     if (request.last === true)
-      standing = await this.change(storeId, (now) => startVoting(now, config));
-    return { ...pageOf(standing), votes: [], more: false, after: undefined };
+      acceptorState = await this.change(storeId, (now) => startVoting(now, config));
+    return { ...pageOf(acceptorState), votes: [], more: false, after: undefined };
   }
 
   /** The first page begins a new pass, so that a later scan can ask for what has changed since. */
-  async #read({ storeId = "", nextConfig, since = 0, after }: api.BookRequest) {
+  async #export({ storeId = "", nextConfig, since = 0, after }: api.BookRequest) {
     const config = nextConfig && checkConfig(nextConfig);
-    const standing = await this.change(storeId, (now) => {
+    const acceptorState = await this.change(storeId, (now) => {
       const closed = config === undefined ? now : applyConfig(now, config);
       return after === undefined ? { ...closed, pass: closed.pass + 1 } : closed;
     });
-    const from = Math.max(since, standing.voidBefore);
+    const from = Math.max(since, acceptorState.voidBefore);
     const votes: api.TxnVote[] = [];
     let last = after;
     let pages = 0;
@@ -157,68 +159,77 @@ export class Acceptor {
     }
     // The watermarks are read last: they must cover every vote that was deleted during the scan.
     const { joinsFrom, votesFrom } = await this.change(storeId, (now) => now);
-    return { ...pageOf(standing), joinsFrom, votesFrom, votes, more, after: last };
+    return { ...pageOf(acceptorState), joinsFrom, votesFrom, votes, more, after: last };
   }
 
   /** Checks and writes in one atomic change, so that no promise can come in between. */
   #cast(request: api.VoteRequest, entries: readonly (api.TxnOutcome | api.TxnProposal)[]) {
     return this.votes.records.change<readonly api.TxnVote[]>((view) => {
-      const standing = this.#standing(view);
+      const acceptorState = this.#acceptorState(view);
       const isOurs =
-        request.storeId === standing.storeId ||
-        (request.clusterId !== undefined && request.clusterId === standing.config?.clusterId);
-      if (!isOurs) throw notHere(standing, "belongs to another cluster");
-      const error = this.#refusal(standing, request);
-      const known = entries.filter(({ txnId }) => !isOlder(txnId, standing.votesFrom));
+        request.storeId === acceptorState.storeId ||
+        (request.clusterId !== undefined && request.clusterId === acceptorState.config?.clusterId);
+      if (!isOurs) throw votersChanged(acceptorState, "belongs to another cluster");
+      const error = this.#refusal(acceptorState, request);
+      const known = entries.filter(({ txnId }) => !isOlder(txnId, acceptorState.votesFrom));
       this.votes.lookAll(
         view,
         known.map(({ txnId }) => txnId),
       );
-      const plan = new BatchBuilder(view);
+      const batch = new BatchBuilder(view);
       const answer: api.TxnVote[] = [];
       for (const entry of known) {
-        const vote = this.votes.vote(plan, standing, entry.txnId);
+        const vote = this.votes.vote(batch, acceptorState, entry.txnId);
         let next = vote;
         if (!("ballot" in entry)) next = vote.told ? vote : { ...vote, told: entry.state };
         else if (error === undefined) {
-          next = vote.told ? vote : { ...vote, ...voted(vote, entry) };
+          next = vote.told ? vote : { ...vote, ...castVote(vote, entry) };
           answer.push(next);
         }
-        plan.add(this.#changed(standing, vote, next));
+        batch.add(this.#voteWrites(acceptorState, vote, next));
       }
       const writes =
-        plan.writes.length === 0 ? [] : [...plan.writes, ...this.votes.guard(standing)];
-      const isAsked = entries.some((entry) => "ballot" in entry);
-      return error && isAsked
+        batch.writes.length === 0 ? [] : [...batch.writes, ...this.votes.guard(acceptorState)];
+      const hasProposals = entries.some((entry) => "ballot" in entry);
+      return error && hasProposals
         ? { kind: "refuse", error, writes }
         : { kind: "write", writes, answer };
     });
   }
 
-  #take(storeId: string, config: api.VoterConfig, handed: readonly api.TxnVote[]): Promise<void> {
+  #import(
+    storeId: string,
+    config: api.VoterConfig,
+    imported: readonly api.TxnVote[],
+  ): Promise<void> {
     return this.votes.records.change((view) => {
-      const standing = this.#standing(view);
-      if (standing.storeId !== storeId) throw notHere(standing, `is not store ${storeId}`);
-      if (isBeforeRecovery(config, standing.config)) {
-        throw notHere(standing, "takes no votes from before its recovery");
+      const acceptorState = this.#acceptorState(view);
+      if (acceptorState.storeId !== storeId)
+        throw votersChanged(acceptorState, `is not store ${storeId}`);
+      if (isBeforeRecovery(config, acceptorState.config)) {
+        throw votersChanged(acceptorState, "takes no votes from before its recovery");
       }
-      const known = handed.filter(({ txnId }) => !isOlder(txnId, standing.votesFrom));
+      const known = imported.filter(({ txnId }) => !isOlder(txnId, acceptorState.votesFrom));
       this.votes.lookAll(
         view,
         known.map(({ txnId }) => txnId),
       );
-      const plan = new BatchBuilder(view);
+      const batch = new BatchBuilder(view);
       for (const vote of known) {
-        const own = this.votes.vote(plan, standing, vote.txnId);
-        plan.add(this.#changed(standing, own, takenOver(own, vote)));
+        const own = this.votes.vote(batch, acceptorState, vote.txnId);
+        batch.add(this.#voteWrites(acceptorState, own, mergeVotes(own, vote)));
       }
       const writes =
-        plan.writes.length === 0 ? [] : [...plan.writes, ...this.votes.guard(standing)];
+        batch.writes.length === 0 ? [] : [...batch.writes, ...this.votes.guard(acceptorState)];
       return { kind: "write", writes, answer: undefined };
     });
   }
 
-  #changed(standing: AcceptorState, before: api.TxnVote, after: api.TxnVote): readonly Write[] {
+  #voteWrites(
+    acceptorState: AcceptorState,
+    before: api.TxnVote,
+    after: api.TxnVote,
+  ): readonly Write[] {
     const { txnId, promised, accepted, told } = after;
     if (promised === before.promised && accepted === before.accepted && told === before.told) {
       return [];
@@ -227,27 +238,27 @@ export class Acceptor {
       if (told !== undefined) this.#observer?.onLearned(txnId, told);
       else if (accepted !== undefined) this.#observer?.onAccepted(txnId, accepted.state);
     };
-    return [this.votes.written(standing, after, done)];
+    return [this.votes.voteWrite(acceptorState, after, done)];
   }
 
-  #refusal(standing: AcceptorState, request: api.VoteRequest): Error | undefined {
-    if (this.isPaused()) return notHere(standing, "is about to join other islands");
-    return refusal(standing, request);
+  #refusal(acceptorState: AcceptorState, request: api.VoteRequest): Error | undefined {
+    if (this.isPaused()) return votersChanged(acceptorState, "is about to join other islands");
+    return voteRefusal(acceptorState, request);
   }
 
-  #refuse(standing: AcceptorState, request: api.VoteRequest): void {
-    const error = this.#refusal(standing, request);
+  #throwIfRefused(acceptorState: AcceptorState, request: api.VoteRequest): void {
+    const error = this.#refusal(acceptorState, request);
     if (error !== undefined) throw error;
   }
 
-  #standing(view: View): AcceptorState {
-    const standing = this.votes.standing(view);
-    if (standing === undefined) throw noStanding();
-    return standing;
+  #acceptorState(view: View): AcceptorState {
+    const acceptorState = this.votes.acceptorState(view);
+    if (acceptorState === undefined) throw noAcceptorState();
+    return acceptorState;
   }
 }
 
-function noStanding(): Error {
+function noAcceptorState(): Error {
   return failure("tc_unavailable", "this store has no place among the voters");
 }
 
@@ -255,17 +266,17 @@ function pageOf({ joinsFrom, votesFrom, pass, votedEpoch }: AcceptorState) {
   return { joinsFrom, votesFrom, pass, votedEpoch };
 }
 
-function* inPlans<Entry>(entries: readonly Entry[]): Generator<readonly Entry[]> {
-  for (let at = 0; at < entries.length; at += votesPerPlanMax) {
-    yield entries.slice(at, at + votesPerPlanMax);
+function* inBatches<Entry>(entries: readonly Entry[]): Generator<readonly Entry[]> {
+  for (let at = 0; at < entries.length; at += votesPerBatchMax) {
+    yield entries.slice(at, at + votesPerBatchMax);
   }
 }
 
 /** The acceptor state as other islands see it. `Island` adds the counts of transactions. */
-export function standingOf(standing: AcceptorState): api.StoreStanding {
-  const { backendHash, storeId, config, votedEpoch, joinsFrom, votesFrom } = standing;
+export function reportOf(acceptorState: AcceptorState): api.StoreStanding {
+  const { backendHash, storeId, config, votedEpoch, joinsFrom, votesFrom } = acceptorState;
   const own = { backendHash, storeId, config, votedEpoch, joinsFrom, votesFrom };
-  const next = isYes(standing.next, firstBallot) ? undefined : standing.next;
+  const next = isYes(acceptorState.next, firstBallot) ? undefined : acceptorState.next;
   return { ...own, next, open: 0, inDoubt: 0, held: undefined };
 }
 

@@ -20,7 +20,10 @@ export function compareBallots(one: Ballot, other: Ballot): number {
  * An acceptor's vote after a proposal; one without `state` asks for a promise. Returns the same
  * object if the acceptor refuses, or if the proposal is a repetition.
  */
-export function voted<State>(vote: Vote<State>, { ballot, state }: Proposal<State>): Vote<State> {
+export function castVote<State>(
+  vote: Vote<State>,
+  { ballot, state }: Proposal<State>,
+): Vote<State> {
   const order = compareBallots(ballot, vote.promised);
   if (order < 0) return vote;
   if (state === undefined) return order === 0 ? vote : { ...vote, promised: ballot };
@@ -57,9 +60,9 @@ export function leastBinding<State>(votes: readonly Vote<State>[], majority: num
 }
 
 /** Merges another store's vote into this store's. Returns the same object if that adds nothing. */
-export function takenOver(own: TxnVote, handed: TxnVote): TxnVote {
-  const { promised, accepted } = highest<Outcome>([own, handed]);
-  const told = handed.told ?? own.told;
+export function mergeVotes(own: TxnVote, other: TxnVote): TxnVote {
+  const { promised, accepted } = highest<Outcome>([own, other]);
+  const told = other.told ?? own.told;
   const isSame = isYes(own, promised) && accepted === own.accepted && told === own.told;
   return isSame ? own : { txnId: own.txnId, promised, accepted, told };
 }

@@ -4,16 +4,16 @@ import type * as api from "../../api/islands.ts";
 import { firstBallot, isBallot } from "./ballots.ts";
 import { checkTxnId } from "./txn-ids.ts";
 
-function need(isSo: boolean, what: string): void {
-  if (!isSo) throw failure("invalid_body", what);
+function ensure(condition: boolean, what: string): void {
+  if (!condition) throw failure("invalid_body", what);
 }
 
 function checkBallot(ballot: unknown): void {
-  need(isBallot(ballot), 'a ballot is [0] or [round, "<16 hex digits>"]');
+  ensure(isBallot(ballot), 'a ballot is [0] or [round, "<16 hex digits>"]');
 }
 
 function checkOutcome(state: unknown): void {
-  need(state === "commit" || state === "rollback", "an outcome is commit or rollback");
+  ensure(state === "commit" || state === "rollback", "an outcome is commit or rollback");
 }
 
 export function checkOutcomes(outcomes: readonly api.TxnOutcome[] = []): readonly api.TxnOutcome[] {
@@ -24,10 +24,13 @@ export function checkOutcomes(outcomes: readonly api.TxnOutcome[] = []): readonl
 /** Also fills in the lists that the protocol may omit. */
 export function checkConfig(config: api.VoterConfig | undefined): api.VoterConfig {
   const { clusterId = "", epoch = 0, islands = [], voters = [], previous = [] } = config ?? {};
-  need(clusterId !== "" && epoch > 0, "a configuration has a cluster id and an epoch");
-  need(islands.length > 0 && voters.length > 0, "a configuration has islands and voters");
+  ensure(clusterId !== "" && epoch > 0, "a configuration has a cluster id and an epoch");
+  ensure(islands.length > 0 && voters.length > 0, "a configuration has islands and voters");
   for (const { storeId, backendHash, store } of [...voters, ...previous]) {
-    need(Boolean(storeId && (backendHash || store)), "a voter has a store id, and a hash or a URL");
+    ensure(
+      Boolean(storeId && (backendHash || store)),
+      "a voter has a store id, and a hash or a URL",
+    );
   }
   return { ...config, clusterId, epoch, islands, voters, previous };
 }
@@ -36,7 +39,7 @@ export function checkProposals(votes: readonly api.TxnProposal[] = []): readonly
   return votes.map(({ txnId, ballot, state }) => {
     checkBallot(ballot);
     if (state !== undefined) checkOutcome(state);
-    need(state !== "rollback" || ballot[0] !== firstBallot[0], "ballot [0] can only say commit");
+    ensure(state !== "rollback" || ballot[0] !== firstBallot[0], "ballot [0] can only say commit");
     return { txnId: checkTxnId(txnId), ballot, state };
   });
 }
@@ -46,7 +49,7 @@ export function checkNext({
   state,
 }: api.Proposal<api.VoterConfig>): api.Proposal<api.VoterConfig> {
   checkBallot(ballot);
-  need(ballot[0] !== firstBallot[0], "the next configuration is never decided in ballot [0]");
+  ensure(ballot[0] !== firstBallot[0], "the next configuration is never decided in ballot [0]");
   return { ballot, state: state && checkConfig(state) };
 }
 

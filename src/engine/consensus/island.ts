@@ -9,21 +9,21 @@ import type { Meter } from "../ports/metrics.ts";
 import type { IslandOptions } from "../ports/peers.ts";
 import type { Random } from "../ports/random.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
-import { Acceptor, standingOf, UnlearnedVotes } from "./acceptor.ts";
-import { type AcceptorState, opened, raiseWatermarks } from "./acceptor-state.ts";
-import { Arrival, checkChoice } from "./admission.ts";
+import { Acceptor, reportOf, UnlearnedVotes } from "./acceptor.ts";
+import { type AcceptorState, openState, raiseWatermarks } from "./acceptor-state.ts";
+import { Admission, checkInvitation } from "./admission.ts";
 import { checkConfig } from "./checked-votes.ts";
+import type { IslandServices } from "./dependencies.ts";
 import { Directory } from "./directory.ts";
-import { latestMark } from "./forgetting.ts";
-import { Handover } from "./handover.ts";
-import type { IslandParts } from "./island-parts.ts";
 import { islandsStatus } from "./islands-status.ts";
 import { MembershipReconciler } from "./membership-reconciler.ts";
 import { OperatorChanges } from "./operator-changes.ts";
 import { Proposer } from "./proposer.ts";
+import { Reconfigurer } from "./reconfiguration.ts";
 import { isOlder } from "./txn-ids.ts";
 import type { VoteRecords } from "./vote-records.ts";
 import { isVoting } from "./voters.ts";
+import { latestWatermark } from "./watermarks.ts";
 
 /** What consensus needs to know of the island's transactions. */
 export interface IslandTransactions {
@@ -53,13 +53,13 @@ export class Island implements api.Islands {
   readonly unlearned: UnlearnedVotes;
   readonly directory: Directory;
   readonly proposer: Proposer;
-  readonly #parts: IslandParts;
+  readonly #services: IslandServices;
   readonly #txns: IslandTransactions;
-  readonly #steward: MembershipReconciler;
-  readonly #arrival: Arrival;
+  readonly #reconciler: MembershipReconciler;
+  readonly #admission: Admission;
   readonly #operator: OperatorChanges;
   readonly #ending = new AbortController();
-  #standing: AcceptorState | undefined;
+  #acceptorState: AcceptorState | undefined;
   #running: Promise<void> | undefined;
   #open = 0;
 
@@ -75,30 +75,32 @@ export class Island implements api.Islands {
         this.unlearned.delete(txnId);
         transactions.onLearned(txnId, state);
       },
-      onStateChange: (standing) => {
-        this.#standing = standing;
+      onStateChange: (acceptorState) => {
+        this.#acceptorState = acceptorState;
       },
     });
-    const parts: IslandParts = {
+    const services: IslandServices = {
       ...options,
       ...{ clock, random, backendHash, retentionSeconds },
-      book: this.acceptor,
+      acceptor: this.acceptor,
       ended: this.#ending.signal,
-      standing: () => this.#standing ?? notStarted(),
-      answered: ({ store, backendHash: hash = "" }, ms) =>
+      acceptorState: () => this.#acceptorState ?? notStarted(),
+      observeVote: ({ store, backendHash: hash = "" }, ms) =>
         meter.observe("tc.vote.duration_ms", [store ?? hash], ms),
       log: (level, event, fields) => telemetry[level]("tc.voters", event, fields),
     };
-    this.#parts = parts;
+    this.#services = services;
     this.#txns = transactions;
-    const directory = new Directory(parts, this);
-    const proposer = new Proposer(parts, directory, () => this.#steward.outdated());
-    const others = { directory, proposer, handover: new Handover(parts, directory, proposer) };
+    const directory = new Directory(services, this);
+    const onOutdated = (): void => this.#reconciler.onOutdated();
+    const proposer = new Proposer({ ...services, directory, onOutdated });
+    const reconfigurer = new Reconfigurer({ ...services, directory, proposer });
+    const reconciler = new MembershipReconciler({ ...services, directory, proposer, reconfigurer });
     this.directory = directory;
     this.proposer = proposer;
-    this.#steward = new MembershipReconciler(parts, others);
-    this.#arrival = new Arrival(parts, () => transactions.undecidedIds());
-    this.#operator = new OperatorChanges(parts, others, this.#steward);
+    this.#reconciler = reconciler;
+    this.#admission = new Admission(services, () => transactions.undecidedIds());
+    this.#operator = new OperatorChanges({ ...services, directory, reconfigurer, reconciler });
   }
 
   /** Aborted when the engine closes. */
@@ -108,7 +110,7 @@ export class Island implements api.Islands {
 
   /** The newest voter configuration that this store knows; undefined before it is in a cluster. */
   get config(): api.VoterConfig | undefined {
-    return this.#parts.standing().config;
+    return this.#services.acceptorState().config;
   }
 
   /** True if this server's decisions may reach further than its own store. */
@@ -118,52 +120,52 @@ export class Island implements api.Islands {
 
   /** `changed` is called when members or leader change. @throws store errors */
   async start(changed: () => void): Promise<void> {
-    const { book, node, place, isRestored, backendHash, random, ended, log } = this.#parts;
+    const { acceptor, node, place, isRestored, backendHash, random, ended, log } = this.#services;
     if (backendHash === "") throw failure("backend_hash_unavailable", "the store has no name");
     const isOnly = node.join.every((endpoint) => endpoint === node.self);
-    const opening = { place, isRestored, backendHash, isOnly, newId: random.uuid() };
+    const openOptions = { place, isRestored, backendHash, isOnly, newId: random.uuid() };
     let before: AcceptorState | undefined;
-    const standing = await book.votes.changeStanding((stored) => {
+    const acceptorState = await acceptor.votes.changeAcceptorState((stored) => {
       before ??= stored;
-      return opened(stored, opening);
+      return openState(stored, openOptions);
     });
-    this.#standing = standing;
-    if (before !== undefined && isVoting(before) && !isVoting(standing)) {
+    this.#acceptorState = acceptorState;
+    if (before !== undefined && isVoting(before) && !isVoting(acceptorState)) {
       const reason = isRestored ? "it was restored" : `it was at ${before.place}`;
       log("warn", "tc.vote.lost", { reason, advice: "the other voters admit it anew" });
     }
     const active = {
       backendHash,
-      records: book.votes.records,
-      storeId: () => this.#parts.standing().storeId,
-      status: () => islandsStatus(this.#parts, this),
+      records: acceptor.votes.records,
+      storeId: () => this.#services.acceptorState().storeId,
+      status: () => this.#status(),
     };
     const onChange = (): void => {
-      this.#steward.wake();
+      this.#reconciler.wake();
       changed();
     };
     await node.activate(active, onChange, ended);
-    this.#running = this.#steward.run();
+    this.#running = this.#reconciler.run();
   }
 
   async stop(): Promise<void> {
     this.#ending.abort();
-    this.proposer.keep([]);
+    this.proposer.retain([]);
     await this.#running;
-    await this.directory.witnesses.keep([]);
+    await this.directory.witnesses.retain([]);
   }
 
   async status(): Promise<api.IslandsStatus> {
-    return islandsStatus(this.#parts, this);
+    return this.#status();
   }
 
   vote(request: api.VoteRequest): Promise<api.VoteResult> {
-    return this.#parts.book.vote(request);
+    return this.acceptor.vote(request);
   }
 
   async book(request: api.BookRequest): Promise<api.BookPage> {
-    const page = await this.#parts.book.book(request);
-    if (request.last === true) this.#steward.wake();
+    const page = await this.acceptor.book(request);
+    if (request.last === true) this.#reconciler.wake();
     return page;
   }
 
@@ -171,27 +173,26 @@ export class Island implements api.Islands {
     const held = withHeld === true ? await this.#txns.undecidedIds() : undefined;
     const counts = { open: this.#open, inDoubt: this.#txns.inDoubtCount(), held };
     const { silentWitnesses } = this.directory;
-    return { ...standingOf(this.#parts.standing()), ...counts, silentWitnesses };
+    return { ...reportOf(this.#services.acceptorState()), ...counts, silentWitnesses };
   }
 
   async admit(request: api.AdmitRequest): Promise<api.StoreStanding> {
-    if (this.#parts.standing().config === undefined) {
-      await checkChoice(this.directory, checkConfig(request.config));
+    if (this.#services.acceptorState().config === undefined) {
+      await checkInvitation(this.directory, checkConfig(request.config));
     }
-    const { config } = await this.#arrival.admit(request);
-    this.#parts.log("info", "tc.cluster.joined", { cluster_id: config?.clusterId });
-    this.#steward.wake();
+    const { config } = await this.#admission.admit(request);
+    this.#services.log("info", "tc.cluster.joined", { cluster_id: config?.clusterId });
+    this.#reconciler.wake();
     return this.standing({});
   }
 
   async close({ joinsFrom = 0 }: { joinsFrom?: number | undefined }): Promise<{ open: number }> {
-    if (joinsFrom > latestMark(this.#parts)) {
+    if (joinsFrom > latestWatermark(this.#services)) {
       throw failure("txn_pending", "that is younger than this island's --tc-decision-retention");
     }
-    await this.#parts.book.change(undefined, (now) => raiseWatermarks(now, { joinsFrom }));
-    this.#open = (await this.#txns.undecidedIds()).filter((txnId) =>
-      isOlder(txnId, joinsFrom),
-    ).length;
+    await this.acceptor.change(undefined, (now) => raiseWatermarks(now, { joinsFrom }));
+    const undecided = await this.#txns.undecidedIds();
+    this.#open = undecided.filter((txnId) => isOlder(txnId, joinsFrom)).length;
     return { open: this.#open };
   }
 
@@ -205,6 +206,10 @@ export class Island implements api.Islands {
 
   async recover(request: api.RecoverRequest): Promise<api.RecoverResult> {
     return this.#operator.recover(request);
+  }
+
+  #status(): api.IslandsStatus {
+    return islandsStatus({ ...this.#services, directory: this.directory, proposer: this.proposer });
   }
 }
 

@@ -1,23 +1,26 @@
 /** Builds the status of the cluster (`lockd tc list`) from this server's last polls. */
 import type * as api from "../../api/islands.ts";
-import type { Directory, Sighting } from "./directory.ts";
-import type { IslandParts } from "./island-parts.ts";
+import type { IslandServices } from "./dependencies.ts";
+import type { Directory, PeerStatus } from "./directory.ts";
 import type { Proposer } from "./proposer.ts";
 import { isAlone } from "./voters.ts";
 
-export function islandsStatus(
-  parts: IslandParts,
-  { directory, proposer }: { readonly directory: Directory; readonly proposer: Proposer },
-): api.IslandsStatus {
-  const { node, backendHash: own } = parts;
-  const { config, joinsFrom, votesFrom } = parts.standing();
+interface Dependencies
+  extends Pick<IslandServices, "node" | "backendHash" | "acceptorState" | "retentionSeconds"> {
+  readonly directory: Directory;
+  readonly proposer: Pick<Proposer, "lagOf">;
+}
+
+export function islandsStatus(deps: Dependencies): api.IslandsStatus {
+  const { node, directory, proposer, backendHash: own } = deps;
+  const { config, joinsFrom, votesFrom } = deps.acceptorState();
   const leader = node.liveLeader();
-  const answering = [...directory.islands].filter(([, seen]) => seen.isReachable);
-  const hashes = new Set([...(config?.islands ?? []), ...answering.map(([hash]) => hash)]);
+  const reachable = [...directory.islands].filter(([, seen]) => seen.isReachable);
+  const hashes = new Set([...(config?.islands ?? []), ...reachable.map(([hash]) => hash)]);
   const islands = [...hashes].map((backendHash): api.IslandSighting => {
     const seen = directory.islands.get(backendHash);
     const voter = config?.voters.find((one) => one.backendHash === backendHash);
-    const { open = 0, inDoubt = 0 } = seen?.standing ?? {};
+    const { open = 0, inDoubt = 0 } = seen?.report ?? {};
     const [endpoint] = directory.endpointsOf(backendHash);
     const lag = proposer.lagOf(backendHash);
     return { backendHash, endpoint, ...sightingOf(config, voter, seen), open, inDoubt, lag };
@@ -25,10 +28,10 @@ export function islandsStatus(
   const witnesses = (config?.voters ?? []).flatMap((voter): api.WitnessSighting[] => {
     const { store } = voter;
     if (!store) return [];
-    const silentTo = answering
-      .filter(([hash, { standing }]) => hash !== own && standing.silentWitnesses?.includes(store))
+    const silentTo = reachable
+      .filter(([hash, { report }]) => hash !== own && report.silentWitnesses?.includes(store))
       .map(([hash]) => hash);
-    const seen = sightingOf(config, voter, directory.sighting(voter));
+    const seen = sightingOf(config, voter, directory.statusOf(voter));
     return [{ store, ...seen, ...(silentTo.length > 0 ? { silentTo } : {}) }];
   });
   return {
@@ -40,7 +43,7 @@ export function islandsStatus(
     leaderExpiresAtMs: leader?.expiresAtMs,
     members: node.liveMembers(),
     awaited: directory.awaited,
-    retentionSeconds: parts.retentionSeconds,
+    retentionSeconds: deps.retentionSeconds,
     islands,
     witnesses,
   };
@@ -49,13 +52,13 @@ export function islandsStatus(
 function sightingOf(
   config: api.VoterConfig | undefined,
   voter: api.Voter | undefined,
-  seen: Sighting | undefined,
+  seen: PeerStatus | undefined,
 ): api.VoterSighting {
   return {
-    role: roleOf(config, voter, seen?.standing),
+    role: roleOf(config, voter, seen?.report),
     reachable: seen?.isReachable ?? false,
     seenAtMs: seen?.seenAtMs,
-    epoch: seen?.standing.config?.epoch ?? 0,
+    epoch: seen?.report.config?.epoch ?? 0,
   };
 }
 

@@ -5,77 +5,76 @@
  * it.
  */
 import type * as api from "../../api/islands.ts";
-import { Turns } from "../membership/loop.ts";
+import { Mutex } from "../membership/loop.ts";
 import { type Monotonic, pause } from "../ports/clock.ts";
-import { applyConfig, raiseWatermarks, unfounded } from "./acceptor-state.ts";
+import { abandonBootstrap, applyConfig, raiseWatermarks } from "./acceptor-state.ts";
 import { invite } from "./admission.ts";
-import type { Directory, Poll } from "./directory.ts";
-import { forgetOld } from "./forgetting.ts";
-import type { Handover } from "./handover.ts";
-import type { IslandParts, Sighted } from "./island-parts.ts";
+import type { IslandServices, PolledIsland } from "./dependencies.ts";
+import type { Poll } from "./directory.ts";
 import type { Proposer } from "./proposer.ts";
+import type { Reconfigurer } from "./reconfiguration.ts";
 import {
+  bootstrapConfig,
+  bootstrapProgress,
   dueVoters,
-  founding,
   isAlone,
   isAmong,
   isSameVoters,
   isVoting,
-  partInFounding,
 } from "./voters.ts";
+import { advanceWatermark, type WatermarkDependencies } from "./watermarks.ts";
 
 /** Milliseconds between rounds: when idle, while something is unfinished, and at the least. */
-const roundMs = { calm: 5_000, busy: 1_000, least: 50 };
-
-export interface StewardParts {
-  readonly directory: Directory;
-  readonly proposer: Proposer;
-  readonly handover: Handover;
-}
+const roundMs = { idle: 5_000, busy: 1_000, least: 50 };
 
 /** Milliseconds between polls of a witness while every voter responds. */
 const witnessPollMs = 60_000;
 
+interface Dependencies
+  extends Pick<IslandServices, "random" | "fanOut" | "forgetIntervalMs" | "ended" | "log">,
+    WatermarkDependencies {
+  readonly proposer: Proposer;
+  readonly reconfigurer: Reconfigurer;
+}
+
 export class MembershipReconciler {
   /** Held during a round, and during an operator's change. */
-  readonly turns = new Turns();
-  readonly #parts: IslandParts;
-  readonly #with: StewardParts;
+  readonly mutex = new Mutex();
+  readonly #deps: Dependencies;
   #sleep = new AbortController();
-  #forgetAt: Monotonic;
-  #witnessesAt = 0 as Monotonic;
+  #watermarkDueAt: Monotonic;
+  #witnessesDueAt = 0 as Monotonic;
   #isOutdated = false;
   #deletedBelow = 0;
   /** The epoch in which the last round found a voter that had not started to vote. */
-  #unbegunEpoch = 0;
+  #unstartedEpoch = 0;
   /**
    * The epoch of a reconfiguration that is under way, and how long its proposer has to finish it.
    */
   #changing = { epoch: 0, until: 0 as Monotonic };
   /** The problems that the last round found, so that a persistent one is logged only once. */
   #reported = new Set<string>();
-  #troubles = new Set<string>();
+  #problems = new Set<string>();
 
-  constructor(parts: IslandParts, others: StewardParts) {
-    this.#parts = parts;
-    this.#with = others;
-    this.#forgetAt = this.#later(parts.forgetIntervalMs);
+  constructor(deps: Dependencies) {
+    this.#deps = deps;
+    this.#watermarkDueAt = this.#later(deps.forgetIntervalMs);
   }
 
   /** Runs until the engine closes; never rejects. */
   async run(): Promise<void> {
-    const { clock, ended } = this.#parts;
+    const { clock, ended } = this.#deps;
     ended.addEventListener("abort", () => this.wake(), { once: true });
     while (!ended.aborted) {
       this.#sleep = new AbortController();
-      const round = this.turns.take(() => this.#round());
+      const round = this.mutex.run(() => this.#round());
       const isBusy = await round.catch((error: unknown) => {
-        if (!ended.aborted) this.#trouble("tc.voters.waiting", { error: String(error) });
+        if (!ended.aborted) this.#warnOnce("tc.voters.waiting", { error: String(error) });
         return true;
       });
-      [this.#reported, this.#troubles] = [this.#troubles, new Set()];
+      [this.#reported, this.#problems] = [this.#problems, new Set()];
       await pause(clock, roundMs.least, ended);
-      await pause(clock, isBusy ? roundMs.busy : roundMs.calm, this.#sleep.signal);
+      await pause(clock, isBusy ? roundMs.busy : roundMs.idle, this.#sleep.signal);
     }
   }
 
@@ -87,80 +86,83 @@ export class MembershipReconciler {
    * Polls the islands, and adopts any newer configuration or watermark. Witnesses are polled when
    * that is due, or with `withWitnesses`.
    */
-  async look(thorough = false): Promise<Poll> {
-    const { directory } = this.#with;
-    const { standing, book, forgetIntervalMs, clock } = this.#parts;
-    const isDue = thorough || clock.monotonicMs() >= this.#witnessesAt;
-    if (isDue) this.#witnessesAt = this.#later(Math.min(forgetIntervalMs, witnessPollMs));
+  async poll(withWitnesses = false): Promise<Poll> {
+    const { directory, acceptorState, acceptor, forgetIntervalMs, clock } = this.#deps;
+    const isDue = withWitnesses || clock.monotonicMs() >= this.#witnessesDueAt;
+    if (isDue) this.#witnessesDueAt = this.#later(Math.min(forgetIntervalMs, witnessPollMs));
     const learn = (seen: api.StoreStanding | undefined) =>
-      book.change(undefined, (now) => {
+      acceptor.change(undefined, (now) => {
         const { config, votesFrom = 0 } = seen ?? {};
         if (config === undefined || config.clusterId !== now.config?.clusterId) return now;
         return raiseWatermarks(applyConfig(now, config), { votesFrom });
       });
     const poll = await directory.pollIslands();
     for (const island of poll.islands) await learn(island);
-    const { config } = standing();
+    const { config } = acceptorState();
     const witnesses = [...(config?.voters ?? []), ...(config?.previous ?? [])];
-    const hasAllBegun = config?.voters.every((voter) => this.#hasBegun(voter, config));
+    const haveAllStarted = config?.voters.every((voter) => this.#hasStarted(voter, config));
     const urls = new Set(witnesses.flatMap(({ store }) => store ?? []));
     // Witnesses are polled rarely, because each request to a bucket costs money. But a witness may
     // be the only store left that knows a newer configuration, and while a voter is down, operators
     // must see whether the witness responds.
-    const isOneAway = config?.voters.some((voter) => directory.present(voter) === undefined);
-    const isNeeded = isDue || !hasAllBegun || isOneAway || this.#isOutdated;
+    const isOneDown = config?.voters.some((voter) => directory.liveReport(voter) === undefined);
+    const isNeeded = isDue || !haveAllStarted || isOneDown || this.#isOutdated;
     this.#isOutdated = false;
-    const wanted = hasAllBegun ? config?.voters.flatMap(({ store }) => store ?? []) : [...urls];
+    const wanted = haveAllStarted ? config?.voters.flatMap(({ store }) => store ?? []) : [...urls];
     if (isNeeded)
       await Promise.all((wanted ?? []).map(async (url) => learn(await directory.pollWitness(url))));
-    this.#with.proposer.keep([...(standing().config?.islands ?? []), ...urls]);
-    await directory.witnesses.keep([...urls]);
+    this.#deps.proposer.retain([...(acceptorState().config?.islands ?? []), ...urls]);
+    await directory.witnesses.retain([...urls]);
     return poll;
   }
 
   /** Called when a voter has refused this island's configuration as outdated. */
-  outdated(): void {
+  onOutdated(): void {
     this.#isOutdated = true;
     this.wake();
   }
 
   /** True if something is unfinished. */
   async #round(): Promise<boolean> {
-    const { standing, node, book, ended } = this.#parts;
-    const poll = await this.look();
-    const { config, votesFrom } = standing();
-    if (config === undefined) return this.#found(poll);
-    if (await this.#giveUpFounding(config)) return true;
-    if (votesFrom > this.#deletedBelow) await book.votes.deleteOlder(votesFrom, ended);
+    const { acceptorState, node, acceptor, ended } = this.#deps;
+    const poll = await this.poll();
+    const { config, votesFrom } = acceptorState();
+    if (config === undefined) return this.#bootstrap(poll);
+    if (await this.#abandonLostBootstrap(config)) return true;
+    if (votesFrom > this.#deletedBelow) await acceptor.votes.deleteOlder(votesFrom, ended);
     this.#deletedBelow = votesFrom;
-    const mates = poll.islands.filter((one) => one.config?.clusterId === config.clusterId);
-    const isFirst = mates[0]?.endpoint === node.self;
-    if (await this.#letBegin(config, isFirst)) return true;
-    const others = poll.islands.filter((one) => !mates.includes(one));
+    const members = poll.islands.filter((one) => one.config?.clusterId === config.clusterId);
+    const isFirst = members[0]?.endpoint === node.self;
+    if (await this.#startVoters(config, isFirst)) return true;
+    const others = poll.islands.filter((one) => !members.includes(one));
     if (!isFirst) return others.length > 0;
     if (
       (await this.#endAbandonedChange(config)) ||
       (await this.#admit(config, others)) ||
-      (await this.#adjustVoters(config, mates))
+      (await this.#adjustVoters(config, members))
     ) {
       this.wake();
       return true;
     }
     // An island that is about to join a cluster must not get ahead of that cluster's watermarks.
-    if (!isAlone(config) || others.length === 0) await this.#forget(config);
+    if (!isAlone(config) || others.length === 0) await this.#advanceWatermarkIfDue(config);
     return false;
   }
 
-  async #found({ islands: all, answered }: Poll): Promise<boolean> {
-    const { node, book } = this.#parts;
-    const islands = all.filter(({ config }) => !config || !this.#with.directory.isOutsider(config));
-    const missing = node.join.filter((endpoint) => !answered.has(endpoint));
-    if (missing.length > 0) this.#trouble("tc.founding.waiting", { missing: missing.join(" ") });
+  async #bootstrap({ islands: all, responded }: Poll): Promise<boolean> {
+    const { node, acceptor } = this.#deps;
+    const islands = all.filter(
+      ({ config }) => !config || !this.#deps.directory.isUnlistedSingle(config),
+    );
+    const missing = node.join.filter((endpoint) => !responded.has(endpoint));
+    if (missing.length > 0) this.#warnOnce("tc.founding.waiting", { missing: missing.join(" ") });
     const isFirst = islands[0]?.endpoint === node.self;
     if (missing.length > 0 || !isFirst || islands.some(({ config }) => config)) return true;
-    const config = founding(islands.map(({ storeId, backendHash }) => ({ storeId, backendHash })));
-    await book.change(undefined, (now) => applyConfig(now, config));
-    this.#parts.log("info", "tc.voters.founded", {
+    const config = bootstrapConfig(
+      islands.map(({ storeId, backendHash }) => ({ storeId, backendHash })),
+    );
+    await acceptor.change(undefined, (now) => applyConfig(now, config));
+    this.#deps.log("info", "tc.voters.founded", {
       islands: islands.length,
       voters: config.voters.length,
     });
@@ -172,48 +174,51 @@ export class MembershipReconciler {
    * Abandons a bootstrap that cannot complete: it needs all its voters, and one of them has been
    * emptied or has joined a rival bootstrap. True if it was abandoned.
    */
-  async #giveUpFounding(config: api.VoterConfig): Promise<boolean> {
-    const { book, random, standing, log } = this.#parts;
+  async #abandonLostBootstrap(config: api.VoterConfig): Promise<boolean> {
+    const { acceptor, random, acceptorState, log } = this.#deps;
     if (config.epoch > 1) return false;
     // A store that was moved since is no longer among the voters. It needs a rival cluster as proof
     // that no voter has started.
     const hasRival = config.voters.some((voter) => {
-      const { clusterId } = this.#with.directory.present(voter)?.config ?? config;
+      const { clusterId } = this.#deps.directory.liveReport(voter)?.config ?? config;
       return clusterId !== config.clusterId;
     });
-    if (!hasRival && !isAmong(config.voters, standing())) return false;
-    const fates = config.voters.map((voter) => {
-      const seen = this.#with.directory.sighting(voter);
-      return seen?.isReachable === true ? partInFounding(config, voter, seen.standing) : "unknown";
+    if (!hasRival && !isAmong(config.voters, acceptorState())) return false;
+    const progress = config.voters.map((voter) => {
+      const seen = this.#deps.directory.statusOf(voter);
+      return seen?.isReachable === true ? bootstrapProgress(config, voter, seen.report) : "unknown";
     });
-    if (!fates.includes("lost") || fates.includes("unknown") || fates.includes("begun"))
+    if (!progress.includes("lost") || progress.includes("unknown") || progress.includes("started"))
       return false;
     const newId = random.uuid();
-    const { config: kept } = await book.change(undefined, (now) => unfounded(now, newId));
-    if (kept === undefined) log("warn", "tc.founding.abandoned", { cluster_id: config.clusterId });
-    return kept === undefined;
+    const { config: remaining } = await acceptor.change(undefined, (now) =>
+      abandonBootstrap(now, newId),
+    );
+    if (remaining === undefined)
+      log("warn", "tc.founding.abandoned", { cluster_id: config.clusterId });
+    return remaining === undefined;
   }
 
   /**
    * Starts the voters that have not started. Decisions wait for this, so an island that is not the
    * first steps in after one round.
    */
-  async #letBegin(config: api.VoterConfig, isFirst: boolean): Promise<boolean> {
-    const { directory, handover } = this.#with;
+  async #startVoters(config: api.VoterConfig, isFirst: boolean): Promise<boolean> {
+    const { directory, reconfigurer } = this.#deps;
     const waits = (voter: api.Voter): boolean =>
-      directory.present(voter) !== undefined && !this.#hasBegun(voter, config);
-    const wasWaiting = this.#unbegunEpoch === config.epoch;
-    this.#unbegunEpoch = config.voters.some(waits) ? config.epoch : 0;
-    if (this.#unbegunEpoch === 0) return false;
+      directory.liveReport(voter) !== undefined && !this.#hasStarted(voter, config);
+    const wasWaiting = this.#unstartedEpoch === config.epoch;
+    this.#unstartedEpoch = config.voters.some(waits) ? config.epoch : 0;
+    if (this.#unstartedEpoch === 0) return false;
     if (!isFirst && !wasWaiting) return true;
-    await handover.finish(config);
+    await reconfigurer.finish(config);
     if (!wasWaiting) this.wake();
     // A voter that cannot start must not block its own replacement once a majority has started.
     return !wasWaiting;
   }
 
-  #hasBegun(voter: api.Voter, { epoch }: api.VoterConfig): boolean {
-    const seen = this.#with.directory.sighting(voter)?.standing;
+  #hasStarted(voter: api.Voter, { epoch }: api.VoterConfig): boolean {
+    const seen = this.#deps.directory.statusOf(voter)?.report;
     return seen?.storeId === voter.storeId && seen.votedEpoch >= epoch;
   }
 
@@ -223,51 +228,50 @@ export class MembershipReconciler {
    * need be, rules that out.
    */
   async #endAbandonedChange(config: api.VoterConfig): Promise<boolean> {
-    const { handover } = this.#with;
-    const { clock, fanOut } = this.#parts;
-    if (!handover.isChanging(config)) return false;
+    const { reconfigurer, clock, fanOut } = this.#deps;
+    if (!reconfigurer.isChanging(config)) return false;
     if (this.#changing.epoch !== config.epoch) {
       this.#changing = { epoch: config.epoch, until: this.#later(fanOut.timeoutMs) };
     }
     if (clock.monotonicMs() < this.#changing.until) return false;
     try {
-      await handover.change(config, {});
+      await reconfigurer.change(config, {});
       return true;
     } catch (error) {
-      this.#trouble("tc.voters.waiting", { error: String(error) });
+      this.#warnOnce("tc.voters.waiting", { error: String(error) });
       // The current voters keep voting meanwhile, and the round continues.
-      return this.#parts.standing().config?.epoch !== config.epoch;
+      return this.#deps.acceptorState().config?.epoch !== config.epoch;
     }
   }
 
   /** Takes one step towards admitting every island that responds; false if none was taken. */
-  async #admit(config: api.VoterConfig, others: readonly Sighted[]): Promise<boolean> {
-    const { node } = this.#parts;
-    const members = [...node.liveMembers(), ...node.join];
+  async #admit(config: api.VoterConfig, others: readonly PolledIsland[]): Promise<boolean> {
+    const { node } = this.#deps;
+    const endpoints = [...node.liveMembers(), ...node.join];
     const foreign = others.filter((one) => one.config !== undefined && !isAlone(one.config));
     for (const { endpoint, config: theirs } of foreign) {
       const clusters = { endpoint, own: config.clusterId, other: theirs?.clusterId };
-      this.#trouble("tc.cluster.foreign", clusters);
+      this.#warnOnce("tc.cluster.foreign", clusters);
     }
     // Among islands that are alone, the first admits the others; all of them defer to a larger
     // cluster.
-    const isSenior = (one: Sighted): boolean =>
+    const isSenior = (one: PolledIsland): boolean =>
       foreign.includes(one) || (one.config !== undefined && one.endpoint < node.self);
     if (isAlone(config) && others.some(isSenior)) return false;
     const newcomers = others.filter(
-      (one) => !foreign.includes(one) && members.includes(one.endpoint),
+      (one) => !foreign.includes(one) && endpoints.includes(one.endpoint),
     );
     const isGone = (hash: string): boolean =>
       foreign.some((one) => one.backendHash === hash) &&
       !config.voters.some((voter) => voter.backendHash === hash);
-    const returned = [...this.#with.directory.islands.values()]
-      .filter(({ isReachable, standing }) => isReachable && members.includes(standing.endpoint))
-      .filter(({ standing }) => standing.config?.clusterId === config.clusterId)
-      .map(({ standing }) => standing);
+    const returned = [...this.#deps.directory.islands.values()]
+      .filter(({ isReachable, report }) => isReachable && endpoints.includes(report.endpoint))
+      .filter(({ report }) => report.config?.clusterId === config.clusterId)
+      .map(({ report }) => report);
     const named = [...newcomers, ...returned].map(({ backendHash }) => backendHash);
     const islands = [...new Set([...config.islands.filter((hash) => !isGone(hash)), ...named])];
     if (islands.join() !== config.islands.join()) {
-      await this.#with.handover.change(config, { islands });
+      await this.#deps.reconfigurer.change(config, { islands });
       return true;
     }
     let hasAdmitted = false;
@@ -276,7 +280,7 @@ export class MembershipReconciler {
         await this.#invite(config, newcomer);
         hasAdmitted = true;
       } catch (error) {
-        this.#trouble("tc.admission.waiting", {
+        this.#warnOnce("tc.admission.waiting", {
           endpoint: newcomer.endpoint,
           error: String(error),
         });
@@ -285,51 +289,51 @@ export class MembershipReconciler {
     return hasAdmitted;
   }
 
-  async #invite(config: api.VoterConfig, newcomer: Sighted): Promise<void> {
-    const { directory } = this.#with;
+  async #invite(config: api.VoterConfig, newcomer: PolledIsland): Promise<void> {
+    const { directory } = this.#deps;
     // A voter that has started knows every watermark that was accepted before the newcomer was
     // named.
     const voter = config.voters
-      .flatMap((one) => directory.present(one) ?? [])
+      .flatMap((one) => directory.liveReport(one) ?? [])
       .filter((one) => one.config?.clusterId === config.clusterId)
       .find((one) => isVoting(one) && one.votedEpoch === config.epoch);
     if (voter === undefined) throw new Error(`no voter of epoch ${config.epoch} answers`);
-    if (newcomer.votesFrom > this.#parts.standing().votesFrom) {
-      await forgetOld(this.#parts, this.#with, config, newcomer.votesFrom);
+    if (newcomer.votesFrom > this.#deps.acceptorState().votesFrom) {
+      await advanceWatermark(this.#deps, config, newcomer.votesFrom);
     }
-    const { votesFrom, joinsFrom: own } = this.#parts.standing();
+    const { votesFrom, joinsFrom: own } = this.#deps.acceptorState();
     const joinsFrom = Math.max(voter.joinsFrom, own);
-    await invite(this.#parts, this.#with, newcomer, { config, joinsFrom, votesFrom });
+    await invite(this.#deps, newcomer, { config, joinsFrom, votesFrom });
   }
 
-  async #adjustVoters(config: api.VoterConfig, mates: readonly Sighted[]): Promise<boolean> {
-    const { directory, handover } = this.#with;
+  async #adjustVoters(config: api.VoterConfig, members: readonly PolledIsland[]): Promise<boolean> {
+    const { directory, reconfigurer } = this.#deps;
     const witnesses = config.voters.flatMap(({ store }) => {
-      const seen = store === undefined ? undefined : directory.sighting({ store });
-      return seen?.isReachable === true ? { storeId: seen.standing.storeId, store } : [];
+      const seen = store === undefined ? undefined : directory.statusOf({ store });
+      return seen?.isReachable === true ? { storeId: seen.report.storeId, store } : [];
     });
-    const islands = mates.map(({ storeId, backendHash }) => ({ storeId, backendHash }));
+    const islands = members.map(({ storeId, backendHash }) => ({ storeId, backendHash }));
     const voters = dueVoters(config, [...islands, ...witnesses]);
     if (isSameVoters(voters, config.voters)) return false;
-    await handover.change(config, { voters });
+    await reconfigurer.change(config, { voters });
     return true;
   }
 
-  async #forget(config: api.VoterConfig): Promise<void> {
-    if (this.#parts.clock.monotonicMs() < this.#forgetAt) return;
-    this.#forgetAt = this.#later(this.#parts.forgetIntervalMs);
-    await forgetOld(this.#parts, this.#with, config).catch((error: unknown) => {
-      this.#trouble("tc.forgetting.waiting", { error: String(error) });
+  async #advanceWatermarkIfDue(config: api.VoterConfig): Promise<void> {
+    if (this.#deps.clock.monotonicMs() < this.#watermarkDueAt) return;
+    this.#watermarkDueAt = this.#later(this.#deps.forgetIntervalMs);
+    await advanceWatermark(this.#deps, config).catch((error: unknown) => {
+      this.#warnOnce("tc.forgetting.waiting", { error: String(error) });
     });
   }
 
-  #trouble(event: string, fields: Readonly<Record<string, string | undefined>>): void {
+  #warnOnce(event: string, fields: Readonly<Record<string, string | undefined>>): void {
     const text = event + JSON.stringify(fields);
-    this.#troubles.add(text);
-    if (!this.#reported.has(text)) this.#parts.log("warn", event, fields);
+    this.#problems.add(text);
+    if (!this.#reported.has(text)) this.#deps.log("warn", event, fields);
   }
 
   #later(ms: number): Monotonic {
-    return (this.#parts.clock.monotonicMs() + ms) as Monotonic;
+    return (this.#deps.clock.monotonicMs() + ms) as Monotonic;
   }
 }

@@ -1,7 +1,7 @@
 /** The cluster and island calls of an engine that is not run by a server with `--self`. */
 import type { Cluster } from "../../api/cluster.ts";
 import type { Islands } from "../../api/islands.ts";
-import { notAnIsland } from "./refusals.ts";
+import { notAnIsland } from "./errors.ts";
 import type { VoteRecords } from "./vote-records.ts";
 
 const refuse = (): Promise<never> => Promise.reject(notAnIsland());

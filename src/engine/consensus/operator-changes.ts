@@ -4,61 +4,64 @@ import type * as api from "../../api/islands.ts";
 import { applyConfig } from "./acceptor-state.ts";
 import { highest } from "./ballots.ts";
 import { checkOutcomes } from "./checked-votes.ts";
-import { pagesOf } from "./handover.ts";
-import type { IslandParts } from "./island-parts.ts";
-import type { MembershipReconciler, StewardParts } from "./membership-reconciler.ts";
-import { noLeader, notFounded, notLeader } from "./refusals.ts";
+import type { IslandServices } from "./dependencies.ts";
+import type { Directory } from "./directory.ts";
+import { noLeader, notBootstrapped, notLeader } from "./errors.ts";
+import type { MembershipReconciler } from "./membership-reconciler.ts";
+import { pagesOf, type Reconfigurer } from "./reconfiguration.ts";
 import { isOlder } from "./txn-ids.ts";
-import { votesPerPlanMax } from "./vote-records.ts";
+import { votesPerBatchMax } from "./vote-records.ts";
 import {
   type ConfigChange,
   dueVoters,
-  isSameHolder,
+  isSameAddress,
   isSameVoters,
   majorityOf,
   nameOf,
-  recovered,
+  recoveryConfig,
 } from "./voters.ts";
 
 const invalid = (detail: string): Error => failure("invalid_voters", detail);
 
-export class OperatorChanges {
-  readonly #parts: IslandParts;
-  readonly #with: StewardParts;
-  readonly #steward: MembershipReconciler;
+interface Dependencies extends Pick<IslandServices, "node" | "acceptor" | "acceptorState" | "log"> {
+  readonly directory: Directory;
+  readonly reconfigurer: Reconfigurer;
+  readonly reconciler: Pick<MembershipReconciler, "mutex" | "poll" | "wake">;
+}
 
-  constructor(parts: IslandParts, others: StewardParts, steward: MembershipReconciler) {
-    this.#parts = parts;
-    this.#with = others;
-    this.#steward = steward;
+export class OperatorChanges {
+  readonly #deps: Dependencies;
+
+  constructor(deps: Dependencies) {
+    this.#deps = deps;
   }
 
-  nameVoters({ voters: holders = [] }: api.VotersRequest): Promise<api.ConfigResult> {
+  nameVoters({ voters: addresses = [] }: api.VotersRequest): Promise<api.ConfigResult> {
     return this.#asLeader(async (config) => {
-      if (holders.length % 2 === 0) {
-        throw invalid(`${holders.length} voters were named; it takes an odd number`);
+      if (addresses.length % 2 === 0) {
+        throw invalid(`${addresses.length} voters were named; it takes an odd number`);
       }
       const voters: api.Voter[] = [];
-      for (const holder of holders) voters.push(await this.#voter(config, holder));
+      for (const address of addresses) voters.push(await this.#voter(config, address));
       if (new Set(voters.map(({ storeId }) => storeId)).size < voters.length) {
         throw invalid("a voter is named twice");
       }
-      const isSo = config.named === true && isSameVoters(voters, config.voters);
+      const isSame = config.named === true && isSameVoters(voters, config.voters);
       // An unfinished reconfiguration would replace these voters after the response.
-      if (isSo && !this.#with.handover.isChanging(config)) return { config };
+      if (isSame && !this.#deps.reconfigurer.isChanging(config)) return { config };
       return this.#change(config, { voters, named: true });
     });
   }
 
   remove({ backendHash = "" }: { backendHash?: string | undefined }): Promise<api.ConfigResult> {
-    const { node } = this.#parts;
+    const { node } = this.#deps;
     return this.#asLeader(async (config) => {
       const name = nameOf({ backendHash });
       const isIsland = config.islands.includes(backendHash);
       if (!isIsland && !node.backends().has(backendHash)) throw invalid(`${name} is not known`);
-      const seen = this.#with.directory.islands.get(backendHash);
-      if (seen?.isReachable && node.liveMembers().includes(seen.standing.endpoint)) {
-        throw invalid(`${name} answers at ${seen.standing.endpoint}; stop it first`);
+      const seen = this.#deps.directory.islands.get(backendHash);
+      if (seen?.isReachable && node.liveMembers().includes(seen.report.endpoint)) {
+        throw invalid(`${name} answers at ${seen.report.endpoint}; stop it first`);
       }
       if (config.named === true && config.voters.some((one) => one.backendHash === backendHash)) {
         throw invalid(`${name} is a named voter; name the voters without it first`);
@@ -76,16 +79,16 @@ export class OperatorChanges {
    * counts as decided; the operator decides the remaining transactions.
    */
   async recover(request: api.RecoverRequest): Promise<api.RecoverResult> {
-    const { directory, handover } = this.#with;
+    const { directory, reconfigurer } = this.#deps;
     const chosen = new Map(
       checkOutcomes(request.outcomes).map(({ txnId, state }) => [txnId, state]),
     );
     const result = await this.#asLeader(async (config) => {
       const voting = config.voters.filter(
-        (voter) => directory.present(voter)?.votedEpoch === config.epoch,
+        (voter) => directory.liveReport(voter)?.votedEpoch === config.epoch,
       );
       if (voting.length >= majorityOf(config.voters)) {
-        if (await handover.forceBlockedChange(config)) return undefined;
+        if (await reconfigurer.forceBlockedChange(config)) return undefined;
         throw failure("tc_voters_present", `${voting.map(nameOf).join(", ")} still vote`);
       }
       const survivors = this.#stores(config);
@@ -99,22 +102,22 @@ export class OperatorChanges {
       }));
       // Store the outcomes first, so that they hold whichever server finishes the reconfiguration.
       for (const survivor of survivors) {
-        for (let at = 0; at < told.length; at += votesPerPlanMax) {
-          const some = told.slice(at, at + votesPerPlanMax);
+        for (let at = 0; at < told.length; at += votesPerBatchMax) {
+          const some = told.slice(at, at + votesPerBatchMax);
           await directory.storeOf(survivor).vote({ storeId: survivor.storeId, told: some });
         }
       }
-      const next = recovered(config, survivors);
-      await this.#parts.book.change(undefined, (now) => applyConfig(now, next));
+      const next = recoveryConfig(config, survivors);
+      await this.#deps.acceptor.change(undefined, (now) => applyConfig(now, next));
       const voters = next.voters.map(nameOf).join(", ");
-      this.#parts.log("warn", "tc.voters.recovered", {
+      this.#deps.log("warn", "tc.voters.recovered", {
         epoch: next.epoch,
         voters,
         outcomes: told.length,
       });
-      await handover.finish(next);
+      await reconfigurer.finish(next);
       for (const lost of config.islands.filter((hash) => !next.islands.includes(hash))) {
-        await this.#parts.node.forget(lost);
+        await this.#deps.node.forget(lost);
       }
       return { inDoubt: [], config: next };
     });
@@ -127,17 +130,19 @@ export class OperatorChanges {
     config: api.VoterConfig,
     stores: readonly api.Voter[],
   ): Promise<ReadonlyMap<string, api.Outcome | undefined>> {
-    const { directory } = this.#with;
+    const { directory } = this.#deps;
     const votes = new Map<string, api.TxnVote[]>();
     for (const store of stores) {
       const { held = [] } = await directory.storeOf(store).standing({ withHeld: true });
-      const remembered = held.filter((txnId) => !isOlder(txnId, this.#parts.standing().votesFrom));
+      const remembered = held.filter(
+        (txnId) => !isOlder(txnId, this.#deps.acceptorState().votesFrom),
+      );
       for (const txnId of remembered) votes.set(txnId, []);
     }
     for (const store of votes.size === 0 ? [] : stores) {
       // Earlier voters that do not know `config` yet must not decide anything after this scan.
-      const reading = { storeId: store.storeId, nextConfig: config };
-      for await (const page of pagesOf(directory.storeOf(store), reading)) {
+      const scan = { storeId: store.storeId, nextConfig: config };
+      for await (const page of pagesOf(directory.storeOf(store), scan)) {
         for (const vote of page.votes) votes.get(vote.txnId)?.push(vote);
       }
     }
@@ -151,43 +156,43 @@ export class OperatorChanges {
     const urls = new Set(
       [...config.voters, ...config.previous].flatMap(({ store }) => store ?? []),
     );
-    const holders = [
+    const addresses = [
       ...config.islands.map((backendHash) => ({ backendHash })),
       ...[...urls].map((store) => ({ store })),
     ];
-    return holders.flatMap((holder) => {
-      const seen = this.#with.directory.sighting(holder);
-      const isHere = seen?.isReachable && seen.standing.config?.clusterId === config.clusterId;
-      return isHere ? { ...holder, storeId: seen.standing.storeId } : [];
+    return addresses.flatMap((address) => {
+      const seen = this.#deps.directory.statusOf(address);
+      const isHere = seen?.isReachable && seen.report.config?.clusterId === config.clusterId;
+      return isHere ? { ...address, storeId: seen.report.storeId } : [];
     });
   }
 
-  async #voter(config: api.VoterConfig, holder: Omit<api.Voter, "storeId">): Promise<api.Voter> {
-    const { directory } = this.#with;
-    const { backendHash = "", store: url = "" } = holder;
+  async #voter(config: api.VoterConfig, address: Omit<api.Voter, "storeId">): Promise<api.Voter> {
+    const { directory } = this.#deps;
+    const { backendHash = "", store: url = "" } = address;
     if ((backendHash === "") === (url === ""))
       throw invalid("a voter has a backend hash or a store");
     if (url === "") {
       const known = [...this.#stores(config), ...config.voters];
-      const voter = known.find((one) => isSameHolder(one, { backendHash }));
+      const voter = known.find((one) => isSameAddress(one, { backendHash }));
       if (voter !== undefined) return voter;
       const why = config.islands.includes(backendHash) ? "does not answer" : "is not known";
-      throw invalid(`${nameOf(holder)} ${why}`);
+      throw invalid(`${nameOf(address)} ${why}`);
     }
     const store = await directory.witnesses.label(url).catch((error: unknown) => {
       throw invalid(`the witness does not open: ${error instanceof Error ? error.message : error}`);
     });
-    const standing = await directory.pollWitness(store);
-    if (standing === undefined)
+    const report = await directory.pollWitness(store);
+    if (report === undefined)
       throw invalid(`${store} does not open without the secrets in its URL`);
-    if ((standing.config?.clusterId ?? config.clusterId) !== config.clusterId) {
+    if ((report.config?.clusterId ?? config.clusterId) !== config.clusterId) {
       throw invalid(`${store} is a witness of another cluster; use a new prefix`);
     }
-    return { storeId: standing.storeId, store };
+    return { storeId: report.storeId, store };
   }
 
   async #change(config: api.VoterConfig, change: ConfigChange): Promise<api.ConfigResult> {
-    const next = await this.#with.handover.change(config, change);
+    const next = await this.#deps.reconfigurer.change(config, change);
     const wanted = { ...config, ...change };
     const isOurs =
       isSameVoters(next.voters, wanted.voters) &&
@@ -198,18 +203,20 @@ export class OperatorChanges {
   }
 
   #asLeader<Result>(change: (config: api.VoterConfig) => Promise<Result>): Promise<Result> {
-    const leader = this.#parts.node.liveLeader();
+    const leader = this.#deps.node.liveLeader();
     if (leader === undefined) throw noLeader();
     const { isSelf, endpoint } = leader;
-    if (!isSelf && !this.#with.directory.isStrangerAt(endpoint)) throw notLeader(endpoint);
-    return this.#steward.turns.take(async () => {
-      await this.#steward.look(true);
-      const { config } = this.#parts.standing();
-      if (config === undefined) throw notFounded();
+    if (!isSelf && !this.#deps.directory.isOutsideClusterAt(endpoint)) throw notLeader(endpoint);
+    return this.#deps.reconciler.mutex.run(async () => {
+      await this.#deps.reconciler.poll(true);
+      const { config } = this.#deps.acceptorState();
+      if (config === undefined) throw notBootstrapped();
       // If this fails, the change fails too, and reports the reason.
-      await this.#with.handover.finish(config).catch(() => {});
-      await this.#steward.look(true);
-      return change(this.#parts.standing().config ?? config).finally(() => this.#steward.wake());
+      await this.#deps.reconfigurer.finish(config).catch(() => {});
+      await this.#deps.reconciler.poll(true);
+      return change(this.#deps.acceptorState().config ?? config).finally(() =>
+        this.#deps.reconciler.wake(),
+      );
     });
   }
 }

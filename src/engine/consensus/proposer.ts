@@ -6,10 +6,10 @@ import { failure, LockdApiError, type LockdError } from "../../api/errors.ts";
 import type * as api from "../../api/islands.ts";
 import { pause } from "../ports/clock.ts";
 import { ballotAbove, firstBallot, highest, isYes, leastBinding } from "./ballots.ts";
+import type { IslandServices } from "./dependencies.ts";
 import type { Directory } from "./directory.ts";
-import type { IslandParts } from "./island-parts.ts";
-import { forgotten, notFounded } from "./refusals.ts";
-import { patienceMs, VoteLine } from "./vote-line.ts";
+import { notBootstrapped, txnForgotten } from "./errors.ts";
+import { slowVoterMs, VoteQueue } from "./vote-queue.ts";
 import { majorityOf, nameOf } from "./voters.ts";
 
 /** Milliseconds of the longest random pause after a lost ballot: at first, and after many. */
@@ -19,11 +19,11 @@ const backOffMs = { first: 10, last: 500 };
  * A voter's response. `told`, the learned outcome, ends the instance at once. Undefined means that
  * the transaction is below the voter's watermark.
  */
-type Answer<State> = (api.Vote<State> & { readonly told?: State | undefined }) | undefined;
+type VoterResponse<State> = (api.Vote<State> & { readonly told?: State | undefined }) | undefined;
 
-type Ask<State> = (voter: api.Voter, isOver: () => boolean) => Promise<Answer<State>>;
+type Ask<State> = (voter: api.Voter, isOver: () => boolean) => Promise<VoterResponse<State>>;
 
-interface Question<State> {
+interface Instance<State> {
   /** Names the instance in error messages. */
   readonly subject: string;
   readonly wanted: State;
@@ -31,7 +31,7 @@ interface Question<State> {
   readonly isFirst: boolean;
   /** The configuration whose voters are to be asked now. */
   config(): api.VoterConfig;
-  asking(config: api.VoterConfig, proposal: api.Proposal<State>): Ask<State>;
+  request(config: api.VoterConfig, proposal: api.Proposal<State>): Ask<State>;
   /** Runs between the promises and the proposal. Returns the state to propose, or throws. */
   readonly review?: ((proposed: State, ballot: api.Ballot) => Promise<State>) | undefined;
 }
@@ -39,22 +39,27 @@ interface Question<State> {
 interface Round<State> {
   /** True if a majority has promised or accepted. */
   isWon: boolean;
-  readonly answers: Answer<State>[];
+  readonly responses: VoterResponse<State>[];
   readonly failures: { readonly voter: api.Voter; readonly error: unknown }[];
 }
 
-export class Proposer {
-  readonly #parts: IslandParts;
-  readonly #directory: Directory;
+interface Dependencies
+  extends Pick<
+    IslandServices,
+    "clock" | "random" | "fanOut" | "ended" | "backendHash" | "acceptorState" | "observeVote"
+  > {
+  readonly directory: Pick<Directory, "storeOf">;
   /** Called when a voter knows another configuration than this island does. */
-  readonly #outdated: () => void;
-  readonly #lines = new Map<string, VoteLine>();
+  onOutdated(): void;
+}
+
+export class Proposer {
+  readonly #deps: Dependencies;
+  readonly #queues = new Map<string, VoteQueue>();
   readonly #deciding = new Map<string, Promise<api.Outcome>>();
 
-  constructor(parts: IslandParts, directory: Directory, outdated: () => void) {
-    this.#parts = parts;
-    this.#directory = directory;
-    this.#outdated = outdated;
+  constructor(deps: Dependencies) {
+    this.#deps = deps;
   }
 
   /**
@@ -64,12 +69,12 @@ export class Proposer {
   decide(txnId: string, wanted: api.Outcome): Promise<api.Outcome> {
     const running = this.#deciding.get(txnId);
     if (running !== undefined) return running;
-    const deciding = this.#decided<api.Outcome>({
+    const deciding = this.#run<api.Outcome>({
       subject: txnId,
       wanted,
       isFirst: wanted === "commit",
       config: () => this.#config(),
-      asking: (config, proposal) => this.#asking(config, { txnId, ...proposal }),
+      request: (config, proposal) => this.#txnRequest(config, { txnId, ...proposal }),
     }).finally(() => this.#deciding.delete(txnId));
     this.#deciding.set(txnId, deciding);
     return deciding;
@@ -81,9 +86,9 @@ export class Proposer {
    */
   async inquire(txnId: string): Promise<api.Outcome | undefined> {
     const config = this.#config();
-    const ask = this.#asking(config, { txnId, ballot: firstBallot });
+    const ask = this.#txnRequest(config, { txnId, ballot: firstBallot });
     const round = await this.#round(config, ask, () => true);
-    const told = endOf(round, txnId);
+    const told = learnedIn(round, txnId);
     if (told !== undefined) return told;
     const { accepted } = highest(votesOf(round));
     if (accepted !== undefined) return this.decide(txnId, accepted.state);
@@ -98,7 +103,7 @@ export class Proposer {
    */
   decideNext(config: api.VoterConfig, wanted: api.VoterConfig, { isForced = false } = {}) {
     const review = async (proposed: api.VoterConfig, ballot: api.Ballot) => {
-      const refusal = await this.#cannotBegin(proposed);
+      const refusal = await this.#startError(proposed);
       if (refusal === undefined) return proposed;
       if (proposed === wanted) throw refusal;
       // An earlier attempt proposed this configuration. More promises may show that it is not
@@ -107,24 +112,24 @@ export class Proposer {
       const needed = majorityOf(config.voters);
       if (promises.length < needed) throw refusal;
       const other = leastBinding(promises, needed) ?? wanted;
-      const otherRefusal = await this.#cannotBegin(other);
+      const otherRefusal = await this.#startError(other);
       if (otherRefusal !== undefined) throw otherRefusal;
       return other;
     };
-    return this.#decided<api.VoterConfig>({
+    return this.#run<api.VoterConfig>({
       subject: "the next voters",
       wanted,
       isFirst: false,
       config: () => config,
-      asking: (_, next) => (voter) => this.#askNext(voter, config, next),
+      request: (_, next) => (voter) => this.#askNext(voter, config, next),
       review: isForced ? undefined : review,
     });
   }
 
   /** Resolves once a majority of `config` has accepted the watermark. @throws tc_unavailable */
-  async acceptMark(config: api.VoterConfig, votesFrom: number): Promise<void> {
+  async acceptWatermark(config: api.VoterConfig, votesFrom: number): Promise<void> {
     const ask: Ask<never> = async (voter) => {
-      await this.#directory.storeOf(voter).vote({ ...addressed(voter, config), votesFrom });
+      await this.#deps.directory.storeOf(voter).vote({ ...addressOf(voter, config), votesFrom });
       return { promised: firstBallot };
     };
     const round = await this.#round(config, ask, () => true);
@@ -134,40 +139,40 @@ export class Proposer {
   /**
    * Queues an outcome for the other islands, so that voters and participants need not ask for it.
    */
-  spread(outcome: api.TxnOutcome): void {
-    for (const backendHash of this.#parts.standing().config?.islands ?? []) {
-      if (backendHash !== this.#parts.backendHash) this.#line({ backendHash }).tell(outcome);
+  broadcast(outcome: api.TxnOutcome): void {
+    for (const backendHash of this.#deps.acceptorState().config?.islands ?? []) {
+      if (backendHash !== this.#deps.backendHash) this.#queue({ backendHash }).notify(outcome);
     }
   }
 
   lagOf(backendHash: string): number {
-    return this.#lines.get(backendHash)?.length ?? 0;
+    return this.#queues.get(backendHash)?.length ?? 0;
   }
 
   /** Drops the queues of all but these islands and witnesses. */
-  keep(names: readonly string[]): void {
-    for (const [name, line] of this.#lines) {
+  retain(names: readonly string[]): void {
+    for (const [name, queue] of this.#queues) {
       if (names.includes(name)) continue;
-      line.stop();
-      this.#lines.delete(name);
+      queue.stop();
+      this.#queues.delete(name);
     }
   }
 
-  async #decided<State>(question: Question<State>): Promise<State> {
-    const { clock, random, fanOut, ended } = this.#parts;
+  async #run<State>(instance: Instance<State>): Promise<State> {
+    const { clock, random, fanOut, ended } = this.#deps;
     const untilMs = clock.monotonicMs() + fanOut.timeoutMs;
-    let ballot = question.isFirst ? firstBallot : ballotAbove(firstBallot, random.fraction);
+    let ballot = instance.isFirst ? firstBallot : ballotAbove(firstBallot, random.fraction);
     for (let attempt = 0; ; attempt += 1) {
-      const config = question.config();
-      const { state, round } = await this.#attempt(question, config, ballot);
+      const config = instance.config();
+      const { state, round } = await this.#attempt(instance, config, ballot);
       if (state !== undefined) return state;
       const isOutdated = round.failures.some(({ error }) => isVotersChanged(error));
-      if (isOutdated) this.#outdated();
+      if (isOutdated) this.#deps.onOutdated();
       // Contention between proposers is retried here. Retrying unreachable voters is left to the
       // caller.
-      const isContested = round.answers.some((vote) => vote && !isYes(vote, ballot));
+      const isContested = round.responses.some((vote) => vote && !isYes(vote, ballot));
       const isLate = clock.monotonicMs() >= untilMs || ended.aborted;
-      if (isLate || !(isOutdated || isContested)) throw noMajority(question.subject, config, round);
+      if (isLate || !(isOutdated || isContested)) throw noMajority(instance.subject, config, round);
       const mostMs = Math.min(backOffMs.last, backOffMs.first * 2 ** attempt);
       await pause(clock, mostMs * random.fraction(), ended);
       const { promised } = highest([{ promised: ballot }, ...votesOf(round)]);
@@ -176,22 +181,25 @@ export class Proposer {
   }
 
   /** Runs both phases for one ballot. `state` is the decided value, if there is one now. */
-  async #attempt<State>(question: Question<State>, config: api.VoterConfig, ballot: api.Ballot) {
+  async #attempt<State>(instance: Instance<State>, config: api.VoterConfig, ballot: api.Ballot) {
     const ask = (state?: State): Promise<Round<State>> =>
-      this.#round(config, question.asking(config, { ballot, state }), (vote) =>
+      this.#round(config, instance.request(config, { ballot, state }), (vote) =>
         isYes(vote, ballot),
       );
-    let proposed = question.wanted;
+    let proposed = instance.wanted;
     if (ballot !== firstBallot) {
       const round = await ask();
-      const told = endOf(round, question.subject);
+      const told = learnedIn(round, instance.subject);
       if (told !== undefined || !round.isWon) return { state: told, round };
       const promises = votesOf(round).filter((vote) => isYes(vote, ballot));
       proposed = highest(promises).accepted?.state ?? proposed;
-      if (question.review !== undefined) proposed = await question.review(proposed, ballot);
+      if (instance.review !== undefined) proposed = await instance.review(proposed, ballot);
     }
     const round = await ask(proposed);
-    return { state: endOf(round, question.subject) ?? (round.isWon ? proposed : undefined), round };
+    return {
+      state: learnedIn(round, instance.subject) ?? (round.isWon ? proposed : undefined),
+      round,
+    };
   }
 
   /**
@@ -205,28 +213,28 @@ export class Proposer {
     isFor: (vote: api.Vote<State>) => boolean,
   ): Promise<Round<State>> {
     const { promise, resolve } = Promise.withResolvers<Round<State>>();
-    const round: Round<State> = { isWon: false, answers: [], failures: [] };
+    const round: Round<State> = { isWon: false, responses: [], failures: [] };
     const needed = majorityOf(voters);
     const islands = voters.filter(({ store }) => store === undefined);
-    const reserve = voters.filter(({ store }) => store !== undefined);
+    const witnesses = voters.filter(({ store }) => store !== undefined);
     let [yes, no, isOver] = [0, 0, false];
-    const count = (isGiven: boolean, isFinal: boolean): void => {
-      if (isGiven) yes += 1;
+    const count = (isGranted: boolean, isFinal: boolean): void => {
+      if (isGranted) yes += 1;
       else no += 1;
       round.isWon = yes >= needed;
       isOver = isFinal || round.isWon || voters.length - no < needed;
       if (isOver) timer?.cancel();
       if (isOver) resolve(round);
-      else if (islands.length - no < needed) askReserve();
+      else if (islands.length - no < needed) askWitnesses();
     };
     const askOne = (voter: api.Voter): void => {
       ask(voter, () => isOver).then(
-        (answer) => {
+        (response) => {
           if (isOver) return;
-          round.answers.push(answer);
+          round.responses.push(response);
           count(
-            answer !== undefined && isFor(answer),
-            answer === undefined || answer.told !== undefined,
+            response !== undefined && isFor(response),
+            response === undefined || response.told !== undefined,
           );
         },
         (error: unknown) => {
@@ -236,46 +244,51 @@ export class Proposer {
         },
       );
     };
-    const askReserve = (): void => reserve.splice(0).forEach(askOne);
-    const isEnough = islands.filter((voter) => !this.#line(voter).isSlow).length >= needed;
-    const waits = isEnough && reserve.length > 0;
-    const timer = waits ? this.#parts.clock.schedule(patienceMs, askReserve) : undefined;
+    const askWitnesses = (): void => witnesses.splice(0).forEach(askOne);
+    const isEnough = islands.filter((voter) => !this.#queue(voter).isSlow).length >= needed;
+    const waits = isEnough && witnesses.length > 0;
+    const timer = waits ? this.#deps.clock.schedule(slowVoterMs, askWitnesses) : undefined;
     islands.forEach(askOne);
-    if (!waits) askReserve();
+    if (!waits) askWitnesses();
     return promise;
   }
 
-  #asking({ epoch }: api.VoterConfig, proposal: api.TxnProposal): Ask<api.Outcome> {
-    const { clock, answered } = this.#parts;
+  #txnRequest({ epoch }: api.VoterConfig, proposal: api.TxnProposal): Ask<api.Outcome> {
+    const { clock, observeVote } = this.#deps;
     return async (voter, isOver) => {
       const askedAtMs = clock.monotonicMs();
-      const vote = await this.#line(voter).ask({ storeId: voter.storeId, epoch, proposal, isOver });
-      answered(voter, clock.monotonicMs() - askedAtMs);
+      const vote = await this.#queue(voter).ask({
+        storeId: voter.storeId,
+        epoch,
+        proposal,
+        isOver,
+      });
+      observeVote(voter, clock.monotonicMs() - askedAtMs);
       return vote;
     };
   }
 
   async #askNext(voter: api.Voter, config: api.VoterConfig, next: api.Proposal<api.VoterConfig>) {
-    const request = { ...addressed(voter, config), next };
-    const { next: vote } = await this.#directory.storeOf(voter).vote(request);
+    const request = { ...addressOf(voter, config), next };
+    const { next: vote } = await this.#deps.directory.storeOf(voter).vote(request);
     if (vote === undefined) throw failure("tc_unavailable", "it ignored the question");
     return vote;
   }
 
   /** The promises of all voters that respond. Unlike `#round`, this does not stop at a majority. */
   async #allPromises(config: api.VoterConfig, ballot: api.Ballot) {
-    const answers = await Promise.all(
+    const responses = await Promise.all(
       config.voters.map((voter) => this.#askNext(voter, config, { ballot }).catch(() => undefined)),
     );
-    return answers.filter((vote) => vote !== undefined).filter((vote) => isYes(vote, ballot));
+    return responses.filter((vote) => vote !== undefined).filter((vote) => isYes(vote, ballot));
   }
 
   /**
    * An error unless a majority of the voters of `next` responds, with the store ids that it names.
    */
-  async #cannotBegin(next: api.VoterConfig): Promise<LockdError | undefined> {
+  async #startError(next: api.VoterConfig): Promise<LockdError | undefined> {
     const ask: Ask<never> = async (voter) => {
-      const { storeId } = await this.#directory.storeOf(voter).standing({});
+      const { storeId } = await this.#deps.directory.storeOf(voter).standing({});
       if (storeId !== voter.storeId) throw new Error("its store was moved or replaced");
       return { promised: firstBallot };
     };
@@ -283,22 +296,22 @@ export class Proposer {
     return round.isWon ? undefined : noMajority(`taking over in epoch ${next.epoch}`, next, round);
   }
 
-  #line(holder: Omit<api.Voter, "storeId">): VoteLine {
-    const name = holder.store ?? holder.backendHash ?? "";
-    const line =
-      this.#lines.get(name) ?? new VoteLine(this.#parts, this.#directory.storeOf(holder));
-    this.#lines.set(name, line);
-    return line;
+  #queue(address: Omit<api.Voter, "storeId">): VoteQueue {
+    const name = address.store ?? address.backendHash ?? "";
+    const queue =
+      this.#queues.get(name) ?? new VoteQueue(this.#deps, this.#deps.directory.storeOf(address));
+    this.#queues.set(name, queue);
+    return queue;
   }
 
   #config(): api.VoterConfig {
-    const { config } = this.#parts.standing();
+    const { config } = this.#deps.acceptorState();
     if (config !== undefined) return config;
-    throw notFounded();
+    throw notBootstrapped();
   }
 }
 
-function addressed({ storeId }: api.Voter, { clusterId, epoch }: api.VoterConfig): api.VoteRequest {
+function addressOf({ storeId }: api.Voter, { clusterId, epoch }: api.VoterConfig): api.VoteRequest {
   return { storeId, clusterId, epoch };
 }
 
@@ -306,14 +319,14 @@ function isVotersChanged(error: unknown): boolean {
   return error instanceof LockdApiError && error.code === "tc_voters_changed";
 }
 
-function votesOf<State>({ answers }: Round<State>): readonly api.Vote<State>[] {
-  return answers.filter((answer) => answer !== undefined);
+function votesOf<State>({ responses }: Round<State>): readonly api.Vote<State>[] {
+  return responses.filter((response) => response !== undefined);
 }
 
 /** The outcome, if a voter has learned it. @throws txn_not_found if a voter has deleted its vote */
-function endOf<State>({ answers }: Round<State>, txnId: string): State | undefined {
-  if (answers.includes(undefined)) throw forgotten(txnId);
-  return answers.find((answer) => answer?.told !== undefined)?.told;
+function learnedIn<State>({ responses }: Round<State>, txnId: string): State | undefined {
+  if (responses.includes(undefined)) throw txnForgotten(txnId);
+  return responses.find((response) => response?.told !== undefined)?.told;
 }
 
 function noMajority(subject: string, config: api.VoterConfig, round: Round<unknown>): LockdError {

@@ -15,7 +15,7 @@ import type { Records } from "../records/records.ts";
 import { scanPages } from "../store-failure.ts";
 import type { AcceptorState } from "./acceptor-state.ts";
 import { noVote } from "./ballots.ts";
-import { forgotten } from "./refusals.ts";
+import { txnForgotten } from "./errors.ts";
 import { isOlder } from "./txn-ids.ts";
 
 /** Under `.lockd/`, so that backups leave them out: a vote must never exist twice. */
@@ -31,18 +31,18 @@ export const acceptorStateCodec = jsonCodec<AcceptorState>({ letter: "I", noun: 
 export const voteCodec = jsonCodec<StoredVote>({ letter: "V", noun: "vote" });
 
 /** Votes in one write batch, which leaves room for the acceptor state. */
-export const votesPerPlanMax = batchStepsMax - 1;
+export const votesPerBatchMax = batchStepsMax - 1;
 
 export class VoteRecords {
   readonly records: Records;
   readonly #store: Store;
   readonly #votes = new RecordKind(voteCodec, { bytesMax: 8 * 1024 * 1024, isLasting: true });
-  readonly #standing: Ref<AcceptorState> = {
+  readonly #stateRef: Ref<AcceptorState> = {
     kind: new RecordKind(acceptorStateCodec, { bytesMax: 1024 * 1024, isLasting: true }),
     name: acceptorStateName,
   };
   /** The acceptor state of an exclusive store, once it has been read. */
-  #cached: { readonly standing: AcceptorState | undefined } | undefined;
+  #cached: { readonly acceptorState: AcceptorState | undefined } | undefined;
 
   constructor(store: Store, records: Records) {
     this.#store = store;
@@ -50,42 +50,42 @@ export class VoteRecords {
   }
 
   /** Undefined on a store that no server with `--self` has served. */
-  standing(view: View): AcceptorState | undefined {
-    if (this.#cached !== undefined) return this.#cached.standing;
-    return this.#remembered(view.look(this.#standing));
+  acceptorState(view: View): AcceptorState | undefined {
+    if (this.#cached !== undefined) return this.#cached.acceptorState;
+    return this.#cache(view.look(this.#stateRef));
   }
 
   read(): Promise<AcceptorState | undefined> {
-    return this.records.change((view) => ({ kind: "keep", answer: this.standing(view) }));
+    return this.records.change((view) => ({ kind: "keep", answer: this.acceptorState(view) }));
   }
 
   /** The write that makes a batch of votes conditional on the acceptor state that it has seen. */
-  guard(standing: AcceptorState): readonly Write[] {
-    return this.#store.capabilities.exclusive ? [] : [put(this.#standing, standing)];
+  guard(acceptorState: AcceptorState): readonly Write[] {
+    return this.#store.capabilities.exclusive ? [] : [put(this.#stateRef, acceptorState)];
   }
 
   /**
    * When this resolves, no write batch that has seen an earlier acceptor state is still in flight.
    */
-  async changeStanding(
+  async changeAcceptorState(
     change: (stored: AcceptorState | undefined) => AcceptorState,
   ): Promise<AcceptorState> {
-    const standing = await this.records.change<AcceptorState>((view) => {
-      const stored = view.look(this.#standing);
-      const next = change(this.#remembered(stored));
+    const acceptorState = await this.records.change<AcceptorState>((view) => {
+      const stored = view.look(this.#stateRef);
+      const next = change(this.#cache(stored));
       if (next === stored) return { kind: "keep", answer: next };
-      const done = (): void => void this.#remembered(next);
+      const done = (): void => void this.#cache(next);
       const unsure = (): void => {
         this.#cached = undefined;
       };
       return {
         kind: "write",
-        writes: [{ ...put(this.#standing, next, done), unsure }],
+        writes: [{ ...put(this.#stateRef, next, done), unsure }],
         answer: next,
       };
     });
     await this.settled();
-    return standing;
+    return acceptorState;
   }
 
   /** Waits for the write batches in flight that have read a vote. */
@@ -103,25 +103,31 @@ export class VoteRecords {
     return stored === undefined || stored.pass < voidBefore ? { txnId, ...noVote } : stored;
   }
 
-  written({ pass }: AcceptorState, vote: TxnVote, done?: () => void): Write {
+  voteWrite({ pass }: AcceptorState, vote: TxnVote, done?: () => void): Write {
     return put(this.#ref(vote.txnId), { ...vote, pass }, done);
   }
 
   /**
    * The write that stores a learned outcome, unless it is stored already or below the watermark.
    */
-  told(view: View, standing: AcceptorState, txnId: string, told: Outcome): readonly Write[] {
-    const vote = this.vote(view, standing, txnId);
-    if (vote.told !== undefined || isOlder(txnId, standing.votesFrom)) return [];
-    return [this.written(standing, { ...vote, told })];
+  learnWrites(
+    view: View,
+    acceptorState: AcceptorState,
+    txnId: string,
+    told: Outcome,
+  ): readonly Write[] {
+    const vote = this.vote(view, acceptorState, txnId);
+    if (vote.told !== undefined || isOlder(txnId, acceptorState.votesFrom)) return [];
+    return [this.voteWrite(acceptorState, { ...vote, told })];
   }
 
   /** The outcome, if this store has learned it. @throws txn_not_found below the watermark */
   learnedOutcome(txnId: string): Promise<Outcome | undefined> {
     return this.records.change((view) => {
-      const standing = this.standing(view);
-      if (standing !== undefined && isOlder(txnId, standing.votesFrom)) throw forgotten(txnId);
-      return { kind: "keep", answer: standing && this.vote(view, standing, txnId).told };
+      const acceptorState = this.acceptorState(view);
+      if (acceptorState !== undefined && isOlder(txnId, acceptorState.votesFrom))
+        throw txnForgotten(txnId);
+      return { kind: "keep", answer: acceptorState && this.vote(view, acceptorState, txnId).told };
     });
   }
 
@@ -137,8 +143,8 @@ export class VoteRecords {
   async deleteOlder(votesFrom: number, signal?: AbortSignal): Promise<void> {
     for await (const page of this.pages()) {
       const old = page.filter(({ txnId }) => isOlder(txnId, votesFrom));
-      for (let at = 0; at < old.length && !signal?.aborted; at += votesPerPlanMax) {
-        const refs = old.slice(at, at + votesPerPlanMax).map(({ txnId }) => this.#ref(txnId));
+      for (let at = 0; at < old.length && !signal?.aborted; at += votesPerBatchMax) {
+        const refs = old.slice(at, at + votesPerBatchMax).map(({ txnId }) => this.#ref(txnId));
         await this.records.change((view) => {
           const present = view.lookAll(refs);
           const writes = refs.filter((_, index) => present[index]).map((ref) => remove(ref));
@@ -153,8 +159,8 @@ export class VoteRecords {
     return { kind: this.#votes, name: votePrefix + txnId };
   }
 
-  #remembered(standing: AcceptorState | undefined): AcceptorState | undefined {
-    if (this.#store.capabilities.exclusive) this.#cached = { standing };
-    return standing;
+  #cache(acceptorState: AcceptorState | undefined): AcceptorState | undefined {
+    if (this.#store.capabilities.exclusive) this.#cached = { acceptorState };
+    return acceptorState;
   }
 }

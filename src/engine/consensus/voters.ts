@@ -12,17 +12,17 @@ export function isAlone({ islands, voters }: VoterConfig): boolean {
   return islands.length === 1 && voters.every(({ store }) => store === undefined);
 }
 
-type Placed = Pick<StoreStanding, "storeId" | "votedEpoch"> & {
+type VoterState = Pick<StoreStanding, "storeId" | "votedEpoch"> & {
   readonly config?: VoterConfig | undefined;
 };
 
 /** True if the store has copied the earlier votes, and now votes in its newest configuration. */
-export function isVoting({ config, votedEpoch, storeId }: Placed): boolean {
+export function isVoting({ config, votedEpoch, storeId }: VoterState): boolean {
   return config?.epoch === votedEpoch && isAmong(config.voters, { storeId });
 }
 
 /** An even number of voters tolerates no more failures than one fewer, so the last has no vote. */
-export function oddPart(candidates: readonly Voter[]): readonly Voter[] {
+export function oddCount(candidates: readonly Voter[]): readonly Voter[] {
   return candidates.length % 2 === 0 ? candidates.slice(0, -1) : candidates;
 }
 
@@ -30,12 +30,12 @@ export function oddPart(candidates: readonly Voter[]): readonly Voter[] {
  * The first configuration. Two servers that know the same stores compute the same one, and so do
  * not block each other.
  */
-export function founding(islands: readonly Voter[]): VoterConfig {
+export function bootstrapConfig(islands: readonly Voter[]): VoterConfig {
   return {
     clusterId: islands[0]?.storeId ?? "",
     epoch: 1,
     islands: islands.map(({ backendHash = "" }) => backendHash),
-    voters: oddPart(islands),
+    voters: oddCount(islands),
     previous: [],
   };
 }
@@ -43,14 +43,14 @@ export function founding(islands: readonly Voter[]): VoterConfig {
 /**
  * The progress of one voter of the first configuration; "lost" means that it will never adopt it.
  */
-export function partInFounding(config: VoterConfig, voter: Voter, seen: Placed) {
+export function bootstrapProgress(config: VoterConfig, voter: Voter, seen: VoterState) {
   const { config: theirs = config } = seen;
   const isOurs = theirs.clusterId === config.clusterId;
-  if (isOurs && theirs.epoch > 1) return "begun";
+  if (isOurs && theirs.epoch > 1) return "started";
   if (seen.storeId !== voter.storeId || !isOurs || !isSameVoters(theirs.voters, config.voters)) {
     return "lost";
   }
-  return seen.votedEpoch > 0 ? "begun" : "waiting";
+  return seen.votedEpoch > 0 ? "started" : "waiting";
 }
 
 export type ConfigChange = Partial<Pick<VoterConfig, "islands" | "voters" | "named">>;
@@ -65,15 +65,15 @@ const recoveryEpochs = 1_000;
 /**
  * The configuration after the loss of a majority. It inherits the votes of all surviving stores.
  */
-export function recovered(config: VoterConfig, survivors: readonly Voter[]): VoterConfig {
+export function recoveryConfig(config: VoterConfig, survivors: readonly Voter[]): VoterConfig {
   const epoch = config.epoch + recoveryEpochs;
   const left = survivors.filter(({ store }) => store === undefined);
-  const { islands, voters } = founding(left);
+  const { islands, voters } = bootstrapConfig(left);
   const { clusterId } = config;
   return { clusterId, epoch, islands, voters, previous: survivors, recoveredAt: epoch };
 }
 
-export function isSameHolder(one: Omit<Voter, "storeId">, other: Omit<Voter, "storeId">): boolean {
+export function isSameAddress(one: Omit<Voter, "storeId">, other: Omit<Voter, "storeId">): boolean {
   return one.backendHash === other.backendHash && one.store === other.store;
 }
 
@@ -82,14 +82,14 @@ export function isSameHolder(one: Omit<Voter, "storeId">, other: Omit<Voter, "st
  * keeps its vote, and a voter with a new store id replaces its former self.
  */
 export function dueVoters(config: VoterConfig, present: readonly Voter[]): readonly Voter[] {
-  const current = (holder: Omit<Voter, "storeId">): Voter | undefined => {
-    const voter = config.voters.find((one) => isSameHolder(one, holder));
+  const current = (address: Omit<Voter, "storeId">): Voter | undefined => {
+    const voter = config.voters.find((one) => isSameAddress(one, address));
     // A copy that responds beside its original does not replace it.
     if (voter !== undefined && isAmong(present, voter)) return voter;
-    return present.find((one) => isSameHolder(one, holder)) ?? voter;
+    return present.find((one) => isSameAddress(one, address)) ?? voter;
   };
   if (config.named === true) return config.voters.map((voter) => current(voter) ?? voter);
-  return oddPart(config.islands.flatMap((backendHash) => current({ backendHash }) ?? []));
+  return oddCount(config.islands.flatMap((backendHash) => current({ backendHash }) ?? []));
 }
 
 export function isSameVoters(one: readonly Voter[], other: readonly Voter[]): boolean {

@@ -8,30 +8,36 @@ import { within } from "../ports/clock.ts";
 import type { Store } from "../ports/store.ts";
 import { Records } from "../records/records.ts";
 import { callStore } from "../store-failure.ts";
-import { Acceptor, standingOf } from "./acceptor.ts";
-import { opened } from "./acceptor-state.ts";
-import type { IslandParts } from "./island-parts.ts";
+import { Acceptor, reportOf } from "./acceptor.ts";
+import { openState } from "./acceptor-state.ts";
+import type { IslandServices } from "./dependencies.ts";
 import { VoteRecords } from "./vote-records.ts";
 
 interface OpenWitness {
   readonly store: Store;
   readonly url: string;
-  readonly book: Acceptor;
+  readonly acceptor: Acceptor;
 }
 
+export type WitnessDependencies = Pick<
+  IslandServices,
+  "clock" | "random" | "fanOut" | "ended" | "openWitness"
+>;
+
 export class Witnesses {
-  readonly #parts: IslandParts;
+  readonly #deps: WitnessDependencies;
   readonly #open = new Map<string, Promise<OpenWitness>>();
 
-  constructor(parts: IslandParts) {
-    this.#parts = parts;
+  constructor(deps: WitnessDependencies) {
+    this.#deps = deps;
   }
 
   at(url: string): VotingStore {
     return {
-      vote: (request) => this.#use(url, ({ book }) => book.vote(request)),
-      book: (request) => this.#use(url, ({ book }) => book.book(request)),
-      standing: () => this.#use(url, async ({ book }) => standingOf(await book.standing())),
+      vote: (request) => this.#use(url, ({ acceptor }) => acceptor.vote(request)),
+      book: (request) => this.#use(url, ({ acceptor }) => acceptor.book(request)),
+      standing: () =>
+        this.#use(url, async ({ acceptor }) => reportOf(await acceptor.acceptorState())),
     };
   }
 
@@ -41,23 +47,23 @@ export class Witnesses {
   }
 
   /** Closes all witnesses but these. */
-  async keep(urls: readonly string[]): Promise<void> {
+  async retain(urls: readonly string[]): Promise<void> {
     const unused = [...this.#open].filter(([url]) => !urls.includes(url));
     await Promise.all(unused.map(([url, opening]) => this.#close(url, opening)));
   }
 
   /** After a failure the store is closed, and opened again for the next call. */
-  async #use<Answer>(url: string, use: (witness: OpenWitness) => Promise<Answer>): Promise<Answer> {
-    const { clock, fanOut, ended } = this.#parts;
+  async #use<Result>(url: string, use: (witness: OpenWitness) => Promise<Result>): Promise<Result> {
+    const { clock, fanOut, ended } = this.#deps;
     ended.throwIfAborted();
-    const opening = this.#open.get(url) ?? this.#opened(url);
+    const opening = this.#open.get(url) ?? this.#openStore(url);
     this.#open.set(url, opening);
-    let result: { readonly answer: Answer } | undefined;
+    let result: { readonly value: Result } | undefined;
     const work = async (): Promise<void> => {
       try {
         const witness = await opening;
         await callStore(async () => witness.store.log?.catchUp());
-        result = { answer: await use(witness) };
+        result = { value: await use(witness) };
       } catch (error) {
         const isRefusal = (error as { code?: string }).code === "tc_voters_changed";
         if (!isRefusal) void this.#close(url, opening);
@@ -66,21 +72,21 @@ export class Witnesses {
     };
     await within(clock, fanOut.timeoutMs, work(), ended);
     if (result === undefined) throw failure("tc_unavailable", "the witness does not answer");
-    return result.answer;
+    return result.value;
   }
 
-  async #opened(given: string): Promise<OpenWitness> {
-    const { clock, random } = this.#parts;
-    const { store, url, place } = await this.#parts.openWitness(given);
+  async #openStore(fullUrl: string): Promise<OpenWitness> {
+    const { clock, random } = this.#deps;
+    const { store, url, place } = await this.#deps.openWitness(fullUrl);
     try {
       await callStore(async () => store.log?.catchUp());
       const votes = new VoteRecords(store, new Records({ store, clock, random }));
       const opening = { place, isRestored: false, isOnly: false, newId: random.uuid() };
-      await votes.changeStanding((stored) => {
-        if (stored?.backendHash === undefined) return opened(stored, opening);
+      await votes.changeAcceptorState((stored) => {
+        if (stored?.backendHash === undefined) return openState(stored, opening);
         throw failure("invalid_voters", `${url} is an island's store, and cannot be a witness`);
       });
-      return { store, url, book: new Acceptor(votes) };
+      return { store, url, acceptor: new Acceptor(votes) };
     } catch (error) {
       await store.close().catch(() => {});
       throw error;

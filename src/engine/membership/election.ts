@@ -13,7 +13,7 @@ import type { PlainOperation } from "../../api/operations/operation.ts";
 import type { Leader } from "../ports/peers.ts";
 import { Grantor } from "./grantor.ts";
 import { Loop } from "./loop.ts";
-import { callPeer, type NodeParts, reasonOf } from "./node-parts.ts";
+import { callPeer, type NodeServices, type PeerAccess, reasonOf } from "./node-parts.ts";
 
 /**
  * Staggers the first candidacies, so that servers do not split the vote after losing their leader.
@@ -32,7 +32,7 @@ export interface Electorate {
   changed(): void;
 }
 
-interface Lead {
+interface Leadership {
   readonly term: number;
   readonly untilMs: number;
   /** The members that were asked in the last round. */
@@ -40,25 +40,33 @@ interface Lead {
   readonly renewAtMs: number;
 }
 
+type Dependencies = Pick<
+  NodeServices,
+  "clock" | "random" | "telemetry" | "self" | "leaseMs" | "hooks" | "ownership"
+> &
+  PeerAccess;
+
 export class Election {
   readonly grantor: Grantor;
   readonly loop: Loop;
-  readonly #parts: NodeParts;
+  readonly #deps: Dependencies;
   readonly #id: string;
   readonly #electorate: Electorate;
   /** The requests in flight, by endpoint; a release must not overtake them. */
   readonly #requests = new Map<string, Promise<unknown>>();
-  #lead: Lead | undefined;
+  #lead: Leadership | undefined;
   /** When to be a candidate next; undefined until the first, staggered attempt is scheduled. */
-  #tries: { readonly atMs: number; readonly backoffMs: number; readonly among: string } | undefined;
+  #nextCandidacy:
+    | { readonly atMs: number; readonly backoffMs: number; readonly among: string }
+    | undefined;
   #storedTerm = 0;
 
-  constructor(parts: NodeParts, id: string, electorate: Electorate) {
-    this.#parts = parts;
+  constructor(deps: Dependencies, id: string, electorate: Electorate) {
+    this.#deps = deps;
     this.#id = id;
     this.#electorate = electorate;
-    this.loop = new Loop(parts, "tc.leader", () => this.#step().finally(electorate.changed));
-    this.grantor = new Grantor(parts, () => {
+    this.loop = new Loop(deps, "tc.leader", () => this.#step().finally(electorate.changed));
+    this.grantor = new Grantor(deps, () => {
       this.loop.wake();
       electorate.changed();
     });
@@ -68,7 +76,7 @@ export class Election {
     if (this.#electorate.peers().length === 0) return undefined;
     const { leaderId, leaderEndpoint: endpoint, term = 0, expiresAtMs = 0 } = this.info();
     const isSelf = leaderId === this.#id;
-    if (endpoint === undefined || (!isSelf && this.grantor.restMs === 0)) return undefined;
+    if (endpoint === undefined || (!isSelf && this.grantor.remainingMs === 0)) return undefined;
     return { endpoint, term, expiresAtMs, isSelf };
   }
 
@@ -79,7 +87,7 @@ export class Election {
     const lead = this.#lead;
     if (lead !== undefined && lead.untilMs > this.#nowMs && this.#isEligible) {
       const expiresAtMs = this.grantor.wallMsOf(lead.untilMs);
-      return { leaderId: this.#id, leaderEndpoint: this.#parts.self, term: lead.term, expiresAtMs };
+      return { leaderId: this.#id, leaderEndpoint: this.#deps.self, term: lead.term, expiresAtMs };
     }
     const info = this.grantor.info();
     if (info.leaderId !== this.#id) return info;
@@ -89,7 +97,7 @@ export class Election {
   /**
    * Called when this server has become the owner of a store, with the highest term stored there.
    */
-  begin(storedTerm: number): void {
+  onOwnership(storedTerm: number): void {
     this.#storedTerm = storedTerm;
     this.grantor.raise(storedTerm);
   }
@@ -101,48 +109,48 @@ export class Election {
     const lead = this.#lead;
     if (lead === undefined) return;
     this.#lead = undefined;
-    this.#tries = undefined;
-    this.#parts.telemetry.info("tc.leader", "tc.leader.stepped_down", { term: lead.term, reason });
-    const told = this.#release(lead.term, [...lead.peers, ...this.#electorate.peers()]);
+    this.#nextCandidacy = undefined;
+    this.#deps.telemetry.info("tc.leader", "tc.leader.stepped_down", { term: lead.term, reason });
+    const released = this.#release(lead.term, [...lead.peers, ...this.#electorate.peers()]);
     this.#electorate.changed();
-    await told;
+    await released;
   }
 
   get #nowMs(): number {
-    return this.#parts.clock.monotonicMs();
+    return this.#deps.clock.monotonicMs();
   }
 
   get #isEligible(): boolean {
-    return this.#parts.kept.store !== undefined && this.#electorate.peers().length > 0;
+    return this.#deps.ownership.store !== undefined && this.#electorate.peers().length > 0;
   }
 
   async #step(): Promise<number> {
     const peers = this.#electorate.peers();
     this.#storeSeenTerm();
-    if (this.#lead !== undefined) return this.#goOn(this.#lead, peers);
+    if (this.#lead !== undefined) return this.#keepLeading(this.#lead, peers);
     if (peers.length === 0) return idleMs;
-    const { restMs, grant } = this.grantor;
-    if (restMs > 0 && grant.holder?.id === this.#id) return this.#resume(grant.term, peers);
-    if (restMs > 0) {
-      if (grant.isObserved) this.#tries = undefined;
-      return Math.min(restMs, this.#parts.leaseMs / 3);
+    const { remainingMs, grant } = this.grantor;
+    if (remainingMs > 0 && grant.holder?.id === this.#id) return this.#resume(grant.term, peers);
+    if (remainingMs > 0) {
+      if (grant.isObserved) this.#nextCandidacy = undefined;
+      return Math.min(remainingMs, this.#deps.leaseMs / 3);
     }
-    const mayStand = this.#isEligible && this.#electorate.isComplete();
-    const waitMs = mayStand ? this.#plannedTry(peers) - this.#nowMs : 0;
+    const mayCampaign = this.#isEligible && this.#electorate.isComplete();
+    const waitMs = mayCampaign ? this.#nextCandidacyMs(peers) - this.#nowMs : 0;
     if (waitMs > 0) return waitMs;
     const highest = await this.#survey(peers);
-    if (this.grantor.restMs > 0 || peers.join() !== this.#electorate.peers().join()) return 0;
-    if (!mayStand || !this.#isEligible) return idleMs;
-    await this.#stand(highest + 1, peers);
+    if (this.grantor.remainingMs > 0 || peers.join() !== this.#electorate.peers().join()) return 0;
+    if (!mayCampaign || !this.#isEligible) return idleMs;
+    await this.#campaign(highest + 1, peers);
     return 0;
   }
 
-  #plannedTry(peers: readonly string[]): number {
-    if (this.#tries?.among !== peers.join()) {
-      const atMs = this.#nowMs + (skewMsMax * peers.indexOf(this.#parts.self)) / peers.length;
-      this.#tries = { atMs, backoffMs: backoffMs.first, among: peers.join() };
+  #nextCandidacyMs(peers: readonly string[]): number {
+    if (this.#nextCandidacy?.among !== peers.join()) {
+      const atMs = this.#nowMs + (skewMsMax * peers.indexOf(this.#deps.self)) / peers.length;
+      this.#nextCandidacy = { atMs, backoffMs: backoffMs.first, among: peers.join() };
     }
-    return this.#tries.atMs;
+    return this.#nextCandidacy.atMs;
   }
 
   /** Follows the first live leader that a peer names; otherwise returns the highest term. */
@@ -161,8 +169,8 @@ export class Election {
     return Math.max(highest, this.grantor.grant.term);
   }
 
-  async #stand(term: number, peers: readonly string[]): Promise<void> {
-    const { telemetry, random, leaseMs } = this.#parts;
+  async #campaign(term: number, peers: readonly string[]): Promise<void> {
+    const { telemetry, random, leaseMs } = this.#deps;
     const startMs = this.#nowMs;
     const request = this.#candidacy(term);
     const quorum = quorumOf(peers);
@@ -177,12 +185,16 @@ export class Election {
       this.#lead = { term, untilMs: startMs + leaseMs, peers, renewAtMs: startMs };
       telemetry.info("tc.leader", "tc.leader.elected", { term, quorum, grants });
     } catch (error) {
-      const b = this.#tries?.backoffMs ?? backoffMs.first;
-      const atMs = this.#nowMs + b * (1 + random.fraction());
-      this.#tries = { atMs, backoffMs: Math.min(2 * b, backoffMs.most), among: peers.join() };
+      const pauseMs = this.#nextCandidacy?.backoffMs ?? backoffMs.first;
+      const atMs = this.#nowMs + pauseMs * (1 + random.fraction());
+      this.#nextCandidacy = {
+        atMs,
+        backoffMs: Math.min(2 * pauseMs, backoffMs.most),
+        among: peers.join(),
+      };
       void this.#release(term, peers);
       // One split vote is normal. A persistent failure is warned of once.
-      const level = b === 4 * backoffMs.first ? "warn" : "debug";
+      const level = pauseMs === 4 * backoffMs.first ? "warn" : "debug";
       telemetry[level]("tc.leader", "tc.leader.election.failed", { term, error: reasonOf(error) });
       return;
     }
@@ -191,7 +203,7 @@ export class Election {
 
   /** Resumes leading after a restart, while the other members still hold this server's lease. */
   async #resume(term: number, peers: readonly string[]): Promise<number> {
-    const { telemetry, leaseMs } = this.#parts;
+    const { telemetry, leaseMs } = this.#deps;
     const startMs = this.#nowMs;
     const quorum = quorumOf(peers);
     const { grants } = this.#isEligible ? await this.#renew(term, peers) : { grants: 0 };
@@ -205,8 +217,8 @@ export class Election {
     return 0;
   }
 
-  async #goOn(lead: Lead, peers: readonly string[]): Promise<number> {
-    const { telemetry, leaseMs, hooks, clock } = this.#parts;
+  async #keepLeading(lead: Leadership, peers: readonly string[]): Promise<number> {
+    const { telemetry, leaseMs, hooks, clock } = this.#deps;
     const { term } = lead;
     if (!this.#isEligible || lead.untilMs <= this.#nowMs) {
       const lost = peers.length === 0 ? "left the cluster" : "lost the store";
@@ -239,11 +251,11 @@ export class Election {
   }
 
   async #renew(term: number, peers: readonly string[]): Promise<Tally> {
-    const request = { leaderId: this.#id, term, ttlMs: this.#parts.leaseMs };
+    const request = { leaderId: this.#id, term, ttlMs: this.#deps.leaseMs };
     try {
       this.grantor.renew(request);
     } catch (error) {
-      return { grants: 0, failures: `${this.#parts.self}: ${reasonOf(error)}` };
+      return { grants: 0, failures: `${this.#deps.self}: ${reasonOf(error)}` };
     }
     let rivals = 0;
     const renewAt = async (endpoint: string): Promise<void> => {
@@ -256,7 +268,7 @@ export class Election {
         return;
       }
       const info = await this.#call(endpoint, clusterCalls.leader, {});
-      const isLive = (info.expiresAtMs ?? 0) > this.#parts.clock.wallMs();
+      const isLive = (info.expiresAtMs ?? 0) > this.#deps.clock.wallMs();
       const isCandidate = isLive && info.leaderId === undefined;
       if (isLive && !isCandidate && info.leaderId !== this.#id) rivals += 1;
       // Step down now, because waiting for the lease to expire would help in neither case: a server
@@ -314,35 +326,35 @@ export class Election {
   }
 
   async #storeTerm(term: number): Promise<void> {
-    await this.#parts.kept.raiseTerm(term);
+    await this.#deps.ownership.raiseTerm(term);
     this.#storedTerm = Math.max(this.#storedTerm, term);
   }
 
   #storeSeenTerm(): void {
-    const { kept, telemetry } = this.#parts;
+    const { ownership, telemetry } = this.#deps;
     const { observedTerm: term } = this.grantor.grant;
-    if (kept.store === undefined || term <= this.#storedTerm) return;
+    if (ownership.store === undefined || term <= this.#storedTerm) return;
     this.#storeTerm(term).catch((error: unknown) => {
       telemetry.warn("tc.leader", "tc.leader.store.failed", { term, error: reasonOf(error) });
     });
   }
 
   #candidacy(term: number): api.LeaderLeaseRequest {
-    const { self, leaseMs } = this.#parts;
+    const { self, leaseMs } = this.#deps;
     return { candidateId: this.#id, candidateEndpoint: self, term, ttlMs: leaseMs };
   }
 
   #others(peers: readonly string[]): readonly string[] {
-    return [...new Set(peers)].filter((endpoint) => endpoint !== this.#parts.self);
+    return [...new Set(peers)].filter((endpoint) => endpoint !== this.#deps.self);
   }
 
-  #call<Request, Answer>(
+  #call<Request, Result>(
     endpoint: string,
-    operation: PlainOperation<Request, Answer>,
+    operation: PlainOperation<Request, Result>,
     request: Request,
-  ): Promise<Answer> {
-    const timeoutMs = Math.floor(Math.min(5_000, (2 * this.#parts.leaseMs) / 3)) - 100;
-    return callPeer(this.#parts, { endpoint, timeoutMs }, operation, request);
+  ): Promise<Result> {
+    const timeoutMs = Math.floor(Math.min(5_000, (2 * this.#deps.leaseMs) / 3)) - 100;
+    return callPeer(this.#deps, { endpoint, timeoutMs }, operation, request);
   }
 }
 

@@ -8,10 +8,12 @@ import { endpointRule, normalEndpoint } from "../../api/endpoints.ts";
 import { failure } from "../../api/errors.ts";
 import type { Decimal } from "../../api/lockd.ts";
 import * as table from "./grants.ts";
-import type { NodeParts } from "./node-parts.ts";
+import type { NodeServices } from "./node-parts.ts";
+
+type Dependencies = Pick<NodeServices, "clock" | "leaseMs">;
 
 export class Grantor {
-  readonly #parts: NodeParts;
+  readonly #deps: Dependencies;
   readonly #changed: () => void;
   #grant = table.noGrant();
   /**
@@ -19,10 +21,10 @@ export class Grantor {
    * name that leader, for up to one lease time. If they do so for longer, the release was a delayed
    * message, and its sender leads again.
    */
-  #givenUp: (table.Claim & { readonly untilMs: number }) | undefined;
+  #released: (table.Claim & { readonly untilMs: number }) | undefined;
 
-  constructor(parts: NodeParts, changed: () => void) {
-    this.#parts = parts;
+  constructor(deps: Dependencies, changed: () => void) {
+    this.#deps = deps;
     this.#changed = changed;
   }
 
@@ -31,14 +33,14 @@ export class Grantor {
   }
 
   /** Milliseconds for which the grant still lasts; 0 without a live one. */
-  get restMs(): number {
+  get remainingMs(): number {
     const { holder, untilMs = -Infinity } = this.#grant;
     return holder === undefined ? 0 : Math.max(0, untilMs - this.#nowMs);
   }
 
   /** The Unix time of a reading of the monotonic clock. */
   wallMsOf(monotonicMs: number): number {
-    return Math.round(this.#parts.clock.wallMs() + monotonicMs - this.#nowMs);
+    return Math.round(this.#deps.clock.wallMs() + monotonicMs - this.#nowMs);
   }
 
   /** Shows the holder only once it has renewed the lease, and so has won the election. */
@@ -59,23 +61,23 @@ export class Grantor {
       throw failure("invalid_endpoint", `candidate_endpoint must be ${endpointRule}`);
     }
     const claim = { id, endpoint, term: termOf(request.term), ttlMs: ttlOf(request.ttlMs) };
-    this.#settle(table.acquired(this.#grant, claim, this.#nowMs), claim);
+    this.#applyVerdict(table.acquire(this.#grant, claim, this.#nowMs), claim);
     return { granted: true, ...this.info(), leaderId: id, leaderEndpoint: endpoint };
   }
 
   renew(request: api.LeaderRenewRequest): api.LeaderGrant {
     const claim = { ...claimOf(request), ttlMs: ttlOf(request.ttlMs) };
-    this.#settle(table.renewed(this.#grant, claim, this.#nowMs), claim);
+    this.#applyVerdict(table.renew(this.#grant, claim, this.#nowMs), claim);
     return { granted: true, renewed: true, ...this.info() };
   }
 
   release(request: api.LeaderReleaseRequest): { released: true } {
     const claim = claimOf(request);
-    const verdict = table.released(this.#grant, claim, this.#nowMs);
+    const verdict = table.release(this.#grant, claim, this.#nowMs);
     if (verdict.refusal === undefined && verdict.next.isObserved) {
-      this.#givenUp = { ...claim, untilMs: this.#nowMs + this.#parts.leaseMs };
+      this.#released = { ...claim, untilMs: this.#nowMs + this.#deps.leaseMs };
     }
-    this.#settle(verdict, claim);
+    this.#applyVerdict(verdict, claim);
     return { released: true };
   }
 
@@ -83,41 +85,42 @@ export class Grantor {
    * Adopts the leader that the server at `source` names; true if a live leader is known afterwards.
    */
   follow(info: api.LeaderInfo, source: string): boolean {
-    const { clock, leaseMs } = this.#parts;
+    const { clock, leaseMs } = this.#deps;
     const { leaderId: id = "", term = 0, expiresAtMs = 0 } = info;
-    const givenUp = this.#givenUp;
-    if (id === givenUp?.id && term === givenUp.term && this.#nowMs < givenUp.untilMs) return false;
+    const released = this.#released;
+    if (id === released?.id && term === released.term && this.#nowMs < released.untilMs)
+      return false;
     const endpoint = normalEndpoint(info.leaderEndpoint ?? "") ?? "";
     // The two clocks may differ. A server names itself only while it leads, and renews soon.
     const leastMs = endpoint === source ? leaseMs / 2 : 0;
-    const restMs = Math.max(leastMs, Math.min(leaseMs, expiresAtMs - clock.wallMs()));
-    const untilMs = this.#nowMs + restMs;
-    this.#take(table.followed(this.#grant, { id, endpoint, term, untilMs }, this.#nowMs));
-    return this.restMs > 0 && this.#grant.isObserved;
+    const remainingMs = Math.max(leastMs, Math.min(leaseMs, expiresAtMs - clock.wallMs()));
+    const untilMs = this.#nowMs + remainingMs;
+    this.#set(table.follow(this.#grant, { id, endpoint, term, untilMs }, this.#nowMs));
+    return this.remainingMs > 0 && this.#grant.isObserved;
   }
 
   raise(term: number): void {
-    this.#take(table.raised(this.grant, term));
+    this.#set(table.raise(this.grant, term));
   }
 
   get #nowMs(): number {
-    return this.#parts.clock.monotonicMs();
+    return this.#deps.clock.monotonicMs();
   }
 
-  #settle({ next, refusal }: table.Verdict, { term }: table.Claim): void {
-    this.#take(next);
+  #applyVerdict({ next, refusal }: table.Verdict, { term }: table.Claim): void {
+    this.#set(next);
     if (refusal === undefined) return;
     const { leaderEndpoint } = this.info();
-    const holder = this.restMs > 0 ? (next.holder?.id ?? "") : "nobody";
+    const holder = this.remainingMs > 0 ? (next.holder?.id ?? "") : "nobody";
     const detail = `asked for term ${term}; here term ${next.term} is granted to ${holder}`;
     throw failure(refusal, detail, { leaderEndpoint });
   }
 
-  #take(next: table.Grant): void {
+  #set(next: table.Grant): void {
     const before = this.#grant;
     this.#grant = next;
     const isSame = before.holder?.id === next.holder?.id && before.term === next.term;
-    const hasReturned = (before.untilMs ?? 0) <= this.#nowMs && this.restMs > 0;
+    const hasReturned = (before.untilMs ?? 0) <= this.#nowMs && this.remainingMs > 0;
     if (!isSame || before.isObserved !== next.isObserved || hasReturned) this.#changed();
   }
 }

@@ -47,7 +47,7 @@ export function current(grant: Grant, nowMs: number): Grant {
   return grant.isObserved || isLive(grant, nowMs) ? grant : noGrant(grant.observedTerm);
 }
 
-export function acquired(
+export function acquire(
   before: Grant,
   { id, endpoint, term, ttlMs }: Claim & Holder & { readonly ttlMs: number },
   nowMs: number,
@@ -64,7 +64,7 @@ export function acquired(
   return { next: { ...next, ...lease, isObserved: false } };
 }
 
-export function renewed(
+export function renew(
   before: Grant,
   claim: Claim & { readonly ttlMs: number },
   nowMs: number,
@@ -77,7 +77,7 @@ export function renewed(
   return { next: { ...next, untilMs: nowMs + ttlMs, isObserved: true, observedTerm: term } };
 }
 
-export function released(before: Grant, claim: Claim, nowMs: number): Verdict {
+export function release(before: Grant, claim: Claim, nowMs: number): Verdict {
   const next = current(before, nowMs);
   if (claim.term < next.term) return { next, refusal: "tc_term_stale" };
   if (!isHeldBy(next, claim)) return { next, refusal: "tc_lease_active" };
@@ -86,7 +86,7 @@ export function released(before: Grant, claim: Claim, nowMs: number): Verdict {
 }
 
 /** Adopts a leader that another server has named. */
-export function followed(
+export function follow(
   before: Grant,
   { id, endpoint, term, untilMs }: Claim & Holder & { readonly untilMs: number },
   nowMs: number,
@@ -99,7 +99,7 @@ export function followed(
 }
 
 /** Adopts the highest term that a store has recorded. */
-export function raised(grant: Grant, term: number): Grant {
+export function raise(grant: Grant, term: number): Grant {
   if (term > grant.term) return noGrant(term);
   return { ...grant, observedTerm: Math.max(grant.observedTerm, term) };
 }

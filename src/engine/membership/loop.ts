@@ -1,42 +1,44 @@
 /** A background loop that can be woken, and a mutex. */
 import { pause } from "../ports/clock.ts";
-import { type NodeParts, reasonOf } from "./node-parts.ts";
+import { type NodeServices, reasonOf } from "./node-parts.ts";
 
 /** Milliseconds after a step that has failed. */
 const retryMs = 1_000;
 
 /** Runs one piece of work at a time, in the order of arrival. */
-export class Turns {
+export class Mutex {
   #last: Promise<unknown> = Promise.resolve();
 
-  take<Result>(work: () => Promise<Result>): Promise<Result> {
+  run<Result>(work: () => Promise<Result>): Promise<Result> {
     const result = this.#last.then(work);
     this.#last = result.catch(() => {});
     return result;
   }
 }
 
+type Dependencies = Pick<NodeServices, "clock" | "telemetry" | "ended">;
+
 /** Repeats a step, which returns the milliseconds until the next one, until the node ends. */
 export class Loop {
-  readonly #parts: NodeParts;
+  readonly #deps: Dependencies;
   readonly #sys: string;
   readonly #step: () => Promise<number>;
-  readonly #turns = new Turns();
+  readonly #mutex = new Mutex();
   #sleep = new AbortController();
 
-  constructor(parts: NodeParts, sys: string, step: () => Promise<number>) {
-    this.#parts = parts;
+  constructor(deps: Dependencies, sys: string, step: () => Promise<number>) {
+    this.#deps = deps;
     this.#sys = sys;
     this.#step = step;
-    parts.ended.addEventListener("abort", () => this.wake(), { once: true });
+    deps.ended.addEventListener("abort", () => this.wake(), { once: true });
   }
 
   /** Never rejects. */
   async run(): Promise<void> {
-    while (!this.#parts.ended.aborted) {
+    while (!this.#deps.ended.aborted) {
       this.#sleep = new AbortController();
       const delayMs = await this.once();
-      await pause(this.#parts.clock, Math.max(0, delayMs), this.#sleep.signal);
+      await pause(this.#deps.clock, Math.max(0, delayMs), this.#sleep.signal);
     }
   }
 
@@ -47,9 +49,9 @@ export class Loop {
 
   /** Runs one step, after the one in progress. Never rejects. */
   once(): Promise<number> {
-    const { ended, telemetry } = this.#parts;
-    return this.#turns
-      .take(async () => (ended.aborted ? 0 : this.#step()))
+    const { ended, telemetry } = this.#deps;
+    return this.#mutex
+      .run(async () => (ended.aborted ? 0 : this.#step()))
       .catch((error: unknown) => {
         const fields = { error: reasonOf(error) };
         if (!ended.aborted) telemetry.warn(this.#sys, `${this.#sys}.failed`, fields);

@@ -8,9 +8,9 @@ import { failure } from "../../api/errors.ts";
 import { clusterCalls } from "../../api/operations/cluster.ts";
 import { pause, within } from "../ports/clock.ts";
 import { fanOutDelayMs } from "../ports/peers.ts";
-import type { Member } from "./kept.ts";
-import { Loop, Turns } from "./loop.ts";
-import { callPeer, type NodeParts, reasonOf } from "./node-parts.ts";
+import { Loop, Mutex } from "./loop.ts";
+import { callPeer, type NodeServices, type PeerAccess, reasonOf } from "./node-parts.ts";
+import type { Member } from "./owned-store.ts";
 
 const sys = "tc.cluster.membership";
 
@@ -23,21 +23,27 @@ interface Lease extends Member {
   readonly untilMs: number;
 }
 
-export interface Surroundings {
+export interface MembershipHost {
   /** The last known endpoints of the other islands, however old. */
   islandEndpoints(): readonly string[];
   /** Called when the members, or `isComplete`, may have changed. */
   changed(): void;
 }
 
+type Dependencies = Pick<
+  NodeServices,
+  "clock" | "telemetry" | "self" | "join" | "leaseMs" | "ownership"
+> &
+  PeerAccess;
+
 /** Modes: "member"; "leaving", which announces nothing and may be undone; "left". */
 export class Membership {
   readonly loop: Loop;
-  readonly #parts: NodeParts;
+  readonly #deps: Dependencies;
   readonly #identity: string;
-  readonly #around: Surroundings;
+  readonly #host: MembershipHost;
   readonly #leaseMs: number;
-  readonly #leaves = new Turns();
+  readonly #leaveMutex = new Mutex();
   /** The other servers, by identity. */
   readonly #leases = new Map<string, Lease>();
   /**
@@ -45,23 +51,23 @@ export class Membership {
    */
   readonly #former = new Map<string, Lease>();
   /** By endpoint: the members that the server named in its last response. */
-  readonly #answers = new Map<string, readonly string[]>();
-  readonly #underWay = new Map<string, Promise<void>>();
+  readonly #responses = new Map<string, readonly string[]>();
+  readonly #inFlight = new Map<string, Promise<void>>();
   /** The endpoints to which the last announcement failed, so that a failure is warned of once. */
-  readonly #silent = new Set<string>();
+  readonly #failing = new Set<string>();
   #mode: "member" | "leaving" | "left" = "member";
   #updatedAtMs: number;
   #roundAtMs = -Infinity;
   /** When discovery ends, after a start or a failover; undefined until its first round is over. */
-  #searchUntilMs: number | undefined;
+  #discoveryUntilMs: number | undefined;
 
-  constructor(parts: NodeParts, identity: string, around: Surroundings) {
-    this.#parts = parts;
+  constructor(deps: Dependencies, identity: string, host: MembershipHost) {
+    this.#deps = deps;
     this.#identity = identity;
-    this.#around = around;
-    this.#leaseMs = Math.max(1_000, 3 * parts.leaseMs);
-    this.#updatedAtMs = parts.clock.wallMs();
-    this.loop = new Loop(parts, sys, async () => this.#step());
+    this.#host = host;
+    this.#leaseMs = Math.max(1_000, 3 * deps.leaseMs);
+    this.#updatedAtMs = deps.clock.wallMs();
+    this.loop = new Loop(deps, sys, async () => this.#step());
   }
 
   get hasLeft(): boolean {
@@ -77,16 +83,16 @@ export class Membership {
    * False during discovery, while members that have responded have not announced themselves here.
    */
   get isComplete(): boolean {
-    if (this.#searchUntilMs === undefined) return this.isAlone;
-    if (this.#searchUntilMs <= this.#nowMs) return true;
+    if (this.#discoveryUntilMs === undefined) return this.isAlone;
+    if (this.#discoveryUntilMs <= this.#nowMs) return true;
     const { endpoints } = this.list();
-    return [...this.#answers].every(
+    return [...this.#responses].every(
       ([one, named]) => !named.includes(one) || endpoints.includes(one),
     );
   }
 
   list(): api.Members {
-    const own = { endpoint: this.#parts.self, updatedAtMs: this.#updatedAtMs };
+    const own = { endpoint: this.#deps.self, updatedAtMs: this.#updatedAtMs };
     const live = [...(this.hasLeft ? [] : [own]), ...this.#live(this.#leases)];
     const times = live.map(({ updatedAtMs }) => updatedAtMs);
     return {
@@ -97,11 +103,11 @@ export class Membership {
 
   /** Handles an announcement; returns the Unix milliseconds at which that membership expires. */
   admit({ identity, endpoint }: Member): number {
-    const { self, clock, telemetry, ended } = this.#parts;
+    const { self, clock, telemetry, ended } = this.#deps;
     if (identity === this.#identity) {
-      if (endpoint !== self) this.#warnOfTwin(endpoint);
+      if (endpoint !== self) this.#warnOfSharedIdentity(endpoint);
       this.#updatedAtMs = clock.wallMs();
-      if (this.hasLeft && !ended.aborted) this.#return();
+      if (this.hasLeft && !ended.aborted) this.#rejoin();
     } else {
       const isKnown = this.#live(this.#leases).some(
         (one) => one.identity === identity && one.endpoint === endpoint,
@@ -111,7 +117,7 @@ export class Membership {
       if (!isKnown) {
         telemetry.info(sys, "tc.cluster.member.joined", { identity, endpoint });
         // An announcement in flight may have been sent before the other server could respond.
-        void Promise.resolve(this.#underWay.get(endpoint)).then(() => this.#announce(endpoint));
+        void Promise.resolve(this.#inFlight.get(endpoint)).then(() => this.#announce(endpoint));
         this.#changed();
       }
     }
@@ -124,79 +130,81 @@ export class Membership {
     this.#former.delete(identity);
     this.#leases.delete(identity);
     if (endpoint !== undefined) {
-      this.#answers.delete(endpoint);
-      this.#parts.telemetry.info(sys, "tc.cluster.member.left", { identity, endpoint });
+      this.#responses.delete(endpoint);
+      this.#deps.telemetry.info(sys, "tc.cluster.member.left", { identity, endpoint });
     }
     this.#changed();
   }
 
   /** Called when this server has become the owner of a store, with the members stored there. */
-  begin(members: readonly Member[]): void {
+  onOwnership(members: readonly Member[]): void {
     for (const member of members) {
       const isNew = member.identity !== this.#identity && !this.#leases.has(member.identity);
       if (isNew) this.#former.set(member.identity, this.#leaseOf(member));
     }
-    this.#search();
+    this.#startDiscovery();
   }
 
   /** Announces this server to all others; true if one of `--join` responded. Never rejects. */
   async round(): Promise<boolean> {
-    const { join, clock } = this.#parts;
-    const isSearching = this.#searchUntilMs === undefined;
+    const { join, clock } = this.#deps;
+    const isDiscovering = this.#discoveryUntilMs === undefined;
     const contacts = this.#contacts();
     this.#roundAtMs = this.#nowMs + this.#leaseMs / 3;
     this.#updatedAtMs = clock.wallMs();
-    for (const known of [this.#answers, this.#silent]) {
+    for (const known of [this.#responses, this.#failing]) {
       for (const one of known.keys()) if (!contacts.includes(one)) known.delete(one);
     }
     await Promise.all(contacts.map((endpoint) => this.#announce(endpoint)));
-    if (isSearching) {
+    if (isDiscovering) {
       // By then every other server has had a round of its own.
-      this.#searchUntilMs = this.#nowMs + this.#leaseMs / 2;
-      this.#around.changed();
+      this.#discoveryUntilMs = this.#nowMs + this.#leaseMs / 2;
+      this.#host.changed();
     }
-    return join.some((endpoint) => this.#answers.has(endpoint));
+    return join.some((endpoint) => this.#responses.has(endpoint));
   }
 
   /**
    * Leaves the cluster, provided that all members can be notified. @throws tc_cluster_unavailable
    */
   leave(signal: AbortSignal | undefined): Promise<void> {
-    return this.#leaves.take(async () => {
+    return this.#leaveMutex.run(async () => {
       if (this.hasLeft) return;
-      const { clock, fanOut, telemetry, ended } = this.#parts;
-      const untold = new Map(this.#toTell().map((endpoint) => [endpoint, "no answer"]));
+      const { clock, fanOut, telemetry, ended } = this.#deps;
+      const pending = new Map(this.#leaveRecipients().map((endpoint) => [endpoint, "no answer"]));
       const over = new AbortController();
-      const tellAll = async (): Promise<void> => {
-        for (let round = 0; round < fanOut.attempts && untold.size > 0; round += 1) {
+      const notifyAll = async (): Promise<void> => {
+        for (let round = 0; round < fanOut.attempts && pending.size > 0; round += 1) {
           if (round > 0) await pause(clock, fanOutDelayMs(fanOut, round - 1), over.signal);
-          await this.#tell(untold, over.signal);
+          await this.#notifyLeave(pending, over.signal);
         }
       };
       this.#mode = "leaving";
-      await within(clock, this.#leaseMs, tellAll(), signal);
+      await within(clock, this.#leaseMs, notifyAll(), signal);
       over.abort();
-      if (untold.size > 0) {
-        const error = [...untold].map(([endpoint, reason]) => `${endpoint}: ${reason}`).join("; ");
+      if (pending.size > 0) {
+        const error = [...pending].map(([endpoint, reason]) => `${endpoint}: ${reason}`).join("; ");
         telemetry.warn("tc.cluster.leave", "tc.cluster.leave.failed", { error });
-        if (!this.hasLeft && !ended.aborted) this.#return();
+        if (!this.hasLeft && !ended.aborted) this.#rejoin();
         throw failure("tc_cluster_unavailable", `still a member, as not all were told: ${error}`);
       }
       this.#mode = "left";
       telemetry.info("tc.cluster.leave", "tc.cluster.left");
-      this.#around.changed();
+      this.#host.changed();
     });
   }
 
   /** Leaves at once, and tries once to notify each member. Never rejects. */
   async depart(): Promise<void> {
-    const untold = new Map(this.hasLeft ? [] : this.#toTell().map((endpoint) => [endpoint, ""]));
+    const pending = new Map(
+      this.hasLeft ? [] : this.#leaveRecipients().map((endpoint) => [endpoint, ""]),
+    );
     this.#mode = "left";
-    await this.#tell(untold, this.#parts.ended);
+    await this.#notifyLeave(pending, this.#deps.ended);
   }
 
   get #nowMs(): number {
-    return this.#parts.clock.monotonicMs();
+    return this.#deps.clock.monotonicMs();
   }
 
   #step(): number {
@@ -204,22 +212,22 @@ export class Membership {
       for (const { identity, endpoint, untilMs } of leases.values()) {
         if (untilMs > this.#nowMs) continue;
         leases.delete(identity);
-        this.#parts.telemetry.warn(sys, "tc.cluster.member.expired", { identity, endpoint });
+        this.#deps.telemetry.warn(sys, "tc.cluster.member.expired", { identity, endpoint });
       }
     }
     if (this.#roundAtMs <= this.#nowMs) void this.round();
     this.#store();
-    this.#around.changed();
+    this.#host.changed();
     const ends = [...this.#leases.values()].map(({ untilMs }) => untilMs);
     return Math.min(this.#roundAtMs, ...ends) - this.#nowMs;
   }
 
   #store(): void {
-    const { kept, telemetry } = this.#parts;
+    const { ownership, telemetry } = this.#deps;
     const members = [...this.#leases.values(), ...this.#former.values()]
       .map(({ identity, endpoint }) => ({ identity, endpoint }))
       .sort((a, b) => (a.identity < b.identity ? -1 : 1));
-    kept.store
+    ownership.store
       ?.change("members", () => members)
       .catch((error: unknown) => {
         telemetry.warn("tc.cluster.store", "tc.cluster.store.failed", { error: reasonOf(error) });
@@ -228,22 +236,22 @@ export class Membership {
 
   #changed(): void {
     this.loop.wake();
-    this.#around.changed();
+    this.#host.changed();
   }
 
-  #return(): void {
+  #rejoin(): void {
     this.#mode = "member";
-    this.#search();
+    this.#startDiscovery();
   }
 
-  #search(): void {
-    this.#searchUntilMs = undefined;
+  #startDiscovery(): void {
+    this.#discoveryUntilMs = undefined;
     this.#roundAtMs = -Infinity;
     this.#changed();
   }
 
   #leaseOf({ identity, endpoint }: Member): Lease {
-    const updatedAtMs = this.#parts.clock.wallMs();
+    const updatedAtMs = this.#deps.clock.wallMs();
     return { identity, endpoint, updatedAtMs, untilMs: this.#nowMs + this.#leaseMs };
   }
 
@@ -254,55 +262,55 @@ export class Membership {
   #contacts(): readonly string[] {
     const known = [...this.#live(this.#leases), ...this.#live(this.#former)];
     return this.#others([
-      ...this.#parts.join,
+      ...this.#deps.join,
       ...known.map(({ endpoint }) => endpoint),
-      ...this.#around.islandEndpoints(),
-      ...[...this.#answers.values()].flat(),
+      ...this.#host.islandEndpoints(),
+      ...[...this.#responses.values()].flat(),
     ]);
   }
 
-  #toTell(): readonly string[] {
-    return this.#others([...this.#parts.join, ...this.list().endpoints, ...this.#answers.keys()]);
+  #leaveRecipients(): readonly string[] {
+    return this.#others([...this.#deps.join, ...this.list().endpoints, ...this.#responses.keys()]);
   }
 
   #others(endpoints: readonly string[]): readonly string[] {
-    return [...new Set(endpoints)].filter((endpoint) => endpoint !== this.#parts.self).sort();
+    return [...new Set(endpoints)].filter((endpoint) => endpoint !== this.#deps.self).sort();
   }
 
   /** Never rejects. */
   #announce(endpoint: string): Promise<void> {
-    const { self, kept, telemetry, ended } = this.#parts;
+    const { self, ownership, telemetry, ended } = this.#deps;
     if (this.#mode !== "member" || endpoint === self) return Promise.resolve();
-    const running = this.#underWay.get(endpoint);
+    const running = this.#inFlight.get(endpoint);
     if (running !== undefined) return running;
-    const { island } = kept.store ?? {};
+    const { island } = ownership.store ?? {};
     const own = { backendHash: island?.backendHash, storeId: island?.storeId() };
-    const call = callPeer(this.#parts, endpoint, clusterCalls.announce, {
+    const call = callPeer(this.#deps, endpoint, clusterCalls.announce, {
       selfEndpoint: self,
       ...own,
     })
       .then(
-        ({ endpoints }) => this.#answered(endpoint, endpointList(endpoints)),
+        ({ endpoints }) => this.#onResponse(endpoint, endpointList(endpoints)),
         (error: unknown) => {
-          const level = this.#silent.has(endpoint) || ended.aborted ? "debug" : "warn";
-          this.#silent.add(endpoint);
-          this.#answers.delete(endpoint);
+          const level = this.#failing.has(endpoint) || ended.aborted ? "debug" : "warn";
+          this.#failing.add(endpoint);
+          this.#responses.delete(endpoint);
           telemetry[level](sys, "tc.cluster.announce.failed", { endpoint, error: reasonOf(error) });
         },
       )
-      .finally(() => this.#underWay.delete(endpoint));
-    this.#underWay.set(endpoint, call);
+      .finally(() => this.#inFlight.delete(endpoint));
+    this.#inFlight.set(endpoint, call);
     return call;
   }
 
-  #answered(endpoint: string, named: readonly string[]): void {
-    const { self } = this.#parts;
+  #onResponse(endpoint: string, named: readonly string[]): void {
+    const { self } = this.#deps;
     const known = this.#contacts();
     // A server lists whoever has just announced itself, unless it takes the caller for itself.
-    const wasListed = this.#answers.get(endpoint)?.includes(self) ?? true;
-    if (wasListed && !named.includes(self)) this.#warnOfTwin(endpoint);
-    this.#silent.delete(endpoint);
-    this.#answers.set(endpoint, named);
+    const wasListed = this.#responses.get(endpoint)?.includes(self) ?? true;
+    if (wasListed && !named.includes(self)) this.#warnOfSharedIdentity(endpoint);
+    this.#failing.delete(endpoint);
+    this.#responses.set(endpoint, named);
     // Announce to newly named servers too, so that knowing one member is enough to find all.
     for (const other of named) if (!known.includes(other)) void this.#announce(other);
     // After a quick restart the other server still lists this one, and so does not announce itself
@@ -314,26 +322,26 @@ export class Membership {
     this.#changed();
   }
 
-  #warnOfTwin(endpoint: string): void {
+  #warnOfSharedIdentity(endpoint: string): void {
     const advice = "give each server its own bundle, and announce it by its --self";
     const fields = { identity: this.#identity, endpoint, advice };
-    this.#parts.telemetry.warn(sys, "tc.cluster.identity.shared", fields);
+    this.#deps.telemetry.warn(sys, "tc.cluster.identity.shared", fields);
   }
 
   /**
    * Removes the servers that were notified from `pending`, and records there why the others were
    * not.
    */
-  async #tell(untold: Map<string, string>, signal: AbortSignal): Promise<void> {
-    const line = [...untold.keys()].values();
+  async #notifyLeave(pending: Map<string, string>, signal: AbortSignal): Promise<void> {
+    const queue = [...pending.keys()].values();
     const work = async (): Promise<void> => {
-      for (const endpoint of line) {
+      for (const endpoint of queue) {
         // An announcement that arrives later would make this server a member again.
-        await this.#underWay.get(endpoint);
+        await this.#inFlight.get(endpoint);
         if (signal.aborted) return;
-        await callPeer(this.#parts, endpoint, clusterCalls.leave, { fanout: "1" }).then(
-          () => untold.delete(endpoint),
-          (error: unknown) => untold.set(endpoint, reasonOf(error)),
+        await callPeer(this.#deps, endpoint, clusterCalls.leave, { fanout: "1" }).then(
+          () => pending.delete(endpoint),
+          (error: unknown) => pending.set(endpoint, reasonOf(error)),
         );
       }
     };

@@ -6,7 +6,7 @@ import type { Clock } from "../ports/clock.ts";
 import type { FanOutSettings, Peers } from "../ports/peers.ts";
 import type { Random } from "../ports/random.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
-import type { Kept } from "./kept.ts";
+import type { Ownership } from "./owned-store.ts";
 
 /** For tests. Each is awaited; one that throws fails the step that it belongs to. */
 export interface ClusterHooks {
@@ -34,18 +34,20 @@ export const leaderLeaseMsDefault = 15_000;
 export const leaderLeaseMsMin = 500;
 
 /** `self` and `join` are normalised here. */
-export interface NodeParts extends ClusterOptions {
-  readonly kept: Kept;
+export interface NodeServices extends ClusterOptions {
+  readonly ownership: Ownership;
   readonly ended: AbortSignal;
 }
 
+export type PeerAccess = Pick<NodeServices, "peers" | "fanOut" | "ended">;
+
 /** One attempt at another server; `timeoutMs` defaults to that of the fan-out. */
-export function callPeer<Request, Answer>(
-  { peers, fanOut, ended }: NodeParts,
+export function callPeer<Request, Result>(
+  { peers, fanOut, ended }: PeerAccess,
   to: string | { readonly endpoint: string; readonly timeoutMs: number },
-  operation: PlainOperation<Request, Answer>,
+  operation: PlainOperation<Request, Result>,
   request: Request,
-): Promise<Answer> {
+): Promise<Result> {
   if (ended.aborted) return Promise.reject(failure("tc_unavailable", "this server has stopped"));
   const { endpoint, timeoutMs } = typeof to === "string" ? { ...fanOut, endpoint: to } : to;
   return peers.call(endpoint, operation, request, { timeoutMs, signal: ended });

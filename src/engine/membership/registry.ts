@@ -7,9 +7,9 @@ import type * as api from "../../api/cluster.ts";
 import { endpointRule, normalEndpoint } from "../../api/endpoints.ts";
 import { failure } from "../../api/errors.ts";
 import { clusterCalls } from "../../api/operations/cluster.ts";
-import type { OwnedStore } from "./kept.ts";
-import { Loop, Turns } from "./loop.ts";
-import { callPeer, type NodeParts, reasonOf } from "./node-parts.ts";
+import { Loop, Mutex } from "./loop.ts";
+import { callPeer, type NodeServices, type PeerAccess, reasonOf } from "./node-parts.ts";
+import type { OwnedStore } from "./owned-store.ts";
 
 /** Milliseconds until an island registers with a member again: after a success, after a failure. */
 const registerMs = { again: 30_000, retry: 1_000 };
@@ -24,13 +24,15 @@ interface Pair {
   readonly endpoint: string;
 }
 
+type Dependencies = Pick<NodeServices, "clock" | "telemetry" | "self" | "ownership"> & PeerAccess;
+
 export class Registry {
   readonly loop: Loop;
-  readonly #parts: NodeParts;
+  readonly #deps: Dependencies;
   readonly #members: () => readonly string[];
   /** Two mutexes: a server that waits for its peers must still apply the changes that they send. */
-  readonly #replications = new Turns();
-  readonly #writes = new Turns();
+  readonly #replications = new Mutex();
+  readonly #writes = new Mutex();
   #list: api.Registry = { backends: [], updatedAtMs: undefined };
   #backends: ReadonlyMap<string, readonly string[]> = new Map();
   /** Entries that were removed while this server was a standby; the store may still have them. */
@@ -38,10 +40,10 @@ export class Registry {
   /** By member: when this island registers there next. */
   readonly #due = new Map<string, { atMs: number; hasFailed: boolean }>();
 
-  constructor(parts: NodeParts, members: () => readonly string[]) {
-    this.#parts = parts;
+  constructor(deps: Dependencies, members: () => readonly string[]) {
+    this.#deps = deps;
     this.#members = members;
-    this.loop = new Loop(parts, "tc.rm.register", async () => this.#step());
+    this.loop = new Loop(deps, "tc.rm.register", async () => this.#step());
   }
 
   get list(): api.Registry {
@@ -55,9 +57,9 @@ export class Registry {
   /**
    * Merges the registries in memory and in the store, then calls `onMerged`. @throws store errors
    */
-  begin(store: OwnedStore, own: () => void): Promise<void> {
-    const { self, clock } = this.#parts;
-    return this.#writes.take(async () => {
+  onOwnership(store: OwnedStore, onMerged: () => void): Promise<void> {
+    const { self, clock } = this.#deps;
+    return this.#writes.run(async () => {
       const nowMs = clock.wallMs();
       const known = this.#list.backends.flatMap(({ backendHash, endpoints }) =>
         endpoints.map((endpoint) => ({ backendHash, endpoint })),
@@ -65,18 +67,19 @@ export class Registry {
       const pairs = [...known, { backendHash: store.island.backendHash, endpoint: self }];
       const merged = await store.change("registry", (stored) => {
         let list = stored;
-        for (const pair of this.#removed.values()) list = changed(list, "unregister", pair, nowMs);
-        for (const pair of pairs) list = changed(list, "register", pair, nowMs);
+        for (const pair of this.#removed.values())
+          list = applyChange(list, "unregister", pair, nowMs);
+        for (const pair of pairs) list = applyChange(list, "register", pair, nowMs);
         return list;
       });
-      this.#take(merged);
+      this.#adopt(merged);
       this.#removed.clear();
-      own();
-      this.registerAnew();
+      onMerged();
+      this.registerAgain();
     });
   }
 
-  registerAnew(): void {
+  registerAgain(): void {
     this.#due.clear();
     this.loop.wake();
   }
@@ -84,7 +87,7 @@ export class Registry {
   async change(verb: Verb, request: api.RegisterRequest): Promise<api.Backend> {
     const pair = checkPair(request);
     if (request.replicate?.trim() === "1") await this.#apply(verb, pair);
-    else await this.#replications.take(() => this.#replicate(verb, pair));
+    else await this.#replications.run(() => this.#replicate(verb, pair));
     const { backendHash } = pair;
     const none = { backendHash, endpoints: [], updatedAtMs: undefined };
     return this.#list.backends.find((one) => one.backendHash === backendHash) ?? none;
@@ -101,13 +104,13 @@ export class Registry {
         await this.#applyAt(member, "unregister", { backendHash, endpoint });
       }
     };
-    await forgetAt(this.#parts.self, this.#list);
+    await forgetAt(this.#deps.self, this.#list);
     const failures = await this.#atEach(this.#others(), async (member) =>
-      forgetAt(member, await callPeer(this.#parts, member, clusterCalls.registry, {})),
+      forgetAt(member, await callPeer(this.#deps, member, clusterCalls.registry, {})),
     );
     if (failures === "") return;
     const fields = { backend_hash: backendHash, error: failures };
-    this.#parts.telemetry.warn("tc.rm.replicator", "tc.rm.forget.failed", fields);
+    this.#deps.telemetry.warn("tc.rm.replicator", "tc.rm.forget.failed", fields);
   }
 
   async #replicate(verb: Verb, pair: Pair): Promise<void> {
@@ -117,13 +120,13 @@ export class Registry {
     const differing: string[] = [];
     const unready = await this.#atEach(others, async (member) => {
       const [list] = await Promise.all([
-        callPeer(this.#parts, member, clusterCalls.registry, {}),
-        callPeer(this.#parts, member, clusterCalls.leader, {}),
+        callPeer(this.#deps, member, clusterCalls.registry, {}),
+        callPeer(this.#deps, member, clusterCalls.leader, {}),
       ]);
-      if (changed(list, verb, pair, 0) !== list) differing.push(member);
+      if (applyChange(list, verb, pair, 0) !== list) differing.push(member);
     });
     if (unready !== "") throw refusal(unready);
-    if (await this.#apply(verb, pair)) differing.push(this.#parts.self);
+    if (await this.#apply(verb, pair)) differing.push(this.#deps.self);
     const failures = await this.#atEach(others, (member) => this.#applyAt(member, verb, pair));
     if (failures === "") return;
     // Undo on the members that failed too: perhaps only their response was lost.
@@ -131,7 +134,7 @@ export class Registry {
     const error = await this.#atEach(differing, (member) => this.#applyAt(member, inverse, pair));
     if (error !== "") {
       const fields = { backend_hash: pair.backendHash, endpoint: pair.endpoint, error };
-      this.#parts.telemetry.warn("tc.rm.replicator", "tc.rm.rollback.failed", fields);
+      this.#deps.telemetry.warn("tc.rm.replicator", "tc.rm.rollback.failed", fields);
     }
     throw refusal(failures);
   }
@@ -149,46 +152,46 @@ export class Registry {
   }
 
   #applyAt(member: string, verb: Verb, pair: Pair): Promise<unknown> {
-    if (member === this.#parts.self) return this.#apply(verb, pair);
-    return callPeer(this.#parts, member, clusterCalls[verb], { ...pair, replicate: "1" });
+    if (member === this.#deps.self) return this.#apply(verb, pair);
+    return callPeer(this.#deps, member, clusterCalls[verb], { ...pair, replicate: "1" });
   }
 
   /** True if it changed something. @throws tc_rm_unavailable */
   #apply(verb: Verb, pair: Pair): Promise<boolean> {
-    const { kept, clock } = this.#parts;
-    return this.#writes.take(async () => {
-      const next = changed(this.#list, verb, pair, clock.wallMs());
-      if (kept.store === undefined && verb === "unregister") {
+    const { ownership, clock } = this.#deps;
+    return this.#writes.run(async () => {
+      const next = applyChange(this.#list, verb, pair, clock.wallMs());
+      if (ownership.store === undefined && verb === "unregister") {
         this.#removed.set(`${pair.endpoint} ${pair.backendHash}`, pair);
       }
       if (next === this.#list) return false;
-      await kept.store
+      await ownership.store
         ?.change("registry", () => next)
         .catch((cause: unknown) => {
           const detail = `the registry could not be stored: ${reasonOf(cause)}`;
           throw failure("tc_rm_unavailable", detail, { cause });
         });
-      this.#take(next);
+      this.#adopt(next);
       return true;
     });
   }
 
-  #take(list: api.Registry): void {
+  #adopt(list: api.Registry): void {
     this.#list = list;
     this.#backends = new Map(list.backends.map((one) => [one.backendHash, one.endpoints]));
   }
 
   #others(): readonly string[] {
-    return this.#members().filter((endpoint) => endpoint !== this.#parts.self);
+    return this.#members().filter((endpoint) => endpoint !== this.#deps.self);
   }
 
   /**
    * Registers with each member separately, so that one that is down does not hold up the others.
    */
   #step(): number {
-    const { kept, self, clock, telemetry, ended } = this.#parts;
-    if (kept.store === undefined) return registerMs.again;
-    const pair = { backendHash: kept.store.island.backendHash, endpoint: self };
+    const { ownership, self, clock, telemetry, ended } = this.#deps;
+    if (ownership.store === undefined) return registerMs.again;
+    const pair = { backendHash: ownership.store.island.backendHash, endpoint: self };
     const nowMs = clock.monotonicMs();
     let nextMs = nowMs + registerMs.again;
     for (const member of this.#members()) {
@@ -217,7 +220,12 @@ export class Registry {
 }
 
 /** The same object if nothing changes. */
-function changed(list: api.Registry, verb: Verb, pair: Pair, updatedAtMs: number): api.Registry {
+function applyChange(
+  list: api.Registry,
+  verb: Verb,
+  pair: Pair,
+  updatedAtMs: number,
+): api.Registry {
   const { backendHash, endpoint } = pair;
   const before = list.backends.find((one) => one.backendHash === backendHash)?.endpoints ?? [];
   if (before.includes(endpoint) === (verb === "register")) return list;

@@ -8,13 +8,13 @@ import type { LockdCall } from "../../api/lockd.ts";
 import { within } from "../ports/clock.ts";
 import type { ActiveIsland, ClusterNode, Leader } from "../ports/peers.ts";
 import { Election } from "./election.ts";
-import { Kept, OwnedStore } from "./kept.ts";
 import { Membership } from "./membership.ts";
-import { type ClusterOptions, leaderLeaseMsMin, type NodeParts } from "./node-parts.ts";
+import { type ClusterOptions, leaderLeaseMsMin, type NodeServices } from "./node-parts.ts";
+import { OwnedStore, Ownership } from "./owned-store.ts";
 import { Registry } from "./registry.ts";
 
 /** The longest that a stop waits for the other servers. */
-const farewellMsMax = 2_000;
+const stopWaitMsMax = 2_000;
 
 /**
  * Responds to calls from its construction on, and calls other servers after `start`. It acts as a
@@ -24,7 +24,7 @@ const farewellMsMax = 2_000;
 export class ServerNode implements ClusterNode {
   readonly self: string;
   readonly join: readonly string[];
-  readonly #parts: NodeParts;
+  readonly #deps: NodeServices;
   readonly #identity: string;
   readonly #ending = new AbortController();
   readonly #membership: Membership;
@@ -34,7 +34,7 @@ export class ServerNode implements ClusterNode {
   #stopped: Promise<void> | undefined;
   #listener: (() => void) | undefined;
   /** The values as of the last notification. */
-  #told = { members: "", isComplete: false, leader: "" };
+  #notified = { members: "", isComplete: false, leader: "" };
 
   constructor(options: ClusterOptions) {
     const self = normalEndpoint(options.self);
@@ -42,23 +42,23 @@ export class ServerNode implements ClusterNode {
     assert(options.leaseMs >= leaderLeaseMsMin, "the leader's lease is too short");
     this.self = self;
     this.join = endpointList(options.join);
-    const parts = {
+    const deps: NodeServices = {
       ...options,
       self,
       join: this.join,
-      kept: new Kept(),
+      ownership: new Ownership(),
       ended: this.#ending.signal,
     };
-    this.#parts = parts;
+    this.#deps = deps;
     const digest = createHash("sha256").update(options.self).digest("hex");
     const changed = (): void => this.#changed();
     this.#identity = options.nodeId ?? digest;
-    this.#registry = new Registry(parts, () => this.liveMembers());
-    this.#membership = new Membership(parts, this.#identity, {
+    this.#registry = new Registry(deps, () => this.liveMembers());
+    this.#membership = new Membership(deps, this.#identity, {
       islandEndpoints: () => this.#islandEndpoints(),
       changed,
     });
-    this.#election = new Election(parts, options.nodeId ?? `tc-${digest.slice(0, 16)}`, {
+    this.#election = new Election(deps, options.nodeId ?? `tc-${digest.slice(0, 16)}`, {
       peers: () => this.liveMembers(),
       isComplete: () => this.#membership.isComplete,
       changed,
@@ -76,46 +76,46 @@ export class ServerNode implements ClusterNode {
 
   /** Steps down and leaves, waiting up to two seconds for the other servers. Never rejects. */
   stop(): Promise<void> {
-    const { clock, ended } = this.#parts;
+    const { clock, ended } = this.#deps;
     // A server that failed to start may be a duplicate of a running one, and must not remove that
     // one from the member lists.
     const depart = () => this.#started && this.#membership.depart();
-    const farewell = () => Promise.all([this.#election.stepDown("the server stops"), depart()]);
-    this.#stopped ??= within(clock, farewellMsMax, farewell(), ended).then(() => this.abort());
+    const notifyAll = () => Promise.all([this.#election.stepDown("the server stops"), depart()]);
+    this.#stopped ??= within(clock, stopWaitMsMax, notifyAll(), ended).then(() => this.abort());
     return this.#stopped;
   }
 
   /** Ends as a crash would: no other server is notified. */
   abort(): void {
-    this.#parts.kept.store = undefined;
+    this.#deps.ownership.store = undefined;
     this.#ending.abort();
   }
 
   async activate(island: ActiveIsland, changed: () => void, ended: AbortSignal): Promise<void> {
-    const { kept } = this.#parts;
+    const { ownership } = this.#deps;
     const store = new OwnedStore(island);
     const [members, term] = await Promise.all([store.change("members"), store.change("term")]);
     const giveUp = (): void => {
-      if (kept.store !== store) return;
-      kept.store = undefined;
+      if (ownership.store !== store) return;
+      ownership.store = undefined;
       this.#listener = undefined;
       this.#election.loop.wake();
     };
-    await this.#registry.begin(store, () => {
-      if (ended.aborted || this.#parts.ended.aborted) return;
+    await this.#registry.onOwnership(store, () => {
+      if (ended.aborted || this.#deps.ended.aborted) return;
       ended.addEventListener("abort", giveUp, { once: true });
-      kept.store = store;
+      ownership.store = store;
       this.#listener = changed;
       // A copy of a store that was alone must not contact the servers of its original.
-      this.#membership.begin(island.status().config?.islands.length === 1 ? [] : members);
-      this.#election.begin(term);
+      this.#membership.onOwnership(island.status().config?.islands.length === 1 ? [] : members);
+      this.#election.onOwnership(term);
     });
     if (this.#membership.isAlone) await this.#election.loop.once();
     this.#election.loop.wake();
   }
 
   liveMembers(): readonly string[] {
-    const isOut = this.#membership.hasLeft || this.#parts.ended.aborted;
+    const isOut = this.#membership.hasLeft || this.#deps.ended.aborted;
     return isOut ? [] : this.#membership.list().endpoints;
   }
 
@@ -192,10 +192,11 @@ export class ServerNode implements ClusterNode {
   }
 
   async #start(): Promise<{ readonly hasJoined: boolean }> {
-    const answered = this.#membership.round();
-    for (const part of [this.#membership, this.#election, this.#registry]) void part.loop.run();
+    const responded = this.#membership.round();
+    for (const component of [this.#membership, this.#election, this.#registry])
+      void component.loop.run();
     const needsNobody = this.join.length === 0 || this.join.includes(this.self);
-    return { hasJoined: (await answered) || needsNobody };
+    return { hasJoined: (await responded) || needsNobody };
   }
 
   #running(): Election {
@@ -204,7 +205,7 @@ export class ServerNode implements ClusterNode {
   }
 
   #status(): ReturnType<ActiveIsland["status"]> | undefined {
-    return this.#parts.kept.store?.island.status();
+    return this.#deps.ownership.store?.island.status();
   }
 
   #islandEndpoints(): readonly string[] {
@@ -215,16 +216,16 @@ export class ServerNode implements ClusterNode {
 
   /** Called on every possible change; passes on only actual ones. */
   #changed(): void {
-    const before = this.#told;
+    const before = this.#notified;
     const leader = this.liveLeader();
     const now = {
       members: this.liveMembers().join(" "),
       isComplete: this.#membership.isComplete,
       leader: leader === undefined ? "" : `${leader.term} ${leader.endpoint}`,
     };
-    this.#told = now;
+    this.#notified = now;
     const hasOthers = now.members !== before.members;
-    if (hasOthers) this.#registry.registerAnew();
+    if (hasOthers) this.#registry.registerAgain();
     if (hasOthers || now.isComplete !== before.isComplete) this.#election.loop.wake();
     if (hasOthers || now.leader !== before.leader) this.#listener?.();
   }

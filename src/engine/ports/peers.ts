@@ -17,12 +17,12 @@ export interface Peers {
    * @throws LockdApiError with the peer's response; any other error means that none arrived, and
    *   the call may still take effect at any time
    */
-  call<Request, Answer>(
+  call<Request, Result>(
     endpoint: string,
-    operation: PlainOperation<Request, Answer>,
+    operation: PlainOperation<Request, Result>,
     request: Request,
     call: PeerCall,
-  ): Promise<Answer>;
+  ): Promise<Result>;
 }
 
 export interface Witness {

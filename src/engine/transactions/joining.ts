@@ -189,7 +189,7 @@ export class Joining {
     }
     // The new id is of the kind that the call names, or else of the old one's.
     const wanted = declared ?? isDistributed();
-    return { openness: "over", shared: wanted && votes.standing(view) !== undefined };
+    return { openness: "over", shared: wanted && votes.acceptorState(view) !== undefined };
   }
 
   /** Looks a participant up in its transaction's record, or else in the marker. */

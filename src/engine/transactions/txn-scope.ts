@@ -36,7 +36,7 @@ export class TxnScope {
     const known = stored === undefined ? leased.isDistributed(txnId) : stored.shared === true;
     if (known !== undefined && (declared === undefined || declared === known)) return known;
     if (known === undefined && declared === false) return false;
-    const acceptorState = votes.standing(view);
+    const acceptorState = votes.acceptorState(view);
     if (known === undefined) return acceptorState !== undefined;
     if (acceptorState === undefined) return known;
     if (acceptorState.config && isAlone(acceptorState.config)) return known;
@@ -58,7 +58,7 @@ export class TxnScope {
     if (!mayBeMinted(txnId)) return;
     const { votes, settings } = this.#deps;
     if (isMintedBy(txnId, settings.backendHash)) return;
-    const islands = votes.standing(view)?.config?.islands;
+    const islands = votes.acceptorState(view)?.config?.islands;
     const backendHash = islands?.find((one) => isMintedBy(txnId, one));
     if (backendHash === undefined) return;
     throw failure(
@@ -72,7 +72,7 @@ export class TxnScope {
   /** Why nothing may join a distributed transaction any more; undefined while it is open. */
   closedError(view: View, txnId: string): Error | undefined {
     const { votes, island } = this.#deps;
-    const acceptorState = votes.standing(view);
+    const acceptorState = votes.acceptorState(view);
     if (acceptorState === undefined) return undefined;
     // Reading the vote also makes a concurrent raise of the watermark wait for this write batch.
     const { told: learned } = votes.vote(view, acceptorState, txnId);

@@ -2,14 +2,18 @@ import { describe, expect, it } from "vitest";
 import type { TxnVote, Voter } from "../../../src/api/islands.ts";
 import { Acceptor } from "../../../src/engine/consensus/acceptor.ts";
 import {
-  admitted,
   applyConfig,
-  opened,
-  refusal,
+  joinCluster,
+  openState,
   startVoting,
+  voteRefusal,
 } from "../../../src/engine/consensus/acceptor-state.ts";
 import { VoteRecords } from "../../../src/engine/consensus/vote-records.ts";
-import { founding, recovered, successor } from "../../../src/engine/consensus/voters.ts";
+import {
+  bootstrapConfig,
+  recoveryConfig,
+  successor,
+} from "../../../src/engine/consensus/voters.ts";
 import { Records } from "../../../src/engine/records/records.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
@@ -17,21 +21,23 @@ import { countingRandom } from "../../support/test-engine.ts";
 
 const voter = (name: string): Voter => ({ storeId: name, backendHash: name });
 const [a, b, c] = [voter("a"), voter("b"), voter("c")];
-const first = founding([a, b, c]);
+const first = bootstrapConfig([a, b, c]);
 
 function voting({ storeId, backendHash }: Voter) {
   const opening = { place: "", backendHash, isRestored: false, isOnly: false, newId: storeId };
-  return startVoting(applyConfig(opened(undefined, opening), first), first);
+  return startVoting(applyConfig(openState(undefined, opening), first), first);
 }
 
 it("a voter refuses a rival founder that names it in the same epoch", () => {
   const request = { storeId: "b", epoch: 1, clusterId: first.clusterId };
-  expect(refusal(voting(b), request)).toBeUndefined();
-  expect(refusal(voting(b), { ...request, clusterId: "c" })?.message).toMatch(/another cluster/);
+  expect(voteRefusal(voting(b), request)).toBeUndefined();
+  expect(voteRefusal(voting(b), { ...request, clusterId: "c" })?.message).toMatch(
+    /another cluster/,
+  );
 });
 
 describe("after a recovery", () => {
-  const anew = recovered(first, [c]);
+  const anew = recoveryConfig(first, [c]);
 
   it("a lost store voids its votes, also if it first hears of a later epoch", () => {
     const namedAgain = successor(successor(anew, { voters: [a, b, c] }), {});
@@ -43,7 +49,7 @@ describe("after a recovery", () => {
     const store = new ScriptedStore();
     const records = new Records({ store, clock: new ManualClock(), random: countingRandom() });
     const book = new Acceptor(new VoteRecords(store, records));
-    await book.votes.changeStanding(() => startVoting(applyConfig(voting(c), anew), anew));
+    await book.votes.changeAcceptorState(() => startVoting(applyConfig(voting(c), anew), anew));
     const ballot = [9, "0".repeat(16)] as const;
     const txnId = countingRandom().xid();
     const votes: TxnVote[] = [{ txnId, promised: ballot, accepted: { ballot, state: "commit" } }];
@@ -54,16 +60,16 @@ describe("after a recovery", () => {
 
 describe("when one island is left", () => {
   const left = successor(first, { islands: ["a"], voters: [a] });
-  const config = founding([voter("d"), a, b]);
+  const config = bootstrapConfig([voter("d"), a, b]);
   const invitation = { config, joinsFrom: 0, votesFrom: 0, newId: "new" };
 
   it("it comes over to others only when it has taken over the earlier votes", () => {
     const knowing = applyConfig(voting(a), left);
-    expect(() => admitted(knowing, invitation)).toThrow(/has others/);
-    expect(admitted(startVoting(knowing, left), invitation).storeId).toBe("new");
+    expect(() => joinCluster(knowing, invitation)).toThrow(/has others/);
+    expect(joinCluster(startVoting(knowing, left), invitation).storeId).toBe("new");
   });
 
   it("a removed one does not take itself for alone", () => {
-    expect(() => admitted(applyConfig(voting(b), left), invitation)).toThrow(/has others/);
+    expect(() => joinCluster(applyConfig(voting(b), left), invitation)).toThrow(/has others/);
   });
 });

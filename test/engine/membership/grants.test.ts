@@ -18,11 +18,11 @@ function played(story: string): string {
       ttlMs,
       untilMs: nowMs + ttlMs,
     };
-    if (verb === "acquire") verdict = table.acquired(grant, claim, nowMs);
-    else if (verb === "renew") verdict = table.renewed(grant, claim, nowMs);
-    else if (verb === "release") verdict = table.released(grant, claim, nowMs);
-    else if (verb === "follow") verdict = { next: table.followed(grant, claim, nowMs) };
-    else verdict = { next: table.raised(grant, claim.term) };
+    if (verb === "acquire") verdict = table.acquire(grant, claim, nowMs);
+    else if (verb === "renew") verdict = table.renew(grant, claim, nowMs);
+    else if (verb === "release") verdict = table.release(grant, claim, nowMs);
+    else if (verb === "follow") verdict = { next: table.follow(grant, claim, nowMs) };
+    else verdict = { next: table.raise(grant, claim.term) };
   }
   const { holder, term, untilMs, isObserved } = verdict.next;
   const granted = `${holder?.id ?? "nobody"} ${term} until ${untilMs ?? "-"}`;

@@ -11,13 +11,17 @@ export interface IslandMutant {
   readonly patches: readonly Patch[];
 }
 
-const [ballots, book, proposer] = ["consensus/ballots", "consensus/acceptor", "consensus/proposer"];
-const [standing, handover, admission] = [
+const [ballots, acceptor, proposer] = [
+  "consensus/ballots",
+  "consensus/acceptor",
+  "consensus/proposer",
+];
+const [state, reconfiguration, admission] = [
   "consensus/acceptor-state",
-  "consensus/handover",
+  "consensus/reconfiguration",
   "consensus/admission",
 ];
-const forgetting = "consensus/forgetting";
+const watermarks = "consensus/watermarks";
 
 export const islandMutants: readonly IslandMutant[] = [
   {
@@ -59,14 +63,19 @@ export const islandMutants: readonly IslandMutant[] = [
     play: plays.race,
     patches: [
       [
-        book,
+        acceptor,
         "const votes: api.TxnVote[] = [];\n    for (const some",
-        `const read = (view) => ({ txnId }) => this.votes.vote(view, this.#standing(view), txnId);
+        `const read = (view) => ({ txnId }) =>
+          this.votes.vote(view, this.#acceptorState(view), txnId);
         const keep = (view) => ({ kind: "keep", answer: entries.map(read(view)) });
         request = { ...request, seen: await this.votes.records.change(keep) };
         const votes = []; for (const some`,
       ],
-      [book, "this.votes.vote(plan, standing, entry.txnId)", "request.seen[known.indexOf(entry)]"],
+      [
+        acceptor,
+        "this.votes.vote(batch, acceptorState, entry.txnId)",
+        "request.seen[known.indexOf(entry)]",
+      ],
     ],
   },
   {
@@ -86,82 +95,74 @@ export const islandMutants: readonly IslandMutant[] = [
     name: "storeId",
     bug: "an emptied store has the id that it had before",
     play: plays.emptiedVoter,
-    patches: [[standing, "storeId: newId, place", "storeId: place, place"]],
+    patches: [[state, "storeId: newId, place", "storeId: place, place"]],
   },
   {
     name: "place",
     bug: "a copy of a store keeps the vote",
     play: plays.restoredVoter,
-    patches: [[standing, "stored?.place === place", "stored !== undefined"]],
+    patches: [[state, "stored?.place === place", "stored !== undefined"]],
   },
   {
     name: "oldCopy",
     bug: "a copy from a time alone is alone, whatever its server's list says",
     play: plays.oldCopy,
     patches: [
-      [
-        standing,
-        "standing.config !== undefined || !isOnly",
-        "standing.config || !(isOnly || stored)",
-      ],
+      [state, "state.config !== undefined || !isOnly", "state.config || !(isOnly || stored)"],
     ],
   },
   {
     name: "oneConfig",
     bug: "a store goes on voting in epochs that it has left",
     play: plays.staleVoters,
-    patches: [
-      [
-        standing,
-        "epoch === standing.config?.epoch && isVoting(standing)",
-        "standing.votedEpoch > 0",
-      ],
-    ],
+    patches: [[state, "epoch === state.config?.epoch && isVoting(state)", "state.votedEpoch > 0"]],
   },
   {
     name: "closeBook",
     bug: "a voter goes on after it was read for its successors",
     play: plays.staleVoters,
-    patches: [[book, "now : applyConfig(now, config)", "now : now"]],
+    patches: [[acceptor, "now : applyConfig(now, config)", "now : now"]],
   },
   {
     name: "takeBooks",
     bug: "new voters begin with the votes of one earlier voter",
     play: plays.commitHandedOver,
     patches: [
-      [handover, "slice(0, majorityOf(config.voters))", "slice(0, 1)"],
-      [handover, "majorityOf(config.previous)", "1"],
+      [reconfiguration, "slice(0, majorityOf(config.voters))", "slice(0, 1)"],
+      [reconfiguration, "majorityOf(config.previous)", "1"],
     ],
   },
   {
     name: "takePromises",
     bug: "new voters take over what was accepted, and no promises",
     play: plays.rollbackHandedOver,
-    patches: [[ballots, "([own, handed])", "([own, { ...handed, promised: firstBallot }])"]],
+    patches: [[ballots, "([own, other])", "([own, { ...other, promised: firstBallot }])"]],
   },
   {
     name: "founding",
     bug: "a first configuration counts although one of its voters has another",
     play: plays.rivalFounders,
-    patches: [[handover, "if (failures.length > 0)", "if (false)"]],
+    patches: [[reconfiguration, "if (failures.length > 0)", "if (false)"]],
   },
   {
     name: "mark",
     bug: "a voter takes what it has forgotten for something new",
     play: plays.lateQuestion,
-    patches: [[book, "const known = entries.filter(", "const known = entries; entries.filter("]],
+    patches: [
+      [acceptor, "const known = entries.filter(", "const known = entries; entries.filter("],
+    ],
   },
   {
     name: "allDone",
     bug: "votes are forgotten while an island holds something as old",
     play: plays.lateQuestion,
-    patches: [[forgetting, "open === 0", "true"]],
+    patches: [[watermarks, "open === 0", "true"]],
   },
   {
     name: "markVote",
     bug: "a mark counts without the voters, who know of more islands",
     play: plays.staleForgetting,
-    patches: [[forgetting, "await proposer.acceptMark(config, mark);", ""]],
+    patches: [[watermarks, "await proposer.acceptWatermark(config, watermark);", ""]],
   },
   {
     name: "ownVoters",
@@ -182,8 +183,8 @@ export const islandMutants: readonly IslandMutant[] = [
     bug: "an island comes over although it has taken another in since it was invited",
     play: plays.lateInvitation,
     patches: [
-      [standing, "!(isAlone(standing.config) && isVoting(standing))", "false"],
-      [standing, "invitation.epoch ??", ""],
+      [state, "!(isAlone(state.config) && isVoting(state))", "false"],
+      [state, "invitation.epoch ??", ""],
     ],
   },
   {
@@ -192,7 +193,7 @@ export const islandMutants: readonly IslandMutant[] = [
     play: plays.slowNaming,
     patches: [
       ["consensus/membership-reconciler", "[...newcomers, ...returned]", "returned"],
-      [standing, "!config.islands.includes(", "false && ("],
+      [state, "!config.islands.includes(", "false && ("],
     ],
   },
   {

@@ -133,8 +133,11 @@ export class DecisionRecorder {
     const { votes } = this.#deps;
     const { txnId, state } = request;
     return this.recordDistributed(request, (view) => {
-      const acceptorState = votes.standing(view);
-      return { state, writes: acceptorState ? votes.told(view, acceptorState, txnId, state) : [] };
+      const acceptorState = votes.acceptorState(view);
+      return {
+        state,
+        writes: acceptorState ? votes.learnWrites(view, acceptorState, txnId, state) : [],
+      };
     });
   }
 

@@ -5,8 +5,8 @@
  */
 import { failure } from "../../../api/errors.ts";
 import { Acceptor } from "../../consensus/acceptor.ts";
+import { notAnIsland } from "../../consensus/errors.ts";
 import type { Island } from "../../consensus/island.ts";
-import { notAnIsland } from "../../consensus/refusals.ts";
 import { isAlone, nameOf } from "../../consensus/voters.ts";
 import type { DurableDecision } from "../apply/outcome-applier.ts";
 import type { TxnServices } from "../dependencies.ts";
@@ -58,7 +58,7 @@ export class PaxosDecider {
       (await this.#decideAsSoleVoter(proposal)) ?? (await this.#decideByMajority(proposal));
     this.#enlistments.delete(txnId);
     // Queued now, because the fan-out that follows takes long if an island is down.
-    this.#deps.island()?.proposer.spread({ txnId, state: decision.state as Outcome });
+    this.#deps.island()?.proposer.broadcast({ txnId, state: decision.state as Outcome });
     return decision;
   }
 
@@ -85,7 +85,7 @@ export class PaxosDecider {
     if (learned !== undefined) return learned;
     if (island === undefined) return this.requireReachableVoters().then(() => undefined);
     const state = await island.proposer.inquire(txnId);
-    if (state !== undefined) island.proposer.spread({ txnId, state });
+    if (state !== undefined) island.proposer.broadcast({ txnId, state });
     return state;
   }
 
@@ -122,7 +122,7 @@ export class PaxosDecider {
   async #check({ txnId, state, participants = [], caller }: DecisionRequest): Promise<void> {
     const island = this.#deps.island();
     const foreign = participants.find(({ backendHash }) =>
-      island?.directory.isStranger(backendHash),
+      island?.directory.isOutsideCluster(backendHash),
     );
     if (foreign !== undefined && state !== "rollback") {
       const detail = `${nameOf(foreign)} has not joined this cluster; see \`lockd tc list\``;
@@ -141,7 +141,7 @@ export class PaxosDecider {
     const acceptor = island?.acceptor ?? new Acceptor(votes);
     try {
       return await recorder.recordDistributed(this.#withEnlisted(proposal), (view) => {
-        const vote = acceptor.decidedAlone(view, proposal.txnId, proposal.state);
+        const vote = acceptor.decideAsSoleVoter(view, proposal.txnId, proposal.state);
         if (vote === undefined) throw notSoleVoter;
         return vote;
       });

@@ -13,7 +13,7 @@ import {
 import type { IslandsStatus, Voter } from "../../../api/islands.ts";
 import type * as api from "../../../api/transactions.ts";
 import { compareBallots } from "../../consensus/ballots.ts";
-import { forgotten } from "../../consensus/refusals.ts";
+import { txnForgotten } from "../../consensus/errors.ts";
 import { isSameParticipant, type Outcome } from "../txn-record.ts";
 import { counted, restoredText, time } from "./explain-txn.ts";
 import type { ClusterReport, IslandReport, VoterReport } from "./poll-cluster.ts";
@@ -25,8 +25,11 @@ export interface Inquiry extends ClusterReport {
 }
 
 /** @throws txn_not_found if no island or voter that responds knows the transaction */
-export function explainDistributed(asked: Inquiry): api.TxnExplanation {
-  const inquiry = { ...asked, islands: asked.islands.map((one) => unlessReplaced(one, asked)) };
+export function explainDistributed(request: Inquiry): api.TxnExplanation {
+  const inquiry = {
+    ...request,
+    islands: request.islands.map((one) => unlessReplaced(one, request)),
+  };
   const { txnId, islands, voters, status } = inquiry;
   const parts = islands.flatMap(({ found }) => found ?? []);
   const hasVotes = voters.some(({ found }) => (found?.told ?? found?.accepted) !== undefined);
@@ -42,12 +45,12 @@ export function explainDistributed(asked: Inquiry): api.TxnExplanation {
   const end =
     state === "pending"
       ? undecidedEnd(inquiry, expiresAtUnix)
-      : decidedEnd(inquiry, { outcome: state, isSure: outcome !== undefined }, participants);
+      : decidedEnd(inquiry, { outcome: state, isConfirmed: outcome !== undefined }, participants);
   const count = counted(participants.length, "known participant");
   const story = [
     ...(createdAtUnix === undefined ? [] : [`began at ${time(createdAtUnix)} and has ${count}`]),
-    ...islands.map((answer) => islandSentence(answer, status)),
-    ...voters.map((answer) => `vote of ${voterName(answer.voter)}: ${voteText(answer)}`),
+    ...islands.map((report) => islandSentence(report, status)),
+    ...voters.map((report) => `vote of ${voterName(report.voter)}: ${voteText(report)}`),
     leaderSentence(inquiry),
     ...end.story,
   ];
@@ -67,15 +70,15 @@ export function explainDistributed(asked: Inquiry): api.TxnExplanation {
 }
 
 /** What an undecided transaction waits for, given what keeps the islands from deciding. */
-export function waitReasonOf(trouble: IslandProblem | undefined): string {
-  if (trouble?.kind === "not served") return "a server with --self";
-  if (trouble?.kind === "not founded") return "the founding of the cluster";
-  if (trouble?.kind === "no majority") return "a majority of the voters";
-  return trouble?.kind === "no leader" ? "a leader" : "the voters' answer";
+export function waitReasonOf(problem: IslandProblem | undefined): string {
+  if (problem?.kind === "not served") return "a server with --self";
+  if (problem?.kind === "not founded") return "the founding of the cluster";
+  if (problem?.kind === "no majority") return "a majority of the voters";
+  return problem?.kind === "no leader" ? "a leader" : "the voters' answer";
 }
 
 function unknown({ txnId, islands, voters }: Inquiry): Error {
-  if (voters.some(hasForgotten)) return forgotten(txnId);
+  if (voters.some(hasForgotten)) return txnForgotten(txnId);
   const silent = islands.filter((one) => one.failure !== undefined).map(voterName);
   const but = silent.length === 0 ? "" : `, but there is no answer from ${silent.join(", ")}`;
   return failure("txn_not_found", `nothing is known of transaction ${txnId}${but}`);
@@ -95,11 +98,11 @@ function successorOf(backendHash: string, { islands }: IslandsStatus): string | 
 }
 
 /** The response of a successor says nothing about the island that was asked. */
-function unlessReplaced(answer: IslandReport, { status }: Inquiry): IslandReport {
-  const backendHash = successorOf(answer.backendHash, status);
-  if (backendHash === undefined) return answer;
+function unlessReplaced(report: IslandReport, { status }: Inquiry): IslandReport {
+  const backendHash = successorOf(report.backendHash, status);
+  if (backendHash === undefined) return report;
   const failure = `${voterName({ backendHash })} has taken its address`;
-  return { backendHash: answer.backendHash, failure };
+  return { backendHash: report.backendHash, failure };
 }
 
 /** A restore rolls back without asking the voters, so that says nothing about the outcome. */
@@ -165,10 +168,10 @@ function nameIn({ islands }: IslandsStatus, voter: Omit<Voter, "storeId">): stri
   return island === undefined ? voterName(voter) : islandName(island);
 }
 
-function islandSentence(answer: IslandReport, status: IslandsStatus): string {
-  const { backendHash, found, failure: error } = answer;
+function islandSentence(report: IslandReport, status: IslandsStatus): string {
+  const { backendHash, found, failure: error } = report;
   const isHere = backendHash === status.backendHash;
-  const name = isHere ? `${voterName(answer)} (here)` : nameIn(status, answer);
+  const name = isHere ? `${voterName(report)} (here)` : nameIn(status, report);
   if (error !== undefined) return `${name} does not answer: ${error}`;
   const own = found?.participants.filter(({ now }) => now !== "elsewhere") ?? [];
   if (found === undefined || own.length === 0) return `${name} holds nothing of it`;
@@ -192,11 +195,11 @@ function voteText({ found, failure: error }: VoterReport): string {
 }
 
 /** The quorum according to this poll. A witness that was not asked counts as it was last seen. */
-function quorumNow({ voters: answers, status }: Inquiry): Quorum {
+function quorumNow({ voters: reports, status }: Inquiry): Quorum {
   const voters = status.config?.voters ?? [];
   const missing = voters.filter((voter) => {
-    const answer = answers.find((one) => one.voter.storeId === voter.storeId);
-    if (answer !== undefined) return answer.failure !== undefined;
+    const report = reports.find((one) => one.voter.storeId === voter.storeId);
+    if (report !== undefined) return report.failure !== undefined;
     return !status.witnesses.some(({ store, reachable }) => store === voter.store && reachable);
   });
   return {
@@ -214,12 +217,12 @@ function leaderSentence(inquiry: Inquiry): string {
   return isAsked ? `${leader}; ${quorumText(quorumNow(inquiry))}` : leader;
 }
 
-interface End {
+interface Conclusion {
   readonly waitsFor: string | undefined;
   readonly story: readonly string[];
 }
 
-function troubleOf(inquiry: Inquiry): IslandProblem | undefined {
+function problemOf(inquiry: Inquiry): IslandProblem | undefined {
   const quorum = quorumNow(inquiry);
   const isAsked = inquiry.voters.length > 0;
   if (isAsked && quorum.answering < quorum.needed) return noMajority(quorum);
@@ -228,7 +231,7 @@ function troubleOf(inquiry: Inquiry): IslandProblem | undefined {
   );
 }
 
-function undecidedEnd(inquiry: Inquiry, deadline: number | undefined): End {
+function undecidedEnd(inquiry: Inquiry, deadline: number | undefined): Conclusion {
   const { txnId, islands, nowUnix } = inquiry;
   const isOverdue = deadline !== undefined && deadline <= nowUnix;
   const { waitsFor, story } = awaitedStep(inquiry, deadline);
@@ -242,13 +245,13 @@ function undecidedEnd(inquiry: Inquiry, deadline: number | undefined): End {
   return { waitsFor, story: [...overdue, ...story, ...early] };
 }
 
-function awaitedStep(inquiry: Inquiry, deadline: number | undefined): End {
+function awaitedStep(inquiry: Inquiry, deadline: number | undefined): Conclusion {
   const { txnId, islands, voters, status, nowUnix } = inquiry;
-  const trouble = troubleOf(inquiry);
-  const isBegun = voters.some(({ found }) => found?.accepted !== undefined);
-  const waitsFor = waitReasonOf(trouble);
-  if (trouble !== undefined) {
-    const mayBeDecided = isBegun || trouble.kind !== "no leader";
+  const problem = problemOf(inquiry);
+  const isStarted = voters.some(({ found }) => found?.accepted !== undefined);
+  const waitsFor = waitReasonOf(problem);
+  if (problem !== undefined) {
+    const mayBeDecided = isStarted || problem.kind !== "no leader";
     const held = deadline === undefined ? "" : ", and its keys stay held meanwhile";
     const lastResort =
       `last resort: \`lockd txn resolve ${txnId} commit|rollback\` frees this island's keys, ` +
@@ -256,12 +259,12 @@ function awaitedStep(inquiry: Inquiry, deadline: number | undefined): End {
     const story = [
       `${mayBeDecided ? "may be decided already" : "is not decided"}; it waits for ${waitsFor}` +
         held,
-      `next: ${trouble.fix}`,
-      ...(trouble.kind === "no majority" ? [lastResort] : []),
+      `next: ${problem.fix}`,
+      ...(problem.kind === "no majority" ? [lastResort] : []),
     ];
     return { waitsFor, story };
   }
-  if (!isBegun && (deadline === undefined || deadline > nowUnix)) {
+  if (!isStarted && (deadline === undefined || deadline > nowUnix)) {
     const client = "is not decided; it waits for its client to commit or roll back";
     const next =
       deadline === undefined ? [] : [`unless renewed, it is due for rollback at ${time(deadline)}`];
@@ -269,36 +272,36 @@ function awaitedStep(inquiry: Inquiry, deadline: number | undefined): End {
   }
   const leader = status.islands.find(({ endpoint }) => endpoint === status.leaderEndpoint);
   const silent = islands.find((one) => one.backendHash === leader?.backendHash)?.failure;
-  const asked = isBegun ? "to finish the decision that was begun" : "to roll it back";
+  const request = isStarted ? "to finish the decision that was begun" : "to roll it back";
   const next =
     silent === undefined
       ? "`lockd txn replay` tries that now"
       : "this island asks through the leader, which does not answer it; check that link";
-  return { waitsFor, story: [`the voters have to be asked ${asked}: ${next}`] };
+  return { waitsFor, story: [`the voters have to be asked ${request}: ${next}`] };
 }
 
-interface Decision {
+interface ExplainedOutcome {
   readonly outcome: Outcome;
   /** True if the voters have confirmed it. */
-  readonly isSure: boolean;
+  readonly isConfirmed: boolean;
 }
 
 function decidedEnd(
   inquiry: Inquiry,
-  decision: Decision,
+  decision: ExplainedOutcome,
   participants: readonly api.TxnParticipantStory[],
-): End {
-  const { outcome, isSure } = decision;
+): Conclusion {
+  const { outcome, isConfirmed } = decision;
   const hashes = new Set([...inquiry.islands, ...participants].map((one) => one.backendHash));
   const open = [...hashes].flatMap((backendHash) => {
     const own = participants.filter((one) => one.backendHash === backendHash);
-    return openOn(backendHash, inquiry, decision, own) ?? [];
+    return remainingOn(backendHash, inquiry, decision, own) ?? [];
   });
   const unconfirmed = inquiry.voters.some(hasForgotten)
     ? `an island has ${outcome}, and the voters have forgotten it`
     : `it is ${outcome} here, and no voter confirms that now`;
   const story = [
-    isSure ? `the outcome is ${outcome}` : unconfirmed,
+    isConfirmed ? `the outcome is ${outcome}` : unconfirmed,
     ...open.flatMap((one) => one.story),
     ...(open.length === 0 ? ["every known participant has followed"] : []),
   ];
@@ -307,20 +310,20 @@ function decidedEnd(
 }
 
 /** What remains to be done or checked on one island; undefined if it has applied the outcome. */
-function openOn(
+function remainingOn(
   backendHash: string,
   { islands, status }: Inquiry,
-  { outcome, isSure }: Decision,
+  { outcome, isConfirmed }: ExplainedOutcome,
   own: readonly api.TxnParticipantStory[],
-): End | undefined {
+): Conclusion | undefined {
   const name = voterName({ backendHash });
-  const answer = islands.find((one) => one.backendHash === backendHash);
-  const { found, failure: error } = answer ?? {};
+  const report = islands.find((one) => one.backendHash === backendHash);
+  const { found, failure: error } = report ?? {};
   const isBehind = own.some(({ applied }) => !applied);
-  const waits = (...story: string[]): End => ({ waitsFor: name, story });
-  const doubt = (text: string): End => ({ waitsFor: undefined, story: [text] });
+  const waits = (...story: string[]): Conclusion => ({ waitsFor: name, story });
+  const doubt = (text: string): Conclusion => ({ waitsFor: undefined, story: [text] });
   if (found !== undefined && found.state !== "pending" && found.state !== outcome) {
-    const forced = isSure ? "it was forced" : "one of them was forced";
+    const forced = isConfirmed ? "it was forced" : "one of them was forced";
     const why = isRolledBackByRestore(found) ? "a restore rolled it back" : forced;
     const story = [`${name} has ${found.state}; ${why}, and its keys have to be put right by hand`];
     return { waitsFor: "an operator", story };
@@ -331,9 +334,9 @@ function openOn(
     const text = `${name} was replaced by another store, which may lack its changes; check them`;
     return mayLack ? doubt(text) : undefined;
   }
-  if (answer === undefined || error !== undefined) {
+  if (report === undefined || error !== undefined) {
     if (!isBehind) return doubt(`${name} gave no answer, and may hold participants that wait`);
-    if (answer === undefined) return waits(`${name} has not confirmed it, and cannot be asked`);
+    if (report === undefined) return waits(`${name} has not confirmed it, and cannot be asked`);
     const restored = `if ${name} is restored from a backup instead, it does not follow`;
     return waits(`${name} follows when it is back; start it`, ...(mayLack ? [restored] : []));
   }

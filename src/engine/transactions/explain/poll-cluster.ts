@@ -9,21 +9,21 @@ import { majorityOf } from "../../consensus/voters.ts";
 import { within } from "../../ports/clock.ts";
 
 /** Milliseconds for which each response is awaited; few, because a person is waiting. */
-const answerMs = 1_500;
+const responseWaitMs = 1_500;
 
 /**
  * With neither `found` nor `failure`, the peer has responded and knows nothing of the transaction.
  */
-interface Answer<Found> {
+interface PeerResponse<Found> {
   readonly found?: Found | undefined;
   readonly failure?: string | undefined;
 }
 
-export interface IslandReport extends Answer<TxnExplanation> {
+export interface IslandReport extends PeerResponse<TxnExplanation> {
   readonly backendHash: string;
 }
 
-export interface VoterReport extends Answer<TxnVote> {
+export interface VoterReport extends PeerResponse<TxnVote> {
   readonly voter: Voter;
 }
 
@@ -45,7 +45,7 @@ export async function pollCluster(
   const askIsland = async (backendHash: string): Promise<IslandReport> => {
     const request = { txnId, clusterId: config.clusterId };
     const part = directory.callIsland(backendHash, txnCalls.explain, request).catch(unlessUnknown);
-    return { backendHash, ...(await briefly(island, part)) };
+    return { backendHash, ...(await awaitBriefly(island, part)) };
   };
   const others = config.islands.filter((hash) => hash !== ownHash);
   const [islands, voters] = await Promise.all([
@@ -61,34 +61,34 @@ async function askVoters(island: Island, { voters, epoch }: VoterConfig, txnId: 
     const request = { storeId: voter.storeId, epoch, votes: [{ txnId, ballot: firstBallot }] };
     const reading = island.directory.storeOf(voter).vote(request);
     const vote = reading.then(({ votes }) => votes[0]);
-    return { voter, ...(await briefly(island, vote)) };
+    return { voter, ...(await awaitBriefly(island, vote)) };
   };
-  const answers = await Promise.all(voters.filter(({ store }) => store === undefined).map(ask));
-  const isTold = answers.some(({ found }) => found?.told !== undefined);
-  const blank = answers.filter(({ found, failure }) => failure === undefined && !found?.accepted);
+  const reports = await Promise.all(voters.filter(({ store }) => store === undefined).map(ask));
+  const isLearned = reports.some(({ found }) => found?.told !== undefined);
+  const blank = reports.filter(({ found, failure }) => failure === undefined && !found?.accepted);
   // Each request to a witness costs money, so they are asked only if the islands leave doubt.
-  if (isTold || (blank.length === answers.length && blank.length >= majorityOf(voters))) {
-    return answers;
+  if (isLearned || (blank.length === reports.length && blank.length >= majorityOf(voters))) {
+    return reports;
   }
   const witnesses = voters.filter(({ store }) => store !== undefined);
-  return [...answers, ...(await Promise.all(witnesses.map(ask)))];
+  return [...reports, ...(await Promise.all(witnesses.map(ask)))];
 }
 
-async function briefly<Found>(
+async function awaitBriefly<Found>(
   { clock, ended }: Island,
-  asking: Promise<Found | undefined>,
-): Promise<Answer<Found>> {
-  let answer: Answer<Found> = { failure: `no answer within ${answerMs} ms` };
-  const answering = asking.then(
+  call: Promise<Found | undefined>,
+): Promise<PeerResponse<Found>> {
+  let response: PeerResponse<Found> = { failure: `no answer within ${responseWaitMs} ms` };
+  const waiting = call.then(
     (found) => {
-      answer = { found };
+      response = { found };
     },
     (error: unknown) => {
-      answer = { failure: error instanceof Error ? error.message : String(error) };
+      response = { failure: error instanceof Error ? error.message : String(error) };
     },
   );
-  await within(clock, answerMs, answering, ended);
-  return answer;
+  await within(clock, responseWaitMs, waiting, ended);
+  return response;
 }
 
 function unlessUnknown(error: unknown): undefined {

@@ -7,7 +7,7 @@
  * Otherwise the leader does the fan-out, and they return with the outcome applied here.
  */
 import { failure, LockdApiError } from "../../../api/errors.ts";
-import { noLeader, notAnIsland, notLeader } from "../../consensus/refusals.ts";
+import { noLeader, notAnIsland, notLeader } from "../../consensus/errors.ts";
 import type { DurableDecision, OutcomeApplier, TxnStatus } from "../apply/outcome-applier.ts";
 import type {
   DecisionRecorder,

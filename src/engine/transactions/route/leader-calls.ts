@@ -1,8 +1,8 @@
 /** Finds the leader, and makes an island's calls to it: forwarding a request, and enlisting. */
 import { LockdApiError } from "../../../api/errors.ts";
 import { txnCalls } from "../../../api/operations/transactions.ts";
+import { noLeader, notBootstrapped, notLeader } from "../../consensus/errors.ts";
 import type { Island } from "../../consensus/island.ts";
-import { noLeader, notFounded, notLeader } from "../../consensus/refusals.ts";
 import { isAlone } from "../../consensus/voters.ts";
 import { fanOutMsMax } from "../apply/fan-out.ts";
 import type { TxnStatus } from "../apply/outcome-applier.ts";
@@ -25,12 +25,12 @@ interface Route {
 /** @throws tc_unavailable */
 export function routeOf({ config, options, directory }: LeaderAccess): Route {
   const leader = options.node.liveLeader();
-  if (config === undefined) throw notFounded();
+  if (config === undefined) throw notBootstrapped();
   if (isAlone(config)) return { term: leader?.term ?? 0 };
   if (leader === undefined) throw noLeader();
   const { term, endpoint, isSelf } = leader;
   if (isSelf) return { term };
-  return directory.isStrangerAt(endpoint) ? { term } : { term, leader: endpoint };
+  return directory.isOutsideClusterAt(endpoint) ? { term } : { term, leader: endpoint };
 }
 
 /** Errors about the leader's server. A client would take them to be about this server. */

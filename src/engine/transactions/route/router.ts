@@ -158,7 +158,7 @@ export class TxnRouter {
       const isDistributed = scope.isDistributed(view, txnId, stored, declaresDistributed);
       const { participants = [], state } = stored.record ?? stored.marker ?? {};
       const isFinal = (): boolean => {
-        const acceptorState = votes.standing(view);
+        const acceptorState = votes.acceptorState(view);
         const learned = acceptorState && votes.vote(view, acceptorState, txnId).told;
         return learned !== undefined && learned === state;
       };

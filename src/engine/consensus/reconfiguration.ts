@@ -12,13 +12,13 @@ import { failure } from "../../api/errors.ts";
 import type * as api from "../../api/islands.ts";
 import { applyConfig } from "./acceptor-state.ts";
 import { leastBinding, noVote } from "./ballots.ts";
+import type { IslandServices } from "./dependencies.ts";
 import type { Directory } from "./directory.ts";
-import type { IslandParts } from "./island-parts.ts";
 import type { Proposer } from "./proposer.ts";
 import { type ConfigChange, isAmong, majorityOf, nameOf, successor } from "./voters.ts";
 
 /** What was copied in advance, while the old voters were still deciding. */
-interface Copied {
+interface CopyProgress {
   /** By the store id of the source: the pass up to which the targets have its votes. */
   readonly passes: ReadonlyMap<string, number>;
   readonly targets: readonly api.Voter[];
@@ -37,15 +37,16 @@ export async function* pagesOf(
   }
 }
 
-export class Handover {
-  readonly #parts: IslandParts;
-  readonly #directory: Directory;
-  readonly #proposer: Proposer;
+interface Dependencies extends Pick<IslandServices, "acceptor" | "log"> {
+  readonly directory: Directory;
+  readonly proposer: Pick<Proposer, "decideNext">;
+}
 
-  constructor(parts: IslandParts, directory: Directory, proposer: Proposer) {
-    this.#parts = parts;
-    this.#directory = directory;
-    this.#proposer = proposer;
+export class Reconfigurer {
+  readonly #deps: Dependencies;
+
+  constructor(deps: Dependencies) {
+    this.#deps = deps;
   }
 
   /**
@@ -53,7 +54,7 @@ export class Handover {
    * @throws tc_unavailable
    */
   async change(config: api.VoterConfig, change: ConfigChange): Promise<api.VoterConfig> {
-    this.#needMajority(config.voters, "present");
+    this.#requireMajority(config.voters, "present");
     const pending = await this.#pending(config);
     if (pending !== undefined && !this.#hasMajority(pending.voters)) {
       const detail =
@@ -62,9 +63,9 @@ export class Handover {
       throw failure("tc_unavailable", detail);
     }
     const wanted = pending ?? successor(config, change);
-    this.#needMajority(wanted.voters, "new");
+    this.#requireMajority(wanted.voters, "new");
     const copied = await this.#copyOutcomes(config, wanted);
-    const next = await this.#proposer.decideNext(config, wanted);
+    const next = await this.#deps.proposer.decideNext(config, wanted);
     await this.#adopt(next);
     await this.finish(next, copied);
     return next;
@@ -82,22 +83,28 @@ export class Handover {
   async forceBlockedChange(config: api.VoterConfig): Promise<boolean> {
     const pending = await this.#pending(config);
     if (pending === undefined || this.#hasMajority(pending.voters)) return false;
-    await this.#adopt(await this.#proposer.decideNext(config, pending, { isForced: true }));
+    await this.#adopt(await this.#deps.proposer.decideNext(config, pending, { isForced: true }));
     return true;
   }
 
   /** Starts the voters of `config` that respond and have not started yet. @throws tc_unavailable */
-  async finish(config: api.VoterConfig, copied?: Copied): Promise<void> {
-    const hasBegun = (voter: api.Voter): boolean =>
-      (this.#directory.present(voter)?.votedEpoch ?? 0) >= config.epoch;
-    const begun = config.voters.filter(hasBegun);
-    const targets = new Set(this.#present(config.voters).filter((voter) => !hasBegun(voter)));
+  async finish(config: api.VoterConfig, copied?: CopyProgress): Promise<void> {
+    const hasStarted = (voter: api.Voter): boolean =>
+      (this.#deps.directory.liveReport(voter)?.votedEpoch ?? 0) >= config.epoch;
+    const started = config.voters.filter(hasStarted);
+    const targets = new Set(this.#reachable(config.voters).filter((voter) => !hasStarted(voter)));
     if (targets.size === 0) return;
-    if (begun.length === 0 && config.epoch === 1) await this.#found(config);
+    if (started.length === 0 && config.epoch === 1) await this.#bootstrap(config);
     else
-      await this.#takeOver(config, [...begun, ...this.#present(config.previous)], targets, copied);
-    const failures = await this.#hand(targets, { config, last: true });
-    if (begun.length + targets.size < majorityOf(config.voters)) throw stuck(config, failures);
+      await this.#inheritVotes(
+        config,
+        [...started, ...this.#reachable(config.previous)],
+        targets,
+        copied,
+      );
+    const failures = await this.#send(targets, { config, last: true });
+    if (started.length + targets.size < majorityOf(config.voters))
+      throw cannotStart(config, failures);
   }
 
   /** The successor that may be decided already, judging by the last poll. */
@@ -105,45 +112,45 @@ export class Handover {
     const pending = leastBinding(this.#nextVotes(config), majorityOf(config.voters));
     // The reconciler polls only the witnesses of configurations that are known to be decided.
     const urls = pending?.voters.flatMap(({ store }) => store ?? []) ?? [];
-    await Promise.all(urls.map((url) => this.#directory.pollWitness(url)));
+    await Promise.all(urls.map((url) => this.#deps.directory.pollWitness(url)));
     return pending;
   }
 
   #nextVotes({ voters, epoch }: api.VoterConfig): readonly api.Vote<api.VoterConfig>[] {
-    const seen = voters.flatMap((voter) => this.#directory.present(voter) ?? []);
+    const seen = voters.flatMap((voter) => this.#deps.directory.liveReport(voter) ?? []);
     return seen.map(({ config, next = noVote }) => (config?.epoch === epoch ? next : noVote));
   }
 
   async #adopt(next: api.VoterConfig): Promise<void> {
-    this.#parts.log("info", "tc.voters.changed", {
+    this.#deps.log("info", "tc.voters.changed", {
       epoch: next.epoch,
       voters: next.voters.map(nameOf).join(", "),
       islands: next.islands.length,
     });
-    await this.#parts.book.change(undefined, (now) => applyConfig(now, next));
+    await this.#deps.acceptor.change(undefined, (now) => applyConfig(now, next));
   }
 
   /**
    * The first configuration takes effect once every voter has written it into a store that had
    * none.
    */
-  async #found(config: api.VoterConfig): Promise<void> {
-    const seen = config.voters.flatMap((voter) => this.#directory.present(voter) ?? []);
+  async #bootstrap(config: api.VoterConfig): Promise<void> {
+    const seen = config.voters.flatMap((voter) => this.#deps.directory.liveReport(voter) ?? []);
     const joinsFrom = Math.max(...seen.map((one) => one.joinsFrom));
     const votesFrom = Math.max(...seen.map((one) => one.votesFrom));
-    const failures = await this.#hand(new Set(config.voters), { config, joinsFrom, votesFrom });
-    if (failures.length > 0) throw stuck(config, failures);
+    const failures = await this.#send(new Set(config.voters), { config, joinsFrom, votesFrom });
+    if (failures.length > 0) throw cannotStart(config, failures);
   }
 
   /**
    * Copies votes from one source after another, until the targets have enough. A target that fails
    * is removed from `targets`.
    */
-  async #takeOver(
+  async #inheritVotes(
     config: api.VoterConfig,
     sources: readonly api.Voter[],
     targets: Set<api.Voter>,
-    copied: Copied | undefined,
+    copied: CopyProgress | undefined,
   ): Promise<void> {
     // After a recovery the surviving stores are not a majority of anything, so all of them are
     // needed.
@@ -158,8 +165,8 @@ export class Handover {
       const { storeId } = source;
       try {
         const since = hasCopies ? copied.passes.get(storeId) : undefined;
-        const reading = { storeId, since, nextConfig: config };
-        const { votedEpoch } = await this.#copy(source, reading, targets, { config });
+        const scan = { storeId, since, nextConfig: config };
+        const { votedEpoch } = await this.#copy(source, scan, targets, config);
         // A voter that has started in the new epoch already has all the votes of a majority.
         if (votedEpoch >= config.epoch) return;
         // An old voter that never started in the previous epoch cast no vote in it, and now never
@@ -173,79 +180,83 @@ export class Handover {
         failures.push(`${nameOf(source)}: ${String(error)}`);
       }
     }
-    throw stuck(config, [`${read.size} of ${needed} earlier voters were read`, ...failures]);
+    throw cannotStart(config, [`${read.size} of ${needed} earlier voters were read`, ...failures]);
   }
 
   /** Copies votes before the old voters stop, so that decisions pause only for the remainder. */
-  async #copyOutcomes(config: api.VoterConfig, wanted: api.VoterConfig): Promise<Copied> {
-    const targets = new Set(this.#present(wanted.voters));
+  async #copyOutcomes(config: api.VoterConfig, wanted: api.VoterConfig): Promise<CopyProgress> {
+    const targets = new Set(this.#reachable(wanted.voters));
     const passes = new Map<string, number>();
-    for (const source of this.#present(config.voters).slice(0, majorityOf(config.voters))) {
+    for (const source of this.#reachable(config.voters).slice(0, majorityOf(config.voters))) {
       const { storeId } = source;
       // Naming the current configuration stops no voter, but voids votes that a recovery has
       // overruled.
-      const reading = { storeId, nextConfig: config };
-      const first = await this.#copy(source, reading, targets, { config }).catch(() => undefined);
+      const scan = { storeId, nextConfig: config };
+      const first = await this.#copy(source, scan, targets, config).catch(() => undefined);
       if (first !== undefined) passes.set(storeId, first.pass);
     }
     if (targets.size < majorityOf(wanted.voters))
-      throw stuck(wanted, ["too few new voters answer"]);
+      throw cannotStart(wanted, ["too few new voters answer"]);
     return { passes, targets: [...targets] };
   }
 
   /** Copies the source's votes to the targets. Returns the first page. */
   async #copy(
     source: api.Voter,
-    reading: api.BookRequest,
+    scan: api.BookRequest,
     targets: Set<api.Voter>,
-    { config }: { readonly config: api.VoterConfig },
+    config: api.VoterConfig,
   ): Promise<api.BookPage> {
     let first: api.BookPage | undefined;
-    for await (const page of pagesOf(this.#directory.storeOf(source), reading)) {
+    for await (const page of pagesOf(this.#deps.directory.storeOf(source), scan)) {
       first ??= page;
       const { votes, joinsFrom, votesFrom } = page;
-      await this.#hand(targets, { config, votes, joinsFrom, votesFrom }, source);
+      await this.#send(targets, { config, votes, joinsFrom, votesFrom }, source);
     }
-    if (first === undefined) throw new RangeError("a reading has at least one page");
+    if (first === undefined) throw new RangeError("a scan has at least one page");
     return first;
   }
 
   /** Sends to all targets but `source`. Removes those that fail from `targets`, and returns why. */
-  async #hand(targets: Set<api.Voter>, request: api.BookRequest, source?: api.Voter) {
+  async #send(targets: Set<api.Voter>, request: api.BookRequest, source?: api.Voter) {
     const failures: string[] = [];
-    const hand = async (target: api.Voter): Promise<void> => {
+    const sendTo = async (target: api.Voter): Promise<void> => {
       try {
-        await this.#directory.storeOf(target).book({ ...request, storeId: target.storeId });
+        await this.#deps.directory.storeOf(target).book({ ...request, storeId: target.storeId });
       } catch (error) {
         targets.delete(target);
         failures.push(`${nameOf(target)}: ${String(error)}`);
       }
     };
-    await Promise.all([...targets].filter(({ storeId }) => storeId !== source?.storeId).map(hand));
+    await Promise.all(
+      [...targets].filter(({ storeId }) => storeId !== source?.storeId).map(sendTo),
+    );
     return failures;
   }
 
-  #present(voters: readonly api.Voter[]): readonly api.Voter[] {
-    return voters.filter((voter) => this.#directory.present(voter) !== undefined);
+  #reachable(voters: readonly api.Voter[]): readonly api.Voter[] {
+    return voters.filter((voter) => this.#deps.directory.liveReport(voter) !== undefined);
   }
 
   #hasMajority(voters: readonly api.Voter[]): boolean {
-    return this.#present(voters).length >= majorityOf(voters);
+    return this.#reachable(voters).length >= majorityOf(voters);
   }
 
   #missing(voters: readonly api.Voter[]): string {
-    const away = voters.filter((voter) => this.#directory.present(voter) === undefined);
-    return away.map(nameOf).join(", ");
+    const unreachable = voters.filter(
+      (voter) => this.#deps.directory.liveReport(voter) === undefined,
+    );
+    return unreachable.map(nameOf).join(", ");
   }
 
-  #needMajority(voters: readonly api.Voter[], which: string): void {
+  #requireMajority(voters: readonly api.Voter[], which: string): void {
     if (this.#hasMajority(voters)) return;
     const detail = `no majority of the ${which} voters answers; missing: ${this.#missing(voters)}`;
     throw failure("tc_unavailable", detail);
   }
 }
 
-function stuck({ epoch }: api.VoterConfig, reasons: readonly string[]): Error {
+function cannotStart({ epoch }: api.VoterConfig, reasons: readonly string[]): Error {
   return failure(
     "tc_unavailable",
     `the voters of epoch ${epoch} cannot begin: ${reasons.join("; ")}`,

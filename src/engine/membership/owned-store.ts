@@ -15,7 +15,7 @@ export interface Member {
   readonly endpoint: string;
 }
 
-export interface KeptValues {
+export interface ClusterRecords {
   /** The other servers, sorted by identity. */
   readonly members: readonly Member[];
   readonly registry: Registry;
@@ -23,15 +23,15 @@ export interface KeptValues {
   readonly term: number;
 }
 
-type Name = keyof KeptValues;
+type Name = keyof ClusterRecords;
 
-const nothing: KeptValues = {
+const nothing: ClusterRecords = {
   members: [],
   registry: { backends: [], updatedAtMs: undefined },
   term: 0,
 };
 
-const codec = jsonCodec<KeptValues[Name]>({ letter: "C", noun: "cluster record" });
+const codec = jsonCodec<ClusterRecords[Name]>({ letter: "C", noun: "cluster record" });
 
 /** The store while this server owns it. A new engine gets a new cache. */
 export class OwnedStore {
@@ -45,11 +45,11 @@ export class OwnedStore {
   /** Returns the result of `change`, and writes it if it differs. @throws store errors */
   change<Which extends Name>(
     name: Which,
-    change: (stored: KeptValues[Which]) => KeptValues[Which] = (stored) => stored,
-  ): Promise<KeptValues[Which]> {
-    const ref: Ref<KeptValues[Name]> = { kind: this.#kind, name: `.lockd/tc/${name}` };
-    return this.island.records.change<KeptValues[Which]>((view) => {
-      const stored = (view.look(ref) ?? nothing[name]) as KeptValues[Which];
+    change: (stored: ClusterRecords[Which]) => ClusterRecords[Which] = (stored) => stored,
+  ): Promise<ClusterRecords[Which]> {
+    const ref: Ref<ClusterRecords[Name]> = { kind: this.#kind, name: `.lockd/tc/${name}` };
+    return this.island.records.change<ClusterRecords[Which]>((view) => {
+      const stored = (view.look(ref) ?? nothing[name]) as ClusterRecords[Which];
       const answer = change(stored);
       if (JSON.stringify(answer) === JSON.stringify(stored)) return { kind: "keep", answer };
       return { kind: "write", writes: [put(ref, answer)], answer };
@@ -57,7 +57,7 @@ export class OwnedStore {
   }
 }
 
-export class Kept {
+export class Ownership {
   /** Undefined on a standby. */
   store: OwnedStore | undefined;
 

@@ -7,23 +7,23 @@ import type { LogFields } from "../ports/telemetry.ts";
 import type { Acceptor } from "./acceptor.ts";
 import type { AcceptorState } from "./acceptor-state.ts";
 
-export interface IslandParts extends IslandOptions {
+export interface IslandServices extends IslandOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly backendHash: string;
   readonly retentionSeconds: number;
-  readonly book: Acceptor;
+  readonly acceptor: Acceptor;
   /** Aborted when the engine closes. */
   readonly ended: AbortSignal;
   /** This store's acceptor state, as last written. */
-  standing(): AcceptorState;
+  acceptorState(): AcceptorState;
   /** For the metrics: a voter has responded after so many milliseconds. */
-  answered(voter: Voter, ms: number): void;
+  observeVote(voter: Voter, ms: number): void;
   log(level: "debug" | "info" | "warn" | "error", event: string, fields: LogFields): void;
 }
 
 /** An island's response to a poll, and the endpoint that sent it. */
-export interface Sighted extends StoreStanding {
+export interface PolledIsland extends StoreStanding {
   readonly backendHash: string;
   readonly endpoint: string;
 }

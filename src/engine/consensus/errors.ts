@@ -5,12 +5,12 @@ export function notAnIsland(): LockdError {
   return failure("tc_unavailable", "this is no server with --self, so it reaches no other island");
 }
 
-export function notFounded(): LockdError {
+export function notBootstrapped(): LockdError {
   const detail = "this island belongs to no cluster yet; every server of --join has to answer once";
   return failure("tc_unavailable", detail, { retryAfterMs: 1_000 });
 }
 
-export function forgotten(txnId: string): LockdError {
+export function txnForgotten(txnId: string): LockdError {
   return failure("txn_not_found", `transaction ${txnId} is too old; its outcome is forgotten`);
 }
 
