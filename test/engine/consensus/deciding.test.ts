@@ -1,10 +1,10 @@
 /** One outcome on all islands, whoever is asked and whoever dies. */
 import { describe, expect, test } from "vitest";
 import { hashOf, Islands, type IslandsOptions } from "../../support/islands.ts";
-import { decide, participant, roles, said, shown, stage } from "./story.ts";
+import { decide, participant, roles, shown, stage, stateOrCode } from "./story.ts";
 
 /** Two islands and a witness, with a change staged on each. */
-async function begun(options: Partial<IslandsOptions> = {}) {
+async function stagedOnTwo(options: Partial<IslandsOptions> = {}) {
   const rig = await Islands.founded({ servers: ["a1", "b1"], witness: true, ...options });
   const { leader, other } = await roles(rig);
   const txnId = rig.txnId();
@@ -23,7 +23,7 @@ function gate() {
 
 describe("without faults", () => {
   test.each(["leader", "other"] as const)("a commit at the %s shows on both", async (who) => {
-    const story = await begun();
+    const story = await stagedOnTwo();
     const { rig, txnId, both } = story;
     expect(await decide(rig, story[who], txnId, "commit")).toBe("commit");
     expect(await both()).toEqual([txnId, txnId]);
@@ -36,13 +36,13 @@ describe("without faults", () => {
   });
 
   test("a release that rolls back frees both keys", async () => {
-    const { rig, other, leases, both } = await begun();
+    const { rig, other, leases, both } = await stagedOnTwo();
     await rig.run(rig.engine(other).release({ ...leases[1], rollback: true }));
     expect(await both()).toEqual([undefined, undefined]);
   });
 
-  test("a commit is one vote and one telling, and leaves the witness alone", async () => {
-    const { rig, leader, txnId } = await begun();
+  test("a commit is one vote and one fan-out, and leaves the witness alone", async () => {
+    const { rig, leader, txnId } = await stagedOnTwo();
     await rig.clock.advance(500);
     const [calls, witnessed] = [rig.calls.length, rig.witness.objects.size];
     await rig.engine(leader).transactions.decide({ txnId, state: "commit" });
@@ -50,8 +50,8 @@ describe("without faults", () => {
     expect(rig.witness.objects.size).toBe(witnessed);
   });
 
-  test("votes that are asked for together travel together", async () => {
-    const { rig, leader, other } = await begun();
+  test("concurrent proposals are sent in one batch", async () => {
+    const { rig, leader, other } = await stagedOnTwo();
     const ids = Array.from({ length: 100 }, () => rig.txnId());
     rig.delay(leader, other, 20);
     const before = rig.calls.length;
@@ -61,7 +61,7 @@ describe("without faults", () => {
   });
 
   test("of a hundred commits and rollbacks at once, one kind wins everywhere", async () => {
-    const { rig, txnId, both } = await begun();
+    const { rig, txnId, both } = await stagedOnTwo();
     const asked = Array.from({ length: 100 }, (_, at) => {
       const { transactions } = rig.engine(at % 2 === 0 ? "a1" : "b1");
       return transactions.decide({ txnId, state: at % 3 === 0 ? "commit" : "rollback" });
@@ -75,7 +75,7 @@ describe("without faults", () => {
     expect(await both()).toEqual(outcome === "commit" ? [txnId, txnId] : [undefined, undefined]);
   });
 
-  test("nothing joins after the decision, also on an island that has not heard of it", async () => {
+  test("nothing joins after the decision, also on an island that has not learned it", async () => {
     const rig = await Islands.founded({ servers: ["a1", "b1"] });
     const { leader, other } = await roles(rig);
     const txnId = rig.txnId();
@@ -87,7 +87,7 @@ describe("without faults", () => {
     expect(await shown(rig, other)).toBeUndefined();
   });
 
-  test("a local transaction of the same id is another one", async () => {
+  test("a local transaction of the same id is a different transaction", async () => {
     const rig = await Islands.founded({ servers: ["a1", "b1"] });
     const { leader, other } = await roles(rig);
     const txnId = rig.txnId();
@@ -108,8 +108,8 @@ describe("without faults", () => {
     expect(await shown(rig, leader)).toBe("local");
   });
 
-  test("a participant that nobody has registered fails the telling, not the decision", async () => {
-    const { rig, other, txnId, both } = await begun();
+  test("a participant that nobody has registered fails the fan-out, not the decision", async () => {
+    const { rig, other, txnId, both } = await stagedOnTwo();
     const participants = [participant("z1")];
     const commit = rig.engine(other).transactions.decide({ txnId, state: "commit", participants });
     await expect(rig.run(commit)).rejects.toThrow(`<none> (backend ${hashOf("z1")})`);
@@ -119,7 +119,7 @@ describe("without faults", () => {
 
 describe("when the leader dies", () => {
   test("before the commit, the next one commits, and its island follows later", async () => {
-    const { rig, leader, other, txnId, both } = await begun();
+    const { rig, leader, other, txnId, both } = await stagedOnTwo();
     rig.abort(leader);
     expect(await decide(rig, other, txnId, "commit")).toBe("tc_not_leader");
     await rig.elected();
@@ -132,14 +132,16 @@ describe("when the leader dies", () => {
     "after the decision, the other island follows if %s",
     async (what) => {
       const { reached, island } = gate();
-      const { rig, leader, other, txnId } = await begun({ island });
+      const { rig, leader, other, txnId } = await stagedOnTwo({ island });
       void rig.engine(leader).transactions.decide({ txnId, state: "commit" });
       await rig.until(() => reached.length > 0);
       expect(await shown(rig, leader)).toBe(txnId);
       rig.abort(leader);
       expect(await shown(rig, other)).toBe("held");
       if (what === "somebody replays") {
-        expect(await said(rig, rig.engine(other).transactions.replay({ txnId }))).toBe("commit");
+        expect(await stateOrCode(rig, rig.engine(other).transactions.replay({ txnId }))).toBe(
+          "commit",
+        );
       }
       await rig.elected();
       if (what === "the client repeats")
@@ -150,7 +152,7 @@ describe("when the leader dies", () => {
   );
 
   test("an update fails without staging anything, and works after the election", async () => {
-    const { rig, leader, other } = await begun();
+    const { rig, leader, other } = await stagedOnTwo();
     const txnId = rig.txnId();
     const lease = await rig.engine(other).acquire({ key: "second", owner: "test", txnId });
     rig.cut(leader, other);
@@ -164,9 +166,9 @@ describe("when the leader dies", () => {
   });
 });
 
-describe("when an island is away", () => {
+describe("when an island is down", () => {
   test("the commit stands, is listed as in doubt, and reaches it when it is back", async () => {
-    const { rig, leader, other, txnId, both } = await begun();
+    const { rig, leader, other, txnId, both } = await stagedOnTwo();
     rig.abort(other);
     expect(await decide(rig, leader, txnId, "commit")).toBe("txn_fanout_failed");
     const again = rig.engine(leader).transactions.decide({ txnId, state: "commit" });
@@ -224,20 +226,20 @@ describe("when an island is away", () => {
     );
   });
 
-  test("an operator may force what nobody can tell, and hears if it was wrong", async () => {
+  test("an operator may force an outcome in doubt, and is warned if it was wrong", async () => {
     const { reached, island } = gate();
     const rig = await Islands.founded({ servers: ["a1", "b1"], island });
     const txnId = rig.txnId();
     await stage(rig, "b1", txnId);
     const resolve = (force: boolean) =>
       rig.engine("b1").transactions.resolve({ txnId, state: "rollback", force });
-    expect(await said(rig, resolve(true))).toBe("txn_pending");
+    expect(await stateOrCode(rig, resolve(true))).toBe("txn_pending");
     void rig
       .engine("a1")
       .transactions.decide({ txnId, state: "commit", participants: [participant("b1")] });
     await rig.until(() => reached.length > 0);
     rig.abort("a1");
-    expect(await said(rig, resolve(false))).toBe("tc_unavailable");
+    expect(await stateOrCode(rig, resolve(false))).toBe("tc_unavailable");
     expect(await rig.run(resolve(true))).toEqual({ txnId, state: "rollback", heuristic: true });
     await rig.run(rig.start("a1"));
     const alarms = () =>

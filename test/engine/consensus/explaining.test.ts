@@ -1,4 +1,4 @@
-/** What people are told about a transaction over islands, and about the islands. */
+/** What explain, list and status report about distributed transactions and islands. */
 
 import { describe, expect, test } from "vitest";
 import { islandProblems } from "../../../src/api/island-health.ts";
@@ -10,7 +10,7 @@ import { meterTotal, recordedSeries } from "../../support/recording-meter.ts";
 import { decide, roles, stage } from "./story.ts";
 
 /** A change staged on each of the first two islands. */
-async function begun(options: Partial<IslandsOptions> = {}, ttlSeconds = 300) {
+async function stagedOnTwo(options: Partial<IslandsOptions> = {}, ttlSeconds = 300) {
   const rig = await Islands.founded({ servers: ["a1", "b1"], witness: true, ...options });
   const txnId = rig.txnId();
   for (const server of ["a1", "b1"]) await stage(rig, server, txnId, { ttlSeconds });
@@ -19,24 +19,24 @@ async function begun(options: Partial<IslandsOptions> = {}, ttlSeconds = 300) {
   return { rig, txnId, explain, ...(await roles(rig)) };
 }
 
-async function troublesAt(rig: Islands, server: string) {
+async function problemsAt(rig: Islands, server: string) {
   return islandProblems(await rig.engine(server).islands.status({}));
 }
 
 describe("a witness that fails", () => {
-  test("is missed within a minute", async () => {
+  test("is reported within a minute", async () => {
     const rig = await Islands.founded({ servers: ["a1", "b1"], witness: true });
     rig.down("witness");
     await rig.clock.advance(70_000);
-    expect((await troublesAt(rig, "a1"))[0]?.text).toMatch(/witness .* does not answer/);
+    expect((await problemsAt(rig, "a1"))[0]?.text).toMatch(/witness .* does not answer/);
   });
 
-  test("is missed at once when an island is away too", async () => {
+  test("is reported at once when an island is down too", async () => {
     const rig = await Islands.founded({ servers: ["a1", "b1"], witness: true });
     rig.down("witness");
     rig.abort("b1");
     await rig.clock.advance(15_000);
-    expect((await troublesAt(rig, "a1"))[0]?.kind).toBe("no majority");
+    expect((await problemsAt(rig, "a1"))[0]?.kind).toBe("no majority");
   });
 
   test("for one island only shows on the others, and is logged once", async () => {
@@ -47,13 +47,13 @@ describe("a witness that fails", () => {
       witness: true,
       island: (server) => (server === "b1" && isDenied ? { openWitness } : {}),
     });
-    expect(await troublesAt(rig, "a1")).toEqual([]);
+    expect(await problemsAt(rig, "a1")).toEqual([]);
     rig.abort("b1");
     isDenied = true;
     await rig.run(rig.start("b1"));
     await rig.elected();
     await rig.clock.advance(15_000);
-    const texts = (await troublesAt(rig, "a1")).map(({ text }) => text);
+    const texts = (await problemsAt(rig, "a1")).map(({ text }) => text);
     expect(texts).toEqual([expect.stringMatching(/b1.test\) cannot use the witness mem:/)]);
     const warned = rig.logs.filter(
       ({ level, event }) => level === "warn" && event === "tc.witness.silent",
@@ -74,8 +74,11 @@ describe("explain", () => {
     expect(rig.calls.slice(before)).toEqual([]);
   });
 
-  test("an island that holds nothing tells all, asks each once and changes nothing", async () => {
-    const { rig, txnId, explain } = await begun({ servers: ["a1", "b1", "c1"], witness: false });
+  test("an island without participants explains it, asks each island once and changes nothing", async () => {
+    const { rig, txnId, explain } = await stagedOnTwo({
+      servers: ["a1", "b1", "c1"],
+      witness: false,
+    });
     const before = rig.calls.length;
     const txn = await explain("c1");
     expect(txn).toMatchObject({ state: "pending", shared: true, waitsFor: "its client" });
@@ -96,7 +99,7 @@ describe("explain", () => {
     expect(await explain("c1")).toMatchObject({ state: "commit", record: "finished" });
   });
 
-  test("a local transaction of the same id is another one", async () => {
+  test("a local transaction of the same id is a different transaction", async () => {
     const rig = await Islands.founded({ servers: ["a1", "b1"] });
     const txnId = rig.txnId();
     const lease = await rig.engine("a1").acquire({ key: "own", owner: "x", txnId, txnLocal: true });
@@ -110,8 +113,10 @@ describe("explain", () => {
     expect([await keysAt("a1"), await keysAt("b1")]).toEqual([["own"], ["k"]]);
   });
 
-  test("an island that is silent is named, and not waited for", async () => {
-    const { rig, explain, leader, other } = await begun({ island: () => ({ fanOut: patient }) });
+  test("an island that does not respond is named, and not waited for", async () => {
+    const { rig, explain, leader, other } = await stagedOnTwo({
+      island: () => ({ fanOut: patient }),
+    });
     rig.cut(leader, other);
     const startedAt = rig.clock.monotonicMs();
     const txn = await explain(leader);
@@ -120,8 +125,8 @@ describe("explain", () => {
     await expect(explain(leader, rig.txnId())).rejects.toThrow(`from island ${hashOf(other)}`);
   });
 
-  test("a decided one names the island that has yet to follow", async () => {
-    const { rig, txnId, explain, leader, other } = await begun();
+  test("a decided transaction names the island that has yet to apply it", async () => {
+    const { rig, txnId, explain, leader, other } = await stagedOnTwo();
     rig.abort(other);
     expect(await decide(rig, leader, txnId, "commit")).not.toBe("commit");
     await rig.elected();
@@ -134,8 +139,8 @@ describe("explain", () => {
     expect(listText(page)).toContain(`IN DOUBT, waits for ${waitsFor}`);
   });
 
-  test("a caller without a coordinator's rights is not told who holds keys elsewhere", async () => {
-    const { rig, txnId } = await begun();
+  test("a caller without a coordinator's rights does not see who holds keys elsewhere", async () => {
+    const { rig, txnId } = await stagedOnTwo();
     const require = (): never => {
       throw new Error("forbidden");
     };
@@ -148,8 +153,8 @@ describe("explain", () => {
 describe("explain claims only what it knows", () => {
   const followed = "every known participant has followed";
 
-  test("an overdue one is not promised to end while the leader does not answer", async () => {
-    const { rig, explain, leader, other } = await begun({ servers: ["a1", "b1", "c1"] }, 5);
+  test("an overdue transaction is not promised to end while the leader does not respond", async () => {
+    const { rig, explain, leader, other } = await stagedOnTwo({ servers: ["a1", "b1", "c1"] }, 5);
     const { transactions, islands } = rig.engine(other);
     const found = await explain(other);
     const status = await islands.status({});
@@ -162,7 +167,7 @@ describe("explain claims only what it knows", () => {
     expect(story.at(-1)).toContain("asks through the leader, which does not answer it");
   });
 
-  test("an island that is silent may hold participants that nobody else knows", async () => {
+  test("an island that does not respond may hold participants that nobody else knows", async () => {
     const rig = await Islands.founded({ servers: ["a1", "b1", "c1"] });
     const { leader, other } = await roles(rig);
     const txnId = rig.txnId();
@@ -177,7 +182,7 @@ describe("explain claims only what it knows", () => {
   });
 
   test("an island that was forced the other way does not change the outcome", async () => {
-    const { rig, txnId, explain, leader, other } = await begun();
+    const { rig, txnId, explain, leader, other } = await stagedOnTwo();
     rig.abort(other);
     await rig.elected();
     await decide(rig, leader, txnId, "commit");
@@ -197,8 +202,8 @@ describe("explain claims only what it knows", () => {
     expect(txn.story).not.toContain(followed);
   });
 
-  test("a store that has taken an island's address does not answer for that island", async () => {
-    const { rig, txnId, leader, other } = await begun();
+  test("a store that has taken an island's address does not speak for that island", async () => {
+    const { rig, txnId, leader, other } = await stagedOnTwo();
     await decide(rig, leader, txnId, "commit");
     const { transactions, islands } = rig.engine(leader);
     const before = await islands.status({});
@@ -224,7 +229,7 @@ const patient = { timeoutMs: 9_000, attempts: 1, baseDelayMs: 1, multiplier: 1, 
 
 describe("without a majority", () => {
   test("explain, list, status and acquire say why the key stays held", async () => {
-    const { rig, txnId, explain } = await begun({ witness: false }, 5);
+    const { rig, txnId, explain } = await stagedOnTwo({ witness: false }, 5);
     rig.abort("a1");
     await rig.clock.advance(12_000);
     const engine = rig.engine("b1");
@@ -240,7 +245,7 @@ describe("without a majority", () => {
     await expect(
       rig.run(engine.acquire({ key: "k", owner: "x", blockSeconds: -1 })),
     ).rejects.toThrow(`until transaction ${txnId} is no longer in doubt`);
-    expect((await troublesAt(rig, "b1"))[0]).toMatchObject({ kind: "no majority", blocks: true });
+    expect((await problemsAt(rig, "b1"))[0]).toMatchObject({ kind: "no majority", blocks: true });
   });
 
   test("what an island has only voted on is listed, page by page, and explained", async () => {
@@ -266,34 +271,34 @@ describe("without a majority", () => {
   });
 });
 
-describe("troubles", () => {
-  test("a founding names the servers that it waits for", async () => {
+describe("problems", () => {
+  test("a bootstrap names the servers that it waits for", async () => {
     const rig = new Islands({ servers: ["a1", "b1"] });
     await rig.run(rig.start("a1"));
     await rig.until(async () =>
-      /waits for \S+b1/.test((await troublesAt(rig, "a1"))[0]?.text ?? ""),
+      /waits for \S+b1/.test((await problemsAt(rig, "a1"))[0]?.text ?? ""),
     );
   });
 
-  test("while an island is away, the loss of the witness shows within seconds", async () => {
-    const { rig } = await begun();
+  test("while an island is down, the loss of the witness shows within seconds", async () => {
+    const { rig } = await stagedOnTwo();
     rig.abort("a1");
     rig.down("witness");
-    const kinds = async () => (await troublesAt(rig, "b1")).map(({ kind }) => kind);
+    const kinds = async () => (await problemsAt(rig, "b1")).map(({ kind }) => kind);
     await rig.until(async () => (await kinds()).includes("no majority"), 15_000);
     rig.heal();
     await rig.until(async () => (await kinds()).join() === "away", 15_000);
   });
 
-  test("two islands are told to take a witness, until they have one", async () => {
+  test("two islands are advised to add a witness, until they have one", async () => {
     const bare = await Islands.founded({ servers: ["a1", "b1"] });
-    expect(await troublesAt(bare, "b1")).toMatchObject([{ kind: "no witness", blocks: false }]);
-    expect(await troublesAt((await begun()).rig, "b1")).toEqual([]);
+    expect(await problemsAt(bare, "b1")).toMatchObject([{ kind: "no witness", blocks: false }]);
+    expect(await problemsAt((await stagedOnTwo()).rig, "b1")).toEqual([]);
   });
 });
 
 test("votes and elections are measured, and decisions are logged with id and term", async () => {
-  const { rig, txnId, leader, other } = await begun();
+  const { rig, txnId, leader, other } = await stagedOnTwo();
   await decide(rig, other, txnId, "commit");
   const voters = recordedSeries(rig.engine(leader), "tc.vote.duration_ms").flatMap(
     ({ values }) => values,

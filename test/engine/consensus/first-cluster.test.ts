@@ -39,7 +39,7 @@ test("a lone island does not take an empty store away from those of its list", a
   expect((await configOf(rig, "a1"))?.islands).toEqual(["b1", "c1", "a1"].map(hashOf));
 });
 
-test("an empty store joins a single island only after all of its list have answered", async () => {
+test("an empty store joins a single island only after all servers of its list have responded", async () => {
   const servers = ["a1", "b1", "c1"];
   const rig = new Islands({ servers, join: (name) => (name === "a1" ? [name] : servers) });
   await rig.run(Promise.all([rig.start("a1"), rig.start("b1")]));
@@ -97,7 +97,7 @@ test("an outcome that is on its way to an island is not sent again after its rem
   expect(sent()).toBe(1);
 });
 
-test("a store that was moved still gives up a founding that has lost to a rival", async () => {
+test("a store that was moved still gives up a bootstrap that has lost to a rival", async () => {
   const servers = ["a1", "b1", "c1"];
   let suffix = "";
   const rig = new Islands({
@@ -167,7 +167,7 @@ describe("an empty store and a cluster that its list does not name", () => {
     let isSlow = true;
     rig.intercept = ({ from, to, name }) => {
       if (isSlow && to === "a1" && name === "tc.admit") throw new Error("lost");
-      // The first island must not found a cluster before it has heard of the other one.
+      // The first island must not bootstrap a cluster before it has learned of the other one.
       if (isSlow && from === "a1" && to === "e1" && name === "tc.standing") throw new Error("lost");
     };
     await rig.run(Promise.all([rig.start("a1"), rig.start("e1")]));
@@ -179,7 +179,7 @@ describe("an empty store and a cluster that its list does not name", () => {
     expect((await configOf(rig, "e1"))?.islands).toHaveLength(5);
   });
 
-  test("an emptied voter returns to it, although nobody of its list answers", async () => {
+  test("an emptied voter returns to it, although no server of its list responds", async () => {
     const servers = ["a1", "b1", "c1"];
     const lists: Record<string, string[]> = {};
     const rig = await Islands.founded({ servers, join: (name) => lists[name] ?? servers });

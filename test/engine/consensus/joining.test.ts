@@ -1,4 +1,4 @@
-/** Who and what may join a transaction over islands, and what binds it once it has. */
+/** Who and what may join a distributed transaction, and what binds it once it has. */
 import { describe, expect, test } from "vitest";
 import type { LockdCall } from "../../../src/api/lockd.ts";
 import { callWith } from "../../support/callers.ts";
@@ -66,7 +66,7 @@ describe("rights", () => {
     await expect(send(servers.second, "own", outsider)).rejects.toMatchObject(forbidden);
   });
 
-  test("a new leader is told of the parts that its predecessor knew", async () => {
+  test("a new leader learns the participants that its predecessor knew", async () => {
     const { rig, txnId, servers, send } = await threeIslands();
     const lease = await stage(rig, servers.first, txnId);
     await stage(rig, servers.second, txnId);

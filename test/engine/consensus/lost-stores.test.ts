@@ -48,13 +48,15 @@ describe("after a recovery", () => {
   it("a late page of an earlier handover is refused", async () => {
     const store = new ScriptedStore();
     const records = new Records({ store, clock: new ManualClock(), random: countingRandom() });
-    const book = new Acceptor(new VoteRecords(store, records));
-    await book.votes.changeAcceptorState(() => startVoting(applyConfig(voting(c), anew), anew));
+    const acceptor = new Acceptor(new VoteRecords(store, records));
+    await acceptor.votes.changeAcceptorState(() => startVoting(applyConfig(voting(c), anew), anew));
     const ballot = [9, "0".repeat(16)] as const;
     const txnId = countingRandom().xid();
     const votes: TxnVote[] = [{ txnId, promised: ballot, accepted: { ballot, state: "commit" } }];
-    await expect(book.book({ storeId: "c", config: first, votes })).rejects.toThrow(/recovery/);
-    expect((await book.book({ storeId: "c" })).votes).toEqual([]);
+    await expect(acceptor.acceptor({ storeId: "c", config: first, votes })).rejects.toThrow(
+      /recovery/,
+    );
+    expect((await acceptor.acceptor({ storeId: "c" })).votes).toEqual([]);
   });
 });
 

@@ -1,11 +1,11 @@
-/** An island that is restored from a backup while a transaction over islands is under way. */
+/** An island that is restored from a backup while a distributed transaction is under way. */
 import { describe, expect, test } from "vitest";
 import { FrameReader, readHeader, readParts } from "../../../src/engine/backup/backup-format.ts";
 import { restoreBackup } from "../../../src/engine/backup/restore-backup.ts";
 import { hashOf, Islands } from "../../support/islands.ts";
 import { countingRandom } from "../../support/test-engine.ts";
 import { backupOf, inPieces, restored } from "../backup/restored-store.ts";
-import { decide, participant, roles, said, shown, stage } from "./story.ts";
+import { decide, participant, roles, shown, stage, stateOrCode } from "./story.ts";
 
 const followed = "every known participant has followed";
 
@@ -70,7 +70,7 @@ describe("a backup with an undecided transaction", () => {
     expect((await engine.transactions.decide({ txnId, state: "commit" })).state).toBe("rollback");
   });
 
-  test("that the others commit: every island tells the true outcome, and the split", async () => {
+  test("that the others commit: every island reports the true outcome, and the split", async () => {
     const { rig, leader, other, txnId, explain } = await cluster();
     await stage(rig, other, txnId);
     const backup = await backupOf(rig.engine(other));
@@ -128,12 +128,12 @@ describe("a backup with a commit", () => {
     const again = rig
       .engine(other)
       .transactions.decide({ txnId, state: "commit", txnLocal: false });
-    expect(await said(rig, again)).toBe("commit");
+    expect(await stateOrCode(rig, again)).toBe("commit");
     expect(await shown(rig, other)).toBe(txnId);
     expect((await explain(other)).story).toContain(followed);
   });
 
-  test("a commit that had not reached another island is told to it after the restore", async () => {
+  test("a commit that had not reached another island is sent to it after the restore", async () => {
     const { rig, leader, other, txnId } = await cluster();
     await stage(rig, other, txnId);
     rig.abort(other);

@@ -1,4 +1,4 @@
-/** What the tests of transactions over islands do again and again. */
+/** The steps that the tests of distributed transactions share. */
 import type { AcquireResult } from "../../../src/api/lockd.ts";
 import { hashOf, type Islands } from "../../support/islands.ts";
 
@@ -24,17 +24,20 @@ export async function shown(rig: Islands, server: string, key = "k"): Promise<st
   return got.exists ? JSON.parse(Buffer.from(got.body as Uint8Array).toString()).by : undefined;
 }
 
-/** The state that the server answers, or the code of its error. */
+/** The state that the server returns, or the code of its error. */
 export function decide(
   rig: Islands,
   server: string,
   txnId: string,
   state: string,
 ): Promise<string> {
-  return said(rig, rig.engine(server).transactions.decide({ txnId, state }));
+  return stateOrCode(rig, rig.engine(server).transactions.decide({ txnId, state }));
 }
 
-export function said(rig: Islands, call: Promise<{ readonly state: string }>): Promise<string> {
+export function stateOrCode(
+  rig: Islands,
+  call: Promise<{ readonly state: string }>,
+): Promise<string> {
   return rig.run(call).then(
     ({ state }) => state,
     (error: { code?: string }) => error.code ?? Promise.reject(error),

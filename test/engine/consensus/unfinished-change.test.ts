@@ -1,4 +1,4 @@
-/** A change of voters that stops halfway never hands the vote to stores that are gone. */
+/** A reconfiguration that stops halfway never gives the vote to stores that are gone. */
 import { describe, expect, test } from "vitest";
 import type { Ballot, Vote, VoteRequest } from "../../../src/api/islands.ts";
 import { highest, leastBinding, noVote } from "../../../src/engine/consensus/ballots.ts";
@@ -88,7 +88,7 @@ describe("a change that its proposer has given up", () => {
     expect(await commits(rig)).toBe(true);
   });
 
-  test("does not outlive the answer to an operator who names the present voters", async () => {
+  test("does not outlive the response to an operator who names the current voters", async () => {
     const { rig, accept, voters, name } = await cluster();
     await Promise.all(["a1", "b1"].map(accept));
     await expect(name("a1", "b1", "c1")).rejects.toThrow("another change of the voters came first");
@@ -110,8 +110,8 @@ test("new voters that are lost while the promises are gathered do not get the vo
   expect([await voters(), await commits(rig)]).toEqual(["abc", true]);
 });
 
-describe("a change that a majority has accepted, and whose voters do not answer", () => {
-  test("leaves the present voters at work, and is finished when the others are back", async () => {
+describe("a change that a majority has accepted, and whose voters do not respond", () => {
+  test("lets the current voters go on, and is finished when the others are back", async () => {
     const { rig, accept, voters, name } = await cluster();
     for (const server of ["d1", "e1"]) rig.abort(server);
     await Promise.all(["a1", "b1"].map(accept));

@@ -4,7 +4,7 @@ import { failure } from "../../../src/api/errors.ts";
 import { pause, within } from "../../../src/engine/ports/clock.ts";
 import { asServer, endpointOf, hashOf, Islands, witnessUrl } from "../../support/islands.ts";
 import { backupOf, restored } from "../backup/restored-store.ts";
-import { decide, participant, said, shown, stage } from "./story.ts";
+import { decide, participant, shown, stage, stateOrCode } from "./story.ts";
 
 async function votersOf(rig: Islands, server: string): Promise<readonly string[]> {
   const { config } = await rig.engine(server).islands.status({});
@@ -40,7 +40,7 @@ describe("who votes", () => {
 
   test("new voters that share nothing with the old ones know every outcome", async () => {
     const rig = await Islands.founded({ servers: ["a1", "b1", "c1", "d1"] });
-    // More than a page, and the last island hears none of them.
+    // More than a page, and the last island learns none of them.
     const ids = Array.from({ length: 1_100 }, () => rig.txnId());
     rig.intercept = ({ to, name }) => {
       if (to === "d1" && name === "tc.vote") throw new Error("lost");
@@ -54,7 +54,7 @@ describe("who votes", () => {
       expect(await decide(rig, "d1", txnId ?? "", "rollback")).toBe("txn_conflict");
   });
 
-  test("a change that its author does not live to finish is finished by another", async () => {
+  test("a reconfiguration whose proposer dies is finished by another server", async () => {
     const rig = await Islands.founded({ servers: ["a1", "b1", "c1"] });
     const leader = await rig.elected();
     const rest = rig.running.filter((server) => server !== leader);
@@ -108,9 +108,9 @@ describe("who votes", () => {
     expect(await decide(rig, "a1", rig.txnId(), "commit")).toBe("commit");
   });
 
-  test("two foundings at once end as one cluster", async () => {
+  test("two bootstraps at once end as one cluster", async () => {
     const rig = new Islands({ servers: ["a1", "b1", "c1"] });
-    // The first island looks like a standby to the others, and its own founding is slow.
+    // The first island looks like a standby to the others, and its own bootstrap is slow.
     rig.intercept = async ({ from, to, name }) => {
       if (to === "a1" && name === "tc.standing") {
         throw failure("node_passive", "b1 owns it", { leaderEndpoint: endpointOf("b1") });
@@ -172,7 +172,7 @@ describe("an island that was alone", () => {
     await rig.until(async () => (await shown(rig, "b1")) === open, 1_000);
   });
 
-  test("comes over although it keeps deciding, and all of that stays true", async () => {
+  test("joins although it keeps deciding, and all of that stays true", async () => {
     const rig = await apart();
     const committed: string[] = [];
     rig.intercept = async ({ to, name }) => {
@@ -195,7 +195,7 @@ describe("an island that was alone", () => {
       expect(await decide(rig, "a1", txnId, "rollback")).toBe("txn_conflict");
   });
 
-  test("is refused as a participant until it has come over", async () => {
+  test("is refused as a participant until it has joined", async () => {
     const rig = await apart();
     rig.intercept = ({ name }) => {
       if (name === "tc.admit") throw new Error("lost");
@@ -229,7 +229,7 @@ describe("old transactions", () => {
     }
   });
 
-  test("are remembered while an island is away, until it is removed", async () => {
+  test("are remembered while an island is down, until it is removed", async () => {
     const rig = await Islands.founded({ servers: ["a1", "b1"], ...brief });
     const txnId = rig.txnId();
     expect(await decide(rig, "a1", txnId, "commit")).toBe("commit");
@@ -277,6 +277,8 @@ test("after a lost majority, what was accepted counts and the rest is asked for"
     accepted,
     undefined,
   ]);
-  expect(await said(rig, rig.engine("c1").transactions.replay({ txnId: accepted }))).toBe("commit");
+  expect(await stateOrCode(rig, rig.engine("c1").transactions.replay({ txnId: accepted }))).toBe(
+    "commit",
+  );
   expect(await decide(rig, "c1", rig.txnId(), "commit")).toBe("commit");
 });

@@ -1,8 +1,8 @@
-/** Whatever servers and network have gone through, all soon agree again. */
+/** After any faults of servers and network, all servers soon agree on members and leader. */
 import { expect, test } from "vitest";
 import { Rng } from "../../sim/rng.ts";
 import { asServer, endpointOf, Islands } from "../../support/islands.ts";
-import { eventsOf, lists, staged, termOf, three, versions } from "./cluster-facts.ts";
+import { eventsOf, lists, staged, termOf, three, versions } from "./cluster-helpers.ts";
 
 const servers = [...three, "a2", "b2"].sort();
 

@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { StoreFailure } from "../../../src/engine/ports/store.ts";
 import { asServer, endpointOf, Islands } from "../../support/islands.ts";
-import { eventsOf, staged, termOf, three, versions } from "./cluster-facts.ts";
+import { eventsOf, staged, termOf, three, versions } from "./cluster-helpers.ts";
 
 /** Keeps the members, and loses the calls of the election. */
 function muteElection(rig: Islands): void {
@@ -21,7 +21,7 @@ test("a lone server leads before it serves, and in a higher term after each rest
   }
 });
 
-test("a leader stays for as long as nothing fails", async () => {
+test("a leader keeps leading for as long as nothing fails", async () => {
   const rig = await Islands.founded({ servers: ["a1", "a2", "b1"] });
   const [leader, logs, writes] = [rig.leader(), rig.logs.length, rig.store("b1").applies];
   for (let ms = 0; ms < 20_000; ms += 250) {
@@ -79,7 +79,7 @@ test("peers that each take half a round still elect", async () => {
   expect([rig.leader(), termOf(rig, next)]).toEqual([next, term]);
 });
 
-test("without a quorum the tries become rare, and the terms do not grow", async () => {
+test("without a quorum candidacies become rare, and the terms do not grow", async () => {
   const rig = await Islands.founded({ servers: three });
   const term = termOf(rig, "a1");
   muteElection(rig);

@@ -1,7 +1,7 @@
 /** Who is a member. Memberships last 6 s, and are renewed every 2 s. */
 import { expect, test } from "vitest";
 import { asServer, endpointOf, Islands } from "../../support/islands.ts";
-import { eventsOf, lists, staged, three, versions } from "./cluster-facts.ts";
+import { eventsOf, lists, staged, three, versions } from "./cluster-helpers.ts";
 
 const all = ["a1 b1 c1", "a1 b1 c1", "a1 b1 c1"];
 
@@ -28,7 +28,7 @@ test("a lone server calls nobody, and leaves its store alone", async () => {
   expect([use(), rig.calls]).toEqual([before, []]);
 });
 
-test("a start says whether anybody of --join answered", async () => {
+test("a start says whether any server of --join responded", async () => {
   const rig = new Islands({ servers: three, join: () => ["a1"] });
   expect(await rig.run(rig.start("b1"))).toEqual({ hasJoined: false });
   expect(await rig.run(rig.start("a1"))).toEqual({ hasJoined: true });
@@ -96,7 +96,7 @@ test("a crashed member is listed until its lease ends, a stopped one is out at o
   await rig.elected(rig.running, 0);
 });
 
-test("a stop waits two seconds at most, and still tells those that answer", async () => {
+test("a stop waits two seconds at most, and still notifies the servers that respond", async () => {
   const rig = await Islands.founded({ servers: three, leaseMs: 15_000 });
   const leader = await rig.elected();
   const [silent = "", other = ""] = three.filter((name) => name !== leader);
@@ -131,7 +131,7 @@ test("a leader that leaves is replaced at once, and stays out until it is announ
   expect(await lists(rig)).toEqual(all);
 });
 
-test("an announcement that is under way does not undo a leave", async () => {
+test("an announcement in flight does not undo a leave", async () => {
   const rig = await Islands.founded({ servers: three });
   rig.delay("c1", "a1", 500);
   const count = rig.calls.length;
@@ -167,7 +167,7 @@ test("a leave is repeated after a failure", async () => {
   expect(await lists(rig, ["a1", "b1"])).toEqual(["a1 b1", "a1 b1"]);
 });
 
-test("a server that shares this one's bundle cannot take it along when it stops", async () => {
+test("a server that shares this one's bundle does not remove it by stopping", async () => {
   const rig = await Islands.founded({ servers: ["a1"] });
   await rig.node("a1").announce({ selfEndpoint: endpointOf("a2") }, asServer("a1"));
   await rig.node("a1").leave({ fanout: "1" }, asServer("a1"));

@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { StoreFailure } from "../../../src/engine/ports/store.ts";
 import { endpointOf, hashOf, Islands } from "../../support/islands.ts";
-import { eventsOf, three } from "./cluster-facts.ts";
+import { eventsOf, three } from "./cluster-helpers.ts";
 
 const pair = { backendHash: "pg", endpoint: "https://pg.test" };
 const own = (name: string) => ({ backendHash: hashOf(name), endpoint: endpointOf(name) });
@@ -94,7 +94,7 @@ test("what cannot be stored is not registered", async () => {
   expect(having(rig)).toEqual([]);
 });
 
-test("a standby stores what it has heard when it takes over, and registers", async () => {
+test("a standby stores its registry when it becomes the owner, and registers", async () => {
   const rig = await Islands.founded({ servers: ["a1", "b1"], join: () => ["a1", "b1"] });
   const [old, kept] = ["old", "kept"].map((backendHash) => ({ ...pair, backendHash }));
   for (const one of [old, kept]) await rig.run(rig.node("a1").register({ ...one }));
@@ -122,7 +122,7 @@ test("an island's registration is repeated after a second where it failed", asyn
   await rig.until(() => having(rig, own("a1")).length === 3, 1_000);
 });
 
-test("a backend is forgotten by all that answer, whatever endpoints each has", async () => {
+test("a backend is unregistered on all members that respond, whatever endpoints each has", async () => {
   const rig = await Islands.founded({ servers: three });
   await rig.run(rig.node("a1").register(pair));
   await rig.node("b1").register({ ...pair, endpoint: "https://pg2.test", replicate: "1" });

@@ -22,21 +22,21 @@ async function killedAfter(writes: number) {
   store.scripts.push(...Array.from({ length: writes }, (): Script => ({ kind: "work" })));
   store.scripts.push(...Array.from({ length: 50 }, () => dead));
   const before = store.applies;
-  const answer = engine.release(first ?? { key: "a" }).then(
+  const release = engine.release(first ?? { key: "a" }).then(
     () => "answered" as const,
     () => "failed" as const,
   );
   for (let at = 0; at < 20; at += 1) await clock.advance(100);
-  const told = await answer;
+  const result = await release;
   const used = store.applies - before;
   store.scripts.length = 0;
-  return { store, told, died: used > writes };
+  return { store, result, died: used > writes };
 }
 
 test("after any write of a commit: all keys or none, each version once", async () => {
   const seen = new Set<boolean>();
   for (let writes = 0; ; writes += 1) {
-    const { store, told, died } = await killedAfter(writes);
+    const { store, result, died } = await killedAfter(writes);
     const { engine, clock } = testEngine({ store });
     await engine.transactions.recovery.started;
     const { state } = await engine.transactions.replay({ txnId });
@@ -49,7 +49,7 @@ test("after any write of a commit: all keys or none, each version once", async (
       writes,
       versions: keys.map(() => (committed ? 1 : 0)),
     });
-    if (told === "answered") expect(committed).toBe(true);
+    if (result === "answered") expect(committed).toBe(true);
     for (const key of committed ? keys : []) {
       const got = await engine.get({ key, public: true });
       expect(got.exists && Buffer.from(got.body as Uint8Array).toString()).toBe(`{"of":"${key}"}`);

@@ -49,7 +49,7 @@ describe("a damaged record", () => {
     });
   });
 
-  test("is reported as trouble in the overview, which still shows the others", async () => {
+  test("is reported as a problem in the overview, which still shows the others", async () => {
     const engine = await threeRecorded();
     const overview = await engine.observation.overview({});
     expect(overview.transactions.map(({ txnId }) => txnId)).toEqual([first, last]);

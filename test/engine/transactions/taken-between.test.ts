@@ -21,7 +21,7 @@ async function lapsed() {
   return { store, engine, other: other.engine };
 }
 
-test("a commit answers rollback when another consumer has taken its message", async () => {
+test("a commit returns rollback when another consumer has taken its message", async () => {
   const { engine, other } = await lapsed();
   expect(await other.queues.dequeue(take)).toHaveLength(1);
   await engine.queues.enqueue({ queue: "parcels", txnId }, Buffer.from("tea, wrapped"));

@@ -13,7 +13,7 @@ interface Line {
   readonly fields: LogFields;
 }
 
-class LogBook {
+class RecordedLogs {
   readonly lines: Line[] = [];
 
   get telemetry(): Telemetry {
@@ -61,15 +61,15 @@ async function staged({ engine }: TestEngine, key: string, txnId: string, ttlSec
   return address;
 }
 
-async function tellAll(parts: TestEngine): Promise<void> {
-  const { engine, clock } = parts;
+async function runEveryOperation(fixture: TestEngine): Promise<void> {
+  const { engine, clock } = fixture;
   const { queues, attachments, transactions } = engine;
   // A commit of two keys, after every operation that a lease supports.
-  const a = await staged(parts, "a", txnOf(1));
+  const a = await staged(fixture, "a", txnOf(1));
   await engine.keepAlive({ ...a, ttlSeconds: 20 });
   await engine.updateMetadata({ ...a, queryHidden: true });
   await attachments.attach({ ...a, name: "f" }, Buffer.from("x"));
-  await staged(parts, "b", txnOf(1));
+  await staged(fixture, "b", txnOf(1));
   await engine.release(a);
   // A stateful message in a transaction: extended, nacked, redelivered and acked.
   await queues.enqueue({ queue: "q" }, Buffer.from("x"));
@@ -82,16 +82,16 @@ async function tellAll(parts: TestEngine): Promise<void> {
     const { metaEtag: next } = await queues.extend({ ...at, extendBySeconds: 30 });
     await queues[settle]({ ...at, metaEtag: next });
   }
-  // A lease of a joint transaction expires, and another owner acquires the key.
-  const c = await staged(parts, "c", txnOf(4), 5);
-  await staged(parts, "d", txnOf(4), 60);
+  // A lease of an explicit transaction expires, and another owner acquires the key.
+  const c = await staged(fixture, "c", txnOf(4), 5);
+  await staged(fixture, "d", txnOf(4), 60);
   await clock.advance(6_000);
   await engine.acquire({ key: c.key, owner: "other" });
   // A decision that cannot reach a participant, then its replay; a transaction that expires.
   const participants = [{ namespace: "default", key: "far", backendHash: "elsewhere" }];
   await transactions.decide({ txnId: txnOf(5), state: "commit", participants }).catch(() => {});
   await transactions.replay({ txnId: txnOf(5) }).catch(() => {});
-  await staged(parts, "e", txnOf(6), 5);
+  await staged(fixture, "e", txnOf(6), 5);
   await clock.advance(10_000);
   await transactions.replay({ txnId: txnOf(6) });
   await engine.sweep({ opsMax: 1_000, signal: undefined });
@@ -99,15 +99,15 @@ async function tellAll(parts: TestEngine): Promise<void> {
 }
 
 test("every line names its transaction", async () => {
-  const book = new LogBook();
-  const parts = testEngine({
-    telemetry: book.telemetry,
+  const logs = new RecordedLogs();
+  const fixture = testEngine({
+    telemetry: logs.telemetry,
     transactions: { backendHash: "here" },
   });
-  await tellAll(parts);
-  await parts.engine.close();
-  book.check();
-  const decided = book.of("txn.tc.decide.recorded");
+  await runEveryOperation(fixture);
+  await fixture.engine.close();
+  logs.check();
+  const decided = logs.of("txn.tc.decide.recorded");
   expect(decided.map(({ txn_id: id, state }) => [id, state])).toEqual([
     [txnOf(1), "commit"],
     [txnOf(2), "rollback"],
@@ -120,28 +120,28 @@ test("every line names its transaction", async () => {
     ...{ participants: "default/a@here default/b@here", participant_count: 2, tc_term: 0 },
     ...{ expires_at: expect.any(Number), duration_ms: expect.any(Number) },
   });
-  expect(book.of("txn.lease.resolved")).toHaveLength(1);
-  expect(book.of("txn.replay.complete")).toMatchObject([
+  expect(logs.of("txn.lease.resolved")).toHaveLength(1);
+  expect(logs.of("txn.replay.complete")).toMatchObject([
     { txn_id: txnOf(6), state: "rollback", duration_ms: expect.any(Number) },
   ]);
-  expect(book.of("txn.sweeper.summary")[0]).toMatchObject({ duration_ms: expect.any(Number) });
-  expect(book.of("txn.apply.complete").at(-1)).toMatchObject({ duration_ms: expect.any(Number) });
-  expect(book.of("txn.coordinator.fanout.failed")[0]).toMatchObject({ backend_hash: "elsewhere" });
+  expect(logs.of("txn.sweeper.summary")[0]).toMatchObject({ duration_ms: expect.any(Number) });
+  expect(logs.of("txn.apply.complete").at(-1)).toMatchObject({ duration_ms: expect.any(Number) });
+  expect(logs.of("txn.coordinator.fanout.failed")[0]).toMatchObject({ backend_hash: "elsewhere" });
 });
 
 test("a slow operation is logged while it runs and when it ends", async () => {
-  const book = new LogBook();
-  const parts = testEngine({ telemetry: book.telemetry });
-  const lease = await staged(parts, "a", txnOf(1), 60);
+  const logs = new RecordedLogs();
+  const fixture = testEngine({ telemetry: logs.telemetry });
+  const lease = await staged(fixture, "a", txnOf(1), 60);
   const stalled = Promise.withResolvers<void>();
-  parts.store.scripts.push({ kind: "wait", until: stalled.promise });
-  const released = parts.engine.release(lease);
-  await parts.clock.advance(10_001);
-  const told = { txn_id: txnOf(1), state: "commit", threshold_ms: 10_000 };
-  expect(book.of("txn.decide.watchdog")).toMatchObject([told]);
-  expect(book.of("txn.decide.slow")).toEqual([]);
+  fixture.store.scripts.push({ kind: "wait", until: stalled.promise });
+  const released = fixture.engine.release(lease);
+  await fixture.clock.advance(10_001);
+  const fields = { txn_id: txnOf(1), state: "commit", threshold_ms: 10_000 };
+  expect(logs.of("txn.decide.watchdog")).toMatchObject([fields]);
+  expect(logs.of("txn.decide.slow")).toEqual([]);
   stalled.resolve();
   await released;
-  expect(book.of("txn.decide.slow")).toMatchObject([{ ...told, elapsed_ms: 10_001 }]);
-  await parts.engine.close();
+  expect(logs.of("txn.decide.slow")).toMatchObject([{ ...fields, elapsed_ms: 10_001 }]);
+  await fixture.engine.close();
 });

@@ -48,14 +48,14 @@ async function traffic({ engine, clock }: TestEngine): Promise<void> {
 
 test("300 decided transactions are finished 128 at a time, once per interval", async () => {
   const store = withRecords(300, {});
-  const parts = testEngine({ store, transactions: { replayIntervalMs: 5_000 } });
-  const { engine, clock } = parts;
+  const fixture = testEngine({ store, transactions: { replayIntervalMs: 5_000 } });
+  const { engine, clock } = fixture;
   // On a shared store, only a process that has used transactions recovers them.
   await engine.transactions.decide({ txnId: idOf(999), state: "commit" });
   const left: number[] = [];
-  for (let look = 0; look < 3; look += 1) {
-    await traffic(parts);
-    await traffic(parts);
+  for (let scan = 0; scan < 3; scan += 1) {
+    await traffic(fixture);
+    await traffic(fixture);
     left.push(recorded(store));
     await clock.advance(5_000);
   }
@@ -79,14 +79,14 @@ test("a dequeue and a subscription trigger recovery as a get does", async () => 
 
 test("with a long replay interval the first request triggers no scan", async () => {
   const store = withRecords(3, {});
-  const parts = testEngine({ store, transactions: { replayIntervalMs: 60_000 } });
-  await parts.engine.transactions.decide({ txnId: idOf(999), state: "commit" });
-  await traffic(parts);
+  const fixture = testEngine({ store, transactions: { replayIntervalMs: 60_000 } });
+  await fixture.engine.transactions.decide({ txnId: idOf(999), state: "commit" });
+  await traffic(fixture);
   expect(recorded(store)).toBe(3);
-  await parts.clock.advance(60_000);
-  await traffic(parts);
+  await fixture.clock.advance(60_000);
+  await traffic(fixture);
   expect(recorded(store)).toBe(0);
-  await parts.engine.close();
+  await fixture.engine.close();
 });
 
 test("the idle sweep stops within one transaction when a request arrives", async () => {
@@ -185,9 +185,9 @@ test("a decision that never reaches a participant is finally abandoned and repor
       fields: expect.objectContaining({ txn_id: txnId, participants: "default/far@elsewhere" }),
     },
   ]);
-  const told = await engine.transactions.explain({ txnId });
-  expect(told).toMatchObject({ state: "commit", record: "finished" });
-  expect(told.participants).toMatchObject([{ key: "far", applied: false }]);
-  expect(told.story.join("\n")).toContain("default/far never confirmed");
+  const explanation = await engine.transactions.explain({ txnId });
+  expect(explanation).toMatchObject({ state: "commit", record: "finished" });
+  expect(explanation.participants).toMatchObject([{ key: "far", applied: false }]);
+  expect(explanation.story.join("\n")).toContain("default/far never confirmed");
   await engine.close();
 });

@@ -1,4 +1,4 @@
-/** Acquires that name a finished transaction, as a shell does that keeps its exported id. */
+/** Acquires that name a finished transaction, as a user's shell does that keeps its exported id. */
 import { expect, test } from "vitest";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { type TestEngine, testEngine } from "../../support/test-engine.ts";

@@ -1,4 +1,4 @@
-/** Questions that the cluster's tests ask of a rig. */
+/** Helpers that the membership tests share. */
 import { hashOf, type Islands, nameOf } from "../../support/islands.ts";
 
 export const three = ["a1", "b1", "c1"];
