@@ -2,11 +2,10 @@ import { exitCodes } from "../api/error-registry.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { keyArgs } from "../cli/flags.ts";
 import { keyInput } from "../cli/lease/lease-input.ts";
-import { exitCodeOf } from "../cli/output/failure-report.ts";
+import { exitCodeOf, UsageError } from "../api/usage-error.ts";
 import { noteUnless } from "../cli/output/output.ts";
 import { clientEnvironment } from "../cli/run/run-environment.ts";
-import { runFlags, runKeys, runPlan, splitCommand } from "../cli/run/run-plan.ts";
-import { UsageError } from "../api/usage-error.ts";
+import { runFlags, runKeys, runOptionsOf, splitCommand } from "../cli/run/run-plan.ts";
 import { defaultOwner } from "../client/call-options.ts";
 
 export default class Run extends BaseCommand {
@@ -36,29 +35,27 @@ export default class Run extends BaseCommand {
     if (this.input.typed.has("namespace") && !(args.key ?? flags.key ?? env.LOCKD_CLIENT_KEY)) {
       throw new UsageError("there is no key: -n names a namespace; not to wait, write --no-wait");
     }
-    const plan = runPlan(flags);
+    const options = runOptionsOf(flags);
     const keys = runKeys(keyInput(flags, args.key, env), flags.also ?? [], flags.slots);
     const connection = await this.connect();
-    const { runUnderLease } = await import("../cli/run/run-under-lease.ts");
-    process.exitCode = await runUnderLease({
-      ...plan,
+    const { startRun } = await import("../cli/run/start-run.ts");
+    const acquire = { ...options.acquire, owner: flags.owner ?? defaultOwner() };
+    const run = { ...options, command, keys, acquire };
+    process.exitCode = await startRun(run, {
       connection,
       input: this.input,
       call: this.call,
-      command,
       env: clientEnvironment(flags, env),
-      keys,
-      acquire: { ...plan.acquire, owner: flags.owner ?? defaultOwner() },
       overIslands: flags.islands || keys.some(({ islandName }) => islandName !== undefined),
       say: noteUnless(flags.quiet, "lockd run"),
       sayWaiting: noteUnless(flags.quiet || flags.json, "lockd run"),
     }).catch(async (error: unknown) => {
       if (exitCodeOf(error) !== exitCodes.wouldBlock) throw error;
-      const exitCode = plan.busyExitCode ?? exitCodes.wouldBlock;
+      const exitCode = options.busyExitCode ?? exitCodes.wouldBlock;
       if (!flags.quiet || flags.json) await this.reportFailure(error, exitCode);
       return exitCode;
     });
     // A hung call (a dead network disk) must not keep the process from exiting.
-    setTimeout(() => process.exit(), plan.closeTimeoutMs).unref();
+    setTimeout(() => process.exit(), options.closeTimeoutMs).unref();
   }
 }

@@ -1,19 +1,17 @@
-/** The environments of the commands that `lockd run` and `lockd work` start. */
+/**
+ * The variables by which `lockd` commands inside `lockd run` or `lockd work` find the store and
+ * their lease or message. The runner adds those that concern the process and its transaction.
+ */
+import path from "node:path";
 import { printJson } from "../../api/json-text.ts";
-import type { AcquireResult } from "../../api/keys.ts";
 import { stateKeyOf } from "../../api/message-keys.ts";
 import type { Delivery } from "../../api/queues.ts";
-import type { ConnectFlags, Mode } from "../connection/connect.ts";
+import type { ConnectFlags, Mode } from "../connection/mode.ts";
 import { queuePlaceNames } from "../connection/kept-place.ts";
 import { leaseEntry, leasesVariable } from "../lease/listed-leases.ts";
 import { deliveryVariables } from "../queue/delivery-output.ts";
 import { txnClusterVariable, txnIslandsVariable } from "../txn/txn-locality.ts";
-import type { CommandTransaction } from "./command-transaction.ts";
-import { inheritedVariable } from "./inherited.ts";
-import { ownClusterVariable, ownKeysVariable, ownTxnVariable } from "./own-transaction.ts";
-import { runLeasesVariable } from "./process-tree.ts";
-import type { RunKey } from "./run-plan.ts";
-import path from "node:path";
+import type { CommandLease } from "../../runner/run/run-under-lease.ts";
 
 type Env = NodeJS.ProcessEnv;
 
@@ -21,24 +19,25 @@ type Env = NodeJS.ProcessEnv;
 interface Outer {
   readonly mode: Mode;
   readonly env: Env;
-  readonly transaction?: CommandTransaction | undefined;
+  readonly transaction?: { readonly txnId?: string; readonly clusterId: string | undefined } | undefined;
 }
 
 /** Lets `lockd get` and `lockd update` find the store and the main key without flags. */
 export function runEnvironment(
-  main: AcquireResult,
-  leases: readonly AcquireResult[],
-  outer: Outer & { readonly acquires: readonly RunKey[] },
+  main: CommandLease,
+  leases: readonly CommandLease[],
+  outer: Outer & { readonly modes: ReadonlyMap<string, Mode> },
 ): Env {
   const { leaseId, txnId, key, owner, namespace } = main;
-  const env = commandEnvironment(outer, [leaseId, ...leases.map((lease) => lease.leaseId)]);
+  const env = commandEnvironment(outer);
   delete env.LOCKD_CLIENT_LEASE_ID;
   delete env[leasesVariable];
   // `lockd update -k KEY` finds the lease of its key there.
-  if (leases.length > 1 || outer.transaction?.clusterId !== undefined) {
-    const entries = leases.map((lease, index) => {
-      const { on, islandName } = outer.acquires[index] ?? {};
-      return leaseEntry(lease, on?.mode, islandName);
+  const isDistributed = outer.transaction?.clusterId !== undefined;
+  if (leases.length > 1 || isDistributed) {
+    const entries = leases.map(({ islandName, ...lease }) => {
+      const mode = islandName === undefined ? outer.mode : outer.modes.get(islandName);
+      return leaseEntry({ ...lease, state: undefined }, isDistributed ? mode : undefined, islandName);
     });
     env[leasesVariable] = entries.join(" ");
   }
@@ -66,9 +65,6 @@ const outerNames = [
   "LOCKD_CLIENT_FENCING_TOKEN",
   "LOCKD_CLIENT_TXN_ID",
   "LOCKD_TXN_ID",
-  ownTxnVariable,
-  ownClusterVariable,
-  ownKeysVariable,
   ...queuePlaceNames,
 ];
 
@@ -78,7 +74,7 @@ const outerNames = [
  */
 export function workEnvironment(delivery: Delivery, payloadPath: string, outer: Outer): Env {
   const { state } = delivery;
-  const env = commandEnvironment(outer, [delivery.leaseId]);
+  const env = commandEnvironment(outer);
   for (const name of outerNames) delete env[name];
   for (const [name, value] of deliveryVariables(delivery, payloadPath)) {
     if (value === "") delete env[name];
@@ -93,13 +89,7 @@ export function workEnvironment(delivery: Delivery, payloadPath: string, outer: 
     LOCKD_QUEUE_CORRELATION_ID: delivery.correlationId,
     LOCKD_CLIENT_NAMESPACE: delivery.namespace,
   });
-  const { transaction } = outer;
-  if (transaction !== undefined) {
-    env[ownTxnVariable] = transaction.txnId;
-    env[ownKeysVariable] = transaction.keysFile;
-    env.LOCKD_CLIENT_TXN_ID = transaction.txnId;
-    if (transaction.clusterId !== undefined) env[ownClusterVariable] = transaction.clusterId;
-  }
+  if (outer.transaction !== undefined) env.LOCKD_CLIENT_TXN_ID = outer.transaction.txnId;
   if (state === undefined) return env;
   return {
     ...env,
@@ -110,37 +100,28 @@ export function workEnvironment(delivery: Delivery, payloadPath: string, outer: 
   };
 }
 
-/**
- * Our environment, set up so that `lockd` reaches the same store or server without flags, and
- * marked with the lease ids by which the command's processes are found.
- */
-function commandEnvironment({ mode, env, transaction }: Outer, leaseIds: readonly string[]): Env {
-  const outer = env[runLeasesVariable]?.split(":") ?? [];
-  const marked: Env = {
-    ...env,
-    ...mode.variables,
-    [runLeasesVariable]: [...new Set([...outer, ...leaseIds])].join(":"),
-  };
-  delete marked[inheritedVariable];
-  delete marked.LOCKD_CLIENT_ISLAND;
+/** Our environment, set up so that `lockd` reaches the same store or server without flags. */
+function commandEnvironment({ mode, env, transaction }: Outer): Env {
+  const inner: Env = { ...env, ...mode.variables };
+  delete inner.LOCKD_CLIENT_ISLAND;
   // These describe the shell's transaction, which the command does not inherit.
-  delete marked[txnIslandsVariable];
-  delete marked[txnClusterVariable];
+  delete inner[txnIslandsVariable];
+  delete inner[txnClusterVariable];
   if (transaction?.clusterId !== undefined) {
-    marked[txnIslandsVariable] = "1";
-    marked[txnClusterVariable] = transaction.clusterId;
+    inner[txnIslandsVariable] = "1";
+    inner[txnClusterVariable] = transaction.clusterId;
   }
-  if (mode.kind === "server") return { ...marked, LOCKD_CLIENT_SERVER: mode.endpoints };
-  delete marked.LOCKD_CLIENT_SERVER;
-  return { ...marked, LOCKD_STORE: mode.storeUrl, LOCKD_CLIENT_STORE: mode.storeUrl };
+  if (mode.kind === "server") return { ...inner, LOCKD_CLIENT_SERVER: mode.endpoints };
+  delete inner.LOCKD_CLIENT_SERVER;
+  return { ...inner, LOCKD_STORE: mode.storeUrl, LOCKD_CLIENT_STORE: mode.storeUrl };
 }
 
 /** Turns our connection flags into variables, so that the child need not repeat them. */
 export function clientEnvironment(flags: ConnectFlags, env: Env): Env {
-  const given = { ...env };
-  if (flags.config !== undefined) given.LOCKD_CONFIG = path.resolve(flags.config);
+  const inner = { ...env };
+  if (flags.config !== undefined) inner.LOCKD_CONFIG = path.resolve(flags.config);
   // The target and namespace are passed separately; the context supplies limits and mTLS.
-  if (flags.context !== undefined) given.LOCKD_CONTEXT = flags.context;
-  if (flags["disable-mtls"] === true) given.LOCKD_CLIENT_DISABLE_MTLS = "1";
-  return given;
+  if (flags.context !== undefined) inner.LOCKD_CONTEXT = flags.context;
+  if (flags["disable-mtls"] === true) inner.LOCKD_CLIENT_DISABLE_MTLS = "1";
+  return inner;
 }

@@ -1,4 +1,4 @@
-import type { AcquireRequest, KeyAddress } from "../../api/keys.ts";
+import type { KeyAddress } from "../../api/keys.ts";
 import { slotsMax } from "../../client/call-options.ts";
 import { closeTimeoutMsDefault } from "../../client/common-options.ts";
 import { Flags, type Given, keyFlags } from "../flags.ts";
@@ -7,8 +7,8 @@ import { splitKey } from "../txn/txn-input.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { parseDuration, parseTimeLimit, parseTtlSeconds } from "../../platform/values.ts";
 import { waitFlags, waitSecondsOf } from "../wait-flags.ts";
-import { leaseTiming, runTtlSecondsMin, termGraceMsMax } from "./leases.ts";
-import type { TxnIsland } from "./txn-islands.ts";
+import { leaseTiming, runTtlSecondsMin, termGraceMsMax } from "../../runner/fencing/deadlines.ts";
+import type { RunKey } from "../../runner/run/acquire-keys.ts";
 
 export const runFlags = {
   ...keyFlags,
@@ -48,7 +48,7 @@ interface RunFlags extends Given<typeof runFlags> {
 }
 
 /** @throws UsageError */
-export function runPlan(flags: RunFlags) {
+export function runOptionsOf(flags: RunFlags) {
   const ttlSeconds = parseTtlSeconds(flags.ttl, "--ttl");
   if (ttlSeconds < runTtlSecondsMin) {
     throw new UsageError(
@@ -118,16 +118,6 @@ export function parseCommitOn(text: string): (exitCode: number) => boolean {
   return (exitCode) => codes.includes(exitCode);
 }
 
-/** A key of a run. */
-export interface RunKey extends KeyAddress {
-  /** What stood behind its `@`. */
-  readonly islandName?: string | undefined;
-  /** Set for all keys of a run over islands. */
-  readonly on?: TxnIsland | undefined;
-  /** Take one of `KEY/1` to `KEY/N` in its place. */
-  readonly slots?: number | undefined;
-}
-
 /** The main key, then those of `--also`. @throws UsageError */
 export function runKeys(
   main: KeyAddress,
@@ -143,27 +133,6 @@ export function runKeys(
     throw new UsageError(`--also ${other.key} is one of the slots of ${main.key}`);
   }
   return [{ ...main, slots }, ...others];
-}
-
-export type RunAcquire = AcquireRequest & RunKey & { readonly isMain: boolean };
-
-/**
- * The acquires, sorted so that two runs cannot deadlock: by the island's hash, which is the same
- * whatever a client calls it, then by key. @throws UsageError for a repeated key
- */
-export function runAcquires(
-  keys: readonly RunKey[],
-  terms: Omit<AcquireRequest, "key" | "namespace">,
-): readonly RunAcquire[] {
-  const byName = new Map<string, RunAcquire>();
-  for (const [index, key] of keys.entries()) {
-    // Slots are taken where their keys come in the order.
-    const place = (): string => keyName(key) + (key.slots === undefined ? "" : "/");
-    const name = keys.length === 1 ? "" : `${key.on?.member.backendHash}\n${place()}`;
-    if (byName.has(name)) throw new UsageError(`the key ${key.key} is named twice`);
-    byName.set(name, { ...terms, ...key, isMain: index === 0 });
-  }
-  return [...byName].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, acquire]) => acquire);
 }
 
 /** No key has an `@` in it, so the first one begins the name of an island. */

@@ -2,7 +2,8 @@
 import { LockdError } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import type { DecideRequest, TxnParticipant, TxnResult } from "../../api/transactions.ts";
-import type { ConnectInput, Connection } from "../connection/connect.ts";
+import type { ConnectInput } from "../connection/mode.ts";
+import type { Connection } from "../connection/connect.ts";
 import { IslandNames, islandsByName } from "../tc/island-names.ts";
 import { connectPeer } from "../tc/reach.ts";
 

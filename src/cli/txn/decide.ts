@@ -1,12 +1,14 @@
 /** Shared code of the commands that commit, roll back or prepare a transaction. */
 
-import { ForbiddenError, failure, LockdApiError, LockdError } from "../../api/errors.ts";
+import { failure, LockdApiError, LockdError } from "../../api/errors.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
-import type { DecideRequest, TxnParticipantStory, TxnResult, TxnState } from "../../api/transactions.ts";
+import type { DecideRequest, TxnResult, TxnState } from "../../api/transactions.ts";
 import { asUnknown, mayHaveTakenEffect, statedOutcome } from "../../client/outcome.ts";
 import { doublingPauses } from "../../client/retry/backoff.ts";
+import { decideById, type TxnWithParticipants, txnWithParticipants } from "../../client/txn/by-id.ts";
+import { retry } from "../../client/retry/retry.ts";
 import { BaseCommand } from "../base-command.ts";
-import { type ConnectInput, clientConfig } from "../connection/connect.ts";
+import { type ConnectInput, clientConfig } from "../connection/mode.ts";
 import { retriesOf } from "../connection/retries.ts";
 import { destructiveFlags } from "../flags.ts";
 import { type FormFlags, formOf, note, writeResult } from "../output/output.ts";
@@ -14,7 +16,7 @@ import { asLines } from "../output/plain-text.ts";
 import { plainText } from "../../platform/text.ts";
 import { pauseOrAbort } from "../pause.ts";
 import { mayRetry } from "../queue/reconnect.ts";
-import { noteRollback, refuseToDecide } from "../run/own-transaction.ts";
+import { noteRollback, refuseToDecide } from "../../runner/txn/nested-commands.ts";
 import type { Asked } from "./decide-across.ts";
 import { joinTxn } from "./join-txn.ts";
 import { participantFlags, participantsInput, txnArgs, txnFlags, txnInput } from "./txn-input.ts";
@@ -87,31 +89,16 @@ export async function decide(
 }
 
 async function sendDecision(asked: Asked, request: Decision, call: Call): Promise<TxnResult> {
-  const { lockd } = asked.connection;
   try {
-    return await lockd.transactions.decide(request, call);
+    return await decideById(asked.connection.lockd, request, call);
   } catch (error) {
     if (!(error instanceof LockdApiError)) throw error;
     const { code, leaderEndpoint } = error;
-    // An id that the store has not heard of takes rights in all namespaces, unless it is local.
-    if (code === "namespace_forbidden" && request.txnLocal === undefined && (await isLone(lockd))) {
-      return await lockd.transactions.decide({ ...request, txnLocal: true }, call);
-    }
     if (code !== "tc_not_leader" || leaderEndpoint === undefined) throw error;
     const { decideAtLeader } = await import("./decide-across.ts");
     const result = await decideAtLeader(asked, leaderEndpoint, request, call);
     if (result === undefined) throw error;
     return result;
-  }
-}
-
-/** True if no transaction of this store can reach another; older servers lack the call. */
-async function isLone(lockd: Lockd): Promise<boolean> {
-  try {
-    const { config, selfEndpoint } = await lockd.islands.status({});
-    return config === undefined ? selfEndpoint === undefined : config.islands.length === 1;
-  } catch (error) {
-    return error instanceof LockdApiError && error.status === 404;
   }
 }
 
@@ -187,7 +174,7 @@ function isTransient(error: unknown): boolean {
 export interface WouldDecide {
   /** True when the same decision is already recorded. */
   readonly already: boolean;
-  readonly participants: readonly Pick<TxnParticipantStory, "namespace" | "key" | "now">[];
+  readonly participants: TxnWithParticipants["participants"];
 }
 
 /** Finds a transaction's state and participants. @throws txn_not_found */
@@ -195,30 +182,14 @@ export type LookUp = (
   lockd: Lockd,
   txnId: string,
   call: LockdCall,
-) => Promise<TxnResult & Pick<WouldDecide, "participants">>;
-
-/** Explaining takes the right to read everything; others find theirs in the slower overview. */
-const explainOwn: LookUp = async (lockd, txnId, call) => {
-  try {
-    return await lockd.transactions.explain({ txnId }, call);
-  } catch (error) {
-    if (!(error instanceof ForbiddenError)) throw error;
-    const { transactions, moreTransactions } = await lockd.observation.overview({ limit: 0 }, call);
-    const open = transactions.find((one) => one.txnId === txnId);
-    if (open === undefined && moreTransactions) throw error;
-    // It is finished or unknown, so a replay has nothing to do but say which.
-    const { state } = open ?? (await lockd.transactions.replay({ txnId }, call));
-    const participants = (open?.participants ?? []).map((one) => ({ ...one, now: "enlisted" }));
-    return { txnId, state, participants };
-  }
-};
+) => Promise<TxnWithParticipants>;
 
 /** @throws txn_conflict when it is decided the other way */
 export async function wouldDecide(
   lockd: Lockd,
   { txnId, state, participants = [] }: Decision,
   call: LockdCall,
-  lookUp: LookUp = explainOwn,
+  lookUp: LookUp = txnWithParticipants,
 ): Promise<WouldDecide> {
   const known = await lookUp(lockd, txnId, call).catch((error: unknown) => {
     if (error instanceof LockdError && error.code === "txn_not_found") return undefined;

@@ -1,36 +1,31 @@
 /** What a command checks before it adds a key or a message to another's transaction. */
 import { LockdConfigError } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
-import type { Connection, Mode } from "../connection/connect.ts";
-import { firstGiven } from "../lease/lease-input.ts";
+import type { Connection } from "../connection/connect.ts";
+import type { Mode } from "../connection/mode.ts";
+import { firstGiven } from "../../platform/values.ts";
 import { note } from "../output/output.ts";
 import { withoutSecrets, withoutToken } from "../../platform/text.ts";
-import { holderOf, ownClusterVariable, ownTxnId } from "../run/own-transaction.ts";
+import { holderOf, ownClusterVariable, ownTxnId } from "../../runner/txn/nested-commands.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { txnClusterVariable, txnLocalOf } from "./txn-locality.ts";
+import type { IslandAddress } from "../../runner/txn/keys-file.ts";
+
 
 type Env = NodeJS.ProcessEnv;
 
-/** An island, and how another process connects to it. */
-export interface IslandPlace {
-  readonly backendHash: string;
-  /** The values of these flags. */
-  readonly server?: string | undefined;
-  readonly store?: string | undefined;
-  readonly bundle?: string | undefined;
-}
-
-export function islandPlace(mode: Mode, backendHash: string): IslandPlace {
+/** The values of the flags with which another process connects to this store. */
+export function islandAddressOf(mode: Mode): Omit<IslandAddress, "backendHash"> {
   const bundle = mode.variables?.LOCKD_CLIENT_BUNDLE;
-  if (mode.kind === "server") return { backendHash, server: mode.endpoints, bundle };
-  return { backendHash, store: withoutToken(mode.storeUrl), bundle };
+  if (mode.kind === "server") return { server: mode.endpoints, bundle };
+  return { store: withoutToken(mode.storeUrl), bundle };
 }
 
 export interface Joining {
   /** Undefined for an id of which the environment knows nothing. */
   readonly txnLocal: boolean | undefined;
   /** These two are set in a transaction over islands. */
-  readonly island?: IslandPlace;
+  readonly island?: IslandAddress;
   readonly clusterId?: string;
 }
 
@@ -51,8 +46,8 @@ export async function joinTxn(
   if (txnLocal === true) await checkPlace({ lockd, mode }, txnId, env, call);
   if (txnLocal !== false) return { txnLocal };
   const { OneCluster } = await import("../../client/txn/one-cluster.ts");
-  const { RunClock } = await import("../run/leases.ts");
-  const member = await new OneCluster(new RunClock()).admit(lockd, call, placeText(mode));
+  const { RunClock } = await import("../../runner/fencing/deadlines.ts");
+  const member = await new OneCluster(new RunClock()).admit(lockd, call, labelOf(mode));
   const { clusterId, backendHash } = member;
   if (begunIn === undefined && !mayExport) {
     throw new UsageError(
@@ -62,11 +57,11 @@ export async function joinTxn(
   }
   if (begunIn !== undefined && begunIn !== clusterId) {
     const text =
-      `no transaction over islands: ${placeText(mode)} is not of the cluster in which ${txnId} ` +
+      `no transaction over islands: ${labelOf(mode)} is not of the cluster in which ${txnId} ` +
       "began; see `lockd tc list` on each";
     throw new LockdConfigError("not_one_cluster", text);
   }
-  return { txnLocal, clusterId, island: islandPlace(mode, backendHash) };
+  return { txnLocal, clusterId, island: { backendHash, ...islandAddressOf(mode) } };
 }
 
 /** The worker's transaction is known apart from the shell's, which a `lockd run` in it replaces. */
@@ -98,17 +93,18 @@ async function checkPlace(
   );
   if (home !== undefined && home.backendHash !== status?.backendHash) {
     throw new UsageError(
-      `${placeText(mode)} is another island, and the transaction of the ${holder} around this ` +
+      `${labelOf(mode)} is another island, and the transaction of the ${holder} around this ` +
         `command is local to ${withoutSecrets(usual)}; add --islands to that ${holder}`,
     );
   }
   note(
-    `warning: transaction ${txnId} is local to ${withoutSecrets(usual)}; if ${placeText(mode)} ` +
+    `warning: transaction ${txnId} is local to ${withoutSecrets(usual)}; if ${labelOf(mode)} ` +
       "is another island, what is done there is committed apart from it; for one outcome use " +
       "lockd txn begin --islands, or --islands of lockd run and lockd work",
   );
 }
 
-export function placeText(mode: Mode): string {
+/** Names the store or server in messages. */
+export function labelOf(mode: Mode): string {
   return withoutSecrets(mode.kind === "server" ? mode.endpoints : mode.storeUrl);
 }

@@ -1,12 +1,11 @@
 /** Parses transaction ids and participants from the command line. */
 import { isXidText } from "../../api/names.ts";
 import type { TxnParticipant } from "../../api/transactions.ts";
-import type { ConnectInput } from "../connection/connect.ts";
+import type { ConnectInput } from "../connection/mode.ts";
 import { atTxnPlace } from "../connection/kept-place.ts";
 import { Flags, type Given, optionalArg, outputIn } from "../flags.ts";
-import { firstGiven } from "../lease/lease-input.ts";
+import { firstGiven, listItems } from "../../platform/values.ts";
 import { UsageError } from "../../api/usage-error.ts";
-import { listItems } from "../../platform/values.ts";
 import { txnLocalOf } from "./txn-locality.ts";
 
 export const txnArgs = { txn: optionalArg("the transaction id") } as const;

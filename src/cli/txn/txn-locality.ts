@@ -1,5 +1,5 @@
 /** Whether the transaction of a shell belongs to one island, or reaches over several. */
-import { firstGiven } from "../lease/lease-input.ts";
+import { firstGiven } from "../../platform/values.ts";
 
 /** Set beside `LOCKD_CLIENT_TXN_ID` when that transaction reaches over islands. */
 export const txnIslandsVariable = "LOCKD_CLIENT_TXN_ISLANDS";

@@ -1,5 +1,5 @@
 import { BaseCommand } from "../../cli/base-command.ts";
-import { clientConfig, selectMode } from "../../cli/connection/connect.ts";
+import { clientConfig, selectMode } from "../../cli/connection/mode.ts";
 import { namesPlace } from "../../cli/connection/hand-off.ts";
 import { keptPlaceLines } from "../../cli/connection/kept-place.ts";
 import { Flags, outputIn } from "../../cli/flags.ts";

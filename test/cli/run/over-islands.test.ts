@@ -1,18 +1,19 @@
 /** What the environment says about a transaction over islands, and the order of a run's keys. */
 import { afterEach, expect, test, vi } from "vitest";
 import type { AcquireResult } from "../../../src/api/keys.ts";
-import type { Mode } from "../../../src/cli/connection/connect.ts";
+import type { Mode } from "../../../src/cli/connection/mode.ts";
 import { leaseInput } from "../../../src/cli/lease/lease-input.ts";
 import { kindLines } from "../../../src/cli/lease/lease-output.ts";
 import { leaseEntry } from "../../../src/cli/lease/listed-leases.ts";
 import { runEnvironment } from "../../../src/cli/run/run-environment.ts";
-import { runAcquires, runKeys } from "../../../src/cli/run/run-plan.ts";
-import type { TxnIsland } from "../../../src/cli/run/txn-islands.ts";
-import { keepingPlan } from "../../../src/cli/run/watchdog.ts";
+import { runKeys } from "../../../src/cli/run/run-plan.ts";
+import type { TxnIsland } from "../../../src/runner/txn/txn-islands.ts";
+import { keepingPlan } from "../../../src/runner/fencing/watchdog.ts";
 import { joinTxn } from "../../../src/cli/txn/join-txn.ts";
 import { txnLocalOf } from "../../../src/cli/txn/txn-locality.ts";
 import { endpointOf, Islands } from "../../support/islands.ts";
 import { testEngine } from "../../support/test-engine.ts";
+import { inLockOrder } from "../../../src/runner/run/acquire-keys.ts";
 
 const notes = vi.hoisted((): string[] => []);
 vi.mock("../../../src/cli/output/output.ts", () => ({ note: (text: string) => notes.push(text) }));
@@ -35,7 +36,7 @@ test("two runs that name keys the other way round take them in one order", () =>
       const member = { backendHash: one.islandName ?? home };
       return { ...one, on: { member } as TxnIsland };
     });
-    return runAcquires(keys, {}).map((one) => `${one.key}@${one.on?.member.backendHash}`);
+    return inLockOrder(keys).map((one) => `${one.key}@${one.on?.member.backendHash}`);
   };
   expect(order("eu", "z", "a@us")).toEqual(["z@eu", "a@us"]);
   expect(order("us", "a", "z@eu")).toEqual(["z@eu", "a@us"]);
@@ -79,7 +80,7 @@ test("a new local id does not inherit what was said of the one before", () => {
   expect(kindLines(lease, { isEither: false, mode, name: undefined }, env)).toBe(
     "unset LOCKD_CLIENT_TXN_ISLANDS\nunset LOCKD_CLIENT_TXN_CLUSTER\n",
   );
-  const inner = runEnvironment(lease, [lease], { mode, env, acquires: [] });
+  const inner = runEnvironment(lease, [lease], { mode, env, modes: new Map() });
   expect(txnLocalOf(undefined, inner)).toBe(true);
 });
 

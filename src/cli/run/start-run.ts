@@ -1,0 +1,37 @@
+/** Connects the runner of `lockd run` to the command line's configuration and output. */
+import type { LockdCall } from "../../api/lockd.ts";
+import { type RunOptions, runUnderLease } from "../../runner/run/run-under-lease.ts";
+import { shortLeaseText } from "../lease/short-lease.ts";
+import { explainingWait } from "../lease/waiting.ts";
+import { runEnvironment } from "./run-environment.ts";
+import { type RunnerInput, withIslands } from "./runner-connections.ts";
+
+interface RunInput extends RunnerInput {
+  readonly call: LockdCall;
+  /** The base of the command's environment. */
+  readonly env: NodeJS.ProcessEnv;
+  readonly say: (text: string) => void;
+  /** For messages before the command starts, which must not precede a failure in JSON. */
+  readonly sayWaiting: (text: string) => void;
+}
+
+/** @returns the exit code @throws when an acquire fails or the command cannot be started */
+export function startRun(options: RunOptions, run: RunInput): Promise<number> {
+  const { connection, input, call, env, say, sayWaiting } = run;
+  const { mode } = connection;
+  return withIslands(run, (islands, modes) =>
+    runUnderLease(options, {
+      ...connection,
+      islands,
+      call,
+      env: input.env,
+      commandEnvironment: (main, leases, clusterId) =>
+        runEnvironment(main, leases, { mode, env, modes, transaction: { clusterId } }),
+      say,
+      reportWait: (acquiring, lockd, request) =>
+        explainingWait(acquiring, lockd, request, sayWaiting),
+      reportShortLease: (keys, grantedSeconds) =>
+        say(shortLeaseText(keys, grantedSeconds, options.timing.ttlSeconds)),
+    }),
+  );
+}

@@ -1,0 +1,170 @@
+/**
+ * The watchdog of `lockd run` and `lockd work`. It is a separate process in its own session, so it
+ * keeps running when they are stopped, blocked or killed. It reads lease deadlines from standard
+ * input (see `watchdog.ts`) and kills the processes under a lease that is not renewed in time.
+ *
+ * If the input ends while leases remain, the parent has died and nobody renews them. Their commands
+ * get SIGTERM at once and SIGKILL after their grace period, or at their deadline if that is
+ * earlier. If a command survives that, its lease is renewed for as long as it lives. The watchdog
+ * exits when its input has ended and no lease remains.
+ */
+import { type ChildProcess, spawn } from "node:child_process";
+import { exitCodes } from "../../api/error-registry.ts";
+import { LeaseClock } from "../../platform/lease-clock.ts";
+import { isForeign, killTree, members, type ProcessTree, procEntry, sendTo, terminateTree } from "../process/process-tree.ts";
+import type { GuardedLease, GuardNews, KeepingPlan } from "./watchdog.ts";
+
+/** Milliseconds between checks whether an unkillable command is still alive. */
+const survivorPollMs = 1_000;
+
+/** Milliseconds between checks of the clock (the machine may have slept), and between kills. */
+const pollMs = 250;
+
+/** Kills before giving up: a process that survives ten seconds of SIGKILL will survive more. */
+const killsMax = 40;
+
+/** Milliseconds before a renewal is tried again by a new process. */
+const retryMs = 1_000;
+
+/**
+ * Renews the leases of a command that outlives `lockd run` because it cannot be killed (it belongs
+ * to another user, say): the watchdog has no store and no server, so `lockd keepalive` does it.
+ */
+class OrphanKeeper {
+  readonly #children = new Set<ChildProcess>();
+  #isOver = false;
+
+  constructor(plan: KeepingPlan) {
+    for (const command of plan.commands) this.#start(command, plan);
+  }
+
+  stop(): void {
+    this.#isOver = true;
+    for (const child of this.#children) child.kill("SIGTERM");
+  }
+
+  #start(command: readonly string[], plan: KeepingPlan): void {
+    if (this.#isOver) return;
+    const [file = "", ...args] = command;
+    const child = spawn(file, args, { env: plan.env, stdio: "ignore" });
+    this.#children.add(child);
+    child.on("error", () => {});
+    child.on("close", (code) => {
+      this.#children.delete(child);
+      if (this.#isOver || code === exitCodes.leaseLost) return;
+      setTimeout(() => this.#start(command, plan), code === 0 ? plan.everyMs : retryMs);
+    });
+  }
+}
+
+const clock = new LeaseClock();
+const leases = new Map<string, WatchedLease>();
+
+class WatchedLease {
+  #lease: GuardedLease;
+  #tree: ProcessTree;
+  #kills = 0;
+  #isOrphan = false;
+  #timer: NodeJS.Timeout | undefined;
+  #keeper: OrphanKeeper | undefined;
+
+  constructor(lease: GuardedLease) {
+    this.#lease = lease;
+    this.#tree = { leaseId: lease.leaseId, scope: lease.scope, pid: undefined, seen: new Map() };
+  }
+
+  hear(news: Partial<GuardedLease>): void {
+    this.#lease = { ...this.#lease, ...news };
+    const { pid } = news;
+    if (pid !== undefined) this.#tree = { ...this.#tree, pid, born: procEntry(pid)?.born };
+    // Start over, even if killing was given up.
+    this.#kills = 0;
+    this.#poll();
+  }
+
+  forget(): void {
+    clearTimeout(this.#timer);
+    leases.delete(this.#lease.leaseId);
+  }
+
+  /** Called when the parent has died. */
+  orphan(): void {
+    this.#isOrphan = true;
+    if (members(this.#tree).some(isForeign)) this.#keep();
+    terminateTree(this.#tree);
+    // The parent died before it sent the child's id: find the child by its inherited mark.
+    if (this.#tree.pid === undefined) {
+      for (const { pid } of members(this.#tree)) sendTo(pid, "SIGTERM");
+    }
+    const { killAt = Number.POSITIVE_INFINITY, graceMs } = this.#lease;
+    this.#lease = { ...this.#lease, killAt: Math.min(killAt, clock.nowMs() + graceMs) };
+    this.#poll();
+  }
+
+  #poll(): void {
+    clearTimeout(this.#timer);
+    const { killAt } = this.#lease;
+    if (killAt === undefined) return;
+    const leftMs = killAt - clock.nowMs();
+    if (leftMs <= 0) this.#kill();
+    if (this.#kills >= killsMax) return;
+    const pauseMs = this.#kills > 1 && this.#keeper !== undefined ? survivorPollMs : pollMs;
+    this.#timer = setTimeout(() => this.#poll(), leftMs <= 0 ? pauseMs : Math.min(leftMs, pollMs));
+  }
+
+  #keep(): void {
+    const { keeping } = this.#lease;
+    if (keeping !== undefined) this.#keeper ??= new OrphanKeeper(keeping);
+  }
+
+  #kill(): void {
+    this.#kills += 1;
+    killTree(this.#tree);
+    // Keep watching while the parent lives: it may be paused just before starting the child.
+    if (!this.#isOrphan) return;
+    if (members(this.#tree).length > 0) {
+      if (this.#kills > 1) this.#keep();
+      if (this.#keeper !== undefined) this.#kills = Math.min(this.#kills, killsMax - 1);
+      if (this.#kills < killsMax) return;
+    }
+    this.#kills = killsMax;
+    this.#keeper?.stop();
+    this.forget();
+    endWhenIdle();
+  }
+}
+
+function hear({ sleptMs, isOver, ...news }: GuardNews): void {
+  clock.follow(sleptMs);
+  const { leaseId } = news;
+  // The first line about a lease carries all required members.
+  const lease = leases.get(leaseId) ?? new WatchedLease(news as GuardedLease);
+  leases.set(leaseId, lease);
+  if (isOver === true) lease.forget();
+  else lease.hear(news);
+}
+
+/** Call only after the input has ended; until then another lease may arrive. */
+function endWhenIdle(): void {
+  if (leases.size === 0) process.exit(0);
+}
+
+function orphanAll(): void {
+  for (const lease of leases.values()) lease.orphan();
+  endWhenIdle();
+}
+
+function listen(): void {
+  let unfinished = "";
+  process.stdin.setEncoding("utf8");
+  process.stdin.on("data", (text: string) => {
+    const lines = `${unfinished}${text}`.split("\n");
+    unfinished = lines.pop() ?? "";
+    for (const line of lines) hear(JSON.parse(line) as GuardNews);
+  });
+  process.stdin.on("end", orphanAll);
+  process.stdin.on("error", orphanAll);
+}
+
+listen();
+for (const name of ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT"] as const) process.on(name, () => {});

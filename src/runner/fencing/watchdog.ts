@@ -1,0 +1,187 @@
+import { type ChildProcess, spawn } from "node:child_process";
+import { existsSync } from "node:fs";
+import { fileURLToPath } from "node:url";
+import { LockdError } from "../../api/errors.ts";
+import type { LeaseAddress } from "../../api/keys.ts";
+import type { LeaseClock } from "../../platform/lease-clock.ts";
+import type { OnIsland } from "../txn/keys-file.ts";
+import { type ChildScope, runLeasesVariable } from "../process/process-tree.ts";
+
+/** Times a watchdog that ended by itself is replaced before the command is stopped instead. */
+const replacementsMax = 3;
+
+/** What the watchdog knows of a lease; later lines override earlier ones. */
+export interface GuardedLease {
+  readonly leaseId: string;
+  readonly scope: ChildScope;
+  /** Milliseconds between SIGTERM and SIGKILL when we have died. */
+  readonly graceMs: number;
+  /** The process that the command was started as. */
+  readonly pid?: number;
+  /** Everything under the lease is killed at this time of the lease clock. */
+  readonly killAt?: number;
+  /** How the lease is renewed when we have died and the command cannot be killed. */
+  readonly keeping?: KeepingPlan;
+}
+
+/** One line to the watchdog, as JSON. */
+export interface GuardNews extends Partial<GuardedLease> {
+  readonly leaseId: string;
+  /** Lets the watchdog's lease clock read the same as ours. */
+  readonly sleptMs: number;
+  /** The command has ended: stop watching the lease. */
+  readonly isOver?: boolean;
+}
+
+export interface Guard {
+  tell(news: Partial<GuardedLease>): void;
+  done(): void;
+}
+
+/** The watchdog's program: beside this file in the sources, at the top of the built bundle. */
+function program(): string {
+  const places = ["./watchdog-main.ts", "./watchdog-main.cjs", "../watchdog-main.cjs"];
+  const found = places
+    .map((place) => fileURLToPath(new URL(place, import.meta.url)))
+    .find((file) => existsSync(file));
+  if (found === undefined) throw notStarted("its program is missing from this installation");
+  return found;
+}
+
+function notStarted(reason: string): LockdError {
+  const rest = "without it the command is not run";
+  return new LockdError("internal", `the watchdog cannot be started: ${reason}; ${rest}`);
+}
+
+/** Our end of the watchdog process (see `watchdog-main.ts`), which guards any number of leases. */
+export class Watchdog {
+  readonly #clock: LeaseClock;
+  readonly #guarded = new Map<string, { lease: GuardedLease; readonly onLost: () => void }>();
+  #process: ChildProcess;
+  #replacements = 0;
+  #closed = false;
+  #lost = false;
+
+  /** @throws LockdError when the process cannot be started */
+  constructor(clock: LeaseClock) {
+    this.#clock = clock;
+    this.#process = this.#start();
+    if (this.#process.pid !== undefined) return;
+    this.#closed = true;
+    throw notStarted("no process could be created");
+  }
+
+  /**
+   * Starts watching the processes under this lease. `onLost` is called if the watchdog keeps
+   * exiting and is not replaced any more.
+   * @throws LockdError if that has happened already
+   */
+  guard(lease: GuardedLease, onLost: () => void): Guard {
+    if (this.#lost) throw notStarted("it keeps exiting");
+    const { leaseId } = lease;
+    const guarded = { lease, onLost };
+    this.#guarded.set(leaseId, guarded);
+    this.#write(lease);
+    return {
+      tell: (news) => {
+        guarded.lease = { ...guarded.lease, ...news };
+        this.#write({ leaseId, ...news });
+      },
+      done: () => {
+        this.#guarded.delete(leaseId);
+        this.#write({ leaseId, isOver: true });
+      },
+    };
+  }
+
+  /** The watchdog exits once all its guards are done. */
+  close(): void {
+    this.#closed = true;
+    this.#process.stdin?.end();
+    // After a short command it is still starting, which costs a third of a run's CPU time.
+    if (this.#guarded.size === 0) this.#process.kill("SIGKILL");
+  }
+
+  #write(news: Omit<GuardNews, "sleptMs">): void {
+    const { sleptMs } = this.#clock;
+    this.#process.stdin?.write(`${JSON.stringify({ ...news, sleptMs })}\n`);
+  }
+
+  #start(): ChildProcess {
+    const watchdog = spawn(process.execPath, ["--no-warnings", program()], {
+      stdio: ["pipe", "ignore", "ignore"],
+      // A session of its own: neither Ctrl-C nor Ctrl-Z of our terminal reaches it.
+      detached: true,
+      env: {},
+    });
+    watchdog.stdin?.on("error", () => {});
+    watchdog.on("error", () => this.#replace());
+    watchdog.on("exit", () => this.#replace());
+    watchdog.unref();
+    return watchdog;
+  }
+
+  /** Replaces a watchdog that exited unexpectedly. */
+  #replace(): void {
+    if (this.#closed || this.#lost) return;
+    this.#replacements += 1;
+    try {
+      if (this.#replacements > replacementsMax) throw notStarted("it keeps exiting");
+      this.#process = this.#start();
+      for (const { lease } of this.#guarded.values()) this.#write(lease);
+    } catch {
+      this.#lost = true;
+      for (const { onLost } of this.#guarded.values()) onLost();
+    }
+  }
+}
+
+/** How the leases are renewed when `lockd run` itself is gone. */
+export interface KeepingPlan {
+  /** A command line for each lease. */
+  readonly commands: readonly (readonly string[])[];
+  /** Milliseconds between renewals. Each is a new process, so they end with the watchdog. */
+  readonly everyMs: number;
+  readonly env: NodeJS.ProcessEnv;
+}
+
+/**
+ * Variables by which `lockd` finds its configuration, store and server. Only these are sent: a
+ * whole environment may overflow the pipe while the watchdog is still starting.
+ */
+const reachingNames =
+  /^((LOCKD|XDG|AWS|AZURE|IDENTITY|MSI|IMDS|SSL_CERT)_.*|HOME|PATH|TMPDIR|NODE_EXTRA_CA_CERTS)$/;
+const proxyNames = /^(https?|all|no)_proxy$/i;
+
+function islandWords(island: OnIsland["island"]): string[] {
+  if (island === undefined) return [];
+  const { server, store, bundle } = island;
+  const place = server === undefined ? ["--inline", `--store=${store}`] : [`--server=${server}`];
+  return bundle === undefined ? place : [...place, `--bundle=${bundle}`];
+}
+
+/** `env` is that of the command, which says how to reach the store or server. */
+export function keepingPlan(
+  leases: readonly (LeaseAddress & OnIsland)[],
+  ttlSeconds: number,
+  env: NodeJS.ProcessEnv,
+): KeepingPlan {
+  const keepAlive = [process.execPath, process.argv[1] ?? "", "keepalive", `--ttl=${ttlSeconds}s`];
+  // Drop the command's mark, or the renewals would be killed along with the command.
+  const reaching = Object.entries(env).filter(
+    ([name]) => (reachingNames.test(name) || proxyNames.test(name)) && name !== runLeasesVariable,
+  );
+  return {
+    commands: leases.map(({ namespace, key, leaseId, fencingToken, txnId, island }) => [
+      ...keepAlive,
+      ...islandWords(island),
+      `--key=${key}`,
+      `--namespace=${namespace}`,
+      `--lease=${leaseId}`,
+      `--fencing-token=${fencingToken}`,
+      `--txn-id=${txnId}`,
+    ]),
+    everyMs: Math.max(1, Math.floor(ttlSeconds / 3)) * 1_000,
+    env: Object.fromEntries(reaching),
+  };
+}

@@ -1,0 +1,275 @@
+/**
+ * A command and everything it started. Its processes are found in three ways, as each one misses
+ * some: by process group, by ancestry, and by an inherited environment variable, the "mark" (only
+ * where there is a /proc).
+ */
+
+import { readdirSync, readFileSync } from "node:fs";
+import { orUndefined } from "../../api/or-undefined.ts";
+
+/** Lease ids of the runs that a process works under, the outermost first, joined by colons. */
+export const runLeasesVariable = "LOCKD_RUN_LEASES";
+
+/**
+ * How the child was started: as the leader of a session and group of its own, or in ours, so that
+ * it keeps the terminal; then its descendants are looked up.
+ */
+export type ChildScope = "group" | "tree";
+
+export interface ProcessTree {
+  readonly leaseId: string;
+  readonly scope: ChildScope;
+  /** undefined: not known (yet). */
+  readonly pid: number | undefined;
+  /** {@link ProcessEntry.born} of that process; set by the watchdog, to detect a reused id. */
+  readonly born?: string | undefined;
+  /**
+   * Start times of the members found so far, by process id. Another user's process shows no mark,
+   * so it could not be found again once its parent is dead.
+   */
+  readonly seen?: Map<number, string>;
+}
+
+/** The command's process id, or undefined if the id has been reused. */
+function ownPid({ pid, born }: ProcessTree): number | undefined {
+  if (pid === undefined || born === undefined) return pid;
+  const now = procEntry(pid)?.born;
+  return now === undefined || now === born ? pid : undefined;
+}
+
+/** Most passes over the process table; they repeat until no new process appears. */
+const roundsMax = 5;
+
+/** Asks the command to exit. SIGCONT wakes a stopped process, so that it sees the SIGTERM. */
+export function terminateTree(tree: ProcessTree): void {
+  signalTree(tree, "SIGTERM");
+  signalTree(tree, "SIGCONT");
+}
+
+/**
+ * Signals the command and what it started, except for processes that have left its group. False
+ * when we lack permission for all of them.
+ */
+export function signalTree(tree: ProcessTree, signal: NodeJS.Signals): boolean {
+  const pid = ownPid(tree);
+  if (pid === undefined) return true;
+  if (tree.scope === "group") return sendTo(-pid, signal);
+  const family = [...familyOf(processTable(), pid)].reverse();
+  const sent = family.map((member) => sendTo(member, signal));
+  return sent.includes(true);
+}
+
+/** Kills every process under the lease, including daemons. Returns those it found and killed. */
+export function killTree(tree: ProcessTree): readonly ProcessEntry[] {
+  const sent = new Set<number>();
+  const killed: ProcessEntry[] = [];
+  const group = tree.scope === "group" ? ownPid(tree) : undefined;
+  for (let round = 0; round < roundsMax; round += 1) {
+    if (group !== undefined) sendTo(-group, "SIGKILL");
+    const found = members(tree).filter(({ pid }) => !sent.has(pid));
+    for (const entry of found) {
+      if (sendTo(entry.pid, "SIGKILL")) killed.push(entry);
+      sent.add(entry.pid);
+    }
+    if (found.length === 0) break;
+  }
+  return killed;
+}
+
+/** Kills and returns what a command left behind, except daemons (in a session of their own). */
+export function sweepTree(tree: ProcessTree, outsiders: Set<number>): readonly ProcessEntry[] {
+  const left = leftovers(tree, outsiders);
+  if (tree.scope === "group" && tree.pid !== undefined) sendTo(-tree.pid, "SIGKILL");
+  for (const { pid } of left) sendTo(pid, "SIGKILL");
+  return left;
+}
+
+/** Everything that belongs to the tree and still runs, this process excepted. */
+export function members(tree: ProcessTree): readonly ProcessEntry[] {
+  const pid = ownPid(tree);
+  const table = processTable().filter(isOther);
+  const family = pid === undefined ? undefined : familyOf(table, pid);
+  const found = table.filter(
+    (entry) =>
+      family?.has(entry.pid) === true ||
+      isInGroup({ ...tree, pid }, entry) ||
+      (entry.born !== "" && tree.seen?.get(entry.pid) === entry.born) ||
+      isMarked(entry, tree.leaseId),
+  );
+  for (const entry of found) tree.seen?.set(entry.pid, entry.born);
+  return found;
+}
+
+/** True when we lack permission to signal the process. */
+export function isForeign({ pid }: ProcessEntry): boolean {
+  return !sendTo(pid, 0);
+}
+
+/** The group is the only way to find another user's process whose parent is gone. */
+function isInGroup({ scope, pid }: ProcessTree, { group }: ProcessEntry): boolean {
+  return scope === "group" && pid !== undefined && group === pid;
+}
+
+/**
+ * The command's processes that still run in the session in which it was started. No process can
+ * join a session, so those of others are added to `outsiders` and not read again. Ids are reused:
+ * keep that set only for a moment.
+ */
+export function leftovers(tree: ProcessTree, outsiders: Set<number>): readonly ProcessEntry[] {
+  const { leaseId, scope, pid } = tree;
+  const table = processTable(outsiders);
+  const own = table.find((entry) => entry.pid === process.pid)?.session;
+  const session = scope === "group" ? pid : own;
+  for (const entry of table) if (entry.session !== session) outsiders.add(entry.pid);
+  return table
+    .filter(isOther)
+    .filter(
+      (entry) => isInGroup(tree, entry) || (entry.session === session && isMarked(entry, leaseId)),
+    );
+}
+
+/** Those of the command's processes that have a session of their own. */
+export function daemons(
+  tree: ProcessTree,
+  entries: readonly ProcessEntry[],
+): readonly ProcessEntry[] {
+  const session = tree.scope === "group" ? tree.pid : procEntry(process.pid)?.session;
+  // Without /proc, sessions are unknown.
+  return entries.filter((entry) => entry.session !== 0 && entry.session !== session);
+}
+
+function isOther(entry: ProcessEntry): boolean {
+  return entry.pid !== process.pid && !entry.zombie;
+}
+
+/** True when the process was started under the lease; always false without /proc. */
+function isMarked({ pid }: ProcessEntry, leaseId: string): boolean {
+  return startVariable(pid, runLeasesVariable)?.split(":").includes(leaseId) === true;
+}
+
+/** A variable of the environment a process was started with; undefined when it cannot be read. */
+export function startVariable(pid: number, name: string): string | undefined {
+  const entries = orUndefined(() => readFileSync(`/proc/${pid}/environ`, "utf8").split("\0"));
+  return entries?.find((entry) => entry.startsWith(`${name}=`))?.slice(name.length + 1);
+}
+
+/** A process and everything below it, parents first. */
+function familyOf(table: readonly ProcessEntry[], root: number): ReadonlySet<number> {
+  const found = new Set([root]);
+  // Grows while it is walked.
+  for (const pid of found) {
+    for (const entry of table) if (entry.parent === pid) found.add(entry.pid);
+  }
+  return found;
+}
+
+/** False when we lack permission. A process that is already gone is not an error. */
+export function sendTo(target: number, signal: NodeJS.Signals | 0): boolean {
+  try {
+    process.kill(target, signal);
+    return true;
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code !== "EPERM";
+  }
+}
+
+/** Process ids with names, for messages. */
+function processNames(entries: readonly ProcessEntry[]): string {
+  const names = entries.map(({ pid, name }) => `${pid} (${name})`).join(", ");
+  return entries.length === 1 ? `process ${names}` : `processes ${names}`;
+}
+
+export function leftoverText(left: readonly ProcessEntry[]): string {
+  return `killed what the command left running: ${processNames(left)}; use setsid for a service`;
+}
+
+export function daemonsText(killed: readonly ProcessEntry[]): string {
+  return `also killed what the stopped command had started as a service: ${processNames(killed)}`;
+}
+
+/** Explains why processes survive SIGKILL, and what to do about it. */
+export function survivorText(survivors: readonly ProcessEntry[]): string {
+  const others = survivors.filter(isForeign);
+  const who = processNames(others.length > 0 ? others : survivors);
+  if (others.length === 0) {
+    const isBlocked = survivors.some(({ blocked }) => blocked);
+    return isBlocked ? `${who} is stuck in a system call` : `${who} does not end`;
+  }
+  const pids = others.map(({ pid }) => pid).join(" ");
+  return `${who} belongs to another user and cannot be killed from here (sudo kill ${pids})`;
+}
+
+export interface ProcessEntry {
+  readonly pid: number;
+  readonly parent: number;
+  readonly group: number;
+  readonly session: number;
+  /** The program's name, truncated by the system. */
+  readonly name: string;
+  /** Start time, to distinguish processes with the same id; empty when unknown. */
+  readonly born: string;
+  /** Ended, and only waiting for its parent to notice. */
+  readonly zombie: boolean;
+  /** In an uninterruptible system call. */
+  readonly blocked: boolean;
+}
+
+/** Milliseconds; `ps` is only asked where there is no /proc. */
+const psMsMax = 2_000;
+
+/** All processes that can be seen, our own among them; `unwanted` ones may be left out. */
+export function processTable(unwanted?: ReadonlySet<number>): ProcessEntry[] {
+  const names = orUndefined(() => readdirSync("/proc").filter((name) => /^\d+$/.test(name)));
+  if (names === undefined) return psTable();
+  return names.map(Number).flatMap((pid) => (unwanted?.has(pid) ? [] : (procEntry(pid) ?? [])));
+}
+
+/** Index of the start time among the fields after the name in /proc/PID/stat. */
+const bornField = 19;
+
+/** One process; undefined when it is gone, or when there is no /proc. */
+export function procEntry(pid: number): ProcessEntry | undefined {
+  const stat = orUndefined(() => readFileSync(`/proc/${pid}/stat`, "utf8"));
+  if (stat === undefined) return undefined;
+  // The name in parentheses may hold anything; state, parent, group, session follow it.
+  const nameEnd = stat.lastIndexOf(")");
+  const fields = stat.slice(nameEnd + 2).split(" ");
+  const [state = "", parent, group, session] = fields;
+  return {
+    pid,
+    parent: Number(parent),
+    group: Number(group),
+    session: Number(session),
+    name: stat.slice(stat.indexOf("(") + 1, nameEnd),
+    born: fields[bornField] ?? "",
+    zombie: state === "Z" || state === "X",
+    blocked: state === "D",
+  };
+}
+
+function psTable(): ProcessEntry[] {
+  try {
+    const { execFileSync } = process.getBuiltinModule("node:child_process");
+    const text = execFileSync("ps", ["-A", "-o", "pid=,ppid=,pgid=,stat=,ucomm="], {
+      encoding: "utf8",
+      timeout: psMsMax,
+      stdio: ["ignore", "pipe", "ignore"],
+    });
+    return text.split("\n").flatMap((line) => {
+      const [pid, parent, group, state = "", ...name] = line.trim().split(/\s+/);
+      if (pid === undefined || parent === undefined) return [];
+      return {
+        pid: Number(pid),
+        parent: Number(parent),
+        group: Number(group),
+        session: 0,
+        name: name.join(" "),
+        born: "",
+        zombie: state.startsWith("Z"),
+        blocked: state.startsWith("U"),
+      };
+    });
+  } catch {
+    return [];
+  }
+}

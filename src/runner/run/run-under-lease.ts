@@ -1,0 +1,242 @@
+/** `lockd run`: acquire, run the command while renewing, commit or roll back, return its code. */
+import { randomUUID } from "node:crypto";
+import { rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { exitCodes } from "../../api/error-registry.ts";
+import { failure } from "../../api/errors.ts";
+import type { Lockd, LockdCall } from "../../api/lockd.ts";
+import { abortLater } from "../../platform/pause.ts";
+import { childScope, RunningChild, markedEnvironment } from "../process/child-process.ts";
+import { CommandTransaction } from "../txn/command-transaction.ts";
+import type { LastRun, Period } from "./last-run.ts";
+import { killAt, type LeaseTiming, renewForStart, RunClock, termAt } from "../fencing/deadlines.ts";
+import type { LeaseSet, RunGrant } from "./lease-set.ts";
+import { refuseOwnKeys, runKeysVariable } from "../txn/nested-commands.ts";
+import { survivorText } from "../process/process-tree.ts";
+import { type RunKey, type AcquireFields, acquireKeys, inLockOrder, type WaitReporter } from "./acquire-keys.ts";
+import { SignalRelay } from "../process/signals.ts";
+import { type HaltReason, supervise } from "../fencing/supervisor.ts";
+import type { TimeLimit } from "./time-limit.ts";
+import type { TxnIslands } from "../txn/txn-islands.ts";
+import { type Guard, keepingPlan, Watchdog } from "../fencing/watchdog.ts";
+import { concludeRun, outcomeText } from "./conclude-run.ts";
+import assert from "node:assert";
+import path from "node:path";
+
+export interface RunOptions {
+  readonly command: readonly string[];
+  /** The first is the main key, which the command's environment is about. */
+  readonly keys: readonly RunKey[];
+  readonly acquire: AcquireFields;
+  readonly timing: LeaseTiming;
+  /** True for the exit codes that commit. */
+  readonly commits: (exitCode: number) => boolean;
+  readonly closeTimeoutMs: number;
+  readonly limit: TimeLimit | undefined;
+  /** The run is skipped if the last one started less than this ago. */
+  readonly period: Period | undefined;
+  /** The exit code of a run that is skipped, if not 0. */
+  readonly busyExitCode: number | undefined;
+}
+
+/** A granted key, as the command's environment describes it. */
+export type CommandLease = RunGrant["result"] & Pick<RunKey, "islandName">;
+
+export interface RunDependencies {
+  readonly lockd: Lockd;
+  /** True if another server, or this process, may take over when a server is lost. */
+  readonly mayFailOver?: boolean;
+  readonly failureRetries?: number | undefined;
+  /** Set for a distributed transaction. */
+  readonly islands: TxnIslands | undefined;
+  readonly call: LockdCall;
+  /** Our own environment, which names the keys of enclosing runs. */
+  readonly env: NodeJS.ProcessEnv;
+  /** The environment in which nested `lockd` commands find the store and these leases. */
+  readonly commandEnvironment: (
+    main: CommandLease,
+    leases: readonly CommandLease[],
+    clusterId: string | undefined,
+  ) => NodeJS.ProcessEnv;
+  readonly say: (text: string) => void;
+  readonly reportWait: WaitReporter;
+  /** Called when the server has granted a shorter TTL than the requested one. */
+  readonly reportShortLease: (keys: string, grantedSeconds: number) => void;
+}
+
+interface Run extends RunOptions, RunDependencies {
+  /** `keys` in the order in which they are acquired. */
+  readonly sortedKeys: readonly RunKey[];
+  readonly clock: RunClock;
+  readonly relay: SignalRelay;
+  /** Covers all the leases, and what the command does under them. */
+  readonly transaction: CommandTransaction;
+  readonly lastRun: LastRun | undefined;
+}
+
+/** @returns the exit code @throws when an acquire fails or the command cannot be started */
+export async function runUnderLease(options: RunOptions, deps: RunDependencies): Promise<number> {
+  const { lockd, islands } = deps;
+  const keys = islands ? await withIslands(options.keys, islands, deps.call) : options.keys;
+  const sortedKeys = inLockOrder(keys);
+  for (const key of sortedKeys) await refuseEnclosingKey(key, options.acquire, deps);
+  const relay = new SignalRelay();
+  // The first nested command that records a key creates it; until then nobody can guess its name.
+  const directory = path.join(tmpdir(), `lockd-run-${randomUUID()}`);
+  const clock = new RunClock();
+  const transaction = new CommandTransaction({ lockd, clock, directory, islands });
+  const lastRun = await lastRunOf(options, deps, clock);
+  const run: Run = { ...options, ...deps, keys, sortedKeys, clock, relay, transaction, lastRun };
+  try {
+    const startedAt = clock.nowMs();
+    if ((await lastRun?.isDue({ signal: abortLater(relay.waiting) })) === false) {
+      return options.busyExitCode ?? exitCodes.ok;
+    }
+    const leases = await acquireKeys(run, startedAt, relay.waiting);
+    const { ttlSeconds } = leases.timing;
+    if (ttlSeconds < options.timing.ttlSeconds) deps.reportShortLease(leases.names, ttlSeconds);
+    return await runCommand(run, leases);
+  } finally {
+    await lastRun?.close();
+    relay.stop();
+    await rm(directory, { recursive: true, force: true });
+  }
+}
+
+/** The keys, each with its island. @throws UsageError for an unknown name, not_one_cluster */
+async function withIslands(keys: readonly RunKey[], islands: TxnIslands, call: LockdCall) {
+  const names = keys.flatMap(({ islandName }) => islandName ?? []);
+  const named = await islands.admit(names, call);
+  return keys.map((key): RunKey => {
+    const { islandName } = key;
+    return { ...key, on: islandName === undefined ? islands.home : named.get(islandName) };
+  });
+}
+
+/**
+ * Refuses a key that an enclosing run holds. With slots it refuses only if enclosing runs hold all
+ * of them. @throws already_held
+ */
+async function refuseEnclosingKey(
+  { namespace, key: name, on, slots }: RunKey,
+  acquire: AcquireFields,
+  { lockd, env, call }: RunDependencies,
+): Promise<void> {
+  for (let slot = 1; ; slot += 1) {
+    const key = slots === undefined ? name : `${name}/${slot}`;
+    try {
+      return await refuseOwnKeys(on?.lockd ?? lockd, [{ ...acquire, namespace, key }], env, call);
+    } catch (error) {
+      if (slot >= (slots ?? 1)) throw error;
+    }
+  }
+}
+
+async function lastRunOf(
+  { keys, acquire, period }: RunOptions,
+  { lockd, say, reportWait }: RunDependencies,
+  clock: RunClock,
+): Promise<LastRun | undefined> {
+  if (period === undefined) return undefined;
+  const { LastRun } = await import("./last-run.ts");
+  const request = { ...acquire, ...keys[0] };
+  return new LastRun({ lockd, clock, request, period, say, reportWait });
+}
+
+/** Runs the command under the granted leases, then commits or rolls back. */
+async function runCommand(run: Run, leases: LeaseSet): Promise<number> {
+  const { clock, relay, transaction, command, say } = run;
+  const limiting = run.limit && (await import("./time-limit.ts"));
+  const halt = new AbortController();
+  let watchdog: Watchdog | undefined;
+  let guard: Guard | undefined;
+  let child: RunningChild;
+  try {
+    await run.lastRun?.recordStart();
+    await renewForStart(leases, clock, relay.waiting);
+    const { hold, timing } = leases;
+    const { main, env } = commandSetup(run, leases);
+    const marked = { leaseId: main.leaseId, scope: childScope() };
+    watchdog = new Watchdog(clock);
+    guard = watchdog.guard({ ...marked, graceMs: timing.termGraceMs, killAt: killAt(hold) }, () =>
+      halt.abort("unguarded" satisfies HaltReason),
+    );
+    relay.waiting.throwIfAborted();
+    // This process may have been paused since the lease was granted.
+    if (clock.nowMs() >= termAt(hold, timing)) {
+      const text = `the lease of ${leases.names} was about to expire before the command started`;
+      throw failure("self_fenced", text);
+    }
+    guard.tell({ keeping: keepingPlan(leases.addresses, timing.ttlSeconds, env) });
+    child = await RunningChild.start({
+      ...marked,
+      command,
+      env,
+      onPid: (pid) => guard?.tell({ pid }),
+    });
+  } catch (error) {
+    guard?.done();
+    watchdog?.close();
+    await transaction.rollBack(run.closeTimeoutMs);
+    throw error;
+  }
+  run.lastRun?.confirmStart();
+  relay.relayTo((name) => {
+    if (child.forward(name)) return;
+    say(`${name} cannot be passed on: ${survivorText(child.survivors())}`);
+  });
+  transaction.nested.start(async ({ message }) => {
+    // A command that decided the transaction itself has released its keys and may continue.
+    const state = await transaction.recordedState();
+    if (state === "commit" || state === "rollback") return;
+    say(`${message}; stopping the command`);
+    halt.abort("key_lost" satisfies HaltReason);
+  });
+  const limited = limiting && run.limit && new limiting.LimitedChild(child, run.limit, say);
+  const deps = { held: leases, clock, child: limited ?? child, guard, halted: halt.signal, say };
+  const supervised = await supervise(deps);
+  guard.done();
+  watchdog.close();
+  await transaction.nested.stop();
+  const concluded = concludeRun({ ...run, leases }, supervised, limited?.isOver);
+  return await (transaction.txnLocal ? concluded : unlessInterrupted(run, concluded));
+}
+
+/** Milliseconds without an outcome after which the user is told what the run is waiting for. */
+const silenceMsMax = 3_000;
+
+/** The wait for an outcome over islands may last an election, so a signal ends it. */
+async function unlessInterrupted(run: Run, concluded: Promise<number>): Promise<number> {
+  const { transaction, relay, say } = run;
+  const text = `waiting for the islands to decide transaction ${transaction.txnId}`;
+  let timer: NodeJS.Timeout | undefined;
+  const interrupted = new Promise<number>((resolve) => {
+    // Not sooner: the signal that ended the command must not cut its rollback short.
+    timer = setTimeout(() => {
+      say(text);
+      relay.relayTo((name) => {
+        if (name !== "SIGINT" && name !== "SIGTERM") return;
+        say(`${name}: ${outcomeText(transaction, undefined)}`);
+        resolve(exitCodes.unavailable);
+      });
+    }, silenceMsMax);
+  });
+  return await Promise.race([concluded, interrupted]).finally(() => clearTimeout(timer));
+}
+
+/** The lease of the main key, and the environment of the command. */
+function commandSetup(run: Run, { grants }: LeaseSet) {
+  const { keys, sortedKeys, transaction } = run;
+  const leases = grants.map(({ result }, index): CommandLease => {
+    return { ...result, islandName: sortedKeys[index]?.islandName };
+  });
+  const main = leases[sortedKeys.findIndex((key) => key === keys[0])];
+  assert(main !== undefined, "the main key is one of those that were acquired");
+  const leaseIds = [main, ...leases].map(({ leaseId }) => leaseId);
+  const base = run.commandEnvironment(main, leases, transaction.clusterId);
+  const env = markedEnvironment(base, leaseIds);
+  env[runKeysVariable] = transaction.keysFile;
+  if (keys[0]?.slots === undefined) delete env.LOCKD_SLOT;
+  else env.LOCKD_SLOT = path.posix.basename(main.key);
+  return { main, env };
+}

@@ -1,0 +1,77 @@
+/** `lockd run --limit`: ends a command that runs too long. Its leases are renewed meanwhile. */
+import type { Clearing } from "../process/child-process.ts";
+import { type ProcessEntry, survivorText } from "../process/process-tree.ts";
+import type { SupervisedChild } from "../fencing/supervisor.ts";
+
+export interface TimeLimit {
+  readonly ms: number;
+  /** As it was typed. */
+  readonly text: string;
+  /** Milliseconds between SIGTERM and SIGKILL. */
+  readonly graceMs: number;
+}
+
+/** Milliseconds between checks whether the processes of a stopped command are gone. */
+const gonePollMs = 50;
+
+/** Milliseconds after which a command that survives SIGKILL is reported. */
+const goneMsMax = 1_000;
+
+/** The time counts from the construction. */
+export class LimitedChild implements SupervisedChild {
+  readonly ended: Promise<number>;
+  readonly #child: SupervisedChild;
+  #mode: "running" | "stopping" | "killed" = "running";
+  #timer: NodeJS.Timeout;
+
+  constructor(child: SupervisedChild, limit: TimeLimit, say: (text: string) => void) {
+    this.#child = child;
+    let hasEnded = false;
+    const report = (): void => say(`${survivorText(child.survivors())}; the lease is kept`);
+    const kill = (): void => {
+      this.#mode = "killed";
+      child.kill();
+      say("the command did not stop in time; killing it");
+      if (!hasEnded) this.#timer = setTimeout(report, goneMsMax);
+    };
+    this.#timer = setTimeout(() => {
+      this.#mode = "stopping";
+      child.terminate();
+      say(`the command has reached its limit of ${limit.text}; stopping it`);
+      this.#timer = setTimeout(kill, limit.graceMs);
+    }, limit.ms);
+    this.ended = child.ended.finally(() => {
+      hasEnded = true;
+      if (this.#mode !== "stopping") clearTimeout(this.#timer);
+    });
+  }
+
+  /** True if the limit was reached, however the command ended then. */
+  get isOver(): boolean {
+    return this.#mode !== "running";
+  }
+
+  terminate(): void {
+    this.#child.terminate();
+  }
+
+  kill(): void {
+    this.#child.kill();
+  }
+
+  survivors(): readonly ProcessEntry[] {
+    return this.#child.survivors();
+  }
+
+  /**
+   * A shell script ends at once on SIGTERM, so the programs that it started get the rest of the
+   * grace to clean up. Then the daemons of a command that was stopped are killed too.
+   */
+  async clear(clearing: Clearing): Promise<void> {
+    while (this.#mode === "stopping" && !clearing.all() && this.survivors().length > 0) {
+      await new Promise((resolve) => setTimeout(resolve, gonePollMs));
+    }
+    clearTimeout(this.#timer);
+    await this.#child.clear({ ...clearing, all: () => this.isOver || clearing.all() });
+  }
+}

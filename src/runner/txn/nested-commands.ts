@@ -1,0 +1,169 @@
+/**
+ * How lockd commands nested in `lockd run` or `lockd work --transaction` cooperate with the
+ * enclosing transaction. The worker has its own variables, because LOCKD_QUEUE_TXN_ID and
+ * LOCKD_CLIENT_TXN_ID are also set where nobody would commit what is sent under them.
+ */
+
+import { appendFile, mkdir } from "node:fs/promises";
+import { ForbiddenError, failure, LockdError } from "../../api/errors.ts";
+import type { AcquireRequest, AcquireResult, LeaseAddress, Lockd, LockdCall } from "../../api/lockd.ts";
+import { sameKey } from "../../api/names.ts";
+import { UsageError } from "../../api/usage-error.ts";
+import { saysLost } from "../../client/lease-keeper.ts";
+import { firstGiven } from "../../platform/values.ts";
+import { runLeasesVariable } from "../process/process-tree.ts";
+import { entryLine, keyLine, keysFileName, type NestedKey, type OnIsland, readKeysFile } from "./keys-file.ts";
+import path from "node:path";
+
+type Env = NodeJS.ProcessEnv;
+
+/** The transaction that the worker decides. */
+export const ownTxnVariable = "LOCKD_WORK_TXN_ID";
+
+/** Its cluster, if it reaches over islands. */
+export const ownClusterVariable = "LOCKD_WORK_TXN_CLUSTER";
+
+/**
+ * Paths of the files in which nested commands note, for the worker or for `lockd run`, which keys
+ * they acquired and released in its transaction. See {@link keysFileName}.
+ */
+export const ownKeysVariable = "LOCKD_WORK_KEYS";
+export const runKeysVariable = "LOCKD_RUN_KEYS";
+
+export function ownTxnId(env: Env): string | undefined {
+  return firstGiven(env[ownTxnVariable]);
+}
+
+/** The command around this one that decides the transaction, if any does. */
+export function holderOf(txnId: string, env: Env): EnclosingKey["holder"] | undefined {
+  if (txnId === ownTxnId(env)) return "lockd work";
+  return path.basename(env[runKeysVariable] ?? "") === keysFileName(txnId) ? "lockd run" : undefined;
+}
+
+/**
+ * Refuses to let a command decide its message's transaction: that would commit half of its work and
+ * leave the rest outside any transaction. @throws UsageError
+ */
+export function refuseToDecide(txnId: string | undefined, env: Env): void {
+  if (txnId === undefined || txnId !== ownTxnId(env)) return;
+  throw new UsageError(
+    `transaction ${txnId} is decided by lockd work: exit with 0 and everything in it is ` +
+      "committed, with any other code and it is rolled back",
+  );
+}
+
+interface EnclosingKey extends NestedKey {
+  readonly holder: "lockd run" | "lockd work";
+}
+
+async function enclosingKeys(env: Env): Promise<readonly EnclosingKey[]> {
+  const enclosing = [
+    { holder: "lockd work", file: firstGiven(env[ownKeysVariable]) },
+    { holder: "lockd run", file: firstGiven(env[runKeysVariable]) },
+  ] as const;
+  const found = enclosing.map(async ({ holder, file = "" }) => {
+    const txnId = path.basename(file, keysFileName(""));
+    const { keys } = await readKeysFile(file, txnId);
+    return keys.map((key) => ({ ...key, holder }));
+  });
+  return (await Promise.all(found)).flat();
+}
+
+/** Records a lease of the enclosing transaction, so that it is renewed. @throws file errors */
+export async function recordKey(
+  lease: AcquireResult & OnIsland,
+  ttlSeconds: number,
+  env: Env,
+): Promise<void> {
+  await append(lease.txnId, keyLine({ ...lease, ttlSeconds }), env);
+}
+
+/** Notes an island that holds a message of the transaction, so that it can be asked to decide. */
+export async function noteIsland(txnId: string | undefined, { island }: OnIsland, env: Env) {
+  if (island !== undefined) await append(txnId, entryLine({ island }), env).catch(() => {});
+}
+
+/** Notes a release, so that the lease is no longer renewed. */
+export async function noteReleased({ txnId, leaseId }: LeaseAddress, env: Env): Promise<void> {
+  await append(txnId, entryLine({ released: leaseId }), env).catch(() => {});
+}
+
+/** Notes that the command rolled back on purpose, so that this is not reported as a failure. */
+export async function noteRollback(txnId: string | undefined, env: Env): Promise<void> {
+  await append(txnId, entryLine({ rolled_back: true }), env).catch(() => {});
+}
+
+async function append(txnId: string | undefined, line: string, env: Env): Promise<void> {
+  if (txnId === undefined) return;
+  const files = [env[ownKeysVariable], env[runKeysVariable]];
+  const file = files.find((one) => one !== undefined && path.basename(one) === keysFileName(txnId));
+  if (file === undefined) return;
+  await mkdir(path.dirname(file), { recursive: true, mode: 0o700 });
+  await appendFile(file, line, { mode: 0o600 });
+}
+
+/**
+ * Refuses to wait for a key held by an enclosing `lockd run` or transaction. That would be a
+ * deadlock, as both keep the key until this process exits.
+ * @throws already_held
+ */
+export async function refuseOwnKeys(
+  lockd: Pick<Lockd, "describe">,
+  requests: readonly AcquireRequest[],
+  env: NodeJS.ProcessEnv,
+  call: LockdCall,
+): Promise<void> {
+  const ofRuns = (env[runLeasesVariable] ?? "").split(":").filter((id) => id !== "");
+  const ofTransactions = await enclosingKeys(env);
+  const enclosing = new Map([
+    ...ofRuns.map((id) => [id, "lockd run"] as const),
+    ...ofTransactions.map(({ leaseId, holder }) => [leaseId, holder] as const),
+  ]);
+  if (enclosing.size === 0) return;
+  for (const { namespace, key, blockSeconds = 0 } of requests) {
+    // An acquire that does not wait fails at once and names the holder.
+    if (key === undefined || blockSeconds < 0) continue;
+    const found = await lockd.describe({ namespace, key }, call).catch((error: unknown) => {
+      // Leave it to the acquire to report the problem.
+      if (!(error instanceof LockdError)) throw error;
+    });
+    const holder = enclosing.get(found?.leaseId ?? "");
+    if (holder === undefined) continue;
+    const text = `the ${holder} around this command holds ${key} until this command has ended`;
+    throw failure("already_held", text);
+  }
+}
+
+/**
+ * Renews and returns the lease that the enclosing transaction already holds on this key; a second
+ * acquire in the same transaction would wait for itself. Undefined if the transaction holds no
+ * lease on the key, or has lost it.
+ */
+export async function ownLease(
+  lockd: Pick<Lockd, "keepAlive" | "describe">,
+  request: AcquireRequest & OnIsland & { readonly ttlSeconds: number },
+  env: NodeJS.ProcessEnv,
+  call: LockdCall,
+): Promise<AcquireResult | undefined> {
+  // A create-only acquire must fail for a held key: let the store refuse it.
+  if (request.ifNotExists === true) return undefined;
+  const here = request.island?.backendHash;
+  const keys = (await enclosingKeys(env)).filter(({ island }) => island?.backendHash === here);
+  const held = keys.findLast((one) => one.txnId === request.txnId && sameKey(one, request));
+  if (held === undefined) return undefined;
+  const { namespace, key, leaseId, txnId = "" } = held;
+  const ttlSeconds = Math.max(held.ttlSeconds, request.ttlSeconds);
+  try {
+    const renewed = await lockd.keepAlive({ ...held, ttlSeconds }, call);
+    const { owner = "" } = await lockd.describe({ namespace, key }, call).catch((error) => {
+      // A certificate that may only write cannot look the owner up.
+      if (error instanceof ForbiddenError) return request;
+      throw error;
+    });
+    const { correlationId = "" } = call;
+    return { ...renewed, namespace, key, leaseId, txnId, owner, correlationId, state: undefined };
+  } catch (error) {
+    if (saysLost(error)) return undefined;
+    throw error;
+  }
+}

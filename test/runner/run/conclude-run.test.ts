@@ -1,0 +1,184 @@
+/** What becomes of a run's transaction when its command has ended; over an engine in memory. */
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
+import { exitCodes } from "../../../src/api/error-registry.ts";
+import { apiErrorOf, LockdTransportError } from "../../../src/api/errors.ts";
+import type { DecideRequest } from "../../../src/api/transactions.ts";
+import { CommandTransaction } from "../../../src/runner/txn/command-transaction.ts";
+import { LeaseSet } from "../../../src/runner/run/lease-set.ts";
+import { leaseTiming, RunClock } from "../../../src/runner/fencing/deadlines.ts";
+import { concludeRun } from "../../../src/runner/run/conclude-run.ts";
+import type { Supervised } from "../../../src/runner/fencing/supervisor.ts";
+import { addressOf, json } from "../../conformance/lockd-suite.ts";
+import { grantOf } from "./grants.ts";
+import { testEngine } from "../../support/test-engine.ts";
+import type { Lockd } from "../../../src/api/lockd.ts";
+import path from "node:path";
+
+let directory: string;
+let said: string[];
+beforeAll(() => {
+  directory = mkdtempSync(path.join(tmpdir(), "lockd-conclude-"));
+});
+afterAll(() => rmSync(directory, { recursive: true, force: true }));
+beforeEach(() => {
+  said = [];
+});
+
+const unanswered = new LockdTransportError("transport", "cut", { outcomeUnknown: true });
+
+/** A key that was changed, and a message that was sent, under the lease of a run. */
+async function begin(onDecide: (state: string, run: () => Promise<unknown>) => Promise<unknown>) {
+  const { engine, clock: engineClock } = testEngine();
+  let aheadMs = 0;
+  const steadyMs = () => Number(process.hrtime.bigint()) / 1e6 + aheadMs;
+  const clock = new RunClock({ steadyMs, bootMs: undefined });
+  const transactions = Object.assign(Object.create(engine.transactions), {
+    explain: engine.transactions.explain.bind(engine.transactions),
+    decide: (request: DecideRequest) =>
+      onDecide(request.state ?? "", () => engine.transactions.decide(request)),
+  });
+  const lockd = {
+    transactions,
+    keepAlive: engine.keepAlive.bind(engine),
+    release: engine.release.bind(engine),
+    status: engine.status.bind(engine),
+  };
+  const shared = { clock, directory, lockd: lockd as Partial<Lockd> as Lockd };
+  const transaction = new CommandTransaction(shared);
+  const { txnId } = transaction;
+  const sentAt = clock.nowMs();
+  const lease = await engine.acquire({ key: "k", owner: "w", txnId, ttlSeconds: 30 });
+  await engine.update(addressOf(lease), json({ n: 1 }));
+  await engine.queues.enqueue({ queue: "out", txnId }, Buffer.from("x"));
+  const leases = new LeaseSet(clock, leaseTiming(30, undefined));
+  const grant = grantOf(shared, lease, sentAt);
+  leases.add(grant);
+  transaction.addLease(grant.lease);
+  const supervised: Supervised = { exitCode: 0, stopped: undefined, sureUntil: sentAt + 29_000 };
+  const conclude = (given: Partial<Supervised> = {}): Promise<number> =>
+    concludeRun(
+      {
+        ...{ transaction, leases, clock, closeTimeoutMs: 5_000 },
+        ...{ commits: (code) => code === 0, say: (text) => void said.push(text) },
+      },
+      { ...supervised, ...given },
+    );
+  const isCommitted = async (): Promise<readonly [boolean, boolean]> => [
+    (await engine.get({ key: "k", public: true })).exists,
+    (await engine.queues.stats({ queue: "out" })).pendingCandidates > 0,
+  ];
+  const held = async (): Promise<boolean> => (await engine.status({ key: "k" })).held;
+  const skip = (ms: number): void => {
+    aheadMs += ms;
+  };
+  return { conclude, isCommitted, held, skip, engine, engineClock, txnId, lockd };
+}
+
+test("one decision commits all, and one rolls all back", async () => {
+  for (const exitCode of [0, 3]) {
+    const asked: string[] = [];
+    const begun = await begin((state, decide) => {
+      asked.push(state);
+      return decide();
+    });
+    expect(await begun.conclude({ exitCode })).toBe(exitCode);
+    const all = exitCode === 0;
+    expect([await begun.isCommitted(), await begun.held(), said]).toEqual([[all, all], false, []]);
+    expect(asked).toEqual([all ? "commit" : "rollback"]);
+  }
+});
+
+test("a commit whose answer is lost is sent again", async () => {
+  let lost = 0;
+  const begun = await begin(async (_state, decide) => {
+    const result = await decide();
+    lost += 1;
+    if (lost === 1) throw unanswered;
+    return result;
+  });
+  expect([await begun.conclude(), said, lost]).toEqual([0, [], 2]);
+  expect(await begun.isCommitted()).toEqual([true, true]);
+});
+
+test.each([
+  ["it came through", true],
+  ["it did not", false],
+])("a rollback settles a commit that is never answered: %s", async (_how, arrives) => {
+  const begun = await begin(async (state, decide) => {
+    if (state === "rollback") return decide();
+    if (arrives) await decide();
+    begun.skip(29_000);
+    throw unanswered;
+  });
+  const code = await begun.conclude();
+  expect(await begun.isCommitted()).toEqual([arrives, arrives]);
+  expect(code).toBe(arrives ? exitCodes.leaseLost : exitCodes.unavailable);
+  const text = arrives ? /its changes are committed, but the lease may/ : /nothing that it changed/;
+  expect(said).toEqual([expect.stringMatching(text)]);
+});
+
+test("an unknown outcome is reported with the id to look it up", async () => {
+  const begun = await begin(async () => {
+    begun.skip(10_000);
+    throw unanswered;
+  });
+  expect(await begun.conclude()).toBe(exitCodes.unavailable);
+  expect(said).toEqual([expect.stringContaining(`lockd txn replay ${begun.txnId}`)]);
+});
+
+test("a refusal after a lost answer is not reported as a rollback", async () => {
+  const refusal = apiErrorOf("txn_conflict", "is over islands here", { status: 409 });
+  let commits = 0;
+  const begun = await begin(async (state, decide) => {
+    if (state === "rollback") return decide();
+    commits += 1;
+    if (commits > 1) throw refusal;
+    await decide();
+    throw unanswered;
+  });
+  expect([await begun.conclude(), said]).toEqual([0, []]);
+});
+
+test("a release that may have committed is not undone by a second one", async () => {
+  const begun = await begin(async () => {
+    throw apiErrorOf("namespace_forbidden", "may only write", { status: 403 });
+  });
+  const { release } = begun.lockd;
+  begun.lockd.release = async (request) => {
+    const released = await release(request);
+    if (request.rollback !== true) throw unanswered;
+    return released;
+  };
+  expect(await begun.conclude()).toBe(exitCodes.unavailable);
+  expect(await begun.isCommitted()).toEqual([true, true]);
+  expect(said).toEqual([expect.stringContaining("it is unknown whether")]);
+});
+
+test("a lost lease commits nothing, and the run says so", async () => {
+  const begun = await begin((_state, decide) => decide());
+  expect(await begun.conclude({ stopped: "lease_lost" })).toBe(exitCodes.leaseLost);
+  expect(await begun.isCommitted()).toEqual([false, false]);
+  expect(said).toEqual([expect.stringContaining("nothing that it changed in lockd is committed")]);
+});
+
+test("nothing is committed when another consumer has one of its messages", async () => {
+  const begun = await begin((_state, decide) => decide());
+  const { engine, engineClock, txnId } = begun;
+  await engine.queues.enqueue({ queue: "in" }, Buffer.from("y"));
+  const take = { queue: "in", owner: "w", waitSeconds: -1, visibilityTimeoutSeconds: 20 };
+  await engine.queues.dequeue({ ...take, txnId, txnBound: true });
+  await engineClock.advance(21_000);
+  await engine.queues.dequeue(take);
+  expect(await begun.conclude()).toBe(exitCodes.conflict);
+  expect(await begun.isCommitted()).toEqual([false, false]);
+});
+
+test("a client that may not decide transactions commits by releasing its key", async () => {
+  const begun = await begin(async () => {
+    throw apiErrorOf("namespace_forbidden", "no", { status: 403 });
+  });
+  expect([await begun.conclude(), said]).toEqual([0, []]);
+  expect([await begun.isCommitted(), await begun.held()]).toEqual([[true, true], false]);
+});

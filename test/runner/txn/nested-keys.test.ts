@@ -1,0 +1,44 @@
+/** Keys that a command acquired in its transaction are renewed, even if the keys file is lost. */
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { afterEach, expect, test } from "vitest";
+import { NestedKeys } from "../../../src/runner/txn/nested-keys.ts";
+import { RunClock } from "../../../src/runner/fencing/deadlines.ts";
+import { keyLine } from "../../../src/runner/txn/keys-file.ts";
+import { until } from "../../support/until.ts";
+import type { Lockd } from "../../../src/api/lockd.ts";
+import path from "node:path";
+
+const directory = mkdtempSync(path.join(tmpdir(), "lockd-nested-"));
+const txnId = "000000000000000000v0";
+const file = path.join(directory, `${txnId}.keys`);
+const line = keyLine({
+  ...{ namespace: "default", key: "k", leaseId: "000000000000000001v0", fencingToken: 1 },
+  ttlSeconds: 3,
+});
+let nested: NestedKeys;
+let renewed = 0;
+
+afterEach(async () => {
+  await nested.stop();
+  rmSync(directory, { recursive: true, force: true });
+});
+
+test("deleting the keys file releases no key; only a recorded release does", async () => {
+  const lockd = {
+    keepAlive: async () => {
+      renewed += 1;
+      return {} as never;
+    },
+  };
+  nested = new NestedKeys({ clientOf: async () => lockd as Partial<Lockd> as Lockd, clock: new RunClock(), txnId, file });
+  writeFileSync(file, line);
+  nested.start(() => {});
+  await until(() => nested.keys.length === 1);
+  rmSync(file);
+  const before = renewed;
+  await until(() => renewed > before + 1);
+  expect(nested.keys).toHaveLength(1);
+  writeFileSync(file, `${line}{"released":"000000000000000001v0"}\n`);
+  await until(() => nested.keys.length === 0);
+});

@@ -1,0 +1,154 @@
+/** When a worker asks for messages, and when it has done enough; over an engine in memory. */
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { failure, LockdTransportError } from "../../../src/api/errors.ts";
+import type { DequeueRequest, Queues } from "../../../src/api/queues.ts";
+import { RunClock } from "../../../src/runner/fencing/deadlines.ts";
+import { Watchdog } from "../../../src/runner/fencing/watchdog.ts";
+import { Worker, type WorkPlan } from "../../../src/runner/work/worker.ts";
+import type { Engine } from "../../../src/engine/engine.ts";
+import { systemRandom } from "../../../src/platform/random.ts";
+import { testEngine } from "../../support/test-engine.ts";
+import { until } from "../../support/until.ts";
+import path from "node:path";
+
+let directory: string;
+let watchdog: Watchdog;
+let engine: Engine;
+let asked: DequeueRequest[];
+let said: string[];
+/** What the next requests for a message are refused with. */
+let refusals: unknown[];
+const clock = new RunClock();
+
+beforeEach(() => {
+  directory = mkdtempSync(path.join(tmpdir(), "lockd-worker-"));
+  watchdog = new Watchdog(clock);
+  ({ engine } = testEngine({ random: systemRandom() }));
+  [asked, said, refusals] = [[], [], []];
+});
+afterEach(async () => {
+  watchdog.close();
+  await engine.close();
+  rmSync(directory, { recursive: true, force: true });
+});
+
+function worker(command: readonly string[], given: Partial<WorkPlan> = {}): Worker {
+  const dequeue: Queues["dequeue"] = async (request, call) => {
+    asked.push(request);
+    if (refusals.length > 0) throw refusals.shift();
+    return engine.queues.dequeue(request, call);
+  };
+  const queues = new Proxy<Queues>(engine.queues, {
+    get(target, name: keyof Queues) {
+      return name === "dequeue" ? dequeue : target[name].bind(target);
+    },
+  });
+  const plan = { concurrency: 1, max: Infinity, idleExitMs: 0, closeTimeoutMs: 200, ...given };
+  return new Worker({
+    ...{ clock, termGraceMs: 200, watchdog, directory, command },
+    ...{ queues, lockd: engine, inTransaction: false },
+    take: { queue: "in", owner: "w" },
+    commandEnvironment: () => process.env,
+    plan: { ...plan, termGraceMs: 200 },
+    ...{ nackDelayMs: undefined, maxDeliveries: Infinity, say: (text) => void said.push(text) },
+  });
+}
+
+async function put(count: number): Promise<void> {
+  for (let at = 0; at < count; at += 1) {
+    await engine.queues.enqueue({ queue: "in" }, Buffer.from("x"));
+  }
+}
+
+async function left(): Promise<unknown> {
+  return (await engine.queues.list({})).queues;
+}
+
+test("drains the queue without waiting for more", async () => {
+  await put(3);
+  expect(await worker(["true"], { concurrency: 2 }).run()).toEqual({ forced: false });
+  expect(await left()).toEqual([]);
+  expect(asked.every(({ waitSeconds }) => waitSeconds === -1)).toBe(true);
+});
+
+test("takes no more than --max messages", async () => {
+  await put(3);
+  await worker(["true"], { concurrency: 2, max: 2, idleExitMs: Infinity }).run();
+  expect(await left()).toMatchObject([{ ready: 1, inFlight: 0 }]);
+});
+
+test("an idle exit mentions failed messages that will be redelivered", async () => {
+  await put(2);
+  await worker(["false"]).run();
+  expect(await left()).toMatchObject([{ delayed: 2, dead: 0 }]);
+  expect(said.at(-1)).toBe(
+    "2 messages that failed come again later; --nack-delay 0 tries them at once",
+  );
+});
+
+describe("requests that fail", () => {
+  test("a transient error is retried, and reported once", async () => {
+    await put(1);
+    refusals = [1, 2].map(() => new LockdTransportError("transport", "no route"));
+    await worker(["true"]).run();
+    expect(said).toEqual(["no messages can be taken: no route; trying again"]);
+    expect(await left()).toEqual([]);
+  });
+
+  test("a permanent error ends the worker", async () => {
+    const refused = failure("invalid_queue", "bad");
+    refusals = [refused];
+    await expect(worker(["true"], { idleExitMs: Infinity }).run()).rejects.toBe(refused);
+    expect(asked).toHaveLength(1);
+  });
+});
+
+test("a command that cannot be run ends the worker with that error alone", async () => {
+  await put(2);
+  const running = worker(["no-such-command-anywhere"], { idleExitMs: Infinity }).run();
+  await expect(running).rejects.toMatchObject({ code: "command_not_started" });
+  expect(said).toEqual([expect.stringContaining("no-such-command-anywhere: not found")]);
+  expect(await left()).toMatchObject([{ ready: 2, inFlight: 0 }]);
+});
+
+describe("asked to stop", () => {
+  test("a worker that waits for a message ends at once", async () => {
+    const waiting = worker(["true"], { idleExitMs: Infinity });
+    const running = waiting.run();
+    await until(() => expect(asked).toHaveLength(1));
+    waiting.end();
+    expect(await running).toEqual({ forced: false });
+    expect(said).toEqual([]);
+  });
+
+  test("a command that overruns is stopped, and does not count as a failure", async () => {
+    await put(1);
+    const working = worker(["sleep", "600"], { idleExitMs: Infinity });
+    const running = working.run();
+    await until(async () => expect(await left()).toMatchObject([{ inFlight: 1 }]));
+    working.end();
+    expect(await running).toEqual({ forced: true });
+    expect(said).toEqual(["ending; 1 command may go on for 0.2s"]);
+    const [again] = await engine.queues.dequeue({ queue: "in", owner: "w", waitSeconds: -1 });
+    expect(again).toMatchObject({ attempts: 2, failureAttempts: 0 });
+  });
+
+  test("after a fatal error, running commands still get their grace period", async () => {
+    await put(1);
+    const refused = failure("invalid_queue", "bad");
+    const go = path.join(directory, "go");
+    const command = ["sh", "-c", `until [ -e ${go} ]; do sleep 0.05; done`];
+    const working = worker(command, { concurrency: 2, closeTimeoutMs: 50_000 });
+    const running = expect(working.run()).rejects.toBe(refused);
+    await until(async () => expect(await left()).toMatchObject([{ inFlight: 1 }]));
+    refusals = [refused];
+    await until(() => expect(said).toHaveLength(1));
+    working.end();
+    writeFileSync(go, "");
+    await running;
+    expect(said).toEqual(Array(2).fill("ending; 1 command may go on for 50s"));
+    expect(await left()).toEqual([]);
+  });
+});
