@@ -8,6 +8,7 @@
  * are looked at regularly, too.
  */
 
+import { giveUp, retry, retryAfter, retryAtOnce, retryStream, StreamEnded, isExhausted, type RetryDecision } from "./retry/retry.ts";
 import { failure, LockdApiError, LockdError } from "../api/errors.ts";
 import type { AcquireRequest, AcquireResult } from "../api/keys.ts";
 import type { Lockd } from "../api/lockd.ts";
@@ -197,21 +198,23 @@ class SlotSearch {
     const asked = { ...request, key: slotKey(request.key, slot), blockSeconds: -1 };
     const sentAt = clock.monotonicMs();
     this.#free.delete(slot);
-    for (let failures = 1, unreached = 0; ; failures += 1) {
-      try {
-        return { lease: await this.#lockd.acquire(asked, call), sentAt };
-      } catch (error) {
-        const isAnswer = error instanceof LockdApiError;
-        if (isAnswer && error.code === "waiting") return undefined;
-        unreached = isAnswer ? 0 : unreached + 1;
-        const isEnough = failureRetries >= 0 && unreached > failureRetries;
-        if (over === undefined || over.aborted || isEnough || !isTransient(error)) {
-          this.#free.add(slot);
-          throw error;
-        }
-        await pause(clock, failurePauseMs(failures), over).catch(() => {});
-        call.signal?.throwIfAborted();
-      }
+    let unreached = 0;
+    const policy = async (error: unknown, failures: number): Promise<RetryDecision> => {
+      unreached = error instanceof LockdApiError ? 0 : unreached + 1;
+      const isLast = over === undefined || over.aborted || isExhausted(unreached, failureRetries);
+      if (isLast || !isTransient(error)) return giveUp(error);
+      // The end of the wait cuts the pause short, but one more attempt follows.
+      await pause(clock, failurePauseMs(failures), over).catch(() => {});
+      call.signal?.throwIfAborted();
+      return retryAtOnce;
+    };
+    try {
+      const lease = await retry(() => this.#lockd.acquire(asked, call), { clock, policy });
+      return { lease, sentAt };
+    } catch (error) {
+      if (error instanceof LockdApiError && error.code === "waiting") return undefined;
+      this.#free.add(slot);
+      throw error;
     }
   }
 

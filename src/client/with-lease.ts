@@ -1,5 +1,6 @@
 /** The short ways to a lease: by its key alone, around a function, and without waiting. */
 
+import { giveUp, retry, retryAfter, retryAtOnce, retryStream, StreamEnded, isExhausted, type RetryDecision } from "./retry/retry.ts";
 import { LockdError } from "../api/errors.ts";
 import { acquiredKeyText, normalizeKey, normalizeNamespace } from "../api/names.ts";
 import { closedError } from "../api/transport-call.ts";
@@ -22,7 +23,7 @@ import type {
 } from "./types.ts";
 
 /** Tries for a key that is free again each time its holder is looked up. */
-const triesMax = 3;
+const attemptsMax = 3;
 
 const leaseOptionNames = Object.keys(leaseOptions) as (keyof Given)[];
 
@@ -114,15 +115,21 @@ export async function trySession(
   call: LeaseCall<unknown>,
 ): Promise<{ acquired: true; lease: Session } | Busy> {
   const { waitMs = "none" } = call.request;
-  for (let tries = 1; ; tries += 1) {
-    const request = { ...call.request, waitMs: tries === 1 ? waitMs : "none" } as const;
-    try {
-      return { acquired: true, lease: await openSession(client, { ...call, request }) };
-    } catch (error) {
-      if (!isBusy(error)) throw error;
-    }
-    const holder = await holderOf(client, call);
-    if (holder.owner !== undefined || tries === triesMax) return { acquired: false, holder };
+  let holder: Holder = {};
+  const attempt = (number: number): Promise<Session> => {
+    const request = { ...call.request, waitMs: number === 1 ? waitMs : "none" } as const;
+    return openSession(client, { ...call, request });
+  };
+  const policy = async (error: unknown, failures: number): Promise<RetryDecision> => {
+    if (!isBusy(error)) return giveUp(error);
+    holder = await holderOf(client, call);
+    return holder.owner === undefined && failures < attemptsMax ? retryAtOnce : giveUp(error);
+  };
+  try {
+    return { acquired: true, lease: await retry(attempt, { clock: client.options.clock, policy }) };
+  } catch (error) {
+    if (!isBusy(error)) throw error;
+    return { acquired: false, holder };
   }
 }
 

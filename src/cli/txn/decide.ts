@@ -5,7 +5,7 @@ import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import type { DecideRequest, TxnResult, TxnState } from "../../api/transactions.ts";
 import { asUnknown, mayHaveTakenEffect, statedOutcome } from "../../client/outcome.ts";
 import { doublingPauses } from "../../client/retry/backoff.ts";
-import { decideById, type TxnWithParticipants, txnWithParticipants } from "../../client/txn/by-id.ts";
+import { retryTxnCall, decideById, type TxnWithParticipants, txnWithParticipants } from "../../client/txn/by-id.ts";
 import { retry } from "../../client/retry/retry.ts";
 import { BaseCommand } from "../base-command.ts";
 import { type ConnectInput, clientConfig } from "../connection/mode.ts";
@@ -133,41 +133,14 @@ async function noteParticipants(
   else if (participants.length === 0) note(`nothing was changed under transaction ${txnId}`);
 }
 
-/** Milliseconds before each retry, and for all attempts together. */
-const retryPauseMs = doublingPauses(100, 1_000);
-const retryMsMax = 10_000;
-
-/** Retries on transient errors; `send` must be idempotent, as decisions are. */
+/** Retries an idempotent call on a transaction, as often as `--retries` allows. */
 export async function withRetries<T>(
   send: () => Promise<T>,
   signal: AbortSignal,
   input?: ConnectInput,
 ): Promise<T> {
   const retries = input && retriesOf(input, await clientConfig(input));
-  const endMs = performance.now() + retryMsMax;
-  let isInDoubt = false;
-  for (let retry = 1; ; retry += 1) {
-    try {
-      return await send();
-    } catch (cause) {
-      // A refusal of this try does not undo an earlier one.
-      const error = isInDoubt && statedOutcome(cause) === undefined ? asUnknown(cause) : cause;
-      isInDoubt ||= mayHaveTakenEffect(cause);
-      const pauseMs = retryPauseMs(retry);
-      const late = performance.now() + pauseMs > endMs;
-      // With `--retries` the connection has repeated all but the troubles of the islands.
-      const isOfIslands = error instanceof LockdError && /^(tc|txn)_/.test(error.code);
-      if (retries !== undefined && (retry > retries || !isOfIslands)) throw error;
-      if (late || !isTransient(error) || !(await pauseOrAbort(pauseMs, signal))) throw error;
-    }
-  }
-}
-
-function isTransient(error: unknown): boolean {
-  const code = error instanceof LockdError ? error.code : undefined;
-  // That names the outcome, and the server goes on telling the island by itself.
-  if (code === "txn_fanout_failed") return false;
-  return mayRetry(error) || code === "tc_not_leader";
+  return await retryTxnCall(send, { clock: new SystemClock(), signal, retries });
 }
 
 /** The result of a dry run. */

@@ -1,3 +1,4 @@
+import { giveUp, retry, retryAfter, retryAtOnce, retryStream, StreamEnded, isExhausted, type RetryDecision } from "../retry/retry.ts";
 import { BusySet } from "../../platform/bytes/busy-map.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { pause } from "../../platform/pause.ts";
@@ -47,28 +48,29 @@ export class Consumer<M extends Taken> {
   /** Resolves once stopped and all work has ended. @throws what `failed` rejects with */
   async run(): Promise<void> {
     const { signal, clock } = this.#given;
+    const policy = (error: unknown) => this.#afterFailure(error);
     try {
       while (!signal.aborted) {
-        const pauseMs = await this.#pauseAfterStream();
-        if (pauseMs > 0) await pause(clock, pauseMs, signal).catch(() => signal.aborted);
+        const hadMessages = await retry(() => this.#stream(), { clock, signal, policy });
+        this.#failures = 0;
+        // Pause after an empty stream, to avoid a busy loop.
+        if (!hadMessages) await pause(clock, idlePauseMs, signal);
       }
+    } catch (error) {
+      if (!signal.aborted || error !== signal.reason) throw error;
     } finally {
       await Promise.all(this.#inHand);
     }
   }
 
-  /** Runs one stream to its end and returns the pause before the next. */
-  async #pauseAfterStream(): Promise<number> {
-    try {
-      const brought = await this.#stream();
-      this.#failures = 0;
-      // Pause after an empty stream, to avoid a busy loop.
-      return brought ? 0 : idlePauseMs;
-    } catch (error) {
-      if (this.#given.signal.aborted) return 0;
-      this.#failures += 1;
-      return await this.#given.failed(error, this.#failures);
-    }
+  /** The retry policy. It counts failures itself, because a handled message resets the count. */
+  async #afterFailure(error: unknown): Promise<RetryDecision> {
+    const { signal } = this.#given;
+    signal.throwIfAborted();
+    this.#failures += 1;
+    const pauseMs = await this.#given.failed(error, this.#failures);
+    signal.throwIfAborted();
+    return pauseMs > 0 ? retryAfter(pauseMs) : retryAtOnce;
   }
 
   /** @returns whether the stream delivered any message */

@@ -1,3 +1,4 @@
+import { giveUp, retry, retryAfter, retryAtOnce, retryStream, StreamEnded, isExhausted, type RetryDecision } from "../retry/retry.ts";
 import { LockdApiError, MessageSettledError } from "../../api/errors.ts";
 import { plainJson } from "../../api/json-text.ts";
 import { errorInfo } from "../../api/last-error.ts";
@@ -193,17 +194,14 @@ export class Message implements QueueMessage {
   async ackSurely(withinMs = Number.POSITIVE_INFINITY): Promise<void> {
     const { clock, closeTimeoutMs } = this.#host.options;
     const until = Math.min(this.hold.sureUntil, clock.monotonicMs() + withinMs);
-    for (let tries = 1; ; tries += 1) {
-      try {
-        await this.ack({ timeoutMs: Math.min(closeTimeoutMs, withinMs) });
-        return;
-      } catch (error) {
-        const pauseMs = updatePauseMs(tries);
-        const isLate = clock.monotonicMs() + pauseMs >= until;
-        if (isLate || isNotOurs(error) || !isRetryable(error)) throw error;
-        await pause(clock, pauseMs, undefined);
-      }
-    }
+    const policy = (error: unknown, failures: number): RetryDecision => {
+      const pauseMs = updatePauseMs(failures);
+      const isLate = clock.monotonicMs() + pauseMs >= until;
+      const isFinal = isLate || isNotOurs(error) || !isRetryable(error);
+      return isFinal ? giveUp(error) : retryAfter(pauseMs);
+    };
+    const timeoutMs = Math.min(closeTimeoutMs, withinMs);
+    await retry(() => this.ack({ timeoutMs }), { clock, policy });
   }
 
   nack(o?: Call<{ delayMs?: number | undefined; error?: unknown }>): Promise<void> {

@@ -1,3 +1,4 @@
+import { giveUp, retry, retryAfter, retryAtOnce, retryStream, StreamEnded, isExhausted, type RetryDecision } from "../retry/retry.ts";
 import { randomUUID } from "node:crypto";
 import { isReplayable } from "../../api/bodies.ts";
 import { LockdApiError, LockdConfigError } from "../../api/errors.ts";
@@ -71,16 +72,16 @@ export class QueueCalls extends ClientBase implements QueueClient {
 
   async *watch(queue: string, o?: InNamespace): AsyncGenerator<QueueWatchEvent> {
     const { namespace = this.namespace, signal } = callOptions(o);
-    for (;;) {
-      try {
-        const events = await this.lockd.queues.watch({ namespace, queue }, this.carrierCall(o));
-        for await (const event of events) yield answers.queueEvent(event);
-      } catch (error) {
-        if (!this.options.mayFailOver || !isStreamLost(error)) throw error;
-      }
-      signal?.throwIfAborted();
-      await pause(this.options.clock, watchPauseMs, signal);
+    const { clock, mayFailOver } = this.options;
+    const watch = () => this.lockd.queues.watch({ namespace, queue }, this.carrierCall(o));
+    async function* open(): AsyncGenerator<QueueWatchEvent> {
+      for await (const event of await watch()) yield answers.queueEvent(event);
     }
+    const policy = (error: unknown): RetryDecision => {
+      const reconnects = error instanceof StreamEnded || (mayFailOver && isStreamLost(error));
+      return reconnects ? retryAfter(watchPauseMs) : giveUp(error);
+    };
+    yield* retryStream(open, { clock, signal, policy, endless: true });
   }
 
   readonly queueStats: QueueClient["queueStats"] = async (queue, o) => {

@@ -1,10 +1,20 @@
 /**
- * Calls on a transaction that is known only by its id. A certificate with narrow rights is refused
- * the plain form of each call, so each falls back to a form that needs fewer rights.
+ * Calls on a transaction that is known only by its id. Where a certificate with narrow rights is
+ * refused the plain form of a call, the call falls back to a form that needs fewer rights.
  */
-import { ForbiddenError, LockdApiError } from "../../api/errors.ts";
+import { giveUp, retry, retryAfter, retryAtOnce, retryStream, StreamEnded, isExhausted, type RetryDecision } from "../retry/retry.ts";
+import { ForbiddenError, LockdApiError, LockdError } from "../../api/errors.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import type { DecideRequest, Transactions, TxnParticipantStory, TxnResult, TxnState } from "../../api/transactions.ts";
+
+import type { ClientClock } from "../../platform/client-ports.ts";
+import { asUnknown, mayHaveTakenEffect, statedOutcome } from "../outcome.ts";
+import { mayRetry } from "../queue/reconnect.ts";
+import { doublingPauses } from "../retry/backoff.ts";
+
+/** Milliseconds before each retry, and for all attempts together. */
+const retryPauseMs = doublingPauses(100, 1_000);
+const retryMsMax = 10_000;
 
 /** Prepares, commits or rolls back. */
 export async function decideById(
@@ -73,4 +83,42 @@ export async function txnWithParticipants(
     const participants = (open?.participants ?? []).map((one) => ({ ...one, now: "enlisted" }));
     return { txnId, state, participants };
   }
+}
+
+interface TxnRetryOptions {
+  readonly clock: ClientClock;
+  readonly signal: AbortSignal;
+  /** Set if the transport retries by itself. Only errors of the islands are then retried here. */
+  readonly retries: number | undefined;
+}
+
+/**
+ * Retries `send` after transient errors. It must be idempotent, as decisions and replays are.
+ * @throws the last attempt's error, even after an abort, because it tells if the outcome is unknown
+ */
+export async function retryTxnCall<T>(
+  send: () => Promise<T>,
+  { clock, signal, retries }: TxnRetryOptions,
+): Promise<T> {
+  const endMs = clock.monotonicMs() + retryMsMax;
+  let isOutcomeOpen = false;
+  let error: unknown;
+  const policy = (cause: unknown, failures: number): RetryDecision => {
+    // A refusal of this attempt does not undo an earlier one.
+    error = isOutcomeOpen && statedOutcome(cause) === undefined ? asUnknown(cause) : cause;
+    isOutcomeOpen ||= mayHaveTakenEffect(cause);
+    const isOfIslands = error instanceof LockdError && /^(tc|txn)_/.test(error.code);
+    if (retries !== undefined && (failures > retries || !isOfIslands)) return giveUp(error);
+    const pauseMs = retryPauseMs(failures);
+    const isLate = clock.monotonicMs() + pauseMs > endMs;
+    return isLate || !isWorthRetry(error) ? giveUp(error) : retryAfter(pauseMs);
+  };
+  return await retry(send, { clock, signal, policy }).catch(() => Promise.reject(error));
+}
+
+function isWorthRetry(error: unknown): boolean {
+  const code = error instanceof LockdError ? error.code : undefined;
+  // This error names the outcome, and the server keeps sending it to the missing island by itself.
+  if (code === "txn_fanout_failed") return false;
+  return mayRetry(error) || code === "tc_not_leader";
 }

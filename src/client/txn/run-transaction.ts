@@ -1,3 +1,4 @@
+import { giveUp, retry, retryAfter, retryAtOnce, retryStream, StreamEnded, isExhausted, type RetryDecision } from "../retry/retry.ts";
 import { failure, LockdApiError, LockdConfigError, LockdTimeoutError } from "../../api/errors.ts";
 import { pause, untilAborted } from "../../platform/pause.ts";
 import { type Outcome, tooBusy } from "../acquire-for-update.ts";
@@ -11,7 +12,7 @@ import {
 import { isRetryable } from "../error-tests.ts";
 import { type HeldLease, isOwnConflict } from "../held-lease.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
-import { AcquirePauses } from "../retry/backoff.ts";
+import { backoffPauseMs } from "../retry/backoff.ts";
 import type { Call } from "../types.ts";
 import { mintTxnId } from "./own-txn.ts";
 import { RunningTransaction } from "./running-transaction.ts";
@@ -34,17 +35,22 @@ export async function runTransaction<T>(
   const { clock, backoff, random } = client.options;
   const limit = limitedSignal(clock, options, "transaction");
   const { signal } = limit;
-  const pauses = new AcquirePauses(backoff, random);
+  let mayRerun = false;
+  const run = async (attempt: number): Promise<T> => {
+    mayRerun = false;
+    const txnId = mintTxnId(clock.wallMs());
+    const tx = new RunningTransaction(client, { ...terms, txnId, attempt, signal });
+    const result = await runOnce(tx, work, signal);
+    if (result.kind === "done") return result.value;
+    mayRerun = result.again;
+    throw result.error;
+  };
+  const policy = (error: unknown, failures: number): RetryDecision => {
+    if (!mayRerun || failures > retries || signal?.aborted === true) return giveUp(error);
+    return retryAfter(backoffPauseMs(backoff, failures, random));
+  };
   try {
-    for (let attempt = 1; ; attempt += 1) {
-      const txnId = mintTxnId(clock.wallMs());
-      const tx = new RunningTransaction(client, { ...terms, txnId, attempt, signal });
-      const outcome = await runOnce(tx, work, signal);
-      if (outcome.kind === "done") return outcome.value;
-      const again = outcome.again && attempt <= retries && signal?.aborted !== true;
-      if (!again) throw outcome.error;
-      await pause(clock, pauses.next(undefined), signal);
-    }
+    return await retry(run, { clock, signal, policy });
   } finally {
     limit.done();
   }
