@@ -3,10 +3,10 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
+import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { processTable } from "../../src/runner/process/process-tree.ts";
 import { lockdProgram } from "./children.ts";
-import path from "node:path";
 
 /** Megabytes (10^6 bytes) for each run. */
 export interface HeldMemory {

@@ -67,7 +67,7 @@ export async function acquireLease(
   const ttlSeconds = wireSeconds("ttlMs", input.ttlMs);
   checkOwner(input.owner, "acquire");
   const { key, namespace = client.namespace, owner, ifNotExists, txnId, txnLocal } = input;
-  // Shared by all retries of this call, so that they find a grant whose answer was lost.
+  // All retries of this call share the key, so that they find a grant whose response was lost.
   const { idempotencyKey = mintRepeatKey() } = input;
   const wait = blockSeconds(input.waitMs);
   const slots = slotOptionsOf(client, input);
@@ -95,7 +95,7 @@ export async function acquireLease(
       await checkJoined(lockd, result, txnId, { ...call, timeoutMs: closeTimeoutMs });
     }
     const granted = clearlyShortenedTo(clock, result.expiresAtUnix, ttlSeconds);
-    warnOfShort(client.options, result.key, { granted, asked: ttlSeconds });
+    warnOfShort(client.options, result.key, { granted, requested: ttlSeconds });
     return grant;
   } catch (error) {
     throw acquireFailure(error, wait, clock.monotonicMs() - startedMs);
@@ -111,7 +111,7 @@ function slotOptionsOf({ options }: ClientBase, input: AcquireRequest): SlotOpti
     throw invalid(`must be a whole number from 1 to ${slotsMax}`);
   }
   if (!key?.trim()) throw invalid("needs a key");
-  // Both are about one key, and which one it will be is not known.
+  // Both options concern one key, and it is not known in advance which slot is granted.
   if (ifNotExists === true || idempotencyKey !== undefined) {
     throw invalid("cannot be combined with ifNotExists or idempotencyKey");
   }

@@ -7,7 +7,7 @@ import type { TransportCall } from "../api/transport-call.ts";
 import { withDetails } from "../api/with-details.ts";
 import { callOptions } from "./call-options.ts";
 import type { ResolvedSessionOptions } from "./client-options.ts";
-import { clockRateShare, type Hold, heldSince, type LeaseKeeper } from "./lease-keeper.ts";
+import { clockDriftFraction, type Hold, heldSince, type LeaseKeeper } from "./lease-keeper.ts";
 import { SerialQueue } from "./serial-queue.ts";
 import type { Call } from "./types.ts";
 
@@ -35,11 +35,11 @@ export interface LeaseInfo {
   readonly ttlSeconds?: number;
   /** Renewals ask for whole seconds, and the server rounds the expiry up. Default: exact times. */
   readonly wholeSeconds?: boolean;
-  /** True when the caller named the transaction, so that its coordinator decides it. */
+  /** True when the caller named the transaction, so that a release does not decide it alone. */
   readonly joined?: boolean;
 }
 
-/** What the next change expects to find. */
+/** The version and etag that the next change expects, for compare-and-swap. */
 interface ExpectedState {
   readonly version: number;
   readonly etag: string;
@@ -56,7 +56,7 @@ export class HeldLease {
   fencingToken: number;
   /** Absent for a lease that was obtained elsewhere. */
   hold: Hold | undefined;
-  /** Longest lease time that the server was found to grant. */
+  /** The longest TTL that the server was found to grant. */
   longestMs = Number.POSITIVE_INFINITY;
   version: number;
   etag: string;
@@ -81,7 +81,7 @@ export class HeldLease {
   keeper: LeaseKeeper | undefined;
   readonly #atEnd: ((leaseOver: boolean) => void)[] = [];
   /** Errors thrown by calls under this lease, as opposed to a handler's own errors. */
-  #raised: WeakSet<object> | undefined;
+  #thrown: WeakSet<object> | undefined;
   #over = false;
 
   constructor({ lockd, options }: LeaseHost, facts: LeaseInfo) {
@@ -101,9 +101,9 @@ export class HeldLease {
     return { namespace, key, leaseId, txnId, fencingToken: this.fencingToken };
   }
 
-  /** The carrier's form of a call's options. */
-  carrierCall(given?: Call<object>): TransportCall {
-    const { signal, timeoutMs, correlationId = this.facts.correlationId } = callOptions(given);
+  /** A call's options as the transport takes them. */
+  carrierCall(call?: Call<object>): TransportCall {
+    const { signal, timeoutMs, correlationId = this.facts.correlationId } = callOptions(call);
     return { signal, timeoutMs, correlationId, preferEndpoint: this.facts.endpoint };
   }
 
@@ -148,18 +148,19 @@ export class HeldLease {
     const { clock } = this.options;
     const hold = heldSince(sentAt, Math.min(ttlMs, this.longestMs));
     const nowMs = clock.monotonicMs();
-    // A server that names the exact end does not round it down. The second that is set aside for
-    // that is a welcome margin on a fast line, but a slow one needs it for its round trips.
+    // `heldSince` sets a second aside for servers that round the expiry. If the response has the
+    // exact expiry, a slow connection gets up to two round trips of that second back. A fast one
+    // keeps it as a margin.
     const exactUntil = Math.min(
       hold.sureUntil + 2 * (nowMs - sentAt),
-      sentAt + hold.ttlMs * (1 - clockRateShare),
+      sentAt + hold.ttlMs * (1 - clockDriftFraction),
       nowMs + (this.expiresAtMs ?? 0) - clock.wallMs(),
     );
     this.hold = { sentAt, ttlMs: hold.ttlMs, sureUntil: Math.max(hold.sureUntil, exactUntil) };
     return this.hold;
   }
 
-  /** Adopts the fencing token of an answer; 0 means that it carried none. */
+  /** Adopts the fencing token of a response; 0 means that the response had none. */
   sawToken(token: number | undefined): void {
     if (token !== undefined && token > 0) this.fencingToken = token;
   }
@@ -210,7 +211,7 @@ export class HeldLease {
       // The change may have been staged, so losing the lease is no longer harmless.
       if (stages && isOutcomeUnknown(error)) {
         this.dirty = true;
-        // Nor is it known any more what a commit would publish.
+        // It is also no longer known what a commit would publish.
         this.staged = undefined;
       }
       throw this.remember(error);
@@ -233,15 +234,18 @@ export class HeldLease {
         : error;
     // A call that was in flight during the release does not mean that the lease was lost.
     if (marked instanceof LeaseLostError && !this.#over) this.abort.abort(marked);
-    this.#raised ??= new WeakSet();
-    if (typeof marked === "object" && marked !== null) this.#raised.add(marked);
+    this.#thrown ??= new WeakSet();
+    if (typeof marked === "object" && marked !== null) this.#thrown.add(marked);
     return marked;
   }
 
-  /** The answer with a body that records its errors: it may break off after the call returned. */
-  watchBody<Answer extends { readonly body: BodyOut }>(answer: Answer): Answer {
-    const { body } = answer;
-    if (body instanceof Uint8Array) return answer;
+  /**
+   * Wraps a streamed body so that its errors are recorded too: it may break after the call
+   * returned.
+   */
+  watchBody<Response extends { readonly body: BodyOut }>(response: Response): Response {
+    const { body } = response;
+    if (body instanceof Uint8Array) return response;
     const iterate = (): AsyncIterator<Uint8Array> => {
       const chunks = body[Symbol.asyncIterator]();
       return {
@@ -249,7 +253,7 @@ export class HeldLease {
         return: async () => (await chunks.return?.()) ?? { done: true, value: undefined },
       };
     };
-    return { ...answer, body: { [Symbol.asyncIterator]: iterate, close: () => body.close() } };
+    return { ...response, body: { [Symbol.asyncIterator]: iterate, close: () => body.close() } };
   }
 
   abandon(): void {
@@ -258,7 +262,7 @@ export class HeldLease {
   }
 
   raisedHere(error: unknown): boolean {
-    return typeof error === "object" && error !== null && this.#raised?.has(error) === true;
+    return typeof error === "object" && error !== null && this.#thrown?.has(error) === true;
   }
 }
 
@@ -267,7 +271,9 @@ export function isOutcomeUnknown(error: unknown): boolean {
   return error instanceof LockdError && error.outcomeUnknown;
 }
 
-/** True if a change was repeated after a lost answer, and may have met its own first attempt. */
+/**
+ * True if a change was retried after a lost response, and may conflict with its own first attempt.
+ */
 export function isOwnConflict(error: unknown): boolean {
   if (!(error instanceof LockdError) || !error.outcomeUnknown) return false;
   return error.code === "version_conflict" || error.code === "etag_mismatch";

@@ -10,51 +10,55 @@ import { failure, LockdError } from "../api/errors.ts";
 import type { ClientClock } from "../platform/client-ports.ts";
 import { updatePauseMs } from "./retry/backoff.ts";
 
-/** A lease that is not exact ends up to a second later than asked for; on old servers, earlier. */
+/** A lease in whole seconds ends up to a second later than requested; on older servers, earlier. */
 export const roundedMs = 1_000;
 
 /** Fraction of the lease time by which the clocks of two machines may drift apart. */
-export const clockRateShare = 0.02;
+export const clockDriftFraction = 0.02;
 
 /** Work is stopped this long before the lease may expire: the smaller of the two applies. */
 const stopMsMax = 500;
-const stopShare = 0.05;
+const stopFraction = 0.05;
 
 /** A renewal starts at half the lease time, or earlier to leave this much for retries. */
 const retryRoomMs = 700;
 
 /** Timeout of one renewal. */
-const tryMsMax = 5_000;
+const attemptMsMax = 5_000;
 
-/** A longer time until the answer is taken for a wait or a pause, not for a slow line. */
+/**
+ * A longer round trip is put down to a wait for the key or a paused process, not to the network.
+ */
 const tripMsMax = 1_000;
 
-/** A line is slow if a round trip takes this fraction of the time that a lease can be used. */
-const slowShare = 0.1;
+/**
+ * A connection is slow if a round trip takes this fraction of the time that a lease can be used.
+ */
+const slowFraction = 0.1;
 
 /** Timeout of a renewal after the process was paused, when the lease may already be lost. */
-const lateTryMsMax = 1_000;
+const lateAttemptMsMax = 1_000;
 
-/** After the process was paused, time to read an answer that may have arrived meanwhile. */
+/** After the process was paused, the time to read a response that may have arrived meanwhile. */
 const unreadMs = 50;
 
 /** A late timer is blamed on this thread if it was busy for this fraction of the delay. */
-const busyShare = 0.9;
+const busyFraction = 0.9;
 
 /** How long a lease can be relied on. */
 export interface Hold {
   /** Time just before the last successful grant or renewal was sent. */
   readonly sentAt: number;
-  /** The lease time that was asked for. */
+  /** The requested TTL. */
   readonly ttlMs: number;
-  /** Until then nobody else can be granted it. */
+  /** Until this time nobody else can be granted the key or message. */
   readonly sureUntil: number;
 }
 
 /** `endsAt` caps the hold when the server is known to end the lease earlier. */
 export function heldSince(sentAt: number, ttlMs: number, endsAt = Number.POSITIVE_INFINITY): Hold {
   const leastMs = Math.max(ttlMs - roundedMs, Math.min(ttlMs, roundedMs));
-  const sureUntil = Math.min(sentAt + leastMs - ttlMs * clockRateShare, endsAt);
+  const sureUntil = Math.min(sentAt + leastMs - ttlMs * clockDriftFraction, endsAt);
   return { sentAt, ttlMs, sureUntil };
 }
 
@@ -73,7 +77,7 @@ export function saysLost(error: unknown): boolean {
 
 export interface KeeperOptions {
   /** Renew after this fraction of the usable time. Default: at half the ttl, or earlier. */
-  readonly renewShare?: number;
+  readonly renewFraction?: number;
   /** Keep trying until a renewal reports the lease gone; the caller watches the deadline. */
   readonly isEndless?: boolean;
   readonly clock: ClientClock;
@@ -92,8 +96,11 @@ export interface KeeperOptions {
 }
 
 /**
- * Renews one lease. Modes: resting (at first, and after `stop`); keeping (after `start`); ending
- * (after `letEnd`: no more renewals, but the expiry is still reported); lost (final).
+ * Renews one lease. Its modes are:
+ * - `resting`: at first, and after `stop`.
+ * - `keeping`: after `start`.
+ * - `ending`: after `letEnd`. It renews no more, but still reports the expiry.
+ * - `lost`: after it has called `lost`. This mode is final.
  */
 export class LeaseKeeper {
   readonly #options: KeeperOptions;
@@ -104,7 +111,7 @@ export class LeaseKeeper {
   #renewAt = 0;
   /** The time between the first renewal of this hold and `#stopAt`. */
   #roomMs = 0;
-  /** How long the last grant or renewal was on its way. */
+  /** The round-trip time of the last grant or renewal. */
   #tripMs = 0;
   #isRenewing = false;
   /** Consecutive failed renewals. */
@@ -121,7 +128,7 @@ export class LeaseKeeper {
   constructor(options: KeeperOptions) {
     this.#options = options;
     this.#hold = options.hold;
-    this.#holdOn(options.hold);
+    this.#adopt(options.hold);
   }
 
   start(): void {
@@ -146,19 +153,19 @@ export class LeaseKeeper {
 
   /** Adopts a renewal that was made elsewhere, even one that shortened the lease. */
   renewed(hold: Hold): void {
-    this.#holdOn(hold);
+    this.#adopt(hold);
     if (this.#isWatching) this.#check();
   }
 
   /** Renews at once: the machine slept or its clock was set, so the lease may be gone. */
-  doubt(): void {
+  renewNow(): void {
     this.#renewAt = this.#options.clock.monotonicMs();
     if (this.#isWatching) this.#check();
   }
 
   /** True when the lease ended while this thread was too busy to renew it. */
   get starved(): boolean {
-    this.#noteStarved();
+    this.#detectStarvation();
     return this.#starved;
   }
 
@@ -166,20 +173,20 @@ export class LeaseKeeper {
     return this.#mode === "keeping" || this.#mode === "ending";
   }
 
-  #holdOn(hold: Hold): void {
-    const { clock, renewShare, isEndless } = this.#options;
+  #adopt(hold: Hold): void {
+    const { clock, renewFraction, isEndless } = this.#options;
     const { sentAt, ttlMs, sureUntil } = hold;
-    const stopAt = sureUntil - Math.min(stopMsMax, ttlMs * stopShare);
+    const stopAt = sureUntil - Math.min(stopMsMax, ttlMs * stopFraction);
     const usableMs = Math.max(0, stopAt - sentAt);
     const afterMs =
-      renewShare === undefined
+      renewFraction === undefined
         ? Math.min(ttlMs / 2, Math.max(usableMs / 2, usableMs - retryRoomMs))
-        : usableMs * renewShare;
+        : usableMs * renewFraction;
     this.#hold = hold;
     this.#stopAt = isEndless === true ? Number.POSITIVE_INFINITY : stopAt;
     this.#tripMs = Math.min(tripMsMax, Math.max(0, clock.monotonicMs() - sentAt));
-    // On a slow line the answer should be here by then, not just the request on its way.
-    const isSlow = this.#tripMs > usableMs * slowShare;
+    // On a slow connection, start one round trip earlier, so that the response arrives in time.
+    const isSlow = this.#tripMs > usableMs * slowFraction;
     this.#renewAt = sentAt + afterMs - (isSlow ? this.#tripMs : 0);
     this.#roomMs = usableMs - afterMs;
     this.#failures = 0;
@@ -195,22 +202,22 @@ export class LeaseKeeper {
     if (now >= this.#stopAt) {
       // The process was paused or the machine slept. The lease may still be valid: try once.
       const isUntried = mayRenew && this.#failures === 0 && now < sentAt + ttlMs + roundedMs;
-      if (isUntried) this.#running = this.#renew(lateTryMsMax);
-      else this.#lose(this.#overdue());
+      if (isUntried) this.#running = this.#renew(lateAttemptMsMax);
+      else this.#lose(this.#expiryError());
       return;
     }
     let next = this.#stopAt;
     if (mayRenew && now < this.#renewAt) next = Math.min(next, this.#renewAt);
     else if (mayRenew) {
-      const usualMs = Math.min(tryMsMax, ttlMs / 3, (this.#stopAt - now) / 2);
-      // A try that is given up before its answer can be here helps nobody.
+      const usualMs = Math.min(attemptMsMax, ttlMs / 3, (this.#stopAt - now) / 2);
+      // An attempt needs at least the time for its response to arrive.
       const limitMs = Math.max(usualMs, 2 * this.#tripMs);
       this.#running = this.#renew(Math.ceil(limitMs));
     }
-    if (next < Number.POSITIVE_INFINITY) this.#wake(next - now);
+    if (next < Number.POSITIVE_INFINITY) this.#setTimer(next - now);
   }
 
-  #wake(delayMs: number, isSecond = false): void {
+  #setTimer(delayMs: number, isSecond = false): void {
     const { clock } = this.#options;
     const at = clock.monotonicMs() + delayMs;
     this.#dueAt = this.#failures === 0 ? at : undefined;
@@ -219,14 +226,14 @@ export class LeaseKeeper {
       const isLate = clock.monotonicMs() - at > unreadMs;
       if (!isLate || isSecond || !this.#isRenewing) this.#check();
       else {
-        this.#noteStarved();
-        this.#wake(unreadMs, true);
+        this.#detectStarvation();
+        this.#setTimer(unreadMs, true);
       }
     });
   }
 
   #cancel(): void {
-    this.#noteStarved();
+    this.#detectStarvation();
     this.#timer?.cancel();
     this.#dueAt = undefined;
   }
@@ -237,7 +244,7 @@ export class LeaseKeeper {
     try {
       const hold = await renew(limitMs);
       this.#isRenewing = false;
-      this.#holdOn(hold);
+      this.#adopt(hold);
       if (this.#isWatching) renewed?.(hold);
     } catch (error) {
       this.#isRenewing = false;
@@ -257,17 +264,18 @@ export class LeaseKeeper {
     this.#options.lost(error);
   }
 
-  #overdue(): LockdError {
+  #expiryError(): LockdError {
     const { what } = this.#options;
     const why = this.#mode === "ending" ? "has ended" : "could not be renewed in time";
     return failure("lease_expired", `${what} ${why}`, { cause: this.#lastError });
   }
 
   /**
-   * Sets `starved` if this thread kept the timer waiting beyond the deadline, and for all the time
-   * that a renewal has. Every timer is a little late, also the one that ends a wait for the server.
+   * Sets `starved` if this thread was so busy that the timer fired after the deadline, and was late
+   * by the whole time that a renewal has. A small delay proves nothing: every timer is a little
+   * late, including the one that ends a wait for the server.
    */
-  #noteStarved(): void {
+  #detectStarvation(): void {
     if (this.#dueAt === undefined) return;
     const { clock } = this.#options;
     const now = clock.monotonicMs();
@@ -278,6 +286,6 @@ export class LeaseKeeper {
       clock.busyMs === undefined
     )
       return;
-    this.#starved ||= clock.busyMs() - this.#busyMs >= lateMs * busyShare;
+    this.#starved ||= clock.busyMs() - this.#busyMs >= lateMs * busyFraction;
   }
 }

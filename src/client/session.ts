@@ -14,8 +14,9 @@ import type { AttachmentStore, Call, LeaseSession, StateSnapshot, UpdateSession 
 const roundingMs = 2_000;
 
 /**
- * Who releases the lease: the session, when it is closed or its server drains; the code that runs a
- * handler (a drain then only aborts the signal); or whoever obtained the lease elsewhere.
+ * Who releases the lease. `session`: the session itself, when it is closed or its server drains.
+ * `handler`: the code that runs a handler, such as `withLease`; a drain then only aborts the
+ * signal. `elsewhere`: whoever acquired the lease outside this client.
  */
 export type LeaseEnd = "session" | "handler" | "elsewhere";
 
@@ -89,9 +90,9 @@ export class Session extends StateCalls implements LeaseSession {
     const hold = await this.#renew(o);
     if (hold !== undefined) this.lease.keeper?.renewed(hold);
     const { options, expiresAtUnix } = this.lease;
-    const asked = (callOptions(o).ttlMs ?? 0) / 1_000;
-    const granted = clearlyShortenedTo(options.clock, expiresAtUnix, asked);
-    warnOfShort(options, this.key, { granted, asked });
+    const requested = (callOptions(o).ttlMs ?? 0) / 1_000;
+    const granted = clearlyShortenedTo(options.clock, expiresAtUnix, requested);
+    warnOfShort(options, this.key, { granted, requested });
     return this.expiresAt;
   }
 
@@ -152,17 +153,17 @@ export class Session extends StateCalls implements LeaseSession {
     const { clock, keepAliveTimeoutMs: timeoutMs } = lease.options;
     // The grant may just have been read late. A renewal rules that out, or finds the lease gone.
     await this.keepAlive({ timeoutMs }).catch((error: unknown) => {
-      lease.keeper?.doubt();
+      lease.keeper?.renewNow();
       throw error;
     });
     const { hold } = lease;
     if (hold === undefined || this.#looksFullyGranted()) return;
-    const askedAt = clock.monotonicMs();
+    const sentAt = clock.monotonicMs();
     const status = await lease.keyStatus(lease.carrierCall({ timeoutMs }));
     if (status.leaseId !== this.leaseId || lease.hold !== hold) return;
     // For old servers the status is derived from `describe` and our clock, which proves nothing.
     if (status.fencingToken === 0) return;
-    const grantedMs = askedAt + (status.remainingMs ?? 0) - hold.sentAt;
+    const grantedMs = sentAt + (status.remainingMs ?? 0) - hold.sentAt;
     if (grantedMs > hold.ttlMs - roundingMs) return;
     lease.longestMs = grantedMs;
     lease.keeper?.renewed(lease.heldFor(hold.sentAt, hold.ttlMs));
@@ -208,7 +209,7 @@ export class Session extends StateCalls implements LeaseSession {
   /** The client is closing and releases its leases. A handler's unfinished work is discarded. */
   async giveUp(): Promise<void> {
     const { lease } = this;
-    // Behind a commit that is under way, which must not be taken for this rollback.
+    // Wait for a commit in flight, whose result must not be mistaken for that of this rollback.
     await Promise.allSettled([lease.committing, this.#releasing]);
     this.#isGivenUp = !lease.over;
     await this.#close(this.#endedBy === "handler");

@@ -1,4 +1,7 @@
-/** A store cuts every lease to its `max-ttl`, and its answer does not say that it did. */
+/**
+ * Detects a shortened lease: a store caps every TTL at its `max-ttl`, and its response does not say
+ * so.
+ */
 
 import { LockdError } from "../api/errors.ts";
 import type { LeaseAddress } from "../api/keys.ts";
@@ -9,36 +12,36 @@ import type { ClientClock } from "../platform/client-ports.ts";
 import type { ResolvedSessionOptions } from "./client-options.ts";
 import { roundedMs } from "./lease-keeper.ts";
 
-/** Timeout of the question; its answer is only for a warning. */
-const askMsMax = 2_000;
+/** Timeout of the status request, whose result is only needed for a warning. */
+const statusMsMax = 2_000;
 
-/** Without the store's word, a smaller difference may come from the clocks of two machines. */
+/** Unless the store confirms it, a smaller difference may come from the clocks of two machines. */
 const clocksApartMsMax = 60_000;
 
 export interface AskedLease extends Pick<LeaseAddress, "namespace" | "key" | "leaseId"> {
   readonly expiresAtUnix: number;
-  /** What was asked for. */
+  /** The requested TTL. */
   readonly ttlSeconds: number;
   /** Of a renewal: the monotonic time before it was sent. */
   readonly renewedAt?: number | undefined;
 }
 
 /**
- * The seconds that were granted, if they are fewer than were asked for. The store is asked only if
- * the lease's end looks wrong by our clock.
+ * The granted seconds, if they are fewer than requested. The store is asked only if the expiry
+ * looks wrong by our clock.
  */
 export async function shortenedTo(
   lockd: Pick<Lockd, "status">,
   clock: Pick<ClientClock, "wallMs" | "monotonicMs">,
   { namespace, key, leaseId, expiresAtUnix, ttlSeconds, renewedAt }: AskedLease,
 ): Promise<number | undefined> {
-  const askedMs = ttlSeconds * 1_000;
+  const requestedMs = ttlSeconds * 1_000;
   const leftMs = expiresAtUnix * 1_000 - clock.wallMs();
-  const looksShort = leftMs > 0 && leftMs <= askedMs - roundedMs;
-  // A store whose clock is ahead hides a cut. That is worth a request only for a long lease.
-  const looksLong = askedMs > clocksApartMsMax && leftMs >= askedMs + 2 * roundedMs;
+  const looksShort = leftMs > 0 && leftMs <= requestedMs - roundedMs;
+  // If the store's clock is ahead, a capped lease looks long. Only a long TTL is worth that check.
+  const looksLong = requestedMs > clocksApartMsMax && leftMs >= requestedMs + 2 * roundedMs;
   if (!looksShort && !looksLong) return undefined;
-  const call: TransportCall = { timeoutMs: askMsMax };
+  const call: TransportCall = { timeoutMs: statusMsMax };
   const status = await lockd.status({ namespace, key }, call).catch((error: unknown) => {
     if (!(error instanceof LockdError)) throw error;
   });
@@ -50,18 +53,18 @@ export async function shortenedTo(
     renewedAt === undefined
       ? (expiresAtUnix - status.acquiredAtUnix) * 1_000
       : (status.remainingMs ?? 0) + clock.monotonicMs() - renewedAt;
-  return grantedMs <= askedMs - roundedMs ? Math.floor(grantedMs / 1_000) : undefined;
+  return grantedMs <= requestedMs - roundedMs ? Math.floor(grantedMs / 1_000) : undefined;
 }
 
-/** The same for a delivery, which names its lease time. */
+/** As {@link shortenedTo}, for a delivery, which states its visibility timeout. */
 export function deliveryShortenedTo(
   { visibilityTimeoutSeconds: granted }: Delivery,
-  askedSeconds = 0,
+  requestedSeconds = 0,
 ): number | undefined {
-  return granted > 0 && granted < Math.floor(askedSeconds) ? granted : undefined;
+  return granted > 0 && granted < Math.floor(requestedSeconds) ? granted : undefined;
 }
 
-/** The same by our clock alone, which shows only a large cut. */
+/** As {@link shortenedTo}, by our clock alone, which reveals only a large difference. */
 export function clearlyShortenedTo(
   clock: Pick<ClientClock, "wallMs">,
   expiresAtUnix: number,
@@ -78,11 +81,11 @@ const warned = new WeakSet<ResolvedSessionOptions>();
 export function warnOfShort(
   options: ResolvedSessionOptions,
   what: string,
-  { granted, asked }: Readonly<Record<"granted" | "asked", number | undefined>>,
+  { granted, requested }: Readonly<Record<"granted" | "requested", number | undefined>>,
 ): void {
   if (granted === undefined || warned.has(options)) return;
   warned.add(options);
   const advice = "raise maxTtlMs of openLockd, or --max-ttl of the server";
-  const text = `the lease of ${what} lasts about ${granted} s, not ${asked} s; ${advice}`;
+  const text = `the lease of ${what} lasts about ${granted} s, not ${requested} s; ${advice}`;
   process.emitWarning(text, "LockdWarning");
 }

@@ -1,14 +1,13 @@
 /**
- * At most N at a time: takes whichever of the keys `KEY/1` to `KEY/N` is free first.
+ * A semaphore: acquires whichever of the keys `KEY/1` to `KEY/N` is free first.
  *
- * Slots are asked for one by one, without waiting, so nobody ever holds two. Waiting for all at
- * once would need to call requests off, whose grants may be on their way; and the release of a
- * second slot would end the transaction of the first. While all are held, the change stream tells
- * when one ends. It is only a hint: older servers have none and proxies hold it back, so the slots
- * are looked at regularly, too.
+ * Slots are tried one by one, without waiting, so a caller never holds two. To wait for all at
+ * once, it would have to cancel requests whose grants may already be in transit, and the release of
+ * a second slot would end the transaction of the first. While all slots are held, the change stream
+ * reports when a lease ends. That is only a hint, because older servers have no such stream and
+ * proxies buffer it. So the slots are polled too.
  */
 
-import { giveUp, retry, retryAfter, retryAtOnce, retryStream, StreamEnded, isExhausted, type RetryDecision } from "./retry/retry.ts";
 import { failure, LockdApiError, LockdError } from "../api/errors.ts";
 import type { AcquireRequest, AcquireResult } from "../api/keys.ts";
 import type { Lockd } from "../api/lockd.ts";
@@ -18,17 +17,20 @@ import { type ClientClock, systemClientRandom } from "../platform/client-ports.t
 import { pause, timerMsMax, untilAborted } from "../platform/pause.ts";
 import { anySignal, isTransient, limitedSignal } from "./call-options.ts";
 import { doublingPauses } from "./retry/backoff.ts";
+import { giveUp, isExhausted, type RetryDecision, retry, retryAtOnce } from "./retry/retry.ts";
 
-/** Slots that are looked at together; over HTTP each needs a connection. */
-const lookSlotsMax = 25;
+/** Slots whose status is read at once; over HTTP each needs a connection. */
+const pollBatchMax = 25;
 
-/** The pause between looks at all slots: at least so long, and so many times the last look. */
-const lookPause = { watched: { msMin: 1_000, times: 20 }, unwatched: { msMin: 200, times: 4 } };
+/**
+ * The pause between two polls of all slots: at least `msMin`, and `times` the last poll's duration.
+ */
+const pollPause = { watched: { msMin: 1_000, times: 20 }, unwatched: { msMin: 200, times: 4 } };
 
-/** Milliseconds before a change stream that has ended, or was refused, is asked for again. */
+/** Milliseconds before a change stream that has ended, or was refused, is opened again. */
 const rewatchMs = 10_000;
 
-/** Holders that a message names. */
+/** The most holders that an error or notice names. */
 export const namedHoldersMax = 5;
 
 const failurePauseMs = doublingPauses(250, 5_000);
@@ -66,60 +68,61 @@ export function holdersText(owners: readonly string[], slots: number): string {
   return named.length === 0 ? "others" : [...new Set(named)].join(", ") + more;
 }
 
-/** Callers of one client wait in line, and only the first one searches. */
+/** The callers of one client queue up for each semaphore, and only the first one searches. */
 const searches = new WeakMap<Lockd, Map<string, SlotSearch>>();
 
 /** Waits as `request.blockSeconds` says. @throws waiting when all are held, what acquire throws */
 export async function acquireSlot(
   lockd: Lockd,
-  asked: AcquireRequest,
-  terms: SlotOptions,
-  { timeoutMs, ...given }: TransportCall,
+  requested: AcquireRequest,
+  options: SlotOptions,
+  { timeoutMs, ...callFields }: TransportCall,
 ): Promise<SlotGrant> {
-  const { clock, slots } = terms;
-  // The idempotency key finds a grant again whose answer was lost.
-  const { key = "", blockSeconds = 0, idempotencyKey = crypto.randomUUID() } = asked;
-  const request = { ...asked, key, idempotencyKey };
+  const { clock, slots } = options;
+  // With the idempotency key, a retry finds a grant whose response was lost.
+  const { key = "", blockSeconds = 0, idempotencyKey = crypto.randomUUID() } = requested;
+  const request = { ...requested, key, idempotencyKey };
   normalizeKey(slotKey(key, slots));
   if (slots === 1) {
-    // One key has a line of its own in the engine.
+    // A single key needs no search: the engine has a wait queue for it.
     const sentAt = clock.monotonicMs();
-    const only = { ...asked, key: slotKey(key, 1) };
-    return { lease: await lockd.acquire(only, { ...given, timeoutMs }), sentAt };
+    const only = { ...requested, key: slotKey(key, 1) };
+    return { lease: await lockd.acquire(only, { ...callFields, timeoutMs }), sentAt };
   }
-  const limit = limitedSignal(clock, { signal: given.signal, timeoutMs }, "acquire");
-  const caller = { request, call: { ...given, signal: limit.signal } };
+  const limit = limitedSignal(clock, { signal: callFields.signal, timeoutMs }, "acquire");
+  const caller = { request, call: { ...callFields, signal: limit.signal } };
   try {
-    const grant = blockSeconds < 0 ? undefined : await waitInLine(lockd, caller, terms);
+    const grant = blockSeconds < 0 ? undefined : await waitInQueue(lockd, caller, options);
     if (grant !== undefined) return grant;
-    // A search of its own, so that "all are held" is true now and not hearsay.
-    const search = new SlotSearch(lockd, request, terms);
+    // Search once more, alone, so that the error "all are held" rests on current data.
+    const search = new SlotSearch(lockd, request, options);
     const last = await search.take(caller);
-    if (last === undefined) throw search.busy();
+    if (last === undefined) throw search.busyError();
     return last;
   } finally {
     limit.done();
   }
 }
 
-/** Undefined when the wait is over. */
-async function waitInLine(lockd: Lockd, caller: Caller, terms: SlotOptions) {
+/** Searches after the earlier callers of this client. Returns undefined when the wait times out. */
+async function waitInQueue(lockd: Lockd, caller: Caller, options: SlotOptions) {
   const { request, call } = caller;
-  const lines = searches.get(lockd) ?? new Map<string, SlotSearch>();
-  const name = [request.namespace, request.key, terms.slots].join("\n");
-  const search = lines.get(name) ?? new SlotSearch(lockd, request, terms);
-  searches.set(lockd, lines.set(name, search));
+  const queues = searches.get(lockd) ?? new Map<string, SlotSearch>();
+  const name = [request.namespace, request.key, options.slots].join("\n");
+  const search = queues.get(name) ?? new SlotSearch(lockd, request, options);
+  searches.set(lockd, queues.set(name, search));
   const late = new AbortController();
   const waitMs = (request.blockSeconds || Infinity) * 1_000;
-  const timer = waitMs > timerMsMax ? undefined : terms.clock.schedule(waitMs, () => late.abort());
+  const timer =
+    waitMs > timerMsMax ? undefined : options.clock.schedule(waitMs, () => late.abort());
   const over = anySignal(call.signal, late.signal);
   const done = Promise.withResolvers<void>();
-  const before = search.lineEnd;
-  const lineEnd = before.then(() => done.promise);
-  search.lineEnd = lineEnd;
-  void lineEnd.then(() => {
-    if (search.lineEnd !== lineEnd) return;
-    lines.delete(name);
+  const before = search.queueTail;
+  const queueTail = before.then(() => done.promise);
+  search.queueTail = queueTail;
+  void queueTail.then(() => {
+    if (search.queueTail !== queueTail) return;
+    queues.delete(name);
     search.stop();
   });
   try {
@@ -133,31 +136,33 @@ async function waitInLine(lockd: Lockd, caller: Caller, terms: SlotOptions) {
   }
 }
 
-/** What is known of the slots of one key. One caller at a time uses it. */
+/** The search for a free slot of one key. One caller at a time uses it. */
 class SlotSearch {
-  /** Resolves when the last caller in line is done. */
-  lineEnd: Promise<void> = Promise.resolve();
+  /** Resolves when the last queued caller is done. */
+  queueTail: Promise<void> = Promise.resolve();
   readonly #lockd: Lockd;
-  readonly #terms: SlotOptions;
+  readonly #options: SlotOptions;
   /** The slots' names without their numbers, as acquire understands them. */
   readonly #prefix: string;
   #namespace: string | undefined;
-  /** Slots that may be free. The first is tried unseen, which saves a request if it is. */
+  /**
+   * Slots that may be free. Slot 1 is tried without a poll, which saves a request if it is free.
+   */
   readonly #free = new Set([1]);
   readonly #owners = new Map<number, string>();
-  /** The next slot to look at; beyond the last one between two looks. */
+  /** The next slot to poll. Between two polls it is beyond the last slot. */
   #next = 1;
-  #lookMs = 0;
-  #lookAt = 0;
+  #pollMs = 0;
+  #pollAt = 0;
   #isWatched = false;
   #watchAt = Number.NEGATIVE_INFINITY;
   #wake = new AbortController();
   readonly #stopped = new AbortController();
 
-  constructor(lockd: Lockd, { namespace, key }: SlotRequest, terms: SlotOptions) {
+  constructor(lockd: Lockd, { namespace, key }: SlotRequest, options: SlotOptions) {
     const first = acquiredKeyText(slotKey(key, 1), (namespace || "default") as Namespace);
     this.#lockd = lockd;
-    this.#terms = terms;
+    this.#options = options;
     this.#namespace = namespace;
     this.#prefix = normalizeKey(first).slice(0, -1);
   }
@@ -168,21 +173,22 @@ class SlotSearch {
     while (caller.over?.aborted !== true) {
       caller.call.signal?.throwIfAborted();
       if (this.#free.size > 0) {
-        // The lowest first; but a crowd that came together would meet at every slot in turn.
+        // Prefer the lowest slot. After two misses pick at random, or concurrent callers would
+        // collide at every slot.
         const free = [...this.#free].sort((a, b) => a - b);
         const at = misses < 2 ? 0 : Math.floor(systemClientRandom.fraction() * free.length);
-        const grant = await this.#try(free[at] ?? 1, caller);
+        const grant = await this.#tryAcquire(free[at] ?? 1, caller);
         if (grant !== undefined) return grant;
         misses += 1;
-      } else if (this.#next <= this.#terms.slots) await this.#look(caller);
+      } else if (this.#next <= this.#options.slots) await this.#poll(caller);
       else if (caller.over === undefined) break;
-      else await this.#rest(caller.over, caller.request.owner);
+      else await this.#waitForChange(caller.over, caller.request.owner);
     }
     return undefined;
   }
 
-  busy(): LockdError {
-    const { slots } = this.#terms;
+  busyError(): LockdError {
+    const { slots } = this.#options;
     const key = [this.#namespace, this.#prefix.slice(0, -1)].filter(Boolean).join("/");
     const holders = holdersText([...this.#owners.values()], slots);
     return failure("waiting", `all ${slots} slots of ${key} are held by ${holders}`);
@@ -192,10 +198,10 @@ class SlotSearch {
     this.#stopped.abort();
   }
 
-  /** After a failure the same slot is asked for again: it may have been granted. */
-  async #try(slot: number, { request, call, over }: Caller): Promise<SlotGrant | undefined> {
-    const { clock, failureRetries } = this.#terms;
-    const asked = { ...request, key: slotKey(request.key, slot), blockSeconds: -1 };
+  /** After a failure the same slot is requested again, because it may have been granted. */
+  async #tryAcquire(slot: number, { request, call, over }: Caller): Promise<SlotGrant | undefined> {
+    const { clock, failureRetries } = this.#options;
+    const requested = { ...request, key: slotKey(request.key, slot), blockSeconds: -1 };
     const sentAt = clock.monotonicMs();
     this.#free.delete(slot);
     let unreached = 0;
@@ -209,7 +215,7 @@ class SlotSearch {
       return retryAtOnce;
     };
     try {
-      const lease = await retry(() => this.#lockd.acquire(asked, call), { clock, policy });
+      const lease = await retry(() => this.#lockd.acquire(requested, call), { clock, policy });
       return { lease, sentAt };
     } catch (error) {
       if (error instanceof LockdApiError && error.code === "waiting") return undefined;
@@ -218,49 +224,53 @@ class SlotSearch {
     }
   }
 
-  /** Looks at the next few slots. One that cannot be seen is tried, which tells the reason. */
-  async #look({ request: { namespace }, call }: Caller): Promise<void> {
-    const { clock, slots } = this.#terms;
+  /**
+   * Polls the next few slots. One whose status cannot be read is tried, which reveals the error.
+   */
+  async #poll({ request: { namespace }, call }: Caller): Promise<void> {
+    const { clock, slots } = this.#options;
     const first = this.#next;
-    const count = Math.min(lookSlotsMax, slots - first + 1);
+    const count = Math.min(pollBatchMax, slots - first + 1);
     const startedMs = clock.monotonicMs();
     this.#next += count;
-    const see = async (slot: number): Promise<void> => {
+    const readStatus = async (slot: number): Promise<void> => {
       const status = await this.#lockd
         .status({ namespace, key: this.#prefix + slot }, call)
-        .catch(unlessBug);
+        .catch(ignoreLockdError);
       this.#namespace = status?.namespace ?? this.#namespace;
       if (status?.held === true) this.#owners.set(slot, status.owner ?? "");
-      // Without a token the answer is from an older server, and `held` is judged by our clock.
+      // A status without a token is from an older server, and `held` is judged by our clock.
       if (status?.held !== true || status.fencingToken === 0) this.#free.add(slot);
     };
-    await Promise.all(Array.from({ length: count }, (_, at) => see(first + at)));
+    await Promise.all(Array.from({ length: count }, (_, at) => readStatus(first + at)));
     const nowMs = clock.monotonicMs();
-    const { msMin, times } = this.#isWatched ? lookPause.watched : lookPause.unwatched;
-    this.#lookMs = (first === 1 ? 0 : this.#lookMs) + nowMs - startedMs;
-    // One slow answer must not put the next look off for minutes.
-    this.#lookAt =
-      nowMs + Math.max(msMin, Math.min(this.#lookMs * times, this.#lookMs + rewatchMs));
+    const { msMin, times } = this.#isWatched ? pollPause.watched : pollPause.unwatched;
+    this.#pollMs = (first === 1 ? 0 : this.#pollMs) + nowMs - startedMs;
+    // One slow response must not delay the next poll for minutes.
+    this.#pollAt =
+      nowMs + Math.max(msMin, Math.min(this.#pollMs * times, this.#pollMs + rewatchMs));
   }
 
-  /** Waits for news of a slot, or for the time of the next look. */
-  async #rest(over: AbortSignal, owner: string | undefined): Promise<void> {
-    const { clock } = this.#terms;
+  /** Waits for an event about a slot, or until the next poll is due. */
+  async #waitForChange(over: AbortSignal, owner: string | undefined): Promise<void> {
+    const { clock } = this.#options;
     if (clock.monotonicMs() >= this.#watchAt) void this.#watch(owner);
     this.#wake = new AbortController();
     const wake = (): void => this.#wake.abort();
     over.addEventListener("abort", wake);
-    const restMs = Math.max(0, this.#lookAt - clock.monotonicMs());
-    await pause(clock, restMs, this.#wake.signal).catch(() => {});
+    const waitMs = Math.max(0, this.#pollAt - clock.monotonicMs());
+    await pause(clock, waitMs, this.#wake.signal).catch(() => {});
     over.removeEventListener("abort", wake);
-    if (clock.monotonicMs() >= this.#lookAt) this.#next = 1;
+    if (clock.monotonicMs() >= this.#pollAt) this.#next = 1;
   }
 
-  /** For as long as it watches, `slotWaiter` is shown as waiting. */
+  /**
+   * Follows the change stream. The server shows `slotWaiter` as waiting for as long as it is open.
+   */
   async #watch(slotWaiter: string | undefined): Promise<void> {
-    const { clock, slots } = this.#terms;
+    const { clock, slots } = this.#options;
     const { signal } = this.#stopped;
-    const lookNow = (isWatched: boolean): void => {
+    const pollNow = (isWatched: boolean): void => {
       this.#isWatched = isWatched;
       this.#next = 1;
       this.#wake.abort();
@@ -271,7 +281,7 @@ class SlotSearch {
       const changes = await this.#lockd.observation.changes(subject, { signal });
       for await (const { kind, key = "" } of changes) {
         // A slot may have ended before the stream began.
-        if (kind === "ready" || kind === "missed") lookNow(true);
+        if (kind === "ready" || kind === "missed") pollNow(true);
         if (kind !== "lease_released" && kind !== "lease_expired") continue;
         const slot = Number(/^[1-9]\d*$/.exec(key.slice(this.#prefix.length))?.[0]);
         if (!(slot <= slots)) continue;
@@ -279,14 +289,14 @@ class SlotSearch {
         this.#wake.abort();
       }
     } catch {
-      // The looks find the slot without it, and report a failure that matters.
+      // The polls find a slot without the stream, and report any failure that matters.
     }
     this.#watchAt = clock.monotonicMs() + rewatchMs;
-    if (this.#isWatched) lookNow(false);
+    if (this.#isWatched) pollNow(false);
   }
 }
 
-function unlessBug(error: unknown): undefined {
+function ignoreLockdError(error: unknown): undefined {
   if (error instanceof LockdError) return undefined;
   throw error;
 }

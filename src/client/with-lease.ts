@@ -1,6 +1,7 @@
-/** The short ways to a lease: by its key alone, around a function, and without waiting. */
+/**
+ * The library's shortcuts for leases: acquire by key alone, hold around a function, and try once.
+ */
 
-import { giveUp, retry, retryAfter, retryAtOnce, retryStream, StreamEnded, isExhausted, type RetryDecision } from "./retry/retry.ts";
 import { LockdError } from "../api/errors.ts";
 import { acquiredKeyText, normalizeKey, normalizeNamespace } from "../api/names.ts";
 import { closedError } from "../api/transport-call.ts";
@@ -11,6 +12,7 @@ import type { ClientBase } from "./client-base.ts";
 import { isBusy, isLeaseLost } from "./error-tests.ts";
 import { checkOptions, isObject, mismatch, mistake } from "./guard/argument-checks.ts";
 import { leaseOptions } from "./guard/signatures.ts";
+import { giveUp, type RetryDecision, retry, retryAtOnce } from "./retry/retry.ts";
 import { Session } from "./session.ts";
 import type {
   AcquireRequest,
@@ -22,10 +24,10 @@ import type {
   LockdClient,
 } from "./types.ts";
 
-/** Tries for a key that is free again each time its holder is looked up. */
+/** Attempts for a key that is busy at each acquire, but free again when its holder is looked up. */
 const attemptsMax = 3;
 
-const leaseOptionNames = Object.keys(leaseOptions) as (keyof Given)[];
+const leaseOptionNames = Object.keys(leaseOptions) as (keyof LeaseArguments)[];
 
 /** The arguments of a call that takes a lease, whichever way they were written. */
 export interface LeaseCall<Work = never> {
@@ -55,9 +57,9 @@ export function leaseCall<Work>(
     throw mistake(`${usage()} runs no function; withLease does`);
   }
   if (last !== undefined && !isObject(last)) throw mismatch(usage(), "options", {}, last);
-  const own: Given = callOptions(last);
-  const named: Given = typeof first === "string" ? { key: first } : first;
-  const all = last === undefined ? named : merged(own, named);
+  const own: LeaseArguments = callOptions(last);
+  const named: LeaseArguments = typeof first === "string" ? { key: first } : first;
+  const all = last === undefined ? named : mergeOptions(own, named);
   const isRequest = named.owner !== undefined && named.ttlMs !== undefined;
   checkOptions(method, leaseOptions, all as Record<string, unknown>, {
     isStrict: !isRequest || all.key === undefined,
@@ -78,10 +80,13 @@ export function leaseCall<Work>(
   return { request: { ...all, owner, ttlMs }, options, work };
 }
 
-type Given = LeaseOptions & { key?: string | undefined; retryHandler?: boolean | undefined };
+type LeaseArguments = LeaseOptions & {
+  key?: string | undefined;
+  retryHandler?: boolean | undefined;
+};
 
-/** What `named` has counts first, also if it inherits it. */
-function merged(own: Given, named: Given): Given {
+/** Merges two sets of options. A field of `named` wins, even an inherited one. */
+function mergeOptions(own: LeaseArguments, named: LeaseArguments): LeaseArguments {
   const all: Record<string, unknown> = { ...own, ...named };
   for (const name of leaseOptionNames) {
     const value = named[name] ?? own[name];
@@ -91,11 +96,11 @@ function merged(own: Given, named: Given): Given {
 }
 
 /**
- * Refuses a namespace in the options beside a whole request. Such a program has its state in the
- * request's namespace, so heeding the option would silently give it another lease and state.
+ * Refuses a namespace in the options beside a complete request. A program that passes both keeps
+ * its state in the request's namespace, so obeying the option would silently give it another key.
  */
-export function checkNamespace(method: string, used: string, asked: string | undefined): void {
-  if (asked === undefined || asked === used) return;
+export function checkNamespace(method: string, used: string, requested: string | undefined): void {
+  if (requested === undefined || requested === used) return;
   throw mistake(`${method}: "namespace" belongs in the first argument, beside the key`);
 }
 
@@ -109,7 +114,9 @@ export async function openSession(
   return session;
 }
 
-/** As {@link openSession}, but waits only if told to, and returns a held key as a value. */
+/**
+ * As {@link openSession}, but it waits only with `waitMs`, and returns `Busy` instead of throwing.
+ */
 export async function trySession(
   client: ClientBase,
   call: LeaseCall<unknown>,
@@ -161,17 +168,21 @@ export async function tryWithLease<T>(
   client: ClientBase,
   call: WorkCall<T>,
 ): Promise<{ acquired: true; value: T } | Busy> {
-  const got = await trySession(client, call);
-  return got.acquired ? { acquired: true, value: await runHeld(client, got.lease, call) } : got;
+  const result = await trySession(client, call);
+  return result.acquired
+    ? { acquired: true, value: await runHeld(client, result.lease, call) }
+    : result;
 }
 
-/** For what has `acquire` but no `withLease`: a test double, or a client of an older copy. */
+/**
+ * `withLease` for a client that lacks it: a test double, or one from an older copy of this library.
+ */
 export async function withAcquired<T>(client: LockdClient, call: WorkCall<T>): Promise<T> {
   const session = await client.acquire({ ...call.request, autoKeepAlive: true }, call.options);
   return await runOnce(session, call);
 }
 
-/** A client that closes stops the work, and waits for its rollback to free the key. */
+/** Runs the work. If the client closes meanwhile, it aborts the work and waits for the rollback. */
 function runHeld<T>(client: ClientBase, session: Session, call: WorkCall<T>): Promise<T> {
   const { lease } = session;
   let isClosing = false;
@@ -185,7 +196,7 @@ function runHeld<T>(client: ClientBase, session: Session, call: WorkCall<T>): Pr
   lease.atEnd(forget);
   const running = runOnce(session, call, async () => {
     if (isClosing) throw closedError();
-    await checkKept(session);
+    await assertStillHeld(session);
   });
   return running;
 }
@@ -213,11 +224,12 @@ async function runOnce<T>(
 }
 
 /**
- * Work that was told that its lease is lost may have stopped half-way, even if the server would
- * still commit. And a release succeeds for a lost lease that has staged nothing, though the work
- * may have run beside another holder's. @throws LeaseLostError
+ * Checks the lease before the commit. Work whose signal reported a lost lease may have stopped
+ * half-way, even if the server would still commit. And the release of a lost lease succeeds if
+ * nothing is staged, although the work may have overlapped with another holder's.
+ * @throws LeaseLostError
  */
-async function checkKept(session: Session): Promise<void> {
+async function assertStillHeld(session: Session): Promise<void> {
   const { hold, dirty, options } = session.lease;
   if (session.released) return;
   if (isLeaseLost(session.signal.reason)) throw session.signal.reason;

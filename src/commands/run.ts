@@ -1,8 +1,8 @@
 import { exitCodes } from "../api/error-registry.ts";
+import { exitCodeOf, UsageError } from "../api/usage-error.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { keyArgs } from "../cli/flags.ts";
 import { keyInput } from "../cli/lease/lease-input.ts";
-import { exitCodeOf, UsageError } from "../api/usage-error.ts";
 import { noteUnless } from "../cli/output/output.ts";
 import { clientEnvironment } from "../cli/run/run-environment.ts";
 import { runFlags, runKeys, runOptionsOf, splitCommand } from "../cli/run/run-plan.ts";

@@ -121,12 +121,12 @@ describe("renewals", () => {
     expect(triedAt).toHaveLength(1);
   });
 
-  test("doubt() causes exactly one immediate renewal", async () => {
+  test("renewNow() causes exactly one immediate renewal", async () => {
     const { clock, keeper, triedAt } = kept(30_000);
     keeper.start();
     await clock.advance(2_000);
-    keeper.doubt();
-    keeper.doubt();
+    keeper.renewNow();
+    keeper.renewNow();
     await clock.advance(10_000);
     expect(triedAt).toEqual([2_000]);
   });
@@ -136,7 +136,10 @@ describe("renewals", () => {
     const refuse = async () => {
       throw answer;
     };
-    const { clock, keeper, losses } = kept(9_000, refuse, { isEndless: true, renewShare: 1 / 3 });
+    const { clock, keeper, losses } = kept(9_000, refuse, {
+      isEndless: true,
+      renewFraction: 1 / 3,
+    });
     keeper.start();
     await clock.advance(60_000);
     expect(losses).toEqual([]);

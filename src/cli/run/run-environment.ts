@@ -2,16 +2,17 @@
  * The variables by which `lockd` commands inside `lockd run` or `lockd work` find the store and
  * their lease or message. The runner adds those that concern the process and its transaction.
  */
+
 import path from "node:path";
 import { printJson } from "../../api/json-text.ts";
 import { stateKeyOf } from "../../api/message-keys.ts";
 import type { Delivery } from "../../api/queues.ts";
-import type { ConnectFlags, Mode } from "../connection/mode.ts";
+import type { CommandLease } from "../../runner/run/run-under-lease.ts";
 import { queuePlaceNames } from "../connection/kept-place.ts";
+import type { ConnectFlags, Mode } from "../connection/mode.ts";
 import { leaseEntry, leasesVariable } from "../lease/listed-leases.ts";
 import { deliveryVariables } from "../queue/delivery-output.ts";
 import { txnClusterVariable, txnIslandsVariable } from "../txn/txn-locality.ts";
-import type { CommandLease } from "../../runner/run/run-under-lease.ts";
 
 type Env = NodeJS.ProcessEnv;
 
@@ -19,7 +20,9 @@ type Env = NodeJS.ProcessEnv;
 interface Outer {
   readonly mode: Mode;
   readonly env: Env;
-  readonly transaction?: { readonly txnId?: string; readonly clusterId: string | undefined } | undefined;
+  readonly transaction?:
+    | { readonly txnId?: string; readonly clusterId: string | undefined }
+    | undefined;
 }
 
 /** Lets `lockd get` and `lockd update` find the store and the main key without flags. */
@@ -37,7 +40,11 @@ export function runEnvironment(
   if (leases.length > 1 || isDistributed) {
     const entries = leases.map(({ islandName, ...lease }) => {
       const mode = islandName === undefined ? outer.mode : outer.modes.get(islandName);
-      return leaseEntry({ ...lease, state: undefined }, isDistributed ? mode : undefined, islandName);
+      return leaseEntry(
+        { ...lease, state: undefined },
+        isDistributed ? mode : undefined,
+        islandName,
+      );
     });
     env[leasesVariable] = entries.join(" ");
   }

@@ -1,14 +1,15 @@
+/** The flags of `lockd run`, and the runner's options that they stand for. */
 import type { KeyAddress } from "../../api/keys.ts";
+import { keyName } from "../../api/names.ts";
+import { UsageError } from "../../api/usage-error.ts";
 import { slotsMax } from "../../client/call-options.ts";
 import { closeTimeoutMsDefault } from "../../client/common-options.ts";
-import { Flags, type Given, keyFlags } from "../flags.ts";
-import { keyName } from "../lease/lease-input.ts";
-import { splitKey } from "../txn/txn-input.ts";
-import { UsageError } from "../../api/usage-error.ts";
 import { parseDuration, parseTimeLimit, parseTtlSeconds } from "../../platform/values.ts";
-import { waitFlags, waitSecondsOf } from "../wait-flags.ts";
 import { leaseTiming, runTtlSecondsMin, termGraceMsMax } from "../../runner/fencing/deadlines.ts";
 import type { RunKey } from "../../runner/run/acquire-keys.ts";
+import { Flags, type Given, keyFlags } from "../flags.ts";
+import { splitKey } from "../txn/txn-input.ts";
+import { waitFlags, waitSecondsOf } from "../wait-flags.ts";
 
 export const runFlags = {
   ...keyFlags,
@@ -97,9 +98,9 @@ export function splitCommand(
   if (command.length > 0) return { own: words.slice(0, end), command };
   const [name = "", ...rest] = words;
   const plain = rest.length > 0 && !words.some((word) => word.startsWith("-"));
-  const [command_, place] = verb.split(" ");
-  const given = name === "" || name.startsWith("-") ? place : name;
-  const example = `${command_} ${given} -- ${plain ? rest.join(" ") : "./backup.sh --all"}`;
+  const [name_, placeholder] = verb.split(" ");
+  const subject = name === "" || name.startsWith("-") ? placeholder : name;
+  const example = `${name_} ${subject} -- ${plain ? rest.join(" ") : "./backup.sh --all"}`;
   throw new UsageError(
     `there is no command to run; write lockd ${verb} -- COMMAND [ARGUMENTS], for example ` +
       `lockd ${example}`,

@@ -1,8 +1,8 @@
 /** The connections that the runner of `lockd run` and `lockd work` gets from the configuration. */
 import { UsageError } from "../../api/usage-error.ts";
 import type { IslandConnector, StoreConnection, TxnIslands } from "../../runner/txn/txn-islands.ts";
-import type { ConnectInput, Mode } from "../connection/mode.ts";
 import { type Connection, connect } from "../connection/connect.ts";
+import type { ConnectInput, Mode } from "../connection/mode.ts";
 
 export interface RunnerInput {
   readonly connection: Connection;

@@ -1,21 +1,21 @@
-/** What a decision needs once other islands come into it; loaded only then. */
+/** The parts of `lockd txn commit` that concern other islands. They are loaded only when needed. */
 import { LockdError } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import type { DecideRequest, TxnParticipant, TxnResult } from "../../api/transactions.ts";
-import type { ConnectInput } from "../connection/mode.ts";
 import type { Connection } from "../connection/connect.ts";
+import type { ConnectInput } from "../connection/mode.ts";
 import { IslandNames, islandsByName } from "../tc/island-names.ts";
 import { connectPeer } from "../tc/reach.ts";
 
-/** The server that was asked, and how it was chosen. */
-export interface Asked {
+/** The connection of a `txn` command, and the flags that chose it. */
+export interface TxnTarget {
   readonly input: ConnectInput;
   readonly connection: Connection;
 }
 
 /** Replaces what follows each `@` with a backend hash. @throws UsageError */
 export async function withHashes(
-  { input, connection: { lockd, mode } }: Asked,
+  { input, connection: { lockd, mode } }: TxnTarget,
   participants: readonly TxnParticipant[],
 ): Promise<readonly TxnParticipant[]> {
   // Older servers know neither call, and the registry is closed to plain clients.
@@ -30,7 +30,7 @@ export async function withHashes(
   const hashes = new Map<string | undefined, string>();
   for (const text of new Set(participants.flatMap(({ backendHash }) => backendHash ?? []))) {
     const hash = await names.find(text, input);
-    // A mistyped name would be a participant that can never be told the outcome.
+    // A mistyped name would become a participant that no outcome can ever reach.
     const isTypo =
       hash === undefined && (isIsland || names.hasNames) && !/^[\da-f]{64}$/.test(text);
     if (isTypo) throw names.unknown(text);
@@ -41,17 +41,18 @@ export async function withHashes(
 
 /**
  * Sends a decision to a leader that the server could not reach.
- * @returns undefined if that fails too; the server that was asked first then has the last word
+ * @returns undefined if that fails too; the caller then reports the first server's error
  */
 export async function decideAtLeader(
-  { input, connection }: Asked,
+  { input, connection }: TxnTarget,
   leader: string,
   request: DecideRequest,
   call: LockdCall,
 ): Promise<TxnResult | undefined> {
   let peer: Connection | undefined;
   try {
-    // At the leader "here" is another island, and a local transaction of this id another one.
+    // The leader is on another island. So each participant must name its island, and the id must
+    // not be taken for one of the leader's local transactions.
     const { backendHash: here } = await connection.lockd.islands.status({}, call);
     const participants = request.participants?.map((one) => {
       return { ...one, backendHash: one.backendHash ?? here };

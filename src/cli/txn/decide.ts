@@ -3,28 +3,29 @@
 import { failure, LockdApiError, LockdError } from "../../api/errors.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import type { DecideRequest, TxnResult, TxnState } from "../../api/transactions.ts";
-import { asUnknown, mayHaveTakenEffect, statedOutcome } from "../../client/outcome.ts";
-import { doublingPauses } from "../../client/retry/backoff.ts";
-import { retryTxnCall, decideById, type TxnWithParticipants, txnWithParticipants } from "../../client/txn/by-id.ts";
-import { retry } from "../../client/retry/retry.ts";
+import {
+  decideById,
+  retryTxnCall,
+  type TxnWithParticipants,
+  txnWithParticipants,
+} from "../../client/txn/by-id.ts";
+import { SystemClock } from "../../platform/clock.ts";
+import { plainText } from "../../platform/text.ts";
+import { noteRollback, refuseToDecide } from "../../runner/txn/nested-commands.ts";
 import { BaseCommand } from "../base-command.ts";
 import { type ConnectInput, clientConfig } from "../connection/mode.ts";
 import { retriesOf } from "../connection/retries.ts";
 import { destructiveFlags } from "../flags.ts";
 import { type FormFlags, formOf, note, writeResult } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
-import { plainText } from "../../platform/text.ts";
-import { pauseOrAbort } from "../pause.ts";
-import { mayRetry } from "../queue/reconnect.ts";
-import { noteRollback, refuseToDecide } from "../../runner/txn/nested-commands.ts";
-import type { Asked } from "./decide-across.ts";
+import type { TxnTarget } from "./decide-across.ts";
 import { joinTxn } from "./join-txn.ts";
 import { participantFlags, participantsInput, txnArgs, txnFlags, txnInput } from "./txn-input.ts";
 import { namesFor, namesText, writeOutcome } from "./txn-output.ts";
 
 type Call = { readonly signal: AbortSignal; readonly correlationId: string | undefined };
 
-type Decision = DecideRequest & { readonly txnId: string; readonly state: TxnState };
+type TxnDecisionRequest = DecideRequest & { readonly txnId: string; readonly state: TxnState };
 
 /** `txn commit` and `txn rollback`. */
 export abstract class DecideCommand extends BaseCommand {
@@ -41,10 +42,10 @@ export abstract class DecideCommand extends BaseCommand {
     if (!isDry) refuseToDecide(txnId, process.env);
     if (!isDry && state === "rollback") await noteRollback(txnId, process.env);
     const call = this.interruptibleCall();
-    const asked = { input, connection: await this.connect(input) };
-    const request = await withIslands(asked, typed);
-    if (!isDry) return await decide(asked, request, call, flags);
-    const would = await wouldDecide(asked.connection.lockd, request, call);
+    const target = { input, connection: await this.connect(input) };
+    const request = await withIslands(target, typed);
+    if (!isDry) return await decide(target, request, call, flags);
+    const would = await wouldDecide(target.connection.lockd, request, call);
     const { already, participants } = would;
     const json = { dry_run: true, txn_id: txnId, state, already, participants };
     const done = already ? "is decided already" : "would be decided";
@@ -60,62 +61,69 @@ export abstract class DecideCommand extends BaseCommand {
  * Checks that the store can decide it, and turns the islands that participants name into hashes.
  * @throws not_one_cluster, UsageError
  */
-export async function withIslands(asked: Asked, typed: Decision): Promise<Decision> {
-  const { input, connection } = asked;
+export async function withIslands(
+  target: TxnTarget,
+  typed: TxnDecisionRequest,
+): Promise<TxnDecisionRequest> {
+  const { input, connection } = target;
   const { txnId, participants = [] } = typed;
   const { txnLocal, clusterId } = await joinTxn(connection, txnId, input.env, { mayExport: true });
   const request = { ...typed, txnLocal, clusterId };
   if (participants.every(({ backendHash }) => backendHash === undefined)) return request;
   const { withHashes } = await import("./decide-across.ts");
-  return { ...request, participants: await withHashes(asked, participants) };
+  return { ...request, participants: await withHashes(target, participants) };
 }
 
 /** Sends the decision and prints the recorded outcome. @throws txn_conflict when they differ */
 export async function decide(
-  asked: Asked,
-  request: Decision,
+  target: TxnTarget,
+  request: TxnDecisionRequest,
   call: Call,
   flags: FormFlags,
 ): Promise<void> {
   const result = await withRetries(
-    () => sendDecision(asked, request, call),
+    () => sendDecision(target, request, call),
     call.signal,
-    asked.input,
+    target.input,
   );
   await writeOutcome(flags, result);
   if (result.state === "pending") return;
-  if (formOf(flags) !== "json") await noteParticipants(asked, result, call);
-  if (result.state !== request.state) throw decidedOtherwise(result);
+  if (formOf(flags) !== "json") await noteParticipants(target, result, call);
+  if (result.state !== request.state) throw decidedOtherwiseError(result);
 }
 
-async function sendDecision(asked: Asked, request: Decision, call: Call): Promise<TxnResult> {
+async function sendDecision(
+  target: TxnTarget,
+  request: TxnDecisionRequest,
+  call: Call,
+): Promise<TxnResult> {
   try {
-    return await decideById(asked.connection.lockd, request, call);
+    return await decideById(target.connection.lockd, request, call);
   } catch (error) {
     if (!(error instanceof LockdApiError)) throw error;
     const { code, leaderEndpoint } = error;
     if (code !== "tc_not_leader" || leaderEndpoint === undefined) throw error;
     const { decideAtLeader } = await import("./decide-across.ts");
-    const result = await decideAtLeader(asked, leaderEndpoint, request, call);
+    const result = await decideAtLeader(target, leaderEndpoint, request, call);
     if (result === undefined) throw error;
     return result;
   }
 }
 
-export function decidedOtherwise({ txnId, state }: TxnResult): LockdApiError {
+export function decidedOtherwiseError({ txnId, state }: TxnResult): LockdApiError {
   return failure("txn_conflict", `transaction ${txnId} is already decided: ${state}`);
 }
 
-/** Milliseconds for a mere note: explaining asks the other islands, and one may be silent. */
+/** Timeout for listing the participants: `explain` asks the other islands, and one may be down. */
 const noteMsMax = 2_000;
 
 /** Names the affected keys, or says that there were none, so that a wrong id is noticed. */
 async function noteParticipants(
-  asked: Asked,
+  target: TxnTarget,
   { txnId, state }: TxnResult,
   call: Call,
 ): Promise<void> {
-  const { transactions } = asked.connection.lockd;
+  const { transactions } = target.connection.lockd;
   const limited = {
     ...call,
     signal: AbortSignal.any([call.signal, AbortSignal.timeout(noteMsMax)]),
@@ -124,7 +132,7 @@ async function noteParticipants(
   if (txn === undefined) return;
   const done = state === "commit" ? "committed" : "rolled back";
   const { participants, islands = [] } = txn;
-  const names = await namesFor(asked, txn);
+  const names = await namesFor(target, txn);
   const keys = participants.filter(({ key }) => key !== "");
   if (keys.length > 0) note(`${done} and released: ${namesText(keys, names)}`);
   const behind = islands.filter((one) => one.state === "unknown" || one.state === "pending");
@@ -144,32 +152,28 @@ export async function withRetries<T>(
 }
 
 /** The result of a dry run. */
-export interface WouldDecide {
+export interface DryRunResult {
   /** True when the same decision is already recorded. */
   readonly already: boolean;
   readonly participants: TxnWithParticipants["participants"];
 }
 
 /** Finds a transaction's state and participants. @throws txn_not_found */
-export type LookUp = (
-  lockd: Lockd,
-  txnId: string,
-  call: LockdCall,
-) => Promise<TxnWithParticipants>;
+export type LookUp = (lockd: Lockd, txnId: string, call: LockdCall) => Promise<TxnWithParticipants>;
 
 /** @throws txn_conflict when it is decided the other way */
 export async function wouldDecide(
   lockd: Lockd,
-  { txnId, state, participants = [] }: Decision,
+  { txnId, state, participants = [] }: TxnDecisionRequest,
   call: LockdCall,
   lookUp: LookUp = txnWithParticipants,
-): Promise<WouldDecide> {
+): Promise<DryRunResult> {
   const known = await lookUp(lockd, txnId, call).catch((error: unknown) => {
     if (error instanceof LockdError && error.code === "txn_not_found") return undefined;
     throw error;
   });
   if (known !== undefined && known.state !== "pending" && known.state !== state) {
-    throw decidedOtherwise(known);
+    throw decidedOtherwiseError(known);
   }
   const recorded = (known?.participants ?? []).map(({ namespace, key, now }) => {
     return { namespace, key, now };

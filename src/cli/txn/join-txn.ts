@@ -1,16 +1,15 @@
-/** What a command checks before it adds a key or a message to another's transaction. */
+/** The checks of a command that adds a key or a message to a transaction that began elsewhere. */
 import { LockdConfigError } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
+import { UsageError } from "../../api/usage-error.ts";
+import { withoutSecrets, withoutToken } from "../../platform/text.ts";
+import { firstGiven } from "../../platform/values.ts";
+import type { IslandAddress } from "../../runner/txn/keys-file.ts";
+import { holderOf, ownClusterVariable, ownTxnId } from "../../runner/txn/nested-commands.ts";
 import type { Connection } from "../connection/connect.ts";
 import type { Mode } from "../connection/mode.ts";
-import { firstGiven } from "../../platform/values.ts";
 import { note } from "../output/output.ts";
-import { withoutSecrets, withoutToken } from "../../platform/text.ts";
-import { holderOf, ownClusterVariable, ownTxnId } from "../../runner/txn/nested-commands.ts";
-import { UsageError } from "../../api/usage-error.ts";
 import { txnClusterVariable, txnLocalOf } from "./txn-locality.ts";
-import type { IslandAddress } from "../../runner/txn/keys-file.ts";
-
 
 type Env = NodeJS.ProcessEnv;
 
@@ -24,15 +23,19 @@ export function islandAddressOf(mode: Mode): Omit<IslandAddress, "backendHash"> 
 export interface Joining {
   /** Undefined for an id of which the environment knows nothing. */
   readonly txnLocal: boolean | undefined;
-  /** These two are set in a transaction over islands. */
+  /** `island` and `clusterId` are set in a distributed transaction. */
   readonly island?: IslandAddress;
   readonly clusterId?: string;
 }
 
 /**
- * Refuses a store that would take an id over islands for a transaction of its own, and warns of
- * the same for a local id, or refuses it under a run or worker on another island of the cluster.
- * `mayExport` says that the command tells the shell which cluster it met.
+ * Checks that this store can take part in the transaction; any other would treat the id as a
+ * separate transaction of its own.
+ * - A distributed transaction refuses a store outside its cluster.
+ * - A local transaction warns of another store. Inside `lockd run` or `lockd work` it refuses
+ *   another island of the cluster.
+ *
+ * `mayExport` says that the command exports the cluster's id to the shell.
  * @throws not_one_cluster, UsageError
  */
 export async function joinTxn(
@@ -43,7 +46,7 @@ export async function joinTxn(
 ): Promise<Joining> {
   if (txnId === undefined) return { txnLocal: undefined };
   const { txnLocal, begunIn } = kindOf(txnId, env);
-  if (txnLocal === true) await checkPlace({ lockd, mode }, txnId, env, call);
+  if (txnLocal === true) await checkSameStore({ lockd, mode }, txnId, env, call);
   if (txnLocal !== false) return { txnLocal };
   const { OneCluster } = await import("../../client/txn/one-cluster.ts");
   const { RunClock } = await import("../../runner/fencing/deadlines.ts");
@@ -64,7 +67,10 @@ export async function joinTxn(
   return { txnLocal, clusterId, island: { backendHash, ...islandAddressOf(mode) } };
 }
 
-/** The worker's transaction is known apart from the shell's, which a `lockd run` in it replaces. */
+/**
+ * The worker's transaction has variables of its own, because a nested `lockd run` replaces the
+ * shell's.
+ */
 function kindOf(txnId: string, env: Env) {
   if (txnId !== ownTxnId(env)) {
     return { txnLocal: txnLocalOf(txnId, env), begunIn: firstGiven(env[txnClusterVariable]) };
@@ -73,7 +79,7 @@ function kindOf(txnId: string, env: Env) {
   return { txnLocal: begunIn === undefined, begunIn };
 }
 
-async function checkPlace(
+async function checkSameStore(
   { lockd, mode }: Pick<Connection, "lockd" | "mode">,
   txnId: string,
   env: Env,
@@ -81,15 +87,17 @@ async function checkPlace(
 ): Promise<void> {
   const usual = firstGiven(env.LOCKD_CLIENT_SERVER, env.LOCKD_CLIENT_STORE);
   if (usual === undefined || mode.source.startsWith("LOCKD_CLIENT_")) return;
-  const places = (text: string): string[] =>
+  const addresses = (text: string): string[] =>
     text.split(",").map((one) => withoutToken(one.trim()).replace(/^https?:\/\/|\/+$/g, ""));
-  const own = places(mode.kind === "server" ? mode.endpoints : mode.storeUrl);
-  if (places(usual).some((place) => own.includes(place))) return;
+  const own = addresses(mode.kind === "server" ? mode.endpoints : mode.storeUrl);
+  if (addresses(usual).some((address) => own.includes(address))) return;
   const holder = holderOf(txnId, env);
-  // A server that does not tell is taken for an unrelated one.
+  // A server that does not report its islands counts as unrelated.
   const status = holder && (await lockd.islands.status({}, call).catch(() => undefined));
   const home = status?.islands.find(({ endpoint }) =>
-    places(endpoint ?? "").some((place) => place !== "" && places(usual).includes(place)),
+    addresses(endpoint ?? "").some(
+      (address) => address !== "" && addresses(usual).includes(address),
+    ),
   );
   if (home !== undefined && home.backendHash !== status?.backendHash) {
     throw new UsageError(

@@ -1,11 +1,11 @@
 /** Parses transaction ids and participants from the command line. */
 import { isXidText } from "../../api/names.ts";
 import type { TxnParticipant } from "../../api/transactions.ts";
-import type { ConnectInput } from "../connection/mode.ts";
-import { atTxnPlace } from "../connection/kept-place.ts";
-import { Flags, type Given, optionalArg, outputIn } from "../flags.ts";
-import { firstGiven, listItems } from "../../platform/values.ts";
 import { UsageError } from "../../api/usage-error.ts";
+import { firstGiven, listItems } from "../../platform/values.ts";
+import { atTxnPlace } from "../connection/kept-place.ts";
+import type { ConnectInput } from "../connection/mode.ts";
+import { Flags, type Given, optionalArg, outputIn } from "../flags.ts";
 import { txnLocalOf } from "./txn-locality.ts";
 
 export const txnArgs = { txn: optionalArg("the transaction id") } as const;
@@ -40,23 +40,25 @@ export function txnIdInput(
   argument: string | undefined,
   env: NodeJS.ProcessEnv,
 ): string {
-  const given = firstGiven(argument, flags["txn-id"], env.LOCKD_CLIENT_TXN_ID, env.LOCKD_TXN_ID);
-  if (given === undefined) {
+  const provided = firstGiven(argument, flags["txn-id"], env.LOCKD_CLIENT_TXN_ID, env.LOCKD_TXN_ID);
+  if (provided === undefined) {
     throw new UsageError("--txn-id is required (or set LOCKD_CLIENT_TXN_ID; see lockd txn begin)");
   }
-  if (isXidText(given)) return given;
-  throw new UsageError(`"${given}" is not a transaction id: 20 characters of 0-9 a-v, then 0 or g`);
+  if (isXidText(provided)) return provided;
+  throw new UsageError(
+    `"${provided}" is not a transaction id: 20 characters of 0-9 a-v, then 0 or g`,
+  );
 }
 
 /**
  * The transaction that a command is about, and how to connect for it: one over islands takes a
  * coordinator's certificate. @throws UsageError
  */
-export function txnInput(flags: TxnIdFlag, argument: string | undefined, given: ConnectInput) {
-  const txnId = txnIdInput(flags, argument, given.env);
-  const txnLocal = txnLocalOf(argument ?? flags["txn-id"], given.env);
+export function txnInput(flags: TxnIdFlag, argument: string | undefined, provided: ConnectInput) {
+  const txnId = txnIdInput(flags, argument, provided.env);
+  const txnLocal = txnLocalOf(argument ?? flags["txn-id"], provided.env);
   const needsTcBundle = txnLocal === undefined ? undefined : !txnLocal;
-  return { txnId, txnLocal, input: { ...atTxnPlace(given, txnId), needsTcBundle } };
+  return { txnId, txnLocal, input: { ...atTxnPlace(provided, txnId), needsTcBundle } };
 }
 
 /** Parses every `-p`; each may be a comma-separated list. @throws UsageError */

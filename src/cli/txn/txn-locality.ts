@@ -1,19 +1,21 @@
-/** Whether the transaction of a shell belongs to one island, or reaches over several. */
+/** The variables that say whether a shell's transaction is local or distributed. */
 import { firstGiven } from "../../platform/values.ts";
 
-/** Set beside `LOCKD_CLIENT_TXN_ID` when that transaction reaches over islands. */
+/** Set beside `LOCKD_CLIENT_TXN_ID` when that transaction is distributed. */
 export const txnIslandsVariable = "LOCKD_CLIENT_TXN_ISLANDS";
 
 /** The cluster in which that transaction began. */
 export const txnClusterVariable = "LOCKD_CLIENT_TXN_CLUSTER";
 
-/** The value of `txnIslandsVariable` beside an id that came from elsewhere, and may be either. */
+/**
+ * The value of `txnIslandsVariable` for an id from elsewhere, which may be local or distributed.
+ */
 export const eitherKind = "auto";
 
 /**
- * What a command says as `txnLocal`. Only the environment's id is known to be one or the other; any
- * other is taken as the island knows it.
- * @param typed the id as given by argument or flag
+ * The `txnLocal` of a command's requests. It is known only for the environment's id; for any other
+ * id it is undefined, and the island decides.
+ * @param typed the id from an argument or flag
  */
 export function txnLocalOf(typed: string | undefined, env: NodeJS.ProcessEnv): boolean | undefined {
   const ofShell = firstGiven(env.LOCKD_CLIENT_TXN_ID, env.LOCKD_TXN_ID);

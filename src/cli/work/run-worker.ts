@@ -1,9 +1,10 @@
 /** Connects the runner's worker to the command line's configuration and output. */
 import type { DequeueRequest } from "../../api/queues.ts";
-import { runWorker as runMessages } from "../../runner/work/run-worker.ts";
-import type { ConnectInput } from "../connection/mode.ts";
+import { runWorker as runMessages } from "../../runner/work/worker.ts";
 import type { Connection } from "../connection/connect.ts";
+import type { ConnectInput } from "../connection/mode.ts";
 import { noteShortDelivery } from "../lease/short-lease.ts";
+import { note } from "../output/output.ts";
 import { lostPayloadLines } from "../queue/queue-summary.ts";
 import { workEnvironment } from "../run/run-environment.ts";
 import { withIslands } from "../run/runner-connections.ts";
@@ -27,10 +28,12 @@ export function runWorker(work: WorkInput): Promise<number> {
   return withIslands(work, (islands) =>
     runMessages({
       ...work,
+      limits: work.plan,
       lockd,
       islands,
       commandEnvironment: (delivery, payloadPath, transaction) =>
         workEnvironment(delivery, payloadPath, { mode, env, transaction }),
+      warn: note,
       onDelivery: (delivery) => noteShortDelivery(delivery, take, say),
       onQueueChecked: (queues) => {
         for (const line of lostPayloadLines(queues)) say(line);

@@ -1,8 +1,13 @@
+/**
+ * The flags of `lockd work` and `lockd subscribe --exec`, and the worker's options that they stand
+ * for.
+ */
+
+import { UsageError } from "../../api/usage-error.ts";
+import { parseDuration, parseTimeLimit } from "../../platform/values.ts";
 import { Flags, type Given } from "../flags.ts";
 import { wholeInput } from "../queue/queue-input.ts";
 import { closeTimeoutOf } from "../run/run-plan.ts";
-import { UsageError } from "../../api/usage-error.ts";
-import { parseDuration, parseTimeLimit } from "../../platform/values.ts";
 
 /** Commands at once, at most: each is a process, and a few open files of ours. */
 const concurrencyMax = 256;

@@ -1,3 +1,4 @@
+/** `startConsumers` and `runConsumers`: subscriptions with handlers, restarted after failures. */
 import { hostname } from "node:os";
 import { LockdConfigError } from "../../api/errors.ts";
 import { withinGrace } from "../../platform/pause.ts";
@@ -37,20 +38,20 @@ export function startConsumers(
     const inside = insideOf(client, "startConsumers");
     const signature = { client: "any", consumers: "list", "options?": call } as const;
     checkArguments("startConsumers", Object.entries(signature), [client, configs, o]);
-    return started(inside, configs, o);
+    return startGroup(inside, configs, o);
   } catch (error) {
     throw atCaller(error, startConsumers);
   }
 }
 
-function started(
+function startGroup(
   inside: InsideClient,
   configs: readonly ConsumerConfig[],
   o: Call<object> | undefined,
 ): ConsumerGroup {
   const { signal } = callOptions(o);
   const abort = new AbortController();
-  const consumers = checked(configs).flatMap((config) =>
+  const consumers = checkConfigs(configs).flatMap((config) =>
     Array.from(
       { length: config.workers ?? 1 },
       () => new ConfiguredConsumer(inside, config, abort.signal),
@@ -95,19 +96,19 @@ export async function runConsumers(
   }
 }
 
-function checked(configs: readonly ConsumerConfig[]): readonly ConsumerConfig[] {
-  const wrong = (message: string) => new LockdConfigError("invalid_option", message);
-  if (configs.length === 0) throw wrong("name at least one queue to consume");
+function checkConfigs(configs: readonly ConsumerConfig[]): readonly ConsumerConfig[] {
+  const invalid = (message: string) => new LockdConfigError("invalid_option", message);
+  if (configs.length === 0) throw invalid("name at least one queue to consume");
   for (const config of configs) {
     const { queue, handler, workers = 1, settle = "auto" } = config ?? {};
     if (typeof config === "object") checkOptions("a consumer", consumerOptions, { ...config });
-    if (typeof queue !== "string" || queue.trim() === "") throw wrong("a consumer needs a queue");
-    if (typeof handler !== "function") throw wrong(`the consumer of "${queue}" needs a handler`);
+    if (typeof queue !== "string" || queue.trim() === "") throw invalid("a consumer needs a queue");
+    if (typeof handler !== "function") throw invalid(`the consumer of "${queue}" needs a handler`);
     if (!Number.isInteger(workers) || workers < 1) {
-      throw wrong(`the consumer of "${queue}" needs 1 or more workers`);
+      throw invalid(`the consumer of "${queue}" needs 1 or more workers`);
     }
     if (settle !== "auto" && settle !== "manual") {
-      throw wrong(`settle of the consumer of "${queue}" must be "auto" or "manual"`);
+      throw invalid(`settle of the consumer of "${queue}" must be "auto" or "manual"`);
     }
   }
   return configs;
@@ -125,7 +126,7 @@ class ConfiguredConsumer {
   readonly #client: InsideClient;
   readonly #config: ConsumerConfig;
   readonly #signal: AbortSignal;
-  readonly #terms: SubscriptionTerms;
+  readonly #options: SubscriptionTerms;
   readonly #policy: RestartPolicy;
   /** Subscriptions so far. */
   #attempt = 0;
@@ -134,13 +135,13 @@ class ConfiguredConsumer {
   constructor(client: InsideClient, config: ConsumerConfig, signal: AbortSignal) {
     this.#client = client;
     this.#config = config;
-    // Its own, since adding a listener takes the longer the more a signal has.
+    // A signal of its own, because adding a listener gets slower with each one that a signal has.
     this.#signal = AbortSignal.any([signal]);
     this.#policy = restartPolicy(config.restart);
     const { namespace, withState } = config;
     const owner = config.subscribe?.owner ?? this.#owner();
     const options = { ...config.subscribe, namespace, withState, owner };
-    this.#terms = subscriptionTerms(client, config.queue, options);
+    this.#options = subscriptionTerms(client, config.queue, options);
   }
 
   /** Resolves once stopped. @throws the error that made the worker give up */
@@ -160,7 +161,7 @@ class ConfiguredConsumer {
     await this.#config.onStart?.(this.#event());
     let failed = false;
     try {
-      yield* messages(this.#client, { ...this.#terms, call: { signal } });
+      yield* messages(this.#client, { ...this.#options, call: { signal } });
     } catch (error) {
       failed = !signal.aborted;
       if (failed) throw error;
@@ -234,8 +235,8 @@ class ConfiguredConsumer {
   async #report(attempt: number, error: unknown, restartInMs: number): Promise<void> {
     try {
       const failure = { ...this.#event(), attempt, error, restartInMs };
-      const verdict: unknown = await this.#config.onError?.(failure);
-      if (verdict instanceof Error) throw verdict;
+      const result: unknown = await this.#config.onError?.(failure);
+      if (result instanceof Error) throw result;
     } catch (cause) {
       throw new StoppedByHook("onError said stop", { cause });
     }

@@ -1,18 +1,18 @@
-import { giveUp, retry, retryAfter, retryAtOnce, retryStream, StreamEnded, isExhausted, type RetryDecision } from "../retry/retry.ts";
 import { BusySet } from "../../platform/bytes/busy-map.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { pause } from "../../platform/pause.ts";
+import { type RetryDecision, retry, retryAfter, retryAtOnce } from "../retry/retry.ts";
 
 /** Milliseconds before a consumer that does not wait polls an empty queue again. */
 export const idlePauseMs = 50;
 
-/** A message, with whatever has to be given back along with it. */
-interface Taken {
+/** A message that can be returned to its queue, together with whatever was taken with it. */
+interface Returnable {
   giveBack(why: { readonly failed: boolean }): Promise<void>;
 }
 
 /** Where a consumer's messages come from, and what is done with them. */
-export interface Consuming<M extends Taken> {
+export interface ConsumerOptions<M extends Returnable> {
   readonly clock: ClientClock;
   /** Once it aborts, no more messages are taken; those in progress are awaited. */
   readonly signal: AbortSignal;
@@ -34,20 +34,20 @@ export interface Consuming<M extends Taken> {
  * stopped. Stopping never aborts the stream while it waits for work to finish: a payload may still
  * be arriving, and its handler may yet succeed.
  */
-export class Consumer<M extends Taken> {
-  readonly #given: Consuming<M>;
-  readonly #inHand = new BusySet<Promise<void>>();
+export class Consumer<M extends Returnable> {
+  readonly #options: ConsumerOptions<M>;
+  readonly #inProgress = new BusySet<Promise<void>>();
   /** Streams that failed since the last message. */
   #failures = 0;
   #workFailed: { readonly error: unknown } | undefined;
 
-  constructor(given: Consuming<M>) {
-    this.#given = given;
+  constructor(options: ConsumerOptions<M>) {
+    this.#options = options;
   }
 
   /** Resolves once stopped and all work has ended. @throws what `failed` rejects with */
   async run(): Promise<void> {
-    const { signal, clock } = this.#given;
+    const { signal, clock } = this.#options;
     const policy = (error: unknown) => this.#afterFailure(error);
     try {
       while (!signal.aborted) {
@@ -59,29 +59,29 @@ export class Consumer<M extends Taken> {
     } catch (error) {
       if (!signal.aborted || error !== signal.reason) throw error;
     } finally {
-      await Promise.all(this.#inHand);
+      await Promise.all(this.#inProgress);
     }
   }
 
   /** The retry policy. It counts failures itself, because a handled message resets the count. */
   async #afterFailure(error: unknown): Promise<RetryDecision> {
-    const { signal } = this.#given;
+    const { signal } = this.#options;
     signal.throwIfAborted();
     this.#failures += 1;
-    const pauseMs = await this.#given.failed(error, this.#failures);
+    const pauseMs = await this.#options.failed(error, this.#failures);
     signal.throwIfAborted();
     return pauseMs > 0 ? retryAfter(pauseMs) : retryAtOnce;
   }
 
   /** @returns whether the stream delivered any message */
   async #stream(): Promise<boolean> {
-    const { signal, parallel = 1 } = this.#given;
+    const { signal, parallel = 1 } = this.#options;
     const waiting = new AbortController();
-    const stream = this.#given.messages(waiting.signal)[Symbol.asyncIterator]();
+    const stream = this.#options.messages(waiting.signal)[Symbol.asyncIterator]();
     try {
-      for (let brought = false; ; brought = true) {
+      for (let hadMessages = false; ; hadMessages = true) {
         const next = await this.#next(stream, waiting);
-        if (next.done === true) return brought;
+        if (next.done === true) return hadMessages;
         if (signal.aborted) {
           await next.value.giveBack({ failed: false });
           return true;
@@ -89,7 +89,7 @@ export class Consumer<M extends Taken> {
         const failures = this.#failures;
         this.#failures = 0;
         this.#begin(next.value);
-        while (this.#inHand.size >= parallel) await Promise.race(this.#inHand);
+        while (this.#inProgress.size >= parallel) await Promise.race(this.#inProgress);
         if (this.#workFailed !== undefined) {
           const { error } = this.#workFailed;
           this.#workFailed = undefined;
@@ -104,7 +104,7 @@ export class Consumer<M extends Taken> {
   }
 
   async #next(stream: AsyncIterator<M>, waiting: AbortController): Promise<IteratorResult<M>> {
-    const { signal } = this.#given;
+    const { signal } = this.#options;
     const stop = (): void => waiting.abort(signal.reason);
     signal.addEventListener("abort", stop);
     if (signal.aborted) stop();
@@ -116,12 +116,12 @@ export class Consumer<M extends Taken> {
   }
 
   #begin(message: M): void {
-    const working = this.#given
+    const working = this.#options
       .work(message)
       .catch((error: unknown) => {
         this.#workFailed ??= { error };
       })
-      .finally(() => this.#inHand.delete(working));
-    this.#inHand.add(working);
+      .finally(() => this.#inProgress.delete(working));
+    this.#inProgress.add(working);
   }
 }

@@ -1,3 +1,6 @@
+/**
+ * Extends the leases of messages while their handlers run, from a worker thread or the event loop.
+ */
 import { existsSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { Worker } from "node:worker_threads";
@@ -23,7 +26,7 @@ export type ExtendingTransport =
       readonly store: string;
       /** Where the store's key is: a bundle's text, and the path of another. */
       readonly encryption?: { readonly bundle: string | undefined; readonly defaultBundle: string };
-      /** The settings of a shared store, and what its owner is shown. */
+      /** The settings of a shared store, and the credentials for the server that owns it. */
       readonly log?: { readonly settings: object };
       readonly owner?: { readonly credentials: Credentials | undefined };
     };
@@ -34,32 +37,36 @@ export interface ExtendingData {
   readonly offers: SharedArrayBuffer;
 }
 
-/** Identifies a run: one message from `start` to `stop`. A restart gets a new id. */
-interface OfRun {
+/** Identifies the extension of one message from `start` to `stop`. A restart gets a new id. */
+interface ExtensionId {
   readonly id: number;
 }
 
 /** Sent from the main thread to the extending thread. */
 export type ExtendingOrder =
-  | (OfRun & {
+  | (ExtensionId & {
       readonly kind: "start";
       readonly request: ExtendRequest;
       /** By the machine's clock, which reads the same in every thread. */
       readonly hold: Hold;
       readonly correlationId: string | undefined;
     })
-  | (OfRun & { readonly kind: "stop" });
+  | (ExtensionId & { readonly kind: "stop" });
 
 /** Sent from the extending thread to the main thread. */
 export type ExtendingNews =
-  | (OfRun & { readonly kind: "extended"; readonly sentAt: number; readonly result: ExtendResult })
-  | (OfRun & {
+  | (ExtensionId & {
+      readonly kind: "extended";
+      readonly sentAt: number;
+      readonly result: ExtendResult;
+    })
+  | (ExtensionId & {
       readonly kind: "lost";
       readonly code: string;
       readonly message: string;
       readonly status: number | undefined;
     })
-  | (OfRun & { readonly kind: "stopped" });
+  | (ExtensionId & { readonly kind: "stopped" });
 
 /** Heap of the thread in MiB: an HTTP client, or an engine over a store. */
 const heapMegabytes = 64;
@@ -111,12 +118,12 @@ function threadFile(moduleUrl: string | undefined): URL | undefined {
 }
 
 /** One message whose lease the thread extends. */
-interface Run {
+interface Extension {
   readonly message: Message;
   readonly lost: (error: unknown) => void;
   /** Called when the thread no longer extends the message; `isGone`: the event loop must. */
   readonly stopped: (isGone: boolean) => void;
-  /** Set while the run is offered; true if the thread had not taken it. */
+  /** Set while it is offered to the thread. Returns true if the thread had not taken it yet. */
   withdraw?: (() => boolean) | undefined;
 }
 
@@ -128,15 +135,15 @@ interface Run {
 export class ExtendingThread {
   /** True once the thread was needed and its file was not there. */
   isMissing = false;
-  readonly #carrier: ExtendingTransport;
-  readonly #runs = new BusyMap<number, Run>();
+  readonly #transport: ExtendingTransport;
+  readonly #extensions = new BusyMap<number, Extension>();
   #count = 0;
   #worker: Worker | undefined;
   #offers: OfferedRuns | undefined;
   #isGone = false;
 
   constructor(carrier: ExtendingTransport) {
-    this.#carrier = carrier;
+    this.#transport = carrier;
   }
 
   extender(message: Message, clock: ClientClock, lost: (error: unknown) => void): Extender {
@@ -145,17 +152,17 @@ export class ExtendingThread {
       loop ??= loopExtender(message, clock, lost);
       loop.start();
     };
-    let run: { readonly id: number; readonly over: Promise<void> } | undefined;
+    let extension: { readonly id: number; readonly over: Promise<void> } | undefined;
     const start = (): void => {
       if (loop !== undefined || !this.#open()) startLoop();
-      else if (run === undefined) {
+      else if (extension === undefined) {
         const { promise: over, resolve } = Promise.withResolvers<void>();
         const stopped = (isGone: boolean): void => {
           resolve();
           if (isGone) startLoop();
         };
         const id = this.#begin({ message, lost, stopped });
-        run = { id, over };
+        extension = { id, over };
         if (message.visibilityMs > startMsMax) return;
         clock.schedule(message.visibilityMs / 3, () => {
           if (this.#withdraw(id)) stopped(true);
@@ -163,11 +170,12 @@ export class ExtendingThread {
       }
     };
     const stop = async (): Promise<void> => {
-      if (run !== undefined && !this.#withdraw(run.id)) {
-        if (this.#runs.get(run.id) !== undefined) this.#order({ kind: "stop", id: run.id });
-        await run.over;
+      if (extension !== undefined && !this.#withdraw(extension.id)) {
+        if (this.#extensions.get(extension.id) !== undefined)
+          this.#send({ kind: "stop", id: extension.id });
+        await extension.over;
       }
-      run = undefined;
+      extension = undefined;
       if (loop !== undefined) await loop.stop();
     };
     return { start, stop };
@@ -182,13 +190,13 @@ export class ExtendingThread {
     await worker?.terminate();
   }
 
-  #begin(run: Run): number {
+  #begin(extension: Extension): number {
     this.#count += 1;
     const id = this.#count;
-    this.#runs.set(id, run);
+    this.#extensions.set(id, extension);
     // Keep the process alive until the message is settled.
-    if (this.#runs.size === 1) this.#worker?.ref();
-    const { message } = run;
+    if (this.#extensions.size === 1) this.#worker?.ref();
+    const { message } = extension;
     const order: ExtendingOrder = {
       kind: "start",
       id,
@@ -196,28 +204,30 @@ export class ExtendingThread {
       hold: message.hold,
       correlationId: message.correlationId,
     };
-    run.withdraw = this.#offers?.offer(JSON.stringify(order));
-    if (run.withdraw === undefined) this.#order(order);
+    extension.withdraw = this.#offers?.offer(JSON.stringify(order));
+    if (extension.withdraw === undefined) this.#send(order);
     return id;
   }
 
-  #order(order: ExtendingOrder): void {
+  #send(order: ExtendingOrder): void {
     this.#worker?.postMessage(order);
   }
 
-  /** Frees the slot of a run's offer; true if that has ended the run, unknown to the thread. */
+  /**
+   * Frees the slot of an offer. True if the thread had not taken it, so that the extension is over.
+   */
   #withdraw(id: number): boolean {
-    const run = this.#runs.get(id);
-    if (run?.withdraw === undefined) return false;
-    const isWithdrawn = run.withdraw();
-    run.withdraw = undefined;
+    const extension = this.#extensions.get(id);
+    if (extension?.withdraw === undefined) return false;
+    const isWithdrawn = extension.withdraw();
+    extension.withdraw = undefined;
     if (isWithdrawn) this.#forget(id);
     return isWithdrawn;
   }
 
   #forget(id: number): void {
-    this.#runs.delete(id);
-    if (this.#runs.size === 0) this.#worker?.unref();
+    this.#extensions.delete(id);
+    if (this.#extensions.size === 0) this.#worker?.unref();
   }
 
   #open(): boolean {
@@ -228,43 +238,43 @@ export class ExtendingThread {
     if (file === undefined) return false;
     this.#offers = new OfferedRuns();
     const worker = new Worker(file, {
-      workerData: { carrier: this.#carrier, offers: this.#offers.memory } satisfies ExtendingData,
+      workerData: { carrier: this.#transport, offers: this.#offers.memory } satisfies ExtendingData,
       // The program's own flags, such as --input-type, may be invalid for a file.
       execArgv: [],
       resourceLimits: { maxOldGenerationSizeMb: heapMegabytes },
     });
-    worker.on("message", (news: ExtendingNews) => this.#heard(news));
-    worker.on("error", () => this.#ended(worker));
-    worker.on("exit", () => this.#ended(worker));
+    worker.on("message", (event: ExtendingNews) => this.#onEvent(event));
+    worker.on("error", () => this.#onExit(worker));
+    worker.on("exit", () => this.#onExit(worker));
     worker.unref();
     this.#worker = worker;
     return true;
   }
 
-  #heard(news: ExtendingNews): void {
-    const run = this.#runs.get(news.id);
-    if (run === undefined) return;
-    this.#withdraw(news.id);
-    if (news.kind === "extended") {
-      run.message.adopt(news.result, news.sentAt);
+  #onEvent(event: ExtendingNews): void {
+    const extension = this.#extensions.get(event.id);
+    if (extension === undefined) return;
+    this.#withdraw(event.id);
+    if (event.kind === "extended") {
+      extension.message.adopt(event.result, event.sentAt);
       return;
     }
-    this.#forget(news.id);
-    if (news.kind === "lost" && !run.message.settled) run.lost(errorOf(news));
-    run.stopped(false);
+    this.#forget(event.id);
+    if (event.kind === "lost" && !extension.message.settled) extension.lost(errorOf(event));
+    extension.stopped(false);
   }
 
-  #ended(worker: Worker): void {
+  #onExit(worker: Worker): void {
     if (this.#worker === worker) for (const { stopped } of this.#giveUp()) stopped(true);
   }
 
-  /** No thread is used from now on. @returns the runs that it had */
-  #giveUp(): readonly Run[] {
+  /** Stops using the thread for good. @returns the extensions that it had */
+  #giveUp(): readonly Extension[] {
     this.#worker = undefined;
     this.#isGone = true;
-    const runs = [...this.#runs.values()];
-    this.#runs.clear();
-    return runs;
+    const extensions = [...this.#extensions.values()];
+    this.#extensions.clear();
+    return extensions;
   }
 }
 

@@ -1,4 +1,3 @@
-import { giveUp, retry, retryAfter, retryAtOnce, retryStream, StreamEnded, isExhausted, type RetryDecision } from "../retry/retry.ts";
 import { LockdApiError, MessageSettledError } from "../../api/errors.ts";
 import { plainJson } from "../../api/json-text.ts";
 import { errorInfo } from "../../api/last-error.ts";
@@ -12,18 +11,17 @@ import type {
 } from "../../api/queues.ts";
 import type { TxnState } from "../../api/transactions.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
-import { pause } from "../../platform/pause.ts";
 import { callOptions, secondsOf } from "../call-options.ts";
-import type { ClientBase } from "../client-base.ts";
 import type { ResolvedSessionOptions } from "../client-options.ts";
 import { isRetryable } from "../error-tests.ts";
 import { guard } from "../guard/guard.ts";
 import { messageSignatures } from "../guard/signatures.ts";
-import { isOutcomeUnknown } from "../held-lease.ts";
+import { isOutcomeUnknown, type LeaseHost } from "../held-lease.ts";
 import { type Hold, heldSince } from "../lease-keeper.ts";
 import { ReadOnceBody } from "../once-body.ts";
 import { asUnknown, mayHaveTakenEffect, statedOutcome } from "../outcome.ts";
 import { updatePauseMs } from "../retry/backoff.ts";
+import { giveUp, type RetryDecision, retry, retryAfter } from "../retry/retry.ts";
 import { SerialQueue } from "../serial-queue.ts";
 import { deliveryShortenedTo, warnOfShort } from "../short-lease.ts";
 import type { Call } from "../types.ts";
@@ -32,7 +30,7 @@ import { addressOf, isNotOurs, isOldTag, visibilityOf, withNewestTag } from "./q
 import type { QueueMessage } from "./queue-types.ts";
 import { redeliveryPauseMs } from "./retry-pauses.ts";
 
-type Settling = "ack" | "nack" | "defer";
+type Settlement = "ack" | "nack" | "defer";
 
 /** Extends a message's lease in the background; stopped while other calls change the message. */
 export interface Extender {
@@ -48,37 +46,37 @@ const visibilityMsUnknown = 30_000;
 interface MessageHost {
   readonly lockd: { readonly queues: Pick<Queues, "ack" | "nack" | "extend"> };
   readonly options: Pick<ResolvedSessionOptions, "clock" | "random" | "closeTimeoutMs">;
-  readonly carrierCall: (given: Call<object> | undefined) => TransportCall;
+  readonly carrierCall: (options: Call<object> | undefined) => TransportCall;
 }
 
-interface MessageParts {
+interface MessageInfo {
   readonly delivery: Delivery;
   readonly endpoint: string;
   readonly onCloseDelayMs?: number | undefined;
   /** By the client's clock, from before the message was asked for. */
   readonly sentAt?: number;
-  /** Of a delivery in the caller's transaction: asks for the state of that. */
+  /** Reads the state of the caller's transaction, if the message was dequeued in one. */
   readonly txnState?: ((call: TransportCall) => Promise<TxnState>) | undefined;
 }
 
 /** Wraps a delivery for library users, with its state if that was requested. */
 export function receivedMessage(
-  client: ClientBase,
-  given: MessageParts,
-  { txnId, visibilityTimeoutSeconds: asked }: DequeueRequest,
+  client: MessageHost & LeaseHost,
+  fields: MessageInfo,
+  { txnId, visibilityTimeoutSeconds: requested }: DequeueRequest,
 ): Message {
-  const { delivery, endpoint } = given;
-  const granted = deliveryShortenedTo(delivery, asked);
-  warnOfShort(client.options, "a message", { granted, asked });
+  const { delivery, endpoint } = fields;
+  const granted = deliveryShortenedTo(delivery, requested);
+  warnOfShort(client.options, "a message", { granted, requested });
   const { state } = delivery;
   const txnState = async (call: TransportCall): Promise<TxnState> =>
     (await client.lockd.transactions.replay({ txnId: delivery.txnId }, call)).state;
-  const parts = txnId === undefined ? given : { ...given, txnState };
-  if (state === undefined) return new Message(client, parts);
-  return new Message(client, parts, new QueueState(client, delivery, state, endpoint));
+  const info = txnId === undefined ? fields : { ...fields, txnState };
+  if (state === undefined) return new Message(client, info);
+  return new Message(client, info, new QueueState(client, delivery, state, endpoint));
 }
 
-/** One delivery in the hands of a consumer. Its calls run one at a time. */
+/** One delivery of a message. Its calls run one at a time. */
 export class Message implements QueueMessage {
   readonly namespace: string;
   readonly queue: string;
@@ -98,26 +96,26 @@ export class Message implements QueueMessage {
   metaEtag: string;
   visibilityMs: number;
   leaseExpiresAt: Date;
-  /** How long it is surely ours. */
+  /** How long the delivery's lease can be relied on. */
   hold: Hold;
   /** Extends the lease in the background; set by whoever runs a handler. */
   extender: Extender | undefined;
   readonly #host: MessageHost;
-  readonly #parts: MessageParts;
+  readonly #info: MessageInfo;
   readonly #calls = new SerialQueue();
-  #settled: Settling | undefined;
+  #settled: Settlement | undefined;
   /** The calls that failed, but may have taken effect. */
-  #inDoubt: readonly Settling[] = [];
+  #unconfirmed: readonly Settlement[] = [];
   #closing: Promise<void> | undefined;
 
   static {
     guard(Message.prototype, messageSignatures);
   }
 
-  constructor(host: MessageHost, parts: MessageParts, state?: QueueState) {
+  constructor(host: MessageHost, info: MessageInfo, state?: QueueState) {
     this.#host = host;
-    this.#parts = parts;
-    const { delivery } = parts;
+    this.#info = info;
+    const { delivery } = info;
     this.namespace = delivery.namespace;
     this.queue = delivery.queue;
     this.messageId = delivery.messageId;
@@ -149,7 +147,7 @@ export class Message implements QueueMessage {
   }
 
   get mayBeAcked(): boolean {
-    return this.#settled === "ack" || this.#inDoubt.includes("ack");
+    return this.#settled === "ack" || this.#unconfirmed.includes("ack");
   }
 
   get isAcked(): boolean {
@@ -159,12 +157,13 @@ export class Message implements QueueMessage {
   ack(o?: Call): Promise<void> {
     return this.#settle("ack", o, async (call) => {
       const { queues } = this.#host.lockd;
-      const stateEtag = this.#parts.delivery.state?.etag || undefined;
+      const stateEtag = this.#info.delivery.state?.etag || undefined;
       const request = { ...this.address(), stateEtag };
       try {
         await queues.ack(request, call).catch(async (error: unknown) => {
           if (!isOldTag(error)) throw error;
-          // The lease is proof enough; our etag is stale if an extension's answer was lost.
+          // Our etag is stale if the response to an extension was lost. The lease id alone is
+          // enough.
           await queues.ack({ ...request, metaEtag: undefined }, call);
         });
       } catch (error) {
@@ -174,17 +173,18 @@ export class Message implements QueueMessage {
   }
 
   /**
-   * A message that is gone after an ack of unknown outcome was removed by that ack, unless another
-   * consumer can have had it: after its lease, after a nack, or after a rollback.
+   * Whether a failed ack has removed the message after all. If the message is gone after an ack of
+   * unknown outcome, that ack removed it, unless another consumer may have had it: after the lease
+   * ended, after a nack, or after a rollback.
    */
   async #isAckedDespite(error: unknown, call: TransportCall): Promise<boolean> {
     if (statedOutcome(error) === "commit") return true;
     if (!(error instanceof LockdApiError) || error.code !== "not_found") return false;
     if (!error.outcomeUnknown && !this.mayBeAcked) return false;
-    const { txnState } = this.#parts;
+    const { txnState } = this.#info;
     if (txnState !== undefined) return (await txnState(call).catch(() => undefined)) === "commit";
     const isHeld = this.#host.options.clock.monotonicMs() < this.hold.sureUntil;
-    return isHeld && this.#inDoubt.every((how) => how === "ack");
+    return isHeld && this.#unconfirmed.every((how) => how === "ack");
   }
 
   /**
@@ -208,15 +208,15 @@ export class Message implements QueueMessage {
     const { error: lastError, delayMs } = callOptions(o);
     const { random } = this.#host.options;
     const pauseMs = delayMs ?? redeliveryPauseMs(this.failureAttempts + 1, random);
-    return this.#putBack("nack", o, pauseMs, { lastError });
+    return this.#requeue("nack", o, pauseMs, { lastError });
   }
 
   defer(o?: Call<{ delayMs?: number | undefined }>): Promise<void> {
-    return this.#putBack("defer", o, callOptions(o).delayMs, { intent: "defer" });
+    return this.#requeue("defer", o, callOptions(o).delayMs, { intent: "defer" });
   }
 
-  #putBack(
-    how: Settling,
+  #requeue(
+    how: Settlement,
     o: Call<object> | undefined,
     delayMs: number | undefined,
     why: Pick<NackRequest, "lastError" | "intent">,
@@ -224,8 +224,8 @@ export class Message implements QueueMessage {
     return this.#settle(how, o, async (call) => {
       const delaySeconds = secondsOf("delayMs", delayMs);
       const { queues } = this.#host.lockd;
-      const given = { ...this.address(), delaySeconds, exact: true, ...why };
-      await withNewestTag(given, (request) => queues.nack(request, call));
+      const fields = { ...this.address(), delaySeconds, exact: true, ...why };
+      await withNewestTag(fields, (request) => queues.nack(request, call));
     });
   }
 
@@ -240,12 +240,12 @@ export class Message implements QueueMessage {
       this.#assertUnsettled("extend");
       const { queues } = this.#host.lockd;
       // The server remembers a lease time in whole seconds only.
-      const ownMs = this.#parts.delivery.visibilityMs === undefined ? 0 : this.visibilityMs;
+      const ownMs = this.#info.delivery.visibilityMs === undefined ? 0 : this.visibilityMs;
       const extendBySeconds = secondsOf("byMs", byMs) ?? secondsOf("visibilityMs", ownMs);
-      const given = { ...this.address(), extendBySeconds, exact: true };
+      const fields = { ...this.address(), extendBySeconds, exact: true };
       const sentAt = this.#host.options.clock.monotonicMs();
       const call = this.#carrierCall(o);
-      this.adopt(await withNewestTag(given, (request) => queues.extend(request, call)), sentAt);
+      this.adopt(await withNewestTag(fields, (request) => queues.extend(request, call)), sentAt);
       return this.leaseExpiresAt;
     }, signal);
   }
@@ -255,7 +255,7 @@ export class Message implements QueueMessage {
     return this.#calls.run(async () => {}, undefined);
   }
 
-  /** Adopts the result of an extension, ignoring members that the server left empty. */
+  /** Adopts the result of an extension, ignoring fields that the server left empty. */
   adopt(result: ExtendResult, sentAt: number): void {
     if (result.metaEtag !== "") this.metaEtag = result.metaEtag;
     const { visibilityMs, leaseExpiresAt } = visibilityOf(result);
@@ -271,7 +271,7 @@ export class Message implements QueueMessage {
   #holdOnArrival(): Hold {
     const { clock } = this.#host.options;
     const ttlMs = this.visibilityMs || visibilityMsUnknown;
-    const { sentAt } = this.#parts;
+    const { sentAt } = this.#info;
     if (sentAt !== undefined) return heldSince(sentAt, ttlMs);
     const leftMs = this.leaseExpiresAt.getTime() - clock.wallMs();
     const waitedMs = Math.min(ttlMs / 2, Math.max(0, ttlMs - leftMs));
@@ -295,7 +295,7 @@ export class Message implements QueueMessage {
       if (!why.failed) await this.defer({ timeoutMs });
       else {
         const error = "error" in why ? errorInfo(why.error) : undefined;
-        await this.nack({ delayMs: this.#parts.onCloseDelayMs, timeoutMs, error });
+        await this.nack({ delayMs: this.#info.onCloseDelayMs, timeoutMs, error });
       }
     } catch (error) {
       if (!(error instanceof MessageSettledError) && !isNotOurs(error)) throw error;
@@ -308,13 +308,13 @@ export class Message implements QueueMessage {
 
   /** The ids that prove the right to settle or extend this delivery. */
   address(): MessageAddress {
-    const first = addressOf(this.#parts.delivery);
+    const first = addressOf(this.#info.delivery);
     const stateFencingToken = this.state?.fencingToken ?? first.stateFencingToken;
     return { ...first, metaEtag: this.metaEtag, stateFencingToken };
   }
 
   async #settle(
-    how: Settling,
+    how: Settlement,
     o: Call<object> | undefined,
     work: (call: TransportCall) => Promise<void>,
   ): Promise<void> {
@@ -325,10 +325,10 @@ export class Message implements QueueMessage {
         try {
           await work(this.#carrierCall(o));
         } catch (error) {
-          const isInDoubt = this.#inDoubt.includes(how);
+          const wasUnconfirmed = this.#unconfirmed.includes(how);
           const isOpen = how === "ack" ? mayHaveTakenEffect(error) : isOutcomeUnknown(error);
-          if (!isInDoubt && !isOpen) throw error;
-          if (!isInDoubt) this.#inDoubt = [...this.#inDoubt, how];
+          if (!wasUnconfirmed && !isOpen) throw error;
+          if (!wasUnconfirmed) this.#unconfirmed = [...this.#unconfirmed, how];
           throw asUnknown(error);
         }
         this.#settled = how;
@@ -349,7 +349,7 @@ export class Message implements QueueMessage {
 
   #carrierCall(o: Call<object> | undefined): TransportCall {
     const { correlationId = this.correlationId } = callOptions(o);
-    const { endpoint: preferEndpoint } = this.#parts;
+    const { endpoint: preferEndpoint } = this.#info;
     return { ...this.#host.carrierCall(o), correlationId, preferEndpoint };
   }
 

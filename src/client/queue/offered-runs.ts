@@ -1,10 +1,10 @@
 /**
  * Shared memory in which the main thread offers leases to the extending thread. Most handlers end
- * long before their lease needs extending. They withdraw their offer, and the thread never hears of
- * them; it takes only what stays, even if the main thread is blocked by then.
+ * long before their lease needs an extension. They withdraw their offer, and the thread never sees
+ * it. The thread takes only offers that remain, which works even if the main thread is blocked.
  *
- * A slot has a word, which is the id of its offer or 0, and the offer's text. Whichever side swaps
- * the id for 0 has the offer.
+ * A slot consists of a 32-bit word, which is the id of its offer or 0, and the offer's text. The
+ * thread that swaps the id for 0 owns the offer.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 
@@ -13,8 +13,8 @@ const slotCount = 256;
 /** Room for the ids of a delivery, with the longest names. */
 const slotBytes = 1024;
 
-/** An offer is taken when it has stayed for one to two times this long. */
-const lookMs = 40;
+/** An offer is taken when it has remained for one to two times this long. */
+const pollMs = 40;
 
 /** The words: each slot's id, each slot's length, and a count of offers to wake the thread. */
 const lengthsAt = slotCount;
@@ -53,7 +53,10 @@ export class OfferedRuns {
     };
   }
 
-  /** On the extending thread: calls `take` with each offer that stays. Never ends. */
+  /**
+   * On the extending thread: calls `take` with each offer that is not withdrawn in time. Never
+   * ends.
+   */
   async takeAll(take: (text: string) => void): Promise<never> {
     const words = this.#words;
     const seen = new Int32Array(slotCount);
@@ -70,7 +73,7 @@ export class OfferedRuns {
         seen[slot] = id;
       }
       if (seen.every((id) => id === 0)) await Atomics.waitAsync(words, countAt, count).value;
-      await sleep(lookMs);
+      await sleep(pollMs);
     }
   }
 }

@@ -3,7 +3,7 @@ import type { DamagedLetter, MessageAddress } from "../../api/queues.ts";
 import { callOptions, secondsOf } from "../call-options.ts";
 import type { ClientBase } from "../client-base.ts";
 import { ReadOnceBody } from "../once-body.ts";
-import * as answers from "../results.ts";
+import * as results from "../results.ts";
 import type { InNamespace } from "../types.ts";
 import { damagedLetters, visibilityOf } from "./queue-terms.ts";
 import type { MessageIds, QueueAdmin } from "./queue-types.ts";
@@ -15,7 +15,7 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
     async *list(o) {
       const { namespace } = callOptions(o);
       const read = (cursor?: string) => queues().list({ namespace, cursor }, client.carrierCall(o));
-      for await (const page of pagesOf(read)) yield* page.queues.map(answers.queueSummary);
+      for await (const page of pagesOf(read)) yield* page.queues.map(results.queueSummary);
     },
 
     async *deadLetters(queue, o) {
@@ -24,7 +24,7 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
       const read = (cursor?: string) =>
         queues().deadLetters({ ...address, cursor }, client.carrierCall(o));
       for await (const page of pagesOf(read)) {
-        yield* page.letters.map(answers.deadLetter);
+        yield* page.letters.map(results.deadLetter);
         damaged.push(...page.damaged);
       }
       throwIfAny(queue, damaged);
@@ -34,7 +34,7 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
       const request = { ...addressOf(client, queue, o), messageId };
       const { letter, payload } = await queues().deadLetter(request, client.carrierCall(o));
       const body = new ReadOnceBody(payload, letter.payloadBytes);
-      return { ...answers.deadLetter(letter), payload: body };
+      return { ...results.deadLetter(letter), payload: body };
     },
 
     redrive: changeAll(client, "redrive"),
@@ -67,7 +67,7 @@ function addressOf(client: ClientBase, queue: string, o: InNamespace | undefined
   return { namespace, queue };
 }
 
-/** Copies member by member: `ids` may be a message, with other and inherited members. */
+/** Copies field by field: `ids` may be a message, with further and inherited properties. */
 function messageOf(client: ClientBase, ids: MessageIds): MessageAddress {
   const { namespace = client.namespace, queue, messageId, leaseId, fencingToken } = ids;
   const { txnId, metaEtag, stateLeaseId, stateFencingToken } = ids;

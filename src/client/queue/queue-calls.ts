@@ -1,14 +1,19 @@
-import { giveUp, retry, retryAfter, retryAtOnce, retryStream, StreamEnded, isExhausted, type RetryDecision } from "../retry/retry.ts";
 import { randomUUID } from "node:crypto";
 import { isReplayable } from "../../api/bodies.ts";
 import { LockdApiError, LockdConfigError } from "../../api/errors.ts";
 import type { EnqueueRequest } from "../../api/queues.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
-import { pause } from "../../platform/pause.ts";
 import { streamedBody } from "../body-input.ts";
 import { callOptions, isStreamLost, secondsOf } from "../call-options.ts";
 import { ClientBase } from "../client-base.ts";
-import * as answers from "../results.ts";
+import * as results from "../results.ts";
+import {
+  giveUp,
+  type RetryDecision,
+  retryAfter,
+  retryStream,
+  StreamEnded,
+} from "../retry/retry.ts";
 import type { CallOptions, InNamespace } from "../types.ts";
 import { type Message, receivedMessage } from "./message.ts";
 import { queueAdmin } from "./queue-admin.ts";
@@ -42,7 +47,7 @@ export class QueueCalls extends ClientBase implements QueueClient {
     const isRepeatable = dedupeKey === undefined && isReplayable(body);
     const repeatKey = isRepeatable ? randomUUID() : undefined;
     const keyed: TransportCall = { ...call, repeatKey };
-    return answers.enqueued(await this.lockd.queues.enqueue(request, body, keyed));
+    return results.enqueued(await this.lockd.queues.enqueue(request, body, keyed));
   };
 
   readonly dequeue: QueueClient["dequeue"] = async (queue, o) => {
@@ -75,7 +80,7 @@ export class QueueCalls extends ClientBase implements QueueClient {
     const { clock, mayFailOver } = this.options;
     const watch = () => this.lockd.queues.watch({ namespace, queue }, this.carrierCall(o));
     async function* open(): AsyncGenerator<QueueWatchEvent> {
-      for await (const event of await watch()) yield answers.queueEvent(event);
+      for await (const event of await watch()) yield results.queueEvent(event);
     }
     const policy = (error: unknown): RetryDecision => {
       const reconnects = error instanceof StreamEnded || (mayFailOver && isStreamLost(error));
@@ -87,7 +92,7 @@ export class QueueCalls extends ClientBase implements QueueClient {
   readonly queueStats: QueueClient["queueStats"] = async (queue, o) => {
     const { namespace = this.namespace } = callOptions(o);
     const call = this.carrierCall(o);
-    return answers.queueStats(await this.lockd.queues.stats({ namespace, queue }, call));
+    return results.queueStats(await this.lockd.queues.stats({ namespace, queue }, call));
   };
 
   async #dequeue(

@@ -1,16 +1,15 @@
 import { LockdConfigError } from "../../api/errors.ts";
 import { stateKeyOf } from "../../api/message-keys.ts";
 import type { DeliveredState, Delivery } from "../../api/queues.ts";
-import type { ClientBase } from "../client-base.ts";
-import { HeldLease } from "../held-lease.ts";
+import { HeldLease, type LeaseHost } from "../held-lease.ts";
 import { StateCalls } from "../state-calls.ts";
 import type { UpdateResult } from "../types.ts";
 import type { QueueStateHandle } from "./queue-types.ts";
 
 /** The state of one delivery. Its lease is extended and released with the message's. */
 export class QueueState extends StateCalls implements QueueStateHandle {
-  constructor(client: ClientBase, delivery: Delivery, state: DeliveredState, endpoint: string) {
-    const facts = {
+  constructor(host: LeaseHost, delivery: Delivery, state: DeliveredState, endpoint: string) {
+    const info = {
       namespace: delivery.namespace,
       key: stateKeyOf(delivery),
       leaseId: state.leaseId,
@@ -21,7 +20,7 @@ export class QueueState extends StateCalls implements QueueStateHandle {
       joined: true,
       correlationId: delivery.correlationId || undefined,
     };
-    super(new HeldLease(client, facts));
+    super(new HeldLease(host, info));
   }
 
   get key(): string {

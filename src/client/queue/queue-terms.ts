@@ -1,4 +1,4 @@
-/** Request members and error checks shared by everything that takes or settles messages. */
+/** Request fields and error checks for everything that dequeues or settles messages. */
 import { failure, LockdApiError } from "../../api/errors.ts";
 import type { DamagedLetter, Delivery, ExtendResult, MessageAddress } from "../../api/queues.ts";
 import { blockSeconds, checkOwner, secondsOf } from "../call-options.ts";
@@ -8,7 +8,7 @@ import type { DequeueOptions } from "./queue-types.ts";
 /** Deliveries after which a message enqueued by the library or CLI becomes a dead letter. */
 export const maxDeliveriesDefault = 100;
 
-/** The members that dequeue and subscribe have in common, as the carriers want them. */
+/** The request fields that dequeue and subscribe have in common. */
 export function consumerTerms(queue: string, o: DequeueOptions) {
   checkOwner(o.owner, "a consumer");
   return {
@@ -25,10 +25,10 @@ export function consumerTerms(queue: string, o: DequeueOptions) {
 }
 
 /** The lease of a delivery or an extension; 0 for what the server left empty. */
-export function visibilityOf(answer: Delivery | ExtendResult) {
+export function visibilityOf(result: Delivery | ExtendResult) {
   return {
-    visibilityMs: answer.visibilityMs ?? answer.visibilityTimeoutSeconds * 1_000,
-    leaseExpiresAt: new Date(answer.leaseExpiresAtMs ?? answer.leaseExpiresAtUnix * 1_000),
+    visibilityMs: result.visibilityMs ?? result.visibilityTimeoutSeconds * 1_000,
+    leaseExpiresAt: new Date(result.leaseExpiresAtMs ?? result.leaseExpiresAtUnix * 1_000),
   };
 }
 
@@ -39,13 +39,13 @@ export function isNotOurs(error: unknown): boolean {
 }
 
 /**
- * Makes a call on a held message. If an extension's answer was lost, our etag is stale: the refusal
- * then carries the current one, and the call is repeated with it.
+ * Makes a call on a held message. If the response to an extension was lost, our etag is stale. The
+ * refusal then carries the current one, and the call is repeated with it.
  */
-export async function withNewestTag<Request extends MessageAddress, Answer>(
+export async function withNewestTag<Request extends MessageAddress, Result>(
   request: Request,
-  send: (request: Request) => Promise<Answer>,
-): Promise<Answer> {
+  send: (request: Request) => Promise<Result>,
+): Promise<Result> {
   try {
     return await send(request);
   } catch (error) {
@@ -73,11 +73,11 @@ export function damagedLetters(
     .slice(0, namedMax)
     .map(({ messageId, detail }) => `${messageId} (${detail})`);
   const more = damaged.length > namedMax ? [`${damaged.length - namedMax} more`] : [];
-  const [some, stays] =
+  const [some, remains] =
     damaged.length === 1
       ? ["1 dead letter", "stays as it is"]
       : [`${damaged.length} dead letters`, "stay as they are"];
-  const detail = `${some} of ${queue} cannot be read and ${stays}: `;
+  const detail = `${some} of ${queue} cannot be read and ${remains}: `;
   return failure("store_corrupt", detail + [...named, ...more].join("; "));
 }
 

@@ -1,5 +1,6 @@
-/** Queues as callers of the SDK see them. Durations are milliseconds. */
-import type * as wire from "../../api/queues.ts";
+/** The library's public types for queues. Durations are milliseconds. */
+
+import type * as protocol from "../../api/queues.ts";
 import type {
   BodyInput,
   Call,
@@ -32,7 +33,7 @@ export interface EnqueueOptions {
   /**
    * A second enqueue with the same key within the window returns the first message. By default the
    * library generates a key for payloads that it can resend, so that it can safely retry an enqueue
-   * whose answer was lost. `false`: no key and no such retry.
+   * whose response was lost. `false`: no key and no such retry.
    */
   dedupeKey?: string | false | undefined;
   /** How long the key is remembered. Default for a key that you set: 300 000. */
@@ -43,10 +44,16 @@ export interface EnqueueOptions {
   txnLocal?: boolean | undefined;
 }
 
-/** Members that are the same as on the wire. */
-type Counted = "namespace" | "queue" | "messageId" | "attempts" | "maxAttempts" | "payloadBytes";
+/** Fields that are the same as in the protocol. */
+type CommonField =
+  | "namespace"
+  | "queue"
+  | "messageId"
+  | "attempts"
+  | "maxAttempts"
+  | "payloadBytes";
 
-export interface EnqueueResult extends Pick<wire.EnqueueResult, Counted> {
+export interface EnqueueResult extends Pick<protocol.EnqueueResult, CommonField> {
   readonly notVisibleUntil: Date;
   readonly visibilityMs: number;
   readonly correlationId?: string;
@@ -88,8 +95,8 @@ export interface DequeueOptions {
 export interface SubscribeOptions
   extends Omit<DequeueOptions, "pageSize" | "txnId" | "txnLocal" | "txnBound"> {
   /**
-   * Messages that may be unsettled at once, 1 to 64; default 1. The leases of those that wait for
-   * their turn are running, so keep it below the visibility timeout divided by a handler's time.
+   * Messages that may be unsettled at once, 1 to 64; default 1. The leases of prefetched messages
+   * are already running, so keep it below the visibility timeout divided by a handler's time.
    */
   prefetch?: number | undefined;
   withState?: boolean | undefined;
@@ -112,8 +119,8 @@ export interface MessageIds {
 /** A delivered message. Disposing of it before it is settled nacks it. */
 export interface QueueMessage
   extends Pick<
-      wire.Delivery,
-      Counted | "failureAttempts" | "leaseId" | "fencingToken" | "metaEtag"
+      protocol.Delivery,
+      CommonField | "failureAttempts" | "leaseId" | "fencingToken" | "metaEtag"
     >,
     AsyncDisposable {
   readonly notVisibleUntil: Date;
@@ -158,7 +165,7 @@ export interface StatefulMessage extends QueueMessage {
 }
 
 export interface QueueWatchEvent
-  extends Pick<wire.QueueWatchEvent, "namespace" | "queue" | "available"> {
+  extends Pick<protocol.QueueWatchEvent, "namespace" | "queue" | "available"> {
   readonly headMessageId?: string;
   readonly changedAt: Date;
   readonly correlationId?: string;
@@ -182,14 +189,17 @@ export interface QueueStats {
 }
 
 export interface QueueSummary
-  extends Omit<wire.QueueSummary, "oldestAgeSeconds" | "lostPayloads" | "atLeast"> {
+  extends Omit<protocol.QueueSummary, "oldestAgeSeconds" | "lostPayloads" | "atLeast"> {
   readonly oldestAgeMs?: number;
   /** Names the counts that are only lower bounds, because counting stopped early. */
-  readonly atLeast?: NonNullable<wire.QueueSummary["atLeast"]>;
+  readonly atLeast?: NonNullable<protocol.QueueSummary["atLeast"]>;
 }
 
 export interface DeadLetter
-  extends Pick<wire.DeadLetter, Exclude<Counted, "namespace" | "queue"> | "failureAttempts"> {
+  extends Pick<
+    protocol.DeadLetter,
+    Exclude<CommonField, "namespace" | "queue"> | "failureAttempts"
+  > {
   readonly enqueuedAt: Date;
   readonly diedAt: Date;
   readonly attributes: Record<string, unknown>;

@@ -2,15 +2,21 @@
  * Calls on a transaction that is known only by its id. Where a certificate with narrow rights is
  * refused the plain form of a call, the call falls back to a form that needs fewer rights.
  */
-import { giveUp, retry, retryAfter, retryAtOnce, retryStream, StreamEnded, isExhausted, type RetryDecision } from "../retry/retry.ts";
+
 import { ForbiddenError, LockdApiError, LockdError } from "../../api/errors.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
-import type { DecideRequest, Transactions, TxnParticipantStory, TxnResult, TxnState } from "../../api/transactions.ts";
-
+import type {
+  DecideRequest,
+  Transactions,
+  TxnParticipantStory,
+  TxnResult,
+  TxnState,
+} from "../../api/transactions.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { asUnknown, mayHaveTakenEffect, statedOutcome } from "../outcome.ts";
 import { mayRetry } from "../queue/reconnect.ts";
 import { doublingPauses } from "../retry/backoff.ts";
+import { giveUp, type RetryDecision, retry, retryAfter } from "../retry/retry.ts";
 
 /** Milliseconds before each retry, and for all attempts together. */
 const retryPauseMs = doublingPauses(100, 1_000);

@@ -9,10 +9,10 @@ import type { Lockd } from "../../api/lockd.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 
-/** Milliseconds for which a status is used again: less than it takes to replace a server. */
+/** Milliseconds for which a status is cached: less than it takes to replace a server. */
 const statusMsMax = 1_000;
 
-type Carrier = Pick<Lockd, "islands">;
+type IslandClient = Pick<Lockd, "islands">;
 
 /** An island as its own server describes it. */
 export interface ClusterMember {
@@ -23,12 +23,15 @@ export interface ClusterMember {
   readonly islands: readonly string[];
 }
 
-const seen = new WeakMap<Carrier, { readonly atMs: number; readonly member: ClusterMember }>();
+const statusCache = new WeakMap<
+  IslandClient,
+  { readonly atMs: number; readonly member: ClusterMember }
+>();
 
 /** The islands of one transaction. */
 export class OneCluster {
   readonly #clock: ClientClock;
-  readonly #members = new Map<Carrier, ClusterMember>();
+  readonly #members = new Map<IslandClient, ClusterMember>();
 
   constructor(clock: ClientClock) {
     this.#clock = clock;
@@ -38,47 +41,62 @@ export class OneCluster {
    * Await this before anything of the transaction is sent to `lockd`. `name` is for errors.
    * @throws LockdConfigError `not_one_cluster`; what `islands.status` throws
    */
-  async admit(lockd: Carrier, call: TransportCall, name = "the store"): Promise<ClusterMember> {
+  async admit(
+    lockd: IslandClient,
+    call: TransportCall,
+    name = "the store",
+  ): Promise<ClusterMember> {
     const atMs = this.#clock.monotonicMs();
-    const last = seen.get(lockd);
+    const last = statusCache.get(lockd);
     const isFresh = last !== undefined && atMs - last.atMs < statusMsMax;
     const member = isFresh ? last.member : memberOf(await statusOf(lockd, call, name), name);
-    for (const [carrier, other] of this.#members) {
-      const reason = mismatch(member, other, carrier === lockd);
+    for (const [client, other] of this.#members) {
+      const reason = mismatchOf(member, other, client === lockd);
       if (reason === undefined) continue;
-      for (const one of [lockd, carrier]) seen.delete(one);
-      throw refusal(`${reason}; see \`lockd tc list\` on each`);
+      for (const one of [lockd, client]) statusCache.delete(one);
+      throw notOneClusterError(`${reason}; see \`lockd tc list\` on each`);
     }
-    if (!isFresh) seen.set(lockd, { atMs, member });
+    if (!isFresh) statusCache.set(lockd, { atMs, member });
     this.#members.set(lockd, member);
     return member;
   }
 }
 
-async function statusOf(lockd: Carrier, call: TransportCall, name: string): Promise<IslandsStatus> {
+async function statusOf(
+  lockd: IslandClient,
+  call: TransportCall,
+  name: string,
+): Promise<IslandsStatus> {
   try {
     return await lockd.islands.status({}, call);
   } catch (cause) {
     if (!(cause instanceof LockdApiError) || ![404, 405, 501].includes(cause.status)) throw cause;
-    throw refusal(`the server of ${cause.endpoint ?? name} is too old for that; upgrade it`, cause);
+    throw notOneClusterError(
+      `the server of ${cause.endpoint ?? name} is too old for that; upgrade it`,
+      cause,
+    );
   }
 }
 
 function memberOf(status: IslandsStatus, name: string): ClusterMember {
   const { backendHash, selfEndpoint: endpoint, config } = status;
   if (endpoint === undefined) {
-    throw refusal(`${name} is no island; serve it with --self and --join, and connect to that`);
+    throw notOneClusterError(
+      `${name} is no island; serve it with --self and --join, and connect to that`,
+    );
   }
   if (config?.islands.includes(backendHash) !== true) {
-    throw refusal(`${endpoint} belongs to no cluster at present; see \`lockd tc list\` there`);
+    throw notOneClusterError(
+      `${endpoint} belongs to no cluster at present; see \`lockd tc list\` there`,
+    );
   }
   return { clusterId: config.clusterId, backendHash, endpoint, islands: config.islands };
 }
 
-function mismatch(one: ClusterMember, other: ClusterMember, isSameCarrier: boolean) {
+function mismatchOf(one: ClusterMember, other: ClusterMember, isSameClient: boolean) {
   const both = `${one.endpoint} and ${other.endpoint}`;
   if (one.clusterId !== other.clusterId) return `${both} belong to different clusters`;
-  if (isSameCarrier && one.backendHash !== other.backendHash) {
+  if (isSameClient && one.backendHash !== other.backendHash) {
     return `one client reaches ${both}, which are different islands and need a client each`;
   }
   const isMutual =
@@ -86,7 +104,7 @@ function mismatch(one: ClusterMember, other: ClusterMember, isSameCarrier: boole
   return isMutual ? undefined : `${both} do not both count the other to their cluster`;
 }
 
-function refusal(reason: string, cause?: unknown): LockdConfigError {
+function notOneClusterError(reason: string, cause?: unknown): LockdConfigError {
   const message = `no transaction over islands: ${reason}`;
   return new LockdConfigError("not_one_cluster", message, { cause });
 }

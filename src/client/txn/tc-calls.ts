@@ -5,8 +5,8 @@ import type { Call } from "../types.ts";
 
 /**
  * The cluster of islands, for operators' tools and resource managers. Times are Unix milliseconds.
- * All but `islands` need a certificate that is trusted to coordinate; those that change members or
- * the registry need a server's.
+ * All calls but `islands` need a certificate that is trusted to coordinate. Those that change the
+ * cluster's members or the registry need a server's certificate.
  */
 export interface TcApi {
   /** The islands, voters and leader as the server sees them. */

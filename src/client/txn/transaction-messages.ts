@@ -1,4 +1,11 @@
-import { ForbiddenError, failure, LockdApiError, LockdConfigError, type LockdError, SessionClosedError } from "../../api/errors.ts";
+import {
+  ForbiddenError,
+  failure,
+  LockdApiError,
+  LockdConfigError,
+  type LockdError,
+  SessionClosedError,
+} from "../../api/errors.ts";
 import type { Outcome } from "../../api/islands.ts";
 import { messageKeyOf, stateKeyOf } from "../../api/message-keys.ts";
 import type { MessageAddress } from "../../api/queues.ts";
@@ -15,9 +22,9 @@ import type { HolderStep } from "./decision.ts";
 import type { EnqueuedInTransaction, TransactionDequeue, TransactionEnqueue } from "./txn-types.ts";
 
 /** A delivery older than this fraction of its lease time is extended before a commit. */
-const staleShare = 0.5;
+const staleFraction = 0.5;
 
-interface MessageTerms {
+interface MessagesContext {
   readonly txnId: string;
   readonly owner: string;
   readonly signal: AbortSignal;
@@ -25,43 +32,43 @@ interface MessageTerms {
   readonly ttlMs: number;
   /** True once the body has ended. */
   readonly isOver: () => boolean;
-  /** Of a transaction over islands: refuses a store that is not of their cluster. */
+  /** Set in a distributed transaction. It refuses a store that is no island of the cluster. */
   readonly admit: ((call: TransportCall) => Promise<void>) | undefined;
 }
 
-type DequeueTerms = DequeueOptions & CallOptions & { readonly signal: AbortSignal };
+type TxnDequeueOptions = DequeueOptions & CallOptions & { readonly signal: AbortSignal };
 
 /** The messages that a transaction dequeued and enqueued; they commit or roll back with it. */
 export class TransactionMessages {
   readonly #client: QueueCalls;
-  readonly #terms: MessageTerms;
+  readonly #context: MessagesContext;
   readonly #lost: (error: unknown) => void;
   readonly #held: Message[] = [];
   /** A failed dequeue that may have taken a message which the body never saw. */
-  #unheard: { readonly queue: string; readonly cause: unknown } | undefined;
+  #unconfirmed: { readonly queue: string; readonly cause: unknown } | undefined;
   /** Postpones the deadline from the first enqueue until the decision. */
-  #keptOpen: LeaseKeeper | undefined;
+  #deadlineKeeper: LeaseKeeper | undefined;
   /** True from the decision on, or from the end of a transaction that needed none. */
   #isOver = false;
   /** Enqueues and dequeues in flight. */
-  readonly #sending = new Set<Promise<unknown>>();
-  readonly #taking = new Set<{ readonly queue: string; readonly cause: unknown }>();
+  readonly #enqueues = new Set<Promise<unknown>>();
+  readonly #dequeues = new Set<{ readonly queue: string; readonly cause: unknown }>();
   #sent = 0;
-  /** Over islands: an enqueued message, by which the leader knows to wait for this island. */
-  #named: EnqueuedInTransaction | undefined;
+  /** Named in a distributed decision, so that the leader knows to wait for this island. */
+  #firstEnqueued: EnqueuedInTransaction | undefined;
   /** A server refused to bind the transaction to a delivery. */
   #isUnbound = false;
 
   /** `lost` is called when a delivery, or the transaction itself, cannot be kept alive. */
-  constructor(client: QueueCalls, terms: MessageTerms, lost: (error: unknown) => void) {
+  constructor(client: QueueCalls, context: MessagesContext, lost: (error: unknown) => void) {
     this.#client = client;
-    this.#terms = terms;
+    this.#context = context;
     this.#lost = lost;
   }
 
   /** True when messages take part, so that the transaction needs a decision. */
   get any(): boolean {
-    return this.#held.length > 0 || this.#sent > 0 || this.#unheard !== undefined;
+    return this.#held.length > 0 || this.#sent > 0 || this.#unconfirmed !== undefined;
   }
 
   /** True if the body has sent an ack of its own, which commits the transaction. */
@@ -87,24 +94,24 @@ export class TransactionMessages {
     payload: BodyInput | null,
     o: Call<TransactionEnqueue> = {},
   ): Promise<EnqueuedInTransaction> {
-    const { txnId, admit } = this.#terms;
-    const given = callOptions(o);
-    const signal = anySignal(given.signal, this.#terms.signal);
-    const options = { ...given, txnId, txnLocal: admit === undefined, signal };
+    const { txnId, admit } = this.#context;
+    const provided = callOptions(o);
+    const signal = anySignal(provided.signal, this.#context.signal);
+    const options = { ...provided, txnId, txnLocal: admit === undefined, signal };
     const send = (): Promise<EnqueuedInTransaction> => {
       // Count it first: an enqueue of unknown outcome needs a decision too.
       this.#sent += 1;
       return this.#client.enqueue(queue, payload, options);
     };
-    const sending = admit ? this.#admitted("enqueue", options).then(send) : send();
-    this.#sending.add(sending);
+    const sending = admit ? this.#admit("enqueue", options).then(send) : send();
+    this.#enqueues.add(sending);
     try {
       const sent = await sending;
-      if (admit && sent.txnId === txnId) this.#named ??= sent;
+      if (admit && sent.txnId === txnId) this.#firstEnqueued ??= sent;
       if (!sent.duplicate && !this.#isOver) this.#keepOpen();
       return sent;
     } finally {
-      this.#sending.delete(sending);
+      this.#enqueues.delete(sending);
     }
   }
 
@@ -115,23 +122,24 @@ export class TransactionMessages {
    * dequeue may have taken a message that the body never saw
    */
   async assertHeld(): Promise<void> {
-    await Promise.all(this.#sending);
-    this.#unheard ??= [...this.#taking][0];
-    if (this.#unheard !== undefined) throw unheardError(this.#terms.txnId, this.#unheard);
+    await Promise.all(this.#enqueues);
+    this.#unconfirmed ??= [...this.#dequeues][0];
+    if (this.#unconfirmed !== undefined)
+      throw lostDequeueError(this.#context.txnId, this.#unconfirmed);
     const nowMs = this.#client.options.clock.monotonicMs();
     for (const message of this.#held) {
       await message.extender?.stop();
       // The commit checks the lease itself only if the delivery is bound.
-      const isFresh = nowMs - message.hold.sentAt < message.visibilityMs * staleShare;
+      const isFresh = nowMs - message.hold.sentAt < message.visibilityMs * staleFraction;
       if (isFresh && !this.#isUnbound) continue;
       await message.extendNow({ byMs: message.visibilityMs });
     }
   }
 
   participants(): readonly { readonly namespace: string; readonly key: string }[] {
-    const sent = this.#named && {
-      namespace: this.#named.namespace,
-      key: messageKeyOf(this.#named),
+    const sent = this.#firstEnqueued && {
+      namespace: this.#firstEnqueued.namespace,
+      key: messageKeyOf(this.#firstEnqueued),
     };
     const held = this.#held.flatMap((message) => {
       const { namespace, state } = message;
@@ -156,7 +164,7 @@ export class TransactionMessages {
   /** Await this before deciding: a renewal after the decision would reopen the transaction. */
   async beforeDecision(): Promise<void> {
     this.#isOver = true;
-    await this.#keptOpen?.stop();
+    await this.#deadlineKeeper?.stop();
   }
 
   /** Stops all extensions, however the transaction ended. */
@@ -169,47 +177,48 @@ export class TransactionMessages {
     }
   }
 
-  async #admitted(operation: string, options: CallOptions): Promise<void> {
-    await this.#terms.admit?.(this.#client.carrierCall(options));
-    if (this.#isOver) throw transactionOver(this.#terms.txnId, operation);
+  async #admit(operation: string, options: CallOptions): Promise<void> {
+    await this.#context.admit?.(this.#client.carrierCall(options));
+    if (this.#isOver) throw transactionOverError(this.#context.txnId, operation);
   }
 
   /**
-   * If the answer is lost, a message may have joined the transaction, and a commit would ack it
-   * unseen. So the transaction can no longer commit, even if the body catches the error.
+   * Dequeues. If the response is lost, a message may have joined the transaction, and a commit
+   * would ack it unprocessed. So the transaction can no longer commit, even if the body catches the
+   * error.
    */
   async #take<M extends QueueMessage>(
     queue: string,
-    given: Call<TransactionDequeue> | undefined,
-    dequeue: (options: DequeueTerms) => Promise<M | null>,
+    provided: Call<TransactionDequeue> | undefined,
+    dequeue: (options: TxnDequeueOptions) => Promise<M | null>,
   ): Promise<M | null> {
-    const { txnId, owner, signal: over, admit, isOver } = this.#terms;
-    const o = callOptions(given);
+    const { txnId, owner, signal: over, admit, isOver } = this.#context;
+    const o = callOptions(provided);
     const signal = anySignal(o.signal, over);
-    if (admit) await this.#admitted("dequeue", { ...o, signal });
-    // A message that came after the checks of a commit would be acknowledged unseen.
-    if (isOver()) throw transactionOver(txnId, "dequeue");
+    if (admit) await this.#admit("dequeue", { ...o, signal });
+    // The commit would ack a message that arrives after its checks, although the body never saw it.
+    if (isOver()) throw transactionOverError(txnId, "dequeue");
     const joining = { txnId, txnLocal: admit === undefined, signal };
     const taking = { queue, cause: undefined };
-    this.#taking.add(taking);
+    this.#dequeues.add(taking);
     let message: M | null;
     try {
-      message = await this.#bound({ ...o, owner: o.owner ?? owner, ...joining }, dequeue);
+      message = await this.#dequeueBound({ ...o, owner: o.owner ?? owner, ...joining }, dequeue);
     } catch (cause) {
       if (signal.aborted || !tookNothing(cause)) {
-        this.#unheard = { queue, cause };
-        this.#lost(unheardError(txnId, this.#unheard));
+        this.#unconfirmed = { queue, cause };
+        this.#lost(lostDequeueError(txnId, this.#unconfirmed));
       }
       throw cause;
     } finally {
-      this.#taking.delete(taking);
+      this.#dequeues.delete(taking);
     }
     if (!(message instanceof Message)) return message;
-    const isAstray = (message.txnId ?? txnId) !== txnId;
-    if (this.#isOver || isAstray) {
+    const isInOtherTxn = (message.txnId ?? txnId) !== txnId;
+    if (this.#isOver || isInOtherTxn) {
       // Nobody would settle it, or stop extending it. If this fails, its lease expires anyway.
       await message.giveBack({ failed: false }).catch(() => {});
-      if (this.#isOver) throw transactionOver(txnId, "dequeue");
+      if (this.#isOver) throw transactionOverError(txnId, "dequeue");
       const detail = `transaction ${txnId} is over: a message of ${queue} cannot join it`;
       throw failure("txn_conflict", detail, { operation: "dequeue" });
     }
@@ -224,9 +233,9 @@ export class TransactionMessages {
    * (docs/decisions/0011-a-message-and-its-transaction.md). A server without this extension refuses
    * the request before it takes anything, so it is safe to ask again without.
    */
-  async #bound<T>(
-    options: DequeueTerms,
-    dequeue: (options: DequeueTerms) => Promise<T>,
+  async #dequeueBound<T>(
+    options: TxnDequeueOptions,
+    dequeue: (options: TxnDequeueOptions) => Promise<T>,
   ): Promise<T> {
     if (this.#isUnbound) return dequeue(options);
     try {
@@ -236,7 +245,7 @@ export class TransactionMessages {
       const taken = await dequeue(options);
       this.#isUnbound = true;
       this.#client.warnOnce("client.transaction.unbound", {
-        txn_id: this.#terms.txnId,
+        txn_id: this.#context.txnId,
         detail: "the server does not know txn_bound; a commit may stand without its message",
       });
       return taken;
@@ -248,26 +257,26 @@ export class TransactionMessages {
    * is postponed here. Otherwise it would be rolled back while the body still runs.
    */
   #keepOpen(): void {
-    if (this.#keptOpen !== undefined) return;
+    if (this.#deadlineKeeper !== undefined) return;
     const { clock } = this.#client.options;
-    const { txnId, ttlMs } = this.#terms;
+    const { txnId, ttlMs } = this.#context;
     // An enqueue opens the transaction for the server's default time, whatever `ttlMs` is.
-    const keptMs = Math.min(ttlMs, ttlMsDefault);
-    this.#keptOpen = new LeaseKeeper({
+    const openMs = Math.min(ttlMs, ttlMsDefault);
+    this.#deadlineKeeper = new LeaseKeeper({
       clock,
-      hold: heldSince(clock.monotonicMs(), keptMs),
+      hold: heldSince(clock.monotonicMs(), openMs),
       what: `transaction ${txnId}`,
-      renew: (limitMs) => this.#postpone(keptMs, limitMs),
+      renew: (limitMs) => this.#postpone(openMs, limitMs),
       lost: this.#lost,
       isLost: (error) => error instanceof LockdApiError && error.code === "txn_conflict",
     });
-    this.#keptOpen.start();
+    this.#deadlineKeeper.start();
   }
 
   /** Moves the deadline of the transaction. @throws txn_conflict when it is decided already */
-  async #postpone(keptMs: number, limitMs: number): Promise<Hold> {
+  async #postpone(openMs: number, limitMs: number): Promise<Hold> {
     const { lockd, options } = this.#client;
-    const { txnId, ttlMs, admit } = this.#terms;
+    const { txnId, ttlMs, admit } = this.#context;
     const sentAt = options.clock.monotonicMs();
     const expiresAtUnix = Math.ceil((options.clock.wallMs() + ttlMs) / 1_000);
     const call = this.#client.carrierCall({
@@ -279,12 +288,12 @@ export class TransactionMessages {
       if (admit && error instanceof ForbiddenError) return request;
       throw error;
     });
-    if (state === "pending") return heldSince(sentAt, keptMs);
+    if (state === "pending") return heldSince(sentAt, openMs);
     throw failure("txn_conflict", `transaction ${txnId} is already decided: ${state}`);
   }
 }
 
-export function transactionOver(txnId: string, operation: string): SessionClosedError {
+export function transactionOverError(txnId: string, operation: string): SessionClosedError {
   const message = `transaction ${txnId} is over; nothing can join it any more`;
   return new SessionClosedError("session_closed", message, { operation });
 }
@@ -295,7 +304,7 @@ function tookNothing(error: unknown): boolean {
   return error instanceof LockdConfigError;
 }
 
-function unheardError(
+function lostDequeueError(
   txnId: string,
   { queue, cause }: { readonly queue: string; readonly cause: unknown },
 ): LockdError {

@@ -2,6 +2,7 @@ import { LeaseLostError, LockdConfigError } from "../../api/errors.ts";
 import type { Outcome } from "../../api/islands.ts";
 import { normalizeKey, normalizeNamespace } from "../../api/names.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
+import type { ClientClock } from "../../platform/client-ports.ts";
 import { acquireLease } from "../acquire.ts";
 import { anySignal, callOptions } from "../call-options.ts";
 import { checkOptions } from "../guard/argument-checks.ts";
@@ -10,16 +11,15 @@ import { leaseOptions, transactionSignatures } from "../guard/signatures.ts";
 import { type HeldLease, isOutcomeUnknown } from "../held-lease.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
 import { Session } from "../session.ts";
-import type { Call, CallOptions, LeaseOptions, UpdateResult } from "../types.ts";
+import type { AcquireRequest, Call, CallOptions, LeaseOptions, UpdateResult } from "../types.ts";
 import { checkNamespace } from "../with-lease.ts";
 import type { Holdings } from "./decision.ts";
 import type { ClusterMember, OneCluster } from "./one-cluster.ts";
-import { TransactionMessages, transactionOver } from "./transaction-messages.ts";
+import { TransactionMessages, transactionOverError } from "./transaction-messages.ts";
 import type { TransactionAcquire, TransactionCalls, TransactionKey } from "./txn-types.ts";
-import type { WaitBudget } from "./wait-budget.ts";
 
 /** What all parts of one run of a transaction have in common. */
-export interface PartTerms {
+export interface TransactionContext {
   readonly txnId: string;
   readonly owner: string;
   readonly ttlMs: number;
@@ -36,26 +36,26 @@ export interface PartTerms {
 
 type KeyRequest = TransactionAcquire & { readonly namespace: string };
 
-/** Milliseconds. A lease that may run out this soon is renewed before anything is committed. */
+/** A lease that may expire within this many milliseconds is renewed before the commit. */
 const sureMarginMs = 1_000;
 
-/** What a transaction holds through one client. */
+/** The keys and messages that a transaction holds through one client, that is, on one store. */
 export class TransactionPart implements TransactionCalls {
   readonly client: QueueCalls;
   readonly messages: TransactionMessages;
-  /** Over islands: set before anything is sent. */
+  /** The client's island, in a distributed transaction. It is set before anything is sent. */
   member: ClusterMember | undefined;
-  readonly #terms: PartTerms;
+  readonly #context: TransactionContext;
   readonly #taken = new Map<string, Promise<TransactionSession>>();
   readonly #granted = new Map<string, TransactionSession>();
   /** Keys whose acquire has an unknown outcome, so that they may be held. */
-  readonly #unheard = new Map<string, KeyRequest>();
+  readonly #unconfirmed = new Map<string, KeyRequest>();
 
-  constructor(client: QueueCalls, terms: PartTerms) {
+  constructor(client: QueueCalls, context: TransactionContext) {
     this.client = client;
-    this.#terms = terms;
-    const admit = terms.cluster && ((call: TransportCall) => this.#admit(call));
-    this.messages = new TransactionMessages(client, { ...terms, admit }, terms.lost);
+    this.#context = context;
+    const admit = context.cluster && ((call: TransportCall) => this.#admit(call));
+    this.messages = new TransactionMessages(client, { ...context, admit }, context.lost);
     guard<TransactionPart>(this, transactionSignatures);
   }
 
@@ -68,8 +68,8 @@ export class TransactionPart implements TransactionCalls {
     await this.#take(this.#requestOf(key, o), callOptions(o));
 
   readonly acquireAll: TransactionCalls["acquireAll"] = async (keys, o) => {
-    const asked = keys.map((key) => this.#requestOf(key, o));
-    const byName = new Map(asked.map((request) => [nameOf(request), request]));
+    const requested = keys.map((key) => this.#requestOf(key, o));
+    const byName = new Map(requested.map((request) => [nameOf(request), request]));
     const sorted = [...byName].sort(([a], [b]) => (a < b ? -1 : 1));
     const fresh: string[] = [];
     const found = new Map<string, TransactionKey>();
@@ -82,17 +82,17 @@ export class TransactionPart implements TransactionCalls {
       await Promise.all(fresh.map((name) => this.#release(name)));
       throw error;
     }
-    return asked.flatMap((request) => found.get(nameOf(request)) ?? []);
+    return requested.flatMap((request) => found.get(nameOf(request)) ?? []);
   };
 
   readonly dequeue: TransactionCalls["dequeue"] = async (queue, o) =>
-    await this.#joining("dequeue").dequeue(queue, o);
+    await this.#openMessages("dequeue").dequeue(queue, o);
 
   readonly dequeueWithState: TransactionCalls["dequeueWithState"] = async (queue, o) =>
-    await this.#joining("dequeue").dequeueWithState(queue, o);
+    await this.#openMessages("dequeue").dequeueWithState(queue, o);
 
   readonly enqueue: TransactionCalls["enqueue"] = async (queue, payload, o) =>
-    await this.#joining("enqueue").enqueue(queue, payload, o);
+    await this.#openMessages("enqueue").enqueue(queue, payload, o);
 
   /** True if something may be staged or delivered, so that the transaction needs a decision. */
   get isDirty(): boolean {
@@ -100,8 +100,8 @@ export class TransactionPart implements TransactionCalls {
   }
 
   /** True if a key may be held that only a decision can release. */
-  get hasUnheard(): boolean {
-    return this.#unheard.size > 0;
+  get hasUnconfirmedKeys(): boolean {
+    return this.#unconfirmed.size > 0;
   }
 
   /** What takes part in a decision for `state`. */
@@ -110,7 +110,10 @@ export class TransactionPart implements TransactionCalls {
       transactions: this.client.lockd.transactions,
       member: this.member,
       leases: [...this.#granted.values()].map(({ lease }) => lease),
-      others: [...[...this.#unheard.values()].map(participantOf), ...this.messages.participants()],
+      others: [
+        ...[...this.#unconfirmed.values()].map(participantOf),
+        ...this.messages.participants(),
+      ],
       settlements: this.messages.settlements(state),
     };
   }
@@ -143,7 +146,7 @@ export class TransactionPart implements TransactionCalls {
     await this.messages.end();
   }
 
-  /** Options of the lease count beside the key, and in the options of the call. */
+  /** The lease's options may stand beside the key, or in the options of the call. */
   #requestOf(key: string | TransactionAcquire, o: Call<LeaseOptions> | undefined): KeyRequest {
     const named = typeof key === "string" ? { key } : key;
     checkOptions("acquire", leaseOptions, { ...o, ...named });
@@ -166,8 +169,12 @@ export class TransactionPart implements TransactionCalls {
     taking.catch((error) => {
       this.#taken.delete(name);
       // An aborted acquire may have been granted too.
-      if (isOutcomeUnknown(error) || this.#terms.signal.aborted || call.signal?.aborted === true) {
-        this.#unheard.set(name, request);
+      if (
+        isOutcomeUnknown(error) ||
+        this.#context.signal.aborted ||
+        call.signal?.aborted === true
+      ) {
+        this.#unconfirmed.set(name, request);
       }
     });
     return taking;
@@ -179,42 +186,52 @@ export class TransactionPart implements TransactionCalls {
     { signal, ...call }: CallOptions,
   ): Promise<TransactionSession> {
     this.#assertOpen("acquire");
-    const { owner, ttlMs, txnId, correlationId, budget, cluster } = this.#terms;
+    const { owner, ttlMs, txnId, correlationId, budget, cluster } = this.#context;
     const { owner: by = owner, ttlMs: heldMs = ttlMs } = request;
-    const asked = { ...request, owner: by, ttlMs: heldMs, txnId, txnLocal: cluster === undefined };
-    const options = { correlationId, ...call, signal: anySignal(signal, this.#terms.signal) };
+    const requested = {
+      ...request,
+      owner: by,
+      ttlMs: heldMs,
+      txnId,
+      txnLocal: cluster === undefined,
+    };
+    const options = { correlationId, ...call, signal: anySignal(signal, this.#context.signal) };
     if (cluster !== undefined) {
       await this.#admit(this.client.carrierCall(options));
       this.#assertOpen("acquire");
     }
     const { lease } = await budget.spend(request.waitMs, (waitMs) =>
-      acquireLease(this.client, { ...asked, waitMs }, options),
+      acquireLease(this.client, { ...requested, waitMs }, options),
     );
     const session = this.client.adopt(new TransactionSession(lease));
     this.#granted.set(name, session);
-    if (this.#terms.isOver()) {
+    if (this.#context.isOver()) {
       await this.#release(name);
       this.#assertOpen("acquire");
     }
     session.startKeepAlive();
-    session.signal.addEventListener("abort", () => this.#terms.lost(session.signal.reason), {
+    session.signal.addEventListener("abort", () => this.#context.lost(session.signal.reason), {
       once: true,
     });
     return session;
   }
 
-  #joining(operation: string): TransactionMessages {
+  #openMessages(operation: string): TransactionMessages {
     this.#assertOpen(operation);
     return this.messages;
   }
 
   #assertOpen(operation: string): void {
-    if (this.#terms.isOver()) throw transactionOver(this.#terms.txnId, operation);
+    if (this.#context.isOver()) throw transactionOverError(this.#context.txnId, operation);
   }
 
   async #admit(call: TransportCall): Promise<void> {
     const { lockd } = this.client;
-    this.member = await this.#terms.cluster?.admit(lockd, call, "the store of one of its clients");
+    this.member = await this.#context.cluster?.admit(
+      lockd,
+      call,
+      "the store of one of its clients",
+    );
   }
 
   /** Releases an unchanged key without deciding the transaction, or rolls a changed one back. */
@@ -229,7 +246,7 @@ export class TransactionPart implements TransactionCalls {
     try {
       await lease.sendRelease({ rollback }, lease.carrierCall({ timeoutMs }));
     } catch (error) {
-      const fields = { txn_id: this.#terms.txnId, error: String(error) };
+      const fields = { txn_id: this.#context.txnId, error: String(error) };
       logger.warn("client.transaction.release_failed", fields);
     }
   }
@@ -256,15 +273,15 @@ class TransactionSession extends Session {
 
   /** Rejects: the release of one key would decide all of them. */
   override async release(): Promise<void> {
-    throw ofTransaction("released");
+    throw notAllowedError("released");
   }
 
   override async updateAndRelease(): Promise<UpdateResult> {
-    throw ofTransaction("committed");
+    throw notAllowedError("committed");
   }
 
   override async saveAndRelease(): Promise<UpdateResult> {
-    throw ofTransaction("committed");
+    throw notAllowedError("committed");
   }
 
   override async close(): Promise<void> {}
@@ -272,7 +289,47 @@ class TransactionSession extends Session {
   override async [Symbol.asyncDispose](): Promise<void> {}
 }
 
-function ofTransaction(what: string): LockdConfigError {
+function notAllowedError(what: string): LockdConfigError {
   const message = `a key of a transaction is not ${what} by itself: return from its body, or throw`;
   return new LockdConfigError("invalid_option", message);
+}
+
+type WaitMs = AcquireRequest["waitMs"];
+
+/** The time that the acquires of one transaction may wait, all together. */
+export class WaitBudget {
+  readonly #clock: ClientClock;
+  #leftMs: number;
+  /** Acquires under way, and since when at least one is. */
+  #waiting = 0;
+  #sinceMs = 0;
+
+  constructor(clock: ClientClock, total: WaitMs) {
+    this.#clock = clock;
+    this.#leftMs = msOf(total);
+  }
+
+  /** Runs an acquire with the remaining budget; concurrent waits are charged only once. */
+  async spend<T>(own: WaitMs, acquire: (waitMs: WaitMs) => Promise<T>): Promise<T> {
+    const mostMs = Math.min(this.#leftNow(), own === undefined ? Infinity : msOf(own));
+    if (this.#waiting === 0) this.#sinceMs = this.#clock.monotonicMs();
+    this.#waiting += 1;
+    try {
+      return await acquire(mostMs === Infinity ? "forever" : mostMs <= 0 ? "none" : mostMs);
+    } finally {
+      const left = this.#leftNow();
+      this.#waiting -= 1;
+      if (this.#waiting === 0) this.#leftMs = left;
+    }
+  }
+
+  #leftNow(): number {
+    if (this.#waiting === 0) return this.#leftMs;
+    return Math.max(0, this.#leftMs - (this.#clock.monotonicMs() - this.#sinceMs));
+  }
+}
+
+function msOf(wait: WaitMs): number {
+  if (wait === "forever" || wait === undefined) return Infinity;
+  return wait === "none" ? 0 : wait;
 }

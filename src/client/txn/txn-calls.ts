@@ -6,7 +6,7 @@ import type { Call } from "../types.ts";
 import { decideById } from "./by-id.ts";
 import type { TxnApi, TxnApplied, TxnDecision } from "./txn-types.ts";
 
-/** Transactions by their ids. */
+/** `client.txn`: the calls on transactions that are known by their ids. */
 export function txnCalls(client: ClientBase): TxnApi {
   const transactions = () => client.lockd.transactions;
   const decide = (state: string) => async (r: TxnDecision, o?: Call) => {

@@ -1,3 +1,4 @@
+/** The library's public types for transactions. */
 import type {
   DamagedTxn,
   ResolveResult,
@@ -90,8 +91,9 @@ export interface TxnApi {
   /** Finishes a transaction that is decided or expired, and returns its state. */
   replay(txnId: string, o?: Call): Promise<TxnResult>;
   /**
-   * Asks for the outcome of a transaction over islands, and follows it. If nobody can tell, `force`
-   * applies `state` on this island alone, whatever the others do; the result is then `heuristic`.
+   * Asks for the outcome of a distributed transaction, and applies it. If the voters cannot be
+   * reached, `force` applies `state` on this island alone, whatever the others do; the result is
+   * then `heuristic`.
    * @throws txn_pending; tc_unavailable unless forced
    */
   resolve(

@@ -1,7 +1,7 @@
 import { BaseCommand } from "../../cli/base-command.ts";
-import { clientConfig, selectMode } from "../../cli/connection/mode.ts";
 import { namesPlace } from "../../cli/connection/hand-off.ts";
 import { keptPlaceLines } from "../../cli/connection/kept-place.ts";
+import { clientConfig, selectMode } from "../../cli/connection/mode.ts";
 import { Flags, outputIn } from "../../cli/flags.ts";
 import { exportLine, unsetLine } from "../../cli/output/eval-output.ts";
 import { writeResult } from "../../cli/output/output.ts";
@@ -43,16 +43,19 @@ export default class TxnBegin extends BaseCommand {
     });
     const json = { txn_id: txnId, islands, cluster_id: clusterId };
     // Over islands a named server only stands for its cluster.
-    const place = !islands && namesPlace(this.input) ? await this.#placeLines(txnId) : "";
-    await writeResult(flags, json, asLines(lines) + place);
+    const address = !islands && namesPlace(this.input) ? await this.#connectionLines(txnId) : "";
+    await writeResult(flags, json, asLines(lines) + address);
   }
 
-  async #placeLines(txnId: string): Promise<string> {
+  async #connectionLines(txnId: string): Promise<string> {
     const { mode } = await this.connect({ ...this.input, takesTcBundle: false });
     return keptPlaceLines("BEGUN", txnId, this.input, mode);
   }
 
-  /** Undefined without a server: the first acquire then settles it. @throws not_one_cluster */
+  /**
+   * Undefined without a server; the first acquire then determines the cluster.
+   * @throws not_one_cluster
+   */
   async #clusterId(txnId: string): Promise<string | undefined> {
     const { kind, source } = selectMode(this.input, await clientConfig(this.input));
     // The environment's server is often a leftover of the shell's last lease.

@@ -2,10 +2,10 @@ import { writeFields } from "../../api/operations/fields.ts";
 import { txnCalls } from "../../api/operations/transactions.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags } from "../../cli/flags.ts";
-import { firstGiven, parseWhole } from "../../platform/values.ts";
 import { noteDamaged, writeList } from "../../cli/output/output.ts";
 import { txnFlags } from "../../cli/txn/txn-input.ts";
 import { listText, namesForList } from "../../cli/txn/txn-output.ts";
+import { firstGiven, parseWhole } from "../../platform/values.ts";
 
 export default class TxnList extends BaseCommand {
   static override summary = "List the transactions that are recorded";

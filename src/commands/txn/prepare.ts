@@ -2,7 +2,13 @@ import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags } from "../../cli/flags.ts";
 import { msUntil } from "../../cli/moments.ts";
 import { decide, withIslands } from "../../cli/txn/decide.ts";
-import { participantFlags, participantsInput, txnArgs, txnFlags, txnInput } from "../../cli/txn/txn-input.ts";
+import {
+  participantFlags,
+  participantsInput,
+  txnArgs,
+  txnFlags,
+  txnInput,
+} from "../../cli/txn/txn-input.ts";
 import { parseWhole } from "../../platform/values.ts";
 
 export default class TxnPrepare extends BaseCommand {
@@ -34,8 +40,8 @@ export default class TxnPrepare extends BaseCommand {
       expiresAtUnix: deadlineOf(flags["expires-unix"]),
     };
     const call = this.interruptibleCall();
-    const asked = { input, connection: await this.connect(input) };
-    await decide(asked, await withIslands(asked, request), call, flags);
+    const target = { input, connection: await this.connect(input) };
+    await decide(target, await withIslands(target, request), call, flags);
   }
 }
 

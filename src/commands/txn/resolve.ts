@@ -1,13 +1,12 @@
+import { UsageError } from "../../api/usage-error.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags, requiredArg } from "../../cli/flags.ts";
 import { ask, canAsk, notConfirmed } from "../../cli/input/prompt.ts";
-import { describeFailure } from "../../cli/output/failure-report.ts";
 import { note, writeResult } from "../../cli/output/output.ts";
 import { asLines } from "../../cli/output/plain-text.ts";
-import { plainText } from "../../platform/text.ts";
-import { decidedOtherwise } from "../../cli/txn/decide.ts";
+import { decidedOtherwiseError } from "../../cli/txn/decide.ts";
 import { txnFlags, txnIdInput } from "../../cli/txn/txn-input.ts";
-import { UsageError } from "../../api/usage-error.ts";
+import { describeFailure, plainText } from "../../platform/text.ts";
 
 export default class TxnResolve extends BaseCommand {
   static override summary = "End a transaction that is stuck on this island";
@@ -54,6 +53,6 @@ export default class TxnResolve extends BaseCommand {
     const { txnId, state, heuristic } = result;
     const text = asLines(`txn_id=${txnId} state=${state}${heuristic ? " heuristic=true" : ""}`);
     await writeResult(flags, { txn_id: txnId, state, heuristic }, text);
-    if (state !== request.state) throw decidedOtherwise(result);
+    if (state !== request.state) throw decidedOtherwiseError(result);
   }
 }

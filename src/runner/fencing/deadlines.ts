@@ -8,36 +8,43 @@ import { LockdError } from "../../api/errors.ts";
 import type { Lockd } from "../../api/lockd.ts";
 import { resolveSessionOptions } from "../../client/client-options.ts";
 import type { LeaseHost } from "../../client/held-lease.ts";
-import { type Hold, heldSince, type KeeperOptions, LeaseKeeper } from "../../client/lease-keeper.ts";
+import {
+  type Hold,
+  heldSince,
+  type KeeperOptions,
+  LeaseKeeper,
+} from "../../client/lease-keeper.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { LeaseClock } from "../../platform/lease-clock.ts";
 
 /** Milliseconds for a SIGKILL to take effect and for timers that fire late. */
 const killMarginMs = 250;
 
-/** Milliseconds between SIGTERM and SIGKILL at most, and their share of the lease time. */
+/** The time between SIGTERM and SIGKILL: its maximum, and its default fraction of the TTL. */
 export const termGraceMsMax = 5_000;
-const termGraceShare = 0.25;
+const termGraceFraction = 0.25;
 
 /** Renew after this fraction of the lease, which leaves room for several failures. */
-export const renewShare = 1 / 3;
+export const renewFraction = 1 / 3;
 
-/** A hold older than this fraction of the lease time says too little about what was granted. */
-const staleShare = 0.1;
+/** After this fraction of its TTL, a grant is too old to show which TTL was granted. */
+const staleFraction = 0.1;
 
-/** Seconds. Below this there is no room left for a renewal that fails once. */
+/** The shortest TTL. A shorter one leaves no time to repeat a renewal that fails once. */
 export const runTtlSecondsMin = 3;
 
-/** A lease should have room for so many round trips before its command is asked to stop. */
+/** A lease should last this many round trips before its command is asked to stop. */
 const tripsPerLease = 4;
 
-/** Seconds that a renewal adds to the lease time for that, at most. */
+/** The most seconds that a renewal adds to the TTL on a slow connection. */
 const extraSecondsMax = 3;
 
-/** A command starts with this much time ahead of it, or most of what a shorter lease has. */
+/** A command starts with this much time before `termAt`, or with most of a shorter lease. */
 const startRoomMs = 3_000;
 
-/** Renewals before a command starts: one that measures the line, one that suits it, one spare. */
+/**
+ * Renewals before a command starts: one measures the round trip, one adapts the TTL, one is spare.
+ */
 const startRenewalsMax = 3;
 
 /** The lease clock as a `ClientClock`; its timers keep the process alive. */
@@ -68,7 +75,7 @@ export interface LeaseTiming {
 }
 
 export function leaseTiming(ttlSeconds: number, termGraceMs: number | undefined): LeaseTiming {
-  const usualMs = Math.min(termGraceMsMax, ttlSeconds * 1000 * termGraceShare);
+  const usualMs = Math.min(termGraceMsMax, ttlSeconds * 1000 * termGraceFraction);
   const longestMs = killAt(heldSince(0, ttlSeconds * 1000)) / 2;
   return { ttlSeconds, termGraceMs: Math.min(termGraceMs ?? usualMs, longestMs) };
 }
@@ -84,11 +91,12 @@ export function termAt(hold: Hold, timing: LeaseTiming): number {
 }
 
 /**
- * How long the renewals of one lease ask for. Of 3 s less than one is left after the time to stop
- * the command, which is too little where a round trip takes 300 ms, so a slow line gets more.
+ * Chooses the TTL that the renewals of one lease request. A TTL of 3 s leaves less than 1 s until
+ * `termAt`. That is too little where a round trip takes 300 ms, so a slow connection gets more.
  *
- * A renewal also shortens a lease, and one without an answer may still arrive at any time. So no
- * more is asked for, and relied on, than such a renewal would leave.
+ * A renewal can also shorten a lease, and one that got no response may still arrive at any time. So
+ * after such a renewal the TTL is not raised any more: a late arrival would cut the longer lease
+ * short while we rely on it.
  */
 export class RenewalTtl {
   readonly #clock: LeaseClock;
@@ -100,7 +108,7 @@ export class RenewalTtl {
     this.#clock = clock;
   }
 
-  /** For a request that the carrier has sent again by itself. */
+  /** For a request that got no response, and that the transport has sent again by itself. */
   readonly onLostAnswer = (): void => {
     this.#unconfirmed += 1;
   };
@@ -138,10 +146,10 @@ export async function renewForStart(held: FencedLease, clock: LeaseClock, signal
 
 /** True when a lease was requested so long ago that it should be renewed before use. */
 export function isStale(sentAt: number, ttlSeconds: number, clock: LeaseClock): boolean {
-  return clock.nowMs() - sentAt > ttlSeconds * 1000 * staleShare;
+  return clock.nowMs() - sentAt > ttlSeconds * 1000 * staleFraction;
 }
 
-/** What a command works under: the leases of its keys, or that of its message. */
+/** What a command runs under: the leases of its keys, or the lease of its message. */
 export interface FencedLease {
   readonly timing: LeaseTiming;
   readonly hold: Hold;
@@ -164,7 +172,7 @@ export function keeperOf(
     clock,
     hold: held.hold,
     what: "the lease",
-    renewShare,
+    renewFraction,
     isEndless: true,
     renew: (limitMs) => held.renew(AbortSignal.timeout(limitMs)),
     isLost: (error) => held.isLost(error),

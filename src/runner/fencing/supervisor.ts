@@ -1,23 +1,39 @@
 /**
- * What `lockd run` and `lockd work` do while a child runs.
+ * Self-fencing: what `lockd run` and `lockd work` do while a child runs.
  *
- * The promise: the child is dead before anyone else can be granted the key or message. It is asked
- * to stop (SIGTERM) at `termAt` and killed (SIGKILL) at `killAt`, both counted from before the last
- * successful renewal was sent; every success moves both. The first half decides that, as a pure
- * function: state and event in, next state and effects out. The second half has the real timers,
- * signals and the watchdog; the lease is renewed by its keeper.
+ * The guarantee is that the child is dead before anyone else can be granted the key or message. The
+ * child gets SIGTERM at `termAt` and SIGKILL at `killAt`. Both times count from before the last
+ * successful renewal was sent, so every success moves both.
+ *
+ * The first half of this file decides that in a pure function, from a state and an event to the
+ * next state and its effects. The second half has the real timers, signals and the watchdog.
  */
 
 import { AssertionError } from "node:assert";
 import { LockdError } from "../../api/errors.ts";
-import type { Hold, LeaseKeeper } from "../../client/lease-keeper.ts";
 import { reasonOf } from "../../api/usage-error.ts";
-import type { Clearing } from "../process/child-process.ts";
-import { type FencedLease, keeperOf, killAt, type LeaseTiming, type RunClock, termAt } from "./deadlines.ts";
-import { daemonsText, isForeign, leftoverText, type ProcessEntry, survivorText } from "../process/process-tree.ts";
+import type { Hold, LeaseKeeper } from "../../client/lease-keeper.ts";
+import type { CleanupOptions } from "../process/child-process.ts";
+import {
+  daemonsText,
+  isForeign,
+  leftoverText,
+  type ProcessEntry,
+  survivorText,
+} from "../process/process-tree.ts";
+import {
+  type FencedLease,
+  keeperOf,
+  killAt,
+  type LeaseTiming,
+  type RunClock,
+  termAt,
+} from "./deadlines.ts";
 import type { Guard } from "./watchdog.ts";
 
-/** Milliseconds between SIGTERM and SIGKILL when the lease is gone already: others may hold it. */
+/**
+ * Milliseconds between SIGTERM and SIGKILL when the lease is gone, so that others may hold the key.
+ */
 const lossGraceMsMax = 1_000;
 
 /** Milliseconds between SIGKILLs: a process may have been started while the last was sent. */
@@ -61,8 +77,8 @@ export type SupervisorEffect =
   | { readonly kind: "terminate" }
   | { readonly kind: "kill" }
   /** Report why the child survives; its lease is renewed for as long as possible. */
-  | { readonly kind: "tell_survivors" }
-  /** The watchdog must kill the child at this time if it hears nothing else. */
+  | { readonly kind: "report_survivors" }
+  /** The watchdog must kill the child at this time, unless it gets a later deadline. */
   | { readonly kind: "arm_watchdog"; readonly killAt: number };
 
 export interface SupervisorStep {
@@ -81,9 +97,9 @@ export function superviseStep(
   event: SupervisorEvent,
   now: number,
 ): SupervisorStep {
-  const noted = note(before, event, now);
-  const effects = [...noted.effects];
-  let state = noted.state;
+  const transition = applyEvent(before, event, now);
+  const effects = [...transition.effects];
+  let state = transition.state;
   if (state.stopping === undefined && now >= termAt(state.hold, state.timing)) {
     // Applies to an ended child too: from `killAt` on, the watchdog may have killed it.
     const late = !state.ended || now >= killAt(state.hold);
@@ -97,7 +113,7 @@ export function superviseStep(
   if (now >= nextKillAt(state)) {
     effects.push({ kind: "kill" });
     state = { ...state, killedAt: now, kills: state.kills + 1 };
-    if (state.kills === killsMax) effects.push({ kind: "tell_survivors" });
+    if (state.kills === killsMax) effects.push({ kind: "report_survivors" });
   }
   return { state, effects, wakeAt: nextKillAt(state) };
 }
@@ -107,7 +123,7 @@ export function mayRenew({ stopping, kills, ended }: SupervisorState): boolean {
   return !ended && (stopping === undefined || (kills > 1 && stopping !== "lease_lost"));
 }
 
-type Noted = Omit<SupervisorStep, "wakeAt">;
+type Transition = Omit<SupervisorStep, "wakeAt">;
 
 const stopTexts = {
   lease_lost: "the lease is lost; stopping the command",
@@ -120,13 +136,13 @@ function say(text: string): SupervisorEffect {
   return { kind: "say", text };
 }
 
-function note(state: SupervisorState, event: SupervisorEvent, now: number): Noted {
+function applyEvent(state: SupervisorState, event: SupervisorEvent, now: number): Transition {
   switch (event.kind) {
     case "tick":
       return { state, effects: [] };
     case "renewed": {
       if (!mayRenew(state)) return { state, effects: [] };
-      // The latest answer counts, even if it shortens the lease.
+      // The latest response counts, even if it shortens the lease.
       const { hold } = event;
       const arms = state.stopping === undefined;
       const effects = arms ? [{ kind: "arm_watchdog" as const, killAt: killAt(hold) }] : [];
@@ -143,7 +159,7 @@ function note(state: SupervisorState, event: SupervisorEvent, now: number): Note
 }
 
 /** Stops the child before its deadline. */
-function stopped(state: SupervisorState, reason: StopReason, now: number): Noted {
+function stopped(state: SupervisorState, reason: StopReason, now: number): Transition {
   const { timing, stopping, hold } = state;
   if (stopping !== undefined && reason === "lease_lost" && mayRenew(state)) {
     const text = "the lease is lost while the command still runs: others can get the key";
@@ -182,20 +198,20 @@ export interface SupervisedChild {
   kill(): void;
   survivors(): readonly ProcessEntry[];
   /** Resolves when none of its processes is left to overlap with the next holder. */
-  clear(clearing: Clearing): Promise<void>;
+  cleanUp(cleanup: CleanupOptions): Promise<void>;
 }
 
-export interface SuperviseParts {
+export interface SupervisorDependencies {
   readonly held: FencedLease;
   readonly clock: RunClock;
   readonly child: SupervisedChild;
-  readonly guard: Pick<Guard, "tell">;
+  readonly guard: Pick<Guard, "update">;
   /** Aborts with a `HaltReason`. */
   readonly halted: AbortSignal;
   readonly say: (text: string) => void;
 }
 
-export interface Supervised {
+export interface SupervisionResult {
   readonly exitCode: number;
   /** Set when the child did not end by itself, or too late to be sure of the lease. */
   readonly stopped: StopReason | undefined;
@@ -204,15 +220,15 @@ export interface Supervised {
 }
 
 /** Keeps the lease alive while the child runs, and stops the child when that fails. */
-export async function supervise(parts: SuperviseParts): Promise<Supervised> {
-  const supervisor = new Supervisor(parts);
-  const exitCode = await parts.child.ended;
-  const { stopping, hold } = await supervisor.clear();
+export async function supervise(deps: SupervisorDependencies): Promise<SupervisionResult> {
+  const supervisor = new Supervisor(deps);
+  const exitCode = await deps.child.ended;
+  const { stopping, hold } = await supervisor.cleanUp();
   return { exitCode, stopped: stopping, sureUntil: hold.sureUntil };
 }
 
 class Supervisor {
-  readonly #parts: SuperviseParts;
+  readonly #deps: SupervisorDependencies;
   readonly #keeper: LeaseKeeper;
   #state: SupervisorState;
   #timer: NodeJS.Timeout | undefined;
@@ -221,18 +237,19 @@ class Supervisor {
   #isFailing = false;
   #survivorsReported = false;
 
-  constructor(parts: SuperviseParts) {
-    const { held, clock, halted } = parts;
-    this.#parts = parts;
+  constructor(deps: SupervisorDependencies) {
+    const { held, clock, halted } = deps;
+    this.#deps = deps;
     this.#state = startSupervising(held.timing, held.hold);
     this.#keeper = keeperOf(held, clock, {
       lost: (error) => {
         // Nobody would guess this cause.
-        if (error instanceof LockdError && error.code === "store_replaced") this.#failed(error);
+        if (error instanceof LockdError && error.code === "store_replaced")
+          this.#onRenewalFailed(error);
         this.#step({ kind: "stop", reason: "lease_lost" });
       },
-      renewed: (renewed) => this.#renewed(renewed),
-      failed: (error) => this.#failed(error),
+      renewed: (renewed) => this.#onRenewed(renewed),
+      failed: (error) => this.#onRenewalFailed(error),
     });
     const halt = (): void => this.#step({ kind: "stop", reason: halted.reason as HaltReason });
     halted.addEventListener("abort", halt);
@@ -240,16 +257,18 @@ class Supervisor {
     else this.#poll();
   }
 
-  /** The child has ended; the lease is kept until what it left behind is gone as well. */
-  async clear(): Promise<SupervisorState> {
-    await this.#parts.child.clear({
+  /**
+   * Call this when the child has ended. Renews the lease until its leftover processes are gone too.
+   */
+  async cleanUp(): Promise<SupervisorState> {
+    await this.#deps.child.cleanUp({
       all: () => this.#state.stopping !== undefined,
       waits: () => this.#state.stopping !== "lease_lost",
       onLeftovers: (left) => {
         const killed = left.filter((entry) => !isForeign(entry));
-        if (killed.length > 0) this.#parts.say(leftoverText(killed));
+        if (killed.length > 0) this.#deps.say(leftoverText(killed));
       },
-      onDaemons: (killed) => this.#parts.say(daemonsText(killed)),
+      onDaemons: (killed) => this.#deps.say(daemonsText(killed)),
       onSurvivors: (survivors) => this.#reportSurvivors(survivors),
     });
     this.#step({ kind: "child_ended" });
@@ -257,7 +276,7 @@ class Supervisor {
   }
 
   #step(event: SupervisorEvent): void {
-    const { clock } = this.#parts;
+    const { clock } = this.#deps;
     const { state, effects, wakeAt } = superviseStep(this.#state, event, clock.nowMs());
     this.#state = state;
     for (const effect of effects) this.#perform(effect);
@@ -271,19 +290,19 @@ class Supervisor {
 
   /** If the wall clock jumped ahead (it was set, or the machine slept), renew at once. */
   #poll(): void {
-    const { upMs, wallMs } = this.#parts.clock.read();
-    if (wallMs - upMs - this.#wallAheadMs > wallJumpMs) this.#keeper.doubt();
+    const { upMs, wallMs } = this.#deps.clock.read();
+    if (wallMs - upMs - this.#wallAheadMs > wallJumpMs) this.#keeper.renewNow();
     this.#wallAheadMs = wallMs - upMs;
     this.#step({ kind: "tick" });
   }
 
   #perform(effect: SupervisorEffect): void {
-    const { child, guard, say } = this.#parts;
+    const { child, guard, say } = this.#deps;
     if (effect.kind === "say") say(effect.text);
     else if (effect.kind === "terminate") child.terminate();
     else if (effect.kind === "kill") child.kill();
-    else if (effect.kind === "tell_survivors") this.#reportSurvivors(child.survivors());
-    else guard.tell({ killAt: effect.killAt });
+    else if (effect.kind === "report_survivors") this.#reportSurvivors(child.survivors());
+    else guard.update({ killAt: effect.killAt });
   }
 
   /** Reports survivors, at most once. */
@@ -292,22 +311,22 @@ class Supervisor {
     this.#survivorsReported = true;
     const isLost = this.#state.stopping === "lease_lost";
     const then = isLost ? "others can get the key meanwhile" : "the lease is kept until it ends";
-    this.#parts.say(`${survivorText(survivors)}; ${then}`);
+    this.#deps.say(`${survivorText(survivors)}; ${then}`);
   }
 
-  #renewed(hold: Hold): void {
+  #onRenewed(hold: Hold): void {
     this.#step({ kind: "renewed", hold });
     if (this.#isFailing && this.#state.stopping === undefined) {
-      this.#parts.say("the lease is renewed again");
+      this.#deps.say("the lease is renewed again");
     }
     this.#isFailing = false;
   }
 
   /** Reports only the first of consecutive failures. */
-  #failed(error: unknown): void {
+  #onRenewalFailed(error: unknown): void {
     if (error instanceof AssertionError) throw error;
     if (!this.#isFailing && this.#state.stopping === undefined) {
-      this.#parts.say(`renewal failed: ${reasonOf(error)}`);
+      this.#deps.say(`renewal failed: ${reasonOf(error)}`);
     }
     this.#isFailing = true;
   }

@@ -11,8 +11,16 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { exitCodes } from "../../api/error-registry.ts";
 import { LeaseClock } from "../../platform/lease-clock.ts";
-import { isForeign, killTree, members, type ProcessTree, procEntry, sendTo, terminateTree } from "../process/process-tree.ts";
-import type { GuardedLease, GuardNews, KeepingPlan } from "./watchdog.ts";
+import {
+  isForeign,
+  killTree,
+  type ProcessTree,
+  procEntry,
+  processesOf,
+  sendTo,
+  terminateTree,
+} from "../process/process-tree.ts";
+import type { GuardedLease, OrphanRenewals, WatchdogMessage } from "./watchdog.ts";
 
 /** Milliseconds between checks whether an unkillable command is still alive. */
 const survivorPollMs = 1_000;
@@ -20,7 +28,10 @@ const survivorPollMs = 1_000;
 /** Milliseconds between checks of the clock (the machine may have slept), and between kills. */
 const pollMs = 250;
 
-/** Kills before giving up: a process that survives ten seconds of SIGKILL will survive more. */
+/**
+ * Kills before the watchdog gives up. A process that survives ten seconds of SIGKILL will survive
+ * more.
+ */
 const killsMax = 40;
 
 /** Milliseconds before a renewal is tried again by a new process. */
@@ -34,8 +45,8 @@ class OrphanKeeper {
   readonly #children = new Set<ChildProcess>();
   #isOver = false;
 
-  constructor(plan: KeepingPlan) {
-    for (const command of plan.commands) this.#start(command, plan);
+  constructor(renewals: OrphanRenewals) {
+    for (const command of renewals.commands) this.#start(command, renewals);
   }
 
   stop(): void {
@@ -43,16 +54,16 @@ class OrphanKeeper {
     for (const child of this.#children) child.kill("SIGTERM");
   }
 
-  #start(command: readonly string[], plan: KeepingPlan): void {
+  #start(command: readonly string[], renewals: OrphanRenewals): void {
     if (this.#isOver) return;
     const [file = "", ...args] = command;
-    const child = spawn(file, args, { env: plan.env, stdio: "ignore" });
+    const child = spawn(file, args, { env: renewals.env, stdio: "ignore" });
     this.#children.add(child);
     child.on("error", () => {});
     child.on("close", (code) => {
       this.#children.delete(child);
       if (this.#isOver || code === exitCodes.leaseLost) return;
-      setTimeout(() => this.#start(command, plan), code === 0 ? plan.everyMs : retryMs);
+      setTimeout(() => this.#start(command, renewals), code === 0 ? renewals.everyMs : retryMs);
     });
   }
 }
@@ -73,10 +84,11 @@ class WatchedLease {
     this.#tree = { leaseId: lease.leaseId, scope: lease.scope, pid: undefined, seen: new Map() };
   }
 
-  hear(news: Partial<GuardedLease>): void {
-    this.#lease = { ...this.#lease, ...news };
-    const { pid } = news;
-    if (pid !== undefined) this.#tree = { ...this.#tree, pid, born: procEntry(pid)?.born };
+  receive(message: Partial<GuardedLease>): void {
+    this.#lease = { ...this.#lease, ...message };
+    const { pid } = message;
+    if (pid !== undefined)
+      this.#tree = { ...this.#tree, pid, startTime: procEntry(pid)?.startTime };
     // Start over, even if killing was given up.
     this.#kills = 0;
     this.#poll();
@@ -90,11 +102,11 @@ class WatchedLease {
   /** Called when the parent has died. */
   orphan(): void {
     this.#isOrphan = true;
-    if (members(this.#tree).some(isForeign)) this.#keep();
+    if (processesOf(this.#tree).some(isForeign)) this.#renewLease();
     terminateTree(this.#tree);
     // The parent died before it sent the child's id: find the child by its inherited mark.
     if (this.#tree.pid === undefined) {
-      for (const { pid } of members(this.#tree)) sendTo(pid, "SIGTERM");
+      for (const { pid } of processesOf(this.#tree)) sendTo(pid, "SIGTERM");
     }
     const { killAt = Number.POSITIVE_INFINITY, graceMs } = this.#lease;
     this.#lease = { ...this.#lease, killAt: Math.min(killAt, clock.nowMs() + graceMs) };
@@ -112,7 +124,7 @@ class WatchedLease {
     this.#timer = setTimeout(() => this.#poll(), leftMs <= 0 ? pauseMs : Math.min(leftMs, pollMs));
   }
 
-  #keep(): void {
+  #renewLease(): void {
     const { keeping } = this.#lease;
     if (keeping !== undefined) this.#keeper ??= new OrphanKeeper(keeping);
   }
@@ -122,8 +134,8 @@ class WatchedLease {
     killTree(this.#tree);
     // Keep watching while the parent lives: it may be paused just before starting the child.
     if (!this.#isOrphan) return;
-    if (members(this.#tree).length > 0) {
-      if (this.#kills > 1) this.#keep();
+    if (processesOf(this.#tree).length > 0) {
+      if (this.#kills > 1) this.#renewLease();
       if (this.#keeper !== undefined) this.#kills = Math.min(this.#kills, killsMax - 1);
       if (this.#kills < killsMax) return;
     }
@@ -134,14 +146,14 @@ class WatchedLease {
   }
 }
 
-function hear({ sleptMs, isOver, ...news }: GuardNews): void {
+function receive({ sleptMs, isOver, ...message }: WatchdogMessage): void {
   clock.follow(sleptMs);
-  const { leaseId } = news;
-  // The first line about a lease carries all required members.
-  const lease = leases.get(leaseId) ?? new WatchedLease(news as GuardedLease);
+  const { leaseId } = message;
+  // The first line about a lease has all required fields.
+  const lease = leases.get(leaseId) ?? new WatchedLease(message as GuardedLease);
   leases.set(leaseId, lease);
   if (isOver === true) lease.forget();
-  else lease.hear(news);
+  else lease.receive(message);
 }
 
 /** Call only after the input has ended; until then another lease may arrive. */
@@ -160,7 +172,7 @@ function listen(): void {
   process.stdin.on("data", (text: string) => {
     const lines = `${unfinished}${text}`.split("\n");
     unfinished = lines.pop() ?? "";
-    for (const line of lines) hear(JSON.parse(line) as GuardNews);
+    for (const line of lines) receive(JSON.parse(line) as WatchdogMessage);
   });
   process.stdin.on("end", orphanAll);
   process.stdin.on("error", orphanAll);

@@ -1,31 +1,32 @@
+/** The runner's end of the watchdog process, whose own code is in `watchdog-main.ts`. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { LockdError } from "../../api/errors.ts";
 import type { LeaseAddress } from "../../api/keys.ts";
 import type { LeaseClock } from "../../platform/lease-clock.ts";
-import type { OnIsland } from "../txn/keys-file.ts";
 import { type ChildScope, runLeasesVariable } from "../process/process-tree.ts";
+import type { OnIsland } from "../txn/keys-file.ts";
 
-/** Times a watchdog that ended by itself is replaced before the command is stopped instead. */
+/** How often a watchdog that has exited is replaced. After that, the commands are stopped. */
 const replacementsMax = 3;
 
 /** What the watchdog knows of a lease; later lines override earlier ones. */
 export interface GuardedLease {
   readonly leaseId: string;
   readonly scope: ChildScope;
-  /** Milliseconds between SIGTERM and SIGKILL when we have died. */
+  /** Milliseconds between SIGTERM and SIGKILL after the runner has died. */
   readonly graceMs: number;
-  /** The process that the command was started as. */
+  /** The id of the command's first process. */
   readonly pid?: number;
   /** Everything under the lease is killed at this time of the lease clock. */
   readonly killAt?: number;
-  /** How the lease is renewed when we have died and the command cannot be killed. */
-  readonly keeping?: KeepingPlan;
+  /** How the lease is renewed if the runner has died and the command cannot be killed. */
+  readonly keeping?: OrphanRenewals;
 }
 
 /** One line to the watchdog, as JSON. */
-export interface GuardNews extends Partial<GuardedLease> {
+export interface WatchdogMessage extends Partial<GuardedLease> {
   readonly leaseId: string;
   /** Lets the watchdog's lease clock read the same as ours. */
   readonly sleptMs: number;
@@ -34,26 +35,26 @@ export interface GuardNews extends Partial<GuardedLease> {
 }
 
 export interface Guard {
-  tell(news: Partial<GuardedLease>): void;
+  update(changes: Partial<GuardedLease>): void;
   done(): void;
 }
 
 /** The watchdog's program: beside this file in the sources, at the top of the built bundle. */
-function program(): string {
-  const places = ["./watchdog-main.ts", "./watchdog-main.cjs", "../watchdog-main.cjs"];
-  const found = places
-    .map((place) => fileURLToPath(new URL(place, import.meta.url)))
+function programPath(): string {
+  const candidates = ["./watchdog-main.ts", "./watchdog-main.cjs", "../watchdog-main.cjs"];
+  const found = candidates
+    .map((candidate) => fileURLToPath(new URL(candidate, import.meta.url)))
     .find((file) => existsSync(file));
-  if (found === undefined) throw notStarted("its program is missing from this installation");
+  if (found === undefined) throw startError("its program is missing from this installation");
   return found;
 }
 
-function notStarted(reason: string): LockdError {
+function startError(reason: string): LockdError {
   const rest = "without it the command is not run";
   return new LockdError("internal", `the watchdog cannot be started: ${reason}; ${rest}`);
 }
 
-/** Our end of the watchdog process (see `watchdog-main.ts`), which guards any number of leases. */
+/** Starts a watchdog process, and replaces it if it exits. It guards any number of leases. */
 export class Watchdog {
   readonly #clock: LeaseClock;
   readonly #guarded = new Map<string, { lease: GuardedLease; readonly onLost: () => void }>();
@@ -68,7 +69,7 @@ export class Watchdog {
     this.#process = this.#start();
     if (this.#process.pid !== undefined) return;
     this.#closed = true;
-    throw notStarted("no process could be created");
+    throw startError("no process could be created");
   }
 
   /**
@@ -77,15 +78,15 @@ export class Watchdog {
    * @throws LockdError if that has happened already
    */
   guard(lease: GuardedLease, onLost: () => void): Guard {
-    if (this.#lost) throw notStarted("it keeps exiting");
+    if (this.#lost) throw startError("it keeps exiting");
     const { leaseId } = lease;
     const guarded = { lease, onLost };
     this.#guarded.set(leaseId, guarded);
     this.#write(lease);
     return {
-      tell: (news) => {
-        guarded.lease = { ...guarded.lease, ...news };
-        this.#write({ leaseId, ...news });
+      update: (changes) => {
+        guarded.lease = { ...guarded.lease, ...changes };
+        this.#write({ leaseId, ...changes });
       },
       done: () => {
         this.#guarded.delete(leaseId);
@@ -98,17 +99,18 @@ export class Watchdog {
   close(): void {
     this.#closed = true;
     this.#process.stdin?.end();
-    // After a short command it is still starting, which costs a third of a run's CPU time.
+    // After a short command the watchdog is still starting, which would cost a third of the run's
+    // CPU time.
     if (this.#guarded.size === 0) this.#process.kill("SIGKILL");
   }
 
-  #write(news: Omit<GuardNews, "sleptMs">): void {
+  #write(changes: Omit<WatchdogMessage, "sleptMs">): void {
     const { sleptMs } = this.#clock;
-    this.#process.stdin?.write(`${JSON.stringify({ ...news, sleptMs })}\n`);
+    this.#process.stdin?.write(`${JSON.stringify({ ...changes, sleptMs })}\n`);
   }
 
   #start(): ChildProcess {
-    const watchdog = spawn(process.execPath, ["--no-warnings", program()], {
+    const watchdog = spawn(process.execPath, ["--no-warnings", programPath()], {
       stdio: ["pipe", "ignore", "ignore"],
       // A session of its own: neither Ctrl-C nor Ctrl-Z of our terminal reaches it.
       detached: true,
@@ -126,7 +128,7 @@ export class Watchdog {
     if (this.#closed || this.#lost) return;
     this.#replacements += 1;
     try {
-      if (this.#replacements > replacementsMax) throw notStarted("it keeps exiting");
+      if (this.#replacements > replacementsMax) throw startError("it keeps exiting");
       this.#process = this.#start();
       for (const { lease } of this.#guarded.values()) this.#write(lease);
     } catch {
@@ -137,7 +139,7 @@ export class Watchdog {
 }
 
 /** How the leases are renewed when `lockd run` itself is gone. */
-export interface KeepingPlan {
+export interface OrphanRenewals {
   /** A command line for each lease. */
   readonly commands: readonly (readonly string[])[];
   /** Milliseconds between renewals. Each is a new process, so they end with the watchdog. */
@@ -149,32 +151,34 @@ export interface KeepingPlan {
  * Variables by which `lockd` finds its configuration, store and server. Only these are sent: a
  * whole environment may overflow the pipe while the watchdog is still starting.
  */
-const reachingNames =
+const connectionVariables =
   /^((LOCKD|XDG|AWS|AZURE|IDENTITY|MSI|IMDS|SSL_CERT)_.*|HOME|PATH|TMPDIR|NODE_EXTRA_CA_CERTS)$/;
 const proxyNames = /^(https?|all|no)_proxy$/i;
 
-function islandWords(island: OnIsland["island"]): string[] {
+function islandFlags(island: OnIsland["island"]): string[] {
   if (island === undefined) return [];
   const { server, store, bundle } = island;
-  const place = server === undefined ? ["--inline", `--store=${store}`] : [`--server=${server}`];
-  return bundle === undefined ? place : [...place, `--bundle=${bundle}`];
+  const candidate =
+    server === undefined ? ["--inline", `--store=${store}`] : [`--server=${server}`];
+  return bundle === undefined ? candidate : [...candidate, `--bundle=${bundle}`];
 }
 
 /** `env` is that of the command, which says how to reach the store or server. */
-export function keepingPlan(
+export function orphanRenewalsOf(
   leases: readonly (LeaseAddress & OnIsland)[],
   ttlSeconds: number,
   env: NodeJS.ProcessEnv,
-): KeepingPlan {
+): OrphanRenewals {
   const keepAlive = [process.execPath, process.argv[1] ?? "", "keepalive", `--ttl=${ttlSeconds}s`];
   // Drop the command's mark, or the renewals would be killed along with the command.
-  const reaching = Object.entries(env).filter(
-    ([name]) => (reachingNames.test(name) || proxyNames.test(name)) && name !== runLeasesVariable,
+  const connecting = Object.entries(env).filter(
+    ([name]) =>
+      (connectionVariables.test(name) || proxyNames.test(name)) && name !== runLeasesVariable,
   );
   return {
     commands: leases.map(({ namespace, key, leaseId, fencingToken, txnId, island }) => [
       ...keepAlive,
-      ...islandWords(island),
+      ...islandFlags(island),
       `--key=${key}`,
       `--namespace=${namespace}`,
       `--lease=${leaseId}`,
@@ -182,6 +186,6 @@ export function keepingPlan(
       `--txn-id=${txnId}`,
     ]),
     everyMs: Math.max(1, Math.floor(ttlSeconds / 3)) * 1_000,
-    env: Object.fromEntries(reaching),
+    env: Object.fromEntries(connecting),
   };
 }

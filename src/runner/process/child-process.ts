@@ -1,10 +1,24 @@
+/** Starts the command, passes signals on to it, and kills what it leaves behind. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { closeSync, openSync } from "node:fs";
 import { constants } from "node:os";
-import { inherited, inheritedVariable } from "./inherited.ts";
-import { type ChildScope, daemons, killTree, leftovers, members, type ProcessEntry, type ProcessTree, runLeasesVariable, sendTo, signalTree, sweepTree, terminateTree } from "./process-tree.ts";
-import { notStarted, startPlan } from "./spawn-arguments.ts";
+import { inheritedState, inheritedVariable } from "./inherited.ts";
+import {
+  type ChildScope,
+  daemons,
+  killTree,
+  leftovers,
+  type ProcessEntry,
+  type ProcessTree,
+  processesOf,
+  runLeasesVariable,
+  sendTo,
+  signalTree,
+  sweepTree,
+  terminateTree,
+} from "./process-tree.ts";
+import { spawnArgumentsOf, startError } from "./spawn-arguments.ts";
 
 /** Milliseconds after which processes that survive SIGKILL are reported. */
 const goneMsMax = 1_000;
@@ -22,7 +36,7 @@ const groupSignals: ReadonlySet<NodeJS.Signals> = new Set(["SIGINT", "SIGQUIT", 
 /** Not forwarded to a child in our process group: the terminal has sent them to it already. */
 const terminalSignals: ReadonlySet<NodeJS.Signals> = new Set(["SIGINT", "SIGQUIT", "SIGWINCH"]);
 
-export interface StartedCommand {
+export interface ChildOptions {
   readonly command: readonly string[];
   readonly env: NodeJS.ProcessEnv;
   readonly leaseId: string;
@@ -58,7 +72,7 @@ export function markedEnvironment(
 }
 
 /** How to clean up after a command has exited. */
-export interface Clearing {
+export interface CleanupOptions {
   /** Whether to kill daemons too; checked in every round. */
   readonly all: () => boolean;
   /** Whether to wait for processes that cannot be killed. */
@@ -76,32 +90,32 @@ export class RunningChild {
   readonly ended: Promise<number>;
   readonly #tree: ProcessTree & { readonly pid: number };
   readonly #killedDaemons = new Map<number, ProcessEntry>();
-  #over = false;
+  #hasExited = false;
   #isAbandoned = false;
 
   private constructor(child: ChildProcess, tree: ProcessTree & { readonly pid: number }) {
     this.#tree = tree;
     this.ended = new Promise((resolve) => {
       child.on("exit", (code, signal) => {
-        this.#over = true;
+        this.#hasExited = true;
         resolve(code ?? 128 + (signal === null ? 0 : constants.signals[signal]));
       });
     });
   }
 
   /** @throws command_not_started, command_not_executable */
-  static async start(started: StartedCommand): Promise<RunningChild> {
-    const { command, leaseId, scope, onPid, stdin = "inherit" } = started;
-    const { file, args, env } = startPlan(command, started.env, inherited());
+  static async start(options: ChildOptions): Promise<RunningChild> {
+    const { command, leaseId, scope, onPid, stdin = "inherit" } = options;
+    const { file, args, env } = spawnArgumentsOf(command, options.env, inheritedState());
     const stdio = [stdin, "inherit", "inherit", ...openedDescriptors()] as const;
     let child: ChildProcess;
     try {
       child = spawn(file, args, { stdio: [...stdio], detached: scope === "group", env });
     } catch (error) {
-      throw notStarted(file, error);
+      throw startError(file, error);
     }
     const { pid } = child;
-    if (pid === undefined) throw notStarted(file, (await once(child, "error"))[0]);
+    if (pid === undefined) throw startError(file, (await once(child, "error"))[0]);
     onPid(pid);
     // Emitted when a signal cannot be delivered; only the exit matters here.
     child.on("error", () => {});
@@ -109,7 +123,7 @@ export class RunningChild {
   }
 
   terminate(): void {
-    if (!this.#over) terminateTree(this.#tree);
+    if (!this.#hasExited) terminateTree(this.#tree);
   }
 
   /** Ends the command and everything it started. */
@@ -125,7 +139,7 @@ export class RunningChild {
 
   /** Everything of the command that still runs. */
   survivors(): readonly ProcessEntry[] {
-    return members(this.#tree);
+    return processesOf(this.#tree);
   }
 
   /**
@@ -133,8 +147,8 @@ export class RunningChild {
    * permission. After the command has exited, a signal to stop ends the wait for its leftovers.
    */
   forward(name: NodeJS.Signals): boolean {
-    if (this.#over && groupSignals.has(name)) this.abandon();
-    if (this.#over || (this.#tree.scope === "tree" && terminalSignals.has(name))) return true;
+    if (this.#hasExited && groupSignals.has(name)) this.abandon();
+    if (this.#hasExited || (this.#tree.scope === "tree" && terminalSignals.has(name))) return true;
     if (groupSignals.has(name)) return signalTree(this.#tree, name);
     return sendTo(this.#tree.pid, name);
   }
@@ -143,7 +157,13 @@ export class RunningChild {
    * After the command has exited: kills what it left behind and waits until that is gone, so that
    * nothing overlaps with the next holder.
    */
-  async clear({ all, waits, onLeftovers, onDaemons, onSurvivors }: Clearing): Promise<void> {
+  async cleanUp({
+    all,
+    waits,
+    onLeftovers,
+    onDaemons,
+    onSurvivors,
+  }: CleanupOptions): Promise<void> {
     const outsiders = new Set<number>();
     const leftovers = all() ? [] : await this.#leftovers(outsiders);
     if (leftovers.length > 0) onLeftovers(leftovers);
@@ -151,7 +171,7 @@ export class RunningChild {
     let isReported = false;
     for (;;) {
       if (all()) this.kill();
-      const left = all() ? members(this.#tree) : sweepTree(this.#tree, outsiders);
+      const left = all() ? processesOf(this.#tree) : sweepTree(this.#tree, outsiders);
       if (left.length === 0) break;
       outsiders.clear();
       if (performance.now() > until) {
@@ -178,7 +198,7 @@ export class RunningChild {
 
 /** `stdio` entries from 3 on that pass our caller's descriptors on under the same numbers. */
 function openedDescriptors(): (number | "ignore")[] {
-  const { descriptors } = inherited();
+  const { descriptors } = inheritedState();
   return Array.from({ length: Math.max(2, ...descriptors) - 2 }, (_, at) =>
     descriptors.includes(at + 3) ? at + 3 : "ignore",
   );

@@ -11,8 +11,8 @@ import { orUndefined } from "../../api/or-undefined.ts";
 export const runLeasesVariable = "LOCKD_RUN_LEASES";
 
 /**
- * How the child was started: as the leader of a session and group of its own, or in ours, so that
- * it keeps the terminal; then its descendants are looked up.
+ * How the child was started. `group`: as the leader of its own session and process group. `tree`:
+ * in our group, so that it keeps the terminal; its descendants are then found by ancestry.
  */
 export type ChildScope = "group" | "tree";
 
@@ -21,20 +21,20 @@ export interface ProcessTree {
   readonly scope: ChildScope;
   /** undefined: not known (yet). */
   readonly pid: number | undefined;
-  /** {@link ProcessEntry.born} of that process; set by the watchdog, to detect a reused id. */
-  readonly born?: string | undefined;
+  /** The `startTime` of that process. The watchdog sets it, to detect a reused id. */
+  readonly startTime?: string | undefined;
   /**
-   * Start times of the members found so far, by process id. Another user's process shows no mark,
-   * so it could not be found again once its parent is dead.
+   * Start times of the processes found so far, by id. We cannot read the mark of another user's
+   * process, so it could not be found again once its parent is dead.
    */
   readonly seen?: Map<number, string>;
 }
 
 /** The command's process id, or undefined if the id has been reused. */
-function ownPid({ pid, born }: ProcessTree): number | undefined {
-  if (pid === undefined || born === undefined) return pid;
-  const now = procEntry(pid)?.born;
-  return now === undefined || now === born ? pid : undefined;
+function ownPid({ pid, startTime }: ProcessTree): number | undefined {
+  if (pid === undefined || startTime === undefined) return pid;
+  const now = procEntry(pid)?.startTime;
+  return now === undefined || now === startTime ? pid : undefined;
 }
 
 /** Most passes over the process table; they repeat until no new process appears. */
@@ -55,7 +55,7 @@ export function signalTree(tree: ProcessTree, signal: NodeJS.Signals): boolean {
   if (pid === undefined) return true;
   if (tree.scope === "group") return sendTo(-pid, signal);
   const family = [...familyOf(processTable(), pid)].reverse();
-  const sent = family.map((member) => sendTo(member, signal));
+  const sent = family.map((relative) => sendTo(relative, signal));
   return sent.includes(true);
 }
 
@@ -66,7 +66,7 @@ export function killTree(tree: ProcessTree): readonly ProcessEntry[] {
   const group = tree.scope === "group" ? ownPid(tree) : undefined;
   for (let round = 0; round < roundsMax; round += 1) {
     if (group !== undefined) sendTo(-group, "SIGKILL");
-    const found = members(tree).filter(({ pid }) => !sent.has(pid));
+    const found = processesOf(tree).filter(({ pid }) => !sent.has(pid));
     for (const entry of found) {
       if (sendTo(entry.pid, "SIGKILL")) killed.push(entry);
       sent.add(entry.pid);
@@ -85,7 +85,7 @@ export function sweepTree(tree: ProcessTree, outsiders: Set<number>): readonly P
 }
 
 /** Everything that belongs to the tree and still runs, this process excepted. */
-export function members(tree: ProcessTree): readonly ProcessEntry[] {
+export function processesOf(tree: ProcessTree): readonly ProcessEntry[] {
   const pid = ownPid(tree);
   const table = processTable().filter(isOther);
   const family = pid === undefined ? undefined : familyOf(table, pid);
@@ -93,10 +93,10 @@ export function members(tree: ProcessTree): readonly ProcessEntry[] {
     (entry) =>
       family?.has(entry.pid) === true ||
       isInGroup({ ...tree, pid }, entry) ||
-      (entry.born !== "" && tree.seen?.get(entry.pid) === entry.born) ||
+      (entry.startTime !== "" && tree.seen?.get(entry.pid) === entry.startTime) ||
       isMarked(entry, tree.leaseId),
   );
-  for (const entry of found) tree.seen?.set(entry.pid, entry.born);
+  for (const entry of found) tree.seen?.set(entry.pid, entry.startTime);
   return found;
 }
 
@@ -156,7 +156,7 @@ export function startVariable(pid: number, name: string): string | undefined {
 /** A process and everything below it, parents first. */
 function familyOf(table: readonly ProcessEntry[], root: number): ReadonlySet<number> {
   const found = new Set([root]);
-  // Grows while it is walked.
+  // The loop also visits the ids that it adds.
   for (const pid of found) {
     for (const entry of table) if (entry.parent === pid) found.add(entry.pid);
   }
@@ -207,7 +207,7 @@ export interface ProcessEntry {
   /** The program's name, truncated by the system. */
   readonly name: string;
   /** Start time, to distinguish processes with the same id; empty when unknown. */
-  readonly born: string;
+  readonly startTime: string;
   /** Ended, and only waiting for its parent to notice. */
   readonly zombie: boolean;
   /** In an uninterruptible system call. */
@@ -225,7 +225,7 @@ export function processTable(unwanted?: ReadonlySet<number>): ProcessEntry[] {
 }
 
 /** Index of the start time among the fields after the name in /proc/PID/stat. */
-const bornField = 19;
+const startTimeField = 19;
 
 /** One process; undefined when it is gone, or when there is no /proc. */
 export function procEntry(pid: number): ProcessEntry | undefined {
@@ -241,7 +241,7 @@ export function procEntry(pid: number): ProcessEntry | undefined {
     group: Number(group),
     session: Number(session),
     name: stat.slice(stat.indexOf("(") + 1, nameEnd),
-    born: fields[bornField] ?? "",
+    startTime: fields[startTimeField] ?? "",
     zombie: state === "Z" || state === "X",
     blocked: state === "D",
   };
@@ -264,7 +264,7 @@ function psTable(): ProcessEntry[] {
         group: Number(group),
         session: 0,
         name: name.join(" "),
-        born: "",
+        startTime: "",
         zombie: state.startsWith("Z"),
         blocked: state.startsWith("U"),
       };

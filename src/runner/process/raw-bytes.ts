@@ -1,13 +1,14 @@
 /**
- * Arguments and variables that are not UTF-8. Node.js turns their odd bytes into U+FFFD, so two
- * different keys would be one, and a command would not find its file. The bytes are read again from
- * /proc. In the text made of them, a byte from 0x80 up is a lone surrogate from U+DC80 up.
+ * Arguments and variables that are not UTF-8. Node.js turns their invalid bytes into U+FFFD, so two
+ * different keys would become one, and a command would not find its file. So the bytes are read
+ * again from /proc. In the resulting string, a byte from 0x80 up is a lone surrogate from U+DC80
+ * up.
  */
 import { isUtf8 } from "node:buffer";
 import { readFileSync } from "node:fs";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { plainText } from "../../platform/text.ts";
 import { UsageError } from "../../api/usage-error.ts";
+import { plainText } from "../../platform/text.ts";
 
 const replacement = "\ufffd";
 
@@ -17,19 +18,24 @@ const surrogateBase = 0xdc00;
 /** Stands for bytes that could not be read again. */
 export const lostBytes = "\udc00";
 
-/** The entries of that file in /proc, or of the parent that may have handed over to us. */
+/** The NUL-separated entries of that file in /proc. */
 function entriesOf(file: "cmdline" | "environ", pid: number | "self"): readonly Buffer[] {
   const entries = orUndefined(() => readFileSync(`/proc/${pid}/${file}`, "latin1").split("\0"));
   return (entries ?? []).slice(0, -1).map((entry) => Buffer.from(entry, "latin1"));
 }
 
-/** An outdated Node.js that started us in its place has spoilt the bytes, but still has them. */
+/**
+ * The processes whose entries count. If an outdated Node.js has started us in its stead, it passed
+ * on U+FFFD, and only its own entries have the original bytes.
+ */
 function sources(): readonly (number | "self")[] {
   return process.channel === undefined ? ["self"] : [process.ppid, "self"];
 }
 
-/** `text` as it was given, from the first of `candidates` that Node.js would have read as it. */
-function exact(text: string, candidates: readonly (Buffer | undefined)[]): string {
+/**
+ * `text` with its original bytes, from the first of `candidates` that Node.js would decode to it.
+ */
+function withRawBytes(text: string, candidates: readonly (Buffer | undefined)[]): string {
   const bytes = candidates.find((candidate) => candidate?.toString() === text);
   if (bytes === undefined) return text.replaceAll(replacement, lostBytes);
   if (isUtf8(bytes)) return text;
@@ -37,25 +43,25 @@ function exact(text: string, candidates: readonly (Buffer | undefined)[]): strin
   return characters.map((code) => String.fromCharCode(code)).join("");
 }
 
-/** Our command line with its bytes. Call it before the process's title is set. */
+/** Our arguments with their original bytes. Call it before the process's title is set. */
 export function exactWords(words: readonly string[]): readonly string[] {
   if (!words.some((word) => word.includes(replacement))) return words;
-  const lines = sources().map((pid) => entriesOf("cmdline", pid));
+  const argvs = sources().map((pid) => entriesOf("cmdline", pid));
   return words.map((word, at) =>
-    exact(
+    withRawBytes(
       word,
-      lines.map((line) => line.at(at - words.length)),
+      argvs.map((argv) => argv.at(at - words.length)),
     ),
   );
 }
 
-/** The variables of `env` that were not given as UTF-8, as `NAME=value` with their bytes. */
+/** The variables of `env` that are not UTF-8, as `NAME=value` with their original bytes. */
 export function variablesWithBytes(env: NodeJS.ProcessEnv): ReadonlyMap<string, string> {
   const found = new Map<string, string>();
   for (const [name, value = ""] of Object.entries(env)) {
     if (!(name + value).includes(replacement) || value !== process.env[name]) continue;
-    const given = sources().flatMap((pid) => entriesOf("environ", pid));
-    const variable = exact(`${name}=${value}`, given);
+    const entries = sources().flatMap((pid) => entriesOf("environ", pid));
+    const variable = withRawBytes(`${name}=${value}`, entries);
     if (!variable.isWellFormed()) found.set(name, variable);
   }
   return found;
@@ -67,17 +73,17 @@ export function hiddenVariable(): string | undefined {
   return names.find((name) => !isUtf8(name))?.toString();
 }
 
-/** Rewrites the bytes in `text` with `spell`. */
-export function spellBytes(text: string, spell: (byte: number) => string): string {
-  return text.replaceAll(/[\udc80-\udcff]/gu, (one) => spell(one.charCodeAt(0) - surrogateBase));
+/** Replaces each surrogate that stands for a byte with its `format`. */
+export function formatBytes(text: string, format: (byte: number) => string): string {
+  return text.replaceAll(/[\udc80-\udcff]/gu, (one) => format(one.charCodeAt(0) - surrogateBase));
 }
 
 /** For messages: `caf\xe9`. */
 export function shownBytes(text: string): string {
-  return plainText(spellBytes(text, (byte) => `\\x${byte.toString(16)}`).toWellFormed());
+  return plainText(formatBytes(text, (byte) => `\\x${byte.toString(16)}`).toWellFormed());
 }
 
-/** Characters of a refused argument that are shown, on each side of its first odd byte. */
+/** Characters of a refused argument that are shown, on each side of its first invalid byte. */
 const shownMax = 20;
 
 /** Refuses words and variables that lockd itself would misread. @throws UsageError */
@@ -86,8 +92,8 @@ export function refuseBytes(words: readonly string[]): void {
   if (word !== undefined) {
     const at = word.search(/\p{Surrogate}/u);
     const shown = shownBytes(word.slice(Math.max(0, at - shownMax), at + shownMax));
-    const way = "convert it with iconv, or give such data and files on standard input";
-    throw new UsageError(`an argument is not UTF-8 ("${shown}"); ${way}`);
+    const advice = "convert it with iconv, or give such data and files on standard input";
+    throw new UsageError(`an argument is not UTF-8 ("${shown}"); ${advice}`);
   }
   const { env } = process;
   const own = Object.keys(env).filter((name) => name.startsWith("LOCKD_"));

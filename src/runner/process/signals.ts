@@ -5,10 +5,10 @@ import { isIgnored } from "./inherited.ts";
 
 /**
  * Milliseconds within which another signal is a duplicate. timeout(1) signals both its child and
- * the child's group, a service manager every process, and a wrapper answers Ctrl-C with SIGTERM; no
- * person is that fast.
+ * the child's group, a service manager signals every process, and a wrapper may follow Ctrl-C with
+ * SIGTERM. No person presses keys that fast.
  */
-const echoMs = 100;
+const duplicateMs = 100;
 
 /** The signals relayed to a command. The ending ones also abort the wait for a key. */
 const endingSignals: readonly NodeJS.Signals[] = ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT"];
@@ -23,7 +23,7 @@ export function keepIgnoring(): void {
 
 export interface WatchOptions {
   /** Different signals in quick succession all count, as they may mean different things. */
-  readonly tellsApart?: boolean;
+  readonly separatesKinds?: boolean;
   /** Also reports the signals that our caller ignored. */
   readonly evenIgnored?: boolean;
 }
@@ -38,14 +38,14 @@ export class SignalWatch {
   constructor(
     names: readonly NodeJS.Signals[],
     onSignal: (name: NodeJS.Signals) => void,
-    { tellsApart = false, evenIgnored = false }: WatchOptions = {},
+    { separatesKinds = false, evenIgnored = false }: WatchOptions = {},
   ) {
     this.#names = names.filter((name) => evenIgnored || !isIgnored(name));
     this.#handler = (name) => {
       if (this.#isStopped) return;
       if (endingSignals.includes(name)) {
         // Service managers send SIGHUP together with another signal.
-        const isApart = tellsApart && name !== "SIGHUP";
+        const isApart = separatesKinds && name !== "SIGHUP";
         if (isApart ? this.#recent.has(name) : this.#recent.size > 0) return;
         this.#remember(name);
       }
@@ -62,8 +62,8 @@ export class SignalWatch {
   }
 
   /**
-   * The timer keeps the process alive, or a duplicate could hit it while it exits. It is followed
-   * by one more turn of the event loop, for a duplicate that came in time while we were busy.
+   * The timer keeps the process alive, or a duplicate could hit it while it exits. One more
+   * iteration of the event loop follows, for a duplicate that arrived in time while we were busy.
    */
   #remember(name: NodeJS.Signals): void {
     this.#recent.add(name);
@@ -72,7 +72,7 @@ export class SignalWatch {
       this.#recent.delete(name);
       if (this.#isStopped) this.stop();
     };
-    setTimeout(() => setImmediate(forget), echoMs);
+    setTimeout(() => setImmediate(forget), duplicateMs);
   }
 }
 
@@ -88,12 +88,12 @@ export function interruption(): AbortSignal {
   const controller = new AbortController();
   new SignalWatch(["SIGINT", "SIGTERM"], (name) => {
     if (controller.signal.aborted) process.removeAllListeners(name).kill(process.pid, name);
-    else controller.abort(interrupted(name));
+    else controller.abort(interruptionOf(name));
   });
   return controller.signal;
 }
 
-function interrupted(name: NodeJS.Signals): Interrupted {
+function interruptionOf(name: NodeJS.Signals): Interrupted {
   return new Interrupted(name === "SIGINT" ? "SIGINT" : "SIGTERM");
 }
 
@@ -109,10 +109,10 @@ export class SignalRelay {
   constructor() {
     const onSignal = (name: NodeJS.Signals): void => {
       if (this.#target !== undefined) this.#target(name);
-      else if (endingSignals.includes(name)) this.#waiting.abort(interrupted(name));
+      else if (endingSignals.includes(name)) this.#waiting.abort(interruptionOf(name));
     };
     const names = [...endingSignals, ...otherSignals];
-    this.#watch = new SignalWatch(names, onSignal, { tellsApart: true });
+    this.#watch = new SignalWatch(names, onSignal, { separatesKinds: true });
   }
 
   /** Aborts with an `Interrupted` on an ending signal before `relayTo`. */

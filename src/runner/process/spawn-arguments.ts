@@ -1,17 +1,31 @@
 /**
- * How a command is started so that it gets what our caller gave. Node.js can neither start it with
- * ignored signals or a lower limit, nor pass bytes that are not UTF-8. Where any of that is needed,
- * a shell sets it up and then replaces itself with the command.
+ * The arguments of `spawn` with which a command inherits what our caller set up. Node.js can
+ * neither start it with ignored signals or a lower limit of open files, nor pass bytes that are not
+ * UTF-8. Where any of that is needed, a shell sets it up and then replaces itself with the command.
  */
-import { accessSync, closeSync, constants, existsSync, openSync, readSync, statSync } from "node:fs";
+import {
+  accessSync,
+  closeSync,
+  constants,
+  existsSync,
+  openSync,
+  readSync,
+  statSync,
+} from "node:fs";
 import { failure } from "../../api/errors.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { shellWord } from "../../platform/text.ts";
 import { reasonOf } from "../../api/usage-error.ts";
-import { hiddenVariable, lostBytes, shownBytes, spellBytes, variablesWithBytes } from "./raw-bytes.ts";
-import type { Inherited } from "./inherited.ts";
+import { shellWord } from "../../platform/text.ts";
+import type { InheritedState } from "./inherited.ts";
+import {
+  formatBytes,
+  hiddenVariable,
+  lostBytes,
+  shownBytes,
+  variablesWithBytes,
+} from "./raw-bytes.ts";
 
-export interface StartPlan {
+export interface SpawnArguments {
   readonly file: string;
   readonly args: readonly string[];
   readonly env: NodeJS.ProcessEnv;
@@ -22,12 +36,12 @@ const bashFile = "/bin/bash";
 const identifier = /^[A-Za-z_]\w*$/;
 
 /** @throws command_not_started, command_not_executable */
-export function startPlan(
+export function spawnArgumentsOf(
   command: readonly string[],
   env: NodeJS.ProcessEnv,
-  { ignored, openFilesMax }: Omit<Inherited, "descriptors">,
+  { ignored, openFilesMax }: Omit<InheritedState, "descriptors">,
   hasBash = (): boolean => existsSync(bashFile),
-): StartPlan {
+): SpawnArguments {
   const [file = "", ...args] = command;
   const withBytes = variablesWithBytes(env);
   refuseLost(command, withBytes);
@@ -40,12 +54,12 @@ export function startPlan(
   ];
   const isText = command.every((word) => word.isWellFormed());
   if (steps.length === 0 && isText) return { file, args, env };
-  const odd = Object.keys(env).filter((name) => !identifier.test(name));
-  const isBash = odd.length > 0 && hasBash();
-  const carried = isBash ? [] : odd.map((name) => `${name}=${env[name]}`);
+  const oddNames = Object.keys(env).filter((name) => !identifier.test(name));
+  const isBash = oddNames.length > 0 && hasBash();
+  const assignments = isBash ? [] : oddNames.map((name) => `${name}=${env[name]}`);
   // `env` would take a program with "=" in its name for one more variable.
   const last = file.includes("=") ? ["nice", "-n", "0", ...command] : command;
-  const words = carried.length > 0 ? ["/usr/bin/env", "--", ...carried, ...last] : command;
+  const words = assignments.length > 0 ? ["/usr/bin/env", "--", ...assignments, ...last] : command;
   steps.push(isText ? 'exec "$@"' : `eval "exec $(printf '%b ' "$@")"`);
   const script = ["-c", steps.join("\n"), "lockd", ...(isText ? words : words.map(escaped))];
   const bytes = [...withBytes.values()].map(escaped).join(" ");
@@ -59,7 +73,7 @@ export function startPlan(
 
 /** Text from which `printf %b` makes one quoted word of the shell. */
 function escaped(word: string): string {
-  return spellBytes(shellWord(word).replaceAll("\\", "\\\\"), (byte) => `\\0${byte.toString(8)}`);
+  return formatBytes(shellWord(word).replaceAll("\\", "\\\\"), (byte) => `\\0${byte.toString(8)}`);
 }
 
 function refuseLost(command: readonly string[], variables: ReadonlyMap<string, string>): void {
@@ -75,26 +89,28 @@ function refuseLost(command: readonly string[], variables: ReadonlyMap<string, s
 const firstLineMax = 256;
 
 /**
- * Looks for the program as the system will. The shell's own failure to start it could not be told
- * from an exit code of the command, and a worker would fail every message for it.
+ * Searches for the program as the system will. If the shell failed to start it, that would look
+ * like an exit code of the command, and a worker would count it against every message.
  */
 function refuseMissing(file: string, path = "/usr/local/bin:/usr/bin:/bin"): void {
-  const places = file.includes("/") ? [file] : path.split(":").map((it) => `${it || "."}/${file}`);
+  const candidates = file.includes("/")
+    ? [file]
+    : path.split(":").map((it) => `${it || "."}/${file}`);
   let refusal = failure("command_not_started", `${shownBytes(file)}: not found`);
-  for (const place of file === "" ? [] : places.map(pathBytes)) {
+  for (const candidate of file === "" ? [] : candidates.map(pathBytes)) {
     try {
-      const stats = statSync(place, { throwIfNoEntry: false });
-      if (stats === undefined || (stats.isDirectory() && places.length > 1)) continue;
+      const stats = statSync(candidate, { throwIfNoEntry: false });
+      if (stats === undefined || (stats.isDirectory() && candidates.length > 1)) continue;
       if (!stats.isFile()) throw new Error("not a regular file");
-      accessSync(place, constants.X_OK);
-      const interpreter = orUndefined(() => interpreterOf(place));
+      accessSync(candidate, constants.X_OK);
+      const interpreter = orUndefined(() => interpreterOf(candidate));
       if (interpreter === undefined || existsSync(Buffer.from(interpreter, "latin1"))) return;
       const hint = interpreter.endsWith("\r") ? " (the script has Windows line ends)" : "";
       const text = `its interpreter ${shownBytes(interpreter.trim())} is not found${hint}`;
       refusal = failure("command_not_started", `${shownBytes(file)}: ${text}`);
     } catch (error) {
-      // A directory of the PATH that cannot be searched has no command for us.
-      if (places.length === 1 || existsSync(place)) refusal = notStarted(file, error);
+      // A directory of the PATH that cannot be searched is skipped.
+      if (candidates.length === 1 || existsSync(candidate)) refusal = startError(file, error);
     }
   }
   // A PATH that is not UTF-8 can only be searched by the shell.
@@ -102,8 +118,8 @@ function refuseMissing(file: string, path = "/usr/local/bin:/usr/bin:/bin"): voi
 }
 
 function pathBytes(name: string): Buffer {
-  const parts = name.split(/([\udc80-\udcff])/u);
-  return Buffer.concat(parts.map((part, at) => Buffer.from(part, at % 2 ? "latin1" : "utf8")));
+  const deps = name.split(/([\udc80-\udcff])/u);
+  return Buffer.concat(deps.map((part, at) => Buffer.from(part, at % 2 ? "latin1" : "utf8")));
 }
 
 function interpreterOf(script: Buffer): string | undefined {
@@ -118,8 +134,8 @@ function interpreterOf(script: Buffer): string | undefined {
   }
 }
 
-/** As shells have it: 127 when there is no such command, 126 when it cannot be executed. */
-export function notStarted(file: string, cause: unknown): ReturnType<typeof failure> {
+/** Exit codes as in a shell: 127 when there is no such command, 126 when it cannot be executed. */
+export function startError(file: string, cause: unknown): ReturnType<typeof failure> {
   const { code } = cause as NodeJS.ErrnoException;
   if (code === "ENOENT" || code === "ENOTDIR") {
     return failure("command_not_started", `${shownBytes(file)}: not found`, { cause });

@@ -7,7 +7,13 @@ import { checkJoined, requestLease } from "../../client/acquire.ts";
 import { blockSecondsLeft } from "../../client/call-options.ts";
 import type { LeaseKeeper } from "../../client/lease-keeper.ts";
 import { abortLater } from "../../platform/pause.ts";
-import { keeperOf, type LeaseTiming, leaseHost, type RunClock, runTtlSecondsMin } from "../fencing/deadlines.ts";
+import {
+  keeperOf,
+  type LeaseTiming,
+  leaseHost,
+  type RunClock,
+  runTtlSecondsMin,
+} from "../fencing/deadlines.ts";
 import type { CommandTransaction } from "../txn/command-transaction.ts";
 import type { TxnIsland } from "../txn/txn-islands.ts";
 import { LeaseSet } from "./lease-set.ts";

@@ -6,7 +6,7 @@ import { exitCodeOf, reasonOf } from "../../api/usage-error.ts";
 import { closeTimeoutMsDefault } from "../../client/common-options.ts";
 import { islandsCommitMsMax } from "../../client/txn/own-txn.ts";
 import type { RunClock } from "../fencing/deadlines.ts";
-import type { Supervised } from "../fencing/supervisor.ts";
+import type { SupervisionResult } from "../fencing/supervisor.ts";
 import type { CommandTransaction } from "../txn/command-transaction.ts";
 import type { LeaseSet } from "./lease-set.ts";
 
@@ -31,7 +31,7 @@ interface EndedRun {
 /** Commits or rolls back, and returns the exit code of the run. */
 export async function concludeRun(
   run: EndedRun,
-  supervised: Supervised,
+  supervised: SupervisionResult,
   isOverLimit = false,
 ): Promise<number> {
   const { exitCode, stopped } = supervised;
@@ -57,8 +57,9 @@ async function rollBack(
 ): Promise<void> {
   const { transaction, leases, closeTimeoutMs } = run;
   const isLost = why === "lost";
-  // A lease that is still ours would keep others out, so its release outlasts a takeover.
-  const msMax = run.mayFailOver && !isLost ? closeTimeoutMs * closeTimeoutsPerCommit : closeTimeoutMs;
+  // A lease that is still ours would block others, so the rollback waits out a failover.
+  const msMax =
+    run.mayFailOver && !isLost ? closeTimeoutMs * closeTimeoutsPerCommit : closeTimeoutMs;
   const state = await transaction.rollBack(msMax);
   if (state === "commit") {
     run.say(`${ended}, but it had committed transaction ${transaction.txnId} itself`);
@@ -72,7 +73,11 @@ async function rollBack(
   } else if (why !== "failed") run.say(`${ended}; nothing that it changed in lockd is committed`);
 }
 
-async function commit(run: EndedRun, supervised: Supervised, ended: string): Promise<number> {
+async function commit(
+  run: EndedRun,
+  supervised: SupervisionResult,
+  ended: string,
+): Promise<number> {
   const { transaction, leases, clock, closeTimeoutMs } = run;
   const { exitCode, sureUntil } = supervised;
   // Retrying is pointless once the lease has expired.
@@ -90,7 +95,7 @@ async function commit(run: EndedRun, supervised: Supervised, ended: string): Pro
       ? await transaction.rollBack(closeTimeoutMs)
       : await transaction.recordedState();
     if (state === "rollback" && transaction.nested.rolledBack) return exitCode;
-    // A recorded commit whose answer was merely lost is a success.
+    // A recorded commit whose response was merely lost is a success.
     if (state !== "commit" || !error.outcomeUnknown) {
       const isRefused = !transaction.txnLocal && error instanceof ForbiddenError;
       const outcome = outcomeText(transaction, state ?? (isRefused ? "rollback" : undefined));
@@ -101,7 +106,7 @@ async function commit(run: EndedRun, supervised: Supervised, ended: string): Pro
       return code === exitCodes.error ? exitCodes.unavailable : code;
     }
   }
-  // A late outcome over islands is no fault: all keys were held when the commit was asked for.
+  // Over islands a late outcome is harmless: all keys were held when the commit was requested.
   if (transaction.txnLocal ? clock.nowMs() < sureUntil : leftMs > 1) return exitCode;
   run.say(`${ended} and its changes are committed, but the lease may have ended before`);
   return exitCodes.leaseLost;

@@ -1,10 +1,10 @@
 /**
  * `lockd run --at-most-once-per`: the time of the last start is the state of `KEY/.last-run`.
  *
- * That key is held from the look at it until the start is written, also while the run waits for its
- * own keys. So of machines that fire together one runs, and the others skip as soon as it has
- * started instead of waiting for its end. The start is committed before the command begins: a run
- * that is killed has still happened.
+ * A run holds that key from reading it until it has written its own start, also while it waits for
+ * its other keys. So of several machines that fire together one runs, and the others skip as soon
+ * as it has started instead of waiting for its end. The start is committed before the command
+ * begins, so a run that is killed still counts.
  */
 import { failure, LockdError } from "../../api/errors.ts";
 import type { AcquireRequest, Lockd, LockdCall } from "../../api/lockd.ts";
@@ -21,10 +21,10 @@ import type { WaitReporter } from "./acquire-keys.ts";
 const hourMs = 3_600_000;
 
 /**
- * A run may come early by this share of the period, up to two hours. Cron is never exact, and the
- * day on which summer time begins has 23 hours.
+ * A run may come early by this fraction of the period, up to two hours. Cron is never exact, and
+ * the day on which summer time begins has 23 hours.
  */
-const earlyShare = 0.1;
+const earlyFraction = 0.1;
 const earlyMsMax = 2 * hourMs;
 
 /** A start further in the future than this and the period was written by a clock that was wrong. */
@@ -41,44 +41,49 @@ export interface Period {
   readonly text: string;
 }
 
-export interface LastRunParts {
+export interface LastRunDependencies {
   readonly lockd: Lockd;
   readonly clock: RunClock;
-  /** That of the run's main key. */
+  /** The acquire of the run's main key. */
   readonly request: Pick<AcquireRequest, "namespace" | "key" | "owner" | "blockSeconds">;
   readonly period: Period;
   readonly say: (text: string) => void;
   readonly reportWait: WaitReporter;
 }
 
-/** From when the next run may start; undefined if that is now or has passed. */
+/** The earliest time of the next run; undefined if it may start now. */
 export function notBefore(startedMs: number, periodMs: number, nowMs: number): number | undefined {
-  const dueMs = startedMs + periodMs - Math.min(earlyMsMax, periodMs * earlyShare);
+  const dueMs = startedMs + periodMs - Math.min(earlyMsMax, periodMs * earlyFraction);
   const isWrong = startedMs - nowMs > Math.max(aheadMsMax, periodMs);
   return nowMs < dueMs && !isWrong ? dueMs : undefined;
 }
 
-/** Call `isDue`, `starting` and `started` as far as the run gets, and `callOff` in any case. */
+/**
+ * Call `isDue`, `recordStart` and `confirmStart` as far as the run gets, and `close` in any case.
+ */
 export class LastRun {
-  readonly #parts: LastRunParts;
+  readonly #deps: LastRunDependencies;
   readonly #address: { readonly namespace: string | undefined; readonly key: string };
   #lease: HeldLease | undefined;
   #keeper: LeaseKeeper | undefined;
   /** How far the store's time is ahead of the lease clock. */
   #storeAheadMs = 0;
-  /** The state that was found, and the one that may have replaced it; empty for none. */
+  /** The state that was read, and the one that may have replaced it; empty for none. */
   #before = "";
   #written = "";
 
-  constructor(parts: LastRunParts) {
-    const { namespace, key } = parts.request;
-    this.#parts = parts;
+  constructor(deps: LastRunDependencies) {
+    const { namespace, key } = deps.request;
+    this.#deps = deps;
     this.#address = { namespace, key: `${key}/.last-run` };
   }
 
-  /** Says why not. @throws what acquire throws, UsageError if the key is used for other things */
+  /**
+   * Acquires the key. If the run is not due, tells the user why.
+   * @throws what acquire throws, UsageError if the key has other state
+   */
   async isDue(call: LockdCall): Promise<boolean> {
-    const { clock, period, request, say } = this.#parts;
+    const { clock, period, request, say } = this.#deps;
     const { blockSeconds = 0 } = request;
     const seconds = blockSeconds === 0 ? 0 : Math.max(waitSecondsMin, blockSeconds);
     const { lease, text } = await this.#acquire(seconds, call);
@@ -88,7 +93,9 @@ export class LastRun {
     const last = orUndefined(() => JSON.parse(text) as { started_at?: string; owner?: string });
     const startedMs = Date.parse(last?.started_at ?? "");
     if (Number.isNaN(startedMs)) {
-      throw new UsageError(`--at-most-once-per needs the key ${lease.facts.key}, which has other state`);
+      throw new UsageError(
+        `--at-most-once-per needs the key ${lease.facts.key}, which has other state`,
+      );
     }
     const dueMs = notBefore(startedMs, period.ms, clock.nowMs() + this.#storeAheadMs);
     if (dueMs === undefined) return true;
@@ -100,7 +107,7 @@ export class LastRun {
 
   /** @throws what update throws; then the command must not start */
   async recordStart(): Promise<void> {
-    const { clock, request } = this.#parts;
+    const { clock, request } = this.#deps;
     const startedAt = new Date(clock.nowMs() + this.#storeAheadMs).toISOString();
     this.#written = JSON.stringify({ started_at: startedAt, owner: request.owner });
     await this.#commit(this.#written);
@@ -111,7 +118,7 @@ export class LastRun {
     this.#written = "";
   }
 
-  /** Leaves things as they were found, best effort: a command that never started does not count. */
+  /** Releases the key. If the command never started, restores the previous state, best effort. */
   async close(): Promise<void> {
     try {
       await this.#release(true);
@@ -122,14 +129,14 @@ export class LastRun {
     } catch (error) {
       if (!(error instanceof LockdError)) throw error;
       if (this.#written === "") return;
-      this.#parts.say(`this run may count as started; see lockd get ${this.#address.key}`);
+      this.#deps.say(`this run may count as started; see lockd get ${this.#address.key}`);
     }
   }
 
   /** Acquires the key and reads its state. */
   async #acquire(blockSeconds: number, call: LockdCall) {
-    const { lockd, clock, reportWait } = this.#parts;
-    const { owner } = this.#parts.request;
+    const { lockd, clock, reportWait } = this.#deps;
+    const { owner } = this.#deps.request;
     const request = { ...this.#address, owner, ttlSeconds, blockSeconds, returnState: true };
     const acquiring = requestLease(leaseHost(lockd, clock), request, call);
     const { lease, ...grant } = await reportWait(acquiring, lockd, request);
@@ -148,21 +155,22 @@ export class LastRun {
     return { lease, text: state.exists ? await new Snapshot(state).text() : "" };
   }
 
-  /** Exactly from the lease's time left; to the second from its end, if that cannot be had. */
+  /**
+   * Reads the store's clock from the lease's remaining time, or else to the second from its expiry.
+   */
   async #readStoreClock(lease: HeldLease, call: LockdCall): Promise<void> {
-    const { clock } = this.#parts;
-    const status = await lease.keyStatus(call)
-      .catch((error: unknown) => {
-        if (!(error instanceof LockdError)) throw error;
-      });
-    // Without a token the answer is from an older server, and the time left is by our clock.
+    const { clock } = this.#deps;
+    const status = await lease.keyStatus(call).catch((error: unknown) => {
+      if (!(error instanceof LockdError)) throw error;
+    });
+    // A status without a token is from an older server, and its remaining time is by our clock.
     const { expiresAtUnix = lease.expiresAtUnix, remainingMs = ttlSeconds * 1_000 } =
       status?.fencingToken === lease.fencingToken ? status : {};
     this.#storeAheadMs = expiresAtUnix * 1_000 - remainingMs - clock.nowMs();
   }
 
   async #commit(text: string): Promise<void> {
-    const { lockd } = this.#parts;
+    const { lockd } = this.#deps;
     const lease = { ...this.#lease?.address() };
     if (text === "") await lockd.remove(lease);
     // Hidden, so that queries for the user's documents do not find it.

@@ -3,8 +3,22 @@ import { LockdError } from "../../api/errors.ts";
 import type { LeaseAddress } from "../../api/lockd.ts";
 import type { Grant } from "../../client/acquire.ts";
 import type { HeldLease } from "../../client/held-lease.ts";
-import { clockRateShare, type Hold, heldSince, roundedMs, saysLost } from "../../client/lease-keeper.ts";
-import { type FencedLease, isStale, type LeaseTiming, leaseTiming, RenewalTtl, type RunClock, renewShare } from "../fencing/deadlines.ts";
+import {
+  clockDriftFraction,
+  type Hold,
+  heldSince,
+  roundedMs,
+  saysLost,
+} from "../../client/lease-keeper.ts";
+import {
+  type FencedLease,
+  isStale,
+  type LeaseTiming,
+  leaseTiming,
+  RenewalTtl,
+  type RunClock,
+  renewFraction,
+} from "../fencing/deadlines.ts";
 import type { OnIsland } from "../txn/keys-file.ts";
 
 /** Timeout for asking how much time is left. It is short, as the lease runs down meanwhile. */
@@ -128,7 +142,7 @@ class MeasuredLease {
     this.#respondedAt = this.#clock.nowMs();
     // The expiry moved less than the elapsed time: the lease was capped, or a clock was set.
     const movedMs = lease.expiryMs - expiryBeforeMs;
-    if (movedMs < passedMs * (1 - clockRateShare) - roundedMs) await this.#measure();
+    if (movedMs < passedMs * (1 - clockDriftFraction) - roundedMs) await this.#measure();
   }
 
   hold(ttlSeconds: number): Hold {
@@ -146,7 +160,7 @@ class MeasuredLease {
    * renewing every lease that took a while would make all others take longer still.
    */
   async #needsNoRenewal(ttlSeconds: number): Promise<boolean> {
-    const isDue = () => this.#clock.nowMs() - this.#sentAt >= ttlSeconds * 1000 * renewShare;
+    const isDue = () => this.#clock.nowMs() - this.#sentAt >= ttlSeconds * 1000 * renewFraction;
     if (isDue()) return false;
     const { expiresAtUnix = 0 } = this.#lease.facts;
     const { acquiredAtUnix = Infinity } = await this.#measure();

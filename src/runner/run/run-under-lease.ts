@@ -1,27 +1,34 @@
 /** `lockd run`: acquire, run the command while renewing, commit or roll back, return its code. */
+
+import assert from "node:assert";
 import { randomUUID } from "node:crypto";
 import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
+import path from "node:path";
 import { exitCodes } from "../../api/error-registry.ts";
 import { failure } from "../../api/errors.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { abortLater } from "../../platform/pause.ts";
-import { childScope, RunningChild, markedEnvironment } from "../process/child-process.ts";
-import { CommandTransaction } from "../txn/command-transaction.ts";
-import type { LastRun, Period } from "./last-run.ts";
-import { killAt, type LeaseTiming, renewForStart, RunClock, termAt } from "../fencing/deadlines.ts";
-import type { LeaseSet, RunGrant } from "./lease-set.ts";
-import { refuseOwnKeys, runKeysVariable } from "../txn/nested-commands.ts";
-import { survivorText } from "../process/process-tree.ts";
-import { type RunKey, type AcquireFields, acquireKeys, inLockOrder, type WaitReporter } from "./acquire-keys.ts";
-import { SignalRelay } from "../process/signals.ts";
+import { killAt, type LeaseTiming, RunClock, renewForStart, termAt } from "../fencing/deadlines.ts";
 import { type HaltReason, supervise } from "../fencing/supervisor.ts";
-import type { TimeLimit } from "./time-limit.ts";
+import { type Guard, orphanRenewalsOf, Watchdog } from "../fencing/watchdog.ts";
+import { childScope, markedEnvironment, RunningChild } from "../process/child-process.ts";
+import { survivorText } from "../process/process-tree.ts";
+import { SignalRelay } from "../process/signals.ts";
+import { CommandTransaction } from "../txn/command-transaction.ts";
+import { refuseOwnKeys, runKeysVariable } from "../txn/nested-commands.ts";
 import type { TxnIslands } from "../txn/txn-islands.ts";
-import { type Guard, keepingPlan, Watchdog } from "../fencing/watchdog.ts";
+import {
+  type AcquireFields,
+  acquireKeys,
+  inLockOrder,
+  type RunKey,
+  type WaitReporter,
+} from "./acquire-keys.ts";
 import { concludeRun, outcomeText } from "./conclude-run.ts";
-import assert from "node:assert";
-import path from "node:path";
+import type { LastRun, Period } from "./last-run.ts";
+import type { LeaseSet, RunGrant } from "./lease-set.ts";
+import type { TimeLimit } from "./time-limit.ts";
 
 export interface RunOptions {
   readonly command: readonly string[];
@@ -167,12 +174,12 @@ async function runCommand(run: Run, leases: LeaseSet): Promise<number> {
       const text = `the lease of ${leases.names} was about to expire before the command started`;
       throw failure("self_fenced", text);
     }
-    guard.tell({ keeping: keepingPlan(leases.addresses, timing.ttlSeconds, env) });
+    guard.update({ keeping: orphanRenewalsOf(leases.addresses, timing.ttlSeconds, env) });
     child = await RunningChild.start({
       ...marked,
       command,
       env,
-      onPid: (pid) => guard?.tell({ pid }),
+      onPid: (pid) => guard?.update({ pid }),
     });
   } catch (error) {
     guard?.done();
@@ -211,7 +218,8 @@ async function unlessInterrupted(run: Run, concluded: Promise<number>): Promise<
   const text = `waiting for the islands to decide transaction ${transaction.txnId}`;
   let timer: NodeJS.Timeout | undefined;
   const interrupted = new Promise<number>((resolve) => {
-    // Not sooner: the signal that ended the command must not cut its rollback short.
+    // Signals count only from now on: the one that ended the command must not cut its rollback
+    // short.
     timer = setTimeout(() => {
       say(text);
       relay.relayTo((name) => {

@@ -1,11 +1,12 @@
 /** `lockd run --limit`: ends a command that runs too long. Its leases are renewed meanwhile. */
-import type { Clearing } from "../process/child-process.ts";
-import { type ProcessEntry, survivorText } from "../process/process-tree.ts";
+
 import type { SupervisedChild } from "../fencing/supervisor.ts";
+import type { CleanupOptions } from "../process/child-process.ts";
+import { type ProcessEntry, survivorText } from "../process/process-tree.ts";
 
 export interface TimeLimit {
   readonly ms: number;
-  /** As it was typed. */
+  /** As the user typed it. */
   readonly text: string;
   /** Milliseconds between SIGTERM and SIGKILL. */
   readonly graceMs: number;
@@ -17,7 +18,7 @@ const gonePollMs = 50;
 /** Milliseconds after which a command that survives SIGKILL is reported. */
 const goneMsMax = 1_000;
 
-/** The time counts from the construction. */
+/** Wraps a child, and stops it at its limit. The time counts from the construction. */
 export class LimitedChild implements SupervisedChild {
   readonly ended: Promise<number>;
   readonly #child: SupervisedChild;
@@ -67,11 +68,11 @@ export class LimitedChild implements SupervisedChild {
    * A shell script ends at once on SIGTERM, so the programs that it started get the rest of the
    * grace to clean up. Then the daemons of a command that was stopped are killed too.
    */
-  async clear(clearing: Clearing): Promise<void> {
-    while (this.#mode === "stopping" && !clearing.all() && this.survivors().length > 0) {
+  async cleanUp(cleanup: CleanupOptions): Promise<void> {
+    while (this.#mode === "stopping" && !cleanup.all() && this.survivors().length > 0) {
       await new Promise((resolve) => setTimeout(resolve, gonePollMs));
     }
     clearTimeout(this.#timer);
-    await this.#child.clear({ ...clearing, all: () => this.isOver || clearing.all() });
+    await this.#child.cleanUp({ ...cleanup, all: () => this.isOver || cleanup.all() });
   }
 }

@@ -3,15 +3,20 @@
  * --transaction` (docs/decisions/0011-a-message-and-its-transaction.md). The library decides it;
  * this class knows which keys take part, and on which islands.
  */
+
+import path from "node:path";
 import type { Lockd } from "../../api/lockd.ts";
 import type { HeldLease } from "../../client/held-lease.ts";
 import type { LeaseKeeper } from "../../client/lease-keeper.ts";
-import { type CommitOptions, DelegatedTransaction, type HeldKeys } from "../../client/txn/delegated-transaction.ts";
+import {
+  type CommitOptions,
+  DelegatedTransaction,
+  type HeldKeys,
+} from "../../client/txn/delegated-transaction.ts";
 import { type FencedLease, keeperOf, type RunClock } from "../fencing/deadlines.ts";
 import { type IslandAddress, keysFileName, type OnIsland } from "./keys-file.ts";
 import { NestedKeys } from "./nested-keys.ts";
 import type { TxnIslands } from "./txn-islands.ts";
-import path from "node:path";
 
 export interface TransactionDependencies {
   readonly lockd: Lockd;

@@ -5,27 +5,39 @@
  */
 
 import { appendFile, mkdir } from "node:fs/promises";
+import path from "node:path";
 import { ForbiddenError, failure, LockdError } from "../../api/errors.ts";
-import type { AcquireRequest, AcquireResult, LeaseAddress, Lockd, LockdCall } from "../../api/lockd.ts";
+import type {
+  AcquireRequest,
+  AcquireResult,
+  LeaseAddress,
+  Lockd,
+  LockdCall,
+} from "../../api/lockd.ts";
 import { sameKey } from "../../api/names.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { saysLost } from "../../client/lease-keeper.ts";
 import { firstGiven } from "../../platform/values.ts";
 import { runLeasesVariable } from "../process/process-tree.ts";
-import { entryLine, keyLine, keysFileName, type NestedKey, type OnIsland, readKeysFile } from "./keys-file.ts";
-import path from "node:path";
+import {
+  entryLine,
+  keyLine,
+  keysFileName,
+  type NestedKey,
+  type OnIsland,
+  readKeysFile,
+} from "./keys-file.ts";
 
 type Env = NodeJS.ProcessEnv;
 
 /** The transaction that the worker decides. */
 export const ownTxnVariable = "LOCKD_WORK_TXN_ID";
 
-/** Its cluster, if it reaches over islands. */
+/** The cluster of that transaction, if it is distributed. */
 export const ownClusterVariable = "LOCKD_WORK_TXN_CLUSTER";
 
 /**
- * Paths of the files in which nested commands note, for the worker or for `lockd run`, which keys
- * they acquired and released in its transaction. See {@link keysFileName}.
+ * The path of the keys file (see `keys-file.ts`) of the enclosing worker, and of the enclosing run.
  */
 export const ownKeysVariable = "LOCKD_WORK_KEYS";
 export const runKeysVariable = "LOCKD_RUN_KEYS";
@@ -34,10 +46,12 @@ export function ownTxnId(env: Env): string | undefined {
   return firstGiven(env[ownTxnVariable]);
 }
 
-/** The command around this one that decides the transaction, if any does. */
+/** The enclosing command that decides the transaction, if there is one. */
 export function holderOf(txnId: string, env: Env): EnclosingKey["holder"] | undefined {
   if (txnId === ownTxnId(env)) return "lockd work";
-  return path.basename(env[runKeysVariable] ?? "") === keysFileName(txnId) ? "lockd run" : undefined;
+  return path.basename(env[runKeysVariable] ?? "") === keysFileName(txnId)
+    ? "lockd run"
+    : undefined;
 }
 
 /**
@@ -78,17 +92,17 @@ export async function recordKey(
   await append(lease.txnId, keyLine({ ...lease, ttlSeconds }), env);
 }
 
-/** Notes an island that holds a message of the transaction, so that it can be asked to decide. */
+/** Records an island that holds a message of the transaction, so that it can be asked to decide. */
 export async function noteIsland(txnId: string | undefined, { island }: OnIsland, env: Env) {
   if (island !== undefined) await append(txnId, entryLine({ island }), env).catch(() => {});
 }
 
-/** Notes a release, so that the lease is no longer renewed. */
+/** Records a release, so that the lease is no longer renewed. */
 export async function noteReleased({ txnId, leaseId }: LeaseAddress, env: Env): Promise<void> {
   await append(txnId, entryLine({ released: leaseId }), env).catch(() => {});
 }
 
-/** Notes that the command rolled back on purpose, so that this is not reported as a failure. */
+/** Records that the command rolled back on purpose, so that this is not reported as a failure. */
 export async function noteRollback(txnId: string | undefined, env: Env): Promise<void> {
   await append(txnId, entryLine({ rolled_back: true }), env).catch(() => {});
 }

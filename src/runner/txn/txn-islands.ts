@@ -1,9 +1,10 @@
 /** The islands on which `lockd run` or `lockd work` holds keys for its transactions. */
+
+import assert from "node:assert";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { type ClusterMember, OneCluster } from "../../client/txn/one-cluster.ts";
 import { RunClock } from "../fencing/deadlines.ts";
 import type { IslandAddress } from "./keys-file.ts";
-import assert from "node:assert";
 
 /** A connection to a store that may turn out to be an island. */
 export interface StoreConnection {

@@ -1,12 +1,21 @@
-/** A message that a command works on: how long it is surely ours. */
+/** The library's `Message` with the lease timing of self-fencing. */
 import type { Delivery, Queues } from "../../api/queues.ts";
 import { callOptions } from "../../client/call-options.ts";
 import type { Hold } from "../../client/lease-keeper.ts";
 import { Message } from "../../client/queue/message.ts";
 import { isNotOurs } from "../../client/queue/queue-terms.ts";
 import { systemClientRandom } from "../../platform/client-ports.ts";
+import {
+  type FencedLease,
+  isStale,
+  type LeaseTiming,
+  leaseTiming,
+  RenewalTtl,
+  type RunClock,
+  renewForStart,
+  runTtlSecondsMin,
+} from "../fencing/deadlines.ts";
 import type { CommandTransaction } from "../txn/command-transaction.ts";
-import { type FencedLease, isStale, type LeaseTiming, leaseTiming, renewForStart, RenewalTtl, type RunClock, runTtlSecondsMin } from "../fencing/deadlines.ts";
 
 /** Milliseconds that the first extension may take. */
 const firstExtendMsMax = 5_000;
@@ -14,7 +23,7 @@ const firstExtendMsMax = 5_000;
 /** Timeout of one attempt to settle a message. */
 const settleMsMax = 15_000;
 
-export interface MessageParts {
+export interface MessageDependencies {
   readonly queues: Pick<Queues, "ack" | "nack" | "extend">;
   readonly clock: RunClock;
   readonly termGraceMs: number | undefined;
@@ -35,24 +44,24 @@ export class FencedMessage implements FencedLease {
    * @throws what extend throws
    */
   static async prepare(
-    parts: MessageParts,
+    deps: MessageDependencies,
     delivery: Delivery,
     sentAt: number,
     transaction?: CommandTransaction,
   ): Promise<FencedMessage> {
     const seconds = Math.max(delivery.visibilityTimeoutSeconds, runTtlSecondsMin);
-    const { queues, clock } = parts;
+    const { queues, clock } = deps;
     const host = {
       lockd: { queues },
       options: { clock, random: systemClientRandom, closeTimeoutMs: settleMsMax },
       // Without a timeout, a call to a hung server or disk would never end.
-      carrierCall: (given: Parameters<typeof callOptions>[0]) => ({
+      carrierCall: (options: Parameters<typeof callOptions>[0]) => ({
         timeoutMs: settleMsMax,
-        ...callOptions(given),
+        ...callOptions(options),
       }),
     };
     const message = new Message(host, { delivery, endpoint: "", sentAt });
-    const timing = leaseTiming(seconds, parts.termGraceMs);
+    const timing = leaseTiming(seconds, deps.termGraceMs);
     const held = new FencedMessage({ delivery, message, timing, transaction }, clock);
     if (isStale(sentAt, seconds, clock) || delivery.visibilityTimeoutSeconds < seconds) {
       await held.renew(AbortSignal.timeout(firstExtendMsMax));

@@ -1,17 +1,17 @@
-/** The command of one message: its payload is put into a file, then it runs and reads that. */
+/** The command of one message. The payload is saved to a file, which becomes its standard input. */
 import { open, rm } from "node:fs/promises";
-import type { Delivery } from "../../api/queues.ts";
-import { closePayload, writePayload } from "../../cli/queue/take-message.ts";
-import { type Clearing, markedEnvironment, RunningChild } from "../process/child-process.ts";
-import { type RunClock, termAt } from "../fencing/deadlines.ts";
-import type { ProcessEntry } from "../process/process-tree.ts";
-import { ownClusterVariable, ownKeysVariable, ownTxnVariable } from "../txn/nested-commands.ts";
-import type { SupervisedChild } from "../fencing/supervisor.ts";
-import type { CommandTransaction } from "../txn/command-transaction.ts";
-import type { FencedMessage } from "./fenced-message.ts";
 import path from "node:path";
+import type { Delivery } from "../../api/queues.ts";
+import { closePayload, savePayload } from "../../client/queue/deliveries.ts";
+import { type RunClock, termAt } from "../fencing/deadlines.ts";
+import type { SupervisedChild } from "../fencing/supervisor.ts";
+import { type CleanupOptions, markedEnvironment, RunningChild } from "../process/child-process.ts";
+import type { ProcessEntry } from "../process/process-tree.ts";
+import type { CommandTransaction } from "../txn/command-transaction.ts";
+import { ownClusterVariable, ownKeysVariable, ownTxnVariable } from "../txn/nested-commands.ts";
+import type { FencedMessage } from "./fenced-message.ts";
 
-export interface MessageCommandParts {
+export interface MessageCommandDependencies {
   readonly command: readonly string[];
   readonly clock: RunClock;
   /** Where payloads go. */
@@ -36,13 +36,13 @@ export class MessageCommand implements SupervisedChild {
   readonly #held: FencedMessage;
   readonly #file: string;
   #child: RunningChild | undefined;
-  #calledOff = false;
+  #isCancelled = false;
   #failure: { readonly error: unknown } | undefined;
 
-  constructor(parts: MessageCommandParts, held: FencedMessage, onPid: (pid: number) => void) {
+  constructor(deps: MessageCommandDependencies, held: FencedMessage, onPid: (pid: number) => void) {
     this.#held = held;
-    this.#file = path.join(parts.directory, `${held.delivery.leaseId}.bin`);
-    this.ended = this.#run(parts, onPid);
+    this.#file = path.join(deps.directory, `${held.delivery.leaseId}.bin`);
+    this.ended = this.#run(deps, onPid);
   }
 
   /** Undefined when the command was never started. */
@@ -56,12 +56,12 @@ export class MessageCommand implements SupervisedChild {
   }
 
   terminate(): void {
-    this.#callOff();
+    this.#cancel();
     this.#child?.terminate();
   }
 
   kill(): void {
-    this.#callOff();
+    this.#cancel();
     this.#child?.kill();
   }
 
@@ -75,19 +75,19 @@ export class MessageCommand implements SupervisedChild {
   }
 
   /** After a cancelled command, its daemons are killed too. */
-  async clear(clearing: Clearing): Promise<void> {
-    await this.#child?.clear({ ...clearing, all: () => this.#calledOff || clearing.all() });
+  async cleanUp(cleanup: CleanupOptions): Promise<void> {
+    await this.#child?.cleanUp({ ...cleanup, all: () => this.#isCancelled || cleanup.all() });
     await rm(this.#file, { force: true });
   }
 
-  #callOff(): void {
-    if (!this.#calledOff && this.#child === undefined) {
+  #cancel(): void {
+    if (!this.#isCancelled && this.#child === undefined) {
       void closePayload(this.#held.delivery.payload);
     }
-    this.#calledOff = true;
+    this.#isCancelled = true;
   }
 
-  #environment({ commandEnvironment }: MessageCommandParts): NodeJS.ProcessEnv {
+  #environment({ commandEnvironment }: MessageCommandDependencies): NodeJS.ProcessEnv {
     const { delivery, transaction } = this.#held;
     const base = commandEnvironment(delivery, this.#file, transaction);
     const env = markedEnvironment(base, [delivery.leaseId]);
@@ -100,19 +100,19 @@ export class MessageCommand implements SupervisedChild {
     return env;
   }
 
-  async #run(parts: MessageCommandParts, onPid: (pid: number) => void): Promise<number> {
+  async #run(deps: MessageCommandDependencies, onPid: (pid: number) => void): Promise<number> {
     const held = this.#held;
     const { delivery } = held;
     try {
-      await writePayload(delivery.payload, this.#file);
+      await savePayload(delivery.payload, this.#file);
       const input = await open(this.#file, "r");
       try {
         // This process may have been paused since the message arrived.
-        const isLate = parts.clock.nowMs() >= termAt(held.hold, held.timing);
-        if (this.#calledOff || isLate) return notStarted;
+        const isLate = deps.clock.nowMs() >= termAt(held.hold, held.timing);
+        if (this.#isCancelled || isLate) return notStarted;
         this.#child = await RunningChild.start({
-          command: parts.command,
-          env: this.#environment(parts),
+          command: deps.command,
+          env: this.#environment(deps),
           leaseId: delivery.leaseId,
           // Its own group, so that Ctrl-C reaches only the worker and the command can finish.
           scope: "group",
@@ -124,7 +124,7 @@ export class MessageCommand implements SupervisedChild {
       }
       return await this.#child.ended;
     } catch (error) {
-      if (!this.#calledOff) this.#failure = { error };
+      if (!this.#isCancelled) this.#failure = { error };
       return notStarted;
     }
   }

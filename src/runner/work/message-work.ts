@@ -1,24 +1,24 @@
-/** One message from the moment it is ours until it is settled. */
+/** The work on one message, from its delivery until it is settled. */
 
 import { LockdError } from "../../api/errors.ts";
+import { reasonOf } from "../../api/usage-error.ts";
 import { isOutcomeUnknown } from "../../client/held-lease.ts";
 import { isNotOurs } from "../../client/queue/queue-terms.ts";
-import { isRefusal } from "../../cli/queue/reconnect.ts";
+import { isRefusal } from "../../client/queue/reconnect.ts";
 import { rolledBackBy } from "../../client/txn/delegated-transaction.ts";
 import { killAt } from "../fencing/deadlines.ts";
 import { type HaltReason, type StopReason, supervise } from "../fencing/supervisor.ts";
 import type { Watchdog } from "../fencing/watchdog.ts";
-import { reasonOf } from "../../api/usage-error.ts";
 import type { FencedMessage } from "./fenced-message.ts";
-import { MessageCommand, type MessageCommandParts } from "./message-command.ts";
+import { MessageCommand, type MessageCommandDependencies } from "./message-command.ts";
 
 /** The command cannot be run for any message. */
 const fatalCodes = new Set(["command_not_started", "command_not_executable"]);
 
 /** Milliseconds before redelivery when the message was deferred, or the fault was not its own. */
-const laterMs = 10_000;
+const redeliveryDelayMs = 10_000;
 
-export interface MessageWorkParts extends MessageCommandParts {
+export interface MessageWorkDependencies extends MessageCommandDependencies {
   readonly watchdog: Watchdog;
   /** Delay before a failed or deferred message is redelivered. */
   readonly nackDelayMs: number | undefined;
@@ -31,40 +31,42 @@ export interface MessageWorkParts extends MessageCommandParts {
 export class MessageWork {
   /** Resolves when the work is over; with an error if that would hit every message. */
   readonly done: Promise<unknown | undefined>;
-  readonly #parts: MessageWorkParts;
+  readonly #deps: MessageWorkDependencies;
   readonly #held: FencedMessage;
-  /** Our certificate may not settle the message, and so none of the next ones either. */
+  /**
+   * The error with which our certificate was refused an ack or nack; every later one would be, too.
+   */
   #refusal: unknown;
   #command: MessageCommand | undefined;
-  #calledOff = false;
-  #comesLater = false;
+  #isCancelled = false;
+  #isRedeliveredLater = false;
 
-  constructor(parts: MessageWorkParts, held: FencedMessage) {
-    this.#parts = parts;
+  constructor(deps: MessageWorkDependencies, held: FencedMessage) {
+    this.#deps = deps;
     this.#held = held;
     this.done = this.#run();
   }
 
   /** True when the message failed and will be redelivered after a delay. */
-  get comesLater(): boolean {
-    return this.#comesLater;
+  get isRedeliveredLater(): boolean {
+    return this.#isRedeliveredLater;
   }
 
   /** Asks the command to end; its message goes back without counting as a failure. */
   stop(): void {
-    this.#calledOff = true;
+    this.#isCancelled = true;
     this.#command?.abandon();
     this.#command?.terminate();
   }
 
   kill(): void {
-    this.#calledOff = true;
+    this.#isCancelled = true;
     this.#command?.abandon();
     this.#command?.kill();
   }
 
   async #run(): Promise<unknown | undefined> {
-    const { maxDeliveries } = this.#parts;
+    const { maxDeliveries } = this.#deps;
     if (this.#held.delivery.attempts > maxDeliveries) {
       await this.#settle({ kind: "fail", reason: `delivered more than ${maxDeliveries} times` });
       return undefined;
@@ -82,29 +84,29 @@ export class MessageWork {
     const held = this.#held;
     const { transaction, timing } = held;
     const { leaseId } = held.delivery;
-    const { clock, watchdog } = this.#parts;
+    const { clock, watchdog } = this.#deps;
     const halt = new AbortController();
     const say = (text: string): void => this.#say(text);
     const guard = watchdog.guard(
       { leaseId, scope: "group", graceMs: timing.termGraceMs, killAt: killAt(held.hold) },
       () => halt.abort("unguarded" satisfies HaltReason),
     );
-    const command = new MessageCommand(this.#parts, held, (pid) => guard.tell({ pid }));
+    const command = new MessageCommand(this.#deps, held, (pid) => guard.update({ pid }));
     this.#command = command;
-    // A stop that comes after the command has ended does not change what it achieved.
-    const calledOff = command.ended.then(() => this.#calledOff);
+    // A stop that comes after the command has ended does not change its result.
+    const cancelled = command.ended.then(() => this.#isCancelled);
     transaction?.nested.start(({ message }) => {
       // Whatever the command does now is rolled back: it need not go on.
       say(`${message}; stopping the command`);
       halt.abort("key_lost" satisfies HaltReason);
     });
-    const parts = { held, clock, child: command, guard, halted: halt.signal, say };
-    const { stopped } = await supervise(parts).finally(async () => {
+    const deps = { held, clock, child: command, guard, halted: halt.signal, say };
+    const { stopped } = await supervise(deps).finally(async () => {
       guard.done();
       await transaction?.nested.stop();
     });
     const exitCode = await command.exitCode;
-    const end = messageEnd({ exitCode, stopped, calledOff: await calledOff });
+    const end = settlementOf({ exitCode, stopped, cancelled: await cancelled });
     if (command.failure === undefined) {
       await this.#settle(end);
       return undefined;
@@ -112,18 +114,18 @@ export class MessageWork {
     const { error } = command.failure;
     say(reasonOf(error));
     const isFatal = error instanceof LockdError && fatalCodes.has(error.code);
-    const delayed = { kind: "give_back", delayMs: laterMs } as const;
+    const delayed = { kind: "give_back", delayMs: redeliveryDelayMs } as const;
     await this.#settle(isFatal || end.kind !== "give_back" ? end : delayed);
     return isFatal ? error : undefined;
   }
 
   /** A message that cannot be settled is redelivered when its lease expires. */
-  async #settle(end: MessageEnd): Promise<void> {
+  async #settle(end: Settlement): Promise<void> {
     const { message, transaction } = this.#held;
     await message.idle();
     if (end.kind === "leave") {
       const state = await transaction?.rollBack();
-      if (state === "commit") this.#say(decidedBefore(state, transaction?.txnId));
+      if (state === "commit") this.#say(decidedBeforeText(state, transaction?.txnId));
       return;
     }
     try {
@@ -139,33 +141,34 @@ export class MessageWork {
       const recorded = isOver ? await transaction?.rollBack() : undefined;
       // The command may have decided the transaction itself, which settled the message.
       const isDecided = recorded === "commit" || (recorded === "rollback" && end.kind !== "ack");
-      if (isDecided) this.#say(decidedBefore(recorded, transaction?.txnId));
-      else this.#say(`${unsettled(end, error, transaction?.lookupCommand)}: ${reasonOf(error)}`);
+      if (isDecided) this.#say(decidedBeforeText(recorded, transaction?.txnId));
+      else
+        this.#say(`${unsettledText(end, error, transaction?.lookupCommand)}: ${reasonOf(error)}`);
       if (isRefusal(error)) this.#refusal = error;
     }
   }
 
   /** @throws what ack and nack throw */
-  async #ackOrNack(end: MessageEnd): Promise<void> {
+  async #ackOrNack(end: Settlement): Promise<void> {
     const { message } = this.#held;
-    const { nackDelayMs: delayMs } = this.#parts;
+    const { nackDelayMs: delayMs } = this.#deps;
     if (end.kind === "ack") await message.ackSurely();
     if (end.kind === "give_back") await message.defer({ delayMs: end.delayMs });
-    if (end.kind === "defer") await message.defer({ delayMs: delayMs ?? laterMs });
+    if (end.kind === "defer") await message.defer({ delayMs: delayMs ?? redeliveryDelayMs });
     if (end.kind === "fail") {
       this.#say(`${end.reason} (attempt ${message.attempts})`);
       await message.nack({ delayMs, error: { detail: end.reason } });
-      this.#comesLater = delayMs !== 0 && message.failureAttempts + 1 < message.maxAttempts;
+      this.#isRedeliveredLater = delayMs !== 0 && message.failureAttempts + 1 < message.maxAttempts;
     }
   }
 
   #say(text: string): void {
-    this.#parts.say(`message ${this.#held.delivery.messageId}: ${text}`);
+    this.#deps.say(`message ${this.#held.delivery.messageId}: ${text}`);
   }
 }
 
-/** What became of a message that could not be settled. */
-function unsettled(end: MessageEnd, error: unknown, lookupCommand: string | undefined): string {
+/** Tells the user what happens to a message that could not be settled. */
+function unsettledText(end: Settlement, error: unknown, lookupCommand: string | undefined): string {
   if (end.kind === "ack" && lookupCommand !== undefined) {
     return isOutcomeUnknown(error)
       ? `it was done, but it is unknown whether it is committed (${lookupCommand})`
@@ -180,42 +183,42 @@ function unsettled(end: MessageEnd, error: unknown, lookupCommand: string | unde
   return `${what}, ${then}`;
 }
 
-function decidedBefore(state: "commit" | "rollback", txnId: string | undefined): string {
+function decidedBeforeText(state: "commit" | "rollback", txnId: string | undefined): string {
   return state === "commit"
     ? `its command has committed transaction ${txnId}: it is gone, and what was done in it stands`
     : `transaction ${txnId} was rolled back before, ${rolledBackBy}: it comes again`;
 }
 
-/** EX_TEMPFAIL of sysexits.h: not now, but nothing is wrong with the message. */
+/** EX_TEMPFAIL of sysexits.h: try again later; nothing is wrong with the message. */
 const deferCode = 75;
 
-/** A command that ended, or was ended. */
+/** How a command ended. */
 export interface CommandEnd {
   /** Its exit code, 128 + n when signal n ended it; undefined: it was never started. */
   readonly exitCode: number | undefined;
   /** Why the supervisor stopped it; undefined: it did not. */
   readonly stopped: StopReason | undefined;
   /** The worker is shutting down and has cancelled the command. */
-  readonly calledOff: boolean;
+  readonly cancelled: boolean;
 }
 
-type MessageEnd =
+type Settlement =
   | { readonly kind: "ack" }
   /** The command asked for a later delivery; not counted as a failure. */
   | { readonly kind: "defer" }
-  /** Not the message's fault: requeue it, with a delay where it would otherwise loop. */
+  /** Requeue it without counting a failure; with a delay where it would otherwise loop. */
   | { readonly kind: "give_back"; readonly delayMs?: number }
   /** Back into the queue; counts against its attempts. */
   | { readonly kind: "fail"; readonly reason: string }
   /** The lease is lost, and another consumer may have the message. */
   | { readonly kind: "leave" };
 
-/** Exit code 0 is done, 75 is later, any other is a failure. */
-export function messageEnd({ exitCode, stopped, calledOff }: CommandEnd): MessageEnd {
+/** Exit code 0 acks, 75 defers, and any other is a failure. */
+export function settlementOf({ exitCode, stopped, cancelled }: CommandEnd): Settlement {
   if (stopped === "lease_lost") return { kind: "leave" };
-  if (stopped === "key_lost") return { kind: "give_back", delayMs: laterMs };
+  if (stopped === "key_lost") return { kind: "give_back", delayMs: redeliveryDelayMs };
   // The message may still be ours: give it back rather than wait for its lease to expire.
-  if (stopped !== undefined || calledOff || exitCode === undefined) return { kind: "give_back" };
+  if (stopped !== undefined || cancelled || exitCode === undefined) return { kind: "give_back" };
   if (exitCode === 0) return { kind: "ack" };
   if (exitCode === deferCode) return { kind: "defer" };
   return { kind: "fail", reason: `exit status ${exitCode}` };

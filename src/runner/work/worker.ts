@@ -1,19 +1,27 @@
-/** Takes messages and runs a command for each, using the library's consumer loop. */
-
+/**
+ * `lockd work` and `lockd subscribe --exec`: the library's consumer, with a command as its handler.
+ */
 import { AssertionError } from "node:assert";
+import { rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { exitCodes } from "../../api/error-registry.ts";
 import { LockdError } from "../../api/errors.ts";
 import type { Delivery, DequeueRequest, QueueSummary, Queues } from "../../api/queues.ts";
+import { reasonOf } from "../../api/usage-error.ts";
+import { checkedQueues } from "../../client/queue/bulk-calls.ts";
 import { Consumer } from "../../client/queue/consumer.ts";
+import { giveBack, isEmptyQueue } from "../../client/queue/deliveries.ts";
 import { isNotOurs } from "../../client/queue/queue-terms.ts";
+import { mayRetry, reconnectPauseMs } from "../../client/queue/reconnect.ts";
 import { abortLater, pause } from "../../platform/pause.ts";
 import { plural } from "../../platform/text.ts";
-import { checkedQueues } from "../../cli/queue/queue-summary.ts";
-import { mayRetry, reconnectPauseMs } from "../../cli/queue/reconnect.ts";
-import { giveBack, isEmptyQueue } from "../../cli/queue/take-message.ts";
+import { RunClock } from "../fencing/deadlines.ts";
+import { Watchdog } from "../fencing/watchdog.ts";
+import { SignalWatch } from "../process/signals.ts";
 import { CommandTransaction, type TransactionDependencies } from "../txn/command-transaction.ts";
-import { reasonOf } from "../../api/usage-error.ts";
-import { FencedMessage, type MessageParts } from "./fenced-message.ts";
-import { MessageWork, type MessageWorkParts } from "./message-work.ts";
+import { FencedMessage, type MessageDependencies } from "./fenced-message.ts";
+import { MessageWork, type MessageWorkDependencies } from "./message-work.ts";
+import { abandonedDirectories, makePayloadDirectory } from "./payload-directories.ts";
 
 /** Longest wait of one dequeue, in seconds; then a new one is sent. */
 const waitSecondsMax = 30;
@@ -25,7 +33,7 @@ const pollMs = 250;
 const lostCheckMs = 60_000;
 const lostCheckMsMax = 5_000;
 
-export interface WorkPlan {
+export interface WorkerLimits {
   readonly concurrency: number;
   /** Messages to take before exiting; may be Infinity. */
   readonly max: number;
@@ -37,12 +45,17 @@ export interface WorkPlan {
   readonly termGraceMs: number;
 }
 
-export interface WorkerParts extends MessageWorkParts, MessageParts, TransactionDependencies {
+export interface WorkerDependencies
+  extends MessageWorkDependencies,
+    MessageDependencies,
+    TransactionDependencies {
   readonly queues: Queues;
-  /** Each message in a transaction of its own. */
+  /** Whether each message is dequeued in a transaction of its own. */
   readonly inTransaction: boolean;
   readonly take: DequeueRequest;
-  readonly plan: WorkPlan;
+  readonly limits: WorkerLimits;
+  /** For warnings that `--quiet` must not suppress. Default: `say`. */
+  readonly warn?: (text: string) => void;
   /** Called with each delivery, so that a shortened visibility timeout can be reported. */
   readonly onDelivery?: (delivery: Delivery) => void;
   /** Called now and then while the queue is empty, so that lost payloads can be reported. */
@@ -50,17 +63,18 @@ export interface WorkerParts extends MessageWorkParts, MessageParts, Transaction
 }
 
 /**
- * Modes: taking messages; ending, after a request to stop, a limit, or an error that would hit
- * every message; over, when the last command has ended. Asked to stop, the worker lets commands run
- * for `closeTimeoutMs` and then stops them; asked again, it kills them at once.
+ * A worker takes messages until it is asked to stop, reaches a limit, or meets an error that would
+ * hit every message. It then drains, and ends with its last command. When it is asked to stop, it
+ * lets commands run for `closeTimeoutMs` and then stops them; when it is asked again, it kills
+ * them.
  */
 export class Worker {
-  readonly #parts: WorkerParts;
-  readonly #ending = new AbortController();
-  readonly #works = new Set<MessageWork>();
+  readonly #deps: WorkerDependencies;
+  readonly #stopping = new AbortController();
+  readonly #active = new Set<MessageWork>();
   /** Ids of failed messages that will be redelivered after a delay. */
-  readonly #later = new Set<string>();
-  #taken = 0;
+  readonly #delayed = new Set<string>();
+  #takenCount = 0;
   #idleSince: number;
   #lostCheckedAt = Number.NEGATIVE_INFINITY;
   /** First the timer that stops the commands, then the one that kills them. */
@@ -70,18 +84,18 @@ export class Worker {
   #isForced = false;
   #failure: { readonly error: unknown } | undefined;
 
-  constructor(parts: WorkerParts) {
-    this.#parts = parts;
-    this.#idleSince = parts.clock.nowMs();
+  constructor(deps: WorkerDependencies) {
+    this.#deps = deps;
+    this.#idleSince = deps.clock.nowMs();
   }
 
   /** @returns whether commands had to be stopped @throws errors that would hit every message */
   async run(): Promise<{ readonly forced: boolean }> {
-    const { clock, plan } = this.#parts;
+    const { clock, limits } = this.#deps;
     const consumer = new Consumer<FencedMessage>({
       clock,
-      signal: this.#ending.signal,
-      parallel: plan.concurrency,
+      signal: this.#stopping.signal,
+      parallel: limits.concurrency,
       messages: (waiting) => this.#messages(waiting),
       work: (held) => this.#work(held),
       failed: (error, failures) => this.#recover(error, failures),
@@ -94,120 +108,119 @@ export class Worker {
 
   /** Stops taking messages and lets commands finish for a while; a second call kills them. */
   end(): void {
-    if (this.#wasAskedToStop && this.#works.size > 0) {
-      this.#parts.say("asked to stop again; killing the commands");
+    if (this.#wasAskedToStop && this.#active.size > 0) {
+      this.#deps.say("asked to stop again; killing the commands");
       this.#kill();
-    } else this.#letEnd();
+    } else this.#drain();
     this.#wasAskedToStop = true;
   }
 
-  #letEnd(): void {
-    const { closeTimeoutMs } = this.#parts.plan;
-    const running = this.#works.size;
-    this.#ending.abort(new Error("told to end"));
+  #drain(): void {
+    const { closeTimeoutMs } = this.#deps.limits;
+    const running = this.#active.size;
+    this.#stopping.abort(new Error("told to end"));
     if (running === 0) return;
-    this.#parts.say(
-      `ending; ${plural(running, "command")} may go on for ${closeTimeoutMs / 1000}s`,
-    );
+    this.#deps.say(`ending; ${plural(running, "command")} may go on for ${closeTimeoutMs / 1000}s`);
     clearTimeout(this.#timer);
     this.#timer = setTimeout(() => this.#stop(), closeTimeoutMs);
   }
 
   #stop(): void {
-    this.#isForced ||= this.#works.size > 0;
-    for (const work of this.#works) work.stop();
-    this.#timer = setTimeout(() => this.#kill(), this.#parts.plan.termGraceMs);
+    this.#isForced ||= this.#active.size > 0;
+    for (const work of this.#active) work.stop();
+    this.#timer = setTimeout(() => this.#kill(), this.#deps.limits.termGraceMs);
   }
 
   #kill(): void {
     clearTimeout(this.#timer);
-    this.#isForced ||= this.#works.size > 0;
-    for (const work of this.#works) work.kill();
+    this.#isForced ||= this.#active.size > 0;
+    for (const work of this.#active) work.kill();
   }
 
   /** Ends the worker after an error that would hit every message. */
   #fail(error: unknown): void {
     this.#failure ??= { error };
-    if (!this.#ending.signal.aborted) this.#letEnd();
+    if (!this.#stopping.signal.aborted) this.#drain();
   }
 
   /** Dequeues one message each time there is room for another command. */
   async *#messages(waiting: AbortSignal): AsyncGenerator<FencedMessage> {
-    const { clock, plan, islands } = this.#parts;
-    while (this.#taken < plan.max) {
+    const { clock, limits, islands } = this.#deps;
+    while (this.#takenCount < limits.max) {
       await islands?.admit([], { signal: waiting });
-      const askedAt = clock.nowMs();
-      const taken = await this.#take(waiting);
-      if (taken !== undefined) {
-        this.#taken += 1;
-        yield taken;
+      const sentAt = clock.nowMs();
+      const held = await this.#dequeue(waiting);
+      if (held !== undefined) {
+        this.#takenCount += 1;
+        yield held;
         continue;
       }
       const now = clock.nowMs();
-      if (this.#works.size === 0 && now - this.#idleSince >= plan.idleExitMs) break;
-      if (now - askedAt < pollMs) await pause(clock, pollMs, waiting);
+      if (this.#active.size === 0 && now - this.#idleSince >= limits.idleExitMs) break;
+      if (now - sentAt < pollMs) await pause(clock, pollMs, waiting);
       return;
     }
     this.#reportDelayed();
-    this.#ending.abort();
+    this.#stopping.abort();
   }
 
   #waitSeconds(): number {
-    const { clock, plan } = this.#parts;
-    if (plan.idleExitMs < 1_000) return -1;
-    const idleMs = this.#works.size > 0 ? 0 : clock.nowMs() - this.#idleSince;
-    return Math.min(waitSecondsMax, Math.max(1, Math.ceil((plan.idleExitMs - idleMs) / 1000)));
+    const { clock, limits } = this.#deps;
+    if (limits.idleExitMs < 1_000) return -1;
+    const idleMs = this.#active.size > 0 ? 0 : clock.nowMs() - this.#idleSince;
+    return Math.min(waitSecondsMax, Math.max(1, Math.ceil((limits.idleExitMs - idleMs) / 1000)));
   }
 
   /** One message, if there is any. */
-  async #take(waiting: AbortSignal): Promise<FencedMessage | undefined> {
-    const { queues, take, clock, inTransaction } = this.#parts;
+  async #dequeue(waiting: AbortSignal): Promise<FencedMessage | undefined> {
+    const { queues, take, clock, inTransaction, say, warn = say } = this.#deps;
     // Abort only this request: payloads of earlier messages may still be streaming.
-    const calledOff = new AbortController();
-    const callOff = (): void => calledOff.abort(waiting.reason);
-    waiting.addEventListener("abort", callOff);
-    const transaction = inTransaction ? new CommandTransaction(this.#parts) : undefined;
+    const cancelled = new AbortController();
+    const cancel = (): void => cancelled.abort(waiting.reason);
+    waiting.addEventListener("abort", cancel);
+    const transaction = inTransaction ? new CommandTransaction(this.#deps) : undefined;
     const { txnId, txnLocal } = transaction ?? {};
     const bound = transaction === undefined ? {} : { txnId, txnLocal, txnBound: true };
     const request = { ...take, ...bound, pageSize: 1, waitSeconds: this.#waitSeconds() };
     try {
       const sentAt = clock.nowMs();
-      const call = { signal: abortLater(calledOff.signal) };
+      const call = { signal: abortLater(cancelled.signal) };
       const [delivery] = await queues.dequeue(request, call);
       if (delivery === undefined) return undefined;
-      this.#parts.onDelivery?.(delivery);
+      this.#deps.onDelivery?.(delivery);
       try {
         if (!waiting.aborted) {
-          return await FencedMessage.prepare(this.#parts, delivery, sentAt, transaction);
+          return await FencedMessage.prepare(this.#deps, delivery, sentAt, transaction);
         }
       } catch (error) {
-        if (!isNotOurs(error)) await giveBack(queues, delivery);
+        if (!isNotOurs(error)) await giveBack(queues, delivery, warn);
         throw error;
       }
-      await giveBack(queues, delivery);
+      await giveBack(queues, delivery, warn);
       return undefined;
     } catch (error) {
       if (error instanceof AssertionError) throw error;
-      // If a message was taken unseen, a rollback requeues it before its lease expires.
+      // The server may have delivered a message that we never got. A rollback requeues it at once.
       const mayBeTaken = !(error instanceof LockdError) || error.outcomeUnknown;
       if (waiting.aborted || mayBeTaken) await transaction?.rollBack();
       if (isEmptyQueue(error)) await this.#reportLost();
       if (waiting.aborted || isEmptyQueue(error) || isNotOurs(error)) return undefined;
       throw error;
     } finally {
-      waiting.removeEventListener("abort", callOff);
+      waiting.removeEventListener("abort", cancel);
     }
   }
 
   async #work(held: FencedMessage): Promise<void> {
-    const work = new MessageWork(this.#parts, held);
-    this.#works.add(work);
+    const work = new MessageWork(this.#deps, held);
+    this.#active.add(work);
     const failure = await work.done.catch((error: unknown) => error);
-    this.#works.delete(work);
-    this.#idleSince = this.#parts.clock.nowMs();
+    this.#active.delete(work);
+    this.#idleSince = this.#deps.clock.nowMs();
     const { messageId } = held.delivery;
-    if (work.comesLater && this.#parts.plan.idleExitMs < Infinity) this.#later.add(messageId);
-    else this.#later.delete(messageId);
+    if (work.isRedeliveredLater && this.#deps.limits.idleExitMs < Infinity)
+      this.#delayed.add(messageId);
+    else this.#delayed.delete(messageId);
     if (failure !== undefined) this.#fail(failure);
   }
 
@@ -217,23 +230,23 @@ export class Worker {
       this.#fail(error);
       return 0;
     }
-    // One line for all failures in a row.
+    // Consecutive failures are reported once.
     if (failures === 1)
-      this.#parts.say(`no messages can be taken: ${reasonOf(error)}; trying again`);
+      this.#deps.say(`no messages can be taken: ${reasonOf(error)}; trying again`);
     return reconnectPauseMs(failures - 1, error);
   }
 
   /** Warns a user of --idle-exit that the queue is not really empty. */
   #reportDelayed(): void {
-    const count = this.#later.size;
+    const count = this.#delayed.size;
     if (count === 0) return;
     const what = plural(count, "message that failed comes", "messages that failed come");
-    this.#parts.say(`${what} again later; --nack-delay 0 tries them at once`);
+    this.#deps.say(`${what} again later; --nack-delay 0 tries them at once`);
   }
 
   /** Reports messages whose payload is lost, as they are never delivered. */
   async #reportLost(): Promise<void> {
-    const { queues, take, clock, onQueueChecked } = this.#parts;
+    const { queues, take, clock, onQueueChecked } = this.#deps;
     if (clock.nowMs() - this.#lostCheckedAt < lostCheckMs) return;
     this.#lostCheckedAt = clock.nowMs();
     const { namespace, queue } = take;
@@ -241,5 +254,48 @@ export class Worker {
     // Ignore errors: the next dequeue reports any real problem with the queue.
     const found = await checkedQueues(queues, { namespace, queue }, call).catch(() => []);
     onQueueChecked?.(found);
+  }
+}
+
+export interface RunWorkerDependencies
+  extends Omit<WorkerDependencies, "clock" | "queues" | "directory" | "watchdog"> {
+  /** Where the worker creates its directory of payloads. Default: the temporary directory. */
+  readonly payloadDirectory: string | undefined;
+}
+
+/** @returns the exit code @throws errors that would hit every message */
+export async function runWorker(deps: RunWorkerDependencies): Promise<number> {
+  const parent = deps.payloadDirectory ?? tmpdir();
+  await removeAbandoned(parent, deps.say);
+  const directory = await makePayloadDirectory(parent);
+  const clock = new RunClock();
+  const watchdog = new Watchdog(clock);
+  const worker = new Worker({ ...deps, clock, queues: deps.lockd.queues, directory, watchdog });
+  let last: NodeJS.Signals | undefined;
+  const signals = new SignalWatch(["SIGINT", "SIGTERM", "SIGHUP"], (name) => {
+    last = name;
+    worker.end();
+  });
+  try {
+    const { forced } = await worker.run();
+    // A worker that is asked to stop succeeds if its commands finish in time.
+    if (!forced) return exitCodes.ok;
+    return last === "SIGINT" ? exitCodes.interrupted : exitCodes.terminated;
+  } finally {
+    signals.stop();
+    watchdog.close();
+    await rm(directory, { recursive: true, force: true });
+  }
+}
+
+/** Removes the payloads of killed workers. A failure is only reported. */
+async function removeAbandoned(parent: string, say: (text: string) => void): Promise<void> {
+  for (const directory of abandonedDirectories(parent)) {
+    try {
+      await rm(directory, { recursive: true, force: true });
+      say(`removed ${directory}, left by a worker that was killed`);
+    } catch (error) {
+      say(`${directory} of a killed worker cannot be removed: ${(error as Error).message}`);
+    }
   }
 }

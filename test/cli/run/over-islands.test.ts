@@ -7,13 +7,13 @@ import { kindLines } from "../../../src/cli/lease/lease-output.ts";
 import { leaseEntry } from "../../../src/cli/lease/listed-leases.ts";
 import { runEnvironment } from "../../../src/cli/run/run-environment.ts";
 import { runKeys } from "../../../src/cli/run/run-plan.ts";
-import type { TxnIsland } from "../../../src/runner/txn/txn-islands.ts";
-import { keepingPlan } from "../../../src/runner/fencing/watchdog.ts";
 import { joinTxn } from "../../../src/cli/txn/join-txn.ts";
 import { txnLocalOf } from "../../../src/cli/txn/txn-locality.ts";
+import { orphanRenewalsOf } from "../../../src/runner/fencing/watchdog.ts";
+import { inLockOrder } from "../../../src/runner/run/acquire-keys.ts";
+import type { TxnIsland } from "../../../src/runner/txn/txn-islands.ts";
 import { endpointOf, Islands } from "../../support/islands.ts";
 import { testEngine } from "../../support/test-engine.ts";
-import { inLockOrder } from "../../../src/runner/run/acquire-keys.ts";
 
 const notes = vi.hoisted((): string[] => []);
 vi.mock("../../../src/cli/output/output.ts", () => ({ note: (text: string) => notes.push(text) }));
@@ -112,6 +112,6 @@ test.for([
 
 test("the watchdog renews each lease on its own island", () => {
   const island = { backendHash: "h", server: "https://us:9341", bundle: "/us.pem" };
-  const [command] = keepingPlan([{ ...leaseOn("us", "b"), island }], 30, {}).commands;
+  const [command] = orphanRenewalsOf([{ ...leaseOn("us", "b"), island }], 30, {}).commands;
   expect(command).toEqual(expect.arrayContaining(["--server=https://us:9341", "--bundle=/us.pem"]));
 });

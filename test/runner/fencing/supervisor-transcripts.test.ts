@@ -1,11 +1,18 @@
 /** What `lockd run` does over time, as transcripts (test/transcripts/run). */
-import { type LeaseTiming, leaseTiming } from "../../../src/runner/fencing/deadlines.ts";
-import { mayRenew, type SupervisorEvent, type SupervisorState, startSupervising, superviseStep } from "../../../src/runner/fencing/supervisor.ts";
-import { heldSince } from "../../../src/client/lease-keeper.ts";
-import { describeTranscripts, type Interpreter, parseCommand } from "../../support/transcript.ts";
-import path from "node:path";
 
-function newStory(): Interpreter {
+import path from "node:path";
+import { heldSince } from "../../../src/client/lease-keeper.ts";
+import { type LeaseTiming, leaseTiming } from "../../../src/runner/fencing/deadlines.ts";
+import {
+  mayRenew,
+  type SupervisorEvent,
+  type SupervisorState,
+  startSupervising,
+  superviseStep,
+} from "../../../src/runner/fencing/supervisor.ts";
+import { describeTranscripts, type Interpreter, parseCommand } from "../../support/transcript.ts";
+
+function newInterpreter(): Interpreter {
   let state: SupervisorState | undefined;
   let timing = leaseTiming(30, undefined);
   return (command) => {
@@ -16,7 +23,7 @@ function newStory(): Interpreter {
       timing = leaseTiming(Number(args.get("ttl")), grace);
       state = startSupervising(timing, heldSince(now, timing.ttlSeconds * 1000));
     }
-    if (state === undefined) throw new Error("a story begins with start");
+    if (state === undefined) throw new Error("a transcript begins with start");
     const step = superviseStep(state, eventOf(verb, args, timing), now);
     state = step.state;
     const effects = step.effects.map((effect) => {
@@ -26,7 +33,7 @@ function newStory(): Interpreter {
     if (verb === "ended") effects.push(`stopped: ${state.stopping ?? "no"}`);
     else if (!mayRenew(state)) effects.push("no renewals");
     return [
-      `  ${effects.length === 0 ? "nothing" : effects.join(", ")}; next look at ${step.wakeAt}`,
+      `  ${effects.length === 0 ? "nothing" : effects.join(", ")}; next tick at ${step.wakeAt}`,
     ];
   };
 }
@@ -57,4 +64,4 @@ function eventOf(
   }
 }
 
-describeTranscripts(path.join(import.meta.dirname, "../../transcripts/run"), newStory);
+describeTranscripts(path.join(import.meta.dirname, "../../transcripts/run"), newInterpreter);

@@ -1,9 +1,9 @@
 /** What the watchdog is given to renew the lease of a command that outlives `lockd run`. */
 import { expect, test } from "vitest";
-import { keepingPlan } from "../../../src/runner/fencing/watchdog.ts";
+import { orphanRenewalsOf } from "../../../src/runner/fencing/watchdog.ts";
 
 test("renewals get the variables that lead to a bucket, and no others", () => {
-  const reaching = {
+  const connecting = {
     LOCKD_STORE: "aws://bucket/lockd",
     AWS_ACCESS_KEY_ID: "id",
     AWS_SECRET_ACCESS_KEY: "secret",
@@ -17,5 +17,5 @@ test("renewals get the variables that lead to a bucket, and no others", () => {
     HOME: "/home/ci",
   };
   const others = { LOCKD_RUN_LEASES: "lease", DATABASE_PASSWORD: "other", MY_AWS_KEY: "other" };
-  expect(keepingPlan([], 30, { ...reaching, ...others }).env).toEqual(reaching);
+  expect(orphanRenewalsOf([], 30, { ...connecting, ...others }).env).toEqual(connecting);
 });

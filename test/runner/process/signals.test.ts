@@ -34,7 +34,7 @@ test("signals that come at once are one request, a later one is another", () => 
 });
 
 test("a command gets each kind of them once, except for a SIGHUP that comes along", () => {
-  expect(reported(burst, { tellsApart: true })).toEqual(["SIGQUIT", "SIGTERM", "SIGHUP"]);
+  expect(reported(burst, { separatesKinds: true })).toEqual(["SIGQUIT", "SIGTERM", "SIGHUP"]);
 });
 
 test("holding a key down does not count as a single request forever", () => {

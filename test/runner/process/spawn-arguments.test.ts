@@ -1,10 +1,13 @@
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
+import path from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { lostBytes } from "../../../src/runner/process/raw-bytes.ts";
-import { type StartPlan, startPlan } from "../../../src/runner/process/spawn-arguments.ts";
-import path from "node:path";
+import {
+  type SpawnArguments,
+  spawnArgumentsOf,
+} from "../../../src/runner/process/spawn-arguments.ts";
 
 const directory = mkdtempSync(path.join(tmpdir(), "lockd-plan-"));
 afterAll(() => rmSync(directory, { recursive: true }));
@@ -13,27 +16,27 @@ const env = { PATH: `${directory}:/usr/bin:/bin` };
 const plain = { ignored: [], openFilesMax: undefined };
 const nohup = { ignored: [1], openFilesMax: undefined };
 
-function output(plan: StartPlan): string {
-  return spawnSync(plan.file, plan.args, { env: plan.env, encoding: "latin1" }).stdout;
+function output(spawning: SpawnArguments): string {
+  return spawnSync(spawning.file, spawning.args, { env: spawning.env, encoding: "latin1" }).stdout;
 }
 
 test("no shell is started where nothing has to be restored", () => {
-  expect(startPlan(["ls", "é"], env, plain)).toEqual({ file: "ls", args: ["é"], env });
+  expect(spawnArgumentsOf(["ls", "é"], env, plain)).toEqual({ file: "ls", args: ["é"], env });
 });
 
 test("every byte of an argument arrives, and so do the arguments around it", () => {
   const bytes = Array.from({ length: 255 }, (_, at) => at + 1);
   const word = String.fromCharCode(...bytes.map((byte) => (byte < 128 ? byte : 0xdc00 + byte)));
   const around = ["", "\\c'%s\\0101", "*", "$(id)\n\n"];
-  const printed = output(startPlan(["printf", "[%s]", word, ...around], env, plain));
+  const printed = output(spawnArgumentsOf(["printf", "[%s]", word, ...around], env, plain));
   expect(printed).toBe(`[${[String.fromCharCode(...bytes), ...around].join("][")}]`);
 });
 
 test.each([true, false])("variables of any name survive the shell (bash: %s)", (hasBash) => {
   writeFileSync(path.join(directory, "a=b"), "#!/bin/bash\nenv", { mode: 0o755 });
-  const plan = startPlan(["a=b"], { ...env, "db.url": "a b" }, nohup, () => hasBash);
-  expect(output(plan).split("\n")).toContain("db.url=a b");
-  expect(plan.args.join().includes("a b")).toBe(!hasBash);
+  const spawning = spawnArgumentsOf(["a=b"], { ...env, "db.url": "a b" }, nohup, () => hasBash);
+  expect(output(spawning).split("\n")).toContain("db.url=a b");
+  expect(spawning.args.join().includes("a b")).toBe(!hasBash);
 });
 
 test.each([
@@ -43,7 +46,7 @@ test.each([
   ["old", "#! /no/python2 -u\n", 0o755, "command_not_started", "interpreter /no/python2 is not"],
 ])("the command %j fails before a shell can hide why", (name, text, mode, code, reason) => {
   if (text !== undefined) writeFileSync(path.join(directory, name), text, { mode });
-  expect(() => startPlan([name], env, nohup)).toThrow(
+  expect(() => spawnArgumentsOf([name], env, nohup)).toThrow(
     expect.objectContaining({ code, message: expect.stringContaining(reason) }),
   );
 });
@@ -51,10 +54,10 @@ test.each([
 test("a script without #! runs, and a file that cannot be run does not hide a later one", () => {
   writeFileSync(path.join(directory, "bare"), "echo bare", { mode: 0o755 });
   writeFileSync(path.join(directory, "printf"), "", { mode: 0o644 });
-  expect(output(startPlan(["bare"], env, nohup))).toBe("bare\n");
-  expect(output(startPlan(["printf", "later"], env, nohup))).toBe("later");
+  expect(output(spawnArgumentsOf(["bare"], env, nohup))).toBe("bare\n");
+  expect(output(spawnArgumentsOf(["printf", "later"], env, nohup))).toBe("later");
 });
 
 test("bytes that could not be read again are refused", () => {
-  expect(() => startPlan(["ls", `caf${lostBytes}`], env, plain)).toThrow("is not UTF-8");
+  expect(() => spawnArgumentsOf(["ls", `caf${lostBytes}`], env, plain)).toThrow("is not UTF-8");
 });

@@ -1,32 +1,32 @@
 /** What becomes of a run's transaction when its command has ended; over an engine in memory. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
+import path from "node:path";
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
 import { exitCodes } from "../../../src/api/error-registry.ts";
 import { apiErrorOf, LockdTransportError } from "../../../src/api/errors.ts";
-import type { DecideRequest } from "../../../src/api/transactions.ts";
-import { CommandTransaction } from "../../../src/runner/txn/command-transaction.ts";
-import { LeaseSet } from "../../../src/runner/run/lease-set.ts";
-import { leaseTiming, RunClock } from "../../../src/runner/fencing/deadlines.ts";
-import { concludeRun } from "../../../src/runner/run/conclude-run.ts";
-import type { Supervised } from "../../../src/runner/fencing/supervisor.ts";
-import { addressOf, json } from "../../conformance/lockd-suite.ts";
-import { grantOf } from "./grants.ts";
-import { testEngine } from "../../support/test-engine.ts";
 import type { Lockd } from "../../../src/api/lockd.ts";
-import path from "node:path";
+import type { DecideRequest } from "../../../src/api/transactions.ts";
+import { leaseTiming, RunClock } from "../../../src/runner/fencing/deadlines.ts";
+import type { SupervisionResult } from "../../../src/runner/fencing/supervisor.ts";
+import { concludeRun } from "../../../src/runner/run/conclude-run.ts";
+import { LeaseSet } from "../../../src/runner/run/lease-set.ts";
+import { CommandTransaction } from "../../../src/runner/txn/command-transaction.ts";
+import { addressOf, json } from "../../conformance/lockd-suite.ts";
+import { testEngine } from "../../support/test-engine.ts";
+import { grantOf } from "./grants.ts";
 
 let directory: string;
-let said: string[];
+let output: string[];
 beforeAll(() => {
   directory = mkdtempSync(path.join(tmpdir(), "lockd-conclude-"));
 });
 afterAll(() => rmSync(directory, { recursive: true, force: true }));
 beforeEach(() => {
-  said = [];
+  output = [];
 });
 
-const unanswered = new LockdTransportError("transport", "cut", { outcomeUnknown: true });
+const noResponse = new LockdTransportError("transport", "cut", { outcomeUnknown: true });
 
 /** A key that was changed, and a message that was sent, under the lease of a run. */
 async function begin(onDecide: (state: string, run: () => Promise<unknown>) => Promise<unknown>) {
@@ -56,14 +56,18 @@ async function begin(onDecide: (state: string, run: () => Promise<unknown>) => P
   const grant = grantOf(shared, lease, sentAt);
   leases.add(grant);
   transaction.addLease(grant.lease);
-  const supervised: Supervised = { exitCode: 0, stopped: undefined, sureUntil: sentAt + 29_000 };
-  const conclude = (given: Partial<Supervised> = {}): Promise<number> =>
+  const supervised: SupervisionResult = {
+    exitCode: 0,
+    stopped: undefined,
+    sureUntil: sentAt + 29_000,
+  };
+  const conclude = (overrides: Partial<SupervisionResult> = {}): Promise<number> =>
     concludeRun(
       {
         ...{ transaction, leases, clock, closeTimeoutMs: 5_000 },
-        ...{ commits: (code) => code === 0, say: (text) => void said.push(text) },
+        ...{ commits: (code) => code === 0, say: (text) => void output.push(text) },
       },
-      { ...supervised, ...given },
+      { ...supervised, ...overrides },
     );
   const isCommitted = async (): Promise<readonly [boolean, boolean]> => [
     (await engine.get({ key: "k", public: true })).exists,
@@ -78,107 +82,113 @@ async function begin(onDecide: (state: string, run: () => Promise<unknown>) => P
 
 test("one decision commits all, and one rolls all back", async () => {
   for (const exitCode of [0, 3]) {
-    const asked: string[] = [];
-    const begun = await begin((state, decide) => {
-      asked.push(state);
+    const requests: string[] = [];
+    const fixture = await begin((state, decide) => {
+      requests.push(state);
       return decide();
     });
-    expect(await begun.conclude({ exitCode })).toBe(exitCode);
+    expect(await fixture.conclude({ exitCode })).toBe(exitCode);
     const all = exitCode === 0;
-    expect([await begun.isCommitted(), await begun.held(), said]).toEqual([[all, all], false, []]);
-    expect(asked).toEqual([all ? "commit" : "rollback"]);
+    expect([await fixture.isCommitted(), await fixture.held(), output]).toEqual([
+      [all, all],
+      false,
+      [],
+    ]);
+    expect(requests).toEqual([all ? "commit" : "rollback"]);
   }
 });
 
 test("a commit whose answer is lost is sent again", async () => {
   let lost = 0;
-  const begun = await begin(async (_state, decide) => {
+  const fixture = await begin(async (_state, decide) => {
     const result = await decide();
     lost += 1;
-    if (lost === 1) throw unanswered;
+    if (lost === 1) throw noResponse;
     return result;
   });
-  expect([await begun.conclude(), said, lost]).toEqual([0, [], 2]);
-  expect(await begun.isCommitted()).toEqual([true, true]);
+  expect([await fixture.conclude(), output, lost]).toEqual([0, [], 2]);
+  expect(await fixture.isCommitted()).toEqual([true, true]);
 });
 
 test.each([
   ["it came through", true],
   ["it did not", false],
 ])("a rollback settles a commit that is never answered: %s", async (_how, arrives) => {
-  const begun = await begin(async (state, decide) => {
+  const fixture = await begin(async (state, decide) => {
     if (state === "rollback") return decide();
     if (arrives) await decide();
-    begun.skip(29_000);
-    throw unanswered;
+    fixture.skip(29_000);
+    throw noResponse;
   });
-  const code = await begun.conclude();
-  expect(await begun.isCommitted()).toEqual([arrives, arrives]);
+  const code = await fixture.conclude();
+  expect(await fixture.isCommitted()).toEqual([arrives, arrives]);
   expect(code).toBe(arrives ? exitCodes.leaseLost : exitCodes.unavailable);
   const text = arrives ? /its changes are committed, but the lease may/ : /nothing that it changed/;
-  expect(said).toEqual([expect.stringMatching(text)]);
+  expect(output).toEqual([expect.stringMatching(text)]);
 });
 
 test("an unknown outcome is reported with the id to look it up", async () => {
-  const begun = await begin(async () => {
-    begun.skip(10_000);
-    throw unanswered;
+  const fixture = await begin(async () => {
+    fixture.skip(10_000);
+    throw noResponse;
   });
-  expect(await begun.conclude()).toBe(exitCodes.unavailable);
-  expect(said).toEqual([expect.stringContaining(`lockd txn replay ${begun.txnId}`)]);
+  expect(await fixture.conclude()).toBe(exitCodes.unavailable);
+  expect(output).toEqual([expect.stringContaining(`lockd txn replay ${fixture.txnId}`)]);
 });
 
 test("a refusal after a lost answer is not reported as a rollback", async () => {
   const refusal = apiErrorOf("txn_conflict", "is over islands here", { status: 409 });
   let commits = 0;
-  const begun = await begin(async (state, decide) => {
+  const fixture = await begin(async (state, decide) => {
     if (state === "rollback") return decide();
     commits += 1;
     if (commits > 1) throw refusal;
     await decide();
-    throw unanswered;
+    throw noResponse;
   });
-  expect([await begun.conclude(), said]).toEqual([0, []]);
+  expect([await fixture.conclude(), output]).toEqual([0, []]);
 });
 
 test("a release that may have committed is not undone by a second one", async () => {
-  const begun = await begin(async () => {
+  const fixture = await begin(async () => {
     throw apiErrorOf("namespace_forbidden", "may only write", { status: 403 });
   });
-  const { release } = begun.lockd;
-  begun.lockd.release = async (request) => {
+  const { release } = fixture.lockd;
+  fixture.lockd.release = async (request) => {
     const released = await release(request);
-    if (request.rollback !== true) throw unanswered;
+    if (request.rollback !== true) throw noResponse;
     return released;
   };
-  expect(await begun.conclude()).toBe(exitCodes.unavailable);
-  expect(await begun.isCommitted()).toEqual([true, true]);
-  expect(said).toEqual([expect.stringContaining("it is unknown whether")]);
+  expect(await fixture.conclude()).toBe(exitCodes.unavailable);
+  expect(await fixture.isCommitted()).toEqual([true, true]);
+  expect(output).toEqual([expect.stringContaining("it is unknown whether")]);
 });
 
 test("a lost lease commits nothing, and the run says so", async () => {
-  const begun = await begin((_state, decide) => decide());
-  expect(await begun.conclude({ stopped: "lease_lost" })).toBe(exitCodes.leaseLost);
-  expect(await begun.isCommitted()).toEqual([false, false]);
-  expect(said).toEqual([expect.stringContaining("nothing that it changed in lockd is committed")]);
+  const fixture = await begin((_state, decide) => decide());
+  expect(await fixture.conclude({ stopped: "lease_lost" })).toBe(exitCodes.leaseLost);
+  expect(await fixture.isCommitted()).toEqual([false, false]);
+  expect(output).toEqual([
+    expect.stringContaining("nothing that it changed in lockd is committed"),
+  ]);
 });
 
 test("nothing is committed when another consumer has one of its messages", async () => {
-  const begun = await begin((_state, decide) => decide());
-  const { engine, engineClock, txnId } = begun;
+  const fixture = await begin((_state, decide) => decide());
+  const { engine, engineClock, txnId } = fixture;
   await engine.queues.enqueue({ queue: "in" }, Buffer.from("y"));
   const take = { queue: "in", owner: "w", waitSeconds: -1, visibilityTimeoutSeconds: 20 };
   await engine.queues.dequeue({ ...take, txnId, txnBound: true });
   await engineClock.advance(21_000);
   await engine.queues.dequeue(take);
-  expect(await begun.conclude()).toBe(exitCodes.conflict);
-  expect(await begun.isCommitted()).toEqual([false, false]);
+  expect(await fixture.conclude()).toBe(exitCodes.conflict);
+  expect(await fixture.isCommitted()).toEqual([false, false]);
 });
 
 test("a client that may not decide transactions commits by releasing its key", async () => {
-  const begun = await begin(async () => {
+  const fixture = await begin(async () => {
     throw apiErrorOf("namespace_forbidden", "no", { status: 403 });
   });
-  expect([await begun.conclude(), said]).toEqual([0, []]);
-  expect([await begun.isCommitted(), await begun.held()]).toEqual([[true, true], false]);
+  expect([await fixture.conclude(), output]).toEqual([0, []]);
+  expect([await fixture.isCommitted(), await fixture.held()]).toEqual([[true, true], false]);
 });

@@ -1,12 +1,17 @@
 /** How long a lease is relied on, over a slow connection and when the server caps its time. */
 import { expect, test, vi } from "vitest";
+import {
+  leaseTiming,
+  RunClock,
+  renewForStart,
+  termAt,
+} from "../../../src/runner/fencing/deadlines.ts";
 import { LeaseSet } from "../../../src/runner/run/lease-set.ts";
-import { leaseTiming, renewForStart, RunClock, termAt } from "../../../src/runner/fencing/deadlines.ts";
 import { ProbedLockd, type Verb } from "../../support/probed-lockd.ts";
-import { grantOf } from "./grants.ts";
 import { testEngine } from "../../support/test-engine.ts";
+import { grantOf } from "./grants.ts";
 
-interface Line {
+interface Link {
   /** Milliseconds into a second when the first request is sent. */
   readonly offsetMs: number;
   /** Milliseconds each way. */
@@ -15,15 +20,15 @@ interface Line {
 }
 
 /** Takes a lease over this connection, and measures by how much it was ever overestimated. */
-async function over({ offsetMs, delayMs, maxTtlSeconds = 1800 }: Line, ttlSeconds: number) {
+async function over({ offsetMs, delayMs, maxTtlSeconds = 1800 }: Link, ttlSeconds: number) {
   const { engine, clock } = testEngine({ maxTtlSeconds });
   const lockd = new ProbedLockd(engine);
   const slow = (verb: Verb) =>
     lockd.next(verb, async (_probed, through) => {
       await clock.advance(delayMs);
-      const answer = await through();
+      const response = await through();
       await clock.advance(delayMs);
-      return answer;
+      return response;
     });
   await clock.advance(offsetMs);
   const steadyMs = () => clock.monotonicMs();
@@ -96,8 +101,8 @@ test.for([
   { waitMs: 5_000, maxTtlSeconds: 30, renewals: 0 },
   { waitMs: 5_000, maxTtlSeconds: 26, renewals: 1 },
   { waitMs: 11_000, maxTtlSeconds: 30, renewals: 1 },
-])("a grant of $maxTtlSeconds s after $waitMs ms is renewed $renewals times", async (given) => {
-  const { waitMs, maxTtlSeconds, renewals } = given;
+])("a grant of $maxTtlSeconds s after $waitMs ms is renewed $renewals times", async (overrides) => {
+  const { waitMs, maxTtlSeconds, renewals } = overrides;
   const { engine, clock } = testEngine({ maxTtlSeconds });
   const runClock = new RunClock({ steadyMs: () => clock.monotonicMs(), bootMs: undefined });
   const sentAt = runClock.nowMs();

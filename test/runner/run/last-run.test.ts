@@ -1,8 +1,8 @@
 /** `--at-most-once-per`, on a manual clock, for machines whose own clocks are wrong. */
 import { expect, test } from "vitest";
 import { apiErrorOf } from "../../../src/api/errors.ts";
-import { LastRun, notBefore } from "../../../src/runner/run/last-run.ts";
 import { RunClock } from "../../../src/runner/fencing/deadlines.ts";
+import { LastRun, notBefore } from "../../../src/runner/run/last-run.ts";
 import { ProbedLockd } from "../../support/probed-lockd.ts";
 import { testEngine } from "../../support/test-engine.ts";
 
@@ -12,8 +12,8 @@ const dayMs = 24 * hourMs;
 function fleet() {
   const { engine, clock } = testEngine();
   const lockd = new ProbedLockd(engine);
-  const said: string[] = [];
-  const say = (text: string) => void said.push(text);
+  const output: string[] = [];
+  const say = (text: string) => void output.push(text);
   const machine = (owner: string, aheadMs = 0) => {
     const steadyMs = () => clock.monotonicMs();
     const wallMs = () => clock.wallMs() + aheadMs;
@@ -34,7 +34,7 @@ function fleet() {
     await run.close();
     return isDue;
   };
-  return { lockd, clock, said, machine, fire };
+  return { lockd, clock, output, machine, fire };
 }
 
 test.each([
@@ -51,12 +51,12 @@ test.each([
 });
 
 test.each(["status", "the lease's end"])("the store's clock decides, read from %s", async (way) => {
-  const { lockd, clock, said, fire } = fleet();
+  const { lockd, clock, output, fire } = fleet();
   if (way !== "status") lockd.fail("status", apiErrorOf("namespace_forbidden", "write only"), 9);
   expect(await fire("slow", -3 * dayMs)).toBe(true);
   await clock.advance(300_000);
   expect(await fire("fast", 3 * dayMs)).toBe(false);
-  expect(said).toEqual([expect.stringMatching(/^skipped: slow started backup at .* per 1d/)]);
+  expect(output).toEqual([expect.stringMatching(/^skipped: slow started backup at .* per 1d/)]);
   await clock.advance(dayMs - 302_000);
   expect(await fire("slow", -3 * dayMs)).toBe(true);
   expect(await lockd.describe({ key: "backup" })).toMatchObject({ updatedAtUnix: undefined });

@@ -2,24 +2,24 @@
 import { expect, test } from "vitest";
 import { apiErrorOf, LockdTransportError } from "../../../src/api/errors.ts";
 import { UsageError } from "../../../src/api/usage-error.ts";
-import { LeaseSet } from "../../../src/runner/run/lease-set.ts";
-import { leaseTiming, RunClock, leaseHost } from "../../../src/runner/fencing/deadlines.ts";
 import { runKeys, runOptionsOf } from "../../../src/cli/run/run-plan.ts";
 import { requestLease } from "../../../src/client/acquire.ts";
+import { leaseHost, leaseTiming, RunClock } from "../../../src/runner/fencing/deadlines.ts";
+import { inLockOrder } from "../../../src/runner/run/acquire-keys.ts";
+import { LeaseSet } from "../../../src/runner/run/lease-set.ts";
 import { ProbedLockd } from "../../support/probed-lockd.ts";
 import { testEngine } from "../../support/test-engine.ts";
-import { inLockOrder } from "../../../src/runner/run/acquire-keys.ts";
 
 const terms = { owner: "w", ttlSeconds: 30, blockSeconds: -1 };
 const timing = leaseTiming(30, undefined);
 const noSignal = new AbortController().signal;
 
-async function held(asked = timing) {
+async function held(requested = timing) {
   const { engine, clock } = testEngine();
   const lockd = new ProbedLockd(engine);
   const steadyMs = () => clock.monotonicMs();
   const runClock = new RunClock({ steadyMs, bootMs: undefined, wallMs: () => clock.wallMs() });
-  const leases = new LeaseSet(runClock, asked);
+  const leases = new LeaseSet(runClock, requested);
   const sentAt = runClock.nowMs();
   for (const key of inLockOrder(runKeys({ key: "b" }, ["a"]))) {
     leases.add(await requestLease(leaseHost(lockd, runClock), { ...terms, ...key }, {}));
@@ -55,7 +55,8 @@ test("slots are taken where their keys come in the order, and are not named agai
 
 test.each([{ limit: "0" }, { "at-most-once-per": "daily" }, { "conflict-exit-code": "256" }])(
   "a run with %j is refused",
-  (wrong) => expect(() => runOptionsOf({ ttl: "30s", "commit-on": "0", ...wrong })).toThrow(UsageError),
+  (wrong) =>
+    expect(() => runOptionsOf({ ttl: "30s", "commit-on": "0", ...wrong })).toThrow(UsageError),
 );
 
 test("the earliest deadline counts, measured from the oldest request", async () => {

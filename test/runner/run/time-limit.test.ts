@@ -1,6 +1,6 @@
 /** `--limit`, by the order of what is done to a scripted command. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import type { Clearing } from "../../../src/runner/process/child-process.ts";
+import type { CleanupOptions } from "../../../src/runner/process/child-process.ts";
 import type { ProcessEntry } from "../../../src/runner/process/process-tree.ts";
 import { LimitedChild } from "../../../src/runner/run/time-limit.ts";
 
@@ -16,13 +16,13 @@ function limited() {
     terminate: () => void done.push("TERM"),
     kill: () => void done.push("KILL"),
     survivors: () => left,
-    clear: async ({ all }: Clearing) => void done.push(all() ? "clear all" : "clear"),
+    cleanUp: async ({ all }: CleanupOptions) => void done.push(all() ? "clear all" : "clear"),
   };
-  const said: string[] = [];
+  const output: string[] = [];
   const limit = { ms: 600_000, text: "10m", graceMs: 60_000 };
-  const child = new LimitedChild(command, limit, (text) => void said.push(text));
-  void child.ended.then(() => child.clear({ all: () => false } as Clearing));
-  return { child, done, said, left, exit: exit.resolve };
+  const child = new LimitedChild(command, limit, (text) => void output.push(text));
+  void child.ended.then(() => child.cleanUp({ all: () => false } as CleanupOptions));
+  return { child, done, output, left, exit: exit.resolve };
 }
 
 test("a command that ends in time is left alone", async () => {
@@ -48,9 +48,9 @@ test.each([
 });
 
 test("a command that survives SIGKILL is named, and not called killed", async () => {
-  const { said } = limited();
+  const { output } = limited();
   await vi.advanceTimersByTimeAsync(700_000);
-  expect(said.slice(1)).toEqual([
+  expect(output.slice(1)).toEqual([
     expect.stringMatching(/killing it$/),
     expect.stringMatching(/process 7 .*the lease is kept/),
   ]);

@@ -1,13 +1,13 @@
 /** Keys that a command acquired in its transaction are renewed, even if the keys file is lost. */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
+import path from "node:path";
 import { afterEach, expect, test } from "vitest";
-import { NestedKeys } from "../../../src/runner/txn/nested-keys.ts";
+import type { Lockd } from "../../../src/api/lockd.ts";
 import { RunClock } from "../../../src/runner/fencing/deadlines.ts";
 import { keyLine } from "../../../src/runner/txn/keys-file.ts";
+import { NestedKeys } from "../../../src/runner/txn/nested-keys.ts";
 import { until } from "../../support/until.ts";
-import type { Lockd } from "../../../src/api/lockd.ts";
-import path from "node:path";
 
 const directory = mkdtempSync(path.join(tmpdir(), "lockd-nested-"));
 const txnId = "000000000000000000v0";
@@ -31,7 +31,12 @@ test("deleting the keys file releases no key; only a recorded release does", asy
       return {} as never;
     },
   };
-  nested = new NestedKeys({ clientOf: async () => lockd as Partial<Lockd> as Lockd, clock: new RunClock(), txnId, file });
+  nested = new NestedKeys({
+    clientOf: async () => lockd as Partial<Lockd> as Lockd,
+    clock: new RunClock(),
+    txnId,
+    file,
+  });
   writeFileSync(file, line);
   nested.start(() => {});
   await until(() => nested.keys.length === 1);

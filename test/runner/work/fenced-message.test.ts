@@ -3,7 +3,10 @@ import { beforeEach, describe, expect, test } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
 import type { Delivery, ExtendRequest, MessageAddress } from "../../../src/api/queues.ts";
 import { RunClock, termAt } from "../../../src/runner/fencing/deadlines.ts";
-import { FencedMessage, type MessageParts } from "../../../src/runner/work/fenced-message.ts";
+import {
+  FencedMessage,
+  type MessageDependencies,
+} from "../../../src/runner/work/fenced-message.ts";
 
 let nowMs: number;
 let wallMs: number;
@@ -29,7 +32,7 @@ function deliveryOf(seconds: number): Delivery {
 }
 
 /** Each extension is answered `tripMs` later with the next etag. */
-function partsOf(given: Partial<MessageParts> = {}): MessageParts {
+function depsOf(overrides: Partial<MessageDependencies> = {}): MessageDependencies {
   const note = (request: MessageAddress): void => void sent.push(request);
   return {
     queues: {
@@ -56,7 +59,7 @@ function partsOf(given: Partial<MessageParts> = {}): MessageParts {
     },
     clock: new RunClock({ steadyMs: () => nowMs, bootMs: undefined, wallMs: () => wallMs }),
     termGraceMs: undefined,
-    ...given,
+    ...overrides,
   };
 }
 
@@ -64,36 +67,36 @@ const soon = (): AbortSignal => new AbortController().signal;
 
 describe("taking", () => {
   test("a message that came at once counts from before it was asked for", async () => {
-    const held = await FencedMessage.prepare(partsOf(), deliveryOf(30), nowMs - 200);
+    const held = await FencedMessage.prepare(depsOf(), deliveryOf(30), nowMs - 200);
     expect(sent).toEqual([]);
     expect(held.hold).toMatchObject({ sentAt: nowMs - 200, sureUntil: nowMs - 200 + 28_400 });
   });
 
   test("after a long wait it is extended first, and counts from then", async () => {
     const before = nowMs;
-    const held = await FencedMessage.prepare(partsOf(), deliveryOf(30), nowMs - 20_000);
+    const held = await FencedMessage.prepare(depsOf(), deliveryOf(30), nowMs - 20_000);
     expect(sent).toMatchObject([{ extendBySeconds: 30, metaEtag: "e1", leaseId: "l" }]);
     expect(held.hold.sentAt).toBe(before);
   });
 
   test("on a slow line a short lease is extended by more, so that renewals fit in", async () => {
     tripMs = 600;
-    const held = await FencedMessage.prepare(partsOf(), deliveryOf(3), nowMs - tripMs);
+    const held = await FencedMessage.prepare(depsOf(), deliveryOf(3), nowMs - tripMs);
     expect(sent).toMatchObject([{ extendBySeconds: 3 }, { extendBySeconds: 5 }]);
     expect(termAt(held.hold, held.timing) - nowMs).toBeGreaterThan(3 * tripMs);
   });
 
   test("a lease too short to stop a command in time is extended", async () => {
-    const held = await FencedMessage.prepare(partsOf(), deliveryOf(1), nowMs);
+    const held = await FencedMessage.prepare(depsOf(), deliveryOf(1), nowMs);
     expect(sent).toMatchObject([{ extendBySeconds: 3 }]);
     expect(held.hold.sureUntil).toBe(held.hold.sentAt + 1_940);
   });
 
   test("a shorter extension than requested shortens the hold", async () => {
-    const parts = partsOf();
-    const held = await FencedMessage.prepare(parts, deliveryOf(30), nowMs);
-    const { extend } = parts.queues;
-    parts.queues.extend = async (request, call) => ({
+    const deps = depsOf();
+    const held = await FencedMessage.prepare(deps, deliveryOf(30), nowMs);
+    const { extend } = deps.queues;
+    deps.queues.extend = async (request, call) => ({
       ...(await extend(request, call)),
       visibilityTimeoutSeconds: 10,
     });
@@ -104,18 +107,18 @@ describe("taking", () => {
 
 describe("settling", () => {
   test("calls carry the newest etag; a refused ack is retried without one", async () => {
-    const parts = partsOf();
-    const held = await FencedMessage.prepare(parts, deliveryOf(30), nowMs);
+    const deps = depsOf();
+    const held = await FencedMessage.prepare(deps, deliveryOf(30), nowMs);
     await held.renew(soon());
-    parts.queues.extend = async () => {
+    deps.queues.extend = async () => {
       throw new Error("no route");
     };
     await expect(held.renew(soon())).rejects.toThrow("no route");
-    const { ack } = parts.queues;
-    parts.queues.ack = async (request, call) => {
-      const answer = await ack(request, call);
+    const { ack } = deps.queues;
+    deps.queues.ack = async (request, call) => {
+      const response = await ack(request, call);
       if (request.metaEtag !== undefined) throw failure("cas_mismatch", "another etag by now");
-      return answer;
+      return response;
     };
     await held.message.ack();
     const ours = { leaseId: "l", fencingToken: 1 };
@@ -127,10 +130,10 @@ describe("settling", () => {
 
   test("every call has a timeout", async () => {
     const limits: unknown[] = [];
-    const parts = partsOf();
-    const { ack, nack } = parts.queues;
-    const queues: MessageParts["queues"] = {
-      ...parts.queues,
+    const deps = depsOf();
+    const { ack, nack } = deps.queues;
+    const queues: MessageDependencies["queues"] = {
+      ...deps.queues,
       ack: (request, call) => {
         limits.push(call);
         return ack(request, call);
@@ -140,7 +143,7 @@ describe("settling", () => {
         return nack(request, call);
       },
     };
-    const take = () => FencedMessage.prepare({ ...parts, queues }, deliveryOf(30), nowMs);
+    const take = () => FencedMessage.prepare({ ...deps, queues }, deliveryOf(30), nowMs);
     await (await take()).message.ackSurely();
     await (await take()).message.nack({ delayMs: 1_000 });
     await (await take()).message.defer();
@@ -149,7 +152,7 @@ describe("settling", () => {
   });
 
   test("lease errors mean the message is lost; a stale etag or no answer does not", async () => {
-    const held = await FencedMessage.prepare(partsOf(), deliveryOf(30), nowMs);
+    const held = await FencedMessage.prepare(depsOf(), deliveryOf(30), nowMs);
     expect(held.isLost(failure("queue_message_lease_mismatch", ""))).toBe(true);
     expect(held.isLost(failure("lease_expired", ""))).toBe(true);
     expect(held.isLost(failure("not_found", ""))).toBe(true);
@@ -159,17 +162,17 @@ describe("settling", () => {
 });
 
 test("nothing is settled while an extension is under way", async () => {
-  const answer = Promise.withResolvers<void>();
-  const parts = partsOf();
-  const { extend } = parts.queues;
-  const waiting: MessageParts["queues"] = {
-    ...parts.queues,
+  const response = Promise.withResolvers<void>();
+  const deps = depsOf();
+  const { extend } = deps.queues;
+  const waiting: MessageDependencies["queues"] = {
+    ...deps.queues,
     extend: async (request) => {
-      await answer.promise;
+      await response.promise;
       return extend(request);
     },
   };
-  const held = await FencedMessage.prepare({ ...parts, queues: waiting }, deliveryOf(30), nowMs);
+  const held = await FencedMessage.prepare({ ...deps, queues: waiting }, deliveryOf(30), nowMs);
   const renewing = held.renew(soon());
   let isSettled = false;
   const settling = held.message.idle().then(() => {
@@ -177,7 +180,7 @@ test("nothing is settled while an extension is under way", async () => {
   });
   await new Promise((resolve) => setTimeout(resolve, 20));
   expect(isSettled).toBe(false);
-  answer.resolve();
+  response.resolve();
   await Promise.all([renewing, settling]);
   await held.message.nack();
   expect(sent.at(-1)?.metaEtag).toBe("e2");

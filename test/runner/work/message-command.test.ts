@@ -1,12 +1,12 @@
 /** One message's command, with real processes: when it is started, and when not. */
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
+import path from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { BodyOut } from "../../../src/api/lockd.ts";
 import { RunClock } from "../../../src/runner/fencing/deadlines.ts";
 import { FencedMessage } from "../../../src/runner/work/fenced-message.ts";
 import { MessageCommand } from "../../../src/runner/work/message-command.ts";
-import path from "node:path";
 
 let directory: string;
 beforeAll(() => {
@@ -19,7 +19,7 @@ const never = (): never => {
   throw new Error("not to be called here");
 };
 
-const clearing = (all: boolean) => ({
+const cleanup = (all: boolean) => ({
   all: () => all,
   waits: () => false,
   onSurvivors: never,
@@ -31,7 +31,7 @@ const clearing = (all: boolean) => ({
 async function commandOf(
   payload: BodyOut,
   command: readonly string[],
-  given: { readonly ageMs?: number } = {},
+  overrides: { readonly ageMs?: number } = {},
 ): Promise<{ command: MessageCommand; pids: number[] }> {
   const delivery = {
     ...{ namespace: "default", queue: "jobs", messageId: "m", correlationId: "c" },
@@ -43,15 +43,15 @@ async function commandOf(
   };
   let sentAt = clock.nowMs();
   const stale = new RunClock({ steadyMs: () => sentAt, bootMs: undefined });
-  const parts = {
+  const deps = {
     ...{ queues: { extend: never, ack: never, nack: never }, clock: stale },
     termGraceMs: undefined,
   };
-  sentAt -= given.ageMs ?? 0;
-  const held = await FencedMessage.prepare(parts, delivery, sentAt);
+  sentAt -= overrides.ageMs ?? 0;
+  const held = await FencedMessage.prepare(deps, delivery, sentAt);
   const pids: number[] = [];
-  const place = { command, clock, directory, commandEnvironment: () => process.env };
-  return { command: new MessageCommand(place, held, (pid) => void pids.push(pid)), pids };
+  const setup = { command, clock, directory, commandEnvironment: () => process.env };
+  return { command: new MessageCommand(setup, held, (pid) => void pids.push(pid)), pids };
 }
 
 function streamed(...chunks: readonly (string | Error)[]): BodyOut {
@@ -70,7 +70,7 @@ test("the command reads the payload, returns its exit code, and leaves no file",
   const { command, pids } = await commandOf(streamed("one ", "two"), ["sh", "-c", script]);
   expect([await command.exitCode, pids.length]).toEqual([7, 1]);
   expect(readFileSync(file, "utf8")).toBe("one two");
-  await command.clear(clearing(false));
+  await command.cleanUp(cleanup(false));
   expect(readdirSync(directory).filter((name) => name.endsWith(".bin"))).toEqual([]);
 });
 
@@ -80,7 +80,7 @@ test("a payload that breaks off is never shown to the command", async () => {
   const { command, pids } = await commandOf(broken, ["touch", mark]);
   expect([await command.exitCode, pids]).toEqual([undefined, []]);
   expect(command.failure?.error).toMatchObject({ message: "connection lost" });
-  await command.clear(clearing(false));
+  await command.cleanUp(cleanup(false));
   expect(existsSync(mark)).toBe(false);
 });
 
@@ -97,20 +97,20 @@ test("cancelled during the download, the command neither starts nor fails", asyn
   const { command, pids } = await commandOf(payload, ["true"]);
   command.terminate();
   expect([await command.exitCode, pids, command.failure]).toEqual([undefined, [], undefined]);
-  await command.clear(clearing(false));
+  await command.cleanUp(cleanup(false));
 });
 
 test("the command is not started when the lease is about to expire", async () => {
   const { command, pids } = await commandOf(streamed("x"), ["true"], { ageMs: 28_000 });
   expect([await command.exitCode, pids]).toEqual([undefined, []]);
-  await command.clear(clearing(false));
+  await command.cleanUp(cleanup(false));
 });
 
 test("a missing command is reported as not started", async () => {
   const { command } = await commandOf(streamed("x"), ["no-such-command-anywhere"]);
   expect(await command.exitCode).toBeUndefined();
   expect(command.failure?.error).toMatchObject({ code: "command_not_started" });
-  await command.clear(clearing(false));
+  await command.cleanUp(cleanup(false));
 });
 
 test("terminate stops a running command", async () => {
@@ -124,5 +124,5 @@ test("terminate stops a running command", async () => {
     if (ended !== "running") break;
   }
   expect([143, undefined]).toContain(await command.exitCode);
-  await command.clear(clearing(true));
+  await command.cleanUp(cleanup(true));
 });

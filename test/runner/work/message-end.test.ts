@@ -1,14 +1,14 @@
 import { describe, expect, test } from "vitest";
 import type { Delivery } from "../../../src/api/queues.ts";
 import { workEnvironment } from "../../../src/cli/run/run-environment.ts";
-import { type CommandEnd, messageEnd } from "../../../src/runner/work/message-work.ts";
 import { workTerms } from "../../../src/cli/work/work-plan.ts";
 import { markedEnvironment } from "../../../src/runner/process/child-process.ts";
+import { type CommandEnd, settlementOf } from "../../../src/runner/work/message-work.ts";
 
 describe("what becomes of a message", () => {
-  const ended = (given: Partial<CommandEnd>): CommandEnd => ({
-    ...{ exitCode: 0, stopped: undefined, calledOff: false },
-    ...given,
+  const ended = (overrides: Partial<CommandEnd>): CommandEnd => ({
+    ...{ exitCode: 0, stopped: undefined, cancelled: false },
+    ...overrides,
   });
 
   test.each<[Partial<CommandEnd>, string]>([
@@ -17,17 +17,17 @@ describe("what becomes of a message", () => {
     [{ exitCode: 1 }, "fail"],
     [{ exitCode: 137 }, "fail"],
     [{ exitCode: undefined }, "give_back"],
-    [{ exitCode: 0, calledOff: true }, "give_back"],
-    [{ exitCode: 143, calledOff: true }, "give_back"],
+    [{ exitCode: 0, cancelled: true }, "give_back"],
+    [{ exitCode: 143, cancelled: true }, "give_back"],
     [{ exitCode: 137, stopped: "renewal_overdue" }, "give_back"],
     [{ exitCode: 143, stopped: "unguarded" }, "give_back"],
     [{ exitCode: 0, stopped: "lease_lost" }, "leave"],
-  ])("%j: %s", (given, kind) => {
-    expect(messageEnd(ended(given)).kind).toBe(kind);
+  ])("%j: %s", (overrides, kind) => {
+    expect(settlementOf(ended(overrides)).kind).toBe(kind);
   });
 
   test("a failure names the exit status", () => {
-    expect(messageEnd(ended({ exitCode: 4 }))).toEqual({ kind: "fail", reason: "exit status 4" });
+    expect(settlementOf(ended({ exitCode: 4 }))).toEqual({ kind: "fail", reason: "exit status 4" });
   });
 });
 

@@ -1,6 +1,7 @@
 /** How a message is settled when its work is over; with a real watchdog and real commands. */
 import { existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
+import path from "node:path";
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
 import type { BodyOut } from "../../../src/api/lockd.ts";
@@ -10,13 +11,12 @@ import { Watchdog } from "../../../src/runner/fencing/watchdog.ts";
 import { FencedMessage } from "../../../src/runner/work/fenced-message.ts";
 import { MessageWork } from "../../../src/runner/work/message-work.ts";
 import { until } from "../../support/until.ts";
-import path from "node:path";
 
 const clock = new RunClock();
 let directory: string;
 let watchdog: Watchdog;
-let told: (readonly [string, Partial<NackRequest>])[];
-let said: string[];
+let calls: (readonly [string, Partial<NackRequest>])[];
+let output: string[];
 
 beforeAll(() => {
   directory = mkdtempSync(path.join(tmpdir(), "lockd-work-test-"));
@@ -27,11 +27,11 @@ afterAll(() => {
   rmSync(directory, { recursive: true, force: true });
 });
 beforeEach(() => {
-  told = [];
-  said = [];
+  calls = [];
+  output = [];
 });
 
-interface Story {
+interface Scenario {
   readonly command: readonly string[];
   readonly payload?: BodyOut;
   readonly attempts?: number;
@@ -41,11 +41,11 @@ interface Story {
   readonly onSay?: () => void;
 }
 
-async function workOn(story: Story): Promise<MessageWork> {
-  const { visibilitySeconds = 600 } = story;
+async function workOn(scenario: Scenario): Promise<MessageWork> {
+  const { visibilitySeconds = 600 } = scenario;
   const queues = {
     extend: async ({ extendBySeconds = 0 }: ExtendRequest) => {
-      story.extend?.();
+      scenario.extend?.();
       return {
         leaseExpiresAtUnix: Math.floor(Date.now() / 1000) + extendBySeconds,
         visibilityTimeoutSeconds: extendBySeconds,
@@ -53,36 +53,36 @@ async function workOn(story: Story): Promise<MessageWork> {
       };
     },
     ack: async () => {
-      told.push(["ack", {}]);
+      calls.push(["ack", {}]);
       return { acked: true as const, correlationId: "c" };
     },
     nack: async ({ intent, delaySeconds, lastError }: NackRequest) => {
-      told.push(["nack", { intent, delaySeconds, lastError }]);
+      calls.push(["nack", { intent, delaySeconds, lastError }]);
       return { requeued: true as const, metaEtag: "e3", correlationId: "c" };
     },
   };
   const delivery = {
     ...{ namespace: "default", queue: "jobs", messageId: "m", correlationId: "c" },
-    ...{ attempts: story.attempts ?? 1, maxAttempts: 5, failureAttempts: 0, attributes: {} },
+    ...{ attempts: scenario.attempts ?? 1, maxAttempts: 5, failureAttempts: 0, attributes: {} },
     ...{ notVisibleUntilUnix: 0, visibilityTimeoutSeconds: visibilitySeconds },
     ...{ payloadContentType: "text/plain", payloadBytes: 0 },
-    payload: story.payload ?? Buffer.from("x"),
+    payload: scenario.payload ?? Buffer.from("x"),
     leaseId: `lease${Math.random()}`.replace(".", ""),
     ...{ leaseExpiresAtUnix: 0, fencingToken: 1, txnId: "t", metaEtag: "e1", state: undefined },
   };
-  const judged = { clock, termGraceMs: 200 };
-  const held = await FencedMessage.prepare({ queues, ...judged }, delivery, clock.nowMs());
-  const parts = {
-    ...{ command: story.command, directory, clock, watchdog },
+  const timing = { clock, termGraceMs: 200 };
+  const held = await FencedMessage.prepare({ queues, ...timing }, delivery, clock.nowMs());
+  const deps = {
+    ...{ command: scenario.command, directory, clock, watchdog },
     commandEnvironment: () => process.env,
     nackDelayMs: 4_000,
     maxDeliveries: 3,
     say(text: string) {
-      said.push(text);
-      story.onSay?.();
+      output.push(text);
+      scenario.onSay?.();
     },
   };
-  return new MessageWork(parts, held);
+  return new MessageWork(deps, held);
 }
 
 const exits = (code: number) => ["sh", "-c", `exit ${code}`];
@@ -90,26 +90,26 @@ const exits = (code: number) => ["sh", "-c", `exit ${code}`];
 describe("a command that ends by itself", () => {
   test("exit code 0 acks", async () => {
     expect(await (await workOn({ command: exits(0) })).done).toBeUndefined();
-    expect([told, said]).toEqual([[["ack", {}]], []]);
+    expect([calls, output]).toEqual([[["ack", {}]], []]);
   });
 
   test("it is acked although the worker stops while its leftovers are killed", async () => {
     const command = ["sh", "-c", "sleep 600 &"];
     const work: MessageWork = await workOn({ command, onSay: () => work.stop() });
     await work.done;
-    expect([told, said.join()]).toEqual([[["ack", {}]], expect.stringContaining("sleep")]);
+    expect([calls, output.join()]).toEqual([[["ack", {}]], expect.stringContaining("sleep")]);
   });
 
   test("exit code 75 defers by the configured delay", async () => {
     await (await workOn({ command: exits(75) })).done;
-    expect(told).toMatchObject([["nack", { intent: "defer", delaySeconds: 4 }]]);
+    expect(calls).toMatchObject([["nack", { intent: "defer", delaySeconds: 4 }]]);
   });
 
   test("any other exit code nacks with the reason", async () => {
     await (await workOn({ command: exits(3) })).done;
     const lastError = { detail: "exit status 3" };
-    expect(told).toEqual([["nack", { delaySeconds: 4, lastError }]]);
-    expect(said).toEqual(["message m: exit status 3 (attempt 1)"]);
+    expect(calls).toEqual([["nack", { delaySeconds: 4, lastError }]]);
+    expect(output).toEqual(["message m: exit status 3 (attempt 1)"]);
   });
 });
 
@@ -119,7 +119,7 @@ describe("a command that is stopped", () => {
       throw failure("queue_message_lease_mismatch", "somebody else's");
     };
     await (await workOn({ command: ["sleep", "600"], visibilitySeconds: 9, extend })).done;
-    expect([told, said.join()]).toEqual([[], expect.stringContaining("the lease is lost")]);
+    expect([calls, output.join()]).toEqual([[], expect.stringContaining("the lease is lost")]);
   });
 
   test("after failed extensions, its message is given back in case it is ours", async () => {
@@ -127,8 +127,8 @@ describe("a command that is stopped", () => {
       throw new Error("no route");
     };
     await (await workOn({ command: ["sleep", "600"], visibilitySeconds: 9, extend })).done;
-    expect(told).toMatchObject([["nack", { intent: "defer", delaySeconds: undefined }]]);
-    expect(said.join("\n")).toMatch(/renewal failed: no route\n.*could not be renewed in time/);
+    expect(calls).toMatchObject([["nack", { intent: "defer", delaySeconds: undefined }]]);
+    expect(output.join("\n")).toMatch(/renewal failed: no route\n.*could not be renewed in time/);
   });
 
   test("when cancelled, its message is given back at once, whatever the exit code", async () => {
@@ -138,7 +138,7 @@ describe("a command that is stopped", () => {
     await until(() => existsSync(mark));
     work.stop();
     await work.done;
-    expect(told).toMatchObject([["nack", { intent: "defer", delaySeconds: undefined }]]);
+    expect(calls).toMatchObject([["nack", { intent: "defer", delaySeconds: undefined }]]);
   });
 });
 
@@ -146,7 +146,7 @@ describe("a command that is never started", () => {
   test("a missing command gives the message back at once and fails the worker", async () => {
     const work = await workOn({ command: ["no-such-command-anywhere"] });
     expect(await work.done).toMatchObject({ code: "command_not_started" });
-    expect(told).toMatchObject([["nack", { intent: "defer", delaySeconds: undefined }]]);
+    expect(calls).toMatchObject([["nack", { intent: "defer", delaySeconds: undefined }]]);
   });
 
   test("a payload that cannot be fetched is not tried again without a pause", async () => {
@@ -156,12 +156,12 @@ describe("a command that is never started", () => {
     }
     const payload = Object.assign(broken(), { close: async () => {} });
     expect(await (await workOn({ command: exits(0), payload })).done).toBeUndefined();
-    expect(told).toMatchObject([["nack", { intent: "defer", delaySeconds: 10 }]]);
+    expect(calls).toMatchObject([["nack", { intent: "defer", delaySeconds: 10 }]]);
   });
 
   test("a message that was delivered too often is nacked", async () => {
     await (await workOn({ command: exits(0), attempts: 4 })).done;
     const lastError = { detail: "delivered more than 3 times" };
-    expect(told).toMatchObject([["nack", { lastError }]]);
+    expect(calls).toMatchObject([["nack", { lastError }]]);
   });
 });

@@ -3,11 +3,14 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdirSync, mkdtempSync, readdirSync, renameSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
+import path from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { procEntry } from "../../../src/runner/process/process-tree.ts";
-import { abandonedDirectories, makeOwnedDirectory } from "../../../src/runner/work/payload-directories.ts";
+import {
+  abandonedDirectories,
+  makePayloadDirectory,
+} from "../../../src/runner/work/payload-directories.ts";
 import { until } from "../../support/until.ts";
-import path from "node:path";
 
 let parent: string;
 beforeEach(() => {
@@ -18,7 +21,7 @@ afterEach(() => rmSync(parent, { recursive: true, force: true }));
 /** The id and start time of a process that has since exited. */
 async function deadProcess(): Promise<string> {
   const child = spawn("sleep", ["60"]);
-  const name = `${child.pid}-${procEntry(child.pid ?? 0)?.born}`;
+  const name = `${child.pid}-${procEntry(child.pid ?? 0)?.startTime}`;
   child.kill("SIGKILL");
   await once(child, "exit");
   return name;
@@ -26,14 +29,14 @@ async function deadProcess(): Promise<string> {
 
 /** A directory as that process would have made it. */
 async function abandoned(owner?: string): Promise<string> {
-  const own = await makeOwnedDirectory(parent);
+  const own = await makePayloadDirectory(parent);
   const name = own.replace(/\d+-\d+(?=-.{6}$)/, owner ?? (await deadProcess()));
   renameSync(own, name);
   return name;
 }
 
 test("a live owner's directory stays, a dead owner's is found", async () => {
-  await makeOwnedDirectory(parent);
+  await makePayloadDirectory(parent);
   expect(abandonedDirectories(parent)).toEqual([]);
   const left = await abandoned();
   expect(abandonedDirectories(parent)).toEqual([left]);

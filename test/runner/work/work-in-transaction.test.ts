@@ -2,27 +2,27 @@
 import { existsSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { appendFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
+import path from "node:path";
 import { afterAll, beforeAll, beforeEach, expect, test, vi } from "vitest";
 import { failure, LockdTransportError } from "../../../src/api/errors.ts";
 import type { KeepAliveRequest } from "../../../src/api/keys.ts";
+import type { Lockd } from "../../../src/api/lockd.ts";
 import type { DecideRequest } from "../../../src/api/transactions.ts";
-import { CommandTransaction } from "../../../src/runner/txn/command-transaction.ts";
+import { systemRandom } from "../../../src/platform/random.ts";
 import { RunClock } from "../../../src/runner/fencing/deadlines.ts";
-import { keyLine } from "../../../src/runner/txn/keys-file.ts";
 import { Watchdog } from "../../../src/runner/fencing/watchdog.ts";
+import { CommandTransaction } from "../../../src/runner/txn/command-transaction.ts";
+import { keyLine } from "../../../src/runner/txn/keys-file.ts";
 import { FencedMessage } from "../../../src/runner/work/fenced-message.ts";
 import { MessageWork } from "../../../src/runner/work/message-work.ts";
-import { systemRandom } from "../../../src/platform/random.ts";
 import { addressOf, json } from "../../conformance/lockd-suite.ts";
 import { testEngine } from "../../support/test-engine.ts";
 import { until } from "../../support/until.ts";
-import type { Lockd } from "../../../src/api/lockd.ts";
-import path from "node:path";
 
 const watchClock = new RunClock();
 let directory: string;
 let watchdog: Watchdog;
-let said: string[];
+let output: string[];
 
 beforeAll(() => {
   directory = mkdtempSync(path.join(tmpdir(), "lockd-work-txn-"));
@@ -33,14 +33,14 @@ afterAll(() => {
   rmSync(directory, { recursive: true, force: true });
 });
 beforeEach(() => {
-  said = [];
+  output = [];
 });
 
-interface Story {
+interface Scenario {
   /** Milliseconds that the worker's clock is ahead, to make its timeouts expire. */
   aheadMs: number;
   /** Whether the key is written to the worker's notes. */
-  readonly tellsKey: boolean;
+  readonly recordsKey: boolean;
   /** Called before a decision; if it throws, the decision never reaches the engine. */
   onDecide?: (state: string) => void;
   /** After a decision: its answer is lost when this throws. */
@@ -49,28 +49,28 @@ interface Story {
 }
 
 /** A message "in" taken in a transaction that has staged a key and sent a message "out". */
-async function begin(given: Partial<Story> = {}) {
-  const story: Story = { aheadMs: 0, tellsKey: true, ...given };
+async function begin(overrides: Partial<Scenario> = {}) {
+  const scenario: Scenario = { aheadMs: 0, recordsKey: true, ...overrides };
   // Commands are found by their lease: those of other tests must have other ones.
   const { engine, clock: engineClock } = testEngine({ random: systemRandom() });
   const { queues } = engine;
   const clock = new RunClock({
-    steadyMs: () => Number(process.hrtime.bigint()) / 1e6 + story.aheadMs,
+    steadyMs: () => Number(process.hrtime.bigint()) / 1e6 + scenario.aheadMs,
     bootMs: undefined,
     wallMs: () => engineClock.wallMs(),
   });
   const lockd = {
     transactions: Object.assign(Object.create(engine.transactions), {
       decide: async (request: DecideRequest) => {
-        story.onDecide?.(request.state ?? "");
+        scenario.onDecide?.(request.state ?? "");
         const result = await engine.transactions.decide(request);
-        story.onDecided?.(request.state ?? "");
+        scenario.onDecided?.(request.state ?? "");
         return result;
       },
       explain: (request: { readonly txnId: string }) => engine.transactions.explain(request),
     }),
     keepAlive: async (request: KeepAliveRequest) => {
-      story.onKeepAlive?.(request);
+      scenario.onKeepAlive?.(request);
       return engine.keepAlive(request);
     },
     release: engine.release.bind(engine),
@@ -87,7 +87,7 @@ async function begin(given: Partial<Story> = {}) {
   });
   if (delivery === undefined) throw new Error("nothing to take");
   const lease = await engine.acquire({ key: "k", owner: "w", txnId, ttlSeconds: 60 });
-  if (story.tellsKey) {
+  if (scenario.recordsKey) {
     const unchanged = await engine.acquire({ key: "u", owner: "w", txnId, ttlSeconds: 60 });
     for (const one of [lease, unchanged]) {
       await appendFile(transaction.keysFile, keyLine({ ...one, ttlSeconds: 60 }));
@@ -95,14 +95,14 @@ async function begin(given: Partial<Story> = {}) {
   }
   await engine.update(addressOf(lease), json({ n: 1 }));
   await queues.enqueue({ queue: "out", txnId }, Buffer.from("y"));
-  const judged = { queues, clock, termGraceMs: 200 };
-  const held = await FencedMessage.prepare(judged, delivery, sentAt, transaction);
+  const timing = { queues, clock, termGraceMs: 200 };
+  const held = await FencedMessage.prepare(timing, delivery, sentAt, transaction);
   const work = (command: readonly string[]) =>
     new MessageWork(
       {
         ...{ command, directory, clock: watchClock, watchdog },
         commandEnvironment: () => process.env,
-        ...{ nackDelayMs: 4_000, maxDeliveries: 3, say: (text: string) => void said.push(text) },
+        ...{ nackDelayMs: 4_000, maxDeliveries: 3, say: (text: string) => void output.push(text) },
       },
       held,
     );
@@ -114,23 +114,23 @@ async function begin(given: Partial<Story> = {}) {
   };
   const version = async (): Promise<unknown> =>
     (await engine.get({ key: "k", public: true })).version;
-  return { story, engine, engineClock, transaction, lease, work, has, isFree, version };
+  return { scenario, engine, engineClock, transaction, lease, work, has, isFree, version };
 }
 
 const exits = (code: number) => ["sh", "-c", `exit ${code}`];
 
-async function expectNothing(begun: Awaited<ReturnType<typeof begin>>): Promise<void> {
-  expect([await begun.version(), await begun.isFree()]).toEqual([0, true]);
-  const { txnId } = begun.transaction;
-  expect((await begun.engine.transactions.explain({ txnId })).state).toBe("rollback");
-  expect(await begun.has("out")).toBe(false);
+async function expectNothing(fixture: Awaited<ReturnType<typeof begin>>): Promise<void> {
+  expect([await fixture.version(), await fixture.isFree()]).toEqual([0, true]);
+  const { txnId } = fixture.transaction;
+  expect((await fixture.engine.transactions.explain({ txnId })).state).toBe("rollback");
+  expect(await fixture.has("out")).toBe(false);
 }
 
 test("exit code 0 commits the key, the sent message and the ack", async () => {
-  const begun = await begin();
-  await begun.work(exits(0)).done;
-  expect([await begun.version(), await begun.isFree()]).toEqual([1, true]);
-  expect([await begun.has("in"), await begun.has("out"), said]).toEqual([false, true, []]);
+  const fixture = await begin();
+  await fixture.work(exits(0)).done;
+  expect([await fixture.version(), await fixture.isFree()]).toEqual([1, true]);
+  expect([await fixture.has("in"), await fixture.has("out"), output]).toEqual([false, true, []]);
   expect(readdirSync(directory)).toEqual([]);
 });
 
@@ -138,56 +138,59 @@ test.each([
   [75, 0],
   [3, 1],
 ])("exit code %i rolls back and delays; failures counted: %i", async (code, failureAttempts) => {
-  const begun = await begin();
-  await begun.work(exits(code)).done;
-  await expectNothing(begun);
+  const fixture = await begin();
+  await fixture.work(exits(code)).done;
+  await expectNothing(fixture);
   const taking = { queue: "in", owner: "w", waitSeconds: -1 };
-  await expect(begun.engine.queues.dequeue(taking)).rejects.toMatchObject({ code: "waiting" });
-  await begun.engineClock.advance(5_000);
-  const [again] = await begun.engine.queues.dequeue(taking);
+  await expect(fixture.engine.queues.dequeue(taking)).rejects.toMatchObject({ code: "waiting" });
+  await fixture.engineClock.advance(5_000);
+  const [again] = await fixture.engine.queues.dequeue(taking);
   expect(again).toMatchObject({ attempts: 2, failureAttempts });
 });
 
 test("a commit whose answer is lost is sent again", async () => {
   let lost = 0;
-  const begun = await begin({
+  const fixture = await begin({
     onDecided: (state) => {
       if (state !== "commit" || lost > 0) return;
       lost += 1;
       throw new LockdTransportError("transport", "cut", { outcomeUnknown: true });
     },
   });
-  await begun.work(exits(0)).done;
-  expect([lost, said, await begun.version()]).toEqual([1, [], 1]);
+  await fixture.work(exits(0)).done;
+  expect([lost, output, await fixture.version()]).toEqual([1, [], 1]);
 });
 
 test("a commit of unknown outcome is reported and not rolled back", async () => {
-  const asked: string[] = [];
-  const begun = await begin({
+  const requests: string[] = [];
+  const fixture = await begin({
     onDecide: (state) => {
-      asked.push(state);
-      begun.story.aheadMs += 10_000;
+      requests.push(state);
+      fixture.scenario.aheadMs += 10_000;
       throw new LockdTransportError("transport", "no route", { outcomeUnknown: true });
     },
   });
-  await begun.work(exits(0)).done;
-  expect(said.join()).toContain(`lockd txn replay ${begun.transaction.txnId}`);
-  expect(new Set(asked)).toEqual(new Set(["commit"]));
+  await fixture.work(exits(0)).done;
+  expect(output.join()).toContain(`lockd txn replay ${fixture.transaction.txnId}`);
+  expect(new Set(requests)).toEqual(new Set(["commit"]));
 });
 
-test.each([true, false])("an outside rollback is reported, and requeues (%s)", async (tellsKey) => {
-  const begun = await begin({ tellsKey });
-  const { txnId } = begun.transaction;
-  await begun.engine.transactions.decide({ txnId, state: "rollback" });
-  await begun.work(exits(0)).done;
-  expect(said).toEqual([
-    expect.stringMatching(
-      /nothing of it is committed, and it comes again: .* was rolled back before/,
-    ),
-  ]);
-  await expectNothing(begun);
-  expect(await begun.has("in")).toBe(true);
-});
+test.each([true, false])(
+  "an outside rollback is reported, and requeues (%s)",
+  async (recordsKey) => {
+    const fixture = await begin({ recordsKey });
+    const { txnId } = fixture.transaction;
+    await fixture.engine.transactions.decide({ txnId, state: "rollback" });
+    await fixture.work(exits(0)).done;
+    expect(output).toEqual([
+      expect.stringMatching(
+        /nothing of it is committed, and it comes again: .* was rolled back before/,
+      ),
+    ]);
+    await expectNothing(fixture);
+    expect(await fixture.has("in")).toBe(true);
+  },
+);
 
 const committed = /: its command has committed transaction [0-9a-v]+: it is gone, and what was/;
 const rolledBack = /: transaction [0-9a-v]+ was rolled back before, by its .*: it comes again$/;
@@ -198,26 +201,26 @@ test.each([
   ["rollback", 3, rolledBack],
   ["rollback", 75, rolledBack],
 ])("a %s by the command, then exit code %i, is reported", async (state, code, text) => {
-  const begun = await begin();
-  const { txnId } = begun.transaction;
-  await begun.engine.transactions.decide({ txnId, state });
-  await begun.work(exits(code)).done;
+  const fixture = await begin();
+  const { txnId } = fixture.transaction;
+  await fixture.engine.transactions.decide({ txnId, state });
+  await fixture.work(exits(code)).done;
   const failed = code === 3 ? [expect.stringContaining("exit status 3 (attempt 1)")] : [];
-  expect(said).toEqual([...failed, expect.stringMatching(text)]);
-  if (state === "rollback") await expectNothing(begun);
-  else expect([await begun.version(), await begun.isFree()]).toEqual([1, true]);
-  expect(await begun.has("in")).toBe(state === "rollback");
+  expect(output).toEqual([...failed, expect.stringMatching(text)]);
+  if (state === "rollback") await expectNothing(fixture);
+  else expect([await fixture.version(), await fixture.isFree()]).toEqual([1, true]);
+  expect(await fixture.has("in")).toBe(state === "rollback");
 });
 
 test("a commit by a command that is stopped later is reported", async () => {
-  const begun = await begin({ tellsKey: false });
-  const { txnId } = begun.transaction;
-  await begun.engine.transactions.decide({ txnId, state: "commit" });
-  const line = keyLine({ ...begun.lease, key: "other", ttlSeconds: 3 });
-  await appendFile(begun.transaction.keysFile, line);
-  await begun.work(["sleep", "60"]).done;
-  const [stopped, told, ...more] = said.filter((text) => !text.endsWith("in time; killed"));
-  expect([stopped, told, more]).toEqual([
+  const fixture = await begin({ recordsKey: false });
+  const { txnId } = fixture.transaction;
+  await fixture.engine.transactions.decide({ txnId, state: "commit" });
+  const line = keyLine({ ...fixture.lease, key: "other", ttlSeconds: 3 });
+  await appendFile(fixture.transaction.keysFile, line);
+  await fixture.work(["sleep", "60"]).done;
+  const [stopped, calls, ...more] = output.filter((text) => !text.endsWith("in time; killed"));
+  expect([stopped, calls, more]).toEqual([
     expect.stringMatching(/is gone; stopping the command/),
     expect.stringMatching(/its command has committed transaction [0-9a-v]+: it is gone/),
     [],
@@ -225,60 +228,60 @@ test("a commit by a command that is stopped later is reported", async () => {
 });
 
 test("an outside commit counts as success, without a warning", async () => {
-  const begun = await begin();
-  const { txnId } = begun.transaction;
-  await begun.engine.transactions.decide({ txnId, state: "commit" });
-  await begun.work(exits(0)).done;
-  expect([await begun.version(), await begun.has("in"), said]).toEqual([1, false, []]);
-  expect(await begun.isFree()).toBe(true);
+  const fixture = await begin();
+  const { txnId } = fixture.transaction;
+  await fixture.engine.transactions.decide({ txnId, state: "commit" });
+  await fixture.work(exits(0)).done;
+  expect([await fixture.version(), await fixture.has("in"), output]).toEqual([1, false, []]);
+  expect(await fixture.isFree()).toBe(true);
 });
 
 test("a key that is gone when the command is done: nothing is committed", async () => {
-  const begun = await begin({
+  const fixture = await begin({
     onKeepAlive: () => {
       throw failure("lease_expired", "gone");
     },
   });
-  await begun.work(exits(0)).done;
-  expect(said.join()).toMatch(/nothing of it is committed.*lease of k, acquired/);
-  await expectNothing(begun);
+  await fixture.work(exits(0)).done;
+  expect(output.join()).toMatch(/nothing of it is committed.*lease of k, acquired/);
+  await expectNothing(fixture);
 });
 
 test("an unanswered renewal of a key is reported as a definite rollback", async () => {
-  const begun = await begin({
+  const fixture = await begin({
     onKeepAlive: () => {
       throw new LockdTransportError("transport", "cut", { outcomeUnknown: true });
     },
   });
-  await begun.work(exits(0)).done;
-  expect(said.join()).toMatch(/nothing of it is committed.*could not be renewed.*cut/);
-  await expectNothing(begun);
+  await fixture.work(exits(0)).done;
+  expect(output.join()).toMatch(/nothing of it is committed.*could not be renewed.*cut/);
+  await expectNothing(fixture);
 });
 
 test("losing a key stops the command, even one that ignores SIGTERM", async () => {
   const kept = vi.fn(() => {
     throw failure("lease_expired", "gone");
   });
-  const begun = await begin({ onKeepAlive: kept });
-  const line = keyLine({ ...begun.lease, leaseId: "short", key: "other", ttlSeconds: 3 });
-  await appendFile(begun.transaction.keysFile, line);
-  await begun.work(["sh", "-c", "trap '' TERM; while :; do sleep 0.1; done"]).done;
+  const fixture = await begin({ onKeepAlive: kept });
+  const line = keyLine({ ...fixture.lease, leaseId: "short", key: "other", ttlSeconds: 3 });
+  await appendFile(fixture.transaction.keysFile, line);
+  await fixture.work(["sh", "-c", "trap '' TERM; while :; do sleep 0.1; done"]).done;
   expect(kept).toHaveBeenCalledTimes(1);
-  expect(said).toEqual([
+  expect(output).toEqual([
     expect.stringMatching(/lease of other.*is gone; stopping the command/),
     expect.stringMatching(/did not stop in time; killed/),
   ]);
-  await expectNothing(begun);
+  await expectNothing(fixture);
 });
 
 test("a cancelled command commits nothing, whatever its exit code", async () => {
-  const begun = await begin();
+  const fixture = await begin();
   const mark = path.join(directory, "started");
   const script = `trap 'exit 0' TERM; touch ${mark}; while :; do sleep 0.1; done`;
-  const work = begun.work(["sh", "-c", script]);
+  const work = fixture.work(["sh", "-c", script]);
   await until(() => existsSync(mark));
   work.stop();
   await work.done;
   rmSync(mark);
-  await expectNothing(begun);
+  await expectNothing(fixture);
 });

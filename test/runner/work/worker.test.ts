@@ -1,23 +1,23 @@
 /** When a worker asks for messages, and when it has done enough; over an engine in memory. */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
+import path from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { failure, LockdTransportError } from "../../../src/api/errors.ts";
 import type { DequeueRequest, Queues } from "../../../src/api/queues.ts";
-import { RunClock } from "../../../src/runner/fencing/deadlines.ts";
-import { Watchdog } from "../../../src/runner/fencing/watchdog.ts";
-import { Worker, type WorkPlan } from "../../../src/runner/work/worker.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
 import { systemRandom } from "../../../src/platform/random.ts";
+import { RunClock } from "../../../src/runner/fencing/deadlines.ts";
+import { Watchdog } from "../../../src/runner/fencing/watchdog.ts";
+import { Worker, type WorkerLimits } from "../../../src/runner/work/worker.ts";
 import { testEngine } from "../../support/test-engine.ts";
 import { until } from "../../support/until.ts";
-import path from "node:path";
 
 let directory: string;
 let watchdog: Watchdog;
 let engine: Engine;
-let asked: DequeueRequest[];
-let said: string[];
+let requests: DequeueRequest[];
+let output: string[];
 /** What the next requests for a message are refused with. */
 let refusals: unknown[];
 const clock = new RunClock();
@@ -26,7 +26,7 @@ beforeEach(() => {
   directory = mkdtempSync(path.join(tmpdir(), "lockd-worker-"));
   watchdog = new Watchdog(clock);
   ({ engine } = testEngine({ random: systemRandom() }));
-  [asked, said, refusals] = [[], [], []];
+  [requests, output, refusals] = [[], [], []];
 });
 afterEach(async () => {
   watchdog.close();
@@ -34,9 +34,9 @@ afterEach(async () => {
   rmSync(directory, { recursive: true, force: true });
 });
 
-function worker(command: readonly string[], given: Partial<WorkPlan> = {}): Worker {
+function worker(command: readonly string[], overrides: Partial<WorkerLimits> = {}): Worker {
   const dequeue: Queues["dequeue"] = async (request, call) => {
-    asked.push(request);
+    requests.push(request);
     if (refusals.length > 0) throw refusals.shift();
     return engine.queues.dequeue(request, call);
   };
@@ -45,14 +45,20 @@ function worker(command: readonly string[], given: Partial<WorkPlan> = {}): Work
       return name === "dequeue" ? dequeue : target[name].bind(target);
     },
   });
-  const plan = { concurrency: 1, max: Infinity, idleExitMs: 0, closeTimeoutMs: 200, ...given };
+  const limits = {
+    concurrency: 1,
+    max: Infinity,
+    idleExitMs: 0,
+    closeTimeoutMs: 200,
+    ...overrides,
+  };
   return new Worker({
     ...{ clock, termGraceMs: 200, watchdog, directory, command },
     ...{ queues, lockd: engine, inTransaction: false },
     take: { queue: "in", owner: "w" },
     commandEnvironment: () => process.env,
-    plan: { ...plan, termGraceMs: 200 },
-    ...{ nackDelayMs: undefined, maxDeliveries: Infinity, say: (text) => void said.push(text) },
+    limits: { ...limits, termGraceMs: 200 },
+    ...{ nackDelayMs: undefined, maxDeliveries: Infinity, say: (text) => void output.push(text) },
   });
 }
 
@@ -70,7 +76,7 @@ test("drains the queue without waiting for more", async () => {
   await put(3);
   expect(await worker(["true"], { concurrency: 2 }).run()).toEqual({ forced: false });
   expect(await left()).toEqual([]);
-  expect(asked.every(({ waitSeconds }) => waitSeconds === -1)).toBe(true);
+  expect(requests.every(({ waitSeconds }) => waitSeconds === -1)).toBe(true);
 });
 
 test("takes no more than --max messages", async () => {
@@ -83,7 +89,7 @@ test("an idle exit mentions failed messages that will be redelivered", async () 
   await put(2);
   await worker(["false"]).run();
   expect(await left()).toMatchObject([{ delayed: 2, dead: 0 }]);
-  expect(said.at(-1)).toBe(
+  expect(output.at(-1)).toBe(
     "2 messages that failed come again later; --nack-delay 0 tries them at once",
   );
 });
@@ -93,7 +99,7 @@ describe("requests that fail", () => {
     await put(1);
     refusals = [1, 2].map(() => new LockdTransportError("transport", "no route"));
     await worker(["true"]).run();
-    expect(said).toEqual(["no messages can be taken: no route; trying again"]);
+    expect(output).toEqual(["no messages can be taken: no route; trying again"]);
     expect(await left()).toEqual([]);
   });
 
@@ -101,7 +107,7 @@ describe("requests that fail", () => {
     const refused = failure("invalid_queue", "bad");
     refusals = [refused];
     await expect(worker(["true"], { idleExitMs: Infinity }).run()).rejects.toBe(refused);
-    expect(asked).toHaveLength(1);
+    expect(requests).toHaveLength(1);
   });
 });
 
@@ -109,7 +115,7 @@ test("a command that cannot be run ends the worker with that error alone", async
   await put(2);
   const running = worker(["no-such-command-anywhere"], { idleExitMs: Infinity }).run();
   await expect(running).rejects.toMatchObject({ code: "command_not_started" });
-  expect(said).toEqual([expect.stringContaining("no-such-command-anywhere: not found")]);
+  expect(output).toEqual([expect.stringContaining("no-such-command-anywhere: not found")]);
   expect(await left()).toMatchObject([{ ready: 2, inFlight: 0 }]);
 });
 
@@ -117,10 +123,10 @@ describe("asked to stop", () => {
   test("a worker that waits for a message ends at once", async () => {
     const waiting = worker(["true"], { idleExitMs: Infinity });
     const running = waiting.run();
-    await until(() => expect(asked).toHaveLength(1));
+    await until(() => expect(requests).toHaveLength(1));
     waiting.end();
     expect(await running).toEqual({ forced: false });
-    expect(said).toEqual([]);
+    expect(output).toEqual([]);
   });
 
   test("a command that overruns is stopped, and does not count as a failure", async () => {
@@ -130,7 +136,7 @@ describe("asked to stop", () => {
     await until(async () => expect(await left()).toMatchObject([{ inFlight: 1 }]));
     working.end();
     expect(await running).toEqual({ forced: true });
-    expect(said).toEqual(["ending; 1 command may go on for 0.2s"]);
+    expect(output).toEqual(["ending; 1 command may go on for 0.2s"]);
     const [again] = await engine.queues.dequeue({ queue: "in", owner: "w", waitSeconds: -1 });
     expect(again).toMatchObject({ attempts: 2, failureAttempts: 0 });
   });
@@ -144,11 +150,11 @@ describe("asked to stop", () => {
     const running = expect(working.run()).rejects.toBe(refused);
     await until(async () => expect(await left()).toMatchObject([{ inFlight: 1 }]));
     refusals = [refused];
-    await until(() => expect(said).toHaveLength(1));
+    await until(() => expect(output).toHaveLength(1));
     working.end();
     writeFileSync(go, "");
     await running;
-    expect(said).toEqual(Array(2).fill("ending; 1 command may go on for 50s"));
+    expect(output).toEqual(Array(2).fill("ending; 1 command may go on for 50s"));
     expect(await left()).toEqual([]);
   });
 });
