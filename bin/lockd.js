@@ -170,7 +170,7 @@ while [ -h "$lockd_file" ]; do
   lockd_beside=$lockd_beside:${lockd_file%/*}
 done
 
-# What follows records what Node.js resets when it starts; see src/cli/run/inherited.ts.
+# What follows records what Node.js resets when it starts; see src/runner/process/inherited.ts.
 
 # The ignored signals (nohup, background jobs), as a hexadecimal mask.
 lockd_ignored=0

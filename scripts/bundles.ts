@@ -198,7 +198,7 @@ async function commonJs(): Promise<Metafile[]> {
   const options = { ...asCommonJs, plugins: [loadedFrom(files), optionalPeers] };
   const entryPoints = {
     launch: "src/cli/launch.ts",
-    "watchdog-main": "src/cli/run/watchdog-main.ts",
+    "watchdog-main": "src/runner/fencing/watchdog-main.ts",
   };
   const metafiles = [
     await bundle({ ...asCommonJs, ...entryPointsOf(separate) }),

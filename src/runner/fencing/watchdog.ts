@@ -158,9 +158,8 @@ const proxyNames = /^(https?|all|no)_proxy$/i;
 function islandFlags(island: OnIsland["island"]): string[] {
   if (island === undefined) return [];
   const { server, store, bundle } = island;
-  const candidate =
-    server === undefined ? ["--inline", `--store=${store}`] : [`--server=${server}`];
-  return bundle === undefined ? candidate : [...candidate, `--bundle=${bundle}`];
+  const target = server === undefined ? ["--inline", `--store=${store}`] : [`--server=${server}`];
+  return bundle === undefined ? target : [...target, `--bundle=${bundle}`];
 }
 
 /** `env` is that of the command, which says how to reach the store or server. */

@@ -118,8 +118,8 @@ function refuseMissing(file: string, path = "/usr/local/bin:/usr/bin:/bin"): voi
 }
 
 function pathBytes(name: string): Buffer {
-  const deps = name.split(/([\udc80-\udcff])/u);
-  return Buffer.concat(deps.map((part, at) => Buffer.from(part, at % 2 ? "latin1" : "utf8")));
+  const parts = name.split(/([\udc80-\udcff])/u);
+  return Buffer.concat(parts.map((part, at) => Buffer.from(part, at % 2 ? "latin1" : "utf8")));
 }
 
 function interpreterOf(script: Buffer): string | undefined {

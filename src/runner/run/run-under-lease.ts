@@ -238,13 +238,14 @@ function commandSetup(run: Run, { grants }: LeaseSet) {
   const leases = grants.map(({ result }, index): CommandLease => {
     return { ...result, islandName: sortedKeys[index]?.islandName };
   });
-  const main = leases[sortedKeys.findIndex((key) => key === keys[0])];
+  const [mainKey] = keys;
+  const main = mainKey && leases[sortedKeys.indexOf(mainKey)];
   assert(main !== undefined, "the main key is one of those that were acquired");
   const leaseIds = [main, ...leases].map(({ leaseId }) => leaseId);
   const base = run.commandEnvironment(main, leases, transaction.clusterId);
   const env = markedEnvironment(base, leaseIds);
   env[runKeysVariable] = transaction.keysFile;
-  if (keys[0]?.slots === undefined) delete env.LOCKD_SLOT;
+  if (mainKey?.slots === undefined) delete env.LOCKD_SLOT;
   else env.LOCKD_SLOT = path.posix.basename(main.key);
   return { main, env };
 }

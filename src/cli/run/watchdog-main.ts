@@ -1,1 +1,0 @@
-import "../../runner/fencing/watchdog-main.ts";
