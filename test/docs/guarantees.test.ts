@@ -10,19 +10,19 @@ const rows = lines
   .filter((line) => line.startsWith("| ") && !line.startsWith("| promise"))
   .map((line) => line.slice(2, -2).split(" | "));
 
-/** A test file, a group of conformance cases, a storm or a transcript, in backticks. */
+/** A test file, a group of conformance cases, a chaos test or a transcript, in backticks. */
 const citation =
   /^`(test\/\S+(?:\.test\.tsx?|-cases\.ts|-storm\.ts)|test\/transcripts\/\S+\.txt)`$/;
 
 /** The entries of a row's second column that are not an existing file of tests. */
-function faults(heldBy: string): string[] {
-  return heldBy.split("; ").filter((entry) => {
+function invalidCitations(tests: string): string[] {
+  return tests.split("; ").filter((entry) => {
     const file = citation.exec(entry)?.[1];
     return file === undefined || !existsSync(path.join(root, file));
   });
 }
 
-test("there are promises, and all of them are rows of the table", () => {
+test("there are promises, and all of them are rows of the tables", () => {
   expect(rows.length).toBeGreaterThan(25);
   for (const row of rows) expect(row).toHaveLength(2);
   const promises = lines.slice(0, lines.indexOf("## Not promised"));
@@ -30,8 +30,8 @@ test("there are promises, and all of them are rows of the table", () => {
   expect(prose).toEqual([]);
 });
 
-test.each(rows)("%s", (_promise, heldBy) => {
-  expect(faults(heldBy)).toEqual([]);
+test.each(rows)("%s", (_promise, tests) => {
+  expect(invalidCitations(tests)).toEqual([]);
 });
 
 test.each([
@@ -42,5 +42,5 @@ test.each([
   "the simulator",
   "",
 ])("%j does not count as a test", (entry) => {
-  expect(faults(`\`test/docs/guarantees.test.ts\`; ${entry}`)).toEqual([entry]);
+  expect(invalidCitations(`\`test/docs/guarantees.test.ts\`; ${entry}`)).toEqual([entry]);
 });

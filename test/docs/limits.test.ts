@@ -1,4 +1,4 @@
-/** Every number in the table of limits is the one in the source. */
+/** Every number in the tables of limits is the one in the source. */
 import { readFileSync } from "node:fs";
 import path from "node:path";
 import { runInNewContext } from "node:vm";
@@ -13,73 +13,91 @@ const read = (file: string): string =>
  */
 const sources = `
 a namespace | api/names namespaceBytesMax
-a key; | api/names keyBytesMax queueStateKeyBytesMax
+a key | api/names keyBytesMax
+the key of a message's state | api/names queueStateKeyBytesMax
 an owner | engine/limits ownerLengthMax
 an idempotency key | engine/keys/leases/idempotency idempotencyKeyLengthMax
-a lease or | engine/limits leaseTtlSecondsMaxDefault
-a state | engine/limits jsonBytesMaxDefault jsonDepthMax
+the TTL of a lease or delivery | engine/limits leaseTtlSecondsMaxDefault
+a state | engine/limits jsonBytesMaxDefault
+nesting of a state | engine/limits jsonDepthMax
 the body and the result | engine/limits jsonBytesMaxDefault
 the body of a mutate | server/endpoints/keys mutateBodyBytesMax
 one stored record | engine/ports/store recordBytesMax
-attachments of | engine/keys/attachments/stage-attachment attachmentsPerKeyMax
+attachments of a key | engine/keys/attachments/stage-attachment attachmentsPerKeyMax
 an attachment | engine/keys/attachments/engine-attachments attachmentBytesMaxDefault
-its name; | engine/keys/attachments/engine-attachments attachmentNameBytesMax \
-  attachmentTypeLengthMax
+the name of an attachment | engine/keys/attachments/engine-attachments attachmentNameBytesMax
+its content type | engine/keys/attachments/engine-attachments attachmentTypeLengthMax
 the name of a queue | api/names queueBytesMax
-attributes; | engine/queues/requests attributesBytesMax contentTypeLengthMax
-a group; | engine/queues/requests groupBytesMax dedupeKeyBytesMax dedupeWindowSecondsMax
+the attributes of a message | engine/queues/requests attributesBytesMax
+the content type of a message | engine/queues/requests contentTypeLengthMax
+the name of a group | engine/queues/requests groupBytesMax
+a dedupe key | engine/queues/requests dedupeKeyBytesMax
+a dedupe window | engine/queues/requests dedupeWindowSecondsMax
 a priority | engine/queues/requests priorityMax
-a last error | api/last-error lastErrorBytesMax
-messages of one | engine/queues/requests deliveryPageMax
+a message's last error | api/last-error lastErrorBytesMax
+messages in one dequeue | engine/queues/requests deliveryPageMax
 rows in a list of queues | engine/queues/requests queueRowsMax
-participants | engine/transactions/decide-txn txnParticipantsMax
+participants of a transaction | engine/transactions/decide/decide-txn txnParticipantsMax
 a backend hash | engine/transactions/checked-txn backendHashLengthMax
 rows in a list of transactions | engine/transactions/checked-txn txnListMax
-the endpoint | api/endpoints endpointLengthMax
+the endpoint of an island | api/endpoints endpointLengthMax
 a path | lql/path pathSegmentsMax pathLengthMax
-clauses | lql/selector/selector selectorClausesMax selectorNestingMax
-its path segments | lql/selector/selector selectorPartsMax
-its numbers | lql/json/parse-keeping-digits preciseNumbersMax
-rows in a page | engine/query/query-request queryRowsMax
-expressions | lql/mutation/lql-text mutationsMax separatorsMax
-segments of one of its paths; in | lql/mutation/parse-mutations mutationPathSegmentsMax \
-  mutationSegmentsMax wildcardSegmentsMax
-its nesting | lql/mutation/parse-mutations blockDepthMax nestedBlockLengthMax
-leases in a page | api/observation overviewLeasesMax namesMax
-a filter | engine/observe/overview overviewFilterLengthMax engine/observe/stored-names \
-  prefixLengthMax
-any text | server/limits textLengthMax
-any list | server/limits listItemsMax
-the JSON body | server/limits bodyBytesMaxDefault
+clauses of a selector | lql/selector/selector selectorClausesMax
+nesting of a selector | lql/selector/selector selectorNestingMax
+path segments and listed values | lql/selector/selector selectorPartsMax
+numbers in a selector that have | lql/json/parse-keeping-digits preciseNumbersMax
+rows in a page of a query | engine/query/query-request queryRowsMax
+expressions of a mutate | lql/mutation/lql-text mutationsMax
+separators in a block | lql/mutation/lql-text separatorsMax
+segments of one path | lql/mutation/parse-mutations mutationPathSegmentsMax
+segments of all its paths | lql/mutation/parse-mutations mutationSegmentsMax
+segments of its paths with | lql/mutation/parse-mutations wildcardSegmentsMax
+nesting of blocks | lql/mutation/parse-mutations blockDepthMax
+text of nested blocks | lql/mutation/parse-mutations nestedBlockLengthMax
+leases in a page | api/observation overviewLeasesMax
+names in a list of keys | api/observation namesMax
+a filter of the overview | engine/observe/overview overviewFilterLengthMax
+a prefix for a list of names | engine/observe/stored-names prefixLengthMax
+any text field in the body | server/limits textLengthMax
+any list field | server/limits listItemsMax
+the JSON body of a lease | server/limits bodyBytesMaxDefault
 the body of a call | api/operations/transactions bodyBytesMax
 the body of a query | server/endpoints/queries queryBodyBytesMax
-the body of an index | api/operations/queries flushBodyBytesMax configBodyBytesMax
+the body of an index flush | api/operations/queries flushBodyBytesMax
+the body of a namespace's | api/operations/queries configBodyBytesMax
 the body of a change | server/endpoints/keys metadataBodyBytesMax
-values and member | server/limits bodyValuesMax server/endpoints/queries queryValuesMax
-nesting of a JSON | server/limits bodyDepthMax
-growth | server/http/content-coding factorMax freeBytes
-parts before | server/endpoints/queues enqueuePartsMax skippedBytesMax
-the headers of a part | platform/multipart/multipart-decoder partHeaderBytesMax \
-  server/endpoints/queues boundaryLengthMax
-parameters | server/http/query-string parametersMax malformedParametersMax
-URL and headers | server/limits headerBytesMax server/http/http2-server headerListBytesMax
-time for the headers | server/limits headersTimeoutMs
-a .pause in a body | server/http/stalled-bodies announced unannounced
-the least that a body | server/http/stalled-bodies bytesMin
-requests pipelined | server/http/pipelines pipelinedRequestsMax
-open calls | server/websocket/upgrade callsMaxDefault
-a WebSocket message | api/websocket/protocol messageBytesMax server/websocket/session \
-  messageValuesMax messageCallsMax
-a body that is read | api/websocket/protocol frameBodyBytesMax
-acquires that wait | engine/keys/leases/wait-queues waitersPerKeyMax waitersMax
+values and field names | server/limits bodyValuesMax
+values and field names | server/endpoints/queries queryValuesMax
+nesting of a JSON body | server/limits bodyDepthMax
+expansion of a compressed body | server/http/content-coding factorMax freeBytes
+parts before the payload | server/endpoints/queues enqueuePartsMax
+unknown parts together | server/endpoints/queues skippedBytesMax
+the headers of a part | platform/multipart/multipart-decoder partHeaderBytesMax
+a multipart boundary | server/endpoints/queues boundaryLengthMax
+parameters in a URL | server/http/query-string parametersMax
+parameters that cannot be | server/http/query-string malformedParametersMax
+URL and headers | server/limits headerBytesMax
+URL and headers over HTTP/2 | server/http/http2-server headerListBytesMax
+time to send the headers | server/limits headersTimeoutMs
+a .pause in a body | server/http/stalled-bodies announced
+a pause in a body of unknown | server/http/stalled-bodies unannounced
+minimum progress of a body | server/http/stalled-bodies bytesMin
+requests pipelined behind one | server/http/pipelines pipelinedRequestsMax
+open calls on an HTTP/2 | server/websocket/upgrade callsMaxDefault
+a WebSocket message | api/websocket/protocol messageBytesMax
+values and field names | server/websocket/session messageValuesMax
+calls in a WebSocket message | server/websocket/session messageCallsMax
+a body that is read over | api/websocket/protocol frameBodyBytesMax
+waiters for one key | engine/keys/leases/wait-queues waitersPerKeyMax
+waiters for all keys | engine/keys/leases/wait-queues waitersMax
 consumers that wait | cli/serve/serve-plan consumersMaxDefault
-subscriptions | engine/queues/queue-directory queueStreamsMax
-streams of changes | engine/observe/engine-observation changeStreamsMax
+subscriptions and queue watches | engine/queues/queue-directory queueStreamsMax
+event streams | engine/observe/engine-observation changeStreamsMax
 running queries | engine/query/engine-queries queriesRunningMax
-namespaces whose index | engine/query/index-flushes backgroundFlushesMax
-the bodies of one | server/http/body-budgets heldBytesMax
-Brotli bodies | server/http/body-budgets decodersMax
-one certificate's | engine/pool certificateShare
+namespaces whose index is being | engine/query/index-flushes backgroundFlushesMax
+the bodies of one certificate's | server/http/body-budgets heldBytesMax
+Brotli bodies of one | server/http/body-budgets decodersMax
+one certificate's share of what | engine/pool certificateShare
 time that a query | engine/pool stalledMsMax
 `;
 
@@ -104,7 +122,7 @@ function constantsOf(words: string): number[] {
   });
 }
 
-test("the table has the numbers of the source, and no others", () => {
+test("the tables have the numbers of the source, and no others", () => {
   const rows = [...read("docs/reference/limits.md").matchAll(/^\| (.+?) \| (.+?) \|/gm)]
     .map(([, what = "", limit = ""]) => ({ what, numbers: numbersIn(limit) }))
     .filter(({ numbers }) => numbers.length > 0);

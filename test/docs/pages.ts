@@ -10,6 +10,6 @@ export function pages(): Map<string, string> {
       .filter((name) => name.endsWith(".md"))
       .map((name) => path.posix.join(folder, name.split(path.sep).join("/")));
   const files = ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", ...below("docs")];
-  files.push(...below("examples"), "bench/README.md", "test/sim/README.md");
+  files.push(...below("examples"), "bench/README.md", "devenv/README.md", "test/sim/README.md");
   return new Map(files.map((file) => [file, readFileSync(path.join(root, file), "utf8")]));
 }

@@ -7,9 +7,9 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { Place } from "../e2e/lockd-process.ts";
 
 /** The first shell block below the heading. */
-function recipe(file: string): string {
+function recipe(file: string, heading: string): string {
   const page = readFileSync(path.join(import.meta.dirname, "../../docs", file), "utf8");
-  const section = page.slice(page.indexOf("\n## One fate\n"));
+  const section = page.slice(page.indexOf(`\n## ${heading}\n`));
   return /```sh\n([\s\S]*?)```/.exec(section)?.[1] ?? "";
 }
 
@@ -20,14 +20,14 @@ beforeAll(() => {
 afterAll(() => place.remove());
 
 test("run: two keys are changed and the mail is sent", async () => {
-  const { code, stdout } = await place.runScript(recipe("guides/run.md"));
+  const { code, stdout } = await place.runScript(recipe("guides/run.md", "Commit and rollback"));
   expect([code, stdout]).toEqual([0, expect.stringMatching(/your parcel is on its way$/)]);
   expect((await place.run(["get", "stock/tea", "--public", "-q"])).stdout).toContain('"sold": 1');
   expect((await place.run(["get", "orders/7", "--public", "-q"])).stdout).toContain("true");
 });
 
 test("work: the key is changed and the parcel sent", async () => {
-  const { code, stdout } = await place.runScript(recipe("guides/work.md"));
+  const { code, stdout } = await place.runScript(recipe("guides/work.md", "Exactly once"));
   expect(code).toBe(0);
   expect(stdout).toMatch(/"wrapped": 1[\s\S]*tea, wrapped$/);
   expect((await place.run(["queue", "ls", "--json"])).stdout).toBe("[]\n");
