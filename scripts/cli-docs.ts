@@ -67,7 +67,7 @@ function indexPage(pages: ReadonlyMap<string, readonly ManifestCommand[]>): stri
   const parts = sortedByPurpose([...pages.keys()]).flatMap(({ title, pages: names }) => [
     `## ${title}`,
     "",
-    "| command | |",
+    "| command | purpose |",
     "|---|---|",
     ...names.flatMap(rowsOf),
     "",
@@ -82,7 +82,7 @@ function indexPage(pages: ReadonlyMap<string, readonly ManifestCommand[]>): stri
     "Every command with its flags, exit codes and JSON. `lockd help COMMAND` has most of it;",
     "for everyday use the [cheat sheet](../../guides/cheatsheet.md) is shorter.",
     "",
-    "`lockd client COMMAND` is the same as `lockd COMMAND`, for scripts that were written so.",
+    "`lockd client COMMAND` is another spelling of `lockd COMMAND`.",
     "",
     ...parts,
     "## Flags that every command has",

@@ -6,7 +6,7 @@ import { meaningsByCode } from "../error-docs.ts";
 const always = [0, 1, 2];
 
 /** Added for commands that use a store or a server, which is all but `offline`. */
-const reaching = [7, 8, 9, 10, 12];
+const online = [7, 8, 9, 10, 12];
 
 /** Pages and commands that use neither. */
 const offline = new Set([
@@ -32,7 +32,7 @@ const fileExists = "the file exists; `--force` replaces it";
 const interrupted = { 130: "interrupted by SIGINT", 143: "ended by SIGTERM" } as const;
 
 /** `lockd check` always exits with the codes of a monitoring plugin. */
-const probes = [
+const monitoringCodes = [
   { code: 0, meaning: "OK" },
   { code: 1, meaning: "WARNING" },
   { code: 2, meaning: "CRITICAL" },
@@ -42,7 +42,7 @@ const probes = [
 type Notes = Readonly<Record<number, string>>;
 
 /** Additional exit codes, and more specific meanings, by command. */
-const particular: Readonly<Record<string, Notes>> = {
+const notesByCommand: Readonly<Record<string, Notes>> = {
   acquire: {
     4: "`--if-not-exists` and the key has a state, or the transaction is decided already",
     5: busy,
@@ -74,15 +74,15 @@ const particular: Readonly<Record<string, Notes>> = {
   nack: { 3: "there is no such message", 4: "the record changed meanwhile", 6: notThisDelivery },
   extend: { 3: "there is no such message", 4: "the record changed meanwhile", 6: notThisDelivery },
   work: {
-    0: "told to end, or out of work, and every command had ended by itself",
+    0: "stopped by a signal or an empty queue, and no command had to be killed",
     126: "the command cannot be executed",
     127: "the command does not exist",
     130: "ended by SIGINT while commands still ran",
     143: "ended by SIGTERM while commands still ran",
   },
   backup: {
-    1: "the file is there, but lacks records that the store could not read; or a failure",
-    3: "a named namespace is empty",
+    1: "the file was written, but lacks records that could not be read; or another failure",
+    3: "there is no store, a named namespace is empty, or `--fail-if-empty` found nothing",
     4: "the file exists, and there is no `--force`",
     ...interrupted,
   },
@@ -99,11 +99,14 @@ const particular: Readonly<Record<string, Notes>> = {
   ...Object.fromEntries(
     ["ca", "server", "client", "tcclient"].map((kind) => [`auth:new:${kind}`, { 4: fileExists }]),
   ),
-  "auth:revoke": { 1: "not every server bundle could be changed; or a failure", 4: fileExists },
+  "auth:revoke": {
+    1: "not every server bundle could be changed; or another failure",
+    4: fileExists,
+  },
   "auth:verify": { 11: "a bundle would not work" },
-  "tc:join": { 8: "the island has not come over, or a server does not answer" },
+  "tc:join": { 8: "the island has not joined, or a server does not respond" },
   "tc:leader": { 8: "there is no leader at the moment" },
-  "tc:recover": { 4: "a majority still answers, or transactions in doubt need an outcome" },
+  "tc:recover": { 4: "a majority still responds, or transactions in doubt need an outcome" },
   "txn:resolve": { 4: "the outcome was the other one, or can still be decided" },
   "tc:trust:remove": { 3: "there is no such entry" },
   encrypt: interrupted,
@@ -123,10 +126,10 @@ const particular: Readonly<Record<string, Notes>> = {
 
 /** A command's exit codes with their meanings, ascending: the common ones plus its own. */
 export function exitNotes(id: string): { readonly code: number; readonly meaning: string }[] {
-  if (id.startsWith("check:")) return probes;
-  const own = particular[id] ?? {};
+  if (id.startsWith("check:")) return monitoringCodes;
+  const own = notesByCommand[id] ?? {};
   const isOffline = offline.has(id) || offline.has(id.split(":")[0] ?? "");
-  const common = isOffline ? always : [...always, ...reaching];
+  const common = isOffline ? always : [...always, ...online];
   const codes = new Set([...common, ...Object.keys(own).map(Number)]);
   return [...codes]
     .sort((one, other) => one - other)
