@@ -32,26 +32,26 @@ afterEach(async () => {
 
 const at = (name: string): string => path.join(place.directory, name);
 
-/** Only places and hosts are replaced. */
-function here(recipe: string, places: Readonly<Record<string, string>> = {}): string {
+/** Replaces a recipe's paths and hosts with those of this test, and nothing else. */
+function localise(recipe: string, replacements: Readonly<Record<string, string>> = {}): string {
   const all = {
     "disk:///var/lib/lockd": `disk://${at("var")}`,
     "aws://my-bucket/lockd": `'${s3.awsUrl("target")}'`,
     "/etc/lockd": at("etc"),
     "cd /backups": `cd ${at("backups")}`,
-    ...places,
+    ...replacements,
   };
   return Object.entries(all).reduce((text, [name, own]) => text.replaceAll(name, own), recipe);
 }
 
-async function succeeds(script: string): Promise<Ended> {
+async function expectSuccess(script: string): Promise<Ended> {
   const ended = await place.runScript(script);
   expect(ended.code, ended.stderr).toBe(0);
   return ended;
 }
 
 /** Runs a script whose last line is `lockd serve`; resolves with the server's address. */
-async function serving(script: string): Promise<string> {
+async function startServer(script: string): Promise<string> {
   const address = `127.0.0.1:${await freePort()}`;
   const own = `set -e; export LOCKD_LISTEN=${address} LOCKD_SELF=https://${address}`;
   const text = `${own}\n${script.replace(/^lockd serve/m, "exec $&")}`;
@@ -61,9 +61,9 @@ async function serving(script: string): Promise<string> {
   return address;
 }
 
-/** A CA, a server bundle, and an encrypted store with a key in each of two namespaces. */
-async function filled(store: string): Promise<void> {
-  await succeeds(`lockd auth new ca; lockd auth new server
+/** Creates a CA, a server bundle, and an encrypted store with a key in each of two namespaces. */
+async function fillStore(store: string): Promise<void> {
+  await expectSuccess(`lockd auth new ca; lockd auth new server
     export LOCKD_BUNDLE=$LOCKD_CONFIG_DIR/server.pem LOCKD_STORE='${store}'
     for name in orders billing; do lockd run k -n $name -- lockd set /n=1; done`);
 }
@@ -77,52 +77,54 @@ describe.each(["directory", "bucket"])("on a %s", (kind) => {
     kind === "bucket" ? s3.awsUrl(name) : `disk://${at(name)}`;
 
   test("the first recipe saves and restores", async () => {
-    await filled(storeAt("source"));
+    await fillStore(storeAt("source"));
     writeFileSync(at("ssh"), '#!/bin/sh\ncd "$1" && exec sh -c "$2"\n', { mode: 0o755 });
-    const { stdout } = await succeeds(`export LOCKD_STORE='${storeAt("source")}'\n${here(first)}`);
+    const { stdout } = await expectSuccess(
+      `export LOCKD_STORE='${storeAt("source")}'\n${localise(first)}`,
+    );
     expect(stdout.match(/2 keys/g)).toHaveLength(4);
     expect(readdirSync(at("backups"))).toEqual(["lockd.backup"]);
   });
 
   test("a new machine is restored, and then saved every night and from elsewhere", async () => {
-    await filled(`disk://${at("old")}`);
-    await succeeds(`lockd backup lockd.backup --store disk://${at("old")}`);
+    await fillStore(`disk://${at("old")}`);
+    await expectSuccess(`lockd backup lockd.backup --store disk://${at("old")}`);
     copyFileSync(at("config/ca.pem"), at("etc/ca.pem"));
     const store = { "disk:///var/lib/lockd": `'${storeAt("new")}'` };
-    const locks = await serving(here(newMachine, store));
+    const locks = await startServer(localise(newMachine, store));
 
     writeFileSync(at("backups/lockd-old.backup"), "");
     utimesSync(at("backups/lockd-old.backup"), 0, 0);
-    expect((await succeeds(here(nightly))).stdout).toContain("2 keys");
+    expect((await expectSuccess(localise(nightly))).stdout).toContain("2 keys");
     expect(readdirSync(at("backups"))).toEqual([expect.stringMatching(/^lockd-2.*\.backup$/)]);
     if (kind === "bucket") {
       // The owner does check rights, and a bundle that is named is not replaced.
       const named = nightly.replace("--force", "--force --bundle /etc/lockd/client.pem");
-      expect((await place.runScript(here(named))).stderr).toContain("namespace_forbidden");
+      expect((await place.runScript(localise(named))).stderr).toContain("namespace_forbidden");
     }
 
     rmSync(at("lockd.backup"));
-    const spare = await serving(`lockd serve --store '${storeAt("spare")}'`);
+    const spare = await startServer(`lockd serve --store '${storeAt("spare")}'`);
     const hosts = { "--server locks": `--server ${locks}`, "--server spare": `--server ${spare}` };
-    expect((await succeeds(here(remote, hosts))).stdout).toContain("restored 2 keys");
+    expect((await expectSuccess(localise(remote, hosts))).stdout).toContain("restored 2 keys");
   });
 
   test("the nightly script keeps old backups when the store is missing or empty", async () => {
     writeFileSync(at("etc/config.yaml"), `store: "${storeAt("source")}"\n`);
     writeFileSync(at("backups/lockd-old.backup"), "");
     utimesSync(at("backups/lockd-old.backup"), 0, 0);
-    const missing = await place.runScript(here(nightly));
+    const missing = await place.runScript(localise(nightly));
     expect(missing).toMatchObject({ code: 3, stderr: expect.stringContaining("no store") });
     expect([readdirSync(place.directory).includes("source"), s3.objects.size]).toEqual([false, 0]);
-    await succeeds(`lockd queue ls --store '${storeAt("source")}'`);
-    const empty = await place.runScript(here(nightly));
+    await expectSuccess(`lockd queue ls --store '${storeAt("source")}'`);
+    const empty = await place.runScript(localise(nightly));
     expect(empty).toMatchObject({ code: 3, stderr: expect.stringContaining("backup is empty") });
     expect(readdirSync(at("backups"))).toEqual(["lockd-old.backup"]);
   });
 });
 
 test("a store is moved from a directory to a bucket", async () => {
-  await filled(`disk://${at("var")}`);
+  await fillStore(`disk://${at("var")}`);
   const get = "lockd get k -n orders --public --store aws://my-bucket/lockd";
-  expect((await succeeds(here(moving + get))).stdout).toContain('"n": 1');
+  expect((await expectSuccess(localise(moving + get))).stdout).toContain('"n": 1');
 });

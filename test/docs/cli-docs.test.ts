@@ -56,8 +56,8 @@ const noAliases = { aliases: [], hiddenAliases: [] };
 
 test("every page is listed under exactly one purpose", () => {
   const names = commands.map(({ id }) => id.split(":")[0] ?? "");
-  const placed = sortedByPurpose([...new Set(names)]).flatMap((purpose) => purpose.pages);
-  expect([...placed].sort()).toEqual([...new Set(names)].sort());
+  const listed = sortedByPurpose([...new Set(names)]).flatMap((purpose) => purpose.pages);
+  expect([...listed].sort()).toEqual([...new Set(names)].sort());
 });
 
 test("all documented exit codes exist and have a meaning", () => {

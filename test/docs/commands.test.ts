@@ -10,14 +10,14 @@ import {
 import { pages } from "./pages.ts";
 
 const all = pages();
-const withCommands = [...all].filter(([, page]) => shown(page).length > 0);
+const withCommands = [...all].filter(([, page]) => commandsOn(page).length > 0);
 
-function shown(page: string): string[][] {
+function commandsOn(page: string): string[][] {
   return [...shellBlocks(page), ...namedCommands(page)].flatMap(lockdCommands);
 }
 
 function faults(page: string): (string | undefined)[] {
-  return shown(page)
+  return commandsOn(page)
     .map(faultOf)
     .filter((fault) => fault !== undefined);
 }

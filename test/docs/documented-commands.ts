@@ -63,19 +63,19 @@ function isTopicOrHelp(words: readonly string[]): boolean {
 }
 
 /** The words as the launcher arranges them, with the command they name. */
-function arranged(words: readonly string[]) {
+function resolveCommand(words: readonly string[]) {
   const found = arrangeWords(words, program);
   return { words: found.words, named: found.id, command: manifest.get(found.id ?? "") };
 }
 
 /** The id of the command that a command line runs, whichever way it is spelled. */
 export function commandIdOf(line: readonly string[]): string | undefined {
-  return arranged(line).command?.id;
+  return resolveCommand(line).command?.id;
 }
 
 /** Why this is not a valid lockd command line; undefined when it is. */
 export function faultOf(line: readonly string[]): string | undefined {
-  const { words, named, command } = arranged(line);
+  const { words, named, command } = resolveCommand(line);
   if (named === undefined && isTopicOrHelp(words)) return undefined;
   if (command === undefined) return `there is no command ${line.join(" ")}`;
   const flags = Object.values(command.flags);

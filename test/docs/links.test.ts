@@ -41,11 +41,13 @@ function anchorsOf(page: string): Set<string> {
 function faultOf(from: string, link: string): string | undefined {
   const [file = "", anchor] = link.split("#");
   const target = file === "" ? from : path.posix.join(path.posix.dirname(from), file);
-  const place = path.join(root, target);
+  const absolute = path.join(root, target);
   if (!exists(target)) return `${link}: there is no ${target}`;
   if (anchor === undefined) return undefined;
-  if (statSync(place).isDirectory() || !target.endsWith(".md")) return `${link}: no headings there`;
-  return anchorsOf(readFileSync(place, "utf8")).has(anchor)
+  if (statSync(absolute).isDirectory() || !target.endsWith(".md")) {
+    return `${link}: no headings there`;
+  }
+  return anchorsOf(readFileSync(absolute, "utf8")).has(anchor)
     ? undefined
     : `${link}: no such heading`;
 }
@@ -69,8 +71,8 @@ test("every page is linked from some other", () => {
       if (file !== "") linked.add(path.posix.join(path.posix.dirname(from), file));
     }
   }
-  const alone = [...all.keys()].filter((file) => file !== "README.md" && !linked.has(file));
-  expect(alone.filter((file) => !linked.has(`${path.posix.dirname(file)}/`))).toEqual([]);
+  const unlinked = [...all.keys()].filter((file) => file !== "README.md" && !linked.has(file));
+  expect(unlinked.filter((file) => !linked.has(`${path.posix.dirname(file)}/`))).toEqual([]);
 });
 
 test("dead links and headings are noticed", () => {

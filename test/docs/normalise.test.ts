@@ -20,11 +20,11 @@ test.each([
   ],
   ["durations", "(in 12s) (3s ago) retry after 7s", "(in 29s) (1s ago) retry after 29s"],
   [
-    "measured members",
+    "measured fields",
     '"uptime_ms": 1.25, "ttl_seconds": 30',
     '"uptime_ms": 1000, "ttl_seconds": 30',
   ],
-  ["the place", `${home}/.lockd ${home}/tmp/a`, "/home/ada/.lockd /tmp/a"],
+  ["the home directory", `${home}/.lockd ${home}/tmp/a`, "/home/ada/.lockd /tmp/a"],
   ["this machine", `${hostname()}-123 web-7-4711`, "laptop-4711 web-7-4711"],
 ])("%s", (_, text, expected) => {
   expect(normalised(text, home)).toBe(expected);

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { openApiFile, openApiText } from "../../scripts/openapi.ts";
 import { everyRoute } from "../../src/server/router.ts";
 
-type Members = Readonly<Record<string, unknown>>;
+type Fields = Readonly<Record<string, unknown>>;
 
 interface Call {
   readonly operationId?: string;
@@ -11,7 +11,7 @@ interface Call {
 }
 
 const file = readFileSync(openApiFile, "utf8");
-const { paths } = JSON.parse(file) as { readonly paths: Readonly<Record<string, Members>> };
+const { paths } = JSON.parse(file) as { readonly paths: Readonly<Record<string, Fields>> };
 const calls = Object.values(paths).flatMap((path) => Object.values(path) as Call[]);
 
 test("docs/reference/openapi.json is up to date (npm run docs)", () => {

@@ -10,14 +10,14 @@ import { pages } from "./pages.ts";
 const root = path.join(import.meta.dirname, "../..");
 
 /** Cannot find name; no value in scope for a shorthand property. */
-const readersOwn = new Set([2304, 2552, 18004]);
+const undefinedNameCodes = new Set([2304, 2552, 18004]);
 
 /** A block as a module: its imports, a client unless it creates one, the rest in a function. */
 function asModule(block: string): string {
   const imports = block.match(/^import .*$/gm) ?? [];
   const rest = block.replace(/^import .*$/gm, "");
-  const makesOne = /(?:const|using) lockd = /.test(rest);
-  const client = makesOne ? "" : 'declare const lockd: import("lockd").LockdClient;';
+  const createsClient = /(?:const|using) lockd = /.test(rest);
+  const client = createsClient ? "" : 'declare const lockd: import("lockd").LockdClient;';
   return [...imports, client, `export async function page() {\n${rest}\n}\n`].join("\n");
 }
 
@@ -34,7 +34,7 @@ function modules(): Map<string, string> {
 }
 
 /** The type errors of the modules, except for undefined names. */
-function complaints(sources: ReadonlyMap<string, string>): string[] {
+function typeErrors(sources: ReadonlyMap<string, string>): string[] {
   const { config } = ts.readConfigFile(path.join(root, "tsconfig.check.json"), ts.sys.readFile);
   const parsed = ts.parseJsonConfigFileContent(config, ts.sys, root);
   const options = { ...parsed.options, incremental: false, noUnusedLocals: false };
@@ -56,7 +56,7 @@ function complaints(sources: ReadonlyMap<string, string>): string[] {
       ...program.getSemanticDiagnostics(source),
     ];
     return all
-      .filter(({ code }) => !readersOwn.has(code))
+      .filter(({ code }) => !undefinedNameCodes.has(code))
       .map(({ messageText }) => {
         const text = ts.flattenDiagnosticMessageText(messageText, " ");
         return `${path.basename(file)}: ${text}`;
@@ -70,8 +70,8 @@ test("every TypeScript block type-checks against the library", () => {
   const wrong = path.join(root, "docs", "wrong.ts");
   const call = 'await lockd.acquire({ key: "k", ttl: 30 });\nawait lockd.grab("k");\nsend(lockd);';
   found.set(wrong, asModule(call));
-  const said = complaints(found);
-  expect(said.filter((text) => !text.startsWith("wrong.ts"))).toEqual([]);
+  const errors = typeErrors(found);
+  expect(errors.filter((text) => !text.startsWith("wrong.ts"))).toEqual([]);
   // Self-test: both planted mistakes are found, and the undefined `send` is allowed.
-  expect(said.filter((text) => text.startsWith("wrong.ts"))).toHaveLength(2);
+  expect(errors.filter((text) => text.startsWith("wrong.ts"))).toHaveLength(2);
 });
