@@ -37,7 +37,8 @@ export default class Dev extends BaseCommand {
     const own = { store: "mem://", listen: flags.listen, "log-level": logLevel };
     const settings = readSettings({ flags: { ...own, "drain-grace": "0s" }, env: {}, config });
     const { servePlan } = await import("../cli/serve/serve-plan.ts");
-    const { runServer } = await import("../cli/serve/run-server.ts");
+    const { runServer } = await import("../cli/serve/serve.ts");
+    const { openTelemetry } = await import("../platform/telemetry.ts");
     const { lockdSource } = await import("../tui/source/lockd-source.ts");
     const { terminalLooks } = await import("../tui/terminal.ts");
     const looks = terminalLooks(process.env, flags["screen-reader"]);
@@ -47,14 +48,13 @@ export default class Dev extends BaseCommand {
     const [shown = sampleNamespace] = flags.tui ? options.namespaces : [];
     // Scripts that start a server with --no-tui expect an empty one, and only its log.
     const namespace = (flags.samples ?? flags.tui) ? shown : undefined;
-    process.exitCode = await runServer({
-      plan: servePlan(settings, process.env, { isPlain: true }),
+    const nodeOptions = servePlan(settings, process.env, { isPlain: true });
+    process.exitCode = await runServer(nodeOptions, {
       version,
-      logMode,
-      configPath: undefined,
-      unknownKeys: [],
-      endsAtHangUp: true,
-      beside: async ({ lockd, endpoints: [label = "dev"] }) => {
+      telemetry: openTelemetry({ level: logLevel, mode: logMode }),
+      config,
+      task: async ({ lockd, server }) => {
+        const [label = "dev"] = server.endpoints;
         if (namespace !== undefined) await addSamples(lockd, namespace);
         const tips = linesToTry(label, namespace);
         if (!flags.tui) {

@@ -8,8 +8,13 @@ import { failure, LockdApiError } from "../api/errors.ts";
 import { ownerPath, renewalPath } from "../api/owner-path.ts";
 import { type Clock, pause } from "../engine/ports/clock.ts";
 import { type ClientBundle, tlsOptionsOf } from "../security/bundle.ts";
-import type { Forwarded, KnownOwner } from "./gate.ts";
-import { callerChainHeader, callerHeader, forwardedHeader } from "./gate.ts";
+import {
+  callerChainHeader,
+  callerHeader,
+  type Forwarded,
+  forwardedHeader,
+  type KnownOwner,
+} from "./gate.ts";
 import { ClientGone, type Exchange } from "./http/exchange.ts";
 import { type HttpRequest, isHttp2 } from "./http/messages.ts";
 import { headerBytesMax } from "./limits.ts";

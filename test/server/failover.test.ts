@@ -4,11 +4,11 @@ import { existsSync, mkdtempSync, rmSync, statSync, writeFileSync } from "node:f
 import { hostname, tmpdir } from "node:os";
 import path from "node:path";
 import { expect, type TestContext, test, vi } from "vitest";
-import { reachableAt } from "../../src/cli/serve/ha-plan.ts";
 import { StoreFailure } from "../../src/engine/ports/store.ts";
 import { createClient } from "../../src/index.ts";
+import { reachableAt } from "../../src/server/node/node.ts";
 import { TestCa } from "../support/certificates.ts";
-import { Fleet, leaseMs, type Member, planOf } from "../support/fleet.ts";
+import { Fleet, leaseMs, type Member, nodeOptionsOf } from "../support/fleet.ts";
 import { until } from "../support/until.ts";
 import { VirtualMachine } from "../support/virtual-machine.ts";
 import { call, RawConnection } from "./raw-http.ts";
@@ -297,11 +297,11 @@ test.each([
   [{ self: "host:9341" }, "must be a URL"],
   [{ self: "https://user:secret@host" }, /^(?!.*secret).*without password/],
 ])("%j is refused", (settings, message) => {
-  expect(() => planOf({ store: "mem://", ...settings })).toThrow(message);
+  expect(() => nodeOptionsOf({ store: "mem://", ...settings })).toThrow(message);
 });
 
 test("modes, lease times and the address in a claim", () => {
-  const ha = (settings: object) => planOf({ store: "mem://", ...settings }).ha;
+  const ha = (settings: object) => nodeOptionsOf({ store: "mem://", ...settings }).ha;
   expect(ha({ ha: "auto" })).toMatchObject({ mode: "failover", leaseMs: 10_000 });
   expect(ha({ ha: "single", "ha-single-presence-ttl": "0" }).leaseMs).toBe(300_000);
   expect(reachableAt("https://[::]:9341")).toBe(`https://${hostname()}:9341`);

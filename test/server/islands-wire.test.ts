@@ -9,12 +9,12 @@ import { keyCalls } from "../../src/api/operations/keys.ts";
 import type { AnyPlainOperation, PlainOperation } from "../../src/api/operations/operation.ts";
 import { queueCalls } from "../../src/api/operations/queues.ts";
 import { txnCalls } from "../../src/api/operations/transactions.ts";
-import { HttpPeers } from "../../src/cli/serve/http-peers.ts";
 import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
 import { OutgoingCall } from "../../src/client/transports/http/outgoing-call.ts";
 import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
 import { SystemClock } from "../../src/platform/clock.ts";
 import { systemRandom } from "../../src/platform/random.ts";
+import { HttpPeers } from "../../src/server/node/http-peers.ts";
 import { type RunningServer, startServer } from "../../src/server/server.ts";
 import { call } from "./raw-http.ts";
 

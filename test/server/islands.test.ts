@@ -3,7 +3,7 @@ import { cpSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { describe, expect, type TestContext, test } from "vitest";
 import { exitCodeOf } from "../../src/cli/output/failure-report.ts";
 import { systemRandom } from "../../src/platform/random.ts";
-import { Fleet, planOf, type Settings } from "../support/fleet.ts";
+import { Fleet, nodeOptionsOf, type Settings } from "../support/fleet.ts";
 import { IslandSites, trust, trustFileOf } from "../support/served-islands.ts";
 import { until } from "../support/until.ts";
 import { call } from "./raw-http.ts";
@@ -196,19 +196,21 @@ describe("joining", () => {
     [{ self, "tc-join": "https://me:secret@b" }, "entry 1 of --join must be an http(s) URL with"],
     [{ "tc-fanout-multiplier": "fast" }, 'tc-fanout-multiplier "fast" must be a number'],
   ])("%j is a mistake", (settings, message) => {
-    expect(() => planOf({ store: "mem://", ...settings })).toThrow(message);
+    expect(() => nodeOptionsOf({ store: "mem://", ...settings })).toThrow(message);
   });
 
   test("settings have their other names, defaults and test hooks", () => {
     const env = { LOCKD_JOIN: "http://a:80/", LOCKD_TEST_TC_LEASE_TTL: "1s" };
     const fanOut = { "tc-fanout-timeout": "-1s", "tc-fanout-multiplier": "1" };
     const settings = { store: "mem://", self: "http://a:80", ...fanOut };
-    expect(planOf(settings, { env }).island).toMatchObject({
+    expect(nodeOptionsOf(settings, { env }).island).toMatchObject({
       join: ["http://a:80"],
       fanOut: { timeoutMs: 5_000, multiplier: 2 },
       leaseMs: undefined,
     });
-    expect(planOf(settings, { env: { ...env, LOCKD_TEST: "1" } }).island?.leaseMs).toBe(1_000);
+    expect(nodeOptionsOf(settings, { env: { ...env, LOCKD_TEST: "1" } }).island?.leaseMs).toBe(
+      1_000,
+    );
   });
 
   test("needs a TC client bundle, a node id and somebody who answers", async (context) => {

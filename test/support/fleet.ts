@@ -1,13 +1,13 @@
 /** Servers in this process that share one log in memory, or a directory. */
 import type { TestContext } from "vitest";
 import { servePlan } from "../../src/cli/serve/serve-plan.ts";
-import { ServerCertificates } from "../../src/cli/serve/server-certificates.ts";
-import { startNode } from "../../src/cli/serve/serving-node.ts";
 import { readSettings, type SettingName } from "../../src/cli/serve/settings.ts";
 import type { Instant, MachineClock } from "../../src/engine/ports/clock.ts";
 import { StoreFailure } from "../../src/engine/ports/store.ts";
 import { telemetryOf } from "../../src/engine/ports/telemetry.ts";
 import { SystemClock } from "../../src/platform/clock.ts";
+import { ServerCertificates } from "../../src/server/node/certificates.ts";
+import { startNode } from "../../src/server/node/node.ts";
 import type { Blobs } from "../../src/storage/blobs/blobs.ts";
 import { MemoryBlobs } from "./memory-blobs.ts";
 
@@ -30,7 +30,7 @@ export interface Launch {
   readonly isRestored?: boolean;
 }
 
-export function planOf(flags: Settings, { env: given, isRestored = false }: Launch = {}) {
+export function nodeOptionsOf(flags: Settings, { env: given, isRestored = false }: Launch = {}) {
   const env = { LOCKD_CONFIG_DIR: "/nonexistent", ...given };
   const settings = readSettings({ flags, env, config: { path: undefined, values: {} } });
   return servePlan(settings, env, { isRestored });
@@ -68,16 +68,20 @@ export class Fleet {
   }
 
   async start(settings: Settings = {}, launch: Launch = {}) {
-    const plan = planOf({ ...usual, ...settings }, launch);
+    const nodeOptions = nodeOptionsOf({ ...usual, ...settings }, launch);
     const logs: Record<string, unknown>[] = [];
     const telemetry = telemetryOf((level) => (_sys, event, fields) => {
       logs.push({ level, event, ...fields });
     });
     const link = { isCut: false, gets: 0 };
-    const certificates = plan.tls && new ServerCertificates(plan.tls, telemetry);
+    const certificates = nodeOptions.tls && new ServerCertificates(nodeOptions.tls, telemetry);
     const onBug = (): void => this.#context.expect.soft(logs).toEqual("no bug");
-    const parts = { plan, telemetry, certificates, onBug, clock: this.#clock };
-    const node = await startNode({ ...parts, version: "1.2.3", blobs: linked(this.blobs, link) });
+    const parts = { telemetry, certificates, onBug, clock: this.#clock };
+    const node = await startNode(nodeOptions, {
+      ...parts,
+      version: "1.2.3",
+      blobs: linked(this.blobs, link),
+    });
     if (node === undefined) throw new Error("nobody gave the start up");
     this.#context.onTestFinished(node.stop);
     const said = (name: string) => logs.filter(({ event }) => event === name);

@@ -1,9 +1,9 @@
-import { openObservers } from "../../src/cli/serve/observers.ts";
 import { Engine } from "../../src/engine/engine.ts";
 import { silentTelemetry, type Telemetry } from "../../src/engine/ports/telemetry.ts";
 import { SystemClock } from "../../src/platform/clock.ts";
 import { parseOtlpEndpoint } from "../../src/platform/otlp/otlp-endpoint.ts";
 import { systemRandom } from "../../src/platform/random.ts";
+import { openObservers } from "../../src/server/node/observers.ts";
 import { startServer } from "../../src/server/server.ts";
 import { EveryKey } from "../../src/storage/index/open-index.ts";
 import { StoreIndex } from "../../src/storage/index/store-index.ts";
@@ -29,7 +29,7 @@ export async function startObservedServer(
   const addresses: string[] = [];
   const told = options.telemetry ?? silentTelemetry;
   const observers = await openObservers({
-    plan: {
+    options: {
       metricsListen: { proto: "tcp", host: "127.0.0.1", port: 0 },
       profilingMetrics: false,
       shedding: protectionOf(options.flags).shedding,

@@ -1,4 +1,4 @@
-import { protectionPlan } from "../../src/cli/serve/protection-plan.ts";
+import { protectionOptionsOf } from "../../src/cli/serve/protection-options.ts";
 import { readSettings, type SettingName } from "../../src/cli/serve/settings.ts";
 
 export type SettingFlags = Readonly<Partial<Record<SettingName, string>>>;
@@ -9,5 +9,5 @@ export function protectionOf(
   { file = {}, env = {}, isPlainLoopback = false } = {},
 ) {
   const settings = readSettings({ flags, env, config: { path: undefined, values: file } });
-  return protectionPlan(settings, { isPlainLoopback, consumersMax: 128 });
+  return protectionOptionsOf(settings, { isPlainLoopback, consumersMax: 128 });
 }

@@ -4,18 +4,19 @@
  */
 import { existsSync } from "node:fs";
 import path from "node:path";
+import { UsageError } from "../../api/usage-error.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
+import { expandHome, expandStoreUrl } from "../../platform/home-directory.ts";
+import { replaceFile, writing } from "../../platform/replace-file.ts";
+import { withoutSecrets, withoutToken } from "../../platform/text.ts";
 import { claimsFrom } from "../../security/claims.ts";
 import { placeOf } from "../auth/bundle-places.ts";
 import { bundleProblems } from "../auth/bundle-problems.ts";
 import { familyOf, readCa } from "../auth/read-bundle.ts";
 import { changeBundlesIn } from "../auth/save-bundle.ts";
-import { expandHome, expandStoreUrl, loadConfig } from "../connection/config-file.ts";
-import { withoutSecrets, withoutToken } from "../output/plain-text.ts";
-import { replaceFile, writing } from "../output/replace-file.ts";
+import { loadConfig } from "../connection/config-file.ts";
 import { blobSettingsOf } from "../store/blob-settings.ts";
-import { UsageError } from "../usage-error.ts";
-import { listenPlan } from "./serve-plan.ts";
+import { listenAddressOf } from "./listener-options.ts";
 import { configText, readers, readSettings, type SettingValues } from "./settings.ts";
 
 export interface BootstrapInput {
@@ -117,7 +118,7 @@ async function refuseEncrypted(
 /** How to reach the server, so that a later start without flags opens no other address. */
 function addressOf(given: SettingValues) {
   const { text, isOn } = readers(given);
-  const listen = listenPlan(given, true);
+  const listen = listenAddressOf(given, true);
   const usual = {
     "listen-proto": listen.proto,
     ...(isOn("disable-mtls") && { "disable-mtls": "true" }),

@@ -1,12 +1,9 @@
 /** Where a server or a command looks for storage keys, by the same settings. */
+
+import { defaultServerBundle } from "../../platform/home-directory.ts";
+import { parseSwitch } from "../../platform/values.ts";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
-import {
-  defaultServerBundle,
-  type LoadedConfig,
-  serverValue,
-  variableOf,
-} from "../connection/config-file.ts";
-import { parseSwitch } from "../values.ts";
+import { type LoadedConfig, serverValue, variableOf } from "../connection/config-file.ts";
 import type { SettingValues } from "./settings.ts";
 
 /** A server passes its bundle, which may also be the default one. @throws UsageError */

@@ -1,17 +1,21 @@
-/** The settings of servers that share a store. */
-import { hostname } from "node:os";
+/** Validates the settings for failover between servers, and for joining a cluster of islands. */
+
+import { endpointRule, normalEndpoint } from "../../api/endpoints.ts";
 import { haModes } from "../../api/observation.ts";
-import { UsageError } from "../usage-error.ts";
-import { readers, type SettingValues } from "./settings.ts";
+import { UsageError } from "../../api/usage-error.ts";
+import type { FanOutSettings } from "../../engine/ports/peers.ts";
+import { knownConfigDirectory } from "../../platform/home-directory.ts";
+import { parseDuration, parseTimeLimit, parseWhole } from "../../platform/values.ts";
+import { expandPath } from "../../security/bundle-file.ts";
+import type { HaOptions, IslandSettings } from "../../server/node/options.ts";
+import { defaultOf, readers, type SettingName, type SettingValues } from "./settings.ts";
 
 const leaseMsMin = 5_000;
 const leaseMsMax = 30 * 60_000;
 const singleLeaseMsDefault = 5 * 60_000;
 
-export type HaPlan = ReturnType<typeof haPlan>;
-
 /** @throws UsageError naming the setting */
-export function haPlan(settings: SettingValues) {
+export function haPlan(settings: SettingValues): HaOptions {
   const { text, ms } = readers(settings);
   const mode = text("ha") === "auto" ? "failover" : haModes.find((one) => one === text("ha"));
   if (mode === undefined) {
@@ -43,26 +47,90 @@ function selfOf(text: string): string | undefined {
   throw new UsageError("self must be a URL such as https://host:9341, without password or query");
 }
 
-/** Where others reach a server that listens at `endpoint`. */
-export function reachableAt(endpoint: string): string {
-  return endpoint.replace(/^(https?:\/\/)(0\.0\.0\.0|\[::\])(?=:)/, `$1${hostname()}`);
+/**
+ * Undefined without a `self` that other islands could call: a socket serves only for failover.
+ * @throws UsageError naming the setting
+ */
+export function islandSettingsOf(
+  settings: SettingValues,
+  env: NodeJS.ProcessEnv,
+  server: { readonly hasTls: boolean; readonly isRestored: boolean },
+): IslandSettings | undefined {
+  const { text } = readers(settings);
+  const self = normalEndpoint(text("self"));
+  const join = joinList(text("tc-join"));
+  const fanOut = fanOutOf(settings);
+  if (self === undefined) {
+    if (join.length === 0 && !server.isRestored) return undefined;
+    const flag = join.length === 0 ? "--restored" : "--join";
+    throw new UsageError(`${flag} needs --self, the https:// URL at which the others reach it`);
+  }
+  const others = join.filter((endpoint) => endpoint !== self);
+  if (others.length > 0) checkSecure([self, ...others], server.hasTls);
+  const named = text("tc-client-bundle");
+  return {
+    self,
+    join,
+    joinsOthers: others.length > 0,
+    isRestored: server.isRestored,
+    fanOut,
+    tcBundlePath: () => (named === "" ? undefined : expandPath(named, env)),
+    configDirectory: knownConfigDirectory(env),
+    ...testHooks(env),
+  };
 }
 
-/**
- * The fields of a warning if the owner's clients could not use this standby. It is no refusal: a
- * leaked CA is replaced this way, and the owner may have reloaded its bundle since its claim.
- */
-export function caMismatch(own: readonly string[], owners: readonly string[] | undefined) {
-  if (owners === undefined || own.length + owners.length === 0) return undefined;
-  if (own.some((ca) => owners.includes(ca))) return undefined;
-  const fix =
-    owners.length === 0
-      ? "start this server with --disable-mtls"
-      : "give this server a --bundle from the owner's CA (lockd auth new server)";
+function joinList(text: string): string[] {
+  const given = text.split(",").filter((one) => one.trim() !== "");
+  const endpoints = given.map((one, index) => {
+    const endpoint = normalEndpoint(one);
+    if (endpoint !== undefined) return endpoint;
+    // It is not repeated, since a password is one of the reasons.
+    throw new UsageError(`entry ${index + 1} of --join must be ${endpointRule}`);
+  });
+  const twice = endpoints.find((endpoint, index) => endpoints.indexOf(endpoint) !== index);
+  if (twice !== undefined) throw new UsageError(`--join names ${twice} twice`);
+  return endpoints;
+}
+
+function checkSecure(endpoints: readonly string[], hasTls: boolean): void {
+  if (!hasTls) {
+    throw new UsageError(
+      "--join of other servers needs mTLS, by which servers know each other: make a bundle with " +
+        "'lockd serve --bootstrap DIR', or name one with --bundle",
+    );
+  }
+  const plain = endpoints.find((endpoint) => !endpoint.startsWith("https:"));
+  if (plain === undefined) return;
+  throw new UsageError(`servers that join each other use mTLS, so ${plain} must be https://`);
+}
+
+/** A value that would turn its setting off means the default. */
+function fanOutOf(settings: SettingValues): FanOutSettings {
+  const read = (name: SettingName, parse: (text: string, name: string) => number, above = 0) => {
+    const text = readers(settings).text(name);
+    const value = /^-\d/.test(text) ? 0 : parse(text, name);
+    return value > above ? value : parse(defaultOf(name), name);
+  };
   return {
-    ca: own.join() || "no TLS",
-    owner_ca: owners.join() || "no TLS",
-    effect: "the owner's clients will fail once this server takes over",
-    advice: `unless you are changing the CA, ${fix}`,
+    timeoutMs: read("tc-fanout-timeout", parseDuration),
+    attempts: read("tc-fanout-attempts", (text, name) => parseWhole(text, name, 0)),
+    baseDelayMs: read("tc-fanout-base-delay", parseDuration),
+    maxDelayMs: read("tc-fanout-max-delay", parseDuration),
+    multiplier: read("tc-fanout-multiplier", parseFactor, 1),
+  };
+}
+
+function parseFactor(text: string, name: string): number {
+  if (/^\d+(\.\d+)?$/.test(text)) return Number(text);
+  throw new UsageError(`${name} "${text}" must be a number such as 1.5`);
+}
+
+function testHooks(env: NodeJS.ProcessEnv) {
+  const given = (name: string) => (env.LOCKD_TEST === "1" && env[name]) || undefined;
+  const lease = given("LOCKD_TEST_TC_LEASE_TTL");
+  return {
+    leaseMs: lease === undefined ? undefined : parseTimeLimit(lease, "LOCKD_TEST_TC_LEASE_TTL"),
+    fanOutGate: given("LOCKD_TEST_FANOUT_GATE"),
   };
 }

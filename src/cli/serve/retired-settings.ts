@@ -1,7 +1,8 @@
 /** Settings of older configurations that have no effect here. They are checked, and accepted. */
+
+import { parseDuration, parseSize, parseSwitch, parseWhole } from "../../platform/values.ts";
 import { type LoadedConfig, serverValue, variableOf } from "../connection/config-file.ts";
 import { Flags } from "../flags.ts";
-import { parseDuration, parseSize, parseSwitch, parseWhole } from "../values.ts";
 
 const parseCount = (text: string, what: string) => parseWhole(text, what, Number.MIN_SAFE_INTEGER);
 

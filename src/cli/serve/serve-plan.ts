@@ -1,73 +1,90 @@
 /** Validates the settings and turns them into the server's options. */
 
-import { isIPv4 } from "node:net";
+import { UsageError } from "../../api/usage-error.ts";
 import { type OtlpEndpoint, parseOtlpEndpoint } from "../../platform/otlp/otlp-endpoint.ts";
-import { parseLogLevel } from "../../platform/telemetry.ts";
-import type { ListenerAddress } from "../../server/listener.ts";
+import { type LogLevel, parseLogLevel } from "../../platform/telemetry.ts";
+import { parseSize } from "../../platform/values.ts";
+import type { EngineSettings, NodeOptions } from "../../server/node/options.ts";
 import { blobSettingsOf } from "../store/blob-settings.ts";
-import { UsageError } from "../usage-error.ts";
-import { parseSize } from "../values.ts";
 import { encryptionPlan } from "./encryption-plan.ts";
-import { haPlan } from "./ha-plan.ts";
-import { islandPlan } from "./island-plan.ts";
-import { protectionPlan } from "./protection-plan.ts";
+import { haPlan, islandSettingsOf } from "./ha-plan.ts";
+import {
+  certificateOptionsOf,
+  isLoopback,
+  listenAddressOf,
+  metricsAddressOf,
+  oneOf,
+  serverBundlePath,
+} from "./listener-options.ts";
+import { protectionOptionsOf } from "./protection-options.ts";
 import { givenStore, readers, type SettingName, type SettingValues } from "./settings.ts";
-import { serverBundlePath, tlsPlan, usualListen } from "./tls-plan.ts";
 
-export type ListenPlan = ListenerAddress;
-
-export type ServePlan = ReturnType<typeof servePlan>;
+export interface ServeOptions extends NodeOptions {
+  readonly logLevel: LogLevel;
+}
 
 /** With `isPlain`, bundles are not even looked for. @throws UsageError naming the setting */
 export function servePlan(
   settings: SettingValues,
   env: NodeJS.ProcessEnv,
   { isPlain = false, isRestored = false } = {},
-) {
+): ServeOptions {
   const { text, ms, whole, isOn } = readers(settings);
-  const wholeSeconds = (name: SettingName): number => Math.max(1, Math.ceil(ms(name) / 1000));
   const storeUrl = givenStore(settings, env);
-  const defaultTtlSeconds = wholeSeconds("default-ttl");
-  const maxTtlSeconds = wholeSeconds("max-ttl");
-  if (maxTtlSeconds < defaultTtlSeconds) {
-    throw new UsageError(`max-ttl ${text("max-ttl")} is below default-ttl ${text("default-ttl")}`);
-  }
+  const engineSettings = engineSettingsOf(settings);
   checkUnused(settings);
   const profilingMetrics = isOn("enable-profiling-metrics");
   if (profilingMetrics && text("metrics-listen") === "") {
     throw new UsageError("enable-profiling-metrics needs metrics-listen");
   }
-  const tls = isPlain ? undefined : tlsPlan(settings, env);
-  const listen = listenPlan(settings, tls !== undefined);
-  const queues = queuesPlan(settings, storeUrl);
+  const tls = isPlain ? undefined : certificateOptionsOf(settings, env);
+  const listen = listenAddressOf(settings, tls !== undefined);
+  const queues = queueSettingsOf(settings, storeUrl);
   const protection = (isPlainLoopback: boolean) =>
-    protectionPlan(settings, { isPlainLoopback, consumersMax: queues.consumersMax });
+    protectionOptionsOf(settings, { isPlainLoopback, consumersMax: queues.consumersMax });
   return {
     storeUrl,
     encryption: encryptionPlan(settings, env, serverBundlePath(settings, env)),
     ha: haPlan(settings),
-    /** Undefined: transactions stay on this store. */
-    island: islandPlan(settings, env, { hasTls: tls !== undefined, isRestored }),
+    island: islandSettingsOf(settings, env, { hasTls: tls !== undefined, isRestored }),
     blobs: blobSettingsOf(settings, env),
     listen,
-    /** Undefined: plain HTTP. */
     tls,
     ...protection(tls === undefined && listen.proto !== "unix" && isLoopback(listen.host)),
-    /** Local programs fare the same whether or not a plain listener also takes remote ones. */
+    // Local clients are treated the same whether or not the listener also accepts remote ones.
     sparesLoopback: protection(true).guard === undefined,
     defaultNamespace: text("default-namespace"),
+    engine: { ...engineSettings, queues },
+    drainGraceMs: ms("drain-grace"),
+    shutdownTimeoutMs: ms("shutdown-timeout"),
+    bodyIdleTimeoutMs: text("body-idle-timeout") === "" ? undefined : ms("body-idle-timeout"),
+    sweep: {
+      intervalMs: ms("sweeper-interval"),
+      idleMsMin: ms("idle-sweep-grace"),
+      opsMax: whole("idle-sweep-max-ops", 0),
+      runtimeMsMax: ms("idle-sweep-max-runtime"),
+    },
+    logLevel: logLevelOf(text("log-level")),
+    metricsListen: metricsAddressOf(text("metrics-listen")),
+    profilingMetrics,
+    otlpEndpoint: otlpEndpointOf(text("otlp-endpoint")),
+  };
+}
+
+function engineSettingsOf(settings: SettingValues): EngineSettings {
+  const { text, ms } = readers(settings);
+  const wholeSeconds = (name: SettingName): number => Math.max(1, Math.ceil(ms(name) / 1000));
+  const defaultTtlSeconds = wholeSeconds("default-ttl");
+  const maxTtlSeconds = wholeSeconds("max-ttl");
+  if (maxTtlSeconds < defaultTtlSeconds) {
+    throw new UsageError(`max-ttl ${text("max-ttl")} is below default-ttl ${text("default-ttl")}`);
+  }
+  return {
     jsonBytesMax: parseSize(text("json-max"), "json-max"),
     attachmentBytesMax: parseSize(text("attachment-max"), "attachment-max"),
     defaultTtlSeconds,
     maxTtlSeconds,
     acquireBlockSeconds: wholeSeconds("acquire-block"),
-    drainGraceMs: ms("drain-grace"),
-    shutdownTimeoutMs: ms("shutdown-timeout"),
-    bodyIdleTimeoutMs: text("body-idle-timeout") === "" ? undefined : ms("body-idle-timeout"),
-    sweepIntervalMs: ms("sweeper-interval"),
-    sweepGraceMs: ms("idle-sweep-grace"),
-    sweepOpsMax: whole("idle-sweep-max-ops", 0),
-    sweepRuntimeMsMax: ms("idle-sweep-max-runtime"),
     transactions: {
       retentionSeconds: wholeSeconds("tc-decision-retention"),
       // Unless set explicitly, replays run at least as often as the sweeper.
@@ -76,17 +93,10 @@ export function servePlan(
           ? Math.min(ms("txn-replay-interval"), ms("sweeper-interval"))
           : ms("txn-replay-interval"),
     },
-    logLevel: logLevelPlan(text("log-level")),
-    /** Undefined: metrics are off. */
-    metricsListen: metricsListenPlan(text("metrics-listen")),
-    profilingMetrics,
-    /** Undefined: tracing is off. */
-    otlpEndpoint: otlpPlan(text("otlp-endpoint")),
-    queues,
   };
 }
 
-function logLevelPlan(text: string) {
+function logLevelOf(text: string) {
   const level = parseLogLevel(text);
   if (level !== undefined) return level;
   const known = "trace, debug, info, warn, error, fatal or none";
@@ -96,7 +106,7 @@ function logLevelPlan(text: string) {
 /** An idle consumer costs memory but no CPU, so the default does not depend on the processors. */
 const consumersMaxDefault = 10_000;
 
-function queuesPlan(settings: SettingValues, storeUrl: string) {
+function queueSettingsOf(settings: SettingValues, storeUrl: string) {
   const { ms, whole, isOn } = readers(settings);
   return {
     consumersMax: whole("queue-max-consumers", 0) || consumersMaxDefault,
@@ -122,45 +132,7 @@ function checkUnused(settings: SettingValues): void {
   isOn("disable-mem-queue-watch");
 }
 
-function oneOf<const Word extends string>(
-  name: SettingName,
-  text: string,
-  words: readonly Word[],
-): Word {
-  const found = words.find((word) => word === text);
-  if (found !== undefined) return found;
-  throw new UsageError(`${name} "${text}" must be one of ${words.join(", ")}`);
-}
-
-export function listenPlan(settings: SettingValues, hasTls: boolean): ListenPlan {
-  const { text, isOn } = readers(settings);
-  const listen = text("listen") || usualListen(hasTls);
-  const protos = ["tcp", "tcp4", "tcp6", "unix"] as const;
-  const proto = oneOf("listen-proto", settings["listen-proto"].text, protos);
-  if (proto === "unix") {
-    if (text("listen") === "") {
-      throw new UsageError("listen-proto unix needs --listen PATH");
-    }
-    return { proto, path: listen };
-  }
-  const { host, port } = hostAndPort(listen, "listen", "127.0.0.1:9341");
-  if (!hasTls && !isOn("disable-mtls") && !isLoopback(host)) {
-    throw new UsageError(
-      `listen ${listen} is reachable from other machines, and there is no server bundle: make ` +
-        "one with 'lockd serve --bootstrap DIR', name one with --bundle, or say " +
-        "--disable-mtls to use plain HTTP there",
-    );
-  }
-  return { proto, host, port };
-}
-
-/** Metrics always use plain HTTP, so a non-loopback address needs no `--disable-mtls`. */
-function metricsListenPlan(listen: string): ListenPlan | undefined {
-  if (listen === "") return undefined;
-  return { proto: "tcp", ...hostAndPort(listen, "metrics-listen", "127.0.0.1:9342") };
-}
-
-function otlpPlan(text: string): OtlpEndpoint | undefined {
+function otlpEndpointOf(text: string): OtlpEndpoint | undefined {
   if (text === "") return undefined;
   const endpoint = parseOtlpEndpoint(text);
   if (endpoint !== undefined) return endpoint;
@@ -168,20 +140,4 @@ function otlpPlan(text: string): OtlpEndpoint | undefined {
     `otlp-endpoint "${text}" must be http(s)://host:4318 (OTLP over HTTP), or host:4317 or ` +
       "grpc(s)://host:4317 (OTLP over gRPC)",
   );
-}
-
-function hostAndPort(text: string, what: string, example: string) {
-  const match = /^(?:\[([^\]]*)\]|([^:]*)):(\d{1,5})$/.exec(text);
-  const port = Number(match?.[3]);
-  if (match === null || port > 65_535) {
-    const isPath = what === "listen" && /^(unix:|\/|\.)/.test(text);
-    const socket = isPath ? "; for a socket say --listen-proto unix --listen /run/lockd.sock" : "";
-    throw new UsageError(`${what} "${text}" must be host:port, for example ${example}${socket}`);
-  }
-  return { host: match[1] ?? match[2] ?? "", port };
-}
-
-function isLoopback(host: string): boolean {
-  if (host === "localhost" || host === "::1") return true;
-  return isIPv4(host) && host.startsWith("127.");
 }

@@ -1,12 +1,17 @@
 /** `lockd serve` from its flags: bootstrap if asked, read the settings, run the server. */
-import { openTelemetry, parseLogLevel } from "../../platform/telemetry.ts";
-import { loadConfig } from "../connection/config-file.ts";
+
+import { isatty } from "node:tty";
+import type { Telemetry } from "../../engine/ports/telemetry.ts";
+import { type LogLevel, openTelemetry, parseLogLevel } from "../../platform/telemetry.ts";
+import type { ProcessControl } from "../../server/node/life-cycle.ts";
+import type { NodeOptions } from "../../server/node/options.ts";
+import { type LoadedConfig, loadConfig } from "../connection/config-file.ts";
 import { writeOut } from "../output/output.ts";
+import { SignalWatch } from "../run/signals.ts";
 import type { BootstrapFiles } from "./bootstrap.ts";
-import { type Override, overridesOf } from "./overrides.ts";
+import { type Override, overridesOf } from "./config-conflicts.ts";
 import { missedSettings } from "./retired-settings.ts";
-import { runServer } from "./run-server.ts";
-import { type ServePlan, servePlan } from "./serve-plan.ts";
+import { servePlan } from "./serve-plan.ts";
 import { readSettings, type SettingName, type SettingValues, unknownKeys } from "./settings.ts";
 
 export interface ServeInput {
@@ -30,34 +35,80 @@ export async function serve(input: ServeInput): Promise<number> {
     files === undefined || given.bundle.text !== ""
       ? given
       : { ...given, bundle: { text: files.server, source: "file" as const } };
-  const plan = servePlan(settings, env, { isRestored: input.isRestored });
+  const options = servePlan(settings, env, { isRestored: input.isRestored });
+  const telemetry = openLog(options.logLevel);
   const overrides = await overridesOf(settings, config, env);
-  for (const override of overrides) {
-    logAt(plan.logLevel).warn("cli.root", "config.overridden", { ...override });
-  }
+  for (const override of overrides)
+    telemetry.warn("cli.root", "config.overridden", { ...override });
   for (const key of missedSettings(input.flags, env, config)) {
-    logAt(plan.logLevel).warn("cli.root", "config.no_effect", { key });
+    telemetry.warn("cli.root", "config.no_effect", { key });
   }
-  return await runServer({
-    plan,
+  return await runServer(options, {
     version: input.version,
-    ...logForm(env),
-    configPath: config.path,
-    unknownKeys: unknownKeys(config),
-    beside: files && (({ endpoints }) => announce(files, settings, endpoints[0] ?? "", overrides)),
+    telemetry,
+    config,
+    onReload: onHangUp,
+    task:
+      files && (({ server }) => announce(files, settings, server.endpoints[0] ?? "", overrides)),
   });
 }
 
-function logForm(env: NodeJS.ProcessEnv) {
-  return {
-    logMode: env.LOCKD_LOG_MODE === "console" ? "console" : "json",
-    verboseFields: env.LOCKD_LOG_VERBOSE_FIELDS === "1",
-  } as const;
+/** Runs a node until SIGINT or SIGTERM; returns the exit code. */
+export async function runServer(
+  options: NodeOptions,
+  { config, ...control }: Omit<ProcessControl, "signal"> & { readonly config: LoadedConfig },
+): Promise<number> {
+  const signal = endSignal();
+  logStart(control.version, config, control.telemetry);
+  const { runNode } = await import("../../server/node/life-cycle.ts");
+  return await runNode(options, { ...control, signal });
 }
 
-function logAt(level: ServePlan["logLevel"]) {
-  const { logMode: mode, verboseFields } = logForm(process.env);
-  return openTelemetry({ level, mode, verboseFields });
+function logStart(version: string, config: LoadedConfig, telemetry: Telemetry): void {
+  telemetry.info("server.lifecycle.init", `welcome to lockd ${version}`, {
+    version,
+    pid: process.pid,
+    uid: process.getuid?.(),
+    gid: process.getgid?.(),
+  });
+  const { path } = config;
+  if (path !== undefined) telemetry.info("cli.root", "loaded config file", { path });
+  telemetry.info("server.lifecycle.init", "json compaction configured", { impl: "lockd" });
+  for (const key of unknownKeys(config)) telemetry.warn("cli.root", "config.unknown_key", { key });
+}
+
+function openLog(level: LogLevel): Telemetry {
+  const { LOCKD_LOG_MODE: mode, LOCKD_LOG_VERBOSE_FIELDS: verbose } = process.env;
+  return openTelemetry({
+    level,
+    mode: mode === "console" ? "console" : "json",
+    verboseFields: verbose === "1",
+  });
+}
+
+/**
+ * Aborts on the first SIGINT or SIGTERM, even during startup, for a clean shutdown. A second
+ * signal exits the process at once.
+ */
+function endSignal(): AbortSignal {
+  const ending = new AbortController();
+  const onSignal = (name: NodeJS.Signals): void => {
+    if (ending.signal.aborted) process.exit(name === "SIGINT" ? 130 : 143);
+    ending.abort();
+  };
+  // A script that starts a server in the background may end it with SIGINT.
+  new SignalWatch(["SIGINT", "SIGTERM"], onSignal, { evenIgnored: true });
+  return ending.signal;
+}
+
+/** Calls `onReload` at SIGHUP, unless that came because the server's terminal is gone. */
+function onHangUp(onReload: () => void): void {
+  const hadTerminal = isatty(2);
+  const onSignal = (): void => {
+    if (hadTerminal && !isatty(2)) process.off("SIGHUP", onSignal).kill(process.pid, "SIGHUP");
+    else onReload();
+  };
+  process.on("SIGHUP", onSignal);
 }
 
 async function prepare(directory: string, { config, typed }: ServeInput): Promise<BootstrapFiles> {
@@ -70,7 +121,7 @@ async function prepare(directory: string, { config, typed }: ServeInput): Promis
     given: early,
     env,
     nowMs: Date.now(),
-    telemetry: logAt(parseLogLevel(early["log-level"].text) ?? "info"),
+    telemetry: openLog(parseLogLevel(early["log-level"].text) ?? "info"),
   });
 }
 

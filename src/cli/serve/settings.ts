@@ -3,17 +3,18 @@
  * file. `serve`, `config gen` and `config show` are derived from this table.
  */
 import type { Interfaces } from "@oclif/core";
+import { UsageError } from "../../api/usage-error.ts";
+import { expandStoreUrl } from "../../platform/home-directory.ts";
+import { withoutSecrets } from "../../platform/text.ts";
+import { parseDuration, parseSwitch, parseWhole } from "../../platform/values.ts";
 import {
-  expandStoreUrl,
   type LoadedConfig,
   loadConfig,
   serverValue,
   variableOf,
 } from "../connection/config-file.ts";
 import { Flags, globalFlags } from "../flags.ts";
-import { asLines, withoutSecrets } from "../output/plain-text.ts";
-import { UsageError } from "../usage-error.ts";
-import { parseDuration, parseSwitch, parseWhole } from "../values.ts";
+import { asLines } from "../output/plain-text.ts";
 import { retiredFlags } from "./retired-settings.ts";
 
 /** The default (which also gives the type), the help text, and optionally the allowed values. */

@@ -1,15 +1,15 @@
 import { existsSync } from "node:fs";
 import path from "node:path";
 import { failure } from "../../api/errors.ts";
+import { UsageError } from "../../api/usage-error.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
-import { configDirectory, expandHome } from "../../cli/connection/config-file.ts";
 import { destructiveFlags, Flags } from "../../cli/flags.ts";
 import { writeResult } from "../../cli/output/output.ts";
 import { asLines } from "../../cli/output/plain-text.ts";
-import { replaceFile, writing } from "../../cli/output/replace-file.ts";
+import { usualListenFor } from "../../cli/serve/listener-options.ts";
 import { configJson, configText, readSettings } from "../../cli/serve/settings.ts";
-import { usualListenFor } from "../../cli/serve/tls-plan.ts";
-import { UsageError } from "../../cli/usage-error.ts";
+import { configDirectory, expandHome } from "../../platform/home-directory.ts";
+import { replaceFile, writing } from "../../platform/replace-file.ts";
 
 export default class ConfigGen extends BaseCommand {
   static override summary = "Write a config file with every server setting and its default";

@@ -1,9 +1,10 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { clientConfig, type Mode, selectMode } from "../../cli/connection/connect.ts";
 import { jsonText, writeOut } from "../../cli/output/output.ts";
-import { asLines, withoutSecrets } from "../../cli/output/plain-text.ts";
+import { asLines } from "../../cli/output/plain-text.ts";
+import { usualListenFor } from "../../cli/serve/listener-options.ts";
 import { readSettings, shownSettings } from "../../cli/serve/settings.ts";
-import { usualListenFor } from "../../cli/serve/tls-plan.ts";
+import { withoutSecrets } from "../../platform/text.ts";
 
 export default class ConfigShow extends BaseCommand {
   static override summary = "Show the settings in effect and where each one comes from";

@@ -1,4 +1,5 @@
 /** dequeue and subscribe, with and without state. */
+
 import assert from "node:assert";
 import { randomUUID } from "node:crypto";
 import { setImmediate } from "node:timers/promises";

@@ -1,7 +1,6 @@
 import { failure } from "../../api/errors.ts";
 import type { AnyOperation } from "../../api/operations/operation.ts";
-import type { Exchange } from "../http/exchange.ts";
-import { errorAnswer } from "../http/exchange.ts";
+import { type Exchange, errorAnswer } from "../http/exchange.ts";
 
 /** The handler of one call of the operation table. */
 export interface Route {

@@ -36,7 +36,7 @@ const overdueMs = 500;
 
 const sys = "control.qrf.controller";
 
-export interface SheddingPlan {
+export interface SheddingOptions {
   /** All limits, and those among them that the operator chose. */
   readonly limits: Limits;
   readonly chosenLimits: Limits;
@@ -53,7 +53,7 @@ export interface SheddingPlan {
 }
 
 export interface ShedderParts {
-  readonly plan: SheddingPlan;
+  readonly options: SheddingOptions;
   readonly inFlight: CallsInFlight;
   /** Never throws. */
   readonly sampleMachine: () => MachineSample;
@@ -105,7 +105,7 @@ export class LoadShedder {
   /** Logs the limits and starts sampling, which keeps no process alive. */
   start(): void {
     if (this.#timer !== undefined) return;
-    this.#parts.telemetry.info(sys, "lockd.qrf.limits", limitFields(this.#parts.plan));
+    this.#parts.telemetry.info(sys, "lockd.qrf.limits", limitFields(this.#parts.options));
     this.#sampled = { atMs: this.#parts.clock.monotonicMs(), arrivals: this.#arrivals };
     this.#scheduleSample();
   }
@@ -142,22 +142,22 @@ export class LoadShedder {
   }
 
   #paceEngaged({ load, neverShed }: PacedKind, request: LeaseAddress, call: LockdCall | undefined) {
-    const [{ plan }, sample, { state }] = [this.#parts, this.#sample, this.#status];
+    const [{ options }, sample, { state }] = [this.#parts, this.#sample, this.#status];
     if (!this.#isPacing || sample === undefined) return undefined;
     const { reading } = sample;
-    const isChosen = isPaced(load, state, reading, plan.chosenLimits);
+    const isChosen = isPaced(load, state, reading, options.chosenLimits);
     if (!isChosen) {
       const holdsLease = (request.leaseId ?? "") !== "";
       if (holdsLease || !isBackedUp(sample)) return undefined;
-      if (!isPaced(load, state, reading, plan.limits)) return undefined;
+      if (!isPaced(load, state, reading, options.limits)) return undefined;
     }
-    const dueMs = delayMsOf(load, this.#status, reading, plan);
-    const delayMs = neverShed ? Math.min(dueMs, plan.waitMsMax) : dueMs;
-    if (delayMs > plan.waitMsMax) {
+    const dueMs = delayMsOf(load, this.#status, reading, options);
+    const delayMs = neverShed ? Math.min(dueMs, options.waitMsMax) : dueMs;
+    if (delayMs > options.waitMsMax) {
       const details = { retryAfterMs: delayMs, qrfState: state };
       return Promise.reject(failure("throttled", "perimeter defence engaged", details));
     }
-    return isChosen || plan.hasChosenDelays ? this.#delay(delayMs, call) : this.#giveWay(call);
+    return isChosen || options.hasChosenDelays ? this.#delay(delayMs, call) : this.#giveWay(call);
   }
 
   async #delay(delayMs: number, call: LockdCall | undefined): Promise<void> {
@@ -181,8 +181,8 @@ export class LoadShedder {
   }
 
   #scheduleSample(): void {
-    const { clock, plan } = this.#parts;
-    const timer = clock.schedule(plan.sampleMs, async () => {
+    const { clock, options } = this.#parts;
+    const timer = clock.schedule(options.sampleMs, async () => {
       // The sample queues like a call, which measures the backlog in the sockets and in the line.
       // From the end of a turn on: most calls over HTTP are made only then.
       await nextTurn();
@@ -197,15 +197,15 @@ export class LoadShedder {
 
   #sampleIfOverdue(): void {
     if (this.#timer === undefined) return;
-    const { clock, plan } = this.#parts;
-    const lagMs = clock.monotonicMs() - this.#sampled.atMs - plan.sampleMs;
+    const { clock, options } = this.#parts;
+    const lagMs = clock.monotonicMs() - this.#sampled.atMs - options.sampleMs;
     if (lagMs >= overdueMs) this.#takeSample(lagMs, this.#arrivals - this.#sampled.arrivals);
   }
 
   #takeSample(lagMs: number, queued: number): void {
-    const { plan, inFlight, sampleMachine, clock, telemetry, measures } = this.#parts;
+    const { options, inFlight, sampleMachine, clock, telemetry, measures } = this.#parts;
     const machine = sampleMachine();
-    const headroom = machine.includesReclaimable ? 0 : plan.headroomPercent;
+    const headroom = machine.includesReclaimable ? 0 : options.headroomPercent;
     const reading = {
       ...inFlight.takePeak(),
       memoryPercent: Math.max(0, machine.memoryPercent - headroom),
@@ -220,13 +220,13 @@ export class LoadShedder {
     this.#sample = sample;
     this.#sampled = { atMs: nowMs, arrivals: this.#arrivals };
     measures?.count("lockd.lsf.sample", 1, {});
-    if (plan.logMs > 0 && nowMs - this.#loggedAtMs >= plan.logMs) {
+    if (options.logMs > 0 && nowMs - this.#loggedAtMs >= options.logMs) {
       this.#loggedAtMs = nowMs;
       telemetry.trace("control.lsf.observer", "lockd.lsf.sample", sampleFields(sample));
     }
     const from = this.#status.state;
-    const limits = isBackedUp(sample) ? plan.limits : plan.chosenLimits;
-    this.#status = nextStatus(this.#status, reading, limits, plan.recoverySamples);
+    const limits = isBackedUp(sample) ? options.limits : options.chosenLimits;
+    this.#status = nextStatus(this.#status, reading, limits, options.recoverySamples);
     const { state, reason } = this.#status;
     if (state === from) return;
     const labels = { lockd_qrf_from: from, lockd_qrf_to: state, lockd_qrf_reason: reason };
@@ -255,7 +255,7 @@ function sampleFields({ machine, reading, lagMs, queued }: LoadSample): LogField
 }
 
 /** For each measure that has limits, such as `cpu_percent: "soft 50, hard 85 when backed up"`. */
-function limitFields({ limits, chosenLimits, delaysMs, waitMsMax }: SheddingPlan): LogFields {
+function limitFields({ limits, chosenLimits, delaysMs, waitMsMax }: SheddingOptions): LogFields {
   const fields = (Object.keys(limits) as (keyof Limits)[]).map((measure) => {
     const texts = (["soft", "hard"] as const).flatMap((level) => {
       const when = chosenLimits[measure][level] > 0 ? "" : " when backed up";

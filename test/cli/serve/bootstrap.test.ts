@@ -2,8 +2,8 @@ import { existsSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } f
 import { describe, expect, test } from "vitest";
 import { loadConfig } from "../../../src/cli/connection/config-file.ts";
 import { type BootstrapInput, bootstrap } from "../../../src/cli/serve/bootstrap.ts";
+import { overridesOf } from "../../../src/cli/serve/config-conflicts.ts";
 import { type Invitation, invitationText, invite } from "../../../src/cli/serve/invitation.ts";
-import { overridesOf } from "../../../src/cli/serve/overrides.ts";
 import { servePlan } from "../../../src/cli/serve/serve-plan.ts";
 import { readSettings, unknownKeys } from "../../../src/cli/serve/settings.ts";
 import { openTelemetry } from "../../../src/platform/telemetry.ts";
@@ -63,8 +63,8 @@ test.each<[Flags, object]>([
   [{ listen: "127.0.0.1:0" }, { listen: { port: 9341 } }],
   [{ listen: "s", "listen-proto": "unix" }, { listen: { path: `${process.cwd()}/s` } }],
   [{ "disable-mtls": "true" }, { listen: { host: "127.0.0.1" }, tls: undefined }],
-])("after a first start with %j, one without flags has %j", async (flags, plan) => {
-  expect(servePlan((await boot({}, flags)).settings, {})).toMatchObject(plan);
+])("after a first start with %j, one without flags has %j", async (flags, nodeOptions) => {
+  expect(servePlan((await boot({}, flags)).settings, {})).toMatchObject(nodeOptions);
 });
 
 test("a mistyped address makes nothing", async () => {

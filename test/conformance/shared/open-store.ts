@@ -1,12 +1,13 @@
 /** The two ways to use a shared store in this process: through a server, or directly. */
-import { startNode } from "../../../src/cli/serve/serving-node.ts";
+
 import { HttpLockd } from "../../../src/client/transports/http/http-lockd.ts";
 import { LocalLockd } from "../../../src/client/transports/in-process/local-lockd.ts";
 import type { MachineClock } from "../../../src/engine/ports/clock.ts";
 import { telemetryOf } from "../../../src/engine/ports/telemetry.ts";
 import { SystemClock } from "../../../src/platform/clock.ts";
+import { startNode } from "../../../src/server/node/node.ts";
 import type { Blobs } from "../../../src/storage/blobs/blobs.ts";
-import { planOf, type Settings } from "../../support/fleet.ts";
+import { nodeOptionsOf, type Settings } from "../../support/fleet.ts";
 import { type SharedStore, settingsIn, temporaryDirectory } from "../../support/shared-stores.ts";
 import { expect, type OpenedLockd, patient } from "../lockd-suite.ts";
 
@@ -36,7 +37,7 @@ export async function openServer(
   options: Ports & { readonly settings?: Settings; readonly wire?: "first" | "never" } = {},
 ): Promise<OpenedServer> {
   const { blobs, machine = new SystemClock(), settings, wire = "never" } = options;
-  const plan = planOf(
+  const nodeOptions = nodeOptionsOf(
     { store, ...serverSettings, ...settings },
     { env: { ...env, LOCKD_CACHE_DIR: temporaryDirectory() } },
   );
@@ -49,7 +50,13 @@ export async function openServer(
   const onBug = (): void => {
     hasBug = true;
   };
-  const node = await startNode({ plan, telemetry, onBug, blobs, clock: machine, version: "1.2.3" });
+  const node = await startNode(nodeOptions, {
+    telemetry,
+    onBug,
+    blobs,
+    clock: machine,
+    version: "1.2.3",
+  });
   const url = node?.server.endpoints[0] ?? "";
   const lockd = new HttpLockd({ ...patient, endpoints: url, wire });
   return {

@@ -31,7 +31,7 @@ function shedding(flags: SettingFlags, load: Partial<MachineSample> = {}) {
   const { lines, telemetry } = logLines();
   const machine = { ...idle, ...load };
   const inFlight = new CallsInFlight();
-  const plan = protectionOf(flags).shedding ?? expect.unreachable();
+  const options = protectionOf(flags).shedding ?? expect.unreachable();
   let afterTimer: (() => void) | undefined;
   const hooked: Clock = {
     wallMs: () => clock.wallMs(),
@@ -46,7 +46,7 @@ function shedding(flags: SettingFlags, load: Partial<MachineSample> = {}) {
   };
   const sampleMachine = () => ({ ...machine });
   const shedder: LoadShedder = new LoadShedder({
-    plan,
+    options,
     inFlight,
     sampleMachine,
     clock: hooked,

@@ -1,19 +1,20 @@
 /** One seed of the upload fuzzer: a server, its clients, and the look for leftovers at the end. */
+
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { vi } from "vitest";
-import { ServerCertificates } from "../../../src/cli/serve/server-certificates.ts";
-import { type ServingNode, startNode } from "../../../src/cli/serve/serving-node.ts";
 import { Pool } from "../../../src/engine/pool.ts";
 import { telemetryOf } from "../../../src/engine/ports/telemetry.ts";
 import { createClient } from "../../../src/index.ts";
 import { SystemClock } from "../../../src/platform/clock.ts";
+import { ServerCertificates } from "../../../src/server/node/certificates.ts";
+import { type ServingNode, startNode } from "../../../src/server/node/node.ts";
 import { Router } from "../../../src/server/router.ts";
 import type { Blobs } from "../../../src/storage/blobs/blobs.ts";
 import { PartBuffer } from "../../../src/storage/log/part-buffer.ts";
 import { openStore } from "../../../src/storage/open.ts";
 import type { Rng } from "../../sim/rng.ts";
-import { planOf } from "../../support/fleet.ts";
+import { nodeOptionsOf } from "../../support/fleet.ts";
 import { until } from "../../support/until.ts";
 import { serverBundle, user } from "../tls/tls-story.ts";
 import { Http2Client, presenting } from "../tls-clients.ts";
@@ -37,7 +38,7 @@ export class FuzzRun {
   readonly events: string[] = [];
   readonly #store: FuzzedStore;
   readonly #directory: string;
-  readonly #plan: ReturnType<typeof planOf>;
+  readonly #nodeOptions: ReturnType<typeof nodeOptionsOf>;
   readonly #models = { a: new KeyModel(), b: new KeyModel() };
   readonly #errors: unknown[] = [];
   readonly #requests = vi.spyOn(Router.prototype, "handle");
@@ -63,7 +64,7 @@ export class FuzzRun {
       // Some uploads to a log then go through temporary files.
       "s3-encrypt-buffer-budget": "256KiB",
     };
-    this.#plan = planOf(settings, { env: store.env ?? {} });
+    this.#nodeOptions = nodeOptionsOf(settings, { env: store.env ?? {} });
   }
 
   /** @throws the first thing that the model does not allow */
@@ -83,14 +84,18 @@ export class FuzzRun {
   }
 
   async #start(): Promise<ServingNode> {
-    const plan = this.#plan;
+    const nodeOptions = this.#nodeOptions;
     const telemetry = telemetryOf((level) => (_sys, event, fields) => {
       if (level === "error") this.#errors.push({ event, ...fields });
     });
-    const certificates = plan.tls && new ServerCertificates(plan.tls, telemetry);
+    const certificates = nodeOptions.tls && new ServerCertificates(nodeOptions.tls, telemetry);
     const onBug = (): void => void this.#errors.push("a broken invariant");
-    const parts = { plan, telemetry, certificates, onBug, blobs: this.#store.blobs };
-    const node = await startNode({ ...parts, clock: new SystemClock(), version: "1.2.3" });
+    const parts = { telemetry, certificates, onBug, blobs: this.#store.blobs };
+    const node = await startNode(nodeOptions, {
+      ...parts,
+      clock: new SystemClock(),
+      version: "1.2.3",
+    });
     assert(node !== undefined);
     this.#closers.push(node.stop);
     return node;
@@ -155,7 +160,7 @@ export class FuzzRun {
   /** Counts them while no server runs. */
   async #storedBodies(): Promise<number> {
     const { url, blobs } = this.#store;
-    const { encryption, blobs: settings } = this.#plan;
+    const { encryption, blobs: settings } = this.#nodeOptions;
     // Before it is opened, which would remove temporary files.
     const files = contentFiles(`${this.#directory}/store`).length;
     const log = { settings, ports: blobs && { blobs } };

@@ -3,7 +3,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import type { Store } from "../../../src/engine/ports/store.ts";
 import { everyRoute } from "../../../src/server/router.ts";
 import { storeWith } from "../../../src/storage/decorators/store-with.ts";
-import { planOf } from "../../support/fleet.ts";
+import { nodeOptionsOf } from "../../support/fleet.ts";
 import { until } from "../../support/until.ts";
 import { tlsStory, user } from "../tls/tls-story.ts";
 import { presenting } from "../tls-clients.ts";
@@ -15,7 +15,7 @@ const events = "/v1/x/events";
 const announced = { "content-length": "100000" };
 
 async function story(protocol: string, options: Parameters<typeof tlsStory>[0] = {}) {
-  const { bodyIdleTimeoutMs } = planOf({ store: "mem://" });
+  const { bodyIdleTimeoutMs } = nodeOptionsOf({ store: "mem://" });
   const told = await tlsStory({ serverOptions: { bodyIdleTimeoutMs }, ...options });
   const { clock, server, url } = told;
   const open = protocol === "HTTP/2" ? overHttp2(told.http2()) : overHttp1(url, presenting(user));

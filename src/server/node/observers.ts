@@ -2,21 +2,19 @@
  * Metrics, tracing and load shedding of a server, each loaded only when enabled. When disabled they
  * cost nothing: the store, the engine and the routes are not wrapped.
  */
+
 import type { ServedLockd } from "../../api/lockd.ts";
 import type { Clock } from "../../engine/ports/clock.ts";
 import type { Store } from "../../engine/ports/store.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
-import type { LockdMetrics } from "../../server/metrics/lockd-metrics.ts";
-import type { MetricsOptions, RunningMetrics } from "../../server/metrics/metrics-server.ts";
-import type { RequestObserver } from "../../server/observe/request-observer.ts";
 import type { AroundStoreCall } from "../../storage/decorators/observed-store.ts";
-import type { ServePlan } from "./serve-plan.ts";
+import type { LockdMetrics } from "../metrics/lockd-metrics.ts";
+import type { MetricsOptions, RunningMetrics } from "../metrics/metrics-server.ts";
+import type { RequestObserver } from "../observe/request-observer.ts";
+import type { ObserverOptions } from "./options.ts";
 
 export interface ObserversInput {
-  readonly plan: Pick<
-    ServePlan,
-    "metricsListen" | "profilingMetrics" | "otlpEndpoint" | "shedding"
-  >;
+  readonly options: ObserverOptions;
   readonly version: string;
   readonly defaultNamespace: string;
   readonly telemetry: Telemetry;
@@ -31,7 +29,7 @@ type Scraped = Pick<
 export type Observers = Awaited<ReturnType<typeof openObservers>>;
 
 export async function openObservers(input: ObserversInput) {
-  const { metricsListen: listener } = input.plan;
+  const { metricsListen: listener } = input.options;
   const measures = await openMetrics(input);
   const tracing = await openTraces(input);
   const load = await openLoad(input, measures);
@@ -40,7 +38,7 @@ export async function openObservers(input: ObserversInput) {
   let { telemetry } = input;
   let listening: RunningMetrics | undefined;
   if (tracing !== undefined) {
-    const { tracedRequests } = await import("../../server/observe/traced-requests.ts");
+    const { tracedRequests } = await import("../observe/traced-requests.ts");
     const { tracedStoreCalls } = await import("../../storage/decorators/observed-store.ts");
     const { tracedTelemetry } = await import("../../platform/otlp/otlp-tracing.ts");
     requests = tracedRequests(tracing);
@@ -48,9 +46,7 @@ export async function openObservers(input: ObserversInput) {
     telemetry = tracedTelemetry(telemetry, tracing);
   }
   if (measures !== undefined) {
-    const { meteredRequests, meteredStoreCalls } = await import(
-      "../../server/metrics/metered-calls.ts"
-    );
+    const { meteredRequests, meteredStoreCalls } = await import("../metrics/metered-calls.ts");
     requests = meteredRequests(measures, requests);
     aroundStore.push(meteredStoreCalls(measures));
   }
@@ -73,7 +69,7 @@ export async function openObservers(input: ObserversInput) {
     async listen(scraped: Scraped): Promise<void> {
       load?.shedder?.start();
       if (load === undefined || measures === undefined || listener === undefined) return;
-      const { startMetrics } = await import("../../server/metrics/metrics-server.ts");
+      const { startMetrics } = await import("../metrics/metrics-server.ts");
       const parts = { metrics: measures, listener, telemetry };
       listening = await startMetrics({ ...scraped, ...load, ...parts });
     },
@@ -90,32 +86,32 @@ export async function openObservers(input: ObserversInput) {
 /** What metrics and load shedding share: one count of the calls, and one view of the machine. */
 async function openLoad(input: ObserversInput, measures: LockdMetrics | undefined) {
   const { clock, telemetry } = input;
-  const { shedding: plan } = input.plan;
-  if (plan === undefined && measures === undefined) return undefined;
+  const { shedding } = input.options;
+  if (shedding === undefined && measures === undefined) return undefined;
   const [{ CallsInFlight }, { watchedLockd }, { LoadShedder }, { MachineLoadSampler }] =
     await Promise.all([
-      import("../../server/protection/calls-in-flight.ts"),
-      import("../../server/protection/watched-calls.ts"),
-      import("../../server/protection/load-shedder.ts"),
+      import("../protection/calls-in-flight.ts"),
+      import("../protection/watched-calls.ts"),
+      import("../protection/load-shedder.ts"),
       import("../../platform/machine-load.ts"),
     ]);
   const machine = new MachineLoadSampler();
   const shared = { inFlight: new CallsInFlight(), sampleMachine: () => machine.sample() };
-  const shedder = plan && new LoadShedder({ ...shared, plan, clock, telemetry, measures });
-  const meters =
-    measures && (await import("../../server/metrics/metered-calls.ts")).callMeters(measures);
+  const shedder =
+    shedding && new LoadShedder({ ...shared, options: shedding, clock, telemetry, measures });
+  const meters = measures && (await import("../metrics/metered-calls.ts")).callMeters(measures);
   const watch = (inner: ServedLockd) => watchedLockd(inner, { ...shared, shedder, meters });
   return { ...shared, shedder, watch };
 }
 
-async function openMetrics({ plan, ...settings }: ObserversInput) {
-  if (plan.metricsListen === undefined) return undefined;
-  const { LockdMetrics } = await import("../../server/metrics/lockd-metrics.ts");
-  return new LockdMetrics({ ...settings, profiling: plan.profilingMetrics });
+async function openMetrics({ options, ...settings }: ObserversInput) {
+  if (options.metricsListen === undefined) return undefined;
+  const { LockdMetrics } = await import("../metrics/lockd-metrics.ts");
+  return new LockdMetrics({ ...settings, profiling: options.profilingMetrics });
 }
 
-async function openTraces({ plan, ...settings }: ObserversInput) {
-  if (plan.otlpEndpoint === undefined) return undefined;
+async function openTraces({ options, ...settings }: ObserversInput) {
+  if (options.otlpEndpoint === undefined) return undefined;
   const { OtlpTracing } = await import("../../platform/otlp/otlp-tracing.ts");
-  return new OtlpTracing({ ...settings, endpoint: plan.otlpEndpoint });
+  return new OtlpTracing({ ...settings, endpoint: options.otlpEndpoint });
 }

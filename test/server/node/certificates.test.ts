@@ -3,12 +3,12 @@ import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { ServerCertificates } from "../../../src/cli/serve/server-certificates.ts";
 import { serialOf } from "../../../src/security/certificate.ts";
+import { ServerCertificates } from "../../../src/server/node/certificates.ts";
 import type { TlsMaterial } from "../../../src/server/tls/client-trust.ts";
-import { logLines } from "../../server/protection/log-lines.ts";
-import { ca, serverBundle, TodaysClock, user } from "../../server/tls/tls-story.ts";
 import { TestCa } from "../../support/certificates.ts";
+import { logLines } from "../protection/log-lines.ts";
+import { ca, serverBundle, TodaysClock, user } from "../tls/tls-story.ts";
 
 const dayMs = 24 * 3_600_000;
 const other = (await TestCa.make()).issued.certificate;
@@ -27,8 +27,8 @@ function place(files: Readonly<Record<string, string | Uint8Array>> = {}) {
   const rules = { tcAllowDefaultCa: false, tcRequireSpiffe: false, tcDisableAuth: false };
   const paths = { bundlePath: at("server.pem"), denylistPath: at("denylist") };
   const open = () => {
-    const plan = { ...paths, trustDirectory: at("trust"), streamsMax: 0, rules };
-    const certificates = new ServerCertificates(plan, telemetry);
+    const nodeOptions = { ...paths, trustDirectory: at("trust"), streamsMax: 0, rules };
+    const certificates = new ServerCertificates(nodeOptions, telemetry);
     let used: TlsMaterial | undefined;
     const useTls = (material: TlsMaterial): void => {
       used = material;

@@ -1,8 +1,8 @@
 import { writeFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { watchKeys } from "../../../src/cli/serve/key-watch.ts";
-import { logLines } from "../../server/protection/log-lines.ts";
+import { watchKeys } from "../../../src/server/node/key-watch.ts";
 import { EncryptedPlace, newKey, oldKey } from "../../storage/encryption/encrypted-place.ts";
+import { logLines } from "../protection/log-lines.ts";
 
 async function watching(store: Parameters<typeof watchKeys>[0]) {
   const place = new EncryptedPlace();

@@ -2,18 +2,19 @@
  * A server's turns as standby and as owner of its store, with one engine for each ownership. One
  * loop does all the looking, taking and giving up; requests only wake it and wait for it.
  */
+
 import { AssertionError } from "node:assert";
 import { once, setMaxListeners } from "node:events";
 import { normalEndpoint } from "../../api/endpoints.ts";
 import { failure, LockdError } from "../../api/errors.ts";
 import type { HaStatus } from "../../api/observation.ts";
+import { reasonOf } from "../../api/usage-error.ts";
 import { type Clock, pause, within } from "../../engine/ports/clock.ts";
 import { type Store, StoreFailure } from "../../engine/ports/store.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
-import type { Elsewhere, Gate, KnownOwner } from "../../server/gate.ts";
 import type { Occupied, Standby } from "../../storage/standby.ts";
-import { reasonOf } from "../usage-error.ts";
-import { caMismatch, type HaPlan } from "./ha-plan.ts";
+import type { Elsewhere, Gate, KnownOwner } from "../gate.ts";
+import type { HaOptions } from "./options.ts";
 import type { ServedEngine } from "./served-engine.ts";
 
 const lookEveryMs = 1_000;
@@ -31,7 +32,7 @@ const sys = "server.lifecycle.core";
 
 export interface OwnershipParts {
   readonly standby: Standby;
-  readonly plan: HaPlan;
+  readonly ha: HaOptions;
   /** The name in this server's claims. */
   readonly node: string;
   /** Fingerprints of this server's CAs; none without TLS. */
@@ -84,9 +85,9 @@ export class Ownership implements Gate {
    * @throws if this server could never use the store
    */
   async prepare(): Promise<void> {
-    const { standby, plan } = this.#parts;
+    const { standby, ha } = this.#parts;
     if (standby.place.kind !== "log") await this.#take();
-    if (this.#served === undefined) await standby.check(plan.leaseMs);
+    if (this.#served === undefined) await standby.check(ha.leaseMs);
   }
 
   /** Once the server listens. @throws if the first claim fails, as without the right to write */
@@ -103,7 +104,7 @@ export class Ownership implements Gate {
   admit(renews = false): Promise<Elsewhere | undefined> | undefined {
     const served = this.#served;
     if (served === undefined) {
-      const handsOn = this.#parts.plan.mode === "concurrent" && this.#owner !== undefined;
+      const handsOn = this.#parts.ha.mode === "concurrent" && this.#owner !== undefined;
       return handsOn ? Promise.resolve(this.#elsewhere()) : this.look();
     }
     return (renews ? served.log?.renew() : served.log?.catchUp())?.then(
@@ -131,11 +132,11 @@ export class Ownership implements Gate {
   }
 
   status(): HaStatus {
-    const { standby, plan, node } = this.#parts;
+    const { standby, ha, node } = this.#parts;
     const log = standby.status();
     const active = this.#served !== undefined;
     return {
-      mode: plan.mode,
+      mode: ha.mode,
       active,
       node,
       owner: active ? node : log?.owner?.node,
@@ -239,8 +240,8 @@ export class Ownership implements Gate {
   }
 
   async #take(): Promise<void> {
-    const { standby, plan, node, cas, openEngine } = this.#parts;
-    const claim = { node, endpoints: this.#endpoints, leaseMs: plan.leaseMs, cas: cas() };
+    const { standby, ha, node, cas, openEngine } = this.#parts;
+    const claim = { node, endpoints: this.#endpoints, leaseMs: ha.leaseMs, cas: cas() };
     const taken = await standby.take(claim);
     this.#lastFailure = undefined;
     if (!("store" in taken)) return this.#saw(taken);
@@ -325,7 +326,7 @@ export class Ownership implements Gate {
   }
 
   #elsewhere(): Elsewhere {
-    const owner = this.#parts.plan.mode === "concurrent" ? this.#owner : undefined;
+    const owner = this.#parts.ha.mode === "concurrent" ? this.#owner : undefined;
     return { refusal: this.#refusal(), owner };
   }
 
@@ -342,4 +343,23 @@ export class Ownership implements Gate {
 function passive(detail: string, freeInMs = 0, leaderEndpoint?: string): LockdError {
   const retryAfterMs = Math.max(1_000, freeInMs);
   return failure("node_passive", detail, { retryAfterMs, leaderEndpoint });
+}
+
+/**
+ * The fields of a warning if the owner's clients could not use this standby. It is no refusal: a
+ * leaked CA is replaced this way, and the owner may have reloaded its bundle since its claim.
+ */
+function caMismatch(own: readonly string[], owners: readonly string[] | undefined) {
+  if (owners === undefined || own.length + owners.length === 0) return undefined;
+  if (own.some((ca) => owners.includes(ca))) return undefined;
+  const fix =
+    owners.length === 0
+      ? "start this server with --disable-mtls"
+      : "give this server a --bundle from the owner's CA (lockd auth new server)";
+  return {
+    ca: own.join() || "no TLS",
+    owner_ca: owners.join() || "no TLS",
+    effect: "the owner's clients will fail once this server takes over",
+    advice: `unless you are changing the CA, ${fix}`,
+  };
 }

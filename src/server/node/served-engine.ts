@@ -2,6 +2,7 @@
  * The server's engine, on the store that the server owns. A restore replaces the engine, because
  * everything it has cached describes the old contents.
  */
+
 import type { RestoreResult } from "../../api/backups.ts";
 import { failure } from "../../api/errors.ts";
 import type { LockdCall, ServedLockd } from "../../api/lockd.ts";
@@ -11,14 +12,16 @@ import type { IslandOptions } from "../../engine/ports/peers.ts";
 import type { Random } from "../../engine/ports/random.ts";
 import type { Store } from "../../engine/ports/store.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
+import type { BlobSettings } from "../../storage/blobs/blob-settings.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
 import { watchKeys } from "./key-watch.ts";
 import type { Observers } from "./observers.ts";
-import type { ServePlan } from "./serve-plan.ts";
+import type { NodeOptions } from "./options.ts";
 
-export interface EngineParts {
-  readonly plan: ServePlan;
+/** What the parts of one node share. */
+export interface NodeContext {
+  readonly options: NodeOptions;
   readonly version: string;
   readonly defaultNamespace: string;
   readonly observers: Observers;
@@ -37,37 +40,37 @@ export function noticesTo(telemetry: Telemetry) {
     telemetry.warn("storage.backend.core", event, fields);
 }
 
-export function loggedSettings(settings: ServePlan["blobs"], telemetry: Telemetry) {
+export function loggedSettings(settings: BlobSettings, telemetry: Telemetry) {
   const onEndpoint = (message: string) => noticesTo(telemetry)("storage.s3.endpoint", { message });
   return { ...settings, onEndpoint };
 }
 
 /** @throws invalid_store, invalid_bundle */
-export async function openServedStandby({ plan, observers, clock, blobs }: EngineParts) {
+export async function openServedStandby({ options, observers, clock, blobs }: NodeContext) {
   const { telemetry, measures } = observers;
-  const { encryption } = plan;
+  const { encryption } = options;
   await bundleHasKey(encryption);
   const onRetry = (verb: string): void =>
     measures?.count("lockd.storage.retries", 1, { lockd_storage_operation: verb });
   const ports = { telemetry, onRetry, machine: clock, ...(blobs && { blobs }) };
-  const log = { settings: loggedSettings(plan.blobs, telemetry), ports };
+  const log = { settings: loggedSettings(options.blobs, telemetry), ports };
   const { openStandby } = await import("../../storage/standby.ts");
-  return await openStandby(plan.storeUrl, { onNotice: noticesTo(telemetry), encryption, log });
+  return await openStandby(options.storeUrl, { onNotice: noticesTo(telemetry), encryption, log });
 }
 
 /** Instruments the store, and opens its clock. */
-async function openPlace({ plan, observers, clock: machine, random }: EngineParts, bare: Store) {
+async function openPlace({ options, observers, clock: machine, random }: NodeContext, bare: Store) {
   const { telemetry } = observers;
   const { openClock } = await import("../../engine/time/store-clock.ts");
   const { backendHash } = await import("../../storage/open.ts");
   // The bundle may be unreadable by the time of a takeover; a plaintext store does not need it.
-  logEncryption(bare, await bundleHasKey(plan.encryption).catch(() => false), telemetry);
+  logEncryption(bare, await bundleHasKey(options.encryption).catch(() => false), telemetry);
   const store = await observers.store(bare);
   const onStep = (ms: number): void =>
     telemetry.warn("server.lifecycle.core", "clock.step", { ahead_ms: ms });
   const clock = await openClock({ store, machine, onStep });
   const onNotice = noticesTo(telemetry);
-  const hash = await backendHash({ store, storeUrl: plan.storeUrl, random, onNotice });
+  const hash = await backendHash({ store, storeUrl: options.storeUrl, random, onNotice });
   return { store, clock, hash };
 }
 
@@ -90,7 +93,7 @@ function logEncryption({ label, encryption }: Store, hasKey: boolean, telemetry:
 }
 
 async function newEngine(
-  { plan, version, defaultNamespace, observers, random, island }: EngineParts,
+  { options, version, defaultNamespace, observers, random, island }: NodeContext,
   { store, clock, hash }: Awaited<ReturnType<typeof openPlace>>,
   restore: (source: AsyncIterable<Uint8Array>, call: LockdCall) => Promise<RestoreResult>,
 ) {
@@ -102,17 +105,17 @@ async function newEngine(
   ]);
   const ties = await island?.options();
   const ports = { store: keptOpen(store), clock, random, telemetry };
-  const { storeUrl } = plan;
+  const { storeUrl } = options;
   const index = openIndex({ ...ports, measures, storeUrl, publishes: true });
   const engineDefault = queryEngineDefault(storeUrl);
   telemetry.info("search.index", "indexer.config", { engine_default: engineDefault });
   const engine = new Engine({
-    ...plan,
+    ...options.engine,
     ...ports,
     version,
     meter: measures?.engineMeter,
     qrfState: observers.qrfState,
-    transactions: { ...plan.transactions, backendHash: hash },
+    transactions: { ...options.engine.transactions, backendHash: hash },
     island: ties,
     index: () => index,
     queryEngineDefault: engineDefault,
@@ -123,7 +126,7 @@ async function newEngine(
 }
 
 /** The target of requests: the engine, or a stub that refuses them if a restore is unfinished. */
-async function targetOf(engine: Engine, store: Store, parts: EngineParts): Promise<ServedLockd> {
+async function targetOf(engine: Engine, store: Store, parts: NodeContext): Promise<ServedLockd> {
   const { observers, island } = parts;
   const { onlyRestorable, readRestoreMark, unfinished } = await import(
     "../../engine/backup/restore-mark.ts"
@@ -154,7 +157,7 @@ async function warnIfIsland(engine: Engine, telemetry: Telemetry): Promise<void>
 }
 
 /** Closing the result closes the store. @throws store errors */
-export async function openServedEngine(parts: EngineParts, taken: Store) {
+export async function openServedEngine(parts: NodeContext, taken: Store) {
   const { random } = parts;
   const place = await openPlace(parts, taken);
   const { store, clock } = place;
@@ -166,7 +169,7 @@ export async function openServedEngine(parts: EngineParts, taken: Store) {
     await open.engine.close();
     throw error;
   });
-  const keys = store.encryption && (await watchKeys(store.encryption, parts.plan.encryption));
+  const keys = store.encryption && (await watchKeys(store.encryption, parts.options.encryption));
 
   /** Other requests are refused while a restore runs, and until one has succeeded. */
   async function restore(

@@ -1,36 +1,42 @@
 /** The files behind a TLS listener: server bundle, denylist and trust directory. */
 
+import { X509Certificate } from "node:crypto";
 import { createSecureContext } from "node:tls";
+import type { Credentials } from "../../api/credentials.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
+import { reasonOf, UsageError } from "../../api/usage-error.ts";
 import { type Clock, pause } from "../../engine/ports/clock.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import { parseServerBundle, type ServerBundle, tlsOptionsOf } from "../../security/bundle.ts";
-import { readBundleFile } from "../../security/bundle-file.ts";
+import { bundleFilesIn, readBundleFile } from "../../security/bundle-file.ts";
 import {
   expiryWarningMs,
   fingerprintOf,
   identityOf,
   mayBeUsedFor,
+  rolesOf,
 } from "../../security/certificate.ts";
+import { alsoTrusting, credentialsOf, readCredentials } from "../../security/client-credentials.ts";
 import { readDenylist } from "../../security/denylist.ts";
 import { invalidBundle } from "../../security/pem.ts";
 import { readTrustDirectory, type TrustFile } from "../../security/trust-directory.ts";
-import type { RunningServer } from "../../server/server.ts";
-import type { TlsMaterial } from "../../server/tls/client-trust.ts";
-import type { TlsOptions } from "../../server/tls/tls-connections.ts";
-import { reasonOf } from "../usage-error.ts";
-import type { TlsPlan } from "./tls-plan.ts";
+import type { RunningServer } from "../server.ts";
+import type { TlsMaterial } from "../tls/client-trust.ts";
+import type { TlsOptions } from "../tls/tls-connections.ts";
+import type { PeerCredentials } from "./http-peers.ts";
+import type { CertificateOptions, IslandSettings } from "./options.ts";
 
 const dayMs = 24 * 3_600_000;
 
 const sys = "server.lifecycle.core";
 
-export interface FurtherBundle {
+interface FurtherBundle {
   reload(): void;
   files(): readonly TrustFile[];
 }
 
 export class ServerCertificates {
-  readonly #plan: TlsPlan;
+  readonly #options: CertificateOptions;
   readonly #telemetry: Telemetry;
   #bundle: ServerBundle;
   #listed: readonly string[];
@@ -39,8 +45,8 @@ export class ServerCertificates {
   #beside: FurtherBundle | undefined;
 
   /** @throws invalid_bundle */
-  constructor(plan: TlsPlan, telemetry: Telemetry) {
-    this.#plan = plan;
+  constructor(options: CertificateOptions, telemetry: Telemetry) {
+    this.#options = options;
     this.#telemetry = telemetry;
     this.#bundle = this.#readBundle();
     this.#listed = this.#readDenylist(undefined);
@@ -48,7 +54,7 @@ export class ServerCertificates {
   }
 
   tlsOptions(defaultNamespace: string): TlsOptions {
-    const { streamsMax, rules } = this.#plan;
+    const { streamsMax, rules } = this.#options;
     return { material: this.material, streamsMax, rules: { ...rules, defaultNamespace } };
   }
 
@@ -68,8 +74,8 @@ export class ServerCertificates {
     };
   }
 
-  get rules(): TlsPlan["rules"] {
-    return this.#plan.rules;
+  get rules(): CertificateOptions["rules"] {
+    return this.#options.rules;
   }
 
   /** Reloads it with the others, and warns of its end too. */
@@ -137,7 +143,7 @@ export class ServerCertificates {
   }
 
   #readBundle(): ServerBundle {
-    const path = this.#plan.bundlePath;
+    const path = this.#options.bundlePath;
     const bundle = parseServerBundle(readBundleFile(path, "server"), path);
     if (!mayBeUsedFor(bundle.leaf, "serverAuth")) {
       throw invalidBundle(path, "it is not a server's bundle (run 'lockd auth new server')");
@@ -156,7 +162,7 @@ export class ServerCertificates {
 
   /** A damaged line may have been any of the `former` serials, so a reload then lifts none. */
   #readDenylist(former: readonly string[] | undefined): readonly string[] {
-    const path = this.#plan.denylistPath;
+    const path = this.#options.denylistPath;
     if (path === undefined) return [];
     const { serials, ignoredLines } = readDenylist(path);
     if (ignoredLines.length === 0) return serials;
@@ -170,7 +176,7 @@ export class ServerCertificates {
   }
 
   #readTrust(): readonly TrustFile[] {
-    const directory = this.#plan.trustDirectory;
+    const directory = this.#options.trustDirectory;
     return (directory === undefined ? [] : readTrustDirectory(directory)).map((found) => {
       const { file: path, certificates, problem } = found;
       if (certificates.length > 0) return found;
@@ -187,5 +193,80 @@ export class ServerCertificates {
   #logKept(error: string): void {
     const effect = "what the file said before still applies";
     this.#telemetry.error(sys, "mtls.reload.failed", { error, effect });
+  }
+}
+
+export class PeerCertificates {
+  readonly #options: IslandSettings;
+  readonly #own: ServerCertificates;
+  readonly #telemetry: Telemetry;
+  /** Undefined: the server's own certificate takes its place. */
+  #tcClient: Credentials | undefined;
+
+  /** @throws UsageError, invalid_bundle if the server joins others without a TC client bundle */
+  constructor(options: IslandSettings, own: ServerCertificates, telemetry: Telemetry) {
+    this.#options = options;
+    this.#own = own;
+    this.#telemetry = telemetry;
+    // A server that names nobody may have `--self` for failover alone, and needs none.
+    this.#tcClient =
+      options.joinsOthers && !own.rules.tcDisableAuth ? this.#read() : this.#readOrKeep();
+  }
+
+  credentials(): PeerCredentials {
+    const { bundle, trusted } = this.#own.material;
+    const server = credentialsOf(bundle, bundle.source);
+    const trusting = (held: Credentials): Credentials => {
+      const trusts = alsoTrusting(held, [...server.tls.ca, ...trusted.map(String)]);
+      return { ...trusts, wantsServerRole: this.#own.rules.tcRequireSpiffe };
+    };
+    return { server: trusting(server), coordinator: trusting(this.#tcClient ?? server) };
+  }
+
+  /** Calls `use` now, and after each reload. */
+  watch(use: (credentials: PeerCredentials) => void): void {
+    use(this.credentials());
+    this.#own.alsoKeep({
+      reload: () => {
+        this.#tcClient = this.#readOrKeep();
+        use(this.credentials());
+      },
+      files: () => {
+        const { source: file, tls } = this.#tcClient ?? {};
+        // Without others, its end does no harm.
+        if (file === undefined || tls === undefined || !this.#options.joinsOthers) return [];
+        return [{ file, certificates: [new X509Certificate(tls.cert)] }];
+      },
+    });
+  }
+
+  #readOrKeep(): Credentials | undefined {
+    try {
+      return this.#read();
+    } catch (error) {
+      // Nothing is amiss if none was named and none is in use.
+      const isMissed = this.#tcClient !== undefined || !(error instanceof UsageError);
+      const effect = `${(this.#tcClient ?? this.#own.material.bundle).source} is used`;
+      const fields = { error: reasonOf(error), effect };
+      if (isMissed) this.#telemetry.warn("server.tctrust", "tc.client_bundle.unusable", fields);
+      return this.#tcClient;
+    }
+  }
+
+  #read(): Credentials {
+    const { configDirectory: directory, tcBundlePath } = this.#options;
+    const named = tcBundlePath();
+    if (named !== undefined) return readCredentials(named);
+    const found = (directory === undefined ? [] : bundleFilesIn(directory, "tc-client"))
+      .flatMap((file) => orUndefined(() => readCredentials(file)) ?? [])
+      .filter(({ uris }) => rolesOf(uris).some(({ role }) => role === "tc"));
+    if (found[0] !== undefined && found.length === 1) return found[0];
+    const list = found.map(({ source }) => source).join(", ");
+    throw new UsageError(
+      found.length === 0
+        ? `--join needs a TC client bundle, and ${directory ?? "the config directory"} has none: ` +
+            "make one with 'lockd auth new tcclient', or name one with --tc-client-bundle"
+        : `there are several TC client bundles: ${list}; choose one with --tc-client-bundle`,
+    );
   }
 }

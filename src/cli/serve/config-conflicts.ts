@@ -1,7 +1,8 @@
 /** Where a server's flags and its config file disagree in a way that the user may not expect. */
 import { realpathSync } from "node:fs";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { expandStoreUrl, type LoadedConfig, serverValue } from "../connection/config-file.ts";
+import { expandStoreUrl } from "../../platform/home-directory.ts";
+import { type LoadedConfig, serverValue } from "../connection/config-file.ts";
 import { readers, type SettingValues } from "./settings.ts";
 
 export interface Override {

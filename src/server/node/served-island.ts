@@ -1,36 +1,39 @@
 /** A server's ties to other islands. They outlive its engines, each of which gets `options`. */
+
 import { existsSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import path from "node:path";
 import { failure, type LockdApiError } from "../../api/errors.ts";
+import { reasonOf, UsageError } from "../../api/usage-error.ts";
 import type { ClusterOptions } from "../../engine/membership/node-parts.ts";
 import type { ServerNode } from "../../engine/membership/server-node.ts";
 import { pause } from "../../engine/ports/clock.ts";
 import type { IslandOptions, Peers } from "../../engine/ports/peers.ts";
 import { nodeIdIn } from "../../security/certificate.ts";
 import type { StoreLocation } from "../../storage/store-place.ts";
-import { reasonOf, UsageError } from "../usage-error.ts";
+import { PeerCertificates, type ServerCertificates } from "./certificates.ts";
 import { HttpPeers } from "./http-peers.ts";
-import type { IslandPlan } from "./island-plan.ts";
-import { PeerCertificates } from "./peer-certificates.ts";
-import { type EngineParts, loggedSettings, noticesTo } from "./served-engine.ts";
-import type { ServerCertificates } from "./server-certificates.ts";
+import type { IslandSettings } from "./options.ts";
+import { loggedSettings, type NodeContext, noticesTo } from "./served-engine.ts";
 
 /** A refusal that lasts is logged this often. */
 const sayAgainMs = 10 * 60_000;
 
 const gatePollMs = 20;
 
-type IslandParts = EngineParts & { readonly certificates?: ServerCertificates | undefined };
+type IslandParts = NodeContext & { readonly certificates?: ServerCertificates | undefined };
 
 /** Calls nobody yet. @throws UsageError, invalid_bundle */
-export async function openIsland(parts: IslandParts, plan: IslandPlan): Promise<ServedIsland> {
+export async function openIsland(
+  parts: IslandParts,
+  settings: IslandSettings,
+): Promise<ServedIsland> {
   const [{ ServerNode }, { leaderLeaseMsDefault, leaderLeaseMsMin }] = await Promise.all([
     import("../../engine/membership/server-node.ts"),
     import("../../engine/membership/node-parts.ts"),
   ]);
-  const leaseMs = Math.max(leaderLeaseMsMin, plan.leaseMs ?? leaderLeaseMsDefault);
-  return new ServedIsland(parts, plan, (options) => new ServerNode({ ...options, leaseMs }));
+  const leaseMs = Math.max(leaderLeaseMsMin, settings.leaseMs ?? leaderLeaseMsDefault);
+  return new ServedIsland(parts, settings, (options) => new ServerNode({ ...options, leaseMs }));
 }
 
 type MakeNode = (options: Omit<ClusterOptions, "leaseMs">) => ServerNode;
@@ -38,7 +41,7 @@ type MakeNode = (options: Omit<ClusterOptions, "leaseMs">) => ServerNode;
 export class ServedIsland {
   readonly node: ServerNode;
   readonly #parts: IslandParts;
-  readonly #plan: IslandPlan;
+  readonly #settings: IslandSettings;
   readonly #http: HttpPeers;
   readonly #ending = new AbortController();
   /** Why the last call to a server of `--join` was turned away, or got no answer. */
@@ -47,26 +50,26 @@ export class ServedIsland {
   #said = { untilMs: -Infinity, lines: new Set<string>() };
   #isRestored: boolean;
 
-  constructor(parts: IslandParts, plan: IslandPlan, makeNode: MakeNode) {
+  constructor(parts: IslandParts, settings: IslandSettings, makeNode: MakeNode) {
     const { certificates, clock, random, observers } = parts;
     const { telemetry } = observers;
     this.#parts = parts;
-    this.#plan = plan;
-    this.#isRestored = plan.isRestored;
-    this.#http = new HttpPeers({ connectTimeoutMs: plan.fanOut.timeoutMs });
-    const own = certificates && new PeerCertificates(plan, certificates, telemetry);
+    this.#settings = settings;
+    this.#isRestored = settings.isRestored;
+    this.#http = new HttpPeers({ connectTimeoutMs: settings.fanOut.timeoutMs });
+    const own = certificates && new PeerCertificates(settings, certificates, telemetry);
     const nodeId = own && nodeIdIn(own.credentials().server.uris);
-    if (plan.joinsOthers && nodeId === undefined) {
+    if (settings.joinsOthers && nodeId === undefined) {
       const advice = "make one with 'lockd auth new server'";
       throw new UsageError(`--join needs a server certificate with a node id; ${advice}`);
     }
     own?.watch((credentials) => this.#http.use(credentials));
-    this.node = makeNode({ ...plan, clock, random, telemetry, peers: this.#peers, nodeId });
+    this.node = makeNode({ ...settings, clock, random, telemetry, peers: this.#peers, nodeId });
   }
 
   /** Once the server listens. @throws tc_unavailable if it has to join, and nobody lets it */
   async start(): Promise<void> {
-    const { self, join, joinsOthers } = this.#plan;
+    const { self, join, joinsOthers } = this.#settings;
     const started = this.node.start();
     if (!joinsOthers || join.includes(self) || (await started).hasJoined) return;
     const reasons = join.map((one) => this.#failures.get(one) ?? `${one} does not answer`);
@@ -77,19 +80,19 @@ export class ServedIsland {
   /** For an engine on the store, which is open. */
   async options(place: StoreLocation): Promise<IslandOptions> {
     const { votingPlace } = await import("../../storage/voting-place.ts");
-    const { plan, observers } = this.#parts;
-    const { fanOut, fanOutGate } = this.#plan;
-    const settings = loggedSettings(plan.blobs, observers.telemetry);
-    const witnesses = { settings, onNotice: noticesTo(observers.telemetry) };
+    const { options, observers } = this.#parts;
+    const { fanOut, fanOutGate } = this.#settings;
+    const blobs = loggedSettings(options.blobs, observers.telemetry);
+    const witnesses = { settings: blobs, onNotice: noticesTo(observers.telemetry) };
     return {
       node: this.node,
       peers: this.#peers,
       openWitness: async (url) =>
         (await import("../../storage/open-witness.ts")).openWitness(url, witnesses),
-      place: await votingPlace(place, plan.blobs),
+      place: await votingPlace(place, options.blobs),
       isRestored: this.#isRestored,
       fanOut,
-      forgetIntervalMs: plan.sweepIntervalMs,
+      forgetIntervalMs: options.sweep.intervalMs,
       beforeFanOut: fanOutGate === undefined ? undefined : (id) => this.#waitAt(fanOutGate, id),
     };
   }
@@ -132,7 +135,7 @@ export class ServedIsland {
       "this one's CA from 'lockd tc trust add'";
     const refused = `${endpoint} refuses this server: ${detail}; ${advice}`;
     const reason = code === "tc_forbidden" ? refused : reasonOf(error);
-    if (this.#plan.join.includes(endpoint)) this.#failures.set(endpoint, reason);
+    if (this.#settings.join.includes(endpoint)) this.#failures.set(endpoint, reason);
     if (code !== "tc_forbidden" && code !== "tls_fatal") return;
     const { clock, observers } = this.#parts;
     const nowMs = clock.monotonicMs();

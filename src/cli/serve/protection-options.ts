@@ -1,9 +1,10 @@
 /** Validates the settings of the connection guard and of load shedding. */
+
+import { UsageError } from "../../api/usage-error.ts";
+import { parseDuration, parseSize } from "../../platform/values.ts";
 import type { GuardLimits } from "../../server/protection/connection-guard.ts";
-import type { SheddingPlan } from "../../server/protection/load-shedder.ts";
+import type { SheddingOptions } from "../../server/protection/load-shedder.ts";
 import type { Limits } from "../../server/protection/shedding-rules.ts";
-import { UsageError } from "../usage-error.ts";
-import { parseDuration, parseSize } from "../values.ts";
 import { defaultOf, readers, type SettingName, type SettingValues } from "./settings.ts";
 
 /** The default soft limit of consumers, as a share of the hard one. */
@@ -16,15 +17,15 @@ export interface ProtectedServer {
 }
 
 /** Each part is undefined when it is off. @throws UsageError naming the setting */
-export function protectionPlan(settings: SettingValues, server: ProtectedServer) {
-  const shedding = sheddingPlan(settings, server.consumersMax);
+export function protectionOptionsOf(settings: SettingValues, server: ProtectedServer) {
+  const shedding = sheddingOptionsOf(settings, server.consumersMax);
   return {
-    guard: guardPlan(settings, server.isPlainLoopback),
+    guard: guardLimitsOf(settings, server.isPlainLoopback),
     shedding: readers(settings).isOn("qrf-disabled") ? undefined : shedding,
   };
 }
 
-function guardPlan(settings: SettingValues, isPlainLoopback: boolean): GuardLimits | undefined {
+function guardLimitsOf(settings: SettingValues, isPlainLoopback: boolean): GuardLimits | undefined {
   const { text, whole, isOn } = readers(settings);
   const limits = {
     threshold: whole("connguard-failure-threshold", 2),
@@ -45,7 +46,7 @@ function guardPlan(settings: SettingValues, isPlainLoopback: boolean): GuardLimi
   return isPlainLoopback && !isAskedFor ? undefined : limits;
 }
 
-function sheddingPlan(settings: SettingValues, consumersMax: number): SheddingPlan {
+function sheddingOptionsOf(settings: SettingValues, consumersMax: number): SheddingOptions {
   const { ms, whole } = readers(settings);
   const delays = ["qrf-soft-delay", "qrf-engaged-delay", "qrf-recovery-delay"] as const;
   const usual = (name: SettingName): number => Number(defaultOf(name));

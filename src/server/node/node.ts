@@ -4,40 +4,42 @@ import { rmSync } from "node:fs";
 import { hostname } from "node:os";
 import type { Lockd } from "../../api/lockd.ts";
 import { normalizeNamespace } from "../../api/names.ts";
+import { reasonOf } from "../../api/usage-error.ts";
 import { isLinkedSocket, socketName } from "../../client/transports/in-process/owner-socket.ts";
 import { type Clock, type MachineClock, pause, within } from "../../engine/ports/clock.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import { systemRandom } from "../../platform/random.ts";
 import { usableSocketPath } from "../../platform/socket-path.ts";
-import type { LockdMetrics } from "../../server/metrics/lockd-metrics.ts";
-import type { GuardParts } from "../../server/protection/connection-guard.ts";
-import type { DrainSummary, HandOver, RunningServer } from "../../server/server.ts";
 import type { Standby } from "../../storage/standby.ts";
 import type { StoreLocation } from "../../storage/store-place.ts";
-import { reasonOf } from "../usage-error.ts";
-import { reachableAt } from "./ha-plan.ts";
+import type { ListenerAddress } from "../listener.ts";
+import type { LockdMetrics } from "../metrics/lockd-metrics.ts";
+import type { GuardParts } from "../protection/connection-guard.ts";
+import type { DrainSummary, HandOver, RunningServer } from "../server.ts";
+import type { ServerCertificates } from "./certificates.ts";
 import type { KeyWatch } from "./key-watch.ts";
 import { openObservers } from "./observers.ts";
+import type { HaOptions, NodeOptions, SweepOptions } from "./options.ts";
 import { Ownership } from "./ownership.ts";
-import type { ListenPlan, ServePlan } from "./serve-plan.ts";
 import {
-  type EngineParts,
   forwarding,
+  type NodeContext,
   openServedEngine,
   openServedStandby,
 } from "./served-engine.ts";
 import type { ServedIsland } from "./served-island.ts";
-import type { ServerCertificates } from "./server-certificates.ts";
 
 /** How long a handover waits for the other islands to hear that this server leaves. */
 const leaveBeforeHandOverMs = 250;
 
-export interface NodeOptions extends Pick<EngineParts, "plan" | "version" | "blobs"> {
+export interface NodeDependencies extends Pick<NodeContext, "version" | "blobs"> {
+  /** Required if the options have `tls`. */
   readonly certificates?: ServerCertificates | undefined;
   readonly telemetry: Telemetry;
   readonly clock: MachineClock;
+  /** Called when an assertion has failed; the caller should then stop the node. */
   readonly onBug: () => void;
-  /** Gives up a start that is waiting for a shared log. */
+  /** Aborts a start that is waiting for a shared log. */
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -53,51 +55,58 @@ export interface ServingNode {
  * Resolves once the server listens, as owner or as standby; undefined if the start was given up.
  * @throws if it cannot listen, or could never use the store
  */
-export async function startNode(options: NodeOptions): Promise<ServingNode | undefined> {
-  const { plan, signal } = options;
-  const defaultNamespace = normalizeNamespace(plan.defaultNamespace, "default");
-  const observers = await openObservers({ ...options, defaultNamespace });
-  const node = new Node({ ...options, defaultNamespace, observers, random: systemRandom() });
+export async function startNode(
+  options: NodeOptions,
+  dependencies: NodeDependencies,
+): Promise<ServingNode | undefined> {
+  const defaultNamespace = normalizeNamespace(options.defaultNamespace, "default");
+  const shared = { ...dependencies, options, defaultNamespace };
+  const node = new Node({
+    ...shared,
+    observers: await openObservers(shared),
+    random: systemRandom(),
+  });
   try {
     return await node.start();
   } catch (error) {
     await node.stop();
-    if (signal?.aborted !== true) throw error;
+    if (dependencies.signal?.aborted !== true) throw error;
     return undefined;
   }
 }
 
 class Node {
-  readonly #parts: NodeOptions & EngineParts;
+  readonly #parts: NodeDependencies & NodeContext;
   readonly #ending = new AbortController();
   #ownership: Ownership | undefined;
   #server: RunningServer | undefined;
   #island: ServedIsland | undefined;
   #drains = true;
 
-  constructor(parts: NodeOptions & EngineParts) {
+  constructor(parts: NodeDependencies & NodeContext) {
     this.#parts = parts;
   }
 
   async start(): Promise<ServingNode> {
     const parts = this.#parts;
-    const { plan, clock, random, observers, certificates, signal } = parts;
+    const { options, clock, random, observers, certificates, signal } = parts;
     const { telemetry, measures } = observers;
     const tied =
-      plan.island && (await (await import("./served-island.ts")).openIsland(parts, plan.island));
+      options.island &&
+      (await (await import("./served-island.ts")).openIsland(parts, options.island));
     this.#island = tied;
     const standby = await openServedStandby(parts);
     const { place } = standby;
     const island = tied && { options: () => tied.options(place), started: () => tied.started() };
     // Leases live on in a log, so a drain would only keep a standby waiting.
-    this.#drains = place.kind !== "log" || plan.ha.mode === "single";
+    this.#drains = place.kind !== "log" || options.ha.mode === "single";
     const ownership = new Ownership({
       ...parts,
       standby,
       telemetry,
-      plan: haOn(place, plan, telemetry),
+      ha: haOn(place, options, telemetry),
       // Process ids repeat in containers, and only `--self` may name a predecessor.
-      node: plan.ha.self ?? `${hostname()}/${process.pid}-${random.uuid().slice(-6)}`,
+      node: options.ha.self ?? `${hostname()}/${process.pid}-${random.uuid().slice(-6)}`,
       cas: () => certificates?.caFingerprints() ?? [],
       openEngine: (store) => openServedEngine({ ...parts, island }, store),
       onChange: (isActive) => {
@@ -115,8 +124,11 @@ class Node {
     certificates?.serve(server, clock, ended);
     // Before the claim: a server that cannot join must not push its predecessor out.
     await tied?.start();
-    await ownership.start([plan.ha.self ?? reachableAt(server.endpoints[0] ?? "")]);
-    void idleSweep({ plan, clock, telemetry, ownership, idleMs: server.idleMs }, ended);
+    await ownership.start([options.ha.self ?? reachableAt(server.endpoints[0] ?? "")]);
+    void idleSweep(
+      { sweep: options.sweep, clock, telemetry, ownership, idleMs: server.idleMs },
+      ended,
+    );
     return {
       server,
       lockd: forwarding(() => ownership.owned().engine),
@@ -150,7 +162,8 @@ class Node {
   }
 
   async #listen(ownership: Ownership, { place, writer }: Standby): Promise<RunningServer> {
-    const { plan, clock, random, observers, certificates, defaultNamespace, onBug } = this.#parts;
+    const { options, clock, random, observers, certificates, defaultNamespace, onBug } =
+      this.#parts;
     const { telemetry, measures } = observers;
     await observers.listen({
       lockd: () => ownership.served?.engine,
@@ -161,10 +174,13 @@ class Node {
       encryption: () => ownership.served?.keys,
     });
     const inside = ownership.served === undefined ? [] : await ownerSocket(place, telemetry);
-    const { startServer } = await import("../../server/server.ts");
+    const { startServer } = await import("../server.ts");
     const { noCluster } = await import("../../engine/consensus/no-island.ts");
     return await startServer({
-      ...plan,
+      sparesLoopback: options.sparesLoopback,
+      bodyIdleTimeoutMs: options.bodyIdleTimeoutMs,
+      drainGraceMs: options.drainGraceMs,
+      shutdownTimeoutMs: options.shutdownTimeoutMs,
       lockd: () => ownership.owned().lockd(),
       gate: ownership,
       cluster: this.#island?.node ?? noCluster,
@@ -172,13 +188,13 @@ class Node {
       forwards: ownership.status().mode === "concurrent",
       ...(writer && { writer }),
       tls: certificates?.tlsOptions(defaultNamespace),
-      guard: await openGuard(plan, { clock, telemetry, measures }),
+      guard: await openGuard(options, { clock, telemetry, measures }),
       observer: observers.requests,
       onDrained: (drain) => noteDrain(measures, drain),
       clock,
       random,
       telemetry,
-      listeners: [plan.listen, ...inside],
+      listeners: [options.listen, ...inside],
       onBug,
     });
   }
@@ -197,14 +213,14 @@ class Node {
 }
 
 /** A local store does not say where its owner listens, so nothing can be handed on. */
-function haOn(place: StoreLocation, { ha }: ServePlan, telemetry: Telemetry): ServePlan["ha"] {
+function haOn(place: StoreLocation, { ha }: NodeOptions, telemetry: Telemetry): HaOptions {
   if (place.kind === "log" || ha.mode !== "concurrent") return ha;
   const fields = { requested: ha.mode, mode: "failover", reason: "the store is local" };
   telemetry.warn("server.lifecycle.init", "ha.mode.override", fields);
   return { ...ha, mode: "failover" };
 }
 
-async function ownerSocket(place: StoreLocation, telemetry: Telemetry): Promise<ListenPlan[]> {
+async function ownerSocket(place: StoreLocation, telemetry: Telemetry): Promise<ListenerAddress[]> {
   if (place.kind !== "sqlite") return [];
   const { accessIn } = await import("../../storage/inherited-access.ts");
   const path = `${place.directory}/${socketName}`;
@@ -215,9 +231,9 @@ async function ownerSocket(place: StoreLocation, telemetry: Telemetry): Promise<
   return [];
 }
 
-async function openGuard({ guard: limits }: ServePlan, parts: Omit<GuardParts, "limits">) {
+async function openGuard({ guard: limits }: NodeOptions, parts: Omit<GuardParts, "limits">) {
   if (limits === undefined) return undefined;
-  const { ConnectionGuard } = await import("../../server/protection/connection-guard.ts");
+  const { ConnectionGuard } = await import("../protection/connection-guard.ts");
   return new ConnectionGuard({ ...parts, limits });
 }
 
@@ -230,7 +246,7 @@ function noteDrain(measures: LockdMetrics | undefined, drain: DrainSummary): voi
 }
 
 interface IdleSweepParts {
-  readonly plan: ServePlan;
+  readonly sweep: SweepOptions;
   readonly clock: Clock;
   readonly telemetry: Telemetry;
   readonly ownership: Ownership;
@@ -239,10 +255,10 @@ interface IdleSweepParts {
 
 /** Runs the sweeper while the owner is idle, and stops it as soon as a request arrives. */
 async function idleSweep(parts: IdleSweepParts, ended: AbortSignal): Promise<void> {
-  const { plan, clock, telemetry, ownership, idleMs } = parts;
+  const { sweep, clock, telemetry, ownership, idleMs } = parts;
   while (!ended.aborted) {
-    await pause(clock, plan.sweepIntervalMs, ended);
-    if (ended.aborted || idleMs() < plan.sweepGraceMs || plan.sweepOpsMax === 0) continue;
+    await pause(clock, sweep.intervalMs, ended);
+    if (ended.aborted || idleMs() < sweep.idleMsMin || sweep.opsMax === 0) continue;
     const { served } = ownership;
     if (served === undefined || served.isRestoring()) continue;
     const startedMs = clock.monotonicMs();
@@ -253,7 +269,7 @@ async function idleSweep(parts: IdleSweepParts, ended: AbortSignal): Promise<voi
         return idleMs() < clock.monotonicMs() - startedMs;
       },
     };
-    const budget = { opsMax: plan.sweepOpsMax, runtimeMsMax: plan.sweepRuntimeMsMax, signal };
+    const budget = { opsMax: sweep.opsMax, runtimeMsMax: sweep.runtimeMsMax, signal };
     try {
       const summary = await served.engine.sweep(budget);
       telemetry.debug("server.lifecycle.core", "sweeper.summary", { ...summary });
@@ -261,4 +277,9 @@ async function idleSweep(parts: IdleSweepParts, ended: AbortSignal): Promise<voi
       telemetry.warn("server.lifecycle.core", "sweeper.failed", { error: String(error) });
     }
   }
+}
+
+/** Where others reach a server that listens at `endpoint`. */
+export function reachableAt(endpoint: string): string {
+  return endpoint.replace(/^(https?:\/\/)(0\.0\.0\.0|\[::\])(?=:)/, `$1${hostname()}`);
 }

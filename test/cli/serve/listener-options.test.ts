@@ -12,7 +12,7 @@ const elsewhere = { LOCKD_CONFIG_DIR: path.join(root, "none") };
 writeFileSync(bundle, "");
 afterAll(() => rmSync(root, { recursive: true }));
 
-function planOf(flags: object, more: object = {}, options = {}) {
+function nodeOptionsOf(flags: object, more: object = {}, options = {}) {
   const env = { LOCKD_CONFIG_DIR: root, ...more };
   const config = { path: undefined, values: {} };
   return servePlan(
@@ -31,34 +31,38 @@ test.each([
   ["disable-mtls and an address", { "disable-mtls": "true", listen: ":9341" }, {}, "", false],
   ["LOCKD_MTLS against its opposite", {}, { LOCKD_MTLS: "1", LOCKD_DISABLE_MTLS: "1" }, "", true],
 ])("%s", (_, flags, env, host, hasTls) => {
-  const plan = planOf(flags, env);
-  expect(plan.listen).toEqual({ proto: "tcp", host, port: 9341 });
-  expect(plan.tls?.bundlePath).toBe(hasTls ? bundle : undefined);
+  const nodeOptions = nodeOptionsOf(flags, env);
+  expect(nodeOptions.listen).toEqual({ proto: "tcp", host, port: 9341 });
+  expect(nodeOptions.tls?.bundlePath).toBe(hasTls ? bundle : undefined);
 });
 
 test("a unix socket and the development server stay plain beside a bundle", () => {
-  expect(planOf({ "listen-proto": "unix", listen: "/run/l.sock" }).tls).toBeUndefined();
-  expect(planOf({}, {}, { isPlain: true }).tls).toBeUndefined();
+  expect(nodeOptionsOf({ "listen-proto": "unix", listen: "/run/l.sock" }).tls).toBeUndefined();
+  expect(nodeOptionsOf({}, {}, { isPlain: true }).tls).toBeUndefined();
 });
 
 test("without a bundle, other machines need an explicit choice", () => {
-  expect(() => planOf({ listen: ":9341" }, elsewhere)).toThrow(/--bootstrap.*--disable-mtls/);
+  expect(() => nodeOptionsOf({ listen: ":9341" }, elsewhere)).toThrow(
+    /--bootstrap.*--disable-mtls/,
+  );
 });
 
 test("a named bundle must exist, even without TLS", () => {
   const flags = { bundle: path.join(root, "missing.pem"), "disable-mtls": "true" };
-  expect(() => planOf(flags)).toThrow(/missing.pem not found \(run 'lockd auth new server'\)/);
+  expect(() => nodeOptionsOf(flags)).toThrow(
+    /missing.pem not found \(run 'lockd auth new server'\)/,
+  );
 });
 
 test("a dangling link in the default place does not turn TLS off", () => {
   const directory = mkdtempSync(path.join(root, "linked-"));
   symlinkSync("unmounted", path.join(directory, "server.pem"));
-  expect(planOf({}, { LOCKD_CONFIG_DIR: directory }).tls).toBeDefined();
+  expect(nodeOptionsOf({}, { LOCKD_CONFIG_DIR: directory }).tls).toBeDefined();
 });
 
 test("a plain listener guards against local programs only when asked to", () => {
   const open = { "disable-mtls": "true", listen: ":9341" };
-  expect(planOf({}, elsewhere).guard).toBeUndefined();
-  expect(planOf(open)).toMatchObject({ guard: { threshold: 5 }, sparesLoopback: true });
-  expect(planOf({ ...open, "connguard-enabled": "true" }).sparesLoopback).toBe(false);
+  expect(nodeOptionsOf({}, elsewhere).guard).toBeUndefined();
+  expect(nodeOptionsOf(open)).toMatchObject({ guard: { threshold: 5 }, sparesLoopback: true });
+  expect(nodeOptionsOf({ ...open, "connguard-enabled": "true" }).sparesLoopback).toBe(false);
 });

@@ -1,0 +1,89 @@
+/** Runs a node as the main job of its process: start, serve until told to stop, drain, close. */
+import { AssertionError } from "node:assert";
+import { once } from "node:events";
+import { statSync } from "node:fs";
+import { orUndefined } from "../../api/or-undefined.ts";
+import type { Telemetry } from "../../engine/ports/telemetry.ts";
+import { SystemClock } from "../../platform/clock.ts";
+import type { RunningServer } from "../server.ts";
+import type { ServerCertificates } from "./certificates.ts";
+import type { KeyWatch } from "./key-watch.ts";
+import type { ServingNode } from "./node.ts";
+import type { NodeOptions } from "./options.ts";
+
+export interface ProcessControl {
+  readonly version: string;
+  readonly telemetry: Telemetry;
+  /** Aborts to stop the node, also while it is starting. */
+  readonly signal: AbortSignal;
+  /** Registers the function that reads the certificate files again. */
+  readonly onReload?: ((reload: () => void) => void) | undefined;
+  /** Started once the node listens. When it resolves, the node stops with that exit code. */
+  readonly task?: ((node: ServingNode) => Promise<number>) | undefined;
+}
+
+/** Resolves with the exit code once the node has stopped. @throws what `startNode` throws */
+export async function runNode(options: NodeOptions, control: ProcessControl): Promise<number> {
+  const { version, telemetry, signal } = control;
+  warnOfReadableBundles(options, telemetry);
+  const certificates = await openCertificates(options, telemetry);
+  let node: ServingNode | undefined;
+  control.onReload?.(() => reload(certificates, node?.keys(), telemetry));
+  const { startNode } = await import("./node.ts");
+  const bug = Promise.withResolvers<number>();
+  const onBug = (): void => bug.resolve(1);
+  const clock = new SystemClock();
+  node = await startNode(options, { version, certificates, telemetry, onBug, signal, clock });
+  if (node === undefined) return 0;
+  try {
+    logUnhandledRejections(node.server, telemetry, onBug);
+    const task = control.task?.(node);
+    const stopped = signal.aborted ? 0 : once(signal, "abort").then(() => 0);
+    return await Promise.race([stopped, bug.promise, ...(task === undefined ? [] : [task])]);
+  } finally {
+    await node.stop();
+  }
+}
+
+function warnOfReadableBundles({ encryption }: NodeOptions, telemetry: Telemetry): void {
+  for (const path of [encryption.bundle ?? []].flat()) {
+    if (((orUndefined(() => statSync(path).mode) ?? 0) & 0o044) === 0) continue;
+    const advice = "others may read the server's private key and the storage key; chmod 600 it";
+    telemetry.warn("server.lifecycle.init", "bundle.readable", { path, advice });
+  }
+}
+
+/** Read before the store is opened, so that a bad file fails the start at once. */
+async function openCertificates({ tls }: NodeOptions, telemetry: Telemetry) {
+  if (tls === undefined) return undefined;
+  const { ServerCertificates } = await import("./certificates.ts");
+  return new ServerCertificates(tls, telemetry);
+}
+
+function reload(
+  certificates: ServerCertificates | undefined,
+  keys: KeyWatch | undefined,
+  telemetry: Telemetry,
+): void {
+  if (certificates !== undefined) certificates.reload();
+  else telemetry.info("server.lifecycle.core", "mtls.reload.skipped", { mtls: false });
+  keys?.logChanges(telemetry);
+}
+
+/**
+ * Logs unhandled rejections and keeps serving, so that no request can crash the server. A failed
+ * assertion still stops it.
+ */
+function logUnhandledRejections(
+  server: RunningServer,
+  telemetry: Telemetry,
+  onBug: () => void,
+): void {
+  process.on("unhandledRejection", (reason) => {
+    telemetry.error("server.lifecycle.core", "rejection.unhandled", {
+      error: reason instanceof Error ? reason.stack : String(reason),
+      requests: server.suspects().join(", "),
+    });
+    if (reason instanceof AssertionError) onBug();
+  });
+}

@@ -1,0 +1,113 @@
+/**
+ * The configuration of a node: one lockd server. All values are validated, and have no defaults.
+ */
+import type { HaStatus } from "../../api/observation.ts";
+import type { EngineOptions } from "../../engine/options.ts";
+import type { FanOutSettings } from "../../engine/ports/peers.ts";
+import type { OtlpEndpoint } from "../../platform/otlp/otlp-endpoint.ts";
+import type { BlobSettings } from "../../storage/blobs/blob-settings.ts";
+import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
+import type { AccessRules } from "../access.ts";
+import type { ListenerAddress } from "../listener.ts";
+import type { GuardLimits } from "../protection/connection-guard.ts";
+import type { SheddingOptions } from "../protection/load-shedder.ts";
+
+export interface NodeOptions extends ObserverOptions {
+  readonly storeUrl: string;
+  readonly encryption: EncryptionOptions;
+  /** How to reach a bucket. */
+  readonly blobs: BlobSettings;
+  readonly ha: HaOptions;
+  /** Undefined: the server joins no cluster, and all transactions are local. */
+  readonly island: IslandSettings | undefined;
+  readonly listen: ListenerAddress;
+  /** Undefined: plain HTTP. */
+  readonly tls: CertificateOptions | undefined;
+  /** Undefined: the connection guard is off. */
+  readonly guard: GuardLimits | undefined;
+  /** On a listener without TLS, the guard ignores clients on this machine. */
+  readonly sparesLoopback: boolean;
+  /** How long a request body may stall; 0: for ever; undefined: depends on the request. */
+  readonly bodyIdleTimeoutMs: number | undefined;
+  /** How long holders get to finish at shutdown; 0 skips the drain. */
+  readonly drainGraceMs: number;
+  /** Limit of the whole shutdown; 0 for none. */
+  readonly shutdownTimeoutMs: number;
+  /** Not yet normalised. */
+  readonly defaultNamespace: string;
+  readonly engine: EngineSettings;
+  readonly sweep: SweepOptions;
+}
+
+export interface ObserverOptions {
+  /** Undefined: metrics are off. */
+  readonly metricsListen: ListenerAddress | undefined;
+  /** Also export metrics of the runtime. */
+  readonly profilingMetrics: boolean;
+  /** Undefined: tracing is off. */
+  readonly otlpEndpoint: OtlpEndpoint | undefined;
+  /** Undefined: load shedding is off. */
+  readonly shedding: SheddingOptions | undefined;
+}
+
+/** For servers that share a store. */
+export interface HaOptions {
+  readonly mode: HaStatus["mode"];
+  /** How long the owner may be silent before a standby takes over. */
+  readonly leaseMs: number;
+  /** The URL at which clients and other servers reach this one. */
+  readonly self: string | undefined;
+}
+
+/** For a server whose store is an island of a cluster. */
+export interface IslandSettings {
+  /** The URL at which other islands reach this server. */
+  readonly self: string;
+  /** The servers of the cluster; may include `self`. */
+  readonly join: readonly string[];
+  /** True if `join` names another server. */
+  readonly joinsOthers: boolean;
+  /** The store was restored from an older copy, so its votes must not count. */
+  readonly isRestored: boolean;
+  readonly fanOut: FanOutSettings;
+  /** Undefined: the TC client bundle is looked for in `configDirectory`. @throws invalid_bundle */
+  tcBundlePath(): string | undefined;
+  readonly configDirectory: string | undefined;
+  /** For tests: the leader's lease. */
+  readonly leaseMs: number | undefined;
+  /** For tests: a directory in which the file `<txn id>.hold` pauses that transaction's fan-out. */
+  readonly fanOutGate: string | undefined;
+}
+
+/** The files and rules of mutual TLS. */
+export interface CertificateOptions {
+  readonly bundlePath: string;
+  readonly denylistPath: string | undefined;
+  /** Holds the CAs of other islands. */
+  readonly trustDirectory: string | undefined;
+  /** Concurrent calls on one connection; 0 for no limit. */
+  readonly streamsMax: number;
+  readonly rules: Omit<AccessRules, "defaultNamespace">;
+}
+
+/** The engine's options that an operator can set. */
+export type EngineSettings = Pick<
+  EngineOptions,
+  | "jsonBytesMax"
+  | "attachmentBytesMax"
+  | "defaultTtlSeconds"
+  | "maxTtlSeconds"
+  | "acquireBlockSeconds"
+  | "transactions"
+  | "queues"
+>;
+
+/** The sweep runs only while the server is idle. */
+export interface SweepOptions {
+  readonly intervalMs: number;
+  /** How long the server must have had no request. */
+  readonly idleMsMin: number;
+  /** Limits of one pass; 0 operations turn the sweep off. */
+  readonly opsMax: number;
+  readonly runtimeMsMax: number;
+}
