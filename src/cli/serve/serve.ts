@@ -3,12 +3,12 @@
 import { isatty } from "node:tty";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import { type LogLevel, openTelemetry, parseLogLevel } from "../../platform/telemetry.ts";
+import type { BootstrapFiles } from "../../server/node/bootstrap.ts";
 import type { ProcessControl } from "../../server/node/life-cycle.ts";
 import type { NodeOptions } from "../../server/node/options.ts";
 import { type LoadedConfig, loadConfig } from "../connection/config-file.ts";
 import { writeOut } from "../output/output.ts";
 import { SignalWatch } from "../run/signals.ts";
-import type { BootstrapFiles } from "./bootstrap.ts";
 import { type Override, overridesOf } from "./config-conflicts.ts";
 import { missedSettings } from "./retired-settings.ts";
 import { servePlan } from "./serve-plan.ts";
@@ -132,7 +132,7 @@ async function announce(
   endpoint: string,
   overrides: readonly Override[],
 ) {
-  const { invite } = await import("./invitation.ts");
+  const { invite } = await import("./connect-help.ts");
   // A closed pipe ends other commands; a server goes on without a reader.
   process.stdout.removeAllListeners("error").on("error", () => {});
   await writeOut(invite(files, settings, endpoint, overrides)).catch(() => {});

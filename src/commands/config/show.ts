@@ -1,5 +1,5 @@
 import { BaseCommand } from "../../cli/base-command.ts";
-import { clientConfig, type Mode, selectMode } from "../../cli/connection/connect.ts";
+import { clientConfig, type Mode, selectMode } from "../../cli/connection/mode.ts";
 import { jsonText, writeOut } from "../../cli/output/output.ts";
 import { asLines } from "../../cli/output/plain-text.ts";
 import { usualListenFor } from "../../cli/serve/listener-options.ts";

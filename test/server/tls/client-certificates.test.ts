@@ -9,7 +9,7 @@ import { type ConnectionOptions, TLSSocket } from "node:tls";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import type { Tracing } from "../../../src/engine/ports/tracing.ts";
 import { identityOf, serialOf, usages } from "../../../src/security/certificate.ts";
-import { type Issued, issueLeaf } from "../../../src/security/issue.ts";
+import { type CertifiedKey, issueLeaf } from "../../../src/security/issue.ts";
 import { tracedRequests } from "../../../src/server/observe/traced-requests.ts";
 import { authority, bareLeaf, TestCa } from "../../support/certificates.ts";
 import { until } from "../../support/until.ts";
@@ -25,12 +25,12 @@ const foreignCa = await TestCa.make();
 const foreigner = await foreignCa.client();
 const nobody: ConnectionOptions = { rejectUnauthorized: false };
 
-function as({ certificate, key }: Issued, ...chain: Issued[]): ConnectionOptions {
+function as({ certificate, key }: CertifiedKey, ...chain: CertifiedKey[]): ConnectionOptions {
   const cert = [certificate, ...chain.map((one) => one.certificate)].join("");
   return { ...nobody, cert, key: key.export({ type: "pkcs8", format: "pem" }) };
 }
 
-function leafOf(issuer: Issued): Promise<Issued> {
+function leafOf(issuer: CertifiedKey): Promise<CertifiedKey> {
   const terms = { commonName: "below", nowMs: Date.now(), validForMs: dayMs, hosts: [], uris: [] };
   return issueLeaf(issuer, { ...terms, usages: ["clientAuth"] });
 }

@@ -3,10 +3,10 @@ import { existsSync } from "node:fs";
 import { hostname, networkInterfaces } from "node:os";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { shellWord } from "../../platform/text.ts";
+import { admissionOf, bundleProblems } from "../../security/inspect-bundle.ts";
+import type { BootstrapFiles } from "../../server/node/bootstrap.ts";
 import { placesIn } from "../auth/bundle-places.ts";
-import { admissionOf, bundleProblems } from "../auth/bundle-problems.ts";
 import { asLines } from "../output/plain-text.ts";
-import type { BootstrapFiles } from "./bootstrap.ts";
 import type { Override } from "./config-conflicts.ts";
 import type { SettingValues } from "./settings.ts";
 

@@ -1,0 +1,119 @@
+/**
+ * Creates the files that a first server needs. Each file is written atomically, after the files
+ * that it depends on, and is never replaced. The next run therefore completes one that was killed.
+ */
+import { existsSync } from "node:fs";
+import path from "node:path";
+import { UsageError } from "../../api/usage-error.ts";
+import type { Telemetry } from "../../engine/ports/telemetry.ts";
+import { replaceFile, writing } from "../../platform/replace-file.ts";
+import { familyOf, readCa } from "../../security/bundle-file.ts";
+import { claimsFrom } from "../../security/claims.ts";
+import { bundleProblems } from "../../security/inspect-bundle.ts";
+import type { BlobSettings } from "../../storage/blobs/blob-settings.ts";
+
+/** Absolute paths. All but the config file are in one directory. */
+export interface BootstrapFiles {
+  readonly ca: string;
+  readonly server: string;
+  readonly client: string;
+  readonly tcClient: string;
+  readonly denylist: string;
+  readonly config: string;
+}
+
+export interface BootstrapStore {
+  readonly url: string;
+  /** Its name in messages, without secrets. */
+  readonly label: string;
+  readonly blobs: BlobSettings;
+}
+
+export interface BootstrapOptions {
+  readonly files: BootstrapFiles;
+  /** The content of the config file, if that has to be created. */
+  readonly configText: string;
+  /** The store that the server will use, if any. Called only before a CA is created. */
+  store(): Promise<BootstrapStore | undefined>;
+  readonly nowMs: number;
+  readonly telemetry: Telemetry;
+}
+
+const sys = "cli.bootstrap";
+const yearMs = 8760 * 3_600_000;
+
+/**
+ * Also warns of problems in existing bundles. @throws UsageError, invalid_bundle, file_unwritable
+ */
+export async function bootstrapNode(options: BootstrapOptions): Promise<void> {
+  const { files, nowMs, telemetry } = options;
+  if (missingFiles(files).includes("ca")) await refuseEncryptedStore(options);
+  // The lock is taken only if there is work, because a complete directory may be read-only.
+  if (missingFiles(files).length > 0) {
+    const writers = await writersOf(options);
+    const { changeBundlesIn } = await import("../../storage/file-lock.ts");
+    await changeBundlesIn(path.dirname(files.ca), async () => {
+      for (const name of missingFiles(files)) {
+        await writers[name](files[name]);
+        telemetry.info(sys, "bootstrap.created", { path: files[name] });
+      }
+    });
+  }
+  for (const file of [files.ca, files.server, files.client, files.tcClient].filter(existsSync)) {
+    for (const { text, fix } of bundleProblems(file, familyOf(file), { nowMs })) {
+      telemetry.warn(sys, "bootstrap.bundle_problem", { path: file, problem: text, fix });
+    }
+  }
+}
+
+/**
+ * A server bundle without `ca.pem` means that the CA is stored elsewhere. That server would refuse
+ * the clients of a new CA, so no bundles are created then.
+ */
+function missingFiles(files: BootstrapFiles): (keyof BootstrapFiles)[] {
+  const canIssue = existsSync(files.ca) || !existsSync(files.server);
+  const bundles = canIssue ? (["ca", "server", "client", "tcClient"] as const) : [];
+  return ([...bundles, "denylist", "config"] as const).filter((name) => !existsSync(files[name]));
+}
+
+/**
+ * A new CA has a new storage key. It cannot read the store, and would hide that the old CA is lost.
+ */
+async function refuseEncryptedStore(options: BootstrapOptions): Promise<void> {
+  const { ca } = options.files;
+  const store = await options.store();
+  if (store === undefined) return;
+  const { storeEncryption } = await import("../../storage/open.ts");
+  const keyIds = (await storeEncryption(store.url, { settings: store.blobs }))?.keyIds;
+  // Another server that starts at the same time may have made both the CA and the store.
+  if (keyIds === undefined || existsSync(ca)) return;
+  throw new UsageError(
+    `${store.label} is encrypted with the storage key ${keyIds.join(" and ")}, which a ` +
+      `new CA would not have, so none is made; put ${ca} back from your backup, or serve ` +
+      "another store",
+  );
+}
+
+async function writersOf({ files, configText, nowMs }: BootstrapOptions) {
+  const { writeCa, writeClient, writeServer } = await import("../../security/issue-bundle.ts");
+  const { makeDirectory } = await import("../../storage/make-directory.ts");
+  const subject = (commonName: string, years: number) => ({
+    commonName,
+    nowMs,
+    validForMs: years * yearMs,
+  });
+  const claims = claimsFrom([["default", "rw"]]);
+  const ca = () => readCa(files.ca);
+  return {
+    ca: (file: string) => writeCa(file, subject("lockd-root", 10)),
+    server: (file: string) =>
+      writeServer(file, ca(), { ...subject("lockd-anywhere", 2), hosts: ["*"] }),
+    client: (file: string) => writeClient(file, ca(), { ...subject("lockd-client", 1), claims }),
+    tcClient: (file: string) => writeClient(file, ca(), subject("lockd-tc-client", 1)),
+    denylist: (file: string) => replaceFile(file, "", { durable: true }),
+    async config(file: string) {
+      await writing(file, () => makeDirectory(path.dirname(file), 0o700, "owner"));
+      await replaceFile(file, configText, { durable: true });
+    },
+  };
+}
