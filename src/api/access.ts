@@ -1,4 +1,4 @@
-/** Access control: the permissions that a call needs, and the caller who has them or not. */
+/** Access control: the permissions that a call needs, and the callers that hold them. */
 
 /** The access that a caller needs in a namespace; `any`: read or write. */
 export type Access = "any" | "read" | "write" | "read and write";
@@ -9,7 +9,7 @@ export const everywhere = Symbol("everywhere");
 /** Stands for at least one namespace, whichever it is. */
 export const somewhere = Symbol("somewhere");
 
-/** Who takes part in transactions over several islands; every server is a coordinator too. */
+/** A role in distributed transactions; every server is a coordinator too. */
 export type PeerRole = "coordinator" | "server";
 
 export type Permission =
@@ -20,13 +20,15 @@ export type Permission =
     }
   | { readonly role: PeerRole };
 
-/** Who a certificate is, and its claims in the form `lockd://ns/<namespace>?perm=r|w|rw`. */
+/**
+ * A certificate's identity, and its claims in the form `lockd://ns/<namespace>?perm=PERMISSION`.
+ */
 export interface CallerRights {
   readonly identity: string;
   readonly claims: readonly string[];
 }
 
-/** Somebody whom a server knows by their certificate. */
+/** A client or peer, as a server knows it from its certificate. */
 export interface Caller {
   /** The certificate's subject and serial, such as `CN=worker-1#2f1c9a`. */
   readonly identity: string;
@@ -34,13 +36,13 @@ export interface Caller {
   readonly nodeId?: string | undefined;
   /** @throws namespace_forbidden, invalid_namespace_claims, tc_forbidden, invalid_namespace */
   require(needed: readonly Permission[]): void;
-  /** Its rights, as a server hands them to the leader with a request. */
+  /** The caller's rights, as a server forwards them to the leader with a request. */
   rights?(): CallerRights;
-  /** The caller for whom this one, a server, passes a request on. */
+  /** If this caller is a server: the client on whose behalf it forwards a request. */
   actingFor?(rights: CallerRights): Caller;
 }
 
-/** True if the caller has the permissions, or if nobody is known by a certificate. */
+/** True if the caller has the permissions, or if there is no caller because TLS is off. */
 export function isAllowed(caller: Caller | undefined, needed: readonly Permission[]): boolean {
   try {
     caller?.require(needed);

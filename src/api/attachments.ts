@@ -1,6 +1,6 @@
 /**
- * Attachments are files of any length stored with the state of a key, and staged and committed with
- * it. Others see them after the commit; rollback and expiry discard uncommitted ones.
+ * Attachments are files of any length that are stored, staged and committed with the state of a
+ * key. Other clients see them after the commit; rollback and expiry discard uncommitted ones.
  *
  * As everywhere in `Lockd`, the engine validates requests. Timestamps are Unix seconds.
  */
@@ -12,7 +12,7 @@ export interface AttachmentInfo {
   /** UUIDv7; unchanged when the attachment is overwritten. */
   readonly id: string;
   readonly name: string;
-  /** Bytes. */
+  /** The size in bytes. */
   readonly size: number;
   /** Lower-case hex SHA-256 of the uploaded bytes; undefined if the server does not report it. */
   readonly sha256: string | undefined;

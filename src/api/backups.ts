@@ -7,7 +7,7 @@ export interface BackupRequest {
   readonly namespaces?: readonly string[] | undefined;
 }
 
-/** The contents of a backup, counted. */
+/** Counts of what a backup contains. */
 export interface BackupCounts {
   readonly keys: number;
   readonly messages: number;
@@ -18,8 +18,8 @@ export interface BackupCounts {
   /** Names of records and bodies that were unreadable, and are missing from the backup. */
   readonly damaged: readonly string[];
   /**
-   * Ids of transactions over islands whose outcome the store did not know. A restore rolls them
-   * back in its store alone, which splits those that the other islands commit.
+   * Ids of distributed transactions whose outcome the store did not know. A restore rolls them back
+   * in its own store only, so one that the other islands commit is no longer atomic.
    */
   readonly undecided: readonly string[];
 }

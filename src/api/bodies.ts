@@ -14,7 +14,7 @@ export interface BodyOutStream extends AsyncIterable<Uint8Array> {
 /** A body that can be read again from its start, so that a request may be repeated. */
 export interface ReplayableBody extends AsyncIterable<Uint8Array> {
   readonly replayable: true;
-  /** Bytes, when known: sent as Content-Length. */
+  /** The size in bytes, if known; sent as Content-Length. */
   readonly size: number | undefined;
 }
 

@@ -11,28 +11,31 @@ export interface LockdCall {
   readonly waitSignal?: AbortSignal | undefined;
   /** 1 to 128 printable ASCII characters; generated when absent. */
   readonly correlationId?: string | undefined;
-  /** Timeout of the whole call in milliseconds; honoured over HTTP. */
+  /** Timeout of the whole call in milliseconds; applies to calls that go to a server. */
   readonly timeoutMs?: number | undefined;
-  /** Set by a server with mTLS. Without one, everything is allowed and owners stay as given. */
+  /** Set by a server with mTLS. If absent, everything is allowed and owner names are unchanged. */
   readonly caller?: Caller | undefined;
   /**
-   * The longest payload, or page of payloads, that the caller's wire carries. A dequeue or a
+   * The longest payload, or page of payloads, that the caller's transport can carry. A dequeue or a
    * subscription fails with `use_http` before it leases more.
    */
   readonly payloadBytesMax?: number | undefined;
-  /** Set by a server, so that the engine can take a place back from a client that does not read. */
+  /**
+   * Set by a server, so that the engine can end a stream that its client does not read when another
+   * call needs the capacity.
+   */
   readonly reader?: AnswerReader | undefined;
 }
 
-/** The client that a streamed answer goes to. */
+/** The client that reads a streamed response. */
 export interface AnswerReader {
-  /** How long the server has waited for the client to take more; 0 if it does not wait. */
+  /** How long the server has been waiting for the client to read; 0 if it is not waiting. */
   stalledMs(): number;
-  /** Ends the answer in a way that the client cannot mistake for a complete one. */
+  /** Aborts the response, so that the client cannot mistake it for a complete one. */
   breakOff(): void;
 }
 
-/** A number, or its decimal text still to be checked (a header, a flag). */
+/** A number, or its decimal text from a header or flag, which the engine validates. */
 export type Decimal = number | string;
 
 /** The request of a call that has no fields. */

@@ -1,6 +1,6 @@
 /**
- * The servers of all islands: who is there, who leads, and where each island listens. Standbys take
- * part too. Nothing here makes an outcome unique; the votes of `islands.ts` do. Times are Unix
+ * Membership, leader election, and the registry of each island's endpoints. Standbys take part too.
+ * Atomicity does not depend on any of this, but on the votes in `islands.ts`. Times are Unix
  * milliseconds.
  */
 
@@ -10,13 +10,13 @@ import type { IslandsStatus, VoterConfig } from "./islands.ts";
 export interface AnnounceRequest {
   /** Where the caller listens. Its identity comes from its certificate. */
   readonly selfEndpoint?: string | undefined;
-  /** These two are sent by a server that owns its store. */
+  /** The caller's island. Only a store's owner sends this and `storeId`. */
   readonly backendHash?: string | undefined;
   readonly storeId?: string | undefined;
 }
 
 export interface Members {
-  /** The live members, sorted. */
+  /** The endpoints of the live members, sorted. */
   readonly endpoints: readonly string[];
   readonly updatedAtMs: number | undefined;
 }
@@ -28,16 +28,18 @@ export interface AnnounceResult extends Members {
 }
 
 export interface LeaveRequest {
-  /** "1" from the leaving server to its peers, which do not pass it on. */
+  /** "1" if the leaving server sends this to a peer, which then does not pass it on. */
   readonly fanout?: string | undefined;
 }
 
-/** A standby knows only the members. */
+/** The members and the state of the islands. A standby reports only the members. */
 export interface MemberList
   extends Members,
     Pick<IslandsStatus, "config" | "joinsFrom" | "votesFrom" | "islands" | "witnesses"> {}
 
-/** Empty before the first election; only `term` and `expiresAtMs` while one is under way. */
+/**
+ * The leader. Empty before the first election; during one, only `term` and `expiresAtMs` are set.
+ */
 export interface LeaderInfo {
   readonly leaderId: string | undefined;
   readonly leaderEndpoint: string | undefined;
@@ -73,7 +75,7 @@ export interface RegisterRequest {
   readonly replicate?: string | undefined;
 }
 
-/** Where an island, or another resource manager, is told outcomes. */
+/** The endpoints at which an island, or another resource manager, receives outcomes. */
 export interface Backend {
   readonly backendHash: string;
   readonly endpoints: readonly string[];
@@ -87,17 +89,22 @@ export interface Registry {
 
 export type { NoRequest };
 
-/** Without `--self` the lists are empty, and all other calls fail with `tc_unavailable`. */
+/**
+ * The calls for membership, election and registry. On a server without `--self` the lists are
+ * empty, and all other calls fail with `tc_unavailable`.
+ */
 export interface Cluster {
   /** Makes the caller a member, for a limited time. */
   announce(request: AnnounceRequest, call?: LockdCall): Promise<AnnounceResult>;
   /** Removes the caller from the members. */
   leave(request: LeaveRequest, call?: LockdCall): Promise<Members>;
-  /** Lists the live servers, and the islands as this one sees them. */
+  /** Lists the live servers, and the islands as this server sees them. */
   members(request: NoRequest, call?: LockdCall): Promise<MemberList>;
-  /** Names the present leader. */
+  /** Returns the current leader. */
   leader(request: NoRequest, call?: LockdCall): Promise<LeaderInfo>;
-  /** Grants a candidate the lead for a new term. @throws tc_lease_active, tc_term_stale */
+  /**
+   * Grants a candidate the leader's lease for a new term. @throws tc_lease_active, tc_term_stale
+   */
   acquireLead(request: LeaderLeaseRequest, call?: LockdCall): Promise<LeaderGrant>;
   /** Extends the leader's lease. @throws tc_lease_active, tc_term_stale */
   renewLead(request: LeaderRenewRequest, call?: LockdCall): Promise<LeaderGrant>;
@@ -107,6 +114,6 @@ export interface Cluster {
   register(request: RegisterRequest, call?: LockdCall): Promise<Backend>;
   /** Removes an endpoint of a backend, on all members or on none. */
   unregister(request: RegisterRequest, call?: LockdCall): Promise<Backend>;
-  /** Lists where each backend is told outcomes. */
+  /** Lists the endpoints at which each backend receives outcomes. */
   registry(request: NoRequest, call?: LockdCall): Promise<Registry>;
 }

@@ -1,3 +1,4 @@
+/** Validates correlation ids, which link the log lines of one call across processes. */
 import { LockdConfigError } from "./errors.ts";
 
 const correlationIdLengthMax = 128;

@@ -1,14 +1,14 @@
-/** Names a bundle: one PEM with the CA's certificate, a certificate of that CA, and its key. */
+/** Selects a bundle: one PEM file with a certificate, its private key and its CA's certificate. */
 export interface BundleOptions {
   /** Path of the bundle, read once; a leading `~/`, `$VAR` and `${VAR}` are expanded. */
   bundlePath?: string | undefined;
-  /** False takes `bundlePath` as it is. Default true. */
+  /** False uses `bundlePath` without expanding it. Default true. */
   bundlePathExpand?: boolean | undefined;
   /** The content of a bundle, instead of `bundlePath`. */
   bundlePem?: string | Uint8Array | undefined;
 }
 
-/** What a client bundle holds. Plain data, so that it can be handed to a worker thread. */
+/** The contents of a client bundle. Plain data, so that it can be passed to a worker thread. */
 export interface Credentials {
   /** The file's path, or `bundlePem`. */
   readonly source: string;
@@ -22,7 +22,7 @@ export interface Credentials {
   readonly claims: ReadonlyMap<string, "r" | "w" | "rw">;
   /** The namespaces that the claims name and allow to read; undefined if every one may be read. */
   readonly readable: readonly string[] | undefined;
-  /** The other side must name itself a server, by its only `spiffe://lockd/` URI. */
+  /** The server's certificate must have exactly one `spiffe://lockd/` URI, with the server role. */
   readonly wantsServerRole?: boolean;
   /** PEM texts as `node:tls` takes them. `key` is the private key: keep it out of logs. */
   readonly tls: {

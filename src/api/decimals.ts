@@ -1,4 +1,4 @@
-/** Numbers and flags as callers send them: header text or values. */
+/** Parses numbers, flags and etags, which callers send as values or as header text. */
 
 import type { Decimal } from "./call.ts";
 import type { ErrorCode } from "./error-registry.ts";

@@ -1,4 +1,4 @@
-/** Where servers listen, in the one spelling by which they compare, sort and store it. */
+/** Normalises server URLs to the one spelling in which servers compare, sort and store them. */
 
 /** Far above any real URL; endpoints are stored, and repeated in every list. */
 const endpointLengthMax = 2_048;
@@ -13,18 +13,18 @@ export const endpointRule = "an http(s) URL with a host, and without user, query
  */
 export function normalEndpoint(text: string): string | undefined {
   const trimmed = text.trim();
-  // The URL parser would mend much of this silently, and hide an empty query or user.
+  // The URL parser would silently repair much of this, and hide an empty query or user.
   const isPlain = /^https?:\/\/[^/@]+(\/|$)/i.test(trimmed) && !/[\s?#\\]/.test(trimmed);
   if (!isPlain || trimmed.length > endpointLengthMax) return undefined;
   const url = URL.parse(trimmed.replace(/(?<!^https?:)\/{2,}/gi, "/"));
   if (url === null) return undefined;
-  // URL drops the ports 80 and 443, but without a port lockd means its own.
+  // `URL` drops the ports 80 and 443, but to lockd a URL without a port means its default port.
   const port = /^\w+:\/\/[^/]+:(\d+)(\/|$)/.exec(trimmed)?.[1];
   const origin = `${url.protocol}//${url.hostname}${port === undefined ? "" : `:${Number(port)}`}`;
   return origin + url.pathname.replace(/\/$/, "");
 }
 
-/** The valid ones, normalised, each once, sorted. */
+/** The valid endpoints, normalised, deduplicated and sorted. */
 export function endpointList(texts: Iterable<string>): readonly string[] {
   return [...new Set([...texts].flatMap((text) => normalEndpoint(text) ?? []))].sort();
 }

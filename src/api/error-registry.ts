@@ -39,7 +39,7 @@ export interface ErrorEntry {
 
 type Facts = Pick<ErrorEntry, "status" | "exit" | "retryable">;
 
-/** A factory for entries with the same status and exit code; `but` overrides these. */
+/** A factory for entries with the same status and exit code; `overrides` changes these. */
 function kind(status: number, exit: ExitCode, retryable = false) {
   return (meaning: string, next: string, but: Partial<Facts> = {}): ErrorEntry => ({
     status,

@@ -2,7 +2,7 @@ import { type ErrorCode, errorEntry, errorRegistry } from "./error-registry.ts";
 
 /** Details that any lockd error may carry besides its code and message. */
 export interface LockdErrorDetails {
-  /** The verb that failed: `acquire`, `update`, ... */
+  /** The operation that failed, such as `acquire` or `update`. */
   readonly operation?: string | undefined;
   readonly endpoint?: string | undefined;
   readonly correlationId?: string | undefined;
@@ -35,16 +35,16 @@ export class LockdError extends Error {
   }
 }
 
-/** Fields of the error envelope besides `error` and `detail`. */
+/** The fields of an error response besides `error` and `detail`. */
 export interface ApiErrorDetails extends LockdErrorDetails {
   readonly status?: number | undefined;
   readonly leaderEndpoint?: string | undefined;
   readonly currentVersion?: number | undefined;
   readonly currentEtag?: string | undefined;
-  /** Milliseconds until a retry makes sense; whole seconds on the wire, rounded up. */
+  /** Milliseconds until a retry may succeed. Servers send whole seconds, rounded up. */
   readonly retryAfterMs?: number | undefined;
   readonly qrfState?: string | undefined;
-  /** Raw body of a non-JSON answer, at most 64 KiB. */
+  /** The raw body of a response that is not JSON, at most 64 KiB. */
   readonly body?: string | undefined;
 }
 
@@ -78,7 +78,7 @@ export class AlreadyExistsError extends LockdApiError {
   override readonly name = "AlreadyExistsError";
 }
 
-/** CAS or checksum conditions that did not hold. */
+/** A compare-and-swap or checksum condition did not hold. */
 export class ConflictError extends LockdApiError {
   override readonly name = "ConflictError";
 }
@@ -99,17 +99,17 @@ export class LeaseLostError extends LockdApiError {
   }
 }
 
-/** Other 403 answers. */
+/** Any other response with the status 403, such as a missing right. */
 export class ForbiddenError extends LockdApiError {
   override readonly name = "ForbiddenError";
 }
 
-/** `node_passive`: another node owns the store. */
+/** `node_passive`: the server is a standby, and another one owns the store. */
 export class NodePassiveError extends LockdApiError {
   override readonly name = "NodePassiveError";
 }
 
-/** Any 429. */
+/** The server is overloaded: any response with the status 429. */
 export class ThrottledError extends LockdApiError {
   override readonly name = "ThrottledError";
 }
@@ -144,7 +144,7 @@ export function apiErrorOf(
   return new LockdApiError(code, detail, details);
 }
 
-/** Like {@link apiErrorOf}, for codes of our own registry; the usual way to fail inside lockd. */
+/** Like {@link apiErrorOf}, for the codes that this version of lockd knows. */
 export function failure(
   code: ErrorCode,
   detail: string,
@@ -153,7 +153,7 @@ export function failure(
   return apiErrorOf(code, detail, { status: errorRegistry[code].status, ...details });
 }
 
-/** No usable answer from any endpoint. */
+/** No endpoint gave a usable response. */
 export class LockdTransportError extends LockdError {
   override readonly name = "LockdTransportError";
   readonly endpoints: readonly string[];
@@ -178,17 +178,17 @@ export class LockdTimeoutError extends LockdError {
   override readonly name = "LockdTimeoutError";
 }
 
-/** The caller's mistake; no request was made. */
+/** An option or argument is invalid; no request was made. */
 export class LockdConfigError extends LockdError {
   override readonly name = "LockdConfigError";
 }
 
-/** `load` on a key without state. */
+/** `load` was called on a key without state. */
 export class StateNotFoundError extends LockdError {
   override readonly name = "StateNotFoundError";
 }
 
-/** A call on a session that was released. */
+/** A method was called on a session that was already released. */
 export class SessionClosedError extends LockdError {
   override readonly name = "SessionClosedError";
 }

@@ -1,7 +1,8 @@
 /**
- * Times to the millisecond. Requests have whole seconds, and servers refuse members that they do
- * not know. So the seconds travel rounded up, and the exact ones beside them, where an older server
- * ignores them: `ttl_seconds=0.3,block_seconds=1.5` in a header, or in the context of a frame.
+ * Sends durations with millisecond precision. The protocol has whole seconds, and servers refuse
+ * unknown fields. So a request has its seconds rounded up, and the exact values travel where an
+ * older server ignores them: as `ttl_seconds=0.3,block_seconds=1.5` in a header, or in the context
+ * of a WebSocket packet.
  */
 import { failure } from "./errors.ts";
 import { rowsOf } from "./operations/fields.ts";
@@ -9,11 +10,11 @@ import { rowsOf } from "./operations/fields.ts";
 export const exactHeader = "x-lockd-exact-seconds";
 
 export interface Exact {
-  /** The seconds of this request may have fractions, and a lease need not end on a whole one. */
+  /** Durations in this request may have fractions, and a lease need not end on a whole second. */
   readonly exact?: boolean | undefined;
 }
 
-/** More than any request has fields of seconds. */
+/** Limit of entries; no request has this many durations. */
 const entriesMax = 16;
 
 type Members = Readonly<Record<string, unknown>>;
@@ -23,7 +24,9 @@ export function msOfSeconds(seconds: number): number {
   return Math.round(seconds * 1000);
 }
 
-/** A request as it is sent, and the text that goes beside it if it is exact. */
+/**
+ * Splits a request into one with whole seconds and, if it is exact, the text of the exact values.
+ */
 export function splitExact<Request extends Exact>(
   fields: object,
   request: Request,

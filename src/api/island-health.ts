@@ -1,4 +1,6 @@
-/** What keeps islands from deciding, and what to do about it. Pure. */
+/**
+ * Diagnoses what stops a cluster from deciding transactions, and suggests fixes. Pure functions.
+ */
 import type {
   IslandSighting,
   IslandsStatus,
@@ -12,7 +14,7 @@ export function shortHash(backendHash: string): string {
   return backendHash.slice(0, 12);
 }
 
-/** A voter in logs and errors. */
+/** A voter's name in logs and errors. */
 export function voterName({ backendHash = "", store }: Omit<Voter, "storeId">): string {
   return store ?? `island ${shortHash(backendHash)}`;
 }
@@ -27,10 +29,10 @@ export function majorityOf(voters: readonly unknown[]): number {
 
 export interface Quorum {
   readonly voters: number;
-  /** Voters that answered when last asked, and have begun to vote. */
+  /** Voters that responded to the last poll, and have started voting. */
   readonly answering: number;
   readonly needed: number;
-  /** The names of the other voters. */
+  /** The names of the remaining voters. */
   readonly missing: readonly string[];
 }
 
@@ -53,7 +55,7 @@ export function quorumText({ answering, voters }: Quorum): string {
   return `${answering} of ${voters} voters answer`;
 }
 
-/** Follows `quorumText`; with one voter it goes without saying. */
+/** The text that follows `quorumText`; empty if there is only one voter. */
 export function neededText({ needed }: Quorum): string {
   return needed > 1 ? `, and it takes ${needed}` : "";
 }
@@ -68,13 +70,13 @@ export interface IslandProblem {
     | "away"
     | "joining"
     | "no witness";
-  /** True if no transaction over islands can be decided here meanwhile. */
+  /** True if this island can decide no distributed transaction until the problem is fixed. */
   readonly blocks: boolean;
   readonly text: string;
   readonly fix: string;
 }
 
-/** Those that block come first. None for a store that has nothing to do with other islands. */
+/** The problems, blocking ones first. None for a store that is not part of a cluster. */
 export function islandProblems(status: IslandsStatus): readonly IslandProblem[] {
   const { config, selfEndpoint } = status;
   if (selfEndpoint === undefined) return hasCompany(status) ? [notServed] : [];
@@ -144,7 +146,7 @@ export function noMajority(quorum: Quorum): IslandProblem {
   };
 }
 
-/** Voters that answer but have not begun are not lost, and must not be recovered from. */
+/** Voters that respond but are still catching up are not lost, so do not advise a recovery. */
 function whileCatchingUp({ islands, witnesses }: IslandsStatus, { answering, needed }: Quorum) {
   const late = [...islands, ...witnesses].filter(
     (one) => one.reachable && one.role === "catching up",
@@ -179,7 +181,7 @@ function silentWitness(store: string): IslandProblem {
   return { kind: "away", blocks: false, text: `the witness ${store} does not answer`, fix };
 }
 
-/** All seems well here, until this island is lost and the others need the witness. */
+/** A witness that other islands cannot reach goes unnoticed until this island is lost. */
 function silentElsewhere(
   { islands }: IslandsStatus,
   { store, reachable, silentTo = [] }: WitnessSighting,
@@ -204,7 +206,7 @@ function noWitness({ config, islands }: IslandsStatus): IslandProblem {
   };
 }
 
-/** One line: who leads, and how many vote. */
+/** One line with the number of islands, the voters that respond, and the leader. */
 export function islandsSummary(status: IslandsStatus): string {
   const { config, leaderEndpoint, term } = status;
   const leader =

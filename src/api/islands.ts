@@ -1,40 +1,44 @@
 /**
- * How islands agree. An island is one store with its servers. Every transaction over several gets a
- * vote of its own among an odd number of stores, the voters (docs/decisions/0029-votes.md).
+ * How islands agree on outcomes. An island is one store with its servers. Each distributed
+ * transaction is one instance of Paxos among an odd number of stores, the voters
+ * (docs/decisions/0029-votes.md).
+ *
+ * The names here are released. `told` is a learned outcome, a `book` is a voter's stored votes, its
+ * `standing` is its acceptor state, `marks` are watermarks, and a `sighting` is a peer's status.
  */
 import type { LockdCall, NoRequest } from "./call.ts";
 
 export type Outcome = "commit" | "rollback";
 
-/** Ordered by round, then by the random tag that makes an attempt unique. */
+/** A Paxos ballot. Ballots are ordered by round, then by a random tag that makes each unique. */
 export type Ballot = readonly [0] | readonly [round: number, tag: string];
 
-/** An island, or a witness: a store without a server. */
+/** A store that votes: an island, or a witness, which is a store without a server or data. */
 export interface Voter {
-  /** Changes when the store is emptied, copied or restored, and the vote is lost with it. */
+  /** Changes when the store is emptied, copied or restored; the store then loses its vote. */
   readonly storeId: string;
   readonly backendHash?: string | undefined;
   /** The URL of a witness, without secrets. */
   readonly store?: string | undefined;
 }
 
-/** Who belongs together, and who votes. The voters of one epoch decide on the next. */
+/** A voter configuration: a cluster's islands and voters. Each epoch's voters choose the next. */
 export interface VoterConfig {
-  /** The same in all epochs. */
+  /** The cluster's id, which is the same in all epochs. */
   readonly clusterId: string;
   readonly epoch: number;
-  /** Backend hashes, in the order of admission. */
+  /** The backend hashes of the islands, in the order in which they joined. */
   readonly islands: readonly string[];
   readonly voters: readonly Voter[];
-  /** An operator chose the voters, so none is added automatically. */
+  /** True if an operator chose the voters; none is added automatically then. */
   readonly named?: boolean | undefined;
-  /** The stores whose votes the voters take over; empty in the first epoch. */
+  /** The previous voters, whose votes the new ones take over; empty in the first epoch. */
   readonly previous: readonly Voter[];
-  /** The last epoch that was founded anew after the loss of a majority. */
+  /** The last epoch that a recovery created, after a majority of the voters was lost. */
   readonly recoveredAt?: number | undefined;
 }
 
-/** What one store has said on one question. */
+/** One voter's state in one Paxos instance: its promise, and the proposal that it accepted. */
 export interface Vote<State> {
   readonly promised: Ballot;
   readonly accepted?: { readonly ballot: Ballot; readonly state: State } | undefined;
@@ -42,11 +46,14 @@ export interface Vote<State> {
 
 export interface TxnVote extends Vote<Outcome> {
   readonly txnId: string;
-  /** The outcome, once the store has learned it. */
+  /** The learned outcome: the one that a majority accepted, once this store knows it. */
   readonly told?: Outcome | undefined;
 }
 
-/** Without `state` it asks for a promise; in ballot `[0]` it then only reads. */
+/**
+ * Without `state`, a Paxos prepare request; with it, an accept request. Ballot `[0]` without
+ * `state` only reads.
+ */
 export interface Proposal<State> {
   readonly ballot: Ballot;
   readonly state?: State | undefined;
@@ -64,46 +71,48 @@ export interface TxnOutcome {
 export interface VoteRequest {
   readonly storeId?: string | undefined;
   readonly epoch?: number | undefined;
-  /** With it, no other cluster's store votes, and `told` counts whatever the store's id is. */
+  /**
+   * If set, a store of another cluster does not vote, and `told` applies whatever the store's id.
+   */
   readonly clusterId?: string | undefined;
   readonly votes?: readonly TxnProposal[] | undefined;
   readonly told?: readonly TxnOutcome[] | undefined;
   /** A proposal for the next configuration. */
   readonly next?: Proposal<VoterConfig> | undefined;
-  /** A mark to accept; once a majority has, older ids may be forgotten. */
+  /** A watermark to accept; once a majority has, the votes on older ids may be deleted. */
   readonly votesFrom?: number | undefined;
 }
 
 export interface VoteResult {
-  /** Forgotten ids are left out. */
+  /** The store's votes. Ids whose votes were deleted are left out. */
   readonly votes: readonly TxnVote[];
   readonly next?: Vote<VoterConfig> | undefined;
-  /** The highest mark that this store has accepted. */
+  /** The highest watermark that this store has accepted. */
   readonly votesFrom: number;
 }
 
-/** Unix seconds, compared with the time at which a transaction's id was made. */
+/** Watermarks in Unix seconds, which are compared with the creation time in a transaction's id. */
 export interface Marks {
-  /** Older ids get nothing new. */
+  /** Transactions with older ids accept no new participants. */
   readonly joinsFrom: number;
-  /** Older ids are forgotten. */
+  /** The votes on older ids are deleted. */
   readonly votesFrom: number;
 }
 
-/** Reads a page of a store's votes or, with `config`, hands votes to it. */
+/** Reads a page of a store's votes or, with `config`, transfers votes to the store. */
 export interface BookRequest {
   readonly storeId?: string | undefined;
-  /** Reading: the `after` of the page before. */
+  /** When reading: the `after` of the previous page. */
   readonly after?: string | undefined;
-  /** Reading: only votes that have changed since the reading with this `pass`. */
+  /** When reading: only votes that have changed since the read with this `pass`. */
   readonly since?: number | undefined;
-  /** Reading: the store first stops voting in earlier epochs. */
+  /** When reading: the store first stops voting in epochs before this configuration. */
   readonly nextConfig?: VoterConfig | undefined;
   readonly config?: VoterConfig | undefined;
   readonly votes?: readonly TxnVote[] | undefined;
   readonly joinsFrom?: number | undefined;
   readonly votesFrom?: number | undefined;
-  /** Handing over: the store has all it needs, and votes in `config` from now on. */
+  /** When transferring: this is the last page, so the store starts voting in `config`. */
   readonly last?: boolean | undefined;
 }
 
@@ -112,77 +121,82 @@ export interface BookPage extends Marks {
   readonly more: boolean;
   /** Where the next page begins. */
   readonly after: string | undefined;
-  /** Counts the readings of this store; the first page has the one to name as `since`. */
+  /**
+   * A counter of this store's reads. Pass the first page's value as `since` to get later changes.
+   */
   readonly pass: number;
   readonly votedEpoch: number;
 }
 
 export interface StandingRequest {
-  /** Also list the transactions that it holds undecided. */
+  /** Also list the store's undecided transactions, in `held`. */
   readonly withHeld?: boolean | undefined;
 }
 
-/** A store's place among the voters, as it says itself. */
+/** A store's acceptor state, as the store itself reports it. */
 export interface StoreStanding extends Marks {
   /** Undefined for a witness. */
   readonly backendHash: string | undefined;
   readonly storeId: string;
-  /** The newest that it knows; undefined until it belongs to a cluster. */
+  /** The newest configuration that the store knows; undefined until it belongs to a cluster. */
   readonly config: VoterConfig | undefined;
-  /** The last epoch in which it began to vote; 0 if there is none. */
+  /** The last epoch in which the store started voting; 0 if there is none. */
   readonly votedEpoch: number;
-  /** Its vote on the successor of `config`, if it has cast one. Earlier releases never say. */
+  /** The store's vote on the configuration after `config`, if any. Older servers omit it. */
   readonly next?: Vote<VoterConfig> | undefined;
-  /** Undecided transactions older than `joinsFrom`; they keep all from forgetting. */
+  /** Undecided transactions older than `joinsFrom`. They stop all voters from deleting votes. */
   readonly open: number;
-  /** Transactions over islands that need attention there. */
+  /** The number of distributed transactions that are in doubt in this store. */
   readonly inDoubt: number;
   readonly held: readonly string[] | undefined;
-  /** The witnesses that did not answer this island when it last asked. */
+  /** The witnesses that did not respond to this island's last poll. */
   readonly silentWitnesses?: readonly string[] | undefined;
 }
 
-/** Lets an island that is new, or has been alone, into a cluster that names it. */
+/** Admits an island that is new, or was a cluster of one, to a cluster that lists it. */
 export interface AdmitRequest {
   readonly storeId?: string | undefined;
-  /** The island's own epoch when it was seen, or 0: a request that comes late must not count. */
+  /** The island's epoch as last seen, or 0. It keeps a delayed request from taking effect. */
   readonly epoch?: number | undefined;
   readonly config?: VoterConfig | undefined;
   readonly joinsFrom?: number | undefined;
   readonly votesFrom?: number | undefined;
-  /** The cluster has decided all that the island had decided before the reading with this pass. */
+  /** The cluster has every outcome that the island had decided before the read with this `pass`. */
   readonly since?: number | undefined;
 }
 
-/** `joining`: named, or alone and about to be; `foreign`: of another cluster. */
+/**
+ * `joining`: listed but not yet admitted, or alone and about to join; `foreign`: of another
+ * cluster.
+ */
 export type IslandRole = "voter" | "catching up" | "member" | "joining" | "foreign";
 
 export interface VoterSighting {
   readonly role: IslandRole;
   /** False if the last attempt to reach it failed. */
   readonly reachable: boolean;
-  /** Unix milliseconds; undefined if it has not answered since this server started. */
+  /** When it last responded, in Unix milliseconds; undefined if not since this server started. */
   readonly seenAtMs: number | undefined;
-  /** The newest epoch that it knows. */
+  /** The newest epoch that this peer knows. */
   readonly epoch: number;
 }
 
 export interface IslandSighting extends VoterSighting, Pick<StoreStanding, "open" | "inDoubt"> {
   readonly backendHash: string;
   readonly endpoint: string | undefined;
-  /** Votes and outcomes that this server has yet to send there. */
+  /** The number of votes and outcomes that this server has yet to send to the island. */
   readonly lag: number;
 }
 
 export interface WitnessSighting extends VoterSighting {
   readonly store: string;
-  /** Backend hashes of the other islands that say that it does not answer them. */
+  /** The backend hashes of other islands that report that they cannot reach this witness. */
   readonly silentTo?: readonly string[] | undefined;
 }
 
 /** The islands as one server sees them. */
 export interface IslandsStatus {
-  /** This island. */
+  /** The backend hash of this island. */
   readonly backendHash: string;
   /** Undefined without `--self`. */
   readonly selfEndpoint: string | undefined;
@@ -190,15 +204,15 @@ export interface IslandsStatus {
   readonly config: VoterConfig | undefined;
   readonly joinsFrom: number | undefined;
   readonly votesFrom: number | undefined;
-  /** These three are undefined while no leader is known. */
+  /** The leader. Undefined, like `term` and `leaderExpiresAtMs`, while no leader is known. */
   readonly leaderEndpoint: string | undefined;
   readonly term: number | undefined;
   readonly leaderExpiresAtMs: number | undefined;
   /** The live servers, standbys included. */
   readonly members: readonly string[];
-  /** The servers of `--join` that did not answer when last asked; a founding waits for them. */
+  /** The servers of `--join` that did not respond; the cluster's bootstrap waits for them. */
   readonly awaited?: readonly string[] | undefined;
-  /** For how long votes are kept at least. */
+  /** The minimum time for which votes are retained. */
   readonly retentionSeconds?: number | undefined;
   readonly islands: readonly IslandSighting[];
   readonly witnesses: readonly WitnessSighting[];
@@ -214,7 +228,7 @@ export interface RecoverRequest {
 }
 
 export interface RecoverResult {
-  /** While these have no outcome in the request, nothing is changed. */
+  /** Transactions in doubt. Nothing is changed until the request has an outcome for each. */
   readonly inDoubt: readonly string[];
   readonly config: VoterConfig | undefined;
 }
@@ -223,28 +237,28 @@ export interface ConfigResult {
   readonly config: VoterConfig;
 }
 
-/** The calls that a store's votes answer; a witness has only these. */
+/** The calls of a Paxos acceptor; a witness has only these. */
 export interface VotingStore {
   /** Promises, accepts or learns outcomes, all in one write. @throws tc_voters_changed */
   vote(request: VoteRequest, call?: LockdCall): Promise<VoteResult>;
-  /** Reads a page of the store's votes, or hands votes to it. @throws tc_voters_changed */
+  /** Reads a page of the store's votes, or transfers votes to it. @throws tc_voters_changed */
   book(request: BookRequest, call?: LockdCall): Promise<BookPage>;
-  /** Says where the store stands among the voters. */
+  /** Returns the store's acceptor state: its configuration, epoch and watermarks. */
   standing(request: StandingRequest, call?: LockdCall): Promise<StoreStanding>;
 }
 
-/** Answered by the server that owns the store. Without `--self` only `status` succeeds. */
+/** Served by the store's owner. On a server without `--self` only `status` succeeds. */
 export interface Islands extends VotingStore {
   /** Shows islands, witnesses and leader as this server sees them. */
   status(request: NoRequest, call?: LockdCall): Promise<IslandsStatus>;
-  /** Names the voters. @throws invalid_voters, tc_not_leader, tc_unavailable */
+  /** Replaces the voters. @throws invalid_voters, tc_not_leader, tc_unavailable */
   nameVoters(request: VotersRequest, call?: LockdCall): Promise<ConfigResult>;
-  /** Gives up an island that will not come back. @throws as nameVoters */
+  /** Removes an island that will not come back from the cluster. @throws as nameVoters */
   remove(request: { backendHash?: string | undefined }, call?: LockdCall): Promise<ConfigResult>;
-  /** Founds the voters anew from the stores that are left. @throws tc_voters_present */
+  /** Makes the surviving stores the voters, after a majority was lost. @throws tc_voters_present */
   recover(request: RecoverRequest, call?: LockdCall): Promise<RecoverResult>;
-  /** Between islands. @throws txn_pending while the island is not ready */
+  /** Between islands: admits this island to a cluster. @throws txn_pending while it is not ready */
   admit(request: AdmitRequest, call?: LockdCall): Promise<StoreStanding>;
-  /** Between islands: raises `joinsFrom`, and counts what is older and undecided. */
+  /** Between islands: raises `joinsFrom`, and counts the older transactions that are undecided. */
   close(request: { joinsFrom?: number | undefined }, call?: LockdCall): Promise<{ open: number }>;
 }

@@ -1,7 +1,7 @@
 /**
  * Pass-through JSON: the attributes and last error of a message. JavaScript rounds long numbers,
- * reorders numeric member names and drops duplicate ones, so a value that it would change is
- * carried as text.
+ * reorders numeric field names and drops duplicate ones, so a value that it would change is held as
+ * text.
  */
 
 /** A JSON value that would not survive JSON.parse and JSON.stringify unchanged. */
@@ -51,8 +51,8 @@ function printsAs(value: unknown, text: string): boolean {
 }
 
 /**
- * Like JSON.parse, but members with these names, at any depth, are parsed by `keptJson`, which
- * takes their whole value.
+ * Like JSON.parse, but fields with these names, at any depth, are parsed by `keptJson`, which takes
+ * their whole value.
  * @throws SyntaxError
  */
 export function parseJson(text: string, names: readonly string[]): unknown {
@@ -74,7 +74,7 @@ export function parseJson(text: string, names: readonly string[]): unknown {
     named.lastIndex = end;
   }
   if (![...values.values()].some((value) => value instanceof JsonText)) return plain;
-  // Each of these members now holds its original JSON text as a string. A reviver would be slow.
+  // Each of these fields now holds its original JSON text as a string. A reviver would be slow.
   const whole: unknown = JSON.parse(quoted + text.slice(from));
   for (const open = [whole]; open.length > 0; ) {
     const one = open.pop();
@@ -86,7 +86,7 @@ export function parseJson(text: string, names: readonly string[]): unknown {
   return whole;
 }
 
-/** The text of each member of a valid JSON object; of duplicates, the last. */
+/** The text of each field of a valid JSON object; of duplicates, the last. */
 export function memberTexts(json: string): ReadonlyMap<string, string> {
   const texts = new Map<string, string>();
   for (let at = json.indexOf('"'); at !== -1; ) {
@@ -129,7 +129,7 @@ export function stringEnd(text: string, from: number): number {
   return text.length;
 }
 
-/** Applies `change` to every string in valid JSON, member names included. */
+/** Applies `change` to every string in valid JSON, field names included. */
 export function mapStrings(json: string, change: (text: string) => string): string {
   let out = "";
   let from = 0;

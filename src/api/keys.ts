@@ -17,9 +17,12 @@ export interface LeaseAddress extends KeyAddress {
 
 export interface AcquireRequest extends KeyAddress, Exact {
   readonly owner?: string | undefined;
-  /** <= 0 or absent: the default (30); above the maximum: clamped. */
+  /** The lease's TTL. <= 0 or absent: the default (30); above the maximum: clamped. */
   readonly ttlSeconds?: number | undefined;
-  /** -1: do not wait; 0 or absent: for ever; > 0: at most this long; < -1: the server's limit. */
+  /**
+   * How long to wait for a held key. -1: do not wait; 0 or absent: for ever; > 0: at most this
+   * long; < -1: the server's limit.
+   */
   readonly blockSeconds?: number | undefined;
   readonly ifNotExists?: boolean | undefined;
   /** Join the transaction with this id (an xid) instead of starting a new one. */
@@ -46,7 +49,7 @@ export interface AcquireResult {
   readonly leaseId: string;
   readonly txnId: string;
   readonly expiresAtUnix: number;
-  /** Only for exact seconds: when the lease ends. `expiresAtUnix` is this, rounded down. */
+  /** When the lease ends, if the request was `exact`. `expiresAtUnix` is this, rounded down. */
   readonly expiresAtMs?: number | undefined;
   /** Committed version; 0 for a new key. */
   readonly version: number;
@@ -65,7 +68,7 @@ export interface KeepAliveRequest extends LeaseAddress, Exact {
 
 export interface KeepAliveResult {
   readonly expiresAtUnix: number;
-  /** Only for exact seconds: when the lease ends. */
+  /** When the lease ends, if the request was `exact`. */
   readonly expiresAtMs?: number | undefined;
   readonly fencingToken: number;
   /** The version the holder sees; 0 if nothing was ever committed or staged. */
@@ -144,7 +147,7 @@ export interface MutateRequest extends ChangeRequest {
   readonly mutations: readonly string[];
 }
 
-/** The cost of a mutate. This engine never spills, so it reports 0 for the last three. */
+/** The cost of a mutate. lockd uses no temporary files for it, so the last three are always 0. */
 export interface MutateCounters {
   readonly candidatesSeen: number;
   readonly candidatesWritten: number;
@@ -190,7 +193,7 @@ export interface DescribeResult {
   readonly expiresAtUnix: number | undefined;
   readonly version: number;
   readonly stateEtag: string | undefined;
-  /** undefined for a key that was never acquired. */
+  /** Undefined for a key that was never acquired. */
   readonly updatedAtUnix: number | undefined;
   readonly metadata: KeyMetadata;
 }
@@ -210,12 +213,15 @@ export interface StatusResult extends DescribeResult {
   readonly txnId: string | undefined;
   /** Milliseconds until the lease expires, by the engine's clock; undefined if the key is free. */
   readonly remainingMs: number | undefined;
-  /** Callers waiting at the server, or in any process on a directory; undefined if unknown. */
+  /**
+   * The number of waiters at the server, or in all processes that share a directory; undefined if
+   * unknown.
+   */
   readonly waiters: number | undefined;
-  /** The 20 of them who have waited longest, in that order; absent if there are none. */
+  /** The 20 waiters who have waited longest, in that order; absent if there are none. */
   readonly waiting?: readonly KeyWaiter[] | undefined;
   /** True when uncommitted changes are staged. */
   readonly staged: boolean;
-  /** The lease has expired, and keeps the key until the outcome of its transaction is known. */
+  /** The lease has expired, but the key stays locked until its transaction's outcome is known. */
   readonly inDoubt?: true | undefined;
 }

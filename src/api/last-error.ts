@@ -64,7 +64,7 @@ function oneLine(value: unknown): string {
   return text.replace(/\s+/g, " ").trim();
 }
 
-/** Why a message failed: what its consumer said, or else why lockd gave it up. */
+/** Why a message failed: its consumer's error, or else why lockd made it a dead letter. */
 export function causeText(given: unknown): string {
   const error = plainJson(given) as { readonly previous?: unknown } | null | undefined;
   return reasonText(error?.previous ?? error);

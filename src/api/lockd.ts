@@ -1,12 +1,12 @@
 /**
- * The one interface of lockd. Implemented twice: by the engine in this process
- * (`src/engine/engine.ts`) and over HTTP (`src/client/transports/http/http-lockd.ts`). Commands,
- * sessions, the server and most tests hold a `Lockd` and cannot tell which.
+ * The interface of lockd. The engine implements it in this process, and the client implements it
+ * over each transport. Commands, sessions, the server and most tests hold a `Lockd` and cannot tell
+ * which.
  *
  * Requests carry raw input: names as typed, numbers as values or decimal text. The engine validates
- * it, always in the same order, so that both implementations (the "carriers") give the same code
- * for the same mistake. Times are whole seconds unless `exact` is set. Every method rejects with a
- * `LockdError`; an aborted call rejects with the signal's reason.
+ * it, always in the same order, so that every transport gives the same error code for the same
+ * mistake. Times are whole seconds unless `exact` is set. Every method rejects with a `LockdError`;
+ * an aborted call rejects with the signal's reason.
  */
 
 import type { Attachments } from "./attachments.ts";
@@ -45,6 +45,7 @@ export type { BodyIn, BodyOut, BodyOutStream } from "./bodies.ts";
 export type { AnswerReader, Decimal, LockdCall } from "./call.ts";
 export type * from "./keys.ts";
 
+/** Every call of the protocol. The engine and each transport implement it. */
 export interface Lockd {
   /** Overview and change stream; never writes. */
   readonly observation: Observation;
@@ -56,9 +57,9 @@ export interface Lockd {
   readonly queries: Queries;
   /** Atomic commit or rollback of several keys and messages. */
   readonly transactions: Transactions;
-  /** Members, leader and registry of the servers of all islands. */
+  /** Membership, leader election and registry of the cluster's servers. */
   readonly cluster: Cluster;
-  /** The votes by which islands agree. */
+  /** The Paxos votes by which islands agree on outcomes. */
   readonly islands: Islands;
   /** Backup and restore. */
   readonly backups: Backups;
@@ -87,7 +88,7 @@ export interface Lockd {
   updateMetadata(request: UpdateMetadataRequest, call?: LockdCall): Promise<UpdateMetadataResult>;
   /** Describes a key; needs no lease and has no side effects. */
   describe(request: KeyAddress, call?: LockdCall): Promise<DescribeResult>;
-  /** Holder, token, time left and waiters of a key. */
+  /** Returns a key's holder, fencing token, remaining time and waiters. */
   status(request: KeyAddress, call?: LockdCall): Promise<StatusResult>;
   /** Closes the store or connections that this object owns; idempotent. Releases no leases. */
   close(): Promise<void>;

@@ -17,6 +17,7 @@ export const overviewLeasesDefault = 100;
 
 export type OverviewOrder = "expiry" | "name";
 
+/** Which namespaces, and which page of leases, an overview shows. */
 export interface OverviewRequest {
   /** Absent or empty: all namespaces. */
   readonly namespaces?: readonly string[] | undefined;
@@ -26,7 +27,7 @@ export interface OverviewRequest {
   readonly limit?: number | undefined;
   /** `expiry` (default): soonest expiry first. `name`: by namespace and key. */
   readonly order?: string | undefined;
-  /** Keeps leases whose `namespace/key` or owner contains this text; case does not matter. */
+  /** Selects leases whose `namespace/key` or owner contains this text; case does not matter. */
   readonly filter?: string | undefined;
 }
 
@@ -52,6 +53,7 @@ export interface OverviewLease {
   readonly staged: boolean;
 }
 
+/** Totals over all keys of an overview. */
 export interface OverviewCounts {
   /** Keys with an active lease in `namespaces`, regardless of the filter. */
   readonly keysHeld: number;
@@ -75,7 +77,7 @@ export interface OverviewTrouble {
 /** The state of a server's load shedding. */
 export type QrfState = "disengaged" | "soft_arm" | "engaged" | "recovery";
 
-/** What a server does while another owns its store, and how long its own claim lasts. */
+/** The values of `--ha`: what a server does while another owns its store. */
 export const haModes = ["failover", "concurrent", "single"] as const;
 
 /** One server's view of who owns its store. */
@@ -83,30 +85,31 @@ export interface HaStatus {
   readonly mode: (typeof haModes)[number];
   /** True if this server owns the store. */
   readonly active: boolean;
-  /** This server's name: `--self`, or one made of its machine and process. */
+  /** This server's name: `--self`, or one made from its host name and process id. */
   readonly node: string;
-  /** Undefined if nobody owns the log, and on the standby of a local disk. */
+  /** The owner's name. Undefined if a shared log has no owner, and on a local store's standby. */
   readonly owner: string | undefined;
   readonly ownerEndpoints: readonly string[];
-  /** When the owner's lease ends unless renewed. Like the next three, only on a shared log. */
+  /** When the owner's lease ends unless renewed. Only on a shared log. */
   readonly ownedUntilUnixMs: number | undefined;
-  /** The last frame that this server has read or written. */
+  /** The number of the last frame of the shared log that this server has read or written. */
   readonly frame: number | undefined;
   readonly checkpoint: number | undefined;
-  /** Time since this server last saw the end of the log; 0 for the owner. */
+  /** Time since this server last read the shared log to its end; 0 for the owner. */
   readonly behindMs: number | undefined;
   /** How often this server has gained or lost the store. */
   readonly changes: number;
 }
 
+/** A snapshot of a store: its held keys, queues and transactions. */
 export interface Overview {
-  /** Version of the lockd that answers; undefined if it is not reported. */
+  /** The version of the lockd that responds; undefined if it is not reported. */
   readonly version: string | undefined;
-  /** `server`: answered by a server; `inline`: this process opened the store itself. */
+  /** `server`: a server responded; `inline`: this process opened the store itself. */
   readonly mode: "server" | "inline";
   /** Label of the store, without secrets. */
   readonly store: string;
-  /** Milliseconds since the answering engine was opened. */
+  /** Milliseconds since the engine was opened. */
   readonly uptimeMs: number;
   readonly draining: boolean;
   /** The engine's wall clock, for ages and countdowns. */
@@ -118,8 +121,8 @@ export interface Overview {
   /** Cursor of the next page; undefined on the last one. */
   readonly cursor: string | undefined;
   /**
-   * The 50 keys that have been waited for longest, in that order, whatever the filter and the page.
-   * Absent if there are none, with a limit of 0, and from older servers.
+   * The 50 keys that have been waited for longest, in that order, regardless of filter and page.
+   * Absent if there are none, if `limit` is 0, and from older servers.
    */
   readonly awaited?: readonly StatusResult[] | undefined;
   readonly queues: readonly QueueSummary[];
@@ -154,8 +157,10 @@ export const changeKinds = [
   "txn_decided",
 ] as const;
 
+/** What happened, in a `ChangeEvent`. */
 export type ChangeKind = (typeof changeKinds)[number];
 
+/** One change to a key, queue or transaction. Its `id` resumes a stream after it. */
 export interface ChangeEvent {
   /** Pass it as `after` to resume after this event. Opaque; valid for the life of one process. */
   readonly id: string;
@@ -201,8 +206,8 @@ export interface ChangesRequest {
    */
   readonly fromVersion?: Decimal | undefined;
   /**
-   * With `prefix`: an owner who waits for one of these slots, and is reported as a waiter of the
-   * first while the stream is open.
+   * With `prefix`: the name of a client that waits for one of these slots. It is listed as a waiter
+   * of the first slot while the stream is open.
    */
   readonly slotWaiter?: string | undefined;
 }
@@ -252,10 +257,10 @@ export interface MessagesRequest extends QueueAddress {
 
 export const messageStates = ["ready", "delayed", "in_flight"] as const;
 
-/** A message in its queue. `lastError` is what its last nack gave, until the next delivery. */
+/** A message in its queue. `lastError` is that of its last nack, until the next delivery. */
 export interface QueuedMessage extends Omit<DeadLetter, "diedAtUnix"> {
   readonly state: (typeof messageStates)[number];
-  /** The consumer that has it. */
+  /** The consumer that holds the message. */
   readonly owner: string | undefined;
   /** The end of its delay, or of its delivery. */
   readonly notVisibleUntilUnix: number;

@@ -33,13 +33,13 @@ export interface QueryEnd {
   readonly cursor: string | undefined;
   /** Sequence number of the index when the page was read; undefined if none was used. */
   readonly indexSeq: number | undefined;
-  /** Unknown names are passed through. */
+  /** Further information about the query; unknown names are passed through. */
   readonly metadata: Readonly<Record<string, string>>;
 }
 
 export interface QueryKeys extends QueryEnd {
   readonly namespace: string;
-  /** Ascending. */
+  /** The matching keys, in ascending order. */
   readonly keys: readonly string[];
 }
 
@@ -95,7 +95,7 @@ export interface NamespaceConfigRequest {
 }
 
 export interface SetNamespaceConfigRequest extends NamespaceConfigRequest {
-  /** The settings to change; blank and absent members keep their values. */
+  /** The settings to change; blank and absent fields keep their values. */
   readonly query?:
     | {
         readonly preferredEngine?: string | undefined;
@@ -131,10 +131,7 @@ export interface Queries {
   ): Promise<NamespaceConfig>;
 }
 
-/**
- * The return mode a caller asks for; keys when none is named.
- * @throws invalid_return
- */
+/** Parses a query's return mode; the default is `keys`. @throws invalid_return */
 export function parseReturnMode(text: string | undefined): "keys" | "documents" {
   const word = text?.trim().toLowerCase() ?? "";
   if (word === "" || word === "keys") return "keys";

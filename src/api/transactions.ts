@@ -1,11 +1,12 @@
 /**
- * Everything changed under one transaction id commits or rolls back together. An "island" is one
+ * Everything changed under one transaction id commits or rolls back together. An island is one
  * store with its servers, named by its backend hash. A local transaction is decided by its island
- * alone, any other by votes (`islands.ts`).
+ * alone, a distributed one by votes (`islands.ts`).
  */
 import type { CallerRights } from "./access.ts";
 import type { Decimal, LockdCall } from "./call.ts";
 
+/** A transaction is pending until it is committed or rolled back. */
 export type TxnState = "pending" | "commit" | "rollback";
 
 export interface TxnParticipant {
@@ -14,7 +15,9 @@ export interface TxnParticipant {
   readonly key?: string | undefined;
   /** Identifies the participant's store; absent: this store. */
   readonly backendHash?: string | undefined;
-  /** Between servers: it is a message that the transaction enqueued, or a state that it changed. */
+  /**
+   * Between servers: true for a message that the transaction enqueued or a state that it changed.
+   */
   readonly staged?: boolean | undefined;
 }
 
@@ -31,16 +34,16 @@ export interface DecideRequest {
   readonly expiresAtUnix?: number | undefined;
   readonly tcTerm?: Decimal | undefined;
   /**
-   * True: the transaction concerns this island alone, and a user's certificate may decide it.
-   * False: it may span islands. Absent: as this island knows the id; an unknown one may span
-   * islands. On a store that no server with `--self` has served, all are local.
+   * True: the transaction is local to this island, and a user's certificate may decide it. False:
+   * it may be distributed. Absent: as this island has recorded it; an unknown id may be
+   * distributed. On a store that no server with `--self` has served, all transactions are local.
    */
   readonly txnLocal?: boolean | undefined;
-  /** "1" from a server to its leader, which does not pass the request on. */
+  /** "1" if a server forwards the request to the leader, which then does not forward it again. */
   readonly forwarded?: string | undefined;
   /** With `forwarded`: the client whose rights the leader checks against all participants. */
   readonly onBehalfOf?: CallerRights | undefined;
-  /** The request is refused by any store but an island of this cluster. */
+  /** If set, only an island of this cluster accepts the request. */
   readonly clusterId?: string | undefined;
 }
 
@@ -49,6 +52,7 @@ export interface ApplyRequest extends DecideRequest {
   readonly targetBackendHash?: string | undefined;
 }
 
+/** A transaction's id and its state after the call. */
 export interface TxnResult {
   readonly txnId: string;
   /** The recorded state; differs from the requested one if an earlier decision stands. */
@@ -74,13 +78,16 @@ export interface TxnSummary {
   readonly expiresAtUnix: number;
   readonly tcTerm: number;
   /**
-   * Pending beyond its deadline, decided with participants that have not applied it, or voted on by
-   * this island, which has not heard the outcome.
+   * True if the transaction is pending beyond its deadline, is decided but not applied on all
+   * participants, or was voted on by this island, which has not learned the outcome.
    */
   readonly inDoubt: boolean;
-  /** True if votes decide it, because it may span islands. */
+  /** True for a distributed transaction, which votes decide. */
   readonly shared?: true | undefined;
-  /** These two: only of a shared one that is in doubt. In words, such as "a leader". */
+  /**
+   * What a distributed transaction in doubt waits for, in words such as "a leader". Only such a
+   * transaction has this and `inDoubtSinceUnix`.
+   */
   readonly waitsFor?: string | undefined;
   readonly inDoubtSinceUnix?: number | undefined;
 }
@@ -124,10 +131,10 @@ export interface TxnParticipantStory extends TxnParticipantStatus {
   readonly fencingToken: number | undefined;
 }
 
-/** Where a shared transaction stands on one island. */
+/** The state of a distributed transaction on one island. */
 export interface TxnIslandState {
   readonly backendHash: string;
-  /** `nothing`: it holds nothing of it; `unknown`: it has not answered, and `error` says why. */
+  /** `nothing`: the island has no part of it; `unknown`: no response, and `error` says why. */
   readonly state: TxnState | "nothing" | "unknown";
   readonly error: string | undefined;
 }
@@ -136,21 +143,24 @@ export interface TxnIslandState {
 export interface TxnExplanation {
   readonly txnId: string;
   readonly state: TxnState;
-  /** `recorded`: still in progress; `finished`: only its decision is kept. */
+  /** `recorded`: still in progress; `finished`: only its outcome is retained. */
   readonly record: "recorded" | "finished";
   readonly participants: readonly TxnParticipantStory[];
   readonly createdAtUnix: number | undefined;
   readonly decidedAtUnix: number | undefined;
-  /** The deadline of a pending transaction; otherwise, until when its decision is kept, or 0. */
+  /** The deadline of a pending transaction; otherwise, until when its outcome is retained, or 0. */
   readonly expiresAtUnix: number;
   readonly tcTerm: number;
   /** Human-readable sentences: what happened and what remains to be done. */
   readonly story: readonly string[];
   readonly shared?: true | undefined;
-  /** These two: only of a shared one, where there are other islands. In words; absent: nothing. */
+  /**
+   * What a distributed transaction waits for, in words; absent: nothing. This and `islands` are set
+   * only if the cluster has other islands.
+   */
   readonly waitsFor?: string | undefined;
   readonly islands?: readonly TxnIslandState[] | undefined;
-  /** Of a shared one: the time of the backup, if this store was restored while it was under way. */
+  /** If this store was restored during a distributed transaction: the time of the backup. */
   readonly restoredFromUnix?: number | undefined;
 }
 
@@ -159,21 +169,21 @@ export interface TxnIdRequest {
 }
 
 export interface ExplainRequest extends TxnIdRequest {
-  /** True: if this island does not know the id, no other is asked. */
+  /** True: do not ask other islands if this one does not know the id. */
   readonly txnLocal?: boolean | undefined;
-  /** Between islands: only this island's part of the shared transaction, without asking others. */
+  /** Between islands: return only this island's part of the transaction, without asking others. */
   readonly clusterId?: string | undefined;
 }
 
 export interface ResolveRequest extends TxnIdRequest {
-  /** `commit` or `rollback`: what `force` does. */
+  /** The outcome that `force` applies: `commit` or `rollback`. */
   readonly state?: string | undefined;
-  /** If nobody can tell the outcome, apply `state` on this island alone. */
+  /** If the outcome cannot be found out, apply `state` on this island alone. */
   readonly force?: boolean | undefined;
 }
 
 export interface ResolveResult extends TxnResult {
-  /** The state was forced, and other islands may end up with the opposite. */
+  /** The outcome was forced, and other islands may end up with the opposite one. */
   readonly heuristic?: true | undefined;
 }
 
@@ -184,7 +194,7 @@ export interface Transactions {
   apply(state: "commit" | "rollback", request: ApplyRequest, call?: LockdCall): Promise<TxnResult>;
   /** Finishes a transaction that is decided or has expired. @throws txn_not_found */
   replay(request: TxnIdRequest, call?: LockdCall): Promise<TxnResult>;
-  /** Asks for the outcome and follows it. @throws txn_pending, tc_unavailable unless forced */
+  /** Finds out the outcome and applies it. @throws txn_pending, tc_unavailable unless forced */
   resolve(request: ResolveRequest, call?: LockdCall): Promise<ResolveResult>;
   /** Lists recorded transactions in the order of their ids. */
   list(request: TxnListRequest, call?: LockdCall): Promise<TxnListResult>;

@@ -1,4 +1,4 @@
-/** The calls of membership, election and registry. Standbys answer them too. */
+/** The calls of membership, election and registry. Standbys serve them too. */
 
 import type { Permission } from "../access.ts";
 import type * as api from "../cluster.ts";

@@ -9,7 +9,7 @@ import { betweenServers, toOperate } from "./transactions.ts";
 const outcomes = ["commit", "rollback"] as const;
 const outcome = is.oneOf<api.Outcome>(outcomes);
 const optionalOutcome: is.Field<api.Outcome | undefined> = { kind: "string", words: outcomes };
-/** The engine checks its form. */
+/** The engine validates the shape of a ballot. */
 const ballot = is.anything as is.Field<api.Ballot>;
 
 const voterName = { backendHash: is.optionalText, store: is.optionalText };

@@ -33,7 +33,7 @@ const leaseInBody: is.Fields<Omit<api.LeaseAddress, "txnId">> = {
   fencingToken: { kind: "decimal", ...tokenHeader, ignored: true },
 };
 
-/** The lease's token in answers. */
+/** The lease's fencing token in responses. */
 export const fencingToken: is.Field<number> = { kind: "integer", ...tokenHeader };
 
 const conditions: is.Fields<api.CasConditions> = {

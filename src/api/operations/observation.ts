@@ -35,7 +35,7 @@ const lease: is.Fields<api.OverviewLease> = {
   staged: is.flag,
 };
 
-/** Unlike in `txnSummary`, empty members are written too. */
+/** Unlike in `txnSummary`, empty fields are written too. */
 const transaction: is.Fields<TxnSummary> = {
   ...txnSummary,
   participants: is.listOf<TxnParticipantStatus>({
@@ -144,7 +144,7 @@ const plainCalls = plain("observation", {
     verb: "messages",
     path: "/v1/x/messages",
     method: "GET",
-    // The same right takes the messages, and shows dead letters.
+    // Read access also allows dequeuing these messages and reading dead letters.
     access: "read",
     changes: false,
     bare: true,
@@ -174,7 +174,7 @@ const changes: Operation<api.ChangesRequest, Omit<api.ChangeEvent, "id">> = {
   path: "/v1/x/events",
   answers: "text/event-stream",
   method: "GET",
-  // A key, prefix or queue without a namespace is one of the default namespace.
+  // A key, prefix or queue without a namespace belongs to the default namespace.
   access: ({ namespace = "", key, prefix, queue }) =>
     readingOf(namespace.trim() === "" && (key ?? prefix ?? queue) === undefined ? [] : [namespace]),
   changes: false,

@@ -1,6 +1,6 @@
 /**
- * The calls of the operation table as frames carry them. A frame has no headers and no address, so
- * all members stand in its JSON, and so do the bytes that HTTP sends as a body.
+ * Derives the WebSocket form of each call from the operation table. A packet has no headers and no
+ * URL, so its JSON holds all fields, and also the bytes that HTTP sends as a body.
  */
 import { headerValue } from "../header-value.ts";
 import type * as api from "../keys.ts";
@@ -14,18 +14,18 @@ import { deliveredState, queueCalls } from "../operations/queues.ts";
 import { txnCalls } from "../operations/transactions.ts";
 
 export interface FrameForm {
-  /** The call's name in frames. */
+  /** The call's name in packets. */
   readonly name: string;
   readonly operation: AnyOperation;
   readonly request: is.AnyFields;
-  /** Of the result, or of each item of a stream. */
+  /** The fields of the response, or of each item of a stream. */
   readonly answer: is.AnyFields;
   readonly streams: boolean;
 }
 
-/** Where a frame differs from the table. */
+/** Where a call's WebSocket form differs from the table. */
 interface Difference {
-  /** In place of the table's. */
+  /** Replaces the response fields of the table. */
   readonly answer?: is.AnyFields;
   readonly streams?: true;
 }
@@ -66,7 +66,7 @@ const differences = new Map<AnyOperation, Difference>([
   [changes, { answer: { id: is.text, ...changes.answer }, streams: true }],
 ]);
 
-/** Their answers may be of any length. What islands say to each other stays on HTTP too. */
+/** These responses may be of any length. The calls between islands use only HTTP too. */
 const onlyByHttp = new Set<AnyOperation>([
   queryCalls.keys,
   queryCalls.documents,
@@ -74,7 +74,7 @@ const onlyByHttp = new Set<AnyOperation>([
   observationCalls.messages,
 ]);
 
-/** The calls that frames carry. */
+/** The calls that can be made over a WebSocket. */
 export const framedCalls: ReadonlySet<AnyOperation> = new Set(
   [keyCalls, queueCalls, attachmentCalls, queryCalls, observationCalls, txnCalls]
     .flatMap((table) => Object.values<AnyOperation>(table))
@@ -83,7 +83,7 @@ export const framedCalls: ReadonlySet<AnyOperation> = new Set(
 
 const forms = new Map<object, FrameForm>();
 
-/** Undefined for a call that only HTTP carries. */
+/** Undefined for a call that can be made only over HTTP. */
 export function frameFormOf(operation: object): FrameForm | undefined {
   let form = forms.get(operation);
   if (form === undefined && framedCalls.has(operation as AnyOperation)) {
@@ -113,7 +113,7 @@ function mapFields(fields: is.AnyFields, change: (field: AnyField) => AnyField):
   return Object.fromEntries(Object.entries(fields).map(([name, field]) => [name, change(field)]));
 }
 
-/** What HTTP sends as text may be text here too, and what no header can carry is refused. */
+/** What HTTP sends as text may be text in a packet too; values invalid in a header are refused. */
 function inArguments(given: AnyField, isInAddress: boolean): AnyField {
   const { header, inQuery, ignored: _ignored, ...field } = given;
   const isText = isInAddress || header !== undefined || inQuery === true;
@@ -124,8 +124,8 @@ function inArguments(given: AnyField, isInAddress: boolean): AnyField {
 }
 
 /**
- * False if a member is not of its type, or only white space. Such a call goes by HTTP, where odd
- * values have a settled meaning: a header refuses `ifVersion: NaN`, but JSON would drop it.
+ * False if a field has the wrong type, or is only white space. Such a call uses HTTP, where the
+ * handling of odd values is defined: a header refuses `ifVersion: NaN`, but JSON would drop it.
  */
 export function isWellTyped({ operation }: FrameForm, request: Record<string, unknown>): boolean {
   for (const { name, field } of is.rowsOf(operation.request)) {

@@ -1,6 +1,6 @@
 /**
- * The second wire: the calls of the operation table over one WebSocket. A message is a JSON array
- * of frames; `docs/reference/websocket.md` describes them.
+ * The WebSocket protocol: the calls of the operation table over one connection. A WebSocket message
+ * is a JSON array of packets; `docs/reference/websocket.md` describes them.
  */
 import { parseJson } from "../json-text.ts";
 
@@ -8,22 +8,22 @@ export const webSocketPath = "/v1/wire";
 
 export const webSocketProtocol = "lockd.1";
 
-/** A client sends this header to ask for the wire, and a server that has it says so in the same. */
+/** A client sends this header to ask for WebSocket support; a server that has it echoes it. */
 export const webSocketHeader = "x-lockd-wire";
 
-/** Longer bodies go by HTTP, where they hold up no other call. */
+/** Longer bodies use HTTP, where they delay no other call. */
 export const frameBodyBytesMax = 64 * 1024;
 
 /** Limit of a message from a client. */
 export const messageBytesMax = 1024 * 1024;
 
-/** Characters of a client's frame; two of them fit a message, whichever characters they are. */
+/** Limit of a client's packet in characters; two fit into a message, even at 4 bytes each. */
 export const frameLengthMax = 128 * 1024;
 
-/** The close code by which a server says that it has not begun the calls that it did not answer. */
+/** The close code of a graceful close: calls without a response were never started. */
 export const closedInOrder = 4000;
 
-/** What a call has besides its arguments. */
+/** The optional last element of a call's packet. */
 export interface MessageContext {
   readonly correlation_id?: string;
   readonly traceparent?: string;
@@ -37,22 +37,22 @@ export interface MessageContext {
 
 export const windowDefault = 64;
 
-/** What a server says of the connection itself, under the id 0. */
+/** A packet from the server about the connection itself; its id is 0. */
 export interface Notice {
-  /** In the first frame: how many calls may be open at once. */
+  /** In the first packet: how many calls may be open at once. */
   readonly calls_max?: number;
   /** The server is shutting down. */
   readonly draining?: true;
-  /** It begins no more calls here, and closes once the open ones are over. */
+  /** The server starts no more calls on this connection, and closes it after the open ones. */
   readonly closing?: true;
 }
 
 export type WebSocketMessage = readonly [id: number, ...rest: unknown[]];
 
-/** Members whose values lockd only passes on. */
+/** Fields whose values lockd only passes through. */
 export const callersMembers = ["attributes", "last_error"];
 
-/** The frames of a message; undefined if it is anything else. */
+/** The packets of a WebSocket message; undefined if it is malformed. */
 export function messagesIn(text: string): readonly WebSocketMessage[] | undefined {
   try {
     const frames = parseJson(text, callersMembers);
@@ -66,7 +66,7 @@ function isFrame(value: unknown): value is WebSocketMessage {
   return Array.isArray(value) && Number.isSafeInteger(value[0]) && value[0] >= 0;
 }
 
-/** Gathers the frames that are made together into one message, and so into one write. */
+/** Batches the packets of one tick into one WebSocket message, and so into one write. */
 export class Outbox {
   readonly #send: (message: string) => void;
   #frames = "";
@@ -75,7 +75,7 @@ export class Outbox {
     this.#send = send;
   }
 
-  /** `frame` is JSON text. */
+  /** `packet` is JSON text. */
   add(frame: string): void {
     if (this.#frames === "") {
       this.#frames = frame;
