@@ -1,4 +1,4 @@
-/** What the holder of a client certificate may do. */
+/** Derives a caller's rights from its client certificate. */
 import type { X509Certificate } from "node:crypto";
 import type { CallerRights } from "../api/access.ts";
 import {
@@ -27,7 +27,7 @@ import {
   wildcard,
 } from "../security/claims.ts";
 
-/** Where a certificate's chain ends; it may be in both. */
+/** Which trusted CAs a certificate's chain leads to; both may be true. */
 export interface Trust {
   /** A CA of the server's own bundle. */
   readonly isOwnCa: boolean;
@@ -46,7 +46,7 @@ export interface AccessRules {
   readonly tcDisableAuth: boolean;
 }
 
-/** The caller behind a certificate that TLS has accepted; made once for a connection. */
+/** The caller for a certificate that TLS has accepted; created once for each connection. */
 export function callerOf(leaf: X509Certificate, trust: Trust, rules: AccessRules): Caller {
   const { uris } = altNamesOf(leaf);
   const isUser = uris.some((uri) => /^spiffe:/i.test(uri));
@@ -54,7 +54,7 @@ export function callerOf(leaf: X509Certificate, trust: Trust, rules: AccessRules
   return callerWith({ identity: identityOf(leaf), uris, isUser, lacksRole }, rules);
 }
 
-/** The client for whom another island's server passes a request on. */
+/** The client on whose behalf another island's server forwards a request. */
 export function forwardedCaller({ identity, claims }: CallerRights, rules: NamespaceRules): Caller {
   const lacksRole = (): string => "has no role in a request that a server passes on";
   return callerWith({ identity, uris: claims, isUser: true, lacksRole }, rules);
@@ -81,7 +81,7 @@ function callerWith({ identity, uris, isUser, lacksRole }: Holder, rules: Namesp
       if (lack === undefined) return;
       throw failure("tc_forbidden", `the certificate ${identity} ${lack}`);
     }
-    // A malformed claim throws, at every request: it voids the whole certificate.
+    // A malformed claim voids the whole certificate, so it throws on every request.
     claims ??= readClaims(uris);
     if (!isUser) refuse("has no spiffe:// URI, so it has no rights in any namespace");
     const { access, namespace: asked } = permission;

@@ -1,4 +1,4 @@
-/** What the log says of a call that is over, whichever wire it came by. */
+/** Logs finished calls, from HTTP and WebSocket alike. */
 import { AssertionError } from "node:assert";
 import { LockdError } from "../api/errors.ts";
 import type { LockdCall } from "../api/lockd.ts";

@@ -1,4 +1,4 @@
-/** Hands the requests of a passive server on to the owner, streaming in both directions. */
+/** Forwards a standby's requests to the store's owner, streaming in both directions. */
 import { once } from "node:events";
 import * as http from "node:http";
 import * as https from "node:https";
@@ -25,13 +25,13 @@ const connectMsMax = 2_000;
 /** Time limit for finding out whether an owner serves this server's store. */
 const confirmMsMax = 5_000;
 
-/** A "not found" up to this size is read whole, to see whether it is about the owner's path. */
+/** A 404 up to this size is read whole, to see whether it rejects the prefix from `ownerPath`. */
 const refusalBytesMax = 4_096;
 
 /** Well below the time after which the owner closes an idle connection. */
 const idleMsMax = 30_000;
 
-/** An owner that has been replaced gets this long to finish its answers; it may be frozen. */
+/** A replaced owner may be frozen, so it gets only this long to finish its responses. */
 const lastAnswerMs = 3_000;
 
 /** Headers that belong to one connection, and those that only this server may set. */
@@ -51,7 +51,7 @@ export interface ForwarderParts {
 export class Forwarder {
   readonly #parts: ForwarderParts;
   #agent: http.Agent;
-  /** For each owner: true if it serves this store, false if the store is a copy of its own. */
+  /** For each owner: true if it serves this store, false if this store is only a copy of its. */
   readonly #confirmed = new WeakMap<KnownOwner, Promise<boolean>>();
 
   constructor(parts: ForwarderParts) {
@@ -59,7 +59,7 @@ export class Forwarder {
     this.#agent = agentFor(parts.bundle);
   }
 
-  /** New requests present this bundle; those under way keep their connections. */
+  /** New requests present this bundle; those in flight keep their connections. */
   use(bundle: ClientBundle): void {
     const old = this.#agent;
     this.#agent = agentFor(bundle);
@@ -72,7 +72,8 @@ export class Forwarder {
   }
 
   /**
-   * An answer that breaks off cuts the client's connection, as if it had called the owner itself.
+   * If the owner's response is truncated, the client's connection is cut, as if it had called the
+   * owner itself.
    * @throws ClientGone, node_passive, request_timeout
    */
   async forward(exchange: Exchange, owner: KnownOwner): Promise<Forwarded> {
@@ -87,7 +88,7 @@ export class Forwarder {
     const cutSoon = (): void => void pause(this.#parts.clock, lastAnswerMs, over.signal).then(cut);
     const answer = new Promise<http.IncomingMessage | undefined>((resolve, reject) => {
       sent.once("response", resolve).on("error", () => resolve(undefined));
-      // The body has stalled, and its client is still there to be told.
+      // The request's body has stalled, and the client is still connected to receive that error.
       exchange.request.once("error", (error) => error instanceof LockdApiError && reject(error));
     });
     if (owner.replaced.aborted) cutSoon();
@@ -103,12 +104,12 @@ export class Forwarder {
     } finally {
       exchange.response.off("close", cut);
       over.abort();
-      // Leaves a connection alone that has gone back to the agent.
+      // This has no effect on a connection that has returned to the agent's pool.
       cut();
     }
   }
 
-  /** An owner is asked once, unless it gives no answer. */
+  /** Checks each owner once; a check that gets no response is repeated for the next request. */
   async #servesThisStore(endpoint: string, owner: KnownOwner): Promise<boolean> {
     const confirming = this.#confirmed.get(owner) ?? this.#confirm(endpoint, owner);
     this.#confirmed.set(owner, confirming);
@@ -153,7 +154,7 @@ export class Forwarder {
       headers[callerChainHeader] = issuers.map(({ raw }) => raw.toString("base64")).join();
     }
     const { method } = request;
-    // The address may lead to the server of another store by now, which must do nothing.
+    // Another store's server may have this address by now. The path's prefix makes it refuse.
     return this.#request(endpoint, ownerPath(owner.writer) + request.url, { method, headers });
   }
 
@@ -183,19 +184,19 @@ export class Forwarder {
 function agentFor(bundle: ClientBundle | undefined): http.Agent {
   const options = { keepAlive: true, noDelay: true, timeout: idleMsMax };
   if (bundle === undefined) return new http.Agent(options);
-  // As for clients, the CA vouches for its servers under any name.
+  // Like clients, accept any host name in a server certificate from the trusted CA.
   const checks = { rejectUnauthorized: true, checkServerIdentity: () => undefined };
   return new https.Agent({ ...options, ...tlsOptionsOf(bundle), ...checks });
 }
 
 function sendBody(request: HttpRequest, sent: http.ClientRequest, over: AbortSignal): void {
-  // A body that breaks off must not look complete to the owner.
+  // A truncated body must not look complete to the owner.
   request.once("error", () => sent.destroy()).pipe(sent);
   // The owner may refuse a request before its body has begun.
   if (!request.complete) sent.flushHeaders();
   over.addEventListener("abort", () => request.unpipe(sent).resume());
   if (isHttp2(request)) return;
-  // A client that stops sending ends its waits, and only the owner can tell what waits.
+  // Pass a half-close on: it ends the client's waits, and only the owner knows which calls wait.
   const { socket } = request;
   const hangUp = (): void => {
     if (sent.writableFinished) sent.socket?.end();

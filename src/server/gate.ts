@@ -1,46 +1,47 @@
+/** What the router needs to know about who owns the store; `node/ownership.ts` implements it. */
 import type { LockdError } from "../api/errors.ts";
 import type { HaStatus } from "../api/observation.ts";
 import type { HttpRequest } from "./http/messages.ts";
 
-/** Another server has to answer. */
+/** This server does not own the store, so the request has to go to another one. */
 export interface Elsewhere {
-  /** The `node_passive` for the client. */
+  /** The `node_passive` error to send if the request is not forwarded. */
   readonly refusal: LockdError;
-  /** Set if the request may be handed on. */
+  /** Set if the request may be forwarded. */
   readonly owner?: KnownOwner | undefined;
 }
 
 export interface KnownOwner {
   readonly endpoints: readonly string[];
-  /** Its process, as the log names it. */
+  /** The id of the owner's process in the shared log. */
   readonly writer: string;
-  /** True if this server's store holds a frame of that process under this number. May reject. */
+  /** True if the frame with this number in this server's store is that process's. May reject. */
   hasFrame(number: number, signal: AbortSignal): Promise<boolean>;
   /** Aborts once that server no longer owns the store. */
   readonly replaced: AbortSignal;
 }
 
-/** What came of handing a request on: `unsent` if nothing was sent or read. */
+/** The result of forwarding a request; `unsent` if none of it was sent or read. */
 export type Forwarded = "answered" | "unanswered" | "unsent";
 
-/** Decides for each request whether this server may answer it. Its promises never reject. */
+/** Decides for each request whether this server may serve it. Its promises never reject. */
 export interface Gate {
   /**
-   * Undefined, at once or after a wait, if this server owns the store and is up to date.
+   * Gives undefined, at once or after a wait, if this server owns the store and is up to date.
    * @param renews makes the owner of a shared log write a frame first
    */
   admit(renews?: boolean): Promise<Elsewhere | undefined> | undefined;
-  /** Looks at the store, for a bounded time. Undefined if this server turns out to own it. */
+  /** Checks who owns the store, waiting a bounded time. Undefined if this server does. */
   look(): Promise<Elsewhere | undefined>;
-  /** True if a call failed because this server has lost the store or given it up. */
+  /** True if a call failed because this server has lost or released the store. */
   isLoss(error: unknown): boolean;
   status(): HaStatus;
 }
 
-/** Marks a request that a passive server has handed on. */
+/** Marks a request that a standby has forwarded. */
 export const forwardedHeader = "x-lockd-forwarded";
 
-/** The certificate of the caller behind such a request: DER in base64. */
+/** The certificate of a forwarded request's original caller: DER in base64. */
 export const callerHeader = "x-lockd-caller";
 
 /** The intermediate certificates that the caller presented, in the same form, with commas. */

@@ -1,6 +1,6 @@
 /**
  * Scans JSON before it is parsed. `JSON.parse` cannot be interrupted, and a few compressed bytes
- * can stand for millions of values, so depth and count are refused on the bytes.
+ * can expand to millions of values, so the limits on depth and count are checked on the raw bytes.
  */
 import type { ErrorCode } from "../api/error-registry.ts";
 import { failure } from "../api/errors.ts";
@@ -8,14 +8,14 @@ import { orUndefined } from "../api/or-undefined.ts";
 import * as scan from "../lql/json/scan-json.ts";
 import { bodyDepthMax } from "./limits.ts";
 
-/** Bytes of a string that are kept: enough for a namespace with every character escaped. */
+/** Bytes of a string that are captured: enough for a namespace with every character escaped. */
 const keptBytesMax = 1024;
 
 export interface OutlineRules {
   readonly code: ErrorCode;
-  /** Limit of values and member names together. */
+  /** Limit of values and field names together. */
   readonly valuesMax: number;
-  /** Gets the member `namespace` of the outermost object as soon as it has been read. */
+  /** Receives the field `namespace` of the outermost object as soon as it has been read. */
   readonly onNamespace?: (namespace: string) => void;
 }
 
@@ -30,7 +30,10 @@ export class JsonOutline {
   readonly #rules: OutlineRules;
   #values = 0;
   #depth = 0;
-  /** Where an open string goes on in the next chunk: 1 after a backslash; -1 outside strings. */
+  /**
+   * The offset at which an open string resumes in the next chunk: 1 after a backslash, otherwise 0;
+   * -1 outside strings.
+   */
   #resumeAt = -1;
   /** The beginning of an open string that may be the name or the value of `namespace`. */
   #kept: Uint8Array | undefined;
@@ -77,7 +80,7 @@ export class JsonOutline {
     throw failure(code, `the JSON is nested more than ${bodyDepthMax} levels deep`);
   }
 
-  /** Returns the offset behind the string, or one beyond the chunk. */
+  /** Returns the offset after the string, or one beyond the chunk if the string continues. */
   #string(bytes: Uint8Array, begin: number, from: number): number {
     const end = scan.closingQuoteFrom(bytes, from, bytes.length);
     this.#resumeAt = end < bytes.length ? -1 : end - bytes.length;
@@ -92,10 +95,10 @@ export class JsonOutline {
     const text = orUndefined((): string => JSON.parse(`"${kept}"`));
     if (!this.#isValue) this.#isNamespace = text === "namespace";
     else if (text !== undefined) this.#rules.onNamespace?.(text);
-    // A body has few members, and each of them costs far more here than any other value.
+    // A valid body has few top-level fields, and each costs far more here than any other value.
     this.#values += memberWeight;
   }
 }
 
-/** What a member of the outermost object counts for while `namespace` is looked for. */
+/** The number of values that a top-level field counts as while `namespace` is searched for. */
 const memberWeight = 100;

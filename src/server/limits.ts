@@ -24,7 +24,7 @@ export const bodyBytesMaxDefault = 1024 * 1024;
 /** Limit of the nesting of a JSON body; the deepest selector has about 2,000 levels. */
 export const bodyDepthMax = 10_000;
 
-/** Limit of values and member names in a JSON body; a mutate has 10,000, a page of votes 25,000. */
+/** Limit of values and field names in a JSON body; a mutate has 10,000, a page of votes 25,000. */
 export const bodyValuesMax = 50_000;
 
 /** Limit of the characters of any text field, or of an item of a list of texts. */

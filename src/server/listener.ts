@@ -34,7 +34,7 @@ export type ListenerAddress =
 /** Serves the connections of one listener. */
 export interface Connections {
   accept(socket: Socket): void;
-  /** Closes those without an open request; called again and again during a shutdown. */
+  /** Closes the connections without an open request; called repeatedly during a shutdown. */
   closeIdle(): void;
 }
 
@@ -61,7 +61,7 @@ export class Listener {
   /** Stops accepting, closes idle connections, waits for the others; removes a socket file. */
   close(): Promise<void> {
     return new Promise((resolve) => {
-      // A connection whose last answer goes out after this would idle on for minutes.
+      // Repeated, because a connection that becomes idle later would stay open for minutes.
       const looking = setInterval(() => this.#connections.closeIdle(), closePollMs);
       this.server.close(() => {
         clearInterval(looking);
@@ -127,7 +127,7 @@ function bindError(address: ListenerAddress, error: Error): Error {
   return failure("listen_failed", `cannot listen on ${where}: ${error.message}`, { cause: error });
 }
 
-/** Removes a socket file nobody answers on; one that is in use is left for bind to refuse. */
+/** Removes a socket file that has no listener; for one in use, `bind` fails later. */
 async function removeStaleSocket(path: string): Promise<void> {
   let isSocket: boolean;
   try {
@@ -150,8 +150,8 @@ function answers(path: string): Promise<boolean> {
 }
 
 /**
- * Drops connections that stay silent. They block nobody: a health check looks the same. It only
- * looks at the socket's byte count, so requests pass untouched.
+ * Drops connections that send nothing. That does not block their address, because a TCP health
+ * check behaves the same. Only the socket's byte count is read, so requests pass untouched.
  */
 export function probed(
   inner: Connections,
@@ -164,7 +164,7 @@ export function probed(
       inner.accept(socket);
       if (sparesLoopback && isLoopbackAddress(remote)) return;
       const probe = clock.schedule(guard.limits.probeMs, () => {
-        // After the event loop has stalled, timers run before what came meanwhile is read.
+        // After a stall of the event loop, timers run before pending data is read.
         setImmediate(() => {
           if (socket.bytesRead > 0 || socket.destroyed) return;
           socket.destroy();

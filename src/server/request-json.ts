@@ -11,14 +11,14 @@ import { listItemsMax, textLengthMax } from "./limits.ts";
 export interface Manner {
   /** The error code for a bad body; default `invalid_body`. */
   readonly code?: "invalid_body" | "invalid_metadata";
-  /** Ignore members that are not in the table. */
+  /** Ignore fields that are not in the table. */
   readonly ignoresUnknown?: boolean;
-  /** For coordinators of other versions: ignore unknown members and data after the first value. */
+  /** For coordinators of other versions: ignore unknown fields and data after the first value. */
   readonly lenient?: boolean;
 }
 
 /**
- * Parses a body as one JSON object and returns its members by wire name; null counts as absent.
+ * Parses a body as one JSON object and returns its fields by wire name; null counts as absent.
  * @throws `code`, naming the field and the expected form
  */
 export function decodeBody(text: string, fields: AnyFields, manner: Manner = {}): Json {
@@ -48,7 +48,7 @@ export function decodeBody(text: string, fields: AnyFields, manner: Manner = {})
 interface BodyFields {
   /** The fields allowed in the body, by wire name. */
   readonly known: ReadonlyMap<string, Field<unknown>>;
-  /** The wire names of those whose value is passed through without being interpreted. */
+  /** The wire names of the fields whose values are passed through uninterpreted. */
   readonly free: readonly string[];
 }
 
@@ -70,7 +70,7 @@ function bodyFields(fields: AnyFields): BodyFields {
   return table;
 }
 
-/** Checked in place: the parsed object is ours alone. @throws as `decodeBody` */
+/** Validates a parsed object and modifies it in place. @throws as `decodeBody` */
 export function checkedMembers(values: Json, fields: AnyFields, manner: Manner): Json {
   const { known } = bodyFields(fields);
   for (const name in values) {
@@ -197,7 +197,7 @@ function firstObject(text: string): string | undefined {
   return end < bytes.length ? bytes.toString("utf8", 0, end) : text;
 }
 
-/** The engine's codes for names that are too long, so that the length does not change the code. */
+/** The engine's error codes for these fields, so that a very long name gets the usual code. */
 const codes: ReadonlyMap<string, ErrorCode> = new Map([
   ["namespace", "invalid_namespace"],
   ["key", "invalid_key"],
@@ -205,7 +205,7 @@ const codes: ReadonlyMap<string, ErrorCode> = new Map([
 ] as const);
 
 /**
- * Returns a request that was read from a body, a URL, headers or a frame.
+ * Checks the lengths in a request that was read from HTTP or a WebSocket packet, and returns it.
  * @throws invalid_body, or the code of a name, for a text or a list that is too long
  */
 export function withinLimits<Request>(fields: object, request: Request): Request {

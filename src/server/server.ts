@@ -1,3 +1,4 @@
+/** Starts the listeners of a server, and stops them after a drain or a handover. */
 import assert from "node:assert";
 import type { Socket } from "node:net";
 import type { Caller } from "../api/access.ts";
@@ -20,7 +21,7 @@ const drainShare = 0.8;
 /** Milliseconds between two counts of running leases while draining. */
 const drainPollMs = 250;
 
-/** Before a handover, calls that are under way get this long to finish. */
+/** Before a handover, calls in flight get this long to finish. */
 const quietMsMax = 750;
 const quietPollMs = 5;
 
@@ -29,24 +30,24 @@ const handOverMsMax = 2_000;
 
 const sys = "server.shutdown.controller";
 
-/** Gives the store up, after `quiet` has resolved. */
+/** Releases the store after `quiet` has resolved, which it does once running calls have ended. */
 export type HandOver = (quiet: () => Promise<void>) => Promise<void>;
 
 export interface ServerOptions extends Omit<RouterParts, "callerOf" | "forward">, StallOptions {
   readonly listeners: readonly ListenerAddress[];
   /** With it, TCP listeners speak mutual TLS; unix sockets never do. */
   readonly tls?: TlsOptions | undefined;
-  /** While passive, the server hands requests on to the owner that its gate names. */
+  /** As a standby, forward requests to the owner that the gate names. */
   readonly forwards?: boolean;
-  /** In front of the TCP listeners. */
+  /** Protects the TCP listeners. */
   readonly guard?: ConnectionGuard | undefined;
-  /** On a plain listener, the guard leaves this machine's own programs alone. */
+  /** On a listener without TLS, the guard ignores clients on this machine. */
   readonly sparesLoopback?: boolean;
-  /** Milliseconds running leases may drain; 0 skips the drain. */
+  /** How long holders get to finish at shutdown; 0 skips the drain. */
   readonly drainGraceMs: number;
-  /** Milliseconds of the whole shutdown; 0: no own cap. */
+  /** Limit of the whole shutdown; 0 for none. */
   readonly shutdownTimeoutMs: number;
-  /** Awaited after the drain, in which holders still need the cluster; the listeners are open. */
+  /** Runs after the drain, when holders no longer need the cluster, and before listeners close. */
   readonly leaveCluster?: (() => Promise<void>) | undefined;
   readonly onDrained?: ((drain: DrainSummary) => void) | undefined;
 }
@@ -62,15 +63,15 @@ export interface RunningServer {
   readonly endpoints: readonly string[];
   /** Milliseconds since the last request that was not a health check. */
   idleMs(): number;
-  /** Open requests and frames that may have caused an uncaught error, with correlation ids. */
+  /** Open calls that may have caused an uncaught error, with their correlation ids. */
   suspects(): readonly string[];
-  /** Goes by this material from now on, and closes the connections that it does not accept. */
+  /** Switches to these certificates, and closes the connections that they no longer admit. */
   useTls(material: TlsMaterial): void;
   /** Adds a listener. @throws listen_failed */
   listenOn(address: ListenerAddress): Promise<void>;
   /**
-   * Drains, or hands over instead; then closes the listeners and cuts what is left. Idempotent.
-   * Leases stay.
+   * Drains, or runs `handOver` instead; then closes the listeners and cuts the remaining
+   * connections. Idempotent. Leases are not released.
    */
   stop(handOver?: HandOver): Promise<void>;
 }
@@ -173,7 +174,7 @@ async function stopServer(
   const { clock, telemetry } = options;
   const startedAt = clock.monotonicMs();
   const budgetMs = options.shutdownTimeoutMs === 0 ? Infinity : options.shutdownTimeoutMs;
-  // Clients give their leases up when they hear of a drain; a successor carries them on.
+  // Clients release their leases when a drain is announced. In a handover they should keep them.
   router.draining = handOver === undefined;
   if (handOver === undefined) await drain(options, router, budgetMs);
   else {

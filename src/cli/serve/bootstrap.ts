@@ -13,11 +13,11 @@ import { configText, readers, readSettings, type SettingValues } from "./setting
 
 export interface BootstrapInput {
   readonly directory: string;
-  /** Named by flag or environment. */
+  /** The path of the config file, if a flag or the environment names one. */
   readonly config: string | undefined;
-  /** From flags and environment, without a config file. */
+  /** The settings from flags and environment, without those of a config file. */
   readonly given: SettingValues;
-  /** Gets `LOCKD_CONFIG_DIR`, unless it has one. */
+  /** `LOCKD_CONFIG_DIR` is set here to the directory, unless it is set already. */
   readonly env: NodeJS.ProcessEnv;
   readonly nowMs: number;
   readonly telemetry: Telemetry;
@@ -54,7 +54,7 @@ export async function bootstrap(input: BootstrapInput): Promise<BootstrapFiles> 
 function filesOf({ directory: named, config, env }: BootstrapInput): BootstrapFiles {
   const directory = placeOf(named, "--bootstrap", env);
   const at = (name: string): string => path.join(directory, name);
-  // A config file that the server would read anyway is not shadowed by a new one.
+  // A new config file must not shadow one that the server would read anyway.
   const usual = env.LOCKD_CONFIG_DIR ? placeOf(undefined, "config.yaml", env) : "";
   const found = existsSync(usual) ? usual : at("config.yaml");
   return {
@@ -83,7 +83,7 @@ async function storeOf(
   return { url: expandStoreUrl(store, env), label: withoutSecrets(store), blobs };
 }
 
-/** How to reach the server, so that a later start without flags opens no other address. */
+/** The listener's settings are saved, so that a later start without flags uses this address. */
 function addressOf(given: SettingValues) {
   const { text, isOn } = readers(given);
   const listen = listenAddressOf(given, true);

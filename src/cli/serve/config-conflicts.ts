@@ -1,4 +1,4 @@
-/** Where a server's flags and its config file disagree in a way that the user may not expect. */
+/** Finds conflicts between a server's flags and its config file that may surprise the user. */
 import { realpathSync } from "node:fs";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { expandStoreUrl } from "../../platform/home-directory.ts";
@@ -45,7 +45,7 @@ export async function overridesOf(
   return found;
 }
 
-/** The same for every way to write one store. @throws invalid_store, UsageError */
+/** Identifies a store, however its URL is spelled. @throws invalid_store, UsageError */
 async function placeOfStore(url: string, env: NodeJS.ProcessEnv): Promise<string> {
   const { parseStoreUrl } = await import("../../storage/store-url.ts");
   const store = parseStoreUrl(expandStoreUrl(url, env));

@@ -1,4 +1,4 @@
-/** Where a server or a command looks for storage keys, by the same settings. */
+/** Tells servers and commands, from the same settings, where to find storage keys. */
 
 import { defaultServerBundle } from "../../platform/home-directory.ts";
 import { parseSwitch } from "../../platform/values.ts";
@@ -26,7 +26,7 @@ export function encryptionPlan(
  * which every command would then have to load. @throws UsageError
  */
 export function commandEncryption(given: {
-  /** What the client's own settings name; it may be a client bundle. */
+  /** The bundle that the client's settings name; it may be a client bundle. */
   readonly bundle: string | undefined;
   readonly disabled: boolean | undefined;
   readonly env: NodeJS.ProcessEnv;
@@ -48,7 +48,7 @@ export function commandEncryption(given: {
     bundle: [given.bundle, fromEnv("bundle") || fromFile("bundle")].flatMap((one) => one || []),
     defaultBundle: defaultServerBundle(env),
     disabled: given.disabled === true || (disabledIn(fromEnv) ?? disabledIn(fromFile)),
-    // Only the flag says it: a setting may be long forgotten.
+    // Only the flag decrypts backups: the user may have forgotten a setting in a file.
     decryptsBackups: given.disabled,
     compress: switchIn(fromEnv, snappy) ?? switchIn(fromFile, snappy),
   };

@@ -32,7 +32,7 @@ export function haPlan(settings: SettingValues): HaOptions {
   }
   return {
     mode,
-    // A shorter lease could end between two renewals, as stores tell whole seconds.
+    // A shorter lease could end between two renewals, because stores report whole seconds.
     leaseMs: mode === "single" ? Math.max(leaseMsMin, singleMs) : leaseMs,
     self: selfOf(text("self").trim()),
   };
@@ -41,14 +41,15 @@ export function haPlan(settings: SettingValues): HaOptions {
 function selfOf(text: string): string | undefined {
   if (text === "") return undefined;
   const url = URL.parse(text);
-  // It is written to the store and shown in errors, so it must hold no secret.
+  // The URL is written to the store and shown in errors, so it must contain no secret.
   const isBare = url !== null && `${url.username}${url.password}${url.search}${url.hash}` === "";
   if (isBare && /^(https?:\/\/|unix:\/\/\/)/.test(text)) return text.replace(/\/+$/, "");
   throw new UsageError("self must be a URL such as https://host:9341, without password or query");
 }
 
 /**
- * Undefined without a `self` that other islands could call: a socket serves only for failover.
+ * Undefined unless `self` is a URL that other islands could call. A unix socket as `self` serves
+ * only for failover.
  * @throws UsageError naming the setting
  */
 export function islandSettingsOf(
@@ -85,7 +86,7 @@ function joinList(text: string): string[] {
   const endpoints = given.map((one, index) => {
     const endpoint = normalEndpoint(one);
     if (endpoint !== undefined) return endpoint;
-    // It is not repeated, since a password is one of the reasons.
+    // The message omits the entry, because it may be invalid for containing a password.
     throw new UsageError(`entry ${index + 1} of --join must be ${endpointRule}`);
   });
   const twice = endpoints.find((endpoint, index) => endpoints.indexOf(endpoint) !== index);
@@ -105,7 +106,7 @@ function checkSecure(endpoints: readonly string[], hasTls: boolean): void {
   throw new UsageError(`servers that join each other use mTLS, so ${plain} must be https://`);
 }
 
-/** A value that would turn its setting off means the default. */
+/** A value that would disable its setting, such as 0, selects the default. */
 function fanOutOf(settings: SettingValues): FanOutSettings {
   const read = (name: SettingName, parse: (text: string, name: string) => number, above = 0) => {
     const text = readers(settings).text(name);

@@ -39,7 +39,7 @@ export function certificateOptionsOf(
   };
 }
 
-/** The named bundle, else the one in its default place. @throws invalid_bundle if it is missing */
+/** The bundle from the settings, or else the default one. @throws invalid_bundle if missing */
 export function serverBundlePath(settings: SettingValues, env: NodeJS.ProcessEnv) {
   const named = readers(settings).text("bundle");
   if (named !== "") {
@@ -57,7 +57,7 @@ function usualListen(hasTls: boolean): string {
   return hasTls ? ":9341" : "127.0.0.1:9341";
 }
 
-/** The address that a server started with these settings takes when none is given. */
+/** The default listen address of a server with these settings. */
 export function usualListenFor(settings: SettingValues, env: NodeJS.ProcessEnv): string {
   return usualListen(orUndefined(() => certificateOptionsOf(settings, env)) !== undefined);
 }

@@ -16,7 +16,7 @@ export interface ProtectedServer {
   readonly consumersMax: number;
 }
 
-/** Each part is undefined when it is off. @throws UsageError naming the setting */
+/** `guard` and `shedding` are undefined when off. @throws UsageError naming the setting */
 export function protectionOptionsOf(settings: SettingValues, server: ProtectedServer) {
   const shedding = sheddingOptionsOf(settings, server.consumersMax);
   return {
@@ -64,7 +64,7 @@ function sheddingOptionsOf(settings: SettingValues, consumersMax: number): Shedd
   };
 }
 
-/** The limits that the operator chose; `usual` and `consumersMax` stand in for the others. */
+/** The limits that the operator chose; `defaultLimit` and `consumersMax` supply the others. */
 function limitsOf(
   settings: SettingValues,
   usual: (name: SettingName) => number,
@@ -98,12 +98,15 @@ function limitsOf(
   };
 }
 
-/** A hard limit of calls is also the soft one, unless that is lower. */
+/** Lowers the soft limit to the hard one if it is unset or higher. */
 function ordered({ soft, hard }: Limits["lock"]): Limits["lock"] {
   return { soft: hard > 0 && (soft === 0 || soft > hard) ? hard : soft, hard };
 }
 
-/** Generated config files list every default, so a default in a file is nobody's choice. */
+/**
+ * True if the operator chose the value. Generated config files list every default, so a default
+ * value in a file does not count.
+ */
 function isChosen(settings: SettingValues, name: SettingName): boolean {
   const { source, text } = settings[name];
   return source === "file" ? text.trim() !== defaultOf(name) : source !== "default";

@@ -1,4 +1,4 @@
-/** Settings of older configurations that have no effect here. They are checked, and accepted. */
+/** Settings of older configurations. They are validated and accepted, but have no effect. */
 
 import { parseDuration, parseSize, parseSwitch, parseWhole } from "../../platform/values.ts";
 import { type LoadedConfig, serverValue, variableOf } from "../connection/config-file.ts";
@@ -27,7 +27,7 @@ const parsers: Readonly<Record<string, (text: string, what: string) => unknown>>
   "disable-logstore-compaction-throttling": parseSwitch,
 };
 
-/** These do more than tune: whoever sets one counts on it. */
+/** These promise a feature, not just tuning, so ignoring them deserves a warning. */
 const missed = ["pprof-listen", "disk-retention"];
 
 export const retiredFlags = Object.fromEntries(

@@ -23,7 +23,7 @@ export interface ServeOptions extends NodeOptions {
   readonly logLevel: LogLevel;
 }
 
-/** With `isPlain`, bundles are not even looked for. @throws UsageError naming the setting */
+/** With `isPlain`, TLS is off even if a bundle exists. @throws UsageError naming the setting */
 export function servePlan(
   settings: SettingValues,
   env: NodeJS.ProcessEnv,

@@ -24,13 +24,13 @@ export interface ServeInput {
   readonly version: string;
 }
 
-/** Serves until it is told to end; returns the exit code. */
+/** Serves until a signal stops the server; returns the exit code. */
 export async function serve(input: ServeInput): Promise<number> {
   const { env } = process;
   const files = input.bootstrap === undefined ? undefined : await prepare(input.bootstrap, input);
   const config = await loadConfig(files?.config ?? input.config, env);
   const given = readSettings({ flags: input.typed, env, config });
-  // A config file that was there before may name no bundle.
+  // A config file that predates the bootstrap may name no bundle.
   const settings =
     files === undefined || given.bundle.text !== ""
       ? given
@@ -101,7 +101,9 @@ function endSignal(): AbortSignal {
   return ending.signal;
 }
 
-/** Calls `onReload` at SIGHUP, unless that came because the server's terminal is gone. */
+/**
+ * Calls `onReload` on SIGHUP. If the signal means that the terminal has closed, the process exits.
+ */
 function onHangUp(onReload: () => void): void {
   const hadTerminal = isatty(2);
   const onSignal = (): void => {
@@ -125,7 +127,7 @@ async function prepare(directory: string, { config, typed }: ServeInput): Promis
   });
 }
 
-/** Never resolves, because that would stop the server. */
+/** Prints how to connect. Never resolves, because that would stop the server. */
 async function announce(
   files: BootstrapFiles,
   settings: SettingValues,
@@ -133,7 +135,7 @@ async function announce(
   overrides: readonly Override[],
 ) {
   const { invite } = await import("./connect-help.ts");
-  // A closed pipe ends other commands; a server goes on without a reader.
+  // Other commands exit when stdout is closed; a server must keep running.
   process.stdout.removeAllListeners("error").on("error", () => {});
   await writeOut(invite(files, settings, endpoint, overrides)).catch(() => {});
   return await new Promise<never>(() => {});

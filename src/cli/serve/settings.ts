@@ -217,7 +217,7 @@ function flagNameOf(name: SettingName): string {
   return name === joinFlag.setting ? joinFlag.flag : name;
 }
 
-/** Switches that also go by the opposite name, in the environment and the file; that one wins. */
+/** Switches that have an opposite name in the environment and the file, which takes precedence. */
 const opposites: Readonly<Partial<Record<SettingName, string>>> = {
   "disable-mtls": "mtls",
   "disable-storage-encryption": "storage-encryption",
@@ -252,7 +252,7 @@ export function readSettings(parts: {
   return Object.fromEntries(values) as SettingValues;
 }
 
-/** A setting as one source gives it. @throws UsageError */
+/** Reads a setting from one source: the environment or the file. @throws UsageError */
 function valueIn(source: (key: string) => string | undefined, name: SettingName) {
   const opposite = opposites[name];
   const text = opposite === undefined ? undefined : source(opposite);
@@ -315,10 +315,10 @@ function flagOf(name: SettingName, [value, help, options]: ServerSetting) {
   return Flags.string({ ...char, ...(options && { options: [...options] }), description, hidden });
 }
 
-/** Hold secrets: their values are never shown. */
+/** The settings that hold secrets; their values are never shown. */
 export const secretSettings: readonly SettingName[] = ["azure-key", "azure-sas-token"];
 
-/** With secrets masked. */
+/** The settings with their secrets masked. */
 export function shownSettings(given: SettingValues): SettingValues {
   const shown = serverSettings.map(([name]) => {
     const { text, source } = given[name];

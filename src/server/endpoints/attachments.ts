@@ -34,7 +34,7 @@ function infoHeaders(info: AttachmentInfo): string[] {
   const headers = [
     "Content-Type",
     info.contentType === "" ? "application/octet-stream" : info.contentType,
-    // Whoever stored a page or an image with a script must not get to run it as this origin.
+    // A stored page or image may contain a script, which must not run under this origin.
     "Content-Security-Policy",
     "sandbox",
     "X-Content-Type-Options",

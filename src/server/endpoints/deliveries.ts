@@ -1,4 +1,4 @@
-/** dequeue and subscribe, with and without state. */
+/** The dequeue and subscribe endpoints, which send deliveries as a multipart response. */
 
 import assert from "node:assert";
 import { randomUUID } from "node:crypto";
@@ -109,7 +109,7 @@ export async function subscribe(
   try {
     await relay(queues, stream, exchange, writer);
     if (!writer.begun) {
-      // The first message was gone before it could be leased; the client will retry.
+      // The first message vanished before it could be leased; the client will retry.
       throw failure("waiting", "no message could be delivered", { retryAfterMs: 1_000 });
     }
     writer.end();
@@ -124,7 +124,7 @@ export async function subscribe(
   }
 }
 
-/** One delivery at a time: the next is leased when the client took what was written so far. */
+/** Sends one delivery at a time: the next is leased once the client has read the last. */
 async function relay(
   queues: ServedQueues,
   stream: DeliveryStream,
@@ -159,7 +159,7 @@ function newBoundary(): string {
   return randomUUID().replaceAll("-", "");
 }
 
-/** JSON of the meta part. Add no members: an existing client rejects more than 4096 bytes. */
+/** JSON of the meta part. Add no fields: an existing client rejects more than 4096 bytes. */
 function deliveryMeta(delivery: Delivery): string {
   const message = writeFields(queueCalls.dequeue.answer, delivery);
   const { state } = delivery;
@@ -174,8 +174,8 @@ interface PayloadHead {
 }
 
 /**
- * Everything between a delimiter and the payload's first byte. `meta` is JSON text; `index` names
- * the files of a batch, streams and single deliveries have none.
+ * Everything between a delimiter and the payload's first byte. `meta` is JSON text. `index` numbers
+ * the file names in a batch; streams and single deliveries have none.
  */
 function partHeads(
   boundary: string,
@@ -221,7 +221,7 @@ export class DeliveryWriter {
 
   /**
    * Writes one pair, closing its payload; `index` numbers those of a batch.
-   * @throws ClientGone, or what the payload's source throws: the answer cannot be completed then
+   * @throws ClientGone, or what the payload's source throws; the response cannot be completed then
    */
   async write(delivery: WrittenDelivery, index?: number): Promise<void> {
     const { payload, payloadBytes, meta } = delivery;
@@ -252,7 +252,7 @@ export class DeliveryWriter {
     else response.end("--\r\n", "latin1");
   }
 
-  /** The first delimiter, when nothing was written yet; the answer's head goes out with it. */
+  /** On the first call, writes the response's headers and returns the first delimiter. */
   #opening(): string {
     const { response } = this.#exchange;
     if (response.headersSent) return "";

@@ -30,17 +30,17 @@ import type { Route } from "./route.ts";
 
 /** Optional hooks of a plain route. */
 interface Steps<Answer> {
-  /** Before anything of the request is read. */
+  /** Runs before any of the request is read. */
   readonly first?: (exchange: Exchange) => void;
-  /** Between the request's last byte and the call. */
+  /** Runs between reading the request and calling the engine. */
   readonly before?: () => Promise<unknown>;
-  /** A repetition with the same `X-Idempotency-Key` gets the first answer. */
+  /** A retry with the same `X-Idempotency-Key` gets the cached first response. */
   readonly once?: boolean;
-  /** In place of `sendResult`. */
+  /** Replaces `sendResult`. */
   readonly send?: (exchange: Exchange, result: Answer) => void;
 }
 
-/** The routes of a table, in order: those in `byHand`, and derived ones for all other entries. */
+/** The routes of a table, in order: those in `handWritten`, and derived ones for the rest. */
 export function routesOf(
   operations: Readonly<Record<string, AnyOperation | AnyPlainOperation>>,
   byHand: readonly Route[] = [],
@@ -53,7 +53,7 @@ export function routesOf(
   });
 }
 
-/** JSON in, JSON out. */
+/** The route of a call whose request and response are both JSON. */
 export function plainRoute<Request, Answer>(
   operation: PlainOperation<Request, Answer>,
   { first, before, once, send }: Steps<Answer> = {},
@@ -76,7 +76,7 @@ export function plainRoute<Request, Answer>(
   };
 }
 
-/** Answers the JSON form of a result, and the headers that are part of it. */
+/** Sends a result as JSON, and those of its fields that are headers. */
 export function sendResult<Answer>(
   exchange: Exchange,
   { answer, bare }: Pick<Operation<never, Answer>, "answer" | "bare">,
@@ -87,7 +87,7 @@ export function sendResult<Answer>(
   exchange.json(200, printJson(json) + (bare ? "" : "\n"), headersOf(answer, result));
 }
 
-/** The JSON form of a result, where its headers are written by hand. */
+/** The JSON form of a result, for endpoints that write their headers by hand. */
 export function jsonOf<Answer>(
   { answer }: Pick<Operation<never, Answer>, "answer">,
   result: Answer,
@@ -185,7 +185,7 @@ function memberOf(row: Row, body: Readonly<Json>, exchange: Exchange): unknown {
   return of === undefined ? value : named(value, of, wire);
 }
 
-/** Reads a request from the arguments of a frame. @throws invalid_body */
+/** Reads a request from the arguments of a WebSocket packet. @throws invalid_body */
 export function requestOfFrame({ request: fields, operation }: FrameForm, args: unknown): Json {
   if (!isJsonObject(args)) throw failure("invalid_body", "the arguments must be one JSON object");
   checkedMembers(args, fields, operation);
@@ -204,7 +204,7 @@ function isBlank(value: unknown): boolean {
   return typeof value !== "string" || value.trim() === "";
 }
 
-/** A flag in its header; undefined without one. @throws invalid_body */
+/** Reads a flag from its header; undefined if that is missing. @throws invalid_body */
 export function headerFlag(exchange: Exchange, { orHeader = "" }: Field<unknown>) {
   const text = exchange.header(orHeader.toLowerCase())?.toLowerCase() ?? "";
   if (text === "") return undefined;
@@ -220,7 +220,7 @@ function named(value: unknown, fields: AnyFields, within: string): unknown {
   return Object.fromEntries(members);
 }
 
-/** The engine checks what a request lacks, but takes the objects in it to be whole. */
+/** Reads a nested field. The engine reports missing top-level fields, but not nested ones. */
 function nested(object: Json, { wire, field }: Row, within: string): unknown {
   const { kind, must, optional, absent, words, of } = field;
   const value = object[wire];
@@ -236,7 +236,7 @@ function nested(object: Json, { wire, field }: Row, within: string): unknown {
   return of === undefined ? value : named(value, of, name);
 }
 
-/** About 4 MB for each call that has them. */
+/** Cached responses for each operation; about 4 MB. */
 const answersMax = 10_000;
 
 /**
@@ -247,7 +247,7 @@ const answersMax = 10_000;
 class AnsweredOnce<Answer> {
   readonly #answers = new Map<string, Promise<Answer>>();
 
-  /** Calls `run` unless the same request with this key has succeeded, or is about to. */
+  /** Calls `run` unless the same request with this key has succeeded or is still running. */
   answer(key: string | undefined, request: unknown, run: () => Promise<Answer>): Promise<Answer> {
     if (!key) return run();
     const id = hash("sha256", printJson([key, request]), "base64");

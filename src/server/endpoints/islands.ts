@@ -1,4 +1,4 @@
-/** The calls between the servers of several islands, and those of their operators. */
+/** The endpoints that servers of a cluster call on each other, and those for its operators. */
 import type { Lockd } from "../../api/lockd.ts";
 import { clusterCalls } from "../../api/operations/cluster.ts";
 import { islandCalls } from "../../api/operations/islands.ts";
@@ -6,7 +6,7 @@ import type { AnyPlainOperation, PlainOperation } from "../../api/operations/ope
 import { requestReader, routesOf, sendResult } from "./from-table.ts";
 import type { Route } from "./route.ts";
 
-/** A passive server has no engine, so these calls get only the part that outlives it. */
+/** A standby has no engine, so these calls get only `cluster`, which exists without one. */
 function clusterRoute(any: AnyPlainOperation): Route {
   const operation = any as unknown as PlainOperation<unknown, unknown>;
   const read = requestReader(operation);

@@ -1,3 +1,4 @@
+/** The hand-written endpoints for leases and states. */
 import { somewhere } from "../../api/access.ts";
 import { parseDecimal } from "../../api/decimals.ts";
 import { failure, LockdApiError } from "../../api/errors.ts";
@@ -21,7 +22,7 @@ import {
 
 const readAcquire = bodyReader(keyCalls.acquire);
 
-/** In a function of its own, so that nothing of the body is held while the caller waits. */
+/** A separate function, so that the body's text can be collected while the caller waits. */
 async function acquireRequest(exchange: Exchange): Promise<AcquireRequest> {
   const text = await collectText(exchange, bodyBytesMaxDefault, "invalid_body");
   const request = readAcquire(text, exchange);
@@ -98,7 +99,7 @@ async function get(exchange: Exchange): Promise<void> {
   await exchange.endOfTurn();
   const request = readHead(keyCalls.get, exchange);
   const state = await exchange.lockdFor(keyCalls.get, request).get(request, exchange);
-  // get takes no body; what came anyway is read and dropped.
+  // A get has no body; discard any that was sent.
   exchange.request.resume();
   if (!state.exists) {
     exchange.empty(204);
@@ -118,7 +119,7 @@ async function update(exchange: Exchange): Promise<void> {
 const readMutate = bodyReader(keyCalls.mutate);
 
 async function mutate(exchange: Exchange): Promise<void> {
-  // The least that it needs, whichever namespace the body turns out to name.
+  // The minimum permission for a mutate, whichever namespace the body turns out to name.
   const namespace = nonBlank(exchange.query.get("namespace")) ?? somewhere;
   const { jsonBytesMax } = exchange.lockdFor(
     { access: () => [{ access: "write", namespace }] },
@@ -144,7 +145,7 @@ async function mutate(exchange: Exchange): Promise<void> {
   sendUpdated(exchange, result, counters);
 }
 
-/** The engine refuses the same, but only after the whole body has been read and parsed. */
+/** Fails early. The engine checks the same, but only after the body is read and parsed. */
 function requireLease(exchange: Exchange): void {
   const { key, leaseId, txnId, fencingToken } = readHead(keyCalls.remove, exchange);
   if (!key?.trim()) throw failure("missing_key", "no key given");

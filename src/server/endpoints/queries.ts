@@ -73,7 +73,7 @@ function endLine(end: QueryEnd): string {
   return `${JSON.stringify({ end: Object.fromEntries(fields) })}\n`;
 }
 
-/** Headers of a keys answer, trailers of a documents answer; what is empty is left out. */
+/** The non-empty end-of-page values: headers for keys, trailers for documents. */
 function endFields({ cursor, indexSeq, metadata }: QueryEnd): [name: string, value: string][] {
   const fields: [name: string, value: string][] = [];
   if (cursor !== undefined) fields.push(["X-Lockd-Query-Cursor", cursor]);
@@ -96,7 +96,7 @@ function sendFlushed(exchange: Exchange, result: IndexFlushResult): void {
  */
 const queryBodyBytesMax = 16 * 1024 * 1024;
 
-/** Limit of its values and member names: room for the most clauses, or for a long `in` list. */
+/** Limit of a query's values and field names: enough for the most clauses or a long `in` list. */
 const queryValuesMax = 250_000;
 
 /**
@@ -115,7 +115,7 @@ async function askedQuery(exchange: Exchange) {
   const body = bodyOf(text);
   const returnMode = nonBlank(query.get("return"));
   const namespace = nonBlank(query.get("namespace")) ?? body.namespace;
-  // The URL may hold a megabyte of selector.
+  // Check rights before parsing the selector: the URL may hold a megabyte of it.
   exchange.permit([{ access: "read", namespace }]);
   const request: QueryRequest = {
     namespace,
@@ -253,11 +253,11 @@ function rowWriter(exchange: Exchange) {
   };
   return {
     flush,
-    /** Forgets what was not sent. */
+    /** Discards the rows that were not sent. */
     abandon: (): void => void take(),
-    /** Resolves when the next row may come. */
+    /** Resolves when the next row may be written. */
     async write({ namespace, key, version, doc }: DocumentRow): Promise<void> {
-      // Clients rely on this order of members; namespaces and keys need no escaping.
+      // Clients rely on this order of fields; namespaces and keys need no escaping.
       const ver = version === 0 ? "" : `"ver":${version},`;
       add(Buffer.from(`{"ns":"${namespace}","key":"${key}",${ver}"doc":`));
       const isSmall = doc instanceof Uint8Array;

@@ -66,7 +66,7 @@ async function watch(exchange: Exchange): Promise<void> {
 
 const readShow = requestReader(queueCalls.deadLetter);
 
-/** One letter with its payload, framed as a delivery is. */
+/** Sends one dead letter with its payload, in the multipart format of a delivery. */
 async function showDeadLetter(exchange: Exchange): Promise<void> {
   const request = await readShow(exchange);
   const { queues } = exchange.lockdFor(queueCalls.deadLetter, request);
@@ -83,7 +83,7 @@ async function showDeadLetter(exchange: Exchange): Promise<void> {
 /** Limit of parts before the payload; only `meta` is used, but other clients may add a few. */
 const enqueuePartsMax = 100;
 
-/** Limit of the bytes of those that are skipped; they are read before rights can be checked. */
+/** Limit of the bytes of skipped parts, which are read before rights can be checked. */
 const skippedBytesMax = 4 * 1024 * 1024;
 
 /** Characters of a boundary (RFC 2046). */
@@ -93,7 +93,7 @@ const boundaryLengthMax = 70;
 interface EnqueueForm {
   /** JSON text of the part `meta`; undefined when there was none before the payload. */
   readonly meta: string | undefined;
-  /** A stream that fails with `multipart_error` when the body breaks off. */
+  /** If streamed, it fails with `multipart_error` when the body is truncated. */
   readonly payload: BodyIn;
 }
 

@@ -5,11 +5,11 @@ import { type Exchange, errorAnswer } from "../http/exchange.ts";
 /** The handler of one call of the operation table. */
 export interface Route {
   readonly operation: AnyOperation;
-  /** Gets the engine from {@link Exchange.lockdFor}, which checks the call's access rule. */
+  /** Must get the engine from {@link Exchange.lockdFor}, which checks the call's access rule. */
   readonly run: (exchange: Exchange) => Promise<void>;
 }
 
-/** A path of the server: exact, no prefix, no trailing slash. */
+/** The handler of one path. Paths match exactly: no prefix, no trailing slash. */
 export interface Endpoint extends Pick<AnyOperation, "standby" | "routine"> {
   /** The name in logs, metrics and traces; the calls of one path share it. */
   readonly name: string;
@@ -18,7 +18,7 @@ export interface Endpoint extends Pick<AnyOperation, "standby" | "routine"> {
   readonly changes: (method: string) => boolean;
 }
 
-/** The endpoints of these routes by their paths; several of one path are told apart by method. */
+/** Groups routes by path; routes that share a path differ in their HTTP method. */
 export function endpointsOf(routes: readonly Route[]): ReadonlyMap<string, Endpoint> {
   const paths = Map.groupBy(routes, ({ operation }) => operation.path);
   return new Map([...paths].map(([path, own]) => [path, endpointOf(own)]));

@@ -1,4 +1,4 @@
-/** Each body is within its limit, but a thousand may come at once: these limits count them all. */
+/** Limits on the sum of one caller's request bodies, of which a thousand may arrive at once. */
 import { failure } from "../../api/errors.ts";
 import { ClientGone, type Exchange } from "./exchange.ts";
 
@@ -14,7 +14,7 @@ export class HeldBytes {
   #bytes = 0;
   #isFreed: boolean;
 
-  /** Frees itself when the answer is over. */
+  /** The bytes are freed when the response closes. */
   constructor({ caller, response }: Exchange) {
     this.#identity = caller?.identity;
     this.#isFreed = response.destroyed;
@@ -44,13 +44,13 @@ export class HeldBytes {
   }
 }
 
-/** Brotli bodies of one certificate that are unpacked at once; each may fill 16 MiB. */
+/** Limit of one certificate's concurrent Brotli decoders; each may use 16 MiB. */
 const decodersMax = 8;
 
 /** By certificate: how many decoders run, and the bodies that wait for one. */
 const decoders = new Map<string | undefined, { running: number; waiting: (() => void)[] }>();
 
-/** Waits for a turn to unpack. It ends with the returned function, or with the answer. */
+/** Waits for a decoder permit. The returned function releases it, as does the response's end. */
 export async function decoderTurn({ caller, response }: Exchange): Promise<() => void> {
   const line = decoders.get(caller?.identity) ?? { running: 0, waiting: [] };
   decoders.set(caller?.identity, line);

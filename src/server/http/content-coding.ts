@@ -1,4 +1,4 @@
-/** Request bodies that come compressed. */
+/** Decompresses request bodies. */
 import { pipeline } from "node:stream";
 import { failure } from "../../api/errors.ts";
 import { decoderTurn } from "./body-budgets.ts";
@@ -14,12 +14,13 @@ const unpackers = {
 } as const;
 
 /**
- * Attachments and payloads have no limit, and a proxy's counts packed bytes: a kilobyte of Brotli
- * could fill the store. Beyond `freeBytes`, a body may only swell by `factorMax`.
+ * Guards against decompression bombs. Attachments and payloads have no size limit, and a proxy's
+ * limit counts compressed bytes, so a kilobyte of Brotli could fill the store. Beyond `freeBytes`,
+ * a body may expand only by `factorMax`.
  */
 const swelling = { freeBytes: 128 * 1024 * 1024, factorMax: 100 };
 
-/** Each unpacked chunk is a trip through the thread pool. */
+/** Large, because each decompressed chunk costs a trip through the thread pool. */
 const chunkSize = 128 * 1024;
 
 type Coding = keyof typeof unpackers;
@@ -27,7 +28,7 @@ type Coding = keyof typeof unpackers;
 /** Undefined for a body that is not compressed. @throws unsupported_encoding */
 export function codingOf(request: HttpRequest): Coding | undefined {
   const { "content-encoding": content, "transfer-encoding": transfer } = request.headers;
-  // Node takes the chunks apart, and would hand on the rest of `gzip, chunked` as it is.
+  // Given `gzip, chunked`, Node would decode the chunks and pass the gzip data on unchanged.
   if (transfer?.includes(",")) throw unsupportedEncoding("Transfer-Encoding", transfer);
   if (content === undefined || isPlainCoding(content) || hasNoBody(request)) return undefined;
   const coding = content.trim().toLowerCase();
@@ -45,7 +46,7 @@ export function unsupportedEncoding(header: string, value: string): Error {
 }
 
 /**
- * Unpacks only as far as the reader has come, so that its limit stops a body that swells.
+ * Decompresses on demand, so that the reader's size limit applies to the expanded body.
  * @throws invalid_body; what `RequestChunks` throws
  */
 export async function* unpacked(exchange: Exchange, coding: Coding): AsyncGenerator<Uint8Array> {
@@ -67,7 +68,7 @@ export async function* unpacked(exchange: Exchange, coding: Coding): AsyncGenera
     }
   }
   pipeline(copies(), unpacker, () => {});
-  // The checksum comes last, and a reader may stop before the end: the last chunk waits for it.
+  // A reader may stop after the last chunk, so hold that back until the checksum is verified.
   let last: Buffer | undefined;
   try {
     for await (const chunk of unpacker) {

@@ -16,10 +16,10 @@ const hangUpRetryMs = 1_000;
 /** How long a call may run without starting its response after the client half-closed. */
 const halfClosedMsMax = 10_000;
 
-/** A body up to this length is cheaper to copy into a string than to send apart from the head. */
+/** A body up to this length is cheaper to copy into a string than to send after the headers. */
 const joinedBodyBytesMax = 4 * 1024;
 
-/** The client went away before it was answered. */
+/** The client disconnected before it got its response. */
 export class ClientGone extends Error {
   override readonly name = "ClientGone";
 
@@ -28,7 +28,7 @@ export class ClientGone extends Error {
   }
 }
 
-/** A stream that ended cleanly for its client although something failed here. */
+/** The server failed in mid-stream, and has ended the stream cleanly for the client. */
 export class StreamBroken extends Error {
   override readonly name = "StreamBroken";
 
@@ -37,7 +37,7 @@ export class StreamBroken extends Error {
   }
 }
 
-/** The server as an exchange sees it: drain state, engine and callers. */
+/** What an exchange needs of its server: drain state, engine and callers. */
 interface Serving {
   /** True while the server announces its shutdown. */
   readonly draining: boolean;
@@ -66,11 +66,11 @@ export class Exchange implements LockdCall, AnswerReader {
   readonly #server: Serving;
   /** True once the call's access rule has been checked, whatever the result. */
   #asked = false;
-  /** Only clients that ask hear of the wire; the answers for all others have no header more. */
+  /** Only clients that ask get the header that announces the WebSocket protocol. */
   readonly #announcesWire: boolean;
   #abort: AbortController | undefined;
   #waitAbort: AbortController | undefined;
-  /** When the write began that the client has not taken yet. */
+  /** When the pending write began; undefined if the client has read everything. */
   #writingSince: number | undefined;
 
   constructor(parts: {
@@ -90,7 +90,7 @@ export class Exchange implements LockdCall, AnswerReader {
     this.#announcesWire = parts.server.hasWire === true && webSocketHeader in parts.request.headers;
   }
 
-  /** A request that was read to its end is destroyed too, and its client is still there. */
+  /** True if the client has left. Node also destroys a request that was merely read to its end. */
   get isAbandoned(): boolean {
     return this.response.destroyed || (this.request.destroyed && !this.request.complete);
   }
@@ -167,13 +167,13 @@ export class Exchange implements LockdCall, AnswerReader {
     return this.#server.lockd;
   }
 
-  /** Like `lockdFor`, for the calls that a server answers without an engine too. */
+  /** Like `lockdFor`, for the calls that a standby serves too. */
   clusterFor<Request>(operation: Ruled<Request>, request: Request): Cluster {
     this.permit(permissionsFor(operation, request));
     return this.#server.cluster;
   }
 
-  /** For an answer that needs no engine; throws if the caller lacks a permission. */
+  /** Checks permissions without reaching the engine; throws if the caller lacks one. */
   permit(needed: readonly Permission[]): void {
     this.#asked = true;
     this.caller?.require(needed);
@@ -229,8 +229,8 @@ export class Exchange implements LockdCall, AnswerReader {
   }
 
   /**
-   * Cuts the connection. An answer of HTTP/1.0, which proxies speak, may end with the connection,
-   * so only a reset shows that it is incomplete.
+   * Cuts the connection. In HTTP/1.0, which proxies speak, a normal close may mark the end of a
+   * response, so only a reset shows that it is incomplete.
    */
   breakOff(): void {
     const { request, response } = this;
@@ -247,7 +247,7 @@ export class Exchange implements LockdCall, AnswerReader {
     this.request.rawHeaders = [];
   }
 
-  /** Answers JSON in one write. `headers` is a flat list of names and values. */
+  /** Sends a JSON response in one write. `headers` is a flat list of names and values. */
   json(status: number, body: string, headers: readonly string[]): void {
     const { response } = this;
     if (response.destroyed) return;
@@ -258,7 +258,7 @@ export class Exchange implements LockdCall, AnswerReader {
     response.end(body, length === body.length ? "latin1" : "utf8");
   }
 
-  /** Answers with bytes, or with a Latin-1 string, which is sent in one write with the headers. */
+  /** Responds with bytes, or with a Latin-1 string, which shares one write with the headers. */
   send(status: number, body: Uint8Array | string, headers: readonly string[]): void {
     const { response } = this;
     if (response.destroyed) return;
@@ -267,7 +267,7 @@ export class Exchange implements LockdCall, AnswerReader {
     response.end(isShort ? body.toString("latin1") : body, "latin1");
   }
 
-  /** Answers without a body; a 204 has no Content-Length either. */
+  /** Responds without a body; a 204 has no Content-Length either. */
   empty(status: 200 | 204): void {
     const { response } = this;
     if (response.destroyed) return;
@@ -275,14 +275,14 @@ export class Exchange implements LockdCall, AnswerReader {
     response.end();
   }
 
-  /** The headers every answer carries, and the given ones. */
+  /** Adds the headers that every response has to `headers`. */
   head(headers: readonly string[], length: number | undefined, status = 200): string[] {
     if (!this.#asked && status < 400) {
       throw new AssertionError({ message: "answered without asking the call's access rule" });
     }
     const all = ["X-Correlation-Id", this.answeredId, ...headers];
     if (length !== undefined) all.push("Content-Length", String(length));
-    // No cache keeps the answer to another method.
+    // Caches store only the responses to GET and HEAD.
     const isKept = this.request.method === "GET" || this.request.method === "HEAD";
     if (isKept && !headers.includes("Cache-Control")) all.push("Cache-Control", "no-store");
     // Checked only now: the request may have been waiting since before the drain began.
@@ -321,7 +321,7 @@ export function errorAnswer(error: unknown) {
   return { status: error.status, body, headers };
 }
 
-/** Answers a failure; a stream that has begun is cut instead. */
+/** Sends an error response, or cuts the connection if the response has already begun. */
 export function sendError(exchange: Exchange, error: unknown): void {
   const answer = errorAnswer(error);
   // A failure that concerns a message carries that message's correlation id.

@@ -6,7 +6,7 @@ import { offerWire } from "../websocket/upgrade.ts";
 import { Pipelines } from "./pipelines.ts";
 import { answerRefusals } from "./refusals.ts";
 
-/** Speaks HTTP/1.1 on connections that somebody else has accepted. */
+/** Serves HTTP/1.1 on connections that a `Listener` has accepted. */
 export function http1Server(
   router: Router,
   handle: (request: IncomingMessage, response: ServerResponse) => void,

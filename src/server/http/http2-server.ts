@@ -21,7 +21,7 @@ const connectionWindowBytes = 16 * 1024 * 1024;
 /** Limit of a request's headers. A little above it, nghttp2 would end the whole connection. */
 const headerListBytesMax = 128 * 1024;
 
-/** For Node's limits against anonymous floods, which honest clients would hit. */
+/** Disables Node's limits against anonymous floods, which legitimate clients would hit. */
 const unlimited = 2 ** 31 - 1;
 
 export interface Http2Parts {
@@ -44,7 +44,7 @@ export function http2Server(parts: Http2Parts): Connections {
     maxSendHeaderBlockLength: headerBytesMax,
     // Counts responses that wait for a slow reader; at 10 MB Node would refuse every new request.
     maxSessionMemory: unlimited,
-    // Every wait that a client gives up is a reset; after 1000 Node would end the connection.
+    // Every wait that a client cancels is a reset; after 1000 Node would end the connection.
     streamResetBurst: unlimited,
     streamResetRate: unlimited,
     // Otherwise a header with a space around its value is dropped, even a precondition.
@@ -70,7 +70,7 @@ function serveSession(session: ServerHttp2Session, socket: Socket, parts: Http2P
   session.setLocalWindowSize(connectionWindowBytes);
   // A failure closes the streams concerned, and their requests notice that.
   session.on("error", ignore);
-  // Without its other half, a connection cannot even acknowledge what it is sent.
+  // A half-closed HTTP/2 connection is useless: the client cannot even acknowledge data.
   socket.once("end", () => socket.destroy());
   socket.once("finish", () => clock.schedule(lingerMs, () => socket.destroy()));
   let open = 0;
@@ -96,7 +96,7 @@ function serveSession(session: ServerHttp2Session, socket: Socket, parts: Http2P
   });
 }
 
-/** What `node:http` does around its handler. */
+/** Does for a stream what `node:http` does before and after it calls its handler. */
 function serveStream(stream: ServerHttp2Stream, request: StreamRequest, parts: Http2Parts): void {
   const response = new StreamResponse(stream);
   response.on("finish", () => {

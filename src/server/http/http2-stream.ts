@@ -48,14 +48,14 @@ export class StreamRequest extends Readable implements HttpRequest {
   }
 
   override _destroy(error: Error | null, done: (error: Error | null) => void): void {
-    // Without an error: tells the client to stop sending, and leaves a complete response valid.
+    // A reset without an error code stops the upload, and leaves a complete response valid.
     if (!this.complete) this.#stream.destroy();
     // As in `node:http`, a request that nobody reads fails silently.
     done(this.listenerCount("error") === 0 ? null : error);
   }
 }
 
-/** Trims the values, and gives the authority its older name. */
+/** Trims the values, and copies `:authority` to `host`. */
 function asInHttp1(headers: IncomingHttpHeaders): IncomingHttpHeaders {
   for (const name in headers) {
     const value = headers[name];
@@ -78,8 +78,8 @@ function withoutPadding(value: string): string {
 type Sent = (error?: Error | null) => void;
 
 /**
- * The response on an HTTP/2 stream. Node's own `Http2ServerResponse` reports "finish" to a client
- * that is gone, has no `destroyed`, and breaks off with the code for "no error".
+ * The response on an HTTP/2 stream. Node's own `Http2ServerResponse` emits "finish" when the client
+ * is gone, has no `destroyed`, and aborts with the code for "no error".
  */
 export class StreamResponse extends EventEmitter implements HttpResponse {
   statusCode = 200;

@@ -1,12 +1,12 @@
 /**
- * What the endpoints use of a request and a response. `node:http` has all of it, and its behaviour
- * is the model; the classes in `http2/` give an HTTP/2 stream the same.
+ * What the endpoints use of a request and a response. `node:http` provides all of it and defines
+ * the behaviour; `http2-stream.ts` implements the same for an HTTP/2 stream.
  */
 import type { IncomingHttpHeaders } from "node:http";
 import type { Socket } from "node:net";
 import type { Readable } from "node:stream";
 
-/** Ends only after a complete body; a body that breaks off destroys it with an error. */
+/** Emits "end" only after a complete body; a truncated body destroys it with an error. */
 export interface HttpRequest extends Readable {
   readonly method?: string | undefined;
   url?: string | undefined;
@@ -41,7 +41,7 @@ export interface HttpResponse {
   end(chunk: Uint8Array, sent: () => void): unknown;
   end(body: Uint8Array | string, encoding: BufferEncoding): unknown;
   end(): unknown;
-  /** Breaks the response off, so that the client cannot take it for complete. */
+  /** Aborts the response, so that the client cannot mistake it for a complete one. */
   destroy(): unknown;
   once(event: "finish" | "close", listener: () => void): unknown;
   off(event: "finish" | "close", listener: () => void): unknown;

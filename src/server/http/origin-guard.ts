@@ -18,14 +18,14 @@ const changingQueues = new Set(
   Object.values(queueCalls).flatMap(({ path, changes }) => (changes ? [path] : [])),
 );
 
-/** False when the request has been answered here. @throws origin_forbidden, unsupported_encoding */
+/** False if this has already sent a response. @throws origin_forbidden, unsupported_encoding */
 export function mayPass(exchange: Exchange, path: string, endpoint?: Endpoint): boolean {
   const { request } = exchange;
   const { method = "" } = request;
   const changes = endpoint?.changes(method) === true;
   const reason = foreignOrigin(request) ?? (changes ? unprovenOrigin(request) : undefined);
   if (reason !== undefined) throw failure("origin_forbidden", reason);
-  // Here, so that every path refuses an unknown one alike.
+  // Checked here, so that every path refuses an unknown content coding alike.
   codingOf(request);
   // Other changes need a body or a lease's headers, which a link does not have.
   const isSafe = method === "GET" ? changingQueues.has(path) : /^(HEAD|OPTIONS)$/.test(method);
@@ -35,8 +35,9 @@ export function mayPass(exchange: Exchange, path: string, endpoint?: Endpoint): 
 }
 
 /**
- * Over plain HTTP browsers send no `Sec-Fetch-Site`, and a proxy's `Host` says nothing about the
- * page. But what a form cannot send needs a preflight, which no foreign page passes.
+ * Why a write may come from a foreign page; undefined if it cannot. Over plain HTTP browsers send
+ * no `Sec-Fetch-Site`, and a proxy's `Host` says nothing about the page. But a request that an HTML
+ * form cannot send needs a CORS preflight, which no foreign page passes.
  */
 function unprovenOrigin({ headers }: HttpRequest): string | undefined {
   const { origin, "content-type": type = "" } = headers;
@@ -51,7 +52,7 @@ export function foreignOrigin(request: HttpRequest): string | undefined {
   return isFromBrowser(request) ? foreignness(request) : undefined;
 }
 
-/** Browsers send the first two headers with all that can change something; reads may lack them. */
+/** Browsers send one of the first two headers with every write; reads may lack both. */
 function isFromBrowser({ headers }: HttpRequest): boolean {
   const { origin, "sec-fetch-site": site, "user-agent": agent } = headers;
   return origin !== undefined || site !== undefined || agent?.startsWith("Mozilla/") === true;
@@ -74,7 +75,7 @@ function foreignness({ headers, httpVersion, socket }: HttpRequest): string | un
   return undefined;
 }
 
-/** Only a proxy can set `X-Forwarded-Host` for a foreign page. */
+/** `X-Forwarded-Host` can be trusted here, because a foreign page cannot set it. */
 function isOwnOrigin({ origin, host, "x-forwarded-host": forwarded }: HttpRequest["headers"]) {
   const name = origin?.replace(/^https?:\/\//, "");
   return name === undefined || name === host || name === forwarded;

@@ -4,11 +4,11 @@ import type { Socket } from "node:net";
 /** Limit of a pipelined request's body; Node stops reading a connection at a few times this. */
 const pipelinedBodyBytesMax = 16 * 1024;
 
-/** Limit of requests pipelined behind an unanswered one; ordinary clients pipeline none. */
+/** Limit of requests pipelined behind a running one; ordinary clients pipeline none. */
 const pipelinedRequestsMax = 1_000;
 
 /**
- * Runs the requests of one connection one at a time, in the order in which they must be answered.
+ * Runs the requests of one connection one at a time, in the order of their responses.
  *
  * If they ran concurrently, responses would pile up behind one that waits, and Node would stop
  * reading the connection. A disconnect would then go unnoticed, and a waiter that is long gone
@@ -20,21 +20,21 @@ export class Pipelines {
 
   /**
    * Runs a request once all earlier responses are sent, unless the connection ends first. Cuts a
-   * connection with too many unanswered requests, or with a pipelined body too long to buffer:
-   * reading would stop, and a disconnect would go unnoticed.
+   * connection with too many queued requests, or with a pipelined body too long to buffer: reading
+   * would stop, and a disconnect would go unnoticed.
    */
   inTurn(response: ServerResponse, run: () => void): void {
     const { socket } = response.req;
     const before = this.#newest.get(socket);
     this.#newest.set(socket, response);
-    // Only the answer that goes out next has the socket; the others get it in their turn.
+    // Node assigns the socket only to the response that is sent next.
     if (response.socket !== null) {
       run();
       return;
     }
     const waiting = (this.#waiting.get(socket) ?? 0) + 1;
-    // Nothing waits behind an answer that has ended. Over TLS the client may even have read it
-    // before Node reports it as sent, and then does not pipeline at all.
+    // A response that has ended blocks nothing. Over TLS the client may even have read it before
+    // Node reports it as sent, and then is not pipelining at all.
     const isHeldUp = before?.writableEnded !== true;
     if (waiting > pipelinedRequestsMax || (isHeldUp && isLong(response.req))) {
       socket.destroy();

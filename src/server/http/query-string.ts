@@ -8,7 +8,7 @@ const trueWords = ["1", "true", "on", "yes"];
 /** Limit of parameters: room for a selector of the most clauses. */
 const parametersMax = 40_000;
 
-/** Limit of those that cannot be decoded; each costs an exception. */
+/** Limit of parameters that cannot be decoded; each costs an exception. */
 const malformedParametersMax = 100;
 
 /** The query of a request target: form decoding, first value wins. */

@@ -1,7 +1,7 @@
 /**
- * Responses to input that never became a request: malformed HTTP, oversized headers, CONNECT. They
- * use the usual error envelope, because clients parse nothing else. The connection is then closed,
- * because the start of the next request cannot be found.
+ * Responds to input that never became a request: malformed HTTP, oversized headers, CONNECT. The
+ * responses have the usual JSON error body, because clients parse nothing else. The connection is
+ * then closed, because the start of the next request cannot be found.
  */
 import { type IncomingMessage, type Server, STATUS_CODES } from "node:http";
 import type { Socket } from "node:net";
@@ -12,7 +12,7 @@ import { errorAnswer } from "./exchange.ts";
 import type { Pipelines } from "./pipelines.ts";
 
 export function answerRefusals(server: Server, router: Router, pipelines: Pipelines): void {
-  // After an error the parser reports every further chunk too; answer only once.
+  // After an error the parser reports every further chunk too; respond only once.
   const refused = new WeakSet<Socket>();
   server.on("clientError", (error: NodeJS.ErrnoException, stream) => {
     const socket = stream as Socket;

@@ -1,3 +1,4 @@
+/** Reads request bodies, whole or as streams, within their size limits. */
 import { type Access, somewhere } from "../../api/access.ts";
 import type { ErrorCode } from "../../api/error-registry.ts";
 import { failure } from "../../api/errors.ts";
@@ -14,16 +15,13 @@ import { type HttpRequest, hasNoBody } from "./messages.ts";
 import { nonBlank } from "./query-string.ts";
 import { RequestChunks } from "./request-chunks.ts";
 
-/** The announced length; undefined for a body that ends when the client says so. */
+/** The Content-Length; undefined for a body of unknown length. */
 function announcedLength(request: HttpRequest): number | undefined {
   const header = request.headers["content-length"];
   return header === undefined ? undefined : Number(header);
 }
 
-/**
- * The whole body.
- * @throws `code` beyond `bytesMax`; rejects when the client breaks off
- */
+/** The whole body. @throws `code` beyond `bytesMax`; rejects if the client disconnects */
 function collect(exchange: Exchange, bytesMax: number, code: ErrorCode): Promise<Uint8Array> {
   const { request } = exchange;
   if (hasNoBody(request)) return Promise.resolve(new Uint8Array(0));
@@ -39,7 +37,7 @@ function collect(exchange: Exchange, bytesMax: number, code: ErrorCode): Promise
       return gather(request, bytesMax, code);
     }
     const body: Buffer = request.read(length);
-    // Finds the end, and so lets the request emit it.
+    // A second read reaches the end of the stream, which makes the request emit "end".
     request.read();
     return body;
   });
@@ -101,8 +99,8 @@ function join(parts: readonly Buffer[]): Buffer {
 }
 
 /**
- * A JSON body as text. A release or a nack must not fail for a garbled byte in a remark, so bytes
- * that are not UTF-8 become U+FFFD.
+ * A JSON body as text. A release or a nack must not fail for a garbled byte in a free-text field,
+ * so bytes that are not UTF-8 become U+FFFD.
  */
 export async function collectText(
   exchange: Exchange,
@@ -112,7 +110,7 @@ export async function collectText(
   return bodyText(await collect(exchange, bytesMax, code), code, false);
 }
 
-/** `isExact` refuses what is not Unicode, for text that is stored. @throws `code` */
+/** `isExact` refuses invalid Unicode; use it for text that is stored. @throws `code` */
 export function bodyText(bytes: Uint8Array, code: ErrorCode, isExact: boolean): string {
   try {
     const utf8 = toUtf8(bytes, "the body");
@@ -131,9 +129,9 @@ interface LongBodyRules extends Pick<OutlineRules, "valuesMax"> {
   readonly bytesMax: number;
   /** The code for a body beyond `bytesMax`. */
   readonly tooLargeCode: ErrorCode;
-  /** What the call needs in its namespace. */
+  /** The access that the call needs in its namespace. */
   readonly access: Access;
-  /** Throws if URL or headers rule the call out. Not called for 1 MiB or less, which is cheap. */
+  /** Throws if the URL or headers already make the call invalid. Called only above 1 MiB. */
   readonly checkHead?: () => void;
 }
 
@@ -159,7 +157,7 @@ export async function collectLongText(exchange: Exchange, rules: LongBodyRules):
     return bodyText(await collect(exchange, bytesMax, tooLargeCode), "invalid_body", true);
   }
   if (!isPermitted) exchange.permit([{ access, namespace: somewhere }]);
-  // A missing right comes first, and may show only in the first bytes.
+  // A missing right is reported first, and the namespace may be in the body's first bytes.
   if (length > bodyBytesMaxDefault && (isPermitted || !exchange.caller)) rules.checkHead?.();
   const code = "invalid_body";
   const outline = new JsonOutline({
@@ -187,8 +185,8 @@ export async function collectLongText(exchange: Exchange, rules: LongBodyRules):
 }
 
 /**
- * The body of a state or an attachment: small ones whole, others as a stream whose chunks are
- * valid until the next one is asked for.
+ * The body of a state or an attachment: small ones whole, others as a stream whose chunks are valid
+ * until the next one is requested.
  */
 export async function stateBody(exchange: Exchange): Promise<BodyIn> {
   const { request } = exchange;
@@ -202,7 +200,7 @@ export async function stateBody(exchange: Exchange): Promise<BodyIn> {
   return new RequestChunks(request);
 }
 
-/** The body as it comes, however long; fails when the client breaks off. */
+/** The chunks of a body of any length; fails if the client disconnects. */
 export function bodyChunks(exchange: Exchange): AsyncIterator<Uint8Array> {
   const { request } = exchange;
   const length = announcedLength(request);

@@ -19,7 +19,7 @@ export class RequestChunks implements AsyncIterableIterator<Uint8Array> {
   readonly #request: HttpRequest;
   #ahead: Buffer[] = [];
   #aheadBytes = 0;
-  /** The chunk the reader has. */
+  /** The chunk that was last returned to the reader. */
   #taken: Buffer | undefined;
   #state: "unread" | "reading" | "ended" | "left" = "unread";
   #failure: Error | undefined;
@@ -46,7 +46,7 @@ export class RequestChunks implements AsyncIterableIterator<Uint8Array> {
     return { done: false, value: this.#taken };
   }
 
-  /** Takes no more; the last chunk stays valid. */
+  /** Stops reading; the last chunk stays valid. */
   async return(): Promise<IteratorResult<Uint8Array, undefined>> {
     this.#taken = undefined;
     this.#ahead = [];
@@ -57,7 +57,7 @@ export class RequestChunks implements AsyncIterableIterator<Uint8Array> {
   #begin(): void {
     const request = this.#request;
     this.#state = "reading";
-    // If the request was rejected and drained meanwhile, its rest must not pass for the whole.
+    // If the request was rejected and partly drained, the rest must not pass for the whole body.
     if (request.destroyed || request.readableFlowing !== null) this.#close();
     else {
       request.on("end", this.#end);

@@ -66,7 +66,7 @@ export function eventStream(exchange: Exchange, keepAliveMs: number, more: reado
     if (!response.writableNeedDrain) response.write(": keepalive\n\n", "latin1");
   }, keepAliveMs).unref();
   return {
-    /** Resolves when the next event may come. `data` is JSON text. @throws ClientGone */
+    /** Resolves when the next event may be sent. `data` is JSON text. @throws ClientGone */
     send: (id: string | number, name: string, data: string): Promise<void> =>
       exchange.write(Buffer.from(`id: ${id}\nevent: ${name}\ndata: ${data}\n\n`)),
     end(): void {

@@ -7,7 +7,7 @@ import type { Clock } from "../../engine/ports/clock.ts";
 import type { Router } from "../router.ts";
 import { type HttpRequest, type HttpResponse, hasNoBody } from "./messages.ts";
 
-/** A client that announces a length has its bytes; any other may be waiting for a pipe. */
+/** A client that sends Content-Length has its bytes ready; others may be reading from a pipe. */
 const idleSecondsDefault = { announced: 60, unannounced: 5 * 60 };
 
 /** A body must grow by `bytesMin` within `timeouts` times the idle timeout. */
@@ -17,7 +17,7 @@ const checksPerTimeout = 10;
 
 export interface StallOptions {
   readonly clock: Clock;
-  /** Milliseconds that a request's body may stand still; 0: for ever; undefined: the defaults. */
+  /** How long a request's body may stall; 0: for ever; undefined: the defaults. */
   readonly bodyIdleTimeoutMs?: number | undefined;
 }
 
@@ -52,15 +52,15 @@ function watchBody(request: HttpRequest, response: HttpResponse, clock: Clock, i
     response.shouldKeepAlive = false;
     response.once("finish", cut);
     const detail = `the request's body ${problem} (the server's --body-idle-timeout)`;
-    // Without a reader, nobody would answer the error.
+    // Without a reader of the body, no handler would turn the error into a response.
     if (response.headersSent || request.listenerCount("error") === 0) cut();
-    // Not `destroy`, which would close the connection before the reader has answered.
+    // Not `destroy`, which would close the connection before the handler has responded.
     else request.emit("error", failure("request_timeout", detail));
   };
   const check = (): void => {
     if (request.complete || request.socket.destroyed) return;
     timer = clock.schedule(idleMs / checksPerTimeout, check);
-    // A client that does not even take its answer is not waited for.
+    // Do not wait for a client that does not read the error response either.
     if (hasFailed) return void (response.headersSent && cut());
     checks += 1;
     const now = { checks, bytes: bytesRead() };

@@ -78,7 +78,7 @@ export class LockdMetrics implements IndexMeasures {
     return { lockd_namespace: first, lockd_queue: this.#queues.of(queue, "_none", first) };
   }
 
-  /** Renders a scrape after `sample` has set the gauges, which one scrape does at a time. */
+  /** Renders a scrape after `sample` has set the gauges. Scrapes run one at a time. */
   text(openMetrics: boolean, sample: () => Promise<unknown>) {
     const scrape = this.#scrapes.then(async () => {
       await sample();
@@ -151,8 +151,8 @@ export class LabelValues {
   readonly #known = new Set<string>();
 
   /**
-   * `beside` is the value of another label. It is the pairs that are bounded: a thousand of each
-   * would make a million series.
+   * `otherLabel` is the value of a second label. The limit applies to pairs, because a thousand
+   * values of each would make a million series.
    */
   of(raw: string | undefined, fallback: string, beside = ""): string {
     const value = raw?.trim().toLowerCase() || fallback;

@@ -1,3 +1,4 @@
+/** Counts and times engine calls, HTTP requests and store calls. */
 import type {
   AttachmentList,
   AttachResult,
@@ -14,7 +15,7 @@ import type { ApplyResult } from "../../engine/ports/store.ts";
 import type { RequestObserver } from "../observe/request-observer.ts";
 import type { LockdMetrics } from "./lockd-metrics.ts";
 
-/** Counts a call when it is over; `answer` is undefined after an error. */
+/** Counts a finished call; `response` is undefined after an error. */
 export type Meter = (request: unknown, answer: unknown, ms: number) => void;
 
 export type CallMeters = ReturnType<typeof callMeters>;
@@ -74,7 +75,8 @@ function queueMeters(metrics: LockdMetrics): Readonly<Record<string, Meter>> {
     metrics.observe("lockd.queue.dequeue.duration_ms", ms, labels);
     for (const delivery of deliveries) countDelivery(metrics, request as QueueAddress, delivery);
   };
-  // A delivery is a lease of its message, an extension renews it, settling it is a release.
+  // In the lease metrics a delivery counts as an acquire, an extend as a keepalive, and an ack or
+  // nack as a release.
   const release = leaseMeter(metrics, "release", "queue_message");
   const extend = leaseMeter(metrics, "keepalive", "queue_message");
   return { enqueue, dequeue, ack: release, nack: release, extend };

@@ -22,7 +22,7 @@ export interface MeteredEngine extends ServedLockd {
 }
 
 export interface GaugeSources {
-  /** Undefined while the server is passive. */
+  /** Undefined on a standby. */
   readonly lockd: () => MeteredEngine | undefined;
   readonly ha?: (() => HaStatus) | undefined;
   readonly indexBacklog: () => readonly IndexBacklog[];
@@ -32,7 +32,7 @@ export interface GaugeSources {
   readonly sampleMachine: () => MachineSample;
   /** Absent without mutual TLS. */
   readonly certificates?: (() => CertificateFacts) | undefined;
-  /** Gives nothing for a store in plaintext. */
+  /** Returns undefined for a plaintext store. */
   readonly encryption?: () => Pick<StoreEncryption, "retiredKeysInUse"> | undefined;
 }
 
@@ -197,7 +197,8 @@ export function setIslandGauges(metrics: LockdMetrics, overview: Overview | unde
     metrics.gauge("lockd.tc.island.lag").set(labels, lag);
   }
   const nowUnix = Math.floor(overview.nowUnixMs / 1000);
-  // The overview has the oldest transactions only; the island counts all, every few seconds.
+  // The overview lists only the oldest transactions. The island's own count includes all, but is a
+  // few seconds old.
   const since = overview.transactions.flatMap((one) => (one.inDoubt && one.inDoubtSinceUnix) || []);
   const own = status.islands.find(({ backendHash }) => backendHash === status.backendHash);
   const counted = overview.moreTransactions ? (own?.inDoubt ?? 0) : 0;
@@ -205,7 +206,7 @@ export function setIslandGauges(metrics: LockdMetrics, overview: Overview | unde
   metrics.gauge("lockd.tc.in_doubt.age_seconds").set(nowUnix - Math.min(nowUnix, ...since));
   const { votesFrom = 0, retentionSeconds = 0 } = status;
   if (votesFrom > 0) metrics.gauge("lockd.tc.mark.age_seconds").set(nowUnix - votesFrom);
-  // The first mark has been due since this server started, at least.
+  // Without a watermark, the first one has been due at least since this server started.
   const overdue = votesFrom > 0 ? nowUnix - votesFrom - retentionSeconds : overview.uptimeMs / 1000;
   metrics.gauge("lockd.tc.mark.overdue_seconds").set(Math.max(0, Math.floor(overdue)));
 }

@@ -77,7 +77,8 @@ function missingFiles(files: BootstrapFiles): (keyof BootstrapFiles)[] {
 }
 
 /**
- * A new CA has a new storage key. It cannot read the store, and would hide that the old CA is lost.
+ * A new CA has a new storage key, which cannot read an encrypted store. Creating one would also
+ * hide that the old CA is lost.
  */
 async function refuseEncryptedStore(options: BootstrapOptions): Promise<void> {
   const { ca } = options.files;

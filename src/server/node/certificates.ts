@@ -1,4 +1,7 @@
-/** The files behind a TLS listener: server bundle, denylist and trust directory. */
+/**
+ * Loads and reloads the certificate files of a server: its bundle, denylist and trust directory,
+ * and the bundle that it presents to other islands.
+ */
 
 import { X509Certificate } from "node:crypto";
 import { createSecureContext } from "node:tls";
@@ -78,7 +81,7 @@ export class ServerCertificates {
     return this.#options.rules;
   }
 
-  /** Reloads it with the others, and warns of its end too. */
+  /** Includes another bundle in reloads and expiry warnings. */
   alsoKeep(further: FurtherBundle): void {
     this.#beside = further;
   }
@@ -87,7 +90,7 @@ export class ServerCertificates {
     return this.#bundle.cas.map(fingerprintOf);
   }
 
-  /** For the gauges. */
+  /** The values of the certificate gauges. */
   summary() {
     const { leaf, cas } = this.#bundle;
     const ca = cas.find((one) => leaf.verify(one.publicKey)) ?? cas[0];
@@ -98,7 +101,10 @@ export class ServerCertificates {
     };
   }
 
-  /** A broken file keeps what it said before, and does not hold up a revocation in another. */
+  /**
+   * If a file is broken, its previous content stays in force, and a revocation in another file
+   * still applies.
+   */
   reload(): void {
     const orKept = <Content>(read: () => Content, kept: Content): Content => {
       try {
@@ -122,7 +128,7 @@ export class ServerCertificates {
     });
   }
 
-  /** Warns now, and then every day, of each certificate that ends soon or has ended. */
+  /** Warns now, and then daily, of each certificate that expires soon or has expired. */
   async #warnOfExpiry(clock: Clock, ended: AbortSignal): Promise<void> {
     for (; !ended.aborted; await pause(clock, dayMs, ended)) {
       const { source: file, leaf, cas } = this.#bundle;
@@ -160,7 +166,9 @@ export class ServerCertificates {
     return bundle;
   }
 
-  /** A damaged line may have been any of the `former` serials, so a reload then lifts none. */
+  /**
+   * A damaged line may have held any of the `previous` serials, so a reload then retains them all.
+   */
   #readDenylist(former: readonly string[] | undefined): readonly string[] {
     const path = this.#options.denylistPath;
     if (path === undefined) return [];
@@ -200,7 +208,7 @@ export class PeerCertificates {
   readonly #options: IslandSettings;
   readonly #own: ServerCertificates;
   readonly #telemetry: Telemetry;
-  /** Undefined: the server's own certificate takes its place. */
+  /** Undefined: the server presents its own certificate instead. */
   #tcClient: Credentials | undefined;
 
   /** @throws UsageError, invalid_bundle if the server joins others without a TC client bundle */
@@ -208,7 +216,7 @@ export class PeerCertificates {
     this.#options = options;
     this.#own = own;
     this.#telemetry = telemetry;
-    // A server that names nobody may have `--self` for failover alone, and needs none.
+    // A server that joins no others may have `--self` only for failover, and needs no such bundle.
     this.#tcClient =
       options.joinsOthers && !own.rules.tcDisableAuth ? this.#read() : this.#readOrKeep();
   }
@@ -233,7 +241,7 @@ export class PeerCertificates {
       },
       files: () => {
         const { source: file, tls } = this.#tcClient ?? {};
-        // Without others, its end does no harm.
+        // The bundle's expiry does no harm while this server joins no others.
         if (file === undefined || tls === undefined || !this.#options.joinsOthers) return [];
         return [{ file, certificates: [new X509Certificate(tls.cert)] }];
       },
@@ -244,7 +252,7 @@ export class PeerCertificates {
     try {
       return this.#read();
     } catch (error) {
-      // Nothing is amiss if none was named and none is in use.
+      // No warning is due if no TC client bundle was configured and none is in use.
       const isMissed = this.#tcClient !== undefined || !(error instanceof UsageError);
       const effect = `${(this.#tcClient ?? this.#own.material.bundle).source} is used`;
       const fields = { error: reasonOf(error), effect };

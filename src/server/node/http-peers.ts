@@ -1,4 +1,4 @@
-/** The other servers of a cluster, over HTTP. */
+/** The HTTP adapter of the engine's `Peers` port: calls to the other servers of the cluster. */
 import type { Credentials } from "../../api/credentials.ts";
 import { apiErrorOf, LockdApiError, LockdTransportError } from "../../api/errors.ts";
 import { type PlainOperation, permissionsFor } from "../../api/operations/operation.ts";
@@ -6,19 +6,19 @@ import { HttpTransport } from "../../client/transports/http/http-transport.ts";
 import { namesakeAdvice, TlsRefusal } from "../../client/transports/http/tls-refusal.ts";
 import type { PeerCall, Peers } from "../../engine/ports/peers.ts";
 
-/** What a server presents to others; each also names the CAs that it trusts in them. */
+/** The certificates that a server presents to peers, each with the CAs that it trusts. */
 export interface PeerCredentials {
   readonly server: Credentials;
   readonly coordinator: Credentials;
 }
 
-/** How long a server that has refused us is left alone. */
+/** After a peer refuses the TLS handshake, calls to it fail at once for this long. */
 const refusedMs = 30_000;
 
-/** Calls that are under way get this long when their connections are closed. */
+/** Time for calls in flight to finish when their connections are closed. */
 const closeTimeoutMs = 1_000;
 
-/** Endpoints come from other servers; the one that was first called longest ago is dropped. */
+/** Limit of cached links, since peers supply the endpoints. The oldest link is dropped first. */
 const endpointsMax = 256;
 
 export class HttpPeers implements Peers {
@@ -32,7 +32,7 @@ export class HttpPeers implements Peers {
     this.#connectTimeoutMs = options.connectTimeoutMs;
   }
 
-  /** New calls get new connections, also to servers that have refused the old ones. */
+  /** Switches credentials. New calls open new connections, also to peers that refused the old. */
   use(credentials: PeerCredentials): void {
     this.#credentials = credentials;
     for (const endpoint of this.#links.keys()) this.#drop(endpoint);
@@ -77,8 +77,9 @@ export class HttpPeers implements Peers {
 }
 
 /**
- * The connections to one server, for both certificates. Until it has answered, a refusal holds for
- * both: they are of one CA, and the server counts each failed handshake against this machine.
+ * The connections to one peer, for both certificates. Until the peer has responded, a refusal of
+ * one certificate suspends both: they share a CA, and the peer's connection guard counts each
+ * failed handshake against this machine.
  */
 class Link {
   readonly #endpoint: string;
@@ -128,7 +129,7 @@ class Link {
     const isFirstContact = !this.#hasAnswered;
     if (error instanceof LockdApiError) {
       this.#hasAnswered = true;
-      // Passed on to a client, it must not bring the correlation id of this call along.
+      // The error may be passed on to a client, so it must lose this call's correlation id.
       const { code, detail, status, leaderEndpoint, retryAfterMs, endpoint, operation } = error;
       const details = { status, leaderEndpoint, retryAfterMs, endpoint, operation };
       return apiErrorOf(code, detail, details);
@@ -145,7 +146,7 @@ class Link {
   }
 }
 
-/** The advice for clients, to get another bundle, is wrong between islands. */
+/** Explains a TLS refusal between islands, where the advice for clients would be wrong. */
 function inServersWords(refusal: TlsRefusal, { identity, source }: Credentials): string {
   const { by, message, cause } = refusal;
   const trust = (from: string, to: string): string =>

@@ -1,4 +1,7 @@
-/** A server keeps the storage keys of its start, whatever becomes of its bundle; this compares. */
+/**
+ * A server uses the storage keys that it started with, even if its bundle changes later. This
+ * compares the two, to warn of a store that would not open after a restart.
+ */
 import { orUndefined } from "../../api/or-undefined.ts";
 import type { StoreEncryption } from "../../engine/ports/store.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
@@ -15,10 +18,10 @@ export async function watchKeys(
   const { keyById, searchKeys } = await import("../../storage/encryption/find-keys.ts");
   const { active, retired } = store.keys;
   const needed = () => [active, ...(store.retiredKeysInUse() > 0 ? retired : [])];
-  /** What the next start would find; undefined while the bundle cannot be read. */
+  /** The keys that the next start would find; undefined while the bundle cannot be read. */
   const search = () => orUndefined(() => searchKeys(options));
   return {
-    /** Counts the key in use as well, once the bundle has another. */
+    /** Includes the key in use, if the bundle now has a different active key. */
     retiredKeysInUse(): number {
       const { keys } = search() ?? store;
       return needed().filter(({ id }) => id !== keys?.active.id).length;

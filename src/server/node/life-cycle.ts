@@ -53,7 +53,7 @@ function warnOfReadableBundles({ encryption }: NodeOptions, telemetry: Telemetry
   }
 }
 
-/** Read before the store is opened, so that a bad file fails the start at once. */
+/** Runs before the store is opened, so that a bad certificate file fails the start at once. */
 async function openCertificates({ tls }: NodeOptions, telemetry: Telemetry) {
   if (tls === undefined) return undefined;
   const { ServerCertificates } = await import("./certificates.ts");

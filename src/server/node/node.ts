@@ -1,4 +1,7 @@
-/** One server without its process: observers, listeners, and its turns at the store. */
+/**
+ * Assembles one lockd server from its observers, listeners, island and ownership of the store.
+ * Signals and exit codes are left to `life-cycle.ts`.
+ */
 
 import { rmSync } from "node:fs";
 import { hostname } from "node:os";
@@ -29,7 +32,7 @@ import {
 } from "./served-engine.ts";
 import type { ServedIsland } from "./served-island.ts";
 
-/** How long a handover waits for the other islands to hear that this server leaves. */
+/** How long a handover waits while the other islands are notified that this server leaves. */
 const leaveBeforeHandOverMs = 250;
 
 export interface NodeDependencies extends Pick<NodeContext, "version" | "blobs"> {
@@ -52,7 +55,7 @@ export interface ServingNode {
 }
 
 /**
- * Resolves once the server listens, as owner or as standby; undefined if the start was given up.
+ * Resolves once the server listens, as owner or as standby; undefined if the start was aborted.
  * @throws if it cannot listen, or could never use the store
  */
 export async function startNode(
@@ -98,14 +101,15 @@ class Node {
     const standby = await openServedStandby(parts);
     const { place } = standby;
     const island = tied && { options: () => tied.options(place), started: () => tied.started() };
-    // Leases live on in a log, so a drain would only keep a standby waiting.
+    // Leases survive in a shared log, so a drain would only keep a standby waiting.
     this.#drains = place.kind !== "log" || options.ha.mode === "single";
     const ownership = new Ownership({
       ...parts,
       standby,
       telemetry,
       ha: haOn(place, options, telemetry),
-      // Process ids repeat in containers, and only `--self` may name a predecessor.
+      // A server may take the store at once from an owner with its own name. Process ids repeat in
+      // containers, so the default name has a random part; only `--self` gives a stable one.
       node: options.ha.self ?? `${hostname()}/${process.pid}-${random.uuid().slice(-6)}`,
       cas: () => certificates?.caFingerprints() ?? [],
       openEngine: (store) => openServedEngine({ ...parts, island }, store),
@@ -122,7 +126,7 @@ class Node {
     this.#server = server;
     const { signal: ended } = this.#ending;
     certificates?.serve(server, clock, ended);
-    // Before the claim: a server that cannot join must not push its predecessor out.
+    // Join before claiming the store: a server that cannot join must not displace its predecessor.
     await tied?.start();
     await ownership.start([options.ha.self ?? reachableAt(server.endpoints[0] ?? "")]);
     void idleSweep(
@@ -155,7 +159,7 @@ class Node {
     }
   }
 
-  /** Leaving needs the store, for which a successor is waiting. */
+  /** Leaves the cluster under a time limit: that needs the store, which a successor waits for. */
   async #leaveBriefly(): Promise<void> {
     const left = this.#island?.leave();
     if (left !== undefined) await within(this.#parts.clock, leaveBeforeHandOverMs, left);
@@ -199,7 +203,7 @@ class Node {
     });
   }
 
-  /** After a takeover: the socket in the store directory is the owner's alone. */
+  /** After a takeover, listens on the socket in the store directory, which only the owner binds. */
   async #listenInside(place: StoreLocation): Promise<void> {
     const { telemetry } = this.#parts.observers;
     const server = this.#server;
@@ -212,7 +216,7 @@ class Node {
   }
 }
 
-/** A local store does not say where its owner listens, so nothing can be handed on. */
+/** A local store does not record its owner's address, so `concurrent` becomes `failover`. */
 function haOn(place: StoreLocation, { ha }: NodeOptions, telemetry: Telemetry): HaOptions {
   if (place.kind === "log" || ha.mode !== "concurrent") return ha;
   const fields = { requested: ha.mode, mode: "failover", reason: "the store is local" };
@@ -279,7 +283,7 @@ async function idleSweep(parts: IdleSweepParts, ended: AbortSignal): Promise<voi
   }
 }
 
-/** Where others reach a server that listens at `endpoint`. */
+/** The URL at which others reach a server: a wildcard address is replaced by the host name. */
 export function reachableAt(endpoint: string): string {
   return endpoint.replace(/^(https?:\/\/)(0\.0\.0\.0|\[::\])(?=:)/, `$1${hostname()}`);
 }

@@ -83,7 +83,7 @@ export async function openObservers(input: ObserversInput) {
   };
 }
 
-/** What metrics and load shedding share: one count of the calls, and one view of the machine. */
+/** Creates what metrics and load shedding share: the count of calls and the machine's sampler. */
 async function openLoad(input: ObserversInput, measures: LockdMetrics | undefined) {
   const { clock, telemetry } = input;
   const { shedding } = input.options;

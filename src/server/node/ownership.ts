@@ -1,6 +1,7 @@
 /**
- * A server's turns as standby and as owner of its store, with one engine for each ownership. One
- * loop does all the looking, taking and giving up; requests only wake it and wait for it.
+ * Moves a server between standby and owner of its store, with a new engine for each ownership. One
+ * loop polls, takes and releases the store; requests only wake that loop and wait for it. See
+ * docs/decisions/0026.
  */
 
 import { AssertionError } from "node:assert";
@@ -19,13 +20,13 @@ import type { ServedEngine } from "./served-engine.ts";
 
 const lookEveryMs = 1_000;
 
-/** In the last second of the owner's lease. */
+/** The shortest regular interval, used when the owner's lease is about to expire. */
 const lookCloselyMs = 200;
 
-/** However many requests arrive, looks are this far apart. */
+/** Minimum time between two polls, however many requests arrive. */
 const lookGapMs = 25;
 
-/** How long a request waits for a look before it is sent elsewhere. */
+/** How long a request waits for a poll before it gets `node_passive` or is forwarded. */
 const lookWaitMs = 2_000;
 
 const sys = "server.lifecycle.core";
@@ -33,7 +34,7 @@ const sys = "server.lifecycle.core";
 export interface OwnershipParts {
   readonly standby: Standby;
   readonly ha: HaOptions;
-  /** The name in this server's claims. */
+  /** This server's name in its claim, the entry that makes it the owner of a shared log. */
   readonly node: string;
   /** Fingerprints of this server's CAs; none without TLS. */
   readonly cas: () => readonly string[];
@@ -49,14 +50,14 @@ export class Ownership implements Gate {
   readonly #leaving = new AbortController();
   #endpoints: readonly string[] = [];
   #served: ServedEngine | undefined;
-  /** During a stop, until the calls that are under way have finished. */
+  /** The engine during a stop, until the calls in flight have finished. */
   #finishing: ServedEngine | undefined;
-  /** What the last look found, or why it failed. */
+  /** Who had the store at the last poll, or why that poll failed. */
   #seen: Occupied = { detail: "this server is starting" };
   #owner: (KnownOwner & { replace(): void }) | undefined;
   #hasStore = false;
   #changes = 0;
-  /** Resolves when a look that has not begun yet is over. */
+  /** Resolves when the next poll, which has not begun yet, is complete. */
   #nextLook = Promise.withResolvers<void>();
   #wake = new AbortController();
   #running: Promise<void> | undefined;
@@ -80,8 +81,9 @@ export class Ownership implements Gate {
   }
 
   /**
-   * Before the server listens. A local store is taken now. A log is only read: its claim names the
-   * server's address, and a server that cannot listen must not push its predecessor out.
+   * Call before the server listens. A local store is taken now. A shared log is only read: its
+   * claim names the server's address, and a server that cannot listen must not displace its
+   * predecessor.
    * @throws if this server could never use the store
    */
   async prepare(): Promise<void> {
@@ -90,7 +92,7 @@ export class Ownership implements Gate {
     if (this.#served === undefined) await standby.check(ha.leaseMs);
   }
 
-  /** Once the server listens. @throws if the first claim fails, as without the right to write */
+  /** Call once the server listens. @throws if the first claim fails, as without write access */
   async start(endpoints: readonly string[]): Promise<void> {
     this.#endpoints = endpoints;
     const first = this.#served === undefined ? this.#take() : Promise.resolve();
@@ -150,9 +152,9 @@ export class Ownership implements Gate {
   }
 
   /**
-   * For the stop of a local store's owner. If a standby waits, this replaces the drain: waits and
-   * new leases are sent on, and held leases stay. The store is given up only after the listeners
-   * have closed, since the successor needs the name of the socket.
+   * Called when the owner of a local store stops; true if a standby waits. This then replaces the
+   * drain: waiters and new acquires get `node_passive`, and held leases remain valid. The store is
+   * released only after the listeners have closed, because the successor binds the same socket.
    */
   makeWay(): boolean {
     if (this.#served === undefined || this.#parts.standby.hasSuccessor?.() !== true) return false;
@@ -161,8 +163,9 @@ export class Ownership implements Gate {
   }
 
   /**
-   * Admits no more requests, ends all waits, and gives the store up once `quiet` has resolved.
-   * Those who are turned away hear of it only then, so that the next server finds the store free.
+   * Admits no more requests, ends all waits, and releases the store once `quiet` has resolved.
+   * Refused requests get their response only then, so that the server they try next finds the store
+   * free.
    */
   stop(quiet: () => Promise<void> = async () => {}): Promise<void> {
     this.#stopped ??= this.#stop(quiet);
@@ -194,7 +197,7 @@ export class Ownership implements Gate {
     }
   }
 
-  /** Closing a log goes on with a checkpoint, which nobody needs to wait for. */
+  /** Responds as soon as the log is released, without waiting for the checkpoint that follows. */
   async #answerOnRelease(closed: AbortSignal): Promise<void> {
     const { standby, clock } = this.#parts;
     if (standby.writer === undefined) return;
@@ -224,7 +227,7 @@ export class Ownership implements Gate {
     }
   }
 
-  /** Lasts as long as the ownership. */
+  /** Resolves when the ownership ends. */
   async #serve(served: ServedEngine): Promise<void> {
     this.#answerWaiting();
     const ended = served.log?.ended;
@@ -278,7 +281,7 @@ export class Ownership implements Gate {
     if (owner?.writer === this.#owner?.writer) return;
     this.#owner?.replace();
     const replaced = new AbortController();
-    // Each request that is handed on listens.
+    // Each forwarded request adds a listener.
     setMaxListeners(0, replaced.signal);
     this.#owner = owner && { ...owner, replaced: replaced.signal, replace: () => replaced.abort() };
   }
@@ -305,7 +308,7 @@ export class Ownership implements Gate {
     });
   }
 
-  /** The store may be back at the next look, so only a bug ends the server. */
+  /** The store may work again at the next poll, so only a bug stops the server. */
   #failed(error: unknown): void {
     const { telemetry, onBug } = this.#parts;
     if (error instanceof AssertionError) {
@@ -334,7 +337,7 @@ export class Ownership implements Gate {
     const { detail, freeInMs, node = "" } = this.#seen;
     const log = this.#stopped === undefined ? this.#parts.standby.status() : undefined;
     const lag = log && `; this standby read up to frame ${log.frame} ${log.behindMs} ms ago`;
-    // Tells other islands that this is a standby, and no island that has yet to start.
+    // The owner's endpoint shows other islands that this is a standby, not a starting island.
     const owner = node === this.#parts.node ? undefined : normalEndpoint(node);
     return passive(`${detail}${lag ?? ""}`, freeInMs, owner);
   }
@@ -346,8 +349,9 @@ function passive(detail: string, freeInMs = 0, leaderEndpoint?: string): LockdEr
 }
 
 /**
- * The fields of a warning if the owner's clients could not use this standby. It is no refusal: a
- * leaked CA is replaced this way, and the owner may have reloaded its bundle since its claim.
+ * The fields of a warning if the owner's clients could not use this standby. The standby still
+ * starts: this is how a leaked CA is replaced, and the owner may have reloaded its bundle since its
+ * claim.
  */
 function caMismatch(own: readonly string[], owners: readonly string[] | undefined) {
   if (owners === undefined || own.length + owners.length === 0) return undefined;

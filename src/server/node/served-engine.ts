@@ -29,7 +29,7 @@ export interface NodeContext {
   readonly random: Random;
   /** Replaces the bucket that the store's URL names. */
   readonly blobs?: Blobs | undefined;
-  /** Makes each engine an island among others. */
+  /** Present if the store is an island of a cluster. */
   readonly island?: { options(): Promise<IslandOptions>; started(): void } | undefined;
 }
 
@@ -146,7 +146,7 @@ async function targetOf(engine: Engine, store: Store, parts: NodeContext): Promi
   return onlyRestorable(engine, reason);
 }
 
-/** For a server without `--self`. A record that cannot be read is for its users to report. */
+/** Warns if a server without `--self` serves an island. A damaged record is reported elsewhere. */
 async function warnIfIsland(engine: Engine, telemetry: Telemetry): Promise<void> {
   const { config } = (await engine.islands.status({}).catch(() => undefined)) ?? {};
   if (config === undefined || config.islands.length < 2) return;
@@ -189,7 +189,7 @@ export async function openServedEngine(parts: NodeContext, taken: Store) {
         await open.engine.close();
         return await restoreBackup({ store, clock, random }, source, call.signal);
       } finally {
-        // The ownership may have ended meanwhile, and nobody would close a new engine.
+        // If the ownership has ended meanwhile, nothing would close a new engine.
         if (!isClosed) {
           open = await newEngine(parts, place, restore);
           lockd = await targetOf(open.engine, store, parts);

@@ -1,4 +1,7 @@
-/** A server's ties to other islands. They outlive its engines, each of which gets `options`. */
+/**
+ * A server's membership in a cluster and its connections to peers. Both outlive the server's
+ * engines, each of which gets `options()`.
+ */
 
 import { existsSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
@@ -16,14 +19,14 @@ import { HttpPeers } from "./http-peers.ts";
 import type { IslandSettings } from "./options.ts";
 import { loggedSettings, type NodeContext, noticesTo } from "./served-engine.ts";
 
-/** A refusal that lasts is logged this often. */
+/** A persistent refusal by a peer is logged again after this long. */
 const sayAgainMs = 10 * 60_000;
 
 const gatePollMs = 20;
 
 type IslandParts = NodeContext & { readonly certificates?: ServerCertificates | undefined };
 
-/** Calls nobody yet. @throws UsageError, invalid_bundle */
+/** Prepares the island without contacting any peer. @throws UsageError, invalid_bundle */
 export async function openIsland(
   parts: IslandParts,
   settings: IslandSettings,
@@ -44,7 +47,7 @@ export class ServedIsland {
   readonly #settings: IslandSettings;
   readonly #http: HttpPeers;
   readonly #ending = new AbortController();
-  /** Why the last call to a server of `--join` was turned away, or got no answer. */
+  /** For each server of `--join`: why the last call to it failed. */
   readonly #failures = new Map<string, string>();
   /** The refusals that were logged in this period. */
   #said = { untilMs: -Infinity, lines: new Set<string>() };
@@ -67,7 +70,7 @@ export class ServedIsland {
     this.node = makeNode({ ...settings, clock, random, telemetry, peers: this.#peers, nodeId });
   }
 
-  /** Once the server listens. @throws tc_unavailable if it has to join, and nobody lets it */
+  /** Call once the server listens. @throws tc_unavailable if it must join and no peer accepts it */
   async start(): Promise<void> {
     const { self, join, joinsOthers } = this.#settings;
     const started = this.node.start();
@@ -77,7 +80,7 @@ export class ServedIsland {
     throw failure("tc_unavailable", `tc join preflight failed: ${reasons.join("; ")}; ${advice}`);
   }
 
-  /** For an engine on the store, which is open. */
+  /** The island options for a new engine; the store must be open. */
   async options(place: StoreLocation): Promise<IslandOptions> {
     const { votingPlace } = await import("../../storage/voting-place.ts");
     const { options, observers } = this.#parts;
@@ -97,24 +100,24 @@ export class ServedIsland {
     };
   }
 
-  /** An engine has started. The store has its new id, which later ownerships keep. */
+  /** Call when an engine has started. A restored store has its new id then, and needs no other. */
   started(): void {
     this.#isRestored = false;
   }
 
-  /** Tells the others, for two seconds at most. Idempotent; never rejects. */
+  /** Leaves the cluster, notifying peers for two seconds at most. Idempotent; never rejects. */
   leave(): Promise<void> {
     this.#ending.abort();
     return this.node.stop();
   }
 
-  /** After the last engine has closed. */
+  /** Call after the last engine has closed. */
   async close(): Promise<void> {
     await this.leave();
     await this.#http.close();
   }
 
-  /** Loops only know that a call failed; a fault in the trust between servers is logged here. */
+  /** Logs failures of trust between servers; the engine's loops only see that a call failed. */
   readonly #peers: Peers = {
     call: async (endpoint, operation, request, call) => {
       try {

@@ -5,11 +5,11 @@ export interface ObservedRequest {
   readonly method: string;
   /** Without the query. */
   readonly path: string;
-  /** True for what servers send to each other all the time. */
+  /** True for the periodic calls between servers. */
   readonly routine: boolean;
   readonly headers: Readonly<Record<string, string | readonly string[] | undefined>>;
   readonly correlationId: string;
-  /** True over mutual TLS, where every request has one and its rights are checked. */
+  /** True over mutual TLS, where every request has an identity and its rights are checked. */
   readonly hasIdentity: boolean;
   /** The response status so far. */
   status(): number;

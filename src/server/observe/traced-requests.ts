@@ -1,4 +1,4 @@
-/** The spans of a request. */
+/** Creates the tracing spans of each request. */
 import { LockdApiError, LockdError } from "../../api/errors.ts";
 import type { RunningSpan, Tracing } from "../../engine/ports/tracing.ts";
 import { ClientGone } from "../http/exchange.ts";

@@ -1,7 +1,7 @@
 /**
- * Limits the TLS handshakes of addresses whose handshakes keep being refused. Good and bad clients
- * may share an address, and only a handshake tells them apart. So a blocked address still gets a
- * few, and an accepted certificate ends its block.
+ * Rate-limits the TLS handshakes of addresses whose handshakes keep being refused. Good and bad
+ * clients may share an address, and only a handshake tells them apart. So a blocked address still
+ * gets a few handshakes, and an accepted certificate ends its block.
  *
  * There are no timers: windows and blocks end when an address is next seen.
  */
@@ -15,7 +15,7 @@ const addressesMax = 10_000;
 /** Time between two handshakes of a blocked address. */
 const turnMs = 100;
 
-/** The longest wait for a turn; well below the clients' time limits. */
+/** The longest delay of a handshake; well below the clients' timeouts. */
 const waitMsMax = 1_000;
 
 /** Log lines in one period, for all addresses together; the metric counts every event. */
@@ -111,12 +111,12 @@ export class ConnectionGuard {
     this.#log("blocked", { remote, threshold, ...times, reason, detail });
   }
 
-  /** Notes a connection that ran out of time. It is not held against `ip`: networks can be slow. */
+  /** Logs a connection that timed out. That does not count against `ip`: networks can be slow. */
   timedOut(ip: string): void {
     this.#log("deadline", { remote: plainAddress(ip) });
   }
 
-  /** What is held against an address; lifts a block that is over. */
+  /** The recent failures or the block of an address; removes an expired block. */
   #standingOf(remote: string): Standing | undefined {
     const standing = this.#addresses.get(remote);
     if (standing?.kind !== "blocked") return standing;

@@ -1,9 +1,9 @@
 /**
- * Samples the load, keeps the state of load shedding, and paces calls accordingly.
+ * Samples the load, tracks the state of load shedding, and paces (delays or refuses) calls.
  *
- * A limit that the operator chose always counts, and delays calls by time. A default limit counts
- * only while this server is backed up, and then makes new work give way to the holders of leases:
- * see docs/decisions/0018-what-default-limits-do.md.
+ * A limit that the operator chose always applies, and delays calls by a timer. A default limit
+ * applies only while this server has a backlog, and then lets the calls of lease holders go before
+ * new work: see docs/decisions/0018-what-default-limits-do.md.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { failure } from "../../api/errors.ts";
@@ -24,12 +24,12 @@ import {
   type Reading,
 } from "./shedding-rules.ts";
 
-/** The server is backed up when a call waits this long for its turn, behind a crowd of others. */
+/** The server has a backlog ("is backed up") when a call queues this long behind many others. */
 const backedUpLagMs = 100;
 
 /**
- * While over a thousand sockets stay readable, Node reads on for seconds and runs no timer. So
- * every so many calls one looks whether the sample is this late, and takes it.
+ * While over a thousand sockets stay readable, Node reads for seconds and runs no timer. So one
+ * call in `callsPerSampleCheck` checks whether the sample is `overdueMs` late, and takes it.
  */
 const callsPerLook = 1_024;
 const overdueMs = 500;
@@ -45,10 +45,10 @@ export interface SheddingOptions {
   /** A call whose delay would be longer is refused. */
   readonly waitMsMax: number;
   readonly recoverySamples: number;
-  /** Taken off the memory in use where the system counts its caches as used. */
+  /** Subtracted from the memory in use on systems that count their caches as used. */
   readonly headroomPercent: number;
   readonly sampleMs: number;
-  /** Between two samples in the log; 0: none. */
+  /** The interval at which samples are logged; 0: never. */
   readonly logMs: number;
 }
 
@@ -65,7 +65,7 @@ export interface ShedderParts {
 export interface LoadSample {
   readonly machine: MachineSample;
   readonly reading: Reading;
-  /** How long the sample waited for its turn, and how many calls came in meanwhile. */
+  /** How long the sample was queued, and how many calls arrived meanwhile. */
   readonly lagMs: number;
   readonly queued: number;
 }
@@ -97,7 +97,7 @@ export class LoadShedder {
     return this.#status.state;
   }
 
-  /** The latest; undefined during the first interval. */
+  /** The latest sample; undefined during the first interval. */
   get sample(): LoadSample | undefined {
     return this.#sample;
   }
@@ -116,15 +116,16 @@ export class LoadShedder {
     this.#timer = undefined;
   }
 
-  /** Lets delayed calls go on, and paces no more: a drain must not wait for them. */
+  /** Releases delayed calls and stops pacing: a drain must not wait for them. */
   endPacing(): void {
     this.#isPacing = false;
     for (const end of this.#delayed) end();
   }
 
   /**
-   * What a call has to wait for; undefined if it may go on at once. The promise rejects with
-   * `throttled` if the wait would be too long, and with the signal's reason if the caller leaves.
+   * A promise that the call must await; undefined if it may proceed at once. The promise rejects
+   * with `throttled` if the wait would be too long, and with the signal's reason if the caller
+   * aborts.
    */
   pace(kind: PacedKind, request: object, call: LockdCall | undefined): Promise<void> | undefined {
     const { load } = kind;
@@ -183,8 +184,8 @@ export class LoadShedder {
   #scheduleSample(): void {
     const { clock, options } = this.#parts;
     const timer = clock.schedule(options.sampleMs, async () => {
-      // The sample queues like a call, which measures the backlog in the sockets and in the line.
-      // From the end of a turn on: most calls over HTTP are made only then.
+      // The sample queues like a call, which measures the backlog in the sockets and the wait
+      // queue. It starts at the end of an event loop turn, because most HTTP calls start then too.
       await nextTurn();
       const [fromMs, arrivals] = [clock.monotonicMs(), this.#arrivals];
       await this.#line.join();
@@ -275,13 +276,13 @@ function limitFields({ limits, chosenLimits, delaysMs, waitMsMax }: SheddingOpti
 /** Calls let through in one turn of the event loop; a few milliseconds of work. */
 const callsPerTurn = 64;
 
-/** For so many calls that overtake the line one is let through, so that the line never starves. */
+/** One queued call is released for this many that bypass the queue, so that it never starves. */
 const overtakersPerCall = 4;
 
 /**
- * Lets those who join through in order, a few in each turn of the event loop. The server never
- * idles while somebody waits here, and between the turns it reads its sockets, so that calls which
- * need not join get ahead. Its length is bounded by the open requests.
+ * Releases waiting calls in order, a few in each turn of the event loop. The server never idles
+ * while a call waits here, and it reads its sockets between turns, so calls that bypass the queue
+ * get ahead. The number of open requests bounds the queue's length.
  */
 class WaitingLine {
   readonly #waiting: (() => void)[] = [];
@@ -293,7 +294,7 @@ class WaitingLine {
     });
   }
 
-  /** Notes a call that went on without joining. */
+  /** Counts a call that bypassed the queue. */
   overtake(): void {
     if (this.#waiting.length > 0) this.#overtakers += 1;
   }

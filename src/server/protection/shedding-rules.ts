@@ -2,7 +2,7 @@
 import type { QrfState } from "../../api/observation.ts";
 import type { LoadClass } from "./calls-in-flight.ts";
 
-/** What can have a limit, in the order of checking, each with its name in a reason. */
+/** The measures that can have a limit, in the order of checking, with their names in `reason`. */
 const reasonNames = {
   queue: "queue_inflight",
   consumer: "queue_consumer",
@@ -26,7 +26,7 @@ const machineMeasures = measures.slice(measures.indexOf("memoryPercent"));
 /** `queue` counts producers, consumers and acks together. */
 export type Reading = Readonly<Record<Measure | "producer", number>>;
 
-/** A limit is exceeded from its value on; 0 is no limit. */
+/** A limit is exceeded at its value and above; 0 means no limit. */
 export type Limits = Readonly<Record<Measure, { readonly soft: number; readonly hard: number }>>;
 
 export interface Status {

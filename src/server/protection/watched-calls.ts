@@ -1,4 +1,4 @@
-/** The one wrapper around a served lockd: it paces calls, counts them in flight and meters them. */
+/** Wraps the served engine to pace its calls, count those in flight and record their metrics. */
 import type { LockdCall, ServedLockd } from "../../api/lockd.ts";
 import { attachmentCalls } from "../../api/operations/attachments.ts";
 import { keyCalls } from "../../api/operations/keys.ts";
@@ -40,7 +40,7 @@ export function watchedLockd(lockd: ServedLockd, watchers: Watchers): ServedLock
   });
 }
 
-/** Has `members`, and inherits all else from a proxy of `target`, which is slower to ask. */
+/** `target` with `overrides`. Other properties are inherited from a proxy, which is slower. */
 function replacing<Target extends object>(target: Target, members: object): Target {
   const rest = new Proxy(target, {
     get(_target, name) {

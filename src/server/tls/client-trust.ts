@@ -1,4 +1,7 @@
-/** Which client certificates are accepted. OpenSSL validates the chain; this judges the rest. */
+/**
+ * Decides which client certificates are accepted. OpenSSL validates the chain; this checks
+ * revocation, usage, expiry, and which trusted CA the chain leads to.
+ */
 import type { X509Certificate } from "node:crypto";
 import { createSecureContext } from "node:tls";
 import { orUndefined } from "../../api/or-undefined.ts";
@@ -16,17 +19,17 @@ export interface TlsMaterial {
   readonly denied: ReadonlySet<string>;
 }
 
-/** What a client presented. */
+/** The certificates that a client presented. */
 export interface Peer {
   readonly leaf: X509Certificate;
-  /** What it claims to be the chain; only the names have been compared. */
+  /** The chain as the client presented it. Only its names were compared, not its signatures. */
   readonly issuers: readonly X509Certificate[];
-  /** The code of OpenSSL's objection to the chain, if it has one. */
+  /** OpenSSL's error code for the chain, if any. */
   readonly chainError: string | undefined;
 }
 
 export type Verdict =
-  /** It holds until `untilMs`, when a certificate of the chain expires. */
+  /** Valid until `untilMs`, when a certificate of the chain expires. */
   | { readonly kind: "accepted"; readonly trust: Trust; readonly untilMs: number }
   | { readonly kind: "revoked" }
   | { readonly kind: "refused"; readonly reason: string };
@@ -36,7 +39,7 @@ const notYetValid = "the certificate is not valid yet; check the clocks";
 const notForClients = "the certificate is not for clients (no usage clientAuth)";
 const untrusted = "the certificate is from a CA that this server does not trust";
 
-/** OpenSSL's objection in plain words. */
+/** An OpenSSL chain error in plain words. */
 export function chainRefusal(code: string): string {
   if (code === "CERT_HAS_EXPIRED") return expired;
   if (code === "CERT_NOT_YET_VALID") return notYetValid;
@@ -48,7 +51,7 @@ export function chainRefusal(code: string): string {
 export function judge(peer: Peer, material: TlsMaterial, nowMs: number): Verdict {
   const { leaf, chainError } = peer;
   const refused = (reason: string): Verdict => ({ kind: "refused", reason });
-  // OpenSSL objects to a leaf that is trusted by itself, because it knows no issuer.
+  // OpenSSL rejects a leaf that is itself in the trust directory, because it knows no issuer.
   const isListed = material.trusted.some(({ raw }) => raw.equals(leaf.raw));
   const isMistaken = chainError === "CERT_SIGNATURE_FAILURE" && isOfNamesake(leaf, material, nowMs);
   if (chainError !== undefined && !isListed && !isMistaken) {
@@ -70,8 +73,8 @@ export function judge(peer: Peer, material: TlsMaterial, nowMs: number): Verdict
 }
 
 /**
- * True if a trusted CA has signed the leaf, although OpenSSL tried another CA of that name. Its
- * objection hides any other one, so only a leaf that leaves no room for another one passes.
+ * True if a trusted CA has signed the leaf, although OpenSSL tried another CA of the same name.
+ * OpenSSL's signature error hides any other error, so only a leaf that could have no other passes.
  */
 function isOfNamesake(leaf: X509Certificate, material: TlsMaterial, nowMs: number): boolean {
   const issuer = [...material.bundle.cas, ...material.trusted].find((ca) => hasSigned(ca, leaf));
@@ -101,7 +104,7 @@ function pathOf({ leaf, issuers }: Peer): X509Certificate[] {
   return path;
 }
 
-/** Until when one of `cas` vouches for the path; -Infinity if none of them signed any of it. */
+/** Until when the path is trusted through `cas`; -Infinity if none of them signed any of it. */
 function trustedUntilMs(path: readonly X509Certificate[], cas: readonly X509Certificate[]): number {
   let [pathUntilMs, untilMs] = [Infinity, -Infinity];
   for (const certificate of path) {
@@ -113,7 +116,7 @@ function trustedUntilMs(path: readonly X509Certificate[], cas: readonly X509Cert
   return untilMs;
 }
 
-/** By signature: all CAs that lockd makes have the same name by default. */
+/** Checks the signature, because all CAs that lockd creates have the same name by default. */
 function hasSigned(issuer: X509Certificate, certificate: X509Certificate): boolean {
   return issuer.ca && certificate.checkIssued(issuer) && certificate.verify(issuer.publicKey);
 }

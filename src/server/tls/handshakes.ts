@@ -1,4 +1,4 @@
-/** Takes TCP connections through the TLS handshake, and tells the guard of refusals. */
+/** Takes TCP connections through the TLS handshake, and reports refusals to the guard. */
 import { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
 import { createServer, type DetailedPeerCertificate, type Server, type TLSSocket } from "node:tls";
@@ -15,7 +15,7 @@ export const sys = "api.http.server";
 
 const handshakeMsMax = 10_000;
 
-/** Certificates looked at behind a leaf; real chains have one or two. */
+/** Limit of the issuers that are read after a leaf; real chains have one or two. */
 const issuersMax = 8;
 
 /** Clients recognise this sentence; Go servers send the same. */
@@ -38,13 +38,13 @@ export interface HandshakeParts {
 
 interface Presented {
   readonly remote: string | undefined;
-  /** The leaf first. */
+  /** The chain, leaf first. */
   certificates: readonly X509Certificate[];
 }
 
 export class Handshakes {
   readonly #parts: HandshakeParts;
-  /** By their addresses, which are all that a TLS socket shows of its TCP socket. */
+  /** Handshakes in progress, by address and port: all that a TLS socket shows of its TCP socket. */
   readonly #pending = new Map<string, { readonly socket: Socket; readonly settle: () => void }>();
   readonly #presented = new WeakMap<TLSSocket, Presented>();
   #server: Server;
@@ -54,7 +54,7 @@ export class Handshakes {
     this.#server = this.#serverOf(material);
   }
 
-  /** For the handshakes that begin from now on. */
+  /** Uses these certificates for the handshakes that begin from now on. */
   use(material: TlsMaterial): void {
     this.#server = this.#serverOf(material);
   }
@@ -73,7 +73,7 @@ export class Handshakes {
       this.#pending.delete(key);
     };
     this.#pending.set(key, { socket, settle });
-    // A client that just leaves is not suspect: it is a health check, or its line is slow.
+    // A client that just disconnects is not suspect: it is a health check, or on a slow network.
     socket.once("close", settle);
     socket.on("error", () => socket.destroy());
     socket.once("readable", () => {
@@ -115,10 +115,11 @@ export class Handshakes {
       ...tlsOptionsOf(bundle),
       ca: cas.map(asAnchor),
       requestCert: true,
-      // Only with this does a client without a certificate get an alert. But it would also refuse
-      // a leaf that is trusted by itself, and one that OpenSSL checks against the wrong CA.
+      // Only with this option does a client without a certificate get a TLS alert. But it would
+      // also refuse a leaf from the trust directory, and one that OpenSSL checks against the wrong
+      // CA.
       rejectUnauthorized: trusted.every(({ ca }) => ca) && !shareAName(cas),
-      // No resumption: a session does not keep the chain, so it could not be judged again.
+      // No resumption: a TLS session does not store the chain, so it could not be verified again.
       secureOptions: constants.SSL_OP_NO_TICKET,
       ALPNProtocols: ["h2", "http/1.1", "http/1.0"],
     });
@@ -134,7 +135,7 @@ export class Handshakes {
     return server;
   }
 
-  /** Notes what a client presents before Node's own check, which may close the socket. */
+  /** Records the client's certificates before Node's own check, which may close the socket. */
   #watch(socket: TLSSocket): void {
     if (this.#presented.has(socket)) return;
     const presented: Presented = { remote: socket.remoteAddress, certificates: [] };
@@ -147,7 +148,7 @@ export class Handshakes {
 
   #secured(socket: TLSSocket): void {
     socket.on("error", () => socket.destroy());
-    // The certificate must stay the one that is judged now.
+    // The client must not replace the certificate that is verified now.
     socket.disableRenegotiation();
     socket.allowHalfOpen = true;
     const pending = this.#pending.get(addressesOf(socket));
@@ -193,7 +194,7 @@ function certificatesOf(socket: TLSSocket): X509Certificate[] {
   return certificates;
 }
 
-/** False from Node.js 22.24, 24.24 and 26.15 on, which need no `spareTheChain`. */
+/** False from Node.js 22.24, 24.24 and 26.15 on, which need no `avoidChainLeak`. */
 function leaksChains(version: string): boolean {
   const [major = 0, minor = 0] = version.split(".").map(Number);
   if (major === 22 || major === 24) return minor < 24;
@@ -201,16 +202,16 @@ function leaksChains(version: string): boolean {
 }
 
 /**
- * `getPeerX509Certificate` leaks every certificate behind the leaf, about 3 KB each, and older Node
- * calls it for each connection only to ask whether there is a leaf. This answers in its place;
- * otherwise a command a second would cost the server 200 MB a day.
+ * `getPeerX509Certificate` leaks every certificate after the leaf, about 3 KB each, and older Node
+ * calls it for each connection only to check that there is a leaf. This replaces the method;
+ * otherwise one command a second would cost the server 200 MB a day.
  */
 function spareTheChain(socket: TLSSocket, leaf: X509Certificate | undefined): void {
   const { _handle: handle } = socket as { _handle?: object | null };
   if (handle) Object.assign(handle, { getPeerX509Certificate: () => leaf });
 }
 
-/** A chain may end in this CA, even if it is an intermediate one whose root is not trusted. */
+/** Marks a CA as a trust anchor, even if it is an intermediate whose root is not trusted. */
 function asAnchor({ raw }: X509Certificate): string {
   const bytes = Buffer.concat([raw, clientAuthTrust]);
   return formatPem([{ label: "TRUSTED CERTIFICATE", headers: {}, bytes }]);

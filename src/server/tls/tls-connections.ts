@@ -1,4 +1,7 @@
-/** The connections of a TLS listener: who is behind each, and for how long it is welcome. */
+/**
+ * The connections of a TLS listener: the caller of each, and until when its certificate is valid.
+ * On a connection from a standby, headers name the original caller of each forwarded request.
+ */
 
 import { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
@@ -18,7 +21,7 @@ import { type HandshakeParts, Handshakes, sys } from "./handshakes.ts";
 /** Expiry is checked when it is due, and at least this often, as the wall clock may be set. */
 const expiryCheckMs = 60_000;
 
-/** Verdicts on named callers that are remembered; each takes signature checks to renew. */
+/** Limit of cached callers of forwarded requests; verifying one again costs signature checks. */
 const namedCallersMax = 1_000;
 
 export interface TlsOptions {
@@ -39,7 +42,7 @@ interface Welcome {
 
 interface Admission extends Welcome {
   readonly trust: Trust;
-  /** Whether it may hand on the requests of others; decided when it first tries. */
+  /** Whether the peer may forward requests of other callers; decided when it first tries. */
   mayName?: boolean;
 }
 
@@ -49,11 +52,11 @@ export class TlsConnections implements Connections {
   readonly #handshakes: Handshakes;
   readonly #http2: Connections;
   readonly #open = new Set<Socket>();
-  /** Outlasts the socket's close: a request may still be on its way to the router. */
+  /** Entries outlive their socket's close: a request may still be on its way to the router. */
   readonly #admissions = new WeakMap<Socket, Admission>();
-  /** Callers that fellow servers have named, by their certificates. */
+  /** The verified callers of forwarded requests, by their certificates. */
   readonly #named = new Map<string, Welcome>();
-  /** Whose request a fellow server's connection carries, so that a revocation ends its stream. */
+  /** The last caller forwarded on each connection, so that revoking it ends its stream. */
   readonly #lastNamed = new WeakMap<Socket, Welcome>();
   #material: TlsMaterial;
   #expiryCheck: { readonly call: ScheduledCall; readonly atMs: number } | undefined;
@@ -80,7 +83,7 @@ export class TlsConnections implements Connections {
     this.#http2.closeIdle();
   }
 
-  /** The holder of the connection's certificate, or the caller that a fellow server names. */
+  /** The holder of the connection's certificate, or the original caller of a forwarded request. */
   callerOf({ socket, headers }: HttpRequest): Caller | undefined {
     const admission = this.#admissions.get(socket);
     const named = headers[callerHeader];
@@ -100,7 +103,7 @@ export class TlsConnections implements Connections {
     return this.#admissions.get(socket)?.peer;
   }
 
-  /** Goes by this material from now on, and closes the connections that it does not accept. */
+  /** Switches to these certificates, and closes the connections that they no longer admit. */
   use(material: TlsMaterial): void {
     this.#handshakes.use(material);
     this.#material = material;
@@ -108,7 +111,7 @@ export class TlsConnections implements Connections {
     this.#review(Infinity);
   }
 
-  /** Judged as if the caller had come directly. Undefined if the headers hold no certificates. */
+  /** Verifies a caller as if it had connected directly. Undefined if the headers are unreadable. */
   #namedCaller(leaf: string, chain: string): Welcome | undefined {
     const key = `${leaf} ${chain}`;
     const known = this.#named.get(key);
@@ -144,7 +147,7 @@ export class TlsConnections implements Connections {
     return judge(peer, this.#material, this.#parts.clock.wallMs());
   }
 
-  /** Records who is behind the connection, or logs why it is refused. */
+  /** Records the caller of the connection, or logs why it is refused. */
   #apply(verdict: Verdict, socket: Socket, peer: Peer): boolean {
     const { telemetry } = this.#parts;
     const { leaf } = peer;
@@ -166,7 +169,7 @@ export class TlsConnections implements Connections {
     return false;
   }
 
-  /** Judges again the connections whose verdict ends by this time. */
+  /** Verifies again the connections whose verdict expires by `byMs`. */
   #review(byMs: number): void {
     // Thousands of connections share a few certificates, and checking signatures takes time.
     const verdicts = new Map<string, Verdict>();
@@ -210,8 +213,9 @@ export class TlsConnections implements Connections {
 const issuersMax = 8;
 
 /**
- * Only a server of the own CA may speak for somebody else. Its certificate must say that it is
- * one: a certificate without usages is good for everything, and may well be a client's.
+ * Only a server with a certificate from this server's CA may forward for another caller. The
+ * certificate must list `serverAuth`: one without usages is valid for everything, and may well be a
+ * client's.
  */
 function mayNameCallers(leaf: X509Certificate, { isOwnCa }: Trust): boolean {
   if (!isOwnCa || leaf.keyUsage?.includes(usages.serverAuth) !== true) return false;
@@ -223,7 +227,7 @@ function namedPeer(leaf: string, chain: string): Peer | undefined {
   const read = (text: string) => new X509Certificate(Buffer.from(text, "base64"));
   try {
     const issuers = chain === "" ? [] : chain.split(",", issuersMax).map(read);
-    // The server that names the caller has validated the chain; the signatures are checked again.
+    // The forwarding server has validated the chain; the signatures are checked again here.
     return { leaf: read(leaf), issuers, chainError: undefined };
   } catch {
     return undefined;

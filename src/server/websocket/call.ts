@@ -1,4 +1,4 @@
-/** One call that came in a frame; also the call context that the engine gets. */
+/** One call that arrived over a WebSocket; also the call context that the engine gets. */
 import type { IncomingMessage } from "node:http";
 import { type Caller, permissionsFor } from "../../api/access.ts";
 import { failure, LockdApiError, LockdError } from "../../api/errors.ts";
@@ -32,7 +32,7 @@ export interface CallSession {
 
 interface CallParts {
   readonly id: number;
-  /** As it came: any member may be of any type. */
+  /** Not validated: any field may have any type. */
   readonly context: { readonly [Name in keyof MessageContext]?: unknown };
   readonly request: IncomingMessage;
   readonly router: Router;
@@ -55,7 +55,7 @@ export class FrameCall implements RoutedCall, AnswerReader, OpenCall {
   /** Since when the stream has waited for room. */
   #stalledSince: number | undefined;
   #isCut = false;
-  /** What HTTP would have answered, for metrics and traces. */
+  /** The status that HTTP would have sent, for metrics and traces. */
   #status = 200;
 
   constructor(parts: CallParts) {
@@ -63,12 +63,12 @@ export class FrameCall implements RoutedCall, AnswerReader, OpenCall {
     this.#parts = parts;
     this.id = id;
     this.correlationId = router.correlationIdFor(context.correlation_id);
-    // Asked for each call: the rights of a connection change with the server's certificates.
+    // Read for each call: a connection's rights change when certificates are reloaded.
     this.caller = router.callerOf(request);
     this.#window = Number.isSafeInteger(context.window) ? Number(context.window) : windowDefault;
   }
 
-  /** Made when it is first asked for, because most calls finish without waiting. */
+  /** Created lazily, because most calls finish without waiting. */
   get signal(): AbortSignal {
     this.#abort ??= new AbortController();
     if (this.#isCancelled) this.#abort.abort(new ClientGone());
@@ -83,14 +83,14 @@ export class FrameCall implements RoutedCall, AnswerReader, OpenCall {
     return `frame ${this.#name}`;
   }
 
-  /** The client has given the call up, or is gone. */
+  /** Called when the client cancels the call or disconnects. */
   cancel(): void {
     this.#isCancelled = true;
     this.#abort?.abort(new ClientGone());
     this.#onRoom?.();
   }
 
-  /** The client has room for `count` more items. A stream that waits looks again, also for 0. */
+  /** Lets a stream send `count` more items. Also wakes a waiting stream, even for 0. */
   widen(count: number): void {
     this.#window += count;
     this.#onRoom?.();
@@ -113,7 +113,7 @@ export class FrameCall implements RoutedCall, AnswerReader, OpenCall {
     return this.#parts.router.gate?.status();
   }
 
-  /** Answers the call in the way of `Router.handle`; never rejects. */
+  /** Runs the call and responds, as `Router.handle` does for HTTP; never rejects. */
   run(route: FrameRoute, args: unknown): Promise<void> {
     const { router } = this.#parts;
     router.lastActivityAt = performance.now();
@@ -131,7 +131,7 @@ export class FrameCall implements RoutedCall, AnswerReader, OpenCall {
     try {
       const waiting = router.gate?.admit();
       if (waiting !== undefined && (await waiting) !== undefined) {
-        // Over HTTP the call is handed on to the owner, or refused with the time of the takeover.
+        // Over HTTP the call is forwarded to the owner, or refused with a time at which to retry.
         session.retire();
         throw failure("use_http", "this server does not own its store");
       }
@@ -157,7 +157,7 @@ export class FrameCall implements RoutedCall, AnswerReader, OpenCall {
     session.end(this.id, `[${this.id}${last}]`);
   }
 
-  /** The next item is asked for only when the client has room for it. */
+  /** Sends a stream. The next item is requested only when the client has room for it. */
   async #relay(fields: AnyFields, items: AsyncIterable<Json> & Partial<Closable>): Promise<void> {
     const { session } = this.#parts;
     session.send(`[${this.id},null]`);
@@ -191,7 +191,7 @@ export class FrameCall implements RoutedCall, AnswerReader, OpenCall {
     return !this.#isCancelled;
   }
 
-  /** Ends the call with HTTP's error body, and with what HTTP says in status and headers. */
+  /** Ends the call with the HTTP error body, plus the values of HTTP's status and headers. */
   fail(error: unknown): void {
     const { session } = this.#parts;
     if (this.#isCancelled) {

@@ -1,4 +1,4 @@
-/** What answers each frame: the table's own `run`, or one of those written here. */
+/** The handler of each WebSocket call: the operation table's `run`, or a hand-written one. */
 import { setImmediate } from "node:timers/promises";
 import type { LockdCall } from "../../api/call.ts";
 import { failure } from "../../api/errors.ts";
@@ -28,7 +28,7 @@ export interface FrameRoute {
   readonly run: Run<never>;
 }
 
-/** `body` is there if the call sends one. */
+/** Pairs an operation with its handler. The request has `body` if the call sends one. */
 function by<Request, Answer>(
   operation: Operation<Request, Answer>,
   run: Run<Request & { readonly body: Uint8Array }>,
@@ -86,7 +86,7 @@ const byHand = new Map([
   ),
 ]);
 
-/** By the names that frames give them. */
+/** The routes by the names that calls have in packets. */
 export const frameRoutes: ReadonlyMap<string, FrameRoute> = new Map(
   [...framedCalls].map((operation) => {
     const form = frameFormOf(operation);
@@ -96,7 +96,7 @@ export const frameRoutes: ReadonlyMap<string, FrameRoute> = new Map(
   }),
 );
 
-/** The bytes of a body that was only read. @throws use_http if a frame cannot hold them */
+/** Reads the body of a read-only call into memory. @throws use_http if too long for a packet */
 async function shortBody(body: BodyOut, size: number): Promise<Uint8Array> {
   try {
     if (size > frameBodyBytesMax) throw failure("use_http", `the body has ${size} bytes`);
@@ -134,13 +134,15 @@ async function subscribe(
   };
 }
 
-/** Frames let text pass where HTTP has a header, but the engine would read it as false. */
+/**
+ * Packets allow text for fields that are headers in HTTP, but the engine would read it as false.
+ */
 function checked(request: DequeueRequest): DequeueRequest {
   if (typeof request.txnBound !== "string" && typeof request.txnLocal !== "string") return request;
   throw failure("invalid_body", "txn_bound and txn_local must be true or false");
 }
 
-/** With their payloads in memory. @throws ClientGone, or what reading a payload throws */
+/** The deliveries with their payloads in memory. @throws ClientGone, or a payload's read error */
 async function sendable(
   queues: ServedQueues,
   page: readonly Delivery[],
@@ -155,7 +157,8 @@ async function sendable(
     if (call.signal.aborted) throw new ClientGone();
     return read;
   } catch (error) {
-    // One that cannot be read stays leased, or it would come again at once and use up its attempts.
+    // An unreadable message stays leased, or it would be redelivered at once and use up its
+    // attempts.
     const unsent = page.filter((_delivery, at) => at !== read.length);
     await Promise.allSettled(unsent.map((delivery) => queues.giveBack(delivery)));
     throw error;

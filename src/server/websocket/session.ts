@@ -1,4 +1,4 @@
-/** One client's connection of the wire, and the calls that are open on it. */
+/** One client's WebSocket connection, and the calls that are open on it. */
 import type { IncomingMessage } from "node:http";
 import type { Socket } from "node:net";
 import { type ServerOptions, type WebSocket, WebSocketServer } from "ws";
@@ -21,10 +21,10 @@ import type { Router } from "../router.ts";
 import { type CallSession, FrameCall } from "./call.ts";
 import { frameRoutes } from "./routes.ts";
 
-/** With this many bytes unsent, calls and streams stand still until the client has taken them. */
+/** With this many bytes unsent, calls and streams pause until the client has read them. */
 const unsentBytesMax = 4 * 1024 * 1024;
 
-/** Limit of values and member names in a message; the library's longest has about 75,000. */
+/** Limit of values and field names in a message; the library's longest has about 75,000. */
 export const messageValuesMax = 100_000;
 
 /** Limit of calls in a message, unless more may be open: each one beyond gets a refusal. */
@@ -38,7 +38,7 @@ const protocolError = 1002;
 
 interface SessionParts {
   readonly webSocket: WebSocket;
-  /** The request of the upgrade; its connection and headers say who calls. */
+  /** The upgrade request; its connection and headers identify the caller. */
   readonly request: IncomingMessage;
   readonly router: Router;
   readonly callsMax: number;
@@ -50,7 +50,7 @@ class WebSocketSession implements CallSession {
   readonly #parts: SessionParts;
   readonly #calls = new BusyMap<number, FrameCall>();
   readonly #outbox = new Outbox((message) => this.#write(message));
-  /** Messages of this turn of the event loop. */
+  /** The messages that arrived in this turn of the event loop. */
   #unread: Buffer[] = [];
   #unreadBytes = 0;
   #isOver = false;
@@ -60,7 +60,7 @@ class WebSocketSession implements CallSession {
     this.#parts = parts;
     const { webSocket, request, callsMax } = parts;
     webSocket.on("message", (data: Buffer) => this.#arrived(data));
-    // Each ping is answered, and so adds to what is unsent.
+    // Each ping gets a pong, which adds to the unsent bytes.
     webSocket.on("ping", () => this.#holdIfClogged());
     const gone = (): void => {
       this.#readAll();
@@ -106,7 +106,7 @@ class WebSocketSession implements CallSession {
     this.#unreadBytes = 0;
   };
 
-  /** Undefined for a message that is no array of frames, or exceeds a limit. */
+  /** Undefined for a message that is not an array of packets, or exceeds a limit. */
   #framesOf(message: Buffer): readonly WebSocketMessage[] | undefined {
     const frames = orUndefined(() => {
       checkOutline(message, { code: "invalid_body", valuesMax: messageValuesMax });
@@ -129,7 +129,7 @@ class WebSocketSession implements CallSession {
     );
   }
 
-  /** False for a frame that cannot be understood. */
+  /** False for a malformed packet. */
   #take([id, what, args, context = {}]: WebSocketMessage): boolean {
     const open = this.#calls.get(id);
     if (what === undefined) open?.cancel();

@@ -1,4 +1,4 @@
-/** Which requests open the wire. All others, whatever they ask to upgrade to, are plain HTTP. */
+/** Decides which requests open a WebSocket. All other upgrade requests are served as plain HTTP. */
 import type { IncomingMessage, Server } from "node:http";
 import type { Socket } from "node:net";
 import { webSocketPath, webSocketProtocol } from "../../api/websocket/protocol.ts";
@@ -16,7 +16,7 @@ interface UpgradeParts {
   readonly callsMax?: number | undefined;
 }
 
-/** Lets `server` upgrade to the wire. @returns a function that retires its connections */
+/** Lets `server` upgrade to WebSocket. @returns a function that closes those connections gently */
 export function offerWire(server: Server, { router, pipelines, callsMax }: UpgradeParts) {
   // Before Node.js 22.21 a listener would get every upgrade, and `h2c` could not be ignored.
   if (!("shouldUpgradeCallback" in server)) return (): void => {};
