@@ -37,17 +37,17 @@ export interface ErrorEntry {
   readonly next: string;
 }
 
-type Facts = Pick<ErrorEntry, "status" | "exit" | "retryable">;
+type ErrorTraits = Pick<ErrorEntry, "status" | "exit" | "retryable">;
 
 /** A factory for entries with the same status and exit code; `overrides` changes these. */
 function kind(status: number, exit: ExitCode, retryable = false) {
-  return (meaning: string, next: string, but: Partial<Facts> = {}): ErrorEntry => ({
+  return (meaning: string, next: string, overrides: Partial<ErrorTraits> = {}): ErrorEntry => ({
     status,
     exit,
     retryable,
     meaning,
     next,
-    ...but,
+    ...overrides,
   });
 }
 

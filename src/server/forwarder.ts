@@ -40,7 +40,7 @@ const notPassedOn: ReadonlySet<string> = new Set([
   ...["http2-settings", "expect", "date", forwardedHeader, callerHeader, callerChainHeader],
 ]);
 
-export interface ForwarderParts {
+export interface ForwarderDependencies {
   readonly clock: Clock;
   /** Undefined for a server without TLS. */
   readonly bundle: ClientBundle | undefined;
@@ -49,14 +49,14 @@ export interface ForwarderParts {
 }
 
 export class Forwarder {
-  readonly #parts: ForwarderParts;
+  readonly #deps: ForwarderDependencies;
   #agent: http.Agent;
   /** For each owner: true if it serves this store, false if this store is only a copy of its. */
   readonly #confirmed = new WeakMap<KnownOwner, Promise<boolean>>();
 
-  constructor(parts: ForwarderParts) {
-    this.#parts = parts;
-    this.#agent = agentFor(parts.bundle);
+  constructor(deps: ForwarderDependencies) {
+    this.#deps = deps;
+    this.#agent = agentFor(deps.bundle);
   }
 
   /** New requests present this bundle; those in flight keep their connections. */
@@ -78,14 +78,14 @@ export class Forwarder {
    */
   async forward(exchange: Exchange, owner: KnownOwner): Promise<Forwarded> {
     // Without TLS the owner would not check the caller's rights.
-    const scheme = this.#parts.bundle === undefined ? /^(http|unix):/ : /^https:/;
+    const scheme = this.#deps.bundle === undefined ? /^(http|unix):/ : /^https:/;
     const endpoint = owner.endpoints.find((one) => scheme.test(one));
     if (endpoint === undefined || !(await this.#servesThisStore(endpoint, owner))) return "unsent";
     if (exchange.response.destroyed) clientGone();
     const sent = this.#open(exchange, endpoint, owner);
     const over = new AbortController();
     const cut = (): void => void sent.destroy();
-    const cutSoon = (): void => void pause(this.#parts.clock, lastAnswerMs, over.signal).then(cut);
+    const cutSoon = (): void => void pause(this.#deps.clock, lastAnswerMs, over.signal).then(cut);
     const answer = new Promise<http.IncomingMessage | undefined>((resolve, reject) => {
       sent.once("response", resolve).on("error", () => resolve(undefined));
       // The request's body has stalled, and the client is still connected to receive that error.
@@ -121,7 +121,7 @@ export class Forwarder {
 
   async #confirm(endpoint: string, owner: KnownOwner): Promise<boolean> {
     const late = new AbortController();
-    const timer = this.#parts.clock.schedule(confirmMsMax, () => late.abort());
+    const timer = this.#deps.clock.schedule(confirmMsMax, () => late.abort());
     const signal = AbortSignal.any([late.signal, owner.replaced]);
     try {
       const sent = this.#request(endpoint, ownerPath(owner.writer) + renewalPath, { signal });
@@ -147,7 +147,7 @@ export class Forwarder {
     if (mayHaveBody && !("content-length" in headers)) headers["transfer-encoding"] = "chunked";
     headers["x-correlation-id"] ??= correlationId;
     headers[forwardedHeader] = "1";
-    const peer = this.#parts.peerOn(request.socket);
+    const peer = this.#deps.peerOn(request.socket);
     if (peer !== undefined) {
       headers[callerHeader] = peer.leaf.raw.toString("base64");
       const issuers = peer.chainError === undefined ? peer.issuers : [];
@@ -171,7 +171,7 @@ export class Forwarder {
   /** Node sends nothing of a request before its first write, so a failure here is harmless. */
   async #connected(sent: http.ClientRequest): Promise<boolean> {
     const { promise, resolve } = Promise.withResolvers<boolean>();
-    const timer = this.#parts.clock.schedule(connectMsMax, () => resolve(false));
+    const timer = this.#deps.clock.schedule(connectMsMax, () => resolve(false));
     sent.once("error", () => resolve(false));
     sent.once("socket", (socket) => {
       if (sent.reusedSocket) resolve(true);

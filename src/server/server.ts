@@ -8,7 +8,7 @@ import type { HttpRequest, HttpResponse } from "./http/messages.ts";
 import { limitStalls, type StallOptions } from "./http/stalled-bodies.ts";
 import { type Connections, Listener, type ListenerAddress, listen, probed } from "./listener.ts";
 import type { ConnectionGuard } from "./protection/connection-guard.ts";
-import { Router, type RouterParts } from "./router.ts";
+import { Router, type RouterDependencies } from "./router.ts";
 import type { TlsMaterial } from "./tls/client-trust.ts";
 import type { TlsConnections, TlsOptions } from "./tls/tls-connections.ts";
 
@@ -33,7 +33,7 @@ const sys = "server.shutdown.controller";
 /** Releases the store after `quiet` has resolved, which it does once running calls have ended. */
 export type HandOver = (quiet: () => Promise<void>) => Promise<void>;
 
-export interface ServerOptions extends Omit<RouterParts, "callerOf" | "forward">, StallOptions {
+export interface ServerOptions extends Omit<RouterDependencies, "callerOf" | "forward">, StallOptions {
   readonly listeners: readonly ListenerAddress[];
   /** With it, TCP listeners speak mutual TLS; unix sockets never do. */
   readonly tls?: TlsOptions | undefined;

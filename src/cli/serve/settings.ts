@@ -231,13 +231,13 @@ export interface SettingValue {
 export type SettingValues = Readonly<Record<SettingName, SettingValue>>;
 
 /** Flag > environment > file > default, for every server setting. */
-export function readSettings(parts: {
+export function readSettings(sources: {
   /** Values given on the command line. */
   readonly flags: Readonly<Partial<Record<SettingName, string | undefined>>>;
   readonly env: NodeJS.ProcessEnv;
   readonly config: LoadedConfig;
 }): SettingValues {
-  const { flags, env, config } = parts;
+  const { flags, env, config } = sources;
   const read = (name: SettingName, value: ServerSetting[0]): SettingValue => {
     const flag = flags[name];
     if (flag !== undefined) return { text: flag, source: "flag" };

@@ -159,8 +159,8 @@ function sendUpdated(
   result: UpdateResult,
   moreHeaders: readonly string[] = [],
 ): void {
-  const { released, ...facts } = result;
-  const headers = [...headersOf(keyCalls.update.answer, facts), ...moreHeaders];
+  const { released, ...fields } = result;
+  const headers = [...headersOf(keyCalls.update.answer, fields), ...moreHeaders];
   if (released) headers.push("X-Lockd-Released", "commit");
   exchange.json(200, jsonOf(keyCalls.update, result), headers);
 }

@@ -27,17 +27,17 @@ export function endpointsOf(routes: readonly Route[]): ReadonlyMap<string, Endpo
 function endpointOf(routes: readonly Route[]): Endpoint {
   const [{ operation, run } = noRoute()] = routes;
   const { name, standby, routine = false } = operation;
-  const facts = { name, routine, ...(standby && { standby }) };
+  const info = { name, routine, ...(standby && { standby }) };
   if (routes.some((route) => route.operation.access === undefined)) {
     throw new RangeError(`${operation.path} has no access rule`);
   }
-  if (operation.methods === undefined) return { ...facts, run, changes: () => operation.changes };
+  if (operation.methods === undefined) return { ...info, run, changes: () => operation.changes };
   const byMethod = new Map(
     routes.flatMap((route) => (route.operation.methods ?? []).map((method) => [method, route])),
   );
   const allow = [...byMethod.keys()].join(", ");
   return {
-    ...facts,
+    ...info,
     changes: (method) => byMethod.get(method)?.operation.changes === true,
     run: async (exchange) => {
       const route = byMethod.get(exchange.request.method ?? "");

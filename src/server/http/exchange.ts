@@ -73,21 +73,21 @@ export class Exchange implements LockdCall, AnswerReader {
   /** When the pending write began; undefined if the client has read everything. */
   #writingSince: number | undefined;
 
-  constructor(parts: {
+  constructor(deps: {
     readonly request: HttpRequest;
     readonly response: HttpResponse;
     readonly correlationId: string;
     readonly search: string;
     readonly server: Serving;
   }) {
-    this.request = parts.request;
-    this.response = parts.response;
-    this.correlationId = parts.correlationId;
-    this.answeredId = parts.correlationId;
-    this.query = new Query(parts.search);
-    this.#server = parts.server;
-    this.caller = parts.server.callerOf(parts.request);
-    this.#announcesWire = parts.server.hasWire === true && webSocketHeader in parts.request.headers;
+    this.request = deps.request;
+    this.response = deps.response;
+    this.correlationId = deps.correlationId;
+    this.answeredId = deps.correlationId;
+    this.query = new Query(deps.search);
+    this.#server = deps.server;
+    this.caller = deps.server.callerOf(deps.request);
+    this.#announcesWire = deps.server.hasWire === true && webSocketHeader in deps.request.headers;
   }
 
   /** True if the client has left. Node also destroys a request that was merely read to its end. */

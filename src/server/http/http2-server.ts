@@ -24,7 +24,7 @@ const headerListBytesMax = 128 * 1024;
 /** Disables Node's limits against anonymous floods, which legitimate clients would hit. */
 const unlimited = 2 ** 31 - 1;
 
-export interface Http2Parts {
+export interface Http2Dependencies {
   readonly router: Router;
   readonly clock: Clock;
   /** Requests at once on one connection; 0 for no limit. */
@@ -33,10 +33,10 @@ export interface Http2Parts {
 }
 
 /** Speaks HTTP/2 on connections whose clients are authenticated. */
-export function http2Server(parts: Http2Parts): Connections {
+export function http2Server(deps: Http2Dependencies): Connections {
   const options: ServerOptions = {
     settings: {
-      maxConcurrentStreams: parts.streamsMax || unlimited,
+      maxConcurrentStreams: deps.streamsMax || unlimited,
       initialWindowSize: streamWindowBytes,
       maxHeaderListSize: headerListBytesMax,
     },
@@ -56,7 +56,7 @@ export function http2Server(parts: Http2Parts): Connections {
       const session = performServerHandshake(socket, options);
       sessions.add(session);
       socket.once("close", () => sessions.delete(session));
-      serveSession(session, socket, parts);
+      serveSession(session, socket, deps);
     },
     closeIdle() {
       // Sends GOAWAY; the connection ends after its last open request.
@@ -65,8 +65,8 @@ export function http2Server(parts: Http2Parts): Connections {
   };
 }
 
-function serveSession(session: ServerHttp2Session, socket: Socket, parts: Http2Parts): void {
-  const { clock } = parts;
+function serveSession(session: ServerHttp2Session, socket: Socket, deps: Http2Dependencies): void {
+  const { clock } = deps;
   session.setLocalWindowSize(connectionWindowBytes);
   // A failure closes the streams concerned, and their requests notice that.
   session.on("error", ignore);
@@ -92,12 +92,12 @@ function serveSession(session: ServerHttp2Session, socket: Socket, parts: Http2P
     if (stream.closed) return void stream.destroy();
     open += 1;
     stream.on("close", streamClosed);
-    serveStream(stream, new StreamRequest(stream, headers, socket), parts);
+    serveStream(stream, new StreamRequest(stream, headers, socket), deps);
   });
 }
 
 /** Does for a stream what `node:http` does before and after it calls its handler. */
-function serveStream(stream: ServerHttp2Stream, request: StreamRequest, parts: Http2Parts): void {
+function serveStream(stream: ServerHttp2Stream, request: StreamRequest, deps: Http2Dependencies): void {
   const response = new StreamResponse(stream);
   response.on("finish", () => {
     if (request.readableFlowing === null) request.resume();
@@ -105,12 +105,12 @@ function serveStream(stream: ServerHttp2Stream, request: StreamRequest, parts: H
   // After a reset with the code for "no error", Node would wait until the body has been read.
   stream.on("aborted", () => process.nextTick(() => stream.destroy()));
   const { expect } = request.headers;
-  if (request.method === "CONNECT") parts.router.refuse(request, response, connectRefusal());
+  if (request.method === "CONNECT") deps.router.refuse(request, response, connectRefusal());
   else if (expect !== undefined && expect.toLowerCase() !== "100-continue") {
-    parts.router.refuse(request, response, expectationRefusal(expect));
+    deps.router.refuse(request, response, expectationRefusal(expect));
   } else {
     if (expect !== undefined) stream.additionalHeaders({ ":status": 100 });
-    parts.handle(request, response);
+    deps.handle(request, response);
   }
 }
 

@@ -31,12 +31,12 @@ export interface GaugeSources {
   /** Used while the shedder has no sample. */
   readonly sampleMachine: () => MachineSample;
   /** Absent without mutual TLS. */
-  readonly certificates?: (() => CertificateFacts) | undefined;
+  readonly certificates?: (() => CertificateInfo) | undefined;
   /** Returns undefined for a plaintext store. */
   readonly encryption?: () => Pick<StoreEncryption, "retiredKeysInUse"> | undefined;
 }
 
-interface CertificateFacts {
+interface CertificateInfo {
   readonly serverEndsAtMs: number;
   readonly caEndsAtMs: number;
   readonly deniedSerials: number;

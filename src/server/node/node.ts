@@ -17,7 +17,7 @@ import type { Standby } from "../../storage/standby.ts";
 import type { StoreLocation } from "../../storage/store-place.ts";
 import type { ListenerAddress } from "../listener.ts";
 import type { LockdMetrics } from "../metrics/lockd-metrics.ts";
-import type { GuardParts } from "../protection/connection-guard.ts";
+import type { GuardDependencies } from "../protection/connection-guard.ts";
 import type { DrainSummary, HandOver, RunningServer } from "../server.ts";
 import type { ServerCertificates } from "./certificates.ts";
 import type { KeyWatch } from "./key-watch.ts";
@@ -79,32 +79,32 @@ export async function startNode(
 }
 
 class Node {
-  readonly #parts: NodeDependencies & NodeContext;
+  readonly #deps: NodeDependencies & NodeContext;
   readonly #ending = new AbortController();
   #ownership: Ownership | undefined;
   #server: RunningServer | undefined;
   #island: ServedIsland | undefined;
   #drains = true;
 
-  constructor(parts: NodeDependencies & NodeContext) {
-    this.#parts = parts;
+  constructor(deps: NodeDependencies & NodeContext) {
+    this.#deps = deps;
   }
 
   async start(): Promise<ServingNode> {
-    const parts = this.#parts;
-    const { options, clock, random, observers, certificates, signal } = parts;
+    const deps = this.#deps;
+    const { options, clock, random, observers, certificates, signal } = deps;
     const { telemetry, measures } = observers;
     const tied =
       options.island &&
-      (await (await import("./served-island.ts")).openIsland(parts, options.island));
+      (await (await import("./served-island.ts")).openIsland(deps, options.island));
     this.#island = tied;
-    const standby = await openServedStandby(parts);
+    const standby = await openServedStandby(deps);
     const { place } = standby;
     const island = tied && { options: () => tied.options(place), started: () => tied.started() };
     // Leases survive in a shared log, so a drain would only keep a standby waiting.
     this.#drains = place.kind !== "log" || options.ha.mode === "single";
     const ownership = new Ownership({
-      ...parts,
+      ...deps,
       standby,
       telemetry,
       ha: haOn(place, options, telemetry),
@@ -112,7 +112,7 @@ class Node {
       // containers, so the default name has a random part; only `--self` gives a stable one.
       node: options.ha.self ?? `${hostname()}/${process.pid}-${random.uuid().slice(-6)}`,
       cas: () => certificates?.caFingerprints() ?? [],
-      openEngine: (store) => openServedEngine({ ...parts, island }, store),
+      openEngine: (store) => openServedEngine({ ...deps, island }, store),
       onChange: (isActive) => {
         measures?.count("lockd.ha.changes", 1, { lockd_ha_state: isActive ? "active" : "passive" });
         if (isActive) void this.#listenInside(place);
@@ -142,7 +142,7 @@ class Node {
   }
 
   async stop(): Promise<void> {
-    const { observers } = this.#parts;
+    const { observers } = this.#deps;
     const ownership = this.#ownership;
     this.#ending.abort();
     try {
@@ -162,12 +162,12 @@ class Node {
   /** Leaves the cluster under a time limit: that needs the store, which a successor waits for. */
   async #leaveBriefly(): Promise<void> {
     const left = this.#island?.leave();
-    if (left !== undefined) await within(this.#parts.clock, leaveBeforeHandOverMs, left);
+    if (left !== undefined) await within(this.#deps.clock, leaveBeforeHandOverMs, left);
   }
 
   async #listen(ownership: Ownership, { place, writer }: Standby): Promise<RunningServer> {
     const { options, clock, random, observers, certificates, defaultNamespace, onBug } =
-      this.#parts;
+      this.#deps;
     const { telemetry, measures } = observers;
     await observers.listen({
       lockd: () => ownership.served?.engine,
@@ -205,7 +205,7 @@ class Node {
 
   /** After a takeover, listens on the socket in the store directory, which only the owner binds. */
   async #listenInside(place: StoreLocation): Promise<void> {
-    const { telemetry } = this.#parts.observers;
+    const { telemetry } = this.#deps.observers;
     const server = this.#server;
     if (server === undefined) return;
     for (const address of await ownerSocket(place, telemetry)) {
@@ -235,10 +235,10 @@ async function ownerSocket(place: StoreLocation, telemetry: Telemetry): Promise<
   return [];
 }
 
-async function openGuard({ guard: limits }: NodeOptions, parts: Omit<GuardParts, "limits">) {
+async function openGuard({ guard: limits }: NodeOptions, deps: Omit<GuardDependencies, "limits">) {
   if (limits === undefined) return undefined;
   const { ConnectionGuard } = await import("../protection/connection-guard.ts");
-  return new ConnectionGuard({ ...parts, limits });
+  return new ConnectionGuard({ ...deps, limits });
 }
 
 /** Records the drain histograms; only a scrape during shutdown sees them. */
@@ -249,7 +249,7 @@ function noteDrain(measures: LockdMetrics | undefined, drain: DrainSummary): voi
   measures.observe("lockd.shutdown.drain.elapsed_seconds", drain.elapsedMs / 1000, {});
 }
 
-interface IdleSweepParts {
+interface IdleSweepDependencies {
   readonly sweep: SweepOptions;
   readonly clock: Clock;
   readonly telemetry: Telemetry;
@@ -258,8 +258,8 @@ interface IdleSweepParts {
 }
 
 /** Runs the sweeper while the owner is idle, and stops it as soon as a request arrives. */
-async function idleSweep(parts: IdleSweepParts, ended: AbortSignal): Promise<void> {
-  const { sweep, clock, telemetry, ownership, idleMs } = parts;
+async function idleSweep(deps: IdleSweepDependencies, ended: AbortSignal): Promise<void> {
+  const { sweep, clock, telemetry, ownership, idleMs } = deps;
   while (!ended.aborted) {
     await pause(clock, sweep.intervalMs, ended);
     if (ended.aborted || idleMs() < sweep.idleMsMin || sweep.opsMax === 0) continue;

@@ -70,8 +70,8 @@ export async function openObservers(input: ObserversInput) {
       load?.shedder?.start();
       if (load === undefined || measures === undefined || listener === undefined) return;
       const { startMetrics } = await import("../metrics/metrics-server.ts");
-      const parts = { metrics: measures, listener, telemetry };
-      listening = await startMetrics({ ...scraped, ...load, ...parts });
+      const deps = { metrics: measures, listener, telemetry };
+      listening = await startMetrics({ ...scraped, ...load, ...deps });
     },
     /** Stops the metrics listener; call before closing the engine that it reads. */
     unlisten: async () => listening?.stop(),

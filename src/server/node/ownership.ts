@@ -31,7 +31,7 @@ const lookWaitMs = 2_000;
 
 const sys = "server.lifecycle.core";
 
-export interface OwnershipParts {
+export interface OwnershipDependencies {
   readonly standby: Standby;
   readonly ha: HaOptions;
   /** This server's name in its claim, the entry that makes it the owner of a shared log. */
@@ -46,7 +46,7 @@ export interface OwnershipParts {
 }
 
 export class Ownership implements Gate {
-  readonly #parts: OwnershipParts;
+  readonly #deps: OwnershipDependencies;
   readonly #leaving = new AbortController();
   #endpoints: readonly string[] = [];
   #served: ServedEngine | undefined;
@@ -64,8 +64,8 @@ export class Ownership implements Gate {
   #stopped: Promise<void> | undefined;
   #lastFailure: string | undefined;
 
-  constructor(parts: OwnershipParts) {
-    this.#parts = parts;
+  constructor(deps: OwnershipDependencies) {
+    this.#deps = deps;
   }
 
   /** Undefined while this server is passive. */
@@ -87,7 +87,7 @@ export class Ownership implements Gate {
    * @throws if this server could never use the store
    */
   async prepare(): Promise<void> {
-    const { standby, ha } = this.#parts;
+    const { standby, ha } = this.#deps;
     if (standby.place.kind !== "log") await this.#take();
     if (this.#served === undefined) await standby.check(ha.leaseMs);
   }
@@ -106,7 +106,7 @@ export class Ownership implements Gate {
   admit(renews = false): Promise<Elsewhere | undefined> | undefined {
     const served = this.#served;
     if (served === undefined) {
-      const handsOn = this.#parts.ha.mode === "concurrent" && this.#owner !== undefined;
+      const handsOn = this.#deps.ha.mode === "concurrent" && this.#owner !== undefined;
       return handsOn ? Promise.resolve(this.#elsewhere()) : this.look();
     }
     return (renews ? served.log?.renew() : served.log?.catchUp())?.then(
@@ -121,7 +121,7 @@ export class Ownership implements Gate {
   async look(): Promise<Elsewhere | undefined> {
     if (this.#served === undefined) {
       this.#wake.abort();
-      await within(this.#parts.clock, lookWaitMs, this.#nextLook.promise);
+      await within(this.#deps.clock, lookWaitMs, this.#nextLook.promise);
     }
     return this.#served === undefined ? this.#elsewhere() : undefined;
   }
@@ -134,7 +134,7 @@ export class Ownership implements Gate {
   }
 
   status(): HaStatus {
-    const { standby, ha, node } = this.#parts;
+    const { standby, ha, node } = this.#deps;
     const log = standby.status();
     const active = this.#served !== undefined;
     return {
@@ -157,7 +157,7 @@ export class Ownership implements Gate {
    * released only after the listeners have closed, because the successor binds the same socket.
    */
   makeWay(): boolean {
-    if (this.#served === undefined || this.#parts.standby.hasSuccessor?.() !== true) return false;
+    if (this.#served === undefined || this.#deps.standby.hasSuccessor?.() !== true) return false;
     this.#served.engine.beginDrain(0, () => passive("a standby is taking over"));
     return true;
   }
@@ -184,7 +184,7 @@ export class Ownership implements Gate {
     }
     this.#leaving.abort();
     this.#wake.abort();
-    if (!this.#hasStore) this.#parts.standby.interrupt();
+    if (!this.#hasStore) this.#deps.standby.interrupt();
     const closed = new AbortController();
     try {
       await this.#running;
@@ -193,13 +193,13 @@ export class Ownership implements Gate {
     } finally {
       closed.abort();
       this.#nextLook.resolve();
-      await this.#parts.standby.close();
+      await this.#deps.standby.close();
     }
   }
 
   /** Responds as soon as the log is released, without waiting for the checkpoint that follows. */
   async #answerOnRelease(closed: AbortSignal): Promise<void> {
-    const { standby, clock } = this.#parts;
+    const { standby, clock } = this.#deps;
     if (standby.writer === undefined) return;
     while (!closed.aborted && standby.status()?.owner?.writer === standby.writer) {
       await pause(clock, lookGapMs, closed);
@@ -208,7 +208,7 @@ export class Ownership implements Gate {
   }
 
   async #run(): Promise<void> {
-    const { clock } = this.#parts;
+    const { clock } = this.#deps;
     const { signal: leaving } = this.#leaving;
     while (!leaving.aborted) {
       if (this.#served !== undefined) await this.#serve(this.#served);
@@ -235,7 +235,7 @@ export class Ownership implements Gate {
     if (!over.aborted) await once(over, "abort");
     if (this.#served !== served) return;
     const detail = reasonOf(ended?.reason);
-    this.#parts.telemetry.warn(sys, "ha.lease.renew_failed", { error: detail });
+    this.#deps.telemetry.warn(sys, "ha.lease.renew_failed", { error: detail });
     this.#seen = { detail };
     this.#resign(served);
     await served.close().catch((error: unknown) => this.#failed(error));
@@ -243,7 +243,7 @@ export class Ownership implements Gate {
   }
 
   async #take(): Promise<void> {
-    const { standby, ha, node, cas, openEngine } = this.#parts;
+    const { standby, ha, node, cas, openEngine } = this.#deps;
     const claim = { node, endpoints: this.#endpoints, leaseMs: ha.leaseMs, cas: cas() };
     const taken = await standby.take(claim);
     this.#lastFailure = undefined;
@@ -265,7 +265,7 @@ export class Ownership implements Gate {
   #saw(seen: Occupied): void {
     if (this.#stopped !== undefined) return;
     const isNew = seen.detail !== this.#seen.detail;
-    const { node, cas, telemetry } = this.#parts;
+    const { node, cas, telemetry } = this.#deps;
     if (seen.owner?.node === node && seen.owner.writer !== this.#owner?.writer) {
       const advice = "another server runs with the same --self; give each server its own";
       telemetry.error(sys, "ha.self.duplicate", { self: node, advice });
@@ -295,12 +295,12 @@ export class Ownership implements Gate {
   #changed(): void {
     this.#changes += 1;
     this.#logState();
-    this.#parts.onChange(this.#served !== undefined);
+    this.#deps.onChange(this.#served !== undefined);
   }
 
   #logState(): void {
     const { active, owner, ownedUntilUnixMs: untilMs } = this.status();
-    this.#parts.telemetry.info(sys, "node.state.changed", {
+    this.#deps.telemetry.info(sys, "node.state.changed", {
       active,
       owner,
       expires_at_unix: untilMs && Math.floor(untilMs / 1000),
@@ -310,7 +310,7 @@ export class Ownership implements Gate {
 
   /** The store may work again at the next poll, so only a bug stops the server. */
   #failed(error: unknown): void {
-    const { telemetry, onBug } = this.#parts;
+    const { telemetry, onBug } = this.#deps;
     if (error instanceof AssertionError) {
       telemetry.error(sys, "ha.lease.claim_failed", { error: error.stack });
       onBug();
@@ -329,16 +329,16 @@ export class Ownership implements Gate {
   }
 
   #elsewhere(): Elsewhere {
-    const owner = this.#parts.ha.mode === "concurrent" ? this.#owner : undefined;
+    const owner = this.#deps.ha.mode === "concurrent" ? this.#owner : undefined;
     return { refusal: this.#refusal(), owner };
   }
 
   #refusal(): LockdError {
     const { detail, freeInMs, node = "" } = this.#seen;
-    const log = this.#stopped === undefined ? this.#parts.standby.status() : undefined;
+    const log = this.#stopped === undefined ? this.#deps.standby.status() : undefined;
     const lag = log && `; this standby read up to frame ${log.frame} ${log.behindMs} ms ago`;
     // The owner's endpoint shows other islands that this is a standby, not a starting island.
-    const owner = node === this.#parts.node ? undefined : normalEndpoint(node);
+    const owner = node === this.#deps.node ? undefined : normalEndpoint(node);
     return passive(`${detail}${lag ?? ""}`, freeInMs, owner);
   }
 }

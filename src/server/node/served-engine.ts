@@ -126,8 +126,8 @@ async function newEngine(
 }
 
 /** The target of requests: the engine, or a stub that refuses them if a restore is unfinished. */
-async function targetOf(engine: Engine, store: Store, parts: NodeContext): Promise<ServedLockd> {
-  const { observers, island } = parts;
+async function targetOf(engine: Engine, store: Store, deps: NodeContext): Promise<ServedLockd> {
+  const { observers, island } = deps;
   const { onlyRestorable, readRestoreMark, unfinished } = await import(
     "../../engine/backup/restore-mark.ts"
   );
@@ -157,19 +157,19 @@ async function warnIfIsland(engine: Engine, telemetry: Telemetry): Promise<void>
 }
 
 /** Closing the result closes the store. @throws store errors */
-export async function openServedEngine(parts: NodeContext, taken: Store) {
-  const { random } = parts;
-  const place = await openPlace(parts, taken);
+export async function openServedEngine(deps: NodeContext, taken: Store) {
+  const { random } = deps;
+  const place = await openPlace(deps, taken);
   const { store, clock } = place;
   const { onlyRestorable } = await import("../../engine/backup/restore-mark.ts");
   let isRestoring = false;
   let isClosed = false;
-  let open = await newEngine(parts, place, restore);
-  let lockd = await targetOf(open.engine, store, parts).catch(async (error: unknown) => {
+  let open = await newEngine(deps, place, restore);
+  let lockd = await targetOf(open.engine, store, deps).catch(async (error: unknown) => {
     await open.engine.close();
     throw error;
   });
-  const keys = store.encryption && (await watchKeys(store.encryption, parts.options.encryption));
+  const keys = store.encryption && (await watchKeys(store.encryption, deps.options.encryption));
 
   /** Other requests are refused while a restore runs, and until one has succeeded. */
   async function restore(
@@ -191,8 +191,8 @@ export async function openServedEngine(parts: NodeContext, taken: Store) {
       } finally {
         // If the ownership has ended meanwhile, nothing would close a new engine.
         if (!isClosed) {
-          open = await newEngine(parts, place, restore);
-          lockd = await targetOf(open.engine, store, parts);
+          open = await newEngine(deps, place, restore);
+          lockd = await targetOf(open.engine, store, deps);
         }
       }
     } finally {

@@ -24,11 +24,11 @@ const sayAgainMs = 10 * 60_000;
 
 const gatePollMs = 20;
 
-type IslandParts = NodeContext & { readonly certificates?: ServerCertificates | undefined };
+type IslandDependencies = NodeContext & { readonly certificates?: ServerCertificates | undefined };
 
 /** Prepares the island without contacting any peer. @throws UsageError, invalid_bundle */
 export async function openIsland(
-  parts: IslandParts,
+  deps: IslandDependencies,
   settings: IslandSettings,
 ): Promise<ServedIsland> {
   const [{ ServerNode }, { leaderLeaseMsDefault, leaderLeaseMsMin }] = await Promise.all([
@@ -36,14 +36,14 @@ export async function openIsland(
     import("../../engine/membership/node-parts.ts"),
   ]);
   const leaseMs = Math.max(leaderLeaseMsMin, settings.leaseMs ?? leaderLeaseMsDefault);
-  return new ServedIsland(parts, settings, (options) => new ServerNode({ ...options, leaseMs }));
+  return new ServedIsland(deps, settings, (options) => new ServerNode({ ...options, leaseMs }));
 }
 
 type MakeNode = (options: Omit<ClusterOptions, "leaseMs">) => ServerNode;
 
 export class ServedIsland {
   readonly node: ServerNode;
-  readonly #parts: IslandParts;
+  readonly #deps: IslandDependencies;
   readonly #settings: IslandSettings;
   readonly #http: HttpPeers;
   readonly #ending = new AbortController();
@@ -53,10 +53,10 @@ export class ServedIsland {
   #said = { untilMs: -Infinity, lines: new Set<string>() };
   #isRestored: boolean;
 
-  constructor(parts: IslandParts, settings: IslandSettings, makeNode: MakeNode) {
-    const { certificates, clock, random, observers } = parts;
+  constructor(deps: IslandDependencies, settings: IslandSettings, makeNode: MakeNode) {
+    const { certificates, clock, random, observers } = deps;
     const { telemetry } = observers;
-    this.#parts = parts;
+    this.#deps = deps;
     this.#settings = settings;
     this.#isRestored = settings.isRestored;
     this.#http = new HttpPeers({ connectTimeoutMs: settings.fanOut.timeoutMs });
@@ -83,7 +83,7 @@ export class ServedIsland {
   /** The island options for a new engine; the store must be open. */
   async options(place: StoreLocation): Promise<IslandOptions> {
     const { votingPlace } = await import("../../storage/voting-place.ts");
-    const { options, observers } = this.#parts;
+    const { options, observers } = this.#deps;
     const { fanOut, fanOutGate } = this.#settings;
     const blobs = loggedSettings(options.blobs, observers.telemetry);
     const witnesses = { settings: blobs, onNotice: noticesTo(observers.telemetry) };
@@ -140,7 +140,7 @@ export class ServedIsland {
     const reason = code === "tc_forbidden" ? refused : reasonOf(error);
     if (this.#settings.join.includes(endpoint)) this.#failures.set(endpoint, reason);
     if (code !== "tc_forbidden" && code !== "tls_fatal") return;
-    const { clock, observers } = this.#parts;
+    const { clock, observers } = this.#deps;
     const nowMs = clock.monotonicMs();
     if (nowMs > this.#said.untilMs) this.#said = { untilMs: nowMs + sayAgainMs, lines: new Set() };
     if (this.#said.lines.has(reason)) return;
@@ -152,7 +152,7 @@ export class ServedIsland {
     const { signal } = this.#ending;
     await writeFile(path.join(directory, `${txnId}.reached`), "");
     while (!signal.aborted && existsSync(path.join(directory, `${txnId}.hold`))) {
-      await pause(this.#parts.clock, gatePollMs, signal);
+      await pause(this.#deps.clock, gatePollMs, signal);
     }
   }
 }

@@ -33,7 +33,7 @@ export interface GuardLimits {
   readonly probeMs: number;
 }
 
-export interface GuardParts {
+export interface GuardDependencies {
   readonly limits: GuardLimits;
   readonly clock: Pick<Clock, "monotonicMs">;
   readonly telemetry: Telemetry;
@@ -46,16 +46,16 @@ type Standing =
 
 export class ConnectionGuard {
   readonly limits: GuardLimits;
-  readonly #parts: GuardParts;
+  readonly #deps: GuardDependencies;
   /** In the order of the last failure. */
   readonly #addresses = new Map<string, Standing>();
   /** Addresses from which a certificate was accepted, in the order of the last time. */
   readonly #good = new Set<string>();
   #period = { endsAtMs: -Infinity, lines: 0 };
 
-  constructor(parts: GuardParts) {
-    this.limits = parts.limits;
-    this.#parts = parts;
+  constructor(deps: GuardDependencies) {
+    this.limits = deps.limits;
+    this.#deps = deps;
   }
 
   /** Milliseconds until a handshake of `ip` may begin; undefined: close it without a byte. */
@@ -63,7 +63,7 @@ export class ConnectionGuard {
     const remote = plainAddress(ip);
     const standing = this.#standingOf(remote);
     if (standing?.kind !== "blocked") return 0;
-    const nowMs = this.#parts.clock.monotonicMs();
+    const nowMs = this.#deps.clock.monotonicMs();
     const waitMs = Math.max(0, standing.nextTurnMs - nowMs);
     if (waitMs <= waitMsMax) {
       standing.nextTurnMs = nowMs + waitMs + turnMs;
@@ -94,7 +94,7 @@ export class ConnectionGuard {
     // Connections that were admitted before the block do not prolong it.
     if (standing?.kind === "blocked") return;
     const { threshold, windowMs, blockMs } = this.limits;
-    const nowMs = this.#parts.clock.monotonicMs();
+    const nowMs = this.#deps.clock.monotonicMs();
     const recent = standing?.failedAtMs.filter((atMs) => nowMs - atMs < windowMs) ?? [];
     const count = recent.length + 1;
     this.#count("suspicious");
@@ -120,7 +120,7 @@ export class ConnectionGuard {
   #standingOf(remote: string): Standing | undefined {
     const standing = this.#addresses.get(remote);
     if (standing?.kind !== "blocked") return standing;
-    if (this.#parts.clock.monotonicMs() < standing.untilMs) return standing;
+    if (this.#deps.clock.monotonicMs() < standing.untilMs) return standing;
     this.#forget(remote);
     return undefined;
   }
@@ -139,11 +139,11 @@ export class ConnectionGuard {
   }
 
   #count(event: "suspicious" | "blocked" | "rejected"): void {
-    this.#parts.measures?.count("lockd.connguard.events", 1, { lockd_connguard_event: event });
+    this.#deps.measures?.count("lockd.connguard.events", 1, { lockd_connguard_event: event });
   }
 
   #log(event: string, fields: LogFields): void {
-    const { clock, telemetry } = this.#parts;
+    const { clock, telemetry } = this.#deps;
     const nowMs = clock.monotonicMs();
     if (nowMs >= this.#period.endsAtMs) this.#period = { endsAtMs: nowMs + logPeriodMs, lines: 0 };
     this.#period.lines += 1;

@@ -52,7 +52,7 @@ export interface SheddingOptions {
   readonly logMs: number;
 }
 
-export interface ShedderParts {
+export interface ShedderDependencies {
   readonly options: SheddingOptions;
   readonly inFlight: CallsInFlight;
   /** Never throws. */
@@ -77,7 +77,7 @@ export interface PacedKind {
 }
 
 export class LoadShedder {
-  readonly #parts: ShedderParts;
+  readonly #deps: ShedderDependencies;
   readonly #line = new WaitingLine();
   /** Ends the wait of each call that is being delayed. */
   readonly #delayed = new Set<() => void>();
@@ -89,8 +89,8 @@ export class LoadShedder {
   #timer: ScheduledCall | undefined;
   #loggedAtMs = -Infinity;
 
-  constructor(parts: ShedderParts) {
-    this.#parts = parts;
+  constructor(deps: ShedderDependencies) {
+    this.#deps = deps;
   }
 
   get state(): QrfState {
@@ -105,8 +105,8 @@ export class LoadShedder {
   /** Logs the limits and starts sampling, which keeps no process alive. */
   start(): void {
     if (this.#timer !== undefined) return;
-    this.#parts.telemetry.info(sys, "lockd.qrf.limits", limitFields(this.#parts.options));
-    this.#sampled = { atMs: this.#parts.clock.monotonicMs(), arrivals: this.#arrivals };
+    this.#deps.telemetry.info(sys, "lockd.qrf.limits", limitFields(this.#deps.options));
+    this.#sampled = { atMs: this.#deps.clock.monotonicMs(), arrivals: this.#arrivals };
     this.#scheduleSample();
   }
 
@@ -134,7 +134,7 @@ export class LoadShedder {
     const { state } = this.#status;
     const paced = state === "disengaged" ? undefined : this.#paceEngaged(kind, request, call);
     if (paced === undefined) this.#line.overtake();
-    this.#parts.measures?.count("lockd.qrf.decision", 1, {
+    this.#deps.measures?.count("lockd.qrf.decision", 1, {
       lockd_qrf_kind: load === "lock" || load === "query" ? load : `queue_${load}`,
       lockd_qrf_state: state,
       lockd_qrf_throttle: String(paced !== undefined),
@@ -143,7 +143,7 @@ export class LoadShedder {
   }
 
   #paceEngaged({ load, neverShed }: PacedKind, request: LeaseAddress, call: LockdCall | undefined) {
-    const [{ options }, sample, { state }] = [this.#parts, this.#sample, this.#status];
+    const [{ options }, sample, { state }] = [this.#deps, this.#sample, this.#status];
     if (!this.#isPacing || sample === undefined) return undefined;
     const { reading } = sample;
     const isChosen = isPaced(load, state, reading, options.chosenLimits);
@@ -166,7 +166,7 @@ export class LoadShedder {
     signal?.throwIfAborted();
     const over = Promise.withResolvers<void>();
     const end = (): void => over.resolve();
-    const timer = this.#parts.clock.schedule(delayMs, end);
+    const timer = this.#deps.clock.schedule(delayMs, end);
     signal?.addEventListener("abort", end);
     this.#delayed.add(end);
     await over.promise;
@@ -182,7 +182,7 @@ export class LoadShedder {
   }
 
   #scheduleSample(): void {
-    const { clock, options } = this.#parts;
+    const { clock, options } = this.#deps;
     const timer = clock.schedule(options.sampleMs, async () => {
       // The sample queues like a call, which measures the backlog in the sockets and the wait
       // queue. It starts at the end of an event loop turn, because most HTTP calls start then too.
@@ -198,13 +198,13 @@ export class LoadShedder {
 
   #sampleIfOverdue(): void {
     if (this.#timer === undefined) return;
-    const { clock, options } = this.#parts;
+    const { clock, options } = this.#deps;
     const lagMs = clock.monotonicMs() - this.#sampled.atMs - options.sampleMs;
     if (lagMs >= overdueMs) this.#takeSample(lagMs, this.#arrivals - this.#sampled.arrivals);
   }
 
   #takeSample(lagMs: number, queued: number): void {
-    const { options, inFlight, sampleMachine, clock, telemetry, measures } = this.#parts;
+    const { options, inFlight, sampleMachine, clock, telemetry, measures } = this.#deps;
     const machine = sampleMachine();
     const headroom = machine.includesReclaimable ? 0 : options.headroomPercent;
     const reading = {

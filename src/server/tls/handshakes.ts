@@ -28,7 +28,7 @@ const noCertificate = "the client presented no certificate";
 /** What follows a certificate to say "trusted for clientAuth" in OpenSSL's own format. */
 const clientAuthTrust = Buffer.from("300c300a06082b06010505070302", "hex");
 
-export interface HandshakeParts {
+export interface HandshakeDependencies {
   readonly clock: Clock;
   readonly telemetry: Telemetry;
   readonly guard?: ConnectionGuard | undefined;
@@ -43,14 +43,14 @@ interface Presented {
 }
 
 export class Handshakes {
-  readonly #parts: HandshakeParts;
+  readonly #deps: HandshakeDependencies;
   /** Handshakes in progress, by address and port: all that a TLS socket shows of its TCP socket. */
   readonly #pending = new Map<string, { readonly socket: Socket; readonly settle: () => void }>();
   readonly #presented = new WeakMap<TLSSocket, Presented>();
   #server: Server;
 
-  constructor(material: TlsMaterial, parts: HandshakeParts) {
-    this.#parts = parts;
+  constructor(material: TlsMaterial, deps: HandshakeDependencies) {
+    this.#deps = deps;
     this.#server = this.#serverOf(material);
   }
 
@@ -60,7 +60,7 @@ export class Handshakes {
   }
 
   accept(socket: Socket): void {
-    const { clock, guard } = this.#parts;
+    const { clock, guard } = this.#deps;
     const [key, remote = ""] = [addressesOf(socket), socket.remoteAddress];
     const deadline = clock.schedule(handshakeMsMax, () => {
       settle();
@@ -154,7 +154,7 @@ export class Handshakes {
     const pending = this.#pending.get(addressesOf(socket));
     const [leaf, ...issuers] = this.#presented.get(socket)?.certificates ?? [];
     const chainError = socket.authorized ? undefined : String(socket.authorizationError);
-    const { admit, guard } = this.#parts;
+    const { admit, guard } = this.#deps;
     const remote = socket.remoteAddress ?? "";
     if (leaf === undefined) this.#noteRefusal(noCertificate, remote);
     else if (pending !== undefined) {
@@ -170,8 +170,8 @@ export class Handshakes {
 
   #noteRefusal(reason: string, remote: string | undefined, leaf?: X509Certificate): void {
     const fields = { remote, client_identity: leaf && identityOf(leaf), reason };
-    this.#parts.telemetry.warn(sys, "mtls.refused", fields);
-    if (remote !== undefined) this.#parts.guard?.suspect(remote, reason);
+    this.#deps.telemetry.warn(sys, "mtls.refused", fields);
+    if (remote !== undefined) this.#deps.guard?.suspect(remote, reason);
   }
 }
 

@@ -12,11 +12,11 @@ import type { ScheduledCall } from "../../engine/ports/clock.ts";
 import { altNamesOf, identityOf, rolesOf, serialOf, usages } from "../../security/certificate.ts";
 import { type AccessRules, callerOf, type Trust } from "../access.ts";
 import { callerChainHeader, callerHeader } from "../gate.ts";
-import { type Http2Parts, http2Server } from "../http/http2-server.ts";
+import { type Http2Dependencies, http2Server } from "../http/http2-server.ts";
 import type { HttpRequest } from "../http/messages.ts";
 import type { Connections } from "../listener.ts";
 import { judge, type Peer, type TlsMaterial, type Verdict } from "./client-trust.ts";
-import { type HandshakeParts, Handshakes, sys } from "./handshakes.ts";
+import { type HandshakeDependencies, Handshakes, sys } from "./handshakes.ts";
 
 /** Expiry is checked when it is due, and at least this often, as the wall clock may be set. */
 const expiryCheckMs = 60_000;
@@ -31,8 +31,8 @@ export interface TlsOptions {
   readonly streamsMax: number;
 }
 
-type Parts = Omit<HandshakeParts, "admit"> &
-  Omit<Http2Parts, "streamsMax"> & { readonly http1: Connections };
+type TlsDependencies = Omit<HandshakeDependencies, "admit"> &
+  Omit<Http2Dependencies, "streamsMax"> & { readonly http1: Connections };
 
 interface Welcome {
   readonly peer: Peer;
@@ -47,7 +47,7 @@ interface Admission extends Welcome {
 }
 
 export class TlsConnections implements Connections {
-  readonly #parts: Parts;
+  readonly #deps: TlsDependencies;
   readonly #rules: AccessRules;
   readonly #handshakes: Handshakes;
   readonly #http2: Connections;
@@ -62,13 +62,13 @@ export class TlsConnections implements Connections {
   #expiryCheck: { readonly call: ScheduledCall; readonly atMs: number } | undefined;
   #isClosing = false;
 
-  constructor({ material, rules, streamsMax }: TlsOptions, parts: Parts) {
-    this.#parts = parts;
+  constructor({ material, rules, streamsMax }: TlsOptions, deps: TlsDependencies) {
+    this.#deps = deps;
     this.#rules = rules;
     this.#material = material;
-    this.#http2 = http2Server({ ...parts, streamsMax });
+    this.#http2 = http2Server({ ...deps, streamsMax });
     const admit = (socket: TLSSocket, peer: Peer): boolean => this.#admit(socket, peer);
-    this.#handshakes = new Handshakes(material, { ...parts, admit });
+    this.#handshakes = new Handshakes(material, { ...deps, admit });
   }
 
   accept(socket: Socket): void {
@@ -79,7 +79,7 @@ export class TlsConnections implements Connections {
     this.#isClosing = true;
     this.#expiryCheck?.call.cancel();
     this.#handshakes.close();
-    this.#parts.http1.closeIdle();
+    this.#deps.http1.closeIdle();
     this.#http2.closeIdle();
   }
 
@@ -115,14 +115,14 @@ export class TlsConnections implements Connections {
   #namedCaller(leaf: string, chain: string): Welcome | undefined {
     const key = `${leaf} ${chain}`;
     const known = this.#named.get(key);
-    if (known !== undefined && known.untilMs > this.#parts.clock.wallMs()) return known;
+    if (known !== undefined && known.untilMs > this.#deps.clock.wallMs()) return known;
     const peer = namedPeer(leaf, chain);
     if (peer === undefined) return undefined;
     const verdict = this.#verdictOn(peer);
     if (verdict.kind !== "accepted") {
       const why = verdict.kind === "revoked" ? "is revoked" : `is refused: ${verdict.reason}`;
       const caller = refusedCaller(peer.leaf, why);
-      this.#parts.telemetry.warn(sys, "mtls.refused", {
+      this.#deps.telemetry.warn(sys, "mtls.refused", {
         client_identity: caller.identity,
         reason: why,
       });
@@ -139,17 +139,17 @@ export class TlsConnections implements Connections {
     if (!this.#apply(this.#verdictOn(peer), socket, peer)) return false;
     this.#open.add(socket);
     socket.once("close", () => this.#open.delete(socket));
-    (socket.alpnProtocol === "h2" ? this.#http2 : this.#parts.http1).accept(socket);
+    (socket.alpnProtocol === "h2" ? this.#http2 : this.#deps.http1).accept(socket);
     return true;
   }
 
   #verdictOn(peer: Peer): Verdict {
-    return judge(peer, this.#material, this.#parts.clock.wallMs());
+    return judge(peer, this.#material, this.#deps.clock.wallMs());
   }
 
   /** Records the caller of the connection, or logs why it is refused. */
   #apply(verdict: Verdict, socket: Socket, peer: Peer): boolean {
-    const { telemetry } = this.#parts;
+    const { telemetry } = this.#deps;
     const { leaf } = peer;
     if (verdict.kind === "accepted") {
       const caller = callerOf(leaf, verdict.trust, this.#rules);
@@ -197,7 +197,7 @@ export class TlsConnections implements Connections {
 
   #checkExpiryBy(untilMs: number): void {
     if (this.#isClosing || untilMs >= (this.#expiryCheck?.atMs ?? Infinity)) return;
-    const { clock } = this.#parts;
+    const { clock } = this.#deps;
     const nowMs = clock.wallMs();
     const atMs = Math.min(untilMs, nowMs + expiryCheckMs);
     this.#expiryCheck?.call.cancel();

@@ -30,7 +30,7 @@ export interface CallSession {
   retire(): void;
 }
 
-interface CallParts {
+interface CallDependencies {
   readonly id: number;
   /** Not validated: any field may have any type. */
   readonly context: { readonly [Name in keyof MessageContext]?: unknown };
@@ -45,7 +45,7 @@ export class FrameCall implements RoutedCall, AnswerReader, OpenCall {
   readonly caller: Caller | undefined;
   readonly timeoutMs = undefined;
   readonly payloadBytesMax = frameBodyBytesMax;
-  readonly #parts: CallParts;
+  readonly #deps: CallDependencies;
   #name = "";
   #abort: AbortController | undefined;
   #isCancelled = false;
@@ -58,9 +58,9 @@ export class FrameCall implements RoutedCall, AnswerReader, OpenCall {
   /** The status that HTTP would have sent, for metrics and traces. */
   #status = 200;
 
-  constructor(parts: CallParts) {
-    const { id, context, router, request } = parts;
-    this.#parts = parts;
+  constructor(deps: CallDependencies) {
+    const { id, context, router, request } = deps;
+    this.#deps = deps;
     this.id = id;
     this.correlationId = router.correlationIdFor(context.correlation_id);
     // Read for each call: a connection's rights change when certificates are reloaded.
@@ -110,12 +110,12 @@ export class FrameCall implements RoutedCall, AnswerReader, OpenCall {
   }
 
   haStatus(): HaStatus | undefined {
-    return this.#parts.router.gate?.status();
+    return this.#deps.router.gate?.status();
   }
 
   /** Runs the call and responds, as `Router.handle` does for HTTP; never rejects. */
   run(route: FrameRoute, args: unknown): Promise<void> {
-    const { router } = this.#parts;
+    const { router } = this.#deps;
     router.lastActivityAt = performance.now();
     if (router.observer === undefined) return this.#answer(route, args, undefined);
     const observed = this.#observed(route);
@@ -123,7 +123,7 @@ export class FrameCall implements RoutedCall, AnswerReader, OpenCall {
   }
 
   async #answer(route: FrameRoute, args: unknown, observed: ObservedRequest | undefined) {
-    const { router, session } = this.#parts;
+    const { router, session } = this.#deps;
     const { operation } = route.form;
     const startedAt = router.lastActivityAt;
     this.#name = route.form.name;
@@ -147,7 +147,7 @@ export class FrameCall implements RoutedCall, AnswerReader, OpenCall {
   }
 
   async #carryOut({ form, run }: FrameRoute, args: unknown): Promise<void> {
-    const { router, session, context } = this.#parts;
+    const { router, session, context } = this.#deps;
     const whole = requestOfFrame(form, args);
     const request = joinExact(form.request, whole, context.exact_seconds) as never;
     this.caller?.require(permissionsFor(form.operation, request));
@@ -159,7 +159,7 @@ export class FrameCall implements RoutedCall, AnswerReader, OpenCall {
 
   /** Sends a stream. The next item is requested only when the client has room for it. */
   async #relay(fields: AnyFields, items: AsyncIterable<Json> & Partial<Closable>): Promise<void> {
-    const { session } = this.#parts;
+    const { session } = this.#deps;
     session.send(`[${this.id},null]`);
     try {
       if (!(await this.#goesOn())) return;
@@ -177,7 +177,7 @@ export class FrameCall implements RoutedCall, AnswerReader, OpenCall {
 
   /** Waits for room; false if the stream is to end. A slow reader must not hold up a shutdown. */
   async #goesOn(): Promise<boolean> {
-    const { session } = this.#parts;
+    const { session } = this.#deps;
     while (!this.#isCancelled && (this.#window <= 0 || session.isClogged)) {
       if (session.isRetired) return false;
       this.#stalledSince ??= performance.now();
@@ -193,7 +193,7 @@ export class FrameCall implements RoutedCall, AnswerReader, OpenCall {
 
   /** Ends the call with the HTTP error body, plus the values of HTTP's status and headers. */
   fail(error: unknown): void {
-    const { session } = this.#parts;
+    const { session } = this.#deps;
     if (this.#isCancelled) {
       session.end(this.id, `[${this.id}]`);
       return;
@@ -208,7 +208,7 @@ export class FrameCall implements RoutedCall, AnswerReader, OpenCall {
   }
 
   #observed({ form: { operation } }: FrameRoute): ObservedRequest {
-    const { traceparent, tracestate, baggage } = this.#parts.context;
+    const { traceparent, tracestate, baggage } = this.#deps.context;
     const text = (value: unknown) => (typeof value === "string" ? value : undefined);
     return {
       operation: operation.name,

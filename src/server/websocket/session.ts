@@ -36,7 +36,7 @@ const turnBytesMax = 64 * 1024;
 /** WebSocket's close code for a message that breaks the rules. */
 const protocolError = 1002;
 
-interface SessionParts {
+interface SessionDependencies {
   readonly webSocket: WebSocket;
   /** The upgrade request; its connection and headers identify the caller. */
   readonly request: IncomingMessage;
@@ -47,7 +47,7 @@ interface SessionParts {
 class WebSocketSession implements CallSession {
   isRetired = false;
   isClogged = false;
-  readonly #parts: SessionParts;
+  readonly #deps: SessionDependencies;
   readonly #calls = new BusyMap<number, FrameCall>();
   readonly #outbox = new Outbox((message) => this.#write(message));
   /** The messages that arrived in this turn of the event loop. */
@@ -56,9 +56,9 @@ class WebSocketSession implements CallSession {
   #isOver = false;
   #saidDraining = false;
 
-  constructor(parts: SessionParts) {
-    this.#parts = parts;
-    const { webSocket, request, callsMax } = parts;
+  constructor(deps: SessionDependencies) {
+    this.#deps = deps;
+    const { webSocket, request, callsMax } = deps;
     webSocket.on("message", (data: Buffer) => this.#arrived(data));
     // Each ping gets a pong, which adds to the unsent bytes.
     webSocket.on("ping", () => this.#holdIfClogged());
@@ -74,7 +74,7 @@ class WebSocketSession implements CallSession {
   }
 
   send(frame: string): void {
-    if (this.#parts.router.draining && !this.#saidDraining) {
+    if (this.#deps.router.draining && !this.#saidDraining) {
       this.#saidDraining = true;
       this.#notify({ draining: true });
     }
@@ -95,14 +95,14 @@ class WebSocketSession implements CallSession {
   }
 
   #arrived(message: Buffer): void {
-    if (this.#unread.push(message) === 1) void this.#parts.router.endOfTurn().then(this.#readAll);
+    if (this.#unread.push(message) === 1) void this.#deps.router.endOfTurn().then(this.#readAll);
     this.#unreadBytes += message.length;
-    if (this.#unreadBytes >= turnBytesMax) this.#parts.webSocket.pause();
+    if (this.#unreadBytes >= turnBytesMax) this.#deps.webSocket.pause();
   }
 
   readonly #readAll = (): void => {
     for (const message of this.#unread.splice(0)) if (!this.#isOver) this.#read(message);
-    if (this.#unreadBytes >= turnBytesMax && !this.isClogged) this.#parts.webSocket.resume();
+    if (this.#unreadBytes >= turnBytesMax && !this.isClogged) this.#deps.webSocket.resume();
     this.#unreadBytes = 0;
   };
 
@@ -113,7 +113,7 @@ class WebSocketSession implements CallSession {
       return messagesIn(message.toString());
     });
     const calls = frames?.filter(([, what]) => typeof what === "string").length ?? 0;
-    return calls <= Math.max(messageCallsMax, this.#parts.callsMax) ? frames : undefined;
+    return calls <= Math.max(messageCallsMax, this.#deps.callsMax) ? frames : undefined;
   }
 
   #read(message: Buffer): void {
@@ -122,7 +122,7 @@ class WebSocketSession implements CallSession {
     if (isValid) return;
     this.#outbox.flush();
     this.#abandon();
-    this.#parts.webSocket.close(
+    this.#deps.webSocket.close(
       protocolError,
       "a message is an array of frames (docs/reference/websocket.md) within the limits " +
         "(docs/reference/limits.md)",
@@ -137,7 +137,7 @@ class WebSocketSession implements CallSession {
     else {
       const isCall = id > 0 && typeof what === "string" && isJsonObject(context);
       if (!isCall || open !== undefined) return false;
-      const { router, request } = this.#parts;
+      const { router, request } = this.#deps;
       const call = new FrameCall({ id, context, request, router, session: this });
       this.#begin(call, what, args);
     }
@@ -146,7 +146,7 @@ class WebSocketSession implements CallSession {
 
   #begin(call: FrameCall, name: string, args: unknown): void {
     const route = frameRoutes.get(name);
-    const { callsMax } = this.#parts;
+    const { callsMax } = this.#deps;
     if (route === undefined) {
       call.fail(failure("use_http", `no frame is named "${name.slice(0, 60)}"`));
     } else if (this.isRetired) call.fail(failure("use_http", "this connection is closing"));
@@ -168,7 +168,7 @@ class WebSocketSession implements CallSession {
     if (this.#calls.size > 0 || this.#isOver) return;
     this.#outbox.flush();
     this.#isOver = true;
-    this.#parts.webSocket.close(closedInOrder);
+    this.#deps.webSocket.close(closedInOrder);
   }
 
   #abandon(): void {
@@ -178,12 +178,12 @@ class WebSocketSession implements CallSession {
 
   #write(message: string): void {
     if (this.#isOver) return;
-    this.#parts.webSocket.send(message);
+    this.#deps.webSocket.send(message);
     this.#holdIfClogged();
   }
 
   #holdIfClogged(): void {
-    const { webSocket, request } = this.#parts;
+    const { webSocket, request } = this.#deps;
     if (this.isClogged || webSocket.bufferedAmount < unsentBytesMax) return;
     this.isClogged = true;
     webSocket.pause();
@@ -220,8 +220,8 @@ export class WebSocketEndpoint {
   /** Takes over a connection whose request the router has agreed to upgrade. */
   accept(request: IncomingMessage, socket: Socket, head: Buffer): void {
     this.#server.handleUpgrade(request, socket, head, (webSocket) => {
-      const parts = { webSocket, request, router: this.#router, callsMax: this.#callsMax };
-      const session = new WebSocketSession(parts);
+      const deps = { webSocket, request, router: this.#router, callsMax: this.#callsMax };
+      const session = new WebSocketSession(deps);
       this.#sessions.add(session);
       webSocket.once("close", () => this.#sessions.delete(session));
     });

@@ -10,14 +10,14 @@ import type { WebSocketEndpoint } from "./session.ts";
 /** Open calls of one connection, unless the server's limit for HTTP/2 streams is set. */
 const callsMaxDefault = 1024;
 
-interface UpgradeParts {
+interface UpgradeDependencies {
   readonly router: Router;
   readonly pipelines: Pipelines;
   readonly callsMax?: number | undefined;
 }
 
 /** Lets `server` upgrade to WebSocket. @returns a function that closes those connections gently */
-export function offerWire(server: Server, { router, pipelines, callsMax }: UpgradeParts) {
+export function offerWire(server: Server, { router, pipelines, callsMax }: UpgradeDependencies) {
   // Before Node.js 22.21 a listener would get every upgrade, and `h2c` could not be ignored.
   if (!("shouldUpgradeCallback" in server)) return (): void => {};
   let loading: Promise<WebSocketEndpoint> | undefined;
