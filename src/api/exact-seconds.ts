@@ -17,7 +17,7 @@ export interface Exact {
 /** Limit of entries; no request has this many durations. */
 const entriesMax = 16;
 
-type Members = Readonly<Record<string, unknown>>;
+type RequestFields = Readonly<Record<string, unknown>>;
 
 /** Rounded, as 1.001 * 1000 is not 1001. */
 export function msOfSeconds(seconds: number): number {
@@ -35,7 +35,7 @@ export function splitExact<Request extends Exact>(
   let whole = request;
   let exact = "";
   for (const { name, wire } of rowsOf(fields)) {
-    const seconds = (request as Members)[name];
+    const seconds = (request as RequestFields)[name];
     if (typeof seconds !== "number" || !(seconds > 0) || !name.endsWith("Seconds")) continue;
     exact += `${exact === "" ? "" : ","}${wire}=${seconds}`;
     if (!Number.isInteger(seconds)) whole = { ...whole, [name]: Math.ceil(seconds) };
@@ -48,7 +48,7 @@ export function joinExact(
   fields: object,
   request: Record<string, unknown>,
   exact: unknown,
-): Members {
+): RequestFields {
   if (exact === undefined) return request;
   request.exact = true;
   for (const entry of typeof exact === "string" ? exact.split(",", entriesMax) : [""]) {

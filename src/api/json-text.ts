@@ -79,7 +79,7 @@ export function parseJson(text: string, names: readonly string[]): unknown {
   for (const open = [whole]; open.length > 0; ) {
     const one = open.pop();
     if (typeof one !== "object" || one === null) continue;
-    for (const member of Array.isArray(one) ? one : Object.values(one)) open.push(member);
+    for (const child of Array.isArray(one) ? one : Object.values(one)) open.push(child);
     if (!isJsonObject(one)) continue;
     for (const name of names) if (values.has(one[name])) one[name] = values.get(one[name]);
   }
@@ -87,7 +87,7 @@ export function parseJson(text: string, names: readonly string[]): unknown {
 }
 
 /** The text of each field of a valid JSON object; of duplicates, the last. */
-export function memberTexts(json: string): ReadonlyMap<string, string> {
+export function fieldTexts(json: string): ReadonlyMap<string, string> {
   const texts = new Map<string, string>();
   for (let at = json.indexOf('"'); at !== -1; ) {
     const nameEnd = stringEnd(json, at);
@@ -150,7 +150,7 @@ const ownDepthMax = 4;
  * U+FFFD: many programs reject JSON that contains one.
  */
 export function printJson(value: unknown): string {
-  const text = holdsText(value, ownDepthMax) ? printed(value) : JSON.stringify(value);
+  const text = holdsText(value, ownDepthMax) ? printVerbatim(value) : JSON.stringify(value);
   // JSON.stringify(undefined) returns undefined.
   return text?.includes("\\u") === true
     ? text.replace(surrogates, (found) => (found.length === halfLength ? "\ufffd" : found))
@@ -167,12 +167,12 @@ function holdsText(value: unknown, depth: number): boolean {
   return false;
 }
 
-function printed(value: unknown): string {
+function printVerbatim(value: unknown): string {
   if (value instanceof JsonText) return value.text;
   if (!holdsText(value, ownDepthMax)) return JSON.stringify(value);
-  if (Array.isArray(value)) return `[${value.map(printed).join(",")}]`;
-  const members = Object.entries(value as object).filter(([, member]) => member !== undefined);
-  return `{${members.map(([name, one]) => `${JSON.stringify(name)}:${printed(one)}`).join(",")}}`;
+  if (Array.isArray(value)) return `[${value.map(printVerbatim).join(",")}]`;
+  const entries = Object.entries(value as object).filter(([, child]) => child !== undefined);
+  return `{${entries.map(([name, one]) => `${JSON.stringify(name)}:${printVerbatim(one)}`).join(",")}}`;
 }
 
 /** An escaped backslash, a surrogate pair, or a lone surrogate. */

@@ -3,7 +3,7 @@ import { AssertionError } from "node:assert";
 import { LockdError } from "../api/errors.ts";
 import type { LockdCall } from "../api/lockd.ts";
 import type { Telemetry } from "../engine/ports/telemetry.ts";
-import { ClientGone, errorAnswer, StreamBroken } from "./http/exchange.ts";
+import { ClientGone, errorResponse, StreamBroken } from "./http/exchange.ts";
 
 interface Logged {
   readonly name: string;
@@ -39,7 +39,7 @@ export class CallLog {
       telemetry.error(sys, "http.stream.failure", { ...who, error: String(error.cause) });
       if (error.cause instanceof AssertionError) this.#onBug(error.cause);
     } else if (error instanceof LockdError) {
-      const { status, body } = errorAnswer(error);
+      const { status, body } = errorResponse(error);
       telemetry[routine ? "trace" : "debug"](sys, "http.request.failure", {
         ...who,
         status,

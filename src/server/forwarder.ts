@@ -32,7 +32,7 @@ const refusalBytesMax = 4_096;
 const idleMsMax = 30_000;
 
 /** A replaced owner may be frozen, so it gets only this long to finish its responses. */
-const lastAnswerMs = 3_000;
+const replacedOwnerGraceMs = 3_000;
 
 /** Headers that belong to one connection, and those that only this server may set. */
 const notPassedOn: ReadonlySet<string> = new Set([
@@ -82,12 +82,12 @@ export class Forwarder {
     const endpoint = owner.endpoints.find((one) => scheme.test(one));
     if (endpoint === undefined || !(await this.#servesThisStore(endpoint, owner))) return "unsent";
     if (exchange.response.destroyed) clientGone();
-    const sent = this.#open(exchange, endpoint, owner);
+    const outgoing = this.#open(exchange, endpoint, owner);
     const over = new AbortController();
-    const cut = (): void => void sent.destroy();
-    const cutSoon = (): void => void pause(this.#deps.clock, lastAnswerMs, over.signal).then(cut);
-    const answer = new Promise<http.IncomingMessage | undefined>((resolve, reject) => {
-      sent.once("response", resolve).on("error", () => resolve(undefined));
+    const cut = (): void => void outgoing.destroy();
+    const cutSoon = (): void => void pause(this.#deps.clock, replacedOwnerGraceMs, over.signal).then(cut);
+    const upstream = new Promise<http.IncomingMessage | undefined>((resolve, reject) => {
+      outgoing.once("response", resolve).on("error", () => resolve(undefined));
       // The request's body has stalled, and the client is still connected to receive that error.
       exchange.request.once("error", (error) => error instanceof LockdApiError && reject(error));
     });
@@ -95,11 +95,11 @@ export class Forwarder {
     owner.replaced.addEventListener("abort", cutSoon, { signal: over.signal });
     exchange.response.once("close", cut);
     try {
-      if (!(await this.#connected(sent))) return "unsent";
-      sendBody(exchange.request, sent, over.signal);
-      const begun = await answer;
-      if (begun === undefined) return "unanswered";
-      await relay(begun, exchange, owner);
+      if (!(await this.#connected(outgoing))) return "unsent";
+      sendBody(exchange.request, outgoing, over.signal);
+      const ownerResponse = await upstream;
+      if (ownerResponse === undefined) return "unanswered";
+      await relay(ownerResponse, exchange, owner);
       return "answered";
     } finally {
       exchange.response.off("close", cut);
@@ -124,9 +124,9 @@ export class Forwarder {
     const timer = this.#deps.clock.schedule(confirmMsMax, () => late.abort());
     const signal = AbortSignal.any([late.signal, owner.replaced]);
     try {
-      const sent = this.#request(endpoint, ownerPath(owner.writer) + renewalPath, { signal });
-      const [answer] = await once(sent.on("error", () => {}).end(), "response");
-      const { frame } = (await json(answer)) as { readonly frame?: unknown };
+      const outgoing = this.#request(endpoint, ownerPath(owner.writer) + renewalPath, { signal });
+      const [upstream] = await once(outgoing.on("error", () => {}).end(), "response");
+      const { frame } = (await json(upstream)) as { readonly frame?: unknown };
       if (typeof frame !== "number") throw new Error("the owner did not name its last frame");
       return await owner.hasFrame(frame, signal);
     } finally {
@@ -169,12 +169,12 @@ export class Forwarder {
   }
 
   /** Node sends nothing of a request before its first write, so a failure here is harmless. */
-  async #connected(sent: http.ClientRequest): Promise<boolean> {
+  async #connected(outgoing: http.ClientRequest): Promise<boolean> {
     const { promise, resolve } = Promise.withResolvers<boolean>();
     const timer = this.#deps.clock.schedule(connectMsMax, () => resolve(false));
-    sent.once("error", () => resolve(false));
-    sent.once("socket", (socket) => {
-      if (sent.reusedSocket) resolve(true);
+    outgoing.once("error", () => resolve(false));
+    outgoing.once("socket", (socket) => {
+      if (outgoing.reusedSocket) resolve(true);
       else socket.once("encrypted" in socket ? "secureConnect" : "connect", () => resolve(true));
     });
     return await promise.finally(() => timer.cancel());
@@ -189,18 +189,18 @@ function agentFor(bundle: ClientBundle | undefined): http.Agent {
   return new https.Agent({ ...options, ...tlsOptionsOf(bundle), ...checks });
 }
 
-function sendBody(request: HttpRequest, sent: http.ClientRequest, over: AbortSignal): void {
+function sendBody(request: HttpRequest, outgoing: http.ClientRequest, over: AbortSignal): void {
   // A truncated body must not look complete to the owner.
-  request.once("error", () => sent.destroy()).pipe(sent);
+  request.once("error", () => outgoing.destroy()).pipe(outgoing);
   // The owner may refuse a request before its body has begun.
-  if (!request.complete) sent.flushHeaders();
-  over.addEventListener("abort", () => request.unpipe(sent).resume());
+  if (!request.complete) outgoing.flushHeaders();
+  over.addEventListener("abort", () => request.unpipe(outgoing).resume());
   if (isHttp2(request)) return;
   // Pass a half-close on: it ends the client's waits, and only the owner knows which calls wait.
   const { socket } = request;
   const hangUp = (): void => {
-    if (sent.writableFinished) sent.socket?.end();
-    else sent.once("finish", hangUp);
+    if (outgoing.writableFinished) outgoing.socket?.end();
+    else outgoing.once("finish", hangUp);
   };
   if (socket.readableEnded) hangUp();
   else socket.once("end", hangUp);
@@ -208,35 +208,35 @@ function sendBody(request: HttpRequest, sent: http.ClientRequest, over: AbortSig
 }
 
 async function relay(
-  answer: http.IncomingMessage,
+  upstream: http.IncomingMessage,
   exchange: Exchange,
   { writer }: KnownOwner,
 ): Promise<void> {
   const { request, response } = exchange;
   if (response.destroyed) clientGone();
-  let left = Number(answer.headers["content-length"]);
-  const isShortRefusal = answer.statusCode === 404 && left <= refusalBytesMax;
-  const whole = isShortRefusal ? await buffer(answer).catch(clientGone) : undefined;
+  let left = Number(upstream.headers["content-length"]);
+  const isShortRefusal = upstream.statusCode === 404 && left <= refusalBytesMax;
+  const whole = isShortRefusal ? await buffer(upstream).catch(clientGone) : undefined;
   if (whole?.includes(ownerPath(writer))) {
     throw failure("node_passive", "another server answers at the address of the store's owner");
   }
   const hasTrailers = request.httpVersion !== "1.0";
-  const headers = pairsOf(answer.rawHeaders).filter(([name]) => {
+  const headers = pairsOf(upstream.rawHeaders).filter(([name]) => {
     const lower = name.toLowerCase();
     return !notPassedOn.has(lower) && (hasTrailers || lower !== "trailer");
   });
-  response.writeHead(answer.statusCode ?? 500, headers.flat());
+  response.writeHead(upstream.statusCode ?? 500, headers.flat());
   if (Number.isNaN(left)) response.flushHeaders();
   try {
-    for await (const chunk of whole === undefined ? (answer as AsyncIterable<Buffer>) : [whole]) {
+    for await (const chunk of whole === undefined ? (upstream as AsyncIterable<Buffer>) : [whole]) {
       left -= chunk.length;
       await (left === 0 ? exchange.end(chunk) : exchange.write(chunk));
     }
   } catch {
     clientGone();
   }
-  if (hasTrailers && answer.rawTrailers.length > 0)
-    response.addTrailers(pairsOf(answer.rawTrailers));
+  if (hasTrailers && upstream.rawTrailers.length > 0)
+    response.addTrailers(pairsOf(upstream.rawTrailers));
   response.end();
 }
 

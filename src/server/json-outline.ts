@@ -9,7 +9,7 @@ import * as scan from "../lql/json/scan-json.ts";
 import { bodyDepthMax } from "./limits.ts";
 
 /** Bytes of a string that are captured: enough for a namespace with every character escaped. */
-const keptBytesMax = 1024;
+const capturedBytesMax = 1024;
 
 export interface OutlineRules {
   readonly code: ErrorCode;
@@ -36,7 +36,7 @@ export class JsonOutline {
    */
   #resumeAt = -1;
   /** The beginning of an open string that may be the name or the value of `namespace`. */
-  #kept: Uint8Array | undefined;
+  #captured: Uint8Array | undefined;
   #isValue = false;
   #isNamespace = false;
 
@@ -69,7 +69,7 @@ export class JsonOutline {
     }
     if (first === scan.quoteByte) {
       const isWanted = onNamespace && this.#depth === 1 && (!this.#isValue || this.#isNamespace);
-      this.#kept = isWanted ? new Uint8Array(0) : undefined;
+      this.#captured = isWanted ? new Uint8Array(0) : undefined;
       return this.#string(bytes, at, at);
     }
     if (first !== scan.openBraceByte && first !== scan.openBracketByte) {
@@ -84,21 +84,21 @@ export class JsonOutline {
   #string(bytes: Uint8Array, begin: number, from: number): number {
     const end = scan.closingQuoteFrom(bytes, from, bytes.length);
     this.#resumeAt = end < bytes.length ? -1 : end - bytes.length;
-    if (this.#kept !== undefined) this.#keep(this.#kept, bytes.subarray(begin, end));
+    if (this.#captured !== undefined) this.#capture(this.#captured, bytes.subarray(begin, end));
     return end + 1;
   }
 
-  #keep(before: Uint8Array, bytes: Uint8Array): void {
-    const kept = Buffer.concat([before, bytes.subarray(0, keptBytesMax - before.length)]);
-    this.#kept = kept;
+  #capture(before: Uint8Array, bytes: Uint8Array): void {
+    const captured = Buffer.concat([before, bytes.subarray(0, capturedBytesMax - before.length)]);
+    this.#captured = captured;
     if (this.#resumeAt !== -1) return;
-    const text = orUndefined((): string => JSON.parse(`"${kept}"`));
+    const text = orUndefined((): string => JSON.parse(`"${captured}"`));
     if (!this.#isValue) this.#isNamespace = text === "namespace";
     else if (text !== undefined) this.#rules.onNamespace?.(text);
     // A valid body has few top-level fields, and each costs far more here than any other value.
-    this.#values += memberWeight;
+    this.#values += fieldWeight;
   }
 }
 
 /** The number of values that a top-level field counts as while `namespace` is searched for. */
-const memberWeight = 100;
+const fieldWeight = 100;

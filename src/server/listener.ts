@@ -62,9 +62,9 @@ export class Listener {
   close(): Promise<void> {
     return new Promise((resolve) => {
       // Repeated, because a connection that becomes idle later would stay open for minutes.
-      const looking = setInterval(() => this.#connections.closeIdle(), closePollMs);
+      const polling = setInterval(() => this.#connections.closeIdle(), closePollMs);
       this.server.close(() => {
-        clearInterval(looking);
+        clearInterval(polling);
         resolve();
       });
       this.#connections.closeIdle();
@@ -135,10 +135,10 @@ async function removeStaleSocket(path: string): Promise<void> {
   } catch {
     return;
   }
-  if (isSocket && !(await answers(path))) unlinkSync(path);
+  if (isSocket && !(await isListening(path))) unlinkSync(path);
 }
 
-function answers(path: string): Promise<boolean> {
+function isListening(path: string): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connect(path);
     socket.once("connect", () => {
@@ -153,7 +153,7 @@ function answers(path: string): Promise<boolean> {
  * Drops connections that send nothing. That does not block their address, because a TCP health
  * check behaves the same. Only the socket's byte count is read, so requests pass untouched.
  */
-export function probed(
+export function withProbeTimeout(
   inner: Connections,
   guard: ConnectionGuard,
   { clock, sparesLoopback }: { readonly clock: Clock; readonly sparesLoopback?: boolean },

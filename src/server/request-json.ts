@@ -2,7 +2,7 @@
 import { isInt64 } from "../api/decimals.ts";
 import type { ErrorCode } from "../api/error-registry.ts";
 import { failure, type LockdApiError } from "../api/errors.ts";
-import { isJsonObject, JsonText, keptJson, memberTexts } from "../api/json-text.ts";
+import { isJsonObject, JsonText, keptJson, fieldTexts } from "../api/json-text.ts";
 import { type AnyFields, type Field, type Json, rowsOf } from "../api/operations/fields.ts";
 import { isFrameBytes } from "../api/websocket/frame-bytes.ts";
 import { openBraceByte, ValueSkip } from "../lql/json/scan-json.ts";
@@ -29,20 +29,20 @@ export function decodeBody(text: string, fields: AnyFields, manner: Manner = {})
   const { known, free } = bodyFields(fields);
   let texts: ReadonlyMap<string, string> | undefined;
   const textOf = (name: string): string => {
-    texts ??= memberTexts(json);
+    texts ??= fieldTexts(json);
     return texts.get(name) ?? "";
   };
   if (!lenient && suspiciousNumber.test(json)) {
     for (const [name, field] of known) {
-      const member = value[name];
-      if (typeof member === "number" && !isFree(field))
-        value[name] = asWritten(member, textOf(name));
+      const parsed = value[name];
+      if (typeof parsed === "number" && !isFree(field))
+        value[name] = asWritten(parsed, textOf(name));
     }
   }
-  const members = checkedMembers(value, fields, manner);
+  const checked = checkFields(value, fields, manner);
   // Pass-through values belong to the caller and keep their original text.
-  for (const name of free) if (members[name] !== undefined) members[name] = keptJson(textOf(name));
-  return members;
+  for (const name of free) if (checked[name] !== undefined) checked[name] = keptJson(textOf(name));
+  return checked;
 }
 
 interface BodyFields {
@@ -71,7 +71,7 @@ function bodyFields(fields: AnyFields): BodyFields {
 }
 
 /** Validates a parsed object and modifies it in place. @throws as `decodeBody` */
-export function checkedMembers(values: Json, fields: AnyFields, manner: Manner): Json {
+export function checkFields(values: Json, fields: AnyFields, manner: Manner): Json {
   const { known } = bodyFields(fields);
   for (const name in values) {
     const field = known.get(name);
@@ -85,7 +85,7 @@ export function checkedMembers(values: Json, fields: AnyFields, manner: Manner):
     else if (!isOfKind(value, field)) throw wrongValue(name, value, field, manner);
     else if (field.of !== undefined) {
       const items = field.kind === "list" ? (value as Json[]) : [value as Json];
-      for (const item of items) checkedMembers(item, field.of, manner);
+      for (const item of items) checkFields(item, field.of, manner);
     }
   }
   return values;

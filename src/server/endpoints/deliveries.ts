@@ -41,7 +41,7 @@ async function sendBatch(
   exchange: Exchange,
   deliveries: readonly Delivery[],
 ): Promise<void> {
-  exchange.answeredId = deliveries[0]?.correlationId ?? exchange.answeredId;
+  exchange.responseCorrelationId = deliveries[0]?.correlationId ?? exchange.responseCorrelationId;
   const waiting = [...deliveries];
   try {
     if (exchange.response.destroyed) throw new ClientGone();
@@ -140,7 +140,7 @@ async function relay(
       if (writer.begun && !exchange.response.destroyed) return;
       throw exchange.waitSignal.reason;
     }
-    if (!writer.begun) exchange.answeredId = delivery.correlationId;
+    if (!writer.begun) exchange.responseCorrelationId = delivery.correlationId;
     await writer.write({ ...delivery, meta: deliveryMeta(delivery) });
   }
 }

@@ -25,11 +25,11 @@ import type { Exchange } from "../http/exchange.ts";
 import type { Query } from "../http/query-string.ts";
 import { collectText } from "../http/request-body.ts";
 import { bodyBytesMaxDefault } from "../limits.ts";
-import { checkedMembers, decodeBody, type Manner, withinLimits } from "../request-json.ts";
+import { checkFields, decodeBody, type Manner, withinLimits } from "../request-json.ts";
 import type { Route } from "./route.ts";
 
 /** Optional hooks of a plain route. */
-interface Steps<Answer> {
+interface Steps<Result> {
   /** Runs before any of the request is read. */
   readonly first?: (exchange: Exchange) => void;
   /** Runs between reading the request and calling the engine. */
@@ -37,7 +37,7 @@ interface Steps<Answer> {
   /** A retry with the same `X-Idempotency-Key` gets the cached first response. */
   readonly once?: boolean;
   /** Replaces `sendResult`. */
-  readonly send?: (exchange: Exchange, result: Answer) => void;
+  readonly send?: (exchange: Exchange, result: Result) => void;
 }
 
 /** The routes of a table, in order: those in `handWritten`, and derived ones for the rest. */
@@ -54,12 +54,12 @@ export function routesOf(
 }
 
 /** The route of a call whose request and response are both JSON. */
-export function plainRoute<Request, Answer>(
-  operation: PlainOperation<Request, Answer>,
-  { first, before, once, send }: Steps<Answer> = {},
+export function plainRoute<Request, Result>(
+  operation: PlainOperation<Request, Result>,
+  { first, before, once, send }: Steps<Result> = {},
 ): Route {
   const read = requestReader(operation);
-  const answers = new AnsweredOnce<Answer>();
+  const cache = new ResponseCache<Result>();
   return {
     operation: operation as unknown as AnyOperation,
     run: async (exchange) => {
@@ -69,7 +69,7 @@ export function plainRoute<Request, Answer>(
       await before?.();
       const key = once ? exchange.header("x-idempotency-key") : undefined;
       const run = () => operation.run(lockd, request, exchange);
-      const result = await answers.answer(key, request, run);
+      const result = await cache.answer(key, request, run);
       if (send === undefined) sendResult(exchange, operation, result);
       else send(exchange, result);
     },
@@ -77,26 +77,26 @@ export function plainRoute<Request, Answer>(
 }
 
 /** Sends a result as JSON, and those of its fields that are headers. */
-export function sendResult<Answer>(
+export function sendResult<Result>(
   exchange: Exchange,
-  { answer, bare }: Pick<Operation<never, Answer>, "answer" | "bare">,
-  result: Answer,
+  { answer, bare }: Pick<Operation<never, Result>, "answer" | "bare">,
+  result: Result,
 ): void {
   const json = writeFields(answer, result);
-  if (typeof json.correlation_id === "string") exchange.answeredId = json.correlation_id;
+  if (typeof json.correlation_id === "string") exchange.responseCorrelationId = json.correlation_id;
   exchange.json(200, printJson(json) + (bare ? "" : "\n"), headersOf(answer, result));
 }
 
 /** The JSON form of a result, for endpoints that write their headers by hand. */
-export function jsonOf<Answer>(
-  { answer }: Pick<Operation<never, Answer>, "answer">,
-  result: Answer,
+export function jsonOf<Result>(
+  { answer }: Pick<Operation<never, Result>, "answer">,
+  result: Result,
 ): string {
   return printJson(writeFields(answer, result));
 }
 
 /** The headers that are part of a result: a flat list of names and values. */
-export function headersOf<Answer>(fields: Fields<Answer>, result: Partial<Answer>): string[] {
+export function headersOf<Result>(fields: Fields<Result>, result: Partial<Result>): string[] {
   const headers: string[] = [];
   for (const { name, field } of rowsOf(fields)) {
     const header = field.header ?? field.orHeader;
@@ -166,13 +166,13 @@ export function bodyReader<Request>(
     const isEmpty = operation.mayBeEmpty === true && text.trim() === "";
     const body = isEmpty ? {} : decodeBody(text, fields, manner);
     const request: Json = {};
-    for (const row of rows) request[row.name] = memberOf(row, body, exchange);
+    for (const row of rows) request[row.name] = fieldValue(row, body, exchange);
     withinLimits(fields, request);
     return joinExact(fields, request, exchange.header(exactHeader)) as Request;
   };
 }
 
-function memberOf(row: Row, body: Readonly<Json>, exchange: Exchange): unknown {
+function fieldValue(row: Row, body: Readonly<Json>, exchange: Exchange): unknown {
   const { wire, header, field } = row;
   const { orQuery, inQuery, of } = field;
   if (header !== undefined) return headerOf(exchange, row);
@@ -188,7 +188,7 @@ function memberOf(row: Row, body: Readonly<Json>, exchange: Exchange): unknown {
 /** Reads a request from the arguments of a WebSocket packet. @throws invalid_body */
 export function requestOfFrame({ request: fields, operation }: FrameForm, args: unknown): Json {
   if (!isJsonObject(args)) throw failure("invalid_body", "the arguments must be one JSON object");
-  checkedMembers(args, fields, operation);
+  checkFields(args, fields, operation);
   const request: Json = {};
   for (const { name, wire, field } of rowsOf(fields)) {
     const value = args[wire];
@@ -216,8 +216,8 @@ export function headerFlag(exchange: Exchange, { orHeader = "" }: Field<unknown>
 function named(value: unknown, fields: AnyFields, within: string): unknown {
   if (value === undefined) return undefined;
   if (Array.isArray(value)) return value.map((item) => named(item, fields, within));
-  const members = rowsOf(fields).map((row) => [row.name, nested(value as Json, row, within)]);
-  return Object.fromEntries(members);
+  const entries = rowsOf(fields).map((row) => [row.name, nested(value as Json, row, within)]);
+  return Object.fromEntries(entries);
 }
 
 /** Reads a nested field. The engine reports missing top-level fields, but not nested ones. */
@@ -237,25 +237,25 @@ function nested(object: Json, { wire, field }: Row, within: string): unknown {
 }
 
 /** Cached responses for each operation; about 4 MB. */
-const answersMax = 10_000;
+const responsesMax = 10_000;
 
 /**
  * Caches the responses to ack, nack and extend for a retry with the same idempotency key. The
  * message itself cannot show that the first attempt succeeded: another consumer may have deleted it
  * or leased it again. The cache is in memory, so after a restart a retry fails like any stale call.
  */
-class AnsweredOnce<Answer> {
-  readonly #answers = new Map<string, Promise<Answer>>();
+class ResponseCache<Result> {
+  readonly #responses = new Map<string, Promise<Result>>();
 
   /** Calls `run` unless the same request with this key has succeeded or is still running. */
-  answer(key: string | undefined, request: unknown, run: () => Promise<Answer>): Promise<Answer> {
+  answer(key: string | undefined, request: unknown, run: () => Promise<Result>): Promise<Result> {
     if (!key) return run();
     const id = hash("sha256", printJson([key, request]), "base64");
-    const answer = this.#answers.get(id)?.catch(run) ?? run();
-    this.#answers.set(id, answer);
-    answer.catch(() => this.#answers.get(id) === answer && this.#answers.delete(id));
-    if (this.#answers.size > answersMax)
-      this.#answers.delete(this.#answers.keys().next().value ?? "");
+    const answer = this.#responses.get(id)?.catch(run) ?? run();
+    this.#responses.set(id, answer);
+    answer.catch(() => this.#responses.get(id) === answer && this.#responses.delete(id));
+    if (this.#responses.size > responsesMax)
+      this.#responses.delete(this.#responses.keys().next().value ?? "");
     return answer;
   }
 }

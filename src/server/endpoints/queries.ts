@@ -28,7 +28,7 @@ async function query(exchange: Exchange): Promise<void> {
   const { request, returns } = await askedQuery(exchange);
   const { queries } = exchange.lockdFor(queryCalls.keys, request);
   if (returns === "documents") {
-    await answerDocuments(exchange, await queries.documents(request, exchange));
+    await sendDocuments(exchange, await queries.documents(request, exchange));
     return;
   }
   const result = await queries.keys(request, exchange);
@@ -40,7 +40,7 @@ async function query(exchange: Exchange): Promise<void> {
  * Headers are sent with the first row, so an earlier failure is an ordinary error response. After
  * that the router cuts the connection, so that a truncated page cannot pass for a complete one.
  */
-async function answerDocuments(exchange: Exchange, documents: QueryDocuments): Promise<void> {
+async function sendDocuments(exchange: Exchange, documents: QueryDocuments): Promise<void> {
   const { response } = exchange;
   const rows = documents[Symbol.asyncIterator]();
   const writer = rowWriter(exchange);
@@ -132,8 +132,8 @@ async function askedQuery(exchange: Exchange) {
 }
 
 function bodyOf(text: string) {
-  const members = text.trim() === "" ? {} : objectOf(text);
-  const { namespace, cursor, limit, selector, fields, return: mode } = members;
+  const parsed = text.trim() === "" ? {} : objectOf(text);
+  const { namespace, cursor, limit, selector, fields, return: mode } = parsed;
   return {
     namespace: textOf("namespace", namespace),
     cursor: textOf("cursor", cursor),

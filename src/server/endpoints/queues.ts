@@ -33,7 +33,7 @@ async function enqueue(exchange: Exchange): Promise<void> {
     const json = writeFields(queueCalls.enqueue.answer, result);
     // `duplicate` is sent only to clients that gave a dedupe key; older clients do not know it.
     if (request.dedupeKey === undefined) json.duplicate = undefined;
-    exchange.answeredId = result.correlationId;
+    exchange.responseCorrelationId = result.correlationId;
     exchange.json(200, `${JSON.stringify(json)}\n`, []);
   } finally {
     await body.return?.();
@@ -71,7 +71,7 @@ async function showDeadLetter(exchange: Exchange): Promise<void> {
   const request = await readShow(exchange);
   const { queues } = exchange.lockdFor(queueCalls.deadLetter, request);
   const { letter, payload } = await queues.deadLetter(request, exchange);
-  exchange.answeredId = letter.correlationId;
+  exchange.responseCorrelationId = letter.correlationId;
   const writer = new DeliveryWriter(exchange);
   const json = { letter: writeFields(queueCalls.deadLetter.answer, letter) };
   const { payloadBytes, payloadContentType } = letter;

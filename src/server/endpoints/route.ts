@@ -1,6 +1,6 @@
 import { failure } from "../../api/errors.ts";
 import type { AnyOperation } from "../../api/operations/operation.ts";
-import { type Exchange, errorAnswer } from "../http/exchange.ts";
+import { type Exchange, errorResponse } from "../http/exchange.ts";
 
 /** The handler of one call of the operation table. */
 export interface Route {
@@ -56,6 +56,6 @@ export function methodNotAllowed(exchange: Exchange, allow: string): void {
   exchange.request.resume();
   const method = exchange.request.method ?? "";
   const detail = `${method.slice(0, 20)} is not allowed here; use ${allow}`;
-  const { status, body } = errorAnswer(failure("method_not_allowed", detail));
+  const { status, body } = errorResponse(failure("method_not_allowed", detail));
   exchange.json(status, JSON.stringify(body), ["Allow", allow]);
 }

@@ -62,7 +62,7 @@ export class Exchange implements LockdCall, AnswerReader {
   readonly timeoutMs = undefined;
   readonly caller: Caller | undefined;
   /** The correlation id of the response: the request's, or that of the message concerned. */
-  answeredId: string;
+  responseCorrelationId: string;
   readonly #server: Serving;
   /** True once the call's access rule has been checked, whatever the result. */
   #asked = false;
@@ -83,7 +83,7 @@ export class Exchange implements LockdCall, AnswerReader {
     this.request = deps.request;
     this.response = deps.response;
     this.correlationId = deps.correlationId;
-    this.answeredId = deps.correlationId;
+    this.responseCorrelationId = deps.correlationId;
     this.query = new Query(deps.search);
     this.#server = deps.server;
     this.caller = deps.server.callerOf(deps.request);
@@ -280,7 +280,7 @@ export class Exchange implements LockdCall, AnswerReader {
     if (!this.#asked && status < 400) {
       throw new AssertionError({ message: "answered without asking the call's access rule" });
     }
-    const all = ["X-Correlation-Id", this.answeredId, ...headers];
+    const all = ["X-Correlation-Id", this.responseCorrelationId, ...headers];
     if (length !== undefined) all.push("Content-Length", String(length));
     // Caches store only the responses to GET and HEAD.
     const isKept = this.request.method === "GET" || this.request.method === "HEAD";
@@ -299,7 +299,7 @@ function hungUp(): Error {
 }
 
 /** The response for a failure. Only API errors give details; others must not leak internals. */
-export function errorAnswer(error: unknown) {
+export function errorResponse(error: unknown) {
   const body: Record<string, string | number> = {};
   const headers: string[] = [];
   if (!(error instanceof LockdApiError)) {
@@ -323,11 +323,11 @@ export function errorAnswer(error: unknown) {
 
 /** Sends an error response, or cuts the connection if the response has already begun. */
 export function sendError(exchange: Exchange, error: unknown): void {
-  const answer = errorAnswer(error);
+  const reply = errorResponse(error);
   // A failure that concerns a message carries that message's correlation id.
   if (error instanceof LockdError && error.correlationId !== undefined) {
-    exchange.answeredId = error.correlationId;
+    exchange.responseCorrelationId = error.correlationId;
   }
   if (exchange.response.headersSent) exchange.breakOff();
-  else exchange.json(answer.status, printJson(answer.body), answer.headers);
+  else exchange.json(reply.status, printJson(reply.body), reply.headers);
 }

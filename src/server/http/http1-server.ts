@@ -4,7 +4,7 @@ import type { Connections } from "../listener.ts";
 import type { Router } from "../router.ts";
 import { offerWire } from "../websocket/upgrade.ts";
 import { Pipelines } from "./pipelines.ts";
-import { answerRefusals } from "./refusals.ts";
+import { handleClientErrors } from "./refusals.ts";
 
 /** Serves HTTP/1.1 on connections that a `Listener` has accepted. */
 export function http1Server(
@@ -32,7 +32,7 @@ export function http1Server(
   // Clients may half-close and wait for their response (`nc -N`). Without this untyped Node option,
   // the pending response would be discarded.
   Object.assign(server, { httpAllowHalfOpen: true });
-  answerRefusals(server, router, pipelines);
+  handleClientErrors(server, router, pipelines);
   const retireWires = offerWire(server, { router, pipelines, callsMax: wireCallsMax });
   // Only from this event on does Node track connections, for the header timeout and for closing.
   server.emit("listening");

@@ -8,10 +8,10 @@ import type { Socket } from "node:net";
 import { failure, type LockdError } from "../../api/errors.ts";
 import { headerBytesMax, headersTimeoutMs, lingerMs } from "../limits.ts";
 import type { Router } from "../router.ts";
-import { errorAnswer } from "./exchange.ts";
+import { errorResponse } from "./exchange.ts";
 import type { Pipelines } from "./pipelines.ts";
 
-export function answerRefusals(server: Server, router: Router, pipelines: Pipelines): void {
+export function handleClientErrors(server: Server, router: Router, pipelines: Pipelines): void {
   // After an error the parser reports every further chunk too; respond only once.
   const refused = new WeakSet<Socket>();
   server.on("clientError", (error: NodeJS.ErrnoException, stream) => {
@@ -80,7 +80,7 @@ function refuse(
     readonly request?: IncomingMessage["headers"];
   },
 ): void {
-  const { status, body } = errorAnswer(why.error);
+  const { status, body } = errorResponse(why.error);
   const json = Buffer.from(JSON.stringify(body));
   const headers = ["X-Correlation-Id", router.correlationIdFor(why.request?.["x-correlation-id"])];
   headers.push("Content-Type", "application/json", ...(why.headers ?? []));

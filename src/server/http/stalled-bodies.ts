@@ -65,8 +65,8 @@ function watchBody(request: HttpRequest, response: HttpResponse, clock: Clock, i
     checks += 1;
     const now = { checks, bytes: bytesRead() };
     // An event stream has no use for a body, and HTTP/2 clients often leave theirs open.
-    const isAnswering = response.headersSent && !response.writableFinished;
-    const isAwaited = request.readableFlowing === true && !isAnswering;
+    const isResponding = response.headersSent && !response.writableFinished;
+    const isAwaited = request.readableFlowing === true && !isResponding;
     if (!isAwaited || now.bytes > lastByte.bytes) lastByte = now;
     if (!isAwaited || now.bytes >= lastGrowth.bytes + trickle.bytesMin) lastGrowth = now;
     if (checks - lastByte.checks >= checksPerTimeout) fail(`stood still for ${idleMs / 1000} s`);

@@ -16,7 +16,7 @@ import type { RequestObserver } from "../observe/request-observer.ts";
 import type { LockdMetrics } from "./lockd-metrics.ts";
 
 /** Counts a finished call; `response` is undefined after an error. */
-export type Meter = (request: unknown, answer: unknown, ms: number) => void;
+export type Meter = (request: unknown, response: unknown, ms: number) => void;
 
 export type CallMeters = ReturnType<typeof callMeters>;
 
@@ -40,18 +40,18 @@ export function callMeters(metrics: LockdMetrics) {
   };
 }
 
-const resultOf = (answer: unknown): string => (answer === undefined ? "error" : "success");
+const resultOf = (response: unknown): string => (response === undefined ? "error" : "success");
 
 function leaseMeter(
   metrics: LockdMetrics,
   verb: "acquire" | "keepalive" | "release",
   kind?: string,
 ): Meter {
-  return (request, answer, ms) => {
+  return (request, response, ms) => {
     const { namespace = "", key = "" } = request as KeyAddress;
     const labels = {
       lockd_namespace: namespace,
-      lockd_lease_result: resultOf(answer),
+      lockd_lease_result: resultOf(response),
       lockd_lease_kind: kind ?? (isQueueStateKey(key as Key) ? "queue_state" : "lock"),
     };
     metrics.count(`lockd.lease.${verb}`, 1, labels);
@@ -60,17 +60,17 @@ function leaseMeter(
 }
 
 function queueMeters(metrics: LockdMetrics): Readonly<Record<string, Meter>> {
-  const enqueue: Meter = (request, answer, ms) => {
-    if (answer === undefined) return;
+  const enqueue: Meter = (request, response, ms) => {
+    if (response === undefined) return;
     const { namespace, queue } = request as QueueAddress;
     const labels = metrics.queueLabels(namespace, queue);
     metrics.count("lockd.queue.enqueue", 1, labels);
-    metrics.count("lockd.queue.enqueue.bytes", (answer as EnqueueResult).payloadBytes, labels);
+    metrics.count("lockd.queue.enqueue.bytes", (response as EnqueueResult).payloadBytes, labels);
     metrics.observe("lockd.queue.enqueue.duration_ms", ms, labels);
   };
-  const dequeue: Meter = (request, answer, ms) => {
-    if (answer === undefined) return;
-    const deliveries = answer as readonly Delivery[];
+  const dequeue: Meter = (request, response, ms) => {
+    if (response === undefined) return;
+    const deliveries = response as readonly Delivery[];
     const labels = deliveryLabels(metrics, request as QueueAddress, deliveries[0]);
     metrics.observe("lockd.queue.dequeue.duration_ms", ms, labels);
     for (const delivery of deliveries) countDelivery(metrics, request as QueueAddress, delivery);
@@ -101,18 +101,18 @@ function countDelivery(metrics: LockdMetrics, at: QueueAddress, delivery: Delive
 
 function attachmentMeters(metrics: LockdMetrics): Readonly<Record<string, Meter>> {
   const meter =
-    <Answer>(
+    <Result>(
       verb: "attach" | "list" | "retrieve" | "delete" | "delete_all",
-      countContents?: (answer: Answer, labels: MeasureLabels) => void,
+      countContents?: (response: Result, labels: MeasureLabels) => void,
     ): Meter =>
-    (request, answer, ms) => {
+    (request, response, ms) => {
       const labels = {
         lockd_namespace: (request as KeyAddress).namespace ?? "",
-        lockd_attachment_result: resultOf(answer),
+        lockd_attachment_result: resultOf(response),
       };
       metrics.count(`lockd.attachments.${verb}`, 1, labels);
       metrics.observe(`lockd.attachments.${verb}.duration_ms`, ms, labels);
-      if (answer !== undefined) countContents?.(answer as Answer, labels);
+      if (response !== undefined) countContents?.(response as Result, labels);
     };
   return {
     attach: meter("attach", ({ attachment, noop }: AttachResult, labels) =>
@@ -173,10 +173,10 @@ export function meteredStoreCalls(metrics: LockdMetrics) {
     const from = performance.now();
     let result = "error";
     try {
-      const answer = await run();
-      result = verb === "apply" ? (answer as ApplyResult).kind : "success";
+      const response = await run();
+      result = verb === "apply" ? (response as ApplyResult).kind : "success";
       if (result === "applied") result = "success";
-      return answer;
+      return response;
     } finally {
       metrics.observe("lockd.storage.duration_ms", performance.now() - from, operation);
       const labels = { ...operation, lockd_storage_result: result };

@@ -27,7 +27,7 @@ export interface RunningMetrics {
  */
 export async function startMetrics(options: MetricsOptions): Promise<RunningMetrics> {
   const { metrics, telemetry, ready } = options;
-  const answer = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
+  const respond = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
     request.resume();
     const path = (request.url ?? "/").split("?")[0];
     if (path === "/healthz") response.writeHead(200).end();
@@ -40,7 +40,7 @@ export async function startMetrics(options: MetricsOptions): Promise<RunningMetr
     }
   };
   const server = createServer({ headersTimeout: headersTimeoutMs }, (request, response) => {
-    answer(request, response).catch((error: unknown) => {
+    respond(request, response).catch((error: unknown) => {
       telemetry.warn("observability.telemetry.exporter", "metrics.scrape.failed", {
         error: String(error),
       });

@@ -38,12 +38,12 @@ export class HttpPeers implements Peers {
     for (const endpoint of this.#links.keys()) this.#drop(endpoint);
   }
 
-  async call<Request, Answer>(
+  async call<Request, Result>(
     endpoint: string,
-    operation: PlainOperation<Request, Answer>,
+    operation: PlainOperation<Request, Result>,
     request: Request,
     call: PeerCall,
-  ): Promise<Answer> {
+  ): Promise<Result> {
     if (this.#isClosed) throw new LockdTransportError("transport", "this server has stopped");
     const needed = permissionsFor(operation, request);
     const isServers = needed.some((one) => "role" in one && one.role === "server");
@@ -85,7 +85,7 @@ class Link {
   readonly #endpoint: string;
   readonly #credentials: PeerCredentials | undefined;
   readonly #carriers: Readonly<Record<keyof PeerCredentials, HttpTransport>>;
-  #hasAnswered = false;
+  #hasResponded = false;
   #refused: { readonly error: Error; readonly untilMs: number } | undefined;
 
   constructor(endpoint: string, credentials: PeerCredentials | undefined, httpTimeoutMs: number) {
@@ -103,18 +103,18 @@ class Link {
     this.#carriers = { server: carrier("server"), coordinator: carrier("coordinator") };
   }
 
-  async call<Answer>(
+  async call<Result>(
     role: keyof PeerCredentials,
     { timeoutMs, signal }: PeerCall,
-    send: (carrier: HttpTransport, call: PeerCall) => Promise<Answer>,
-  ): Promise<Answer> {
+    send: (carrier: HttpTransport, call: PeerCall) => Promise<Result>,
+  ): Promise<Result> {
     const carrier = this.#carriers[role];
     const { clock } = carrier.options;
     if (clock.monotonicMs() < (this.#refused?.untilMs ?? -Infinity)) throw this.#refused?.error;
     try {
-      const answer = await send(carrier, { timeoutMs: Math.max(1, timeoutMs), signal });
-      this.#hasAnswered = true;
-      return answer;
+      const response = await send(carrier, { timeoutMs: Math.max(1, timeoutMs), signal });
+      this.#hasResponded = true;
+      return response;
     } catch (error) {
       throw this.#failed(error, role);
     }
@@ -126,15 +126,15 @@ class Link {
   }
 
   #failed(error: unknown, role: keyof PeerCredentials): unknown {
-    const isFirstContact = !this.#hasAnswered;
+    const isFirstContact = !this.#hasResponded;
     if (error instanceof LockdApiError) {
-      this.#hasAnswered = true;
+      this.#hasResponded = true;
       // The error may be passed on to a client, so it must lose this call's correlation id.
       const { code, detail, status, leaderEndpoint, retryAfterMs, endpoint, operation } = error;
       const details = { status, leaderEndpoint, retryAfterMs, endpoint, operation };
       return apiErrorOf(code, detail, details);
     }
-    if (error instanceof LockdTransportError) this.#hasAnswered = false;
+    if (error instanceof LockdTransportError) this.#hasResponded = false;
     const held = this.#credentials?.[role];
     const refusal = error instanceof LockdTransportError ? error.cause : undefined;
     if (!(refusal instanceof TlsRefusal) || held === undefined) return error;

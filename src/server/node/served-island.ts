@@ -121,9 +121,9 @@ export class ServedIsland {
   readonly #peers: Peers = {
     call: async (endpoint, operation, request, call) => {
       try {
-        const answer = await this.#http.call(endpoint, operation, request, call);
+        const response = await this.#http.call(endpoint, operation, request, call);
         this.#failures.delete(endpoint);
-        return answer;
+        return response;
       } catch (error) {
         this.#failed(endpoint, error);
         throw error;

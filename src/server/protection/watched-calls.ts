@@ -22,17 +22,17 @@ type Call = (...args: readonly unknown[]) => unknown;
 export function watchedLockd(lockd: ServedLockd, watchers: Watchers): ServedLockd {
   const { queues, attachments, queries } = lockd;
   const { shedder, meters } = watchers;
-  return replacing(lockd, {
+  return withOverrides(lockd, {
     ...watchedCalls(watchers, lockd, keyCalls, meters?.keys),
-    queues: replacing(queues, {
+    queues: withOverrides(queues, {
       ...watchedCalls(watchers, queues, queueCalls, meters?.queues),
       subscribe: watchedSubscribe(watchers, queues),
     }),
-    attachments: replacing(
+    attachments: withOverrides(
       attachments,
       watchedCalls(watchers, attachments, attachmentCalls, meters?.attachments),
     ),
-    queries: replacing(queries, watchedCalls(watchers, queries, queryCalls)),
+    queries: withOverrides(queries, watchedCalls(watchers, queries, queryCalls)),
     beginDrain(graceMs: number): void {
       shedder?.endPacing();
       lockd.beginDrain(graceMs);
@@ -41,14 +41,14 @@ export function watchedLockd(lockd: ServedLockd, watchers: Watchers): ServedLock
 }
 
 /** `target` with `overrides`. Other properties are inherited from a proxy, which is slower. */
-function replacing<Target extends object>(target: Target, members: object): Target {
+function withOverrides<Target extends object>(target: Target, overrides: object): Target {
   const rest = new Proxy(target, {
     get(_target, name) {
       const value: unknown = Reflect.get(target, name, target);
       return typeof value === "function" ? value.bind(target) : value;
     },
   });
-  return Object.setPrototypeOf(members, rest);
+  return Object.setPrototypeOf(overrides, rest);
 }
 
 function watchedCalls(
@@ -62,31 +62,31 @@ function watchedCalls(
     // Some table entries, such as dequeueWithState, have no method of their own.
     if (load === undefined || typeof call !== "function") return [];
     return [
-      [name, watched(watchers, call.bind(target) as Call, { load, neverShed }, meters[name])],
+      [name, watchCall(watchers, call.bind(target) as Call, { load, neverShed }, meters[name])],
     ];
   });
   return Object.fromEntries(methods);
 }
 
 /** A call is not in flight while it is paced, or pacing would keep itself engaged. */
-function watched(watchers: Watchers, run: Call, kind: PacedKind, meter: Meter | undefined): Call {
+function watchCall(watchers: Watchers, run: Call, kind: PacedKind, meter: Meter | undefined): Call {
   const { inFlight, shedder } = watchers;
   const { load } = kind;
   return async (...args) => {
     const from = meter === undefined ? 0 : performance.now();
-    let answer: unknown;
+    let response: unknown;
     try {
       const paced = shedder?.pace(kind, args[0] as object, args.at(-1) as LockdCall | undefined);
       if (paced !== undefined) await paced;
       inFlight.enter(load);
       try {
-        answer = await run(...args);
-        return answer;
+        response = await run(...args);
+        return response;
       } finally {
         inFlight.leave(load);
       }
     } finally {
-      meter?.(args[0], answer, performance.now() - from);
+      meter?.(args[0], response, performance.now() - from);
     }
   };
 }

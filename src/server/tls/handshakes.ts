@@ -19,7 +19,7 @@ const handshakeMsMax = 10_000;
 const issuersMax = 8;
 
 /** Clients recognise this sentence; Go servers send the same. */
-const notTlsAnswer =
+const notTlsResponse =
   "HTTP/1.0 400 Bad Request\r\nConnection: close\r\n\r\n" +
   "Client sent an HTTP request to an HTTPS server.\n";
 
@@ -98,7 +98,7 @@ export class Handshakes {
     // An HTTP request begins with its method, a TLS record with a control character.
     if (/[A-Z]/.test(first.toString("latin1", 0, 1))) {
       this.#noteRefusal("the client speaks plain HTTP; it needs https://", socket.remoteAddress);
-      endLingering(socket, notTlsAnswer);
+      endLingering(socket, notTlsResponse);
     } else {
       socket.unshift(first);
       // A client that leaves in mid-handshake is not waited for.

@@ -13,7 +13,7 @@ import {
   windowDefault,
 } from "../../api/websocket/protocol.ts";
 import { requestOfFrame } from "../endpoints/from-table.ts";
-import { ClientGone, errorAnswer } from "../http/exchange.ts";
+import { ClientGone, errorResponse } from "../http/exchange.ts";
 import type { ObservedRequest } from "../observe/request-observer.ts";
 import type { OpenCall, Router } from "../router.ts";
 import type { FrameRoute, RoutedCall } from "./routes.ts";
@@ -117,12 +117,12 @@ export class FrameCall implements RoutedCall, AnswerReader, OpenCall {
   run(route: FrameRoute, args: unknown): Promise<void> {
     const { router } = this.#deps;
     router.lastActivityAt = performance.now();
-    if (router.observer === undefined) return this.#answer(route, args, undefined);
+    if (router.observer === undefined) return this.#respond(route, args, undefined);
     const observed = this.#observed(route);
-    return router.observer.request(observed, () => this.#answer(route, args, observed));
+    return router.observer.request(observed, () => this.#respond(route, args, observed));
   }
 
-  async #answer(route: FrameRoute, args: unknown, observed: ObservedRequest | undefined) {
+  async #respond(route: FrameRoute, args: unknown, observed: ObservedRequest | undefined) {
     const { router, session } = this.#deps;
     const { operation } = route.form;
     const startedAt = router.lastActivityAt;
@@ -198,7 +198,7 @@ export class FrameCall implements RoutedCall, AnswerReader, OpenCall {
       session.end(this.id, `[${this.id}]`);
       return;
     }
-    const { status, body } = errorAnswer(error);
+    const { status, body } = errorResponse(error);
     this.#status = status;
     // A failure that concerns a message carries that message's correlation id.
     const cid = (error instanceof LockdError && error.correlationId) || this.correlationId;

@@ -29,8 +29,8 @@ export interface FrameRoute {
 }
 
 /** Pairs an operation with its handler. The request has `body` if the call sends one. */
-function by<Request, Answer>(
-  operation: Operation<Request, Answer>,
+function by<Request, Result>(
+  operation: Operation<Request, Result>,
   run: Run<Request & { readonly body: Uint8Array }>,
 ): [object, Run<never>] {
   return [operation, run];
