@@ -8,7 +8,7 @@ import type { Exchange } from "../../src/server/http/exchange.ts";
 import { JsonOutline } from "../../src/server/json-outline.ts";
 import * as limits from "../../src/server/limits.ts";
 import { everyRoute } from "../../src/server/router.ts";
-import { frameRoutes } from "../../src/server/websocket/routes.ts";
+import { webSocketRoutes } from "../../src/server/websocket/routes.ts";
 import { messageCallsMax, messageValuesMax } from "../../src/server/websocket/session.ts";
 import { RawWire } from "../support/raw-wire.ts";
 import { fc } from "../support/seeded-fc.ts";
@@ -123,7 +123,7 @@ describe("a text that is too long is refused in every field", () => {
 
   test("of a frame", async () => {
     const wire = await RawWire.open((await tlsStory()).url, presenting(user) as object);
-    for (const [name, { form }] of frameRoutes) {
+    for (const [name, { form }] of webSocketRoutes) {
       for (const { wire: field } of textsOf(form.request)) {
         const { detail } = await wire.call(name, { [field]: tooLong });
         expect(detail, name).toContain(`"${field}" is far too long`);

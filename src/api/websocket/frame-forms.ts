@@ -67,7 +67,7 @@ const differences = new Map<AnyOperation, Difference>([
 ]);
 
 /** These responses may be of any length. The calls between islands use only HTTP too. */
-const onlyByHttp = new Set<AnyOperation>([
+const httpOnlyCalls = new Set<AnyOperation>([
   queryCalls.keys,
   queryCalls.documents,
   queueCalls.deadLetter,
@@ -75,10 +75,10 @@ const onlyByHttp = new Set<AnyOperation>([
 ]);
 
 /** The calls that can be made over a WebSocket. */
-export const framedCalls: ReadonlySet<AnyOperation> = new Set(
+export const webSocketCalls: ReadonlySet<AnyOperation> = new Set(
   [keyCalls, queueCalls, attachmentCalls, queryCalls, observationCalls, txnCalls]
     .flatMap((table) => Object.values<AnyOperation>(table))
-    .filter((operation) => !onlyByHttp.has(operation)),
+    .filter((operation) => !httpOnlyCalls.has(operation)),
 );
 
 const forms = new Map<object, FrameForm>();
@@ -86,7 +86,7 @@ const forms = new Map<object, FrameForm>();
 /** Undefined for a call that can be made only over HTTP. */
 export function frameFormOf(operation: object): FrameForm | undefined {
   let form = forms.get(operation);
-  if (form === undefined && framedCalls.has(operation as AnyOperation)) {
+  if (form === undefined && webSocketCalls.has(operation as AnyOperation)) {
     form = derive(operation as AnyOperation);
     forms.set(operation, form);
   }
@@ -96,13 +96,13 @@ export function frameFormOf(operation: object): FrameForm | undefined {
 function derive(operation: AnyOperation): FrameForm {
   const { name, method = "POST", sends } = operation;
   const { answer = operation.answer, streams = false } = differences.get(operation) ?? {};
-  const isShared = [...framedCalls].some((other) => other.name === name && other !== operation);
-  const request = mapFields(operation.request, (field) => inArguments(field, method !== "POST"));
+  const isShared = [...webSocketCalls].some((other) => other.name === name && other !== operation);
+  const request = mapFields(operation.request, (field) => requestField(field, method !== "POST"));
   return {
     name: isShared ? `${name}.${method.toLowerCase()}` : name,
     operation,
     request: sends === undefined ? request : { ...request, body },
-    answer: mapFields(answer, inResult),
+    answer: mapFields(answer, responseField),
     streams,
   };
 }
@@ -114,12 +114,12 @@ function mapFields(fields: is.AnyFields, change: (field: AnyField) => AnyField):
 }
 
 /** What HTTP sends as text may be text in a packet too; values invalid in a header are refused. */
-function inArguments(given: AnyField, isInAddress: boolean): AnyField {
+function requestField(given: AnyField, isInUrl: boolean): AnyField {
   const { header, inQuery, ignored: _ignored, ...field } = given;
-  const isText = isInAddress || header !== undefined || inQuery === true;
+  const isText = isInUrl || header !== undefined || inQuery === true;
   if (!isText && field.orHeader === undefined) return field;
   if (field.kind !== "string") return { ...field, orText: true };
-  const name = header ?? (isInAddress ? undefined : field.orHeader);
+  const name = header ?? (isInUrl ? undefined : field.orHeader);
   return name === undefined ? field : { ...field, sent: (value) => headerValue(name, value) };
 }
 
@@ -157,6 +157,6 @@ function isOfType(value: unknown, { kind, words }: AnyField): boolean {
   }
 }
 
-function inResult({ header: _header, ...field }: AnyField): AnyField {
+function responseField({ header: _header, ...field }: AnyField): AnyField {
   return field;
 }

@@ -55,39 +55,39 @@ export const callersMembers = ["attributes", "last_error"];
 /** The packets of a WebSocket message; undefined if it is malformed. */
 export function messagesIn(text: string): readonly WebSocketMessage[] | undefined {
   try {
-    const frames = parseJson(text, callersMembers);
-    return Array.isArray(frames) && frames.every(isFrame) ? frames : undefined;
+    const packets = parseJson(text, callersMembers);
+    return Array.isArray(packets) && packets.every(isPacket) ? packets : undefined;
   } catch {
     return undefined;
   }
 }
 
-function isFrame(value: unknown): value is WebSocketMessage {
+function isPacket(value: unknown): value is WebSocketMessage {
   return Array.isArray(value) && Number.isSafeInteger(value[0]) && value[0] >= 0;
 }
 
 /** Batches the packets of one tick into one WebSocket message, and so into one write. */
 export class Outbox {
   readonly #send: (message: string) => void;
-  #frames = "";
+  #packets = "";
 
   constructor(send: (message: string) => void) {
     this.#send = send;
   }
 
   /** `packet` is JSON text. */
-  add(frame: string): void {
-    if (this.#frames === "") {
-      this.#frames = frame;
+  add(packet: string): void {
+    if (this.#packets === "") {
+      this.#packets = packet;
       process.nextTick(this.flush);
-    } else this.#frames += `,${frame}`;
-    if (this.#frames.length >= frameLengthMax) this.flush();
+    } else this.#packets += `,${packet}`;
+    if (this.#packets.length >= frameLengthMax) this.flush();
   }
 
   readonly flush = (): void => {
-    if (this.#frames === "") return;
-    const message = `[${this.#frames}]`;
-    this.#frames = "";
+    if (this.#packets === "") return;
+    const message = `[${this.#packets}]`;
+    this.#packets = "";
     this.#send(message);
   };
 }

@@ -186,7 +186,7 @@ function fieldValue(row: Row, body: Readonly<Json>, exchange: Exchange): unknown
 }
 
 /** Reads a request from the arguments of a WebSocket packet. @throws invalid_body */
-export function requestOfFrame({ request: fields, operation }: FrameForm, args: unknown): Json {
+export function requestOfPacket({ request: fields, operation }: FrameForm, args: unknown): Json {
   if (!isJsonObject(args)) throw failure("invalid_body", "the arguments must be one JSON object");
   checkFields(args, fields, operation);
   const request: Json = {};

@@ -44,7 +44,7 @@ interface Serving {
   readonly lockd: ServedLockd;
   readonly cluster: Cluster;
   readonly gate?: Gate | undefined;
-  readonly hasWire?: boolean;
+  readonly hasWebSocket?: boolean;
   /** Undefined on a listener without TLS, where everything is allowed. */
   callerOf(request: HttpRequest): Caller | undefined;
   endOfTurn(): Promise<void>;
@@ -67,7 +67,7 @@ export class Exchange implements LockdCall, AnswerReader {
   /** True once the call's access rule has been checked, whatever the result. */
   #asked = false;
   /** Only clients that ask get the header that announces the WebSocket protocol. */
-  readonly #announcesWire: boolean;
+  readonly #announcesWebSocket: boolean;
   #abort: AbortController | undefined;
   #waitAbort: AbortController | undefined;
   /** When the pending write began; undefined if the client has read everything. */
@@ -87,7 +87,7 @@ export class Exchange implements LockdCall, AnswerReader {
     this.query = new Query(deps.search);
     this.#server = deps.server;
     this.caller = deps.server.callerOf(deps.request);
-    this.#announcesWire = deps.server.hasWire === true && webSocketHeader in deps.request.headers;
+    this.#announcesWebSocket = deps.server.hasWebSocket === true && webSocketHeader in deps.request.headers;
   }
 
   /** True if the client has left. Node also destroys a request that was merely read to its end. */
@@ -287,7 +287,7 @@ export class Exchange implements LockdCall, AnswerReader {
     if (isKept && !headers.includes("Cache-Control")) all.push("Cache-Control", "no-store");
     // Checked only now: the request may have been waiting since before the drain began.
     if (this.#server.draining) all.push("Shutdown-Imminent", "true");
-    if (this.#announcesWire) all.push(webSocketHeader, webSocketProtocol);
+    if (this.#announcesWebSocket) all.push(webSocketHeader, webSocketProtocol);
     return all;
   }
 }

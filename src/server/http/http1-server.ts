@@ -2,7 +2,7 @@ import { createServer, type IncomingMessage, type ServerResponse } from "node:ht
 import { headerBytesMax, headerLinesMax, headersTimeoutMs, idleConnectionMs } from "../limits.ts";
 import type { Connections } from "../listener.ts";
 import type { Router } from "../router.ts";
-import { offerWire } from "../websocket/upgrade.ts";
+import { offerWebSocket } from "../websocket/upgrade.ts";
 import { Pipelines } from "./pipelines.ts";
 import { handleClientErrors } from "./refusals.ts";
 
@@ -10,7 +10,7 @@ import { handleClientErrors } from "./refusals.ts";
 export function http1Server(
   router: Router,
   handle: (request: IncomingMessage, response: ServerResponse) => void,
-  wireCallsMax: number | undefined,
+  webSocketCallsMax: number | undefined,
 ): Connections {
   const pipelines = new Pipelines();
   const server = createServer(
@@ -33,7 +33,7 @@ export function http1Server(
   // the pending response would be discarded.
   Object.assign(server, { httpAllowHalfOpen: true });
   handleClientErrors(server, router, pipelines);
-  const retireWires = offerWire(server, { router, pipelines, callsMax: wireCallsMax });
+  const retireWebSockets = offerWebSocket(server, { router, pipelines, callsMax: webSocketCallsMax });
   // Only from this event on does Node track connections, for the header timeout and for closing.
   server.emit("listening");
   return {
@@ -41,7 +41,7 @@ export function http1Server(
     closeIdle() {
       // Closes the idle connections, and stops the tracking's timer.
       server.close();
-      retireWires();
+      retireWebSockets();
     },
   };
 }

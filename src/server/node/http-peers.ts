@@ -13,7 +13,7 @@ export interface PeerCredentials {
 }
 
 /** After a peer refuses the TLS handshake, calls to it fail at once for this long. */
-const refusedMs = 30_000;
+const refusalBackoffMs = 30_000;
 
 /** Time for calls in flight to finish when their connections are closed. */
 const closeTimeoutMs = 1_000;
@@ -46,8 +46,8 @@ export class HttpPeers implements Peers {
   ): Promise<Result> {
     if (this.#isClosed) throw new LockdTransportError("transport", "this server has stopped");
     const needed = permissionsFor(operation, request);
-    const isServers = needed.some((one) => "role" in one && one.role === "server");
-    return await this.#linkTo(endpoint).call(isServers ? "server" : "coordinator", call, (to, at) =>
+    const needsServerRole = needed.some((one) => "role" in one && one.role === "server");
+    return await this.#linkTo(endpoint).call(needsServerRole ? "server" : "coordinator", call, (to, at) =>
       to.call(operation, request, at, { persistent: false }),
     );
   }
@@ -84,12 +84,12 @@ export class HttpPeers implements Peers {
 class Link {
   readonly #endpoint: string;
   readonly #credentials: PeerCredentials | undefined;
-  readonly #carriers: Readonly<Record<keyof PeerCredentials, HttpTransport>>;
+  readonly #transports: Readonly<Record<keyof PeerCredentials, HttpTransport>>;
   #hasResponded = false;
-  #refused: { readonly error: Error; readonly untilMs: number } | undefined;
+  #refusal: { readonly error: Error; readonly untilMs: number } | undefined;
 
   constructor(endpoint: string, credentials: PeerCredentials | undefined, httpTimeoutMs: number) {
-    const carrier = (role: keyof PeerCredentials) =>
+    const transport = (role: keyof PeerCredentials) =>
       new HttpTransport({
         wire: "never",
         endpoints: endpoint,
@@ -100,32 +100,32 @@ class Link {
       });
     this.#endpoint = endpoint;
     this.#credentials = credentials;
-    this.#carriers = { server: carrier("server"), coordinator: carrier("coordinator") };
+    this.#transports = { server: transport("server"), coordinator: transport("coordinator") };
   }
 
   async call<Result>(
     role: keyof PeerCredentials,
     { timeoutMs, signal }: PeerCall,
-    send: (carrier: HttpTransport, call: PeerCall) => Promise<Result>,
+    send: (transport: HttpTransport, call: PeerCall) => Promise<Result>,
   ): Promise<Result> {
-    const carrier = this.#carriers[role];
-    const { clock } = carrier.options;
-    if (clock.monotonicMs() < (this.#refused?.untilMs ?? -Infinity)) throw this.#refused?.error;
+    const transport = this.#transports[role];
+    const { clock } = transport.options;
+    if (clock.monotonicMs() < (this.#refusal?.untilMs ?? -Infinity)) throw this.#refusal?.error;
     try {
-      const response = await send(carrier, { timeoutMs: Math.max(1, timeoutMs), signal });
+      const response = await send(transport, { timeoutMs: Math.max(1, timeoutMs), signal });
       this.#hasResponded = true;
       return response;
     } catch (error) {
-      throw this.#failed(error, role);
+      throw this.#translateError(error, role);
     }
   }
 
   /** Never rejects. */
   async close(): Promise<void> {
-    await Promise.allSettled(Object.values(this.#carriers).map((carrier) => carrier.close()));
+    await Promise.allSettled(Object.values(this.#transports).map((transport) => transport.close()));
   }
 
-  #failed(error: unknown, role: keyof PeerCredentials): unknown {
+  #translateError(error: unknown, role: keyof PeerCredentials): unknown {
     const isFirstContact = !this.#hasResponded;
     if (error instanceof LockdApiError) {
       this.#hasResponded = true;
@@ -135,19 +135,19 @@ class Link {
       return apiErrorOf(code, detail, details);
     }
     if (error instanceof LockdTransportError) this.#hasResponded = false;
-    const held = this.#credentials?.[role];
+    const credentials = this.#credentials?.[role];
     const refusal = error instanceof LockdTransportError ? error.cause : undefined;
-    if (!(refusal instanceof TlsRefusal) || held === undefined) return error;
-    const message = `no TLS connection to ${this.#endpoint}: ${inServersWords(refusal, held)}`;
+    if (!(refusal instanceof TlsRefusal) || credentials === undefined) return error;
+    const message = `no TLS connection to ${this.#endpoint}: ${explainRefusal(refusal, credentials)}`;
     const explained = new LockdTransportError("tls_fatal", message, { cause: refusal });
-    const untilMs = this.#carriers[role].options.clock.monotonicMs() + refusedMs;
-    if (isFirstContact && refusal.by !== undefined) this.#refused = { error: explained, untilMs };
+    const untilMs = this.#transports[role].options.clock.monotonicMs() + refusalBackoffMs;
+    if (isFirstContact && refusal.by !== undefined) this.#refusal = { error: explained, untilMs };
     return explained;
   }
 }
 
 /** Explains a TLS refusal between islands, where the advice for clients would be wrong. */
-function inServersWords(refusal: TlsRefusal, { identity, source }: Credentials): string {
+function explainRefusal(refusal: TlsRefusal, { identity, source }: Credentials): string {
   const { by, message, cause } = refusal;
   const trust = (from: string, to: string): string =>
     `run 'lockd tc ca-export' ${from} and 'lockd tc trust add' ${to}, then send SIGHUP ${to}`;

@@ -12,18 +12,18 @@ import {
   type MessageContext,
   windowDefault,
 } from "../../api/websocket/protocol.ts";
-import { requestOfFrame } from "../endpoints/from-table.ts";
+import { requestOfPacket } from "../endpoints/from-table.ts";
 import { ClientGone, errorResponse } from "../http/exchange.ts";
 import type { ObservedRequest } from "../observe/request-observer.ts";
 import type { OpenCall, Router } from "../router.ts";
-import type { FrameRoute, RoutedCall } from "./routes.ts";
+import type { WebSocketRoute, RoutedCall } from "./routes.ts";
 
 /** What a call uses of its connection. Packets are JSON text. */
 export interface CallSession {
   /** True once the connection accepts no new calls. */
   readonly isRetired: boolean;
   /** True while the client does not read what it is sent. */
-  readonly isClogged: boolean;
+  readonly isCongested: boolean;
   send(packet: string): void;
   /** Sends the last packet of the call with this id. */
   end(id: number, packet: string): void;
@@ -39,7 +39,7 @@ interface CallDependencies {
   readonly session: CallSession;
 }
 
-export class FrameCall implements RoutedCall, AnswerReader, OpenCall {
+export class WebSocketCall implements RoutedCall, AnswerReader, OpenCall {
   readonly id: number;
   readonly correlationId: string;
   readonly caller: Caller | undefined;
@@ -51,10 +51,10 @@ export class FrameCall implements RoutedCall, AnswerReader, OpenCall {
   #isCancelled = false;
   /** Items of a stream that the client still has room for. */
   #window: number;
-  #onRoom: (() => void) | undefined;
+  #wake: (() => void) | undefined;
   /** Since when the stream has waited for room. */
   #stalledSince: number | undefined;
-  #isCut = false;
+  #isEvicted = false;
   /** The status that HTTP would have sent, for metrics and traces. */
   #status = 200;
 
@@ -87,13 +87,13 @@ export class FrameCall implements RoutedCall, AnswerReader, OpenCall {
   cancel(): void {
     this.#isCancelled = true;
     this.#abort?.abort(new ClientGone());
-    this.#onRoom?.();
+    this.#wake?.();
   }
 
   /** Lets a stream send `count` more items. Also wakes a waiting stream, even for 0. */
-  widen(count: number): void {
+  addWindow(count: number): void {
     this.#window += count;
-    this.#onRoom?.();
+    this.#wake?.();
   }
 
   get reader(): AnswerReader {
@@ -105,8 +105,8 @@ export class FrameCall implements RoutedCall, AnswerReader, OpenCall {
   }
 
   breakOff(): void {
-    this.#isCut = true;
-    this.#onRoom?.();
+    this.#isEvicted = true;
+    this.#wake?.();
   }
 
   haStatus(): HaStatus | undefined {
@@ -114,15 +114,15 @@ export class FrameCall implements RoutedCall, AnswerReader, OpenCall {
   }
 
   /** Runs the call and responds, as `Router.handle` does for HTTP; never rejects. */
-  run(route: FrameRoute, args: unknown): Promise<void> {
+  run(route: WebSocketRoute, args: unknown): Promise<void> {
     const { router } = this.#deps;
     router.lastActivityAt = performance.now();
     if (router.observer === undefined) return this.#respond(route, args, undefined);
-    const observed = this.#observed(route);
+    const observed = this.#observedRequest(route);
     return router.observer.request(observed, () => this.#respond(route, args, observed));
   }
 
-  async #respond(route: FrameRoute, args: unknown, observed: ObservedRequest | undefined) {
+  async #respond(route: WebSocketRoute, args: unknown, observed: ObservedRequest | undefined) {
     const { router, session } = this.#deps;
     const { operation } = route.form;
     const startedAt = router.lastActivityAt;
@@ -136,7 +136,7 @@ export class FrameCall implements RoutedCall, AnswerReader, OpenCall {
         throw failure("use_http", "this server does not own its store");
       }
       if (this.#isCancelled) throw new ClientGone();
-      await router.runAsOwner(observed, () => this.#carryOut(route, args));
+      await router.runAsOwner(observed, () => this.#execute(route, args));
       router.log.completed(operation, this, this.#status, startedAt);
     } catch (error) {
       this.fail(error);
@@ -146,9 +146,9 @@ export class FrameCall implements RoutedCall, AnswerReader, OpenCall {
     }
   }
 
-  async #carryOut({ form, run }: FrameRoute, args: unknown): Promise<void> {
+  async #execute({ form, run }: WebSocketRoute, args: unknown): Promise<void> {
     const { router, session, context } = this.#deps;
-    const whole = requestOfFrame(form, args);
+    const whole = requestOfPacket(form, args);
     const request = joinExact(form.request, whole, context.exact_seconds) as never;
     this.caller?.require(permissionsFor(form.operation, request));
     const result = await run(router.lockd, request, this);
@@ -162,11 +162,11 @@ export class FrameCall implements RoutedCall, AnswerReader, OpenCall {
     const { session } = this.#deps;
     session.send(`[${this.id},null]`);
     try {
-      if (!(await this.#goesOn())) return;
+      if (!(await this.#waitForWindow())) return;
       for await (const item of items) {
         session.send(`[${this.id},${printJson(writeFields(fields, item))}]`);
         this.#window -= 1;
-        if (!(await this.#goesOn())) return;
+        if (!(await this.#waitForWindow())) return;
       }
     } finally {
       await items.close?.();
@@ -176,13 +176,13 @@ export class FrameCall implements RoutedCall, AnswerReader, OpenCall {
   }
 
   /** Waits for room; false if the stream is to end. A slow reader must not hold up a shutdown. */
-  async #goesOn(): Promise<boolean> {
+  async #waitForWindow(): Promise<boolean> {
     const { session } = this.#deps;
-    while (!this.#isCancelled && (this.#window <= 0 || session.isClogged)) {
+    while (!this.#isCancelled && (this.#window <= 0 || session.isCongested)) {
       if (session.isRetired) return false;
       this.#stalledSince ??= performance.now();
-      await new Promise<void>((resolve) => (this.#onRoom = resolve));
-      if (this.#isCut) {
+      await new Promise<void>((resolve) => (this.#wake = resolve));
+      if (this.#isEvicted) {
         const detail = "the stream was not read, and another call needed its place";
         throw failure("overloaded", detail, { retryAfterMs: 1_000 });
       }
@@ -207,7 +207,7 @@ export class FrameCall implements RoutedCall, AnswerReader, OpenCall {
     session.end(this.id, `[${this.id},null,${json}]`);
   }
 
-  #observed({ form: { operation } }: FrameRoute): ObservedRequest {
+  #observedRequest({ form: { operation } }: WebSocketRoute): ObservedRequest {
     const { traceparent, tracestate, baggage } = this.#deps.context;
     const text = (value: unknown) => (typeof value === "string" ? value : undefined);
     return {

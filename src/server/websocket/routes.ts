@@ -10,7 +10,7 @@ import { observationCalls } from "../../api/operations/observation.ts";
 import type { AnyPlainOperation, Operation } from "../../api/operations/operation.ts";
 import { queueCalls } from "../../api/operations/queues.ts";
 import type { Delivery, DeliveryStream, DequeueRequest, ServedQueues } from "../../api/queues.ts";
-import { type FrameForm, framedCalls, frameFormOf } from "../../api/websocket/frame-forms.ts";
+import { type FrameForm, webSocketCalls, frameFormOf } from "../../api/websocket/frame-forms.ts";
 import { frameBodyBytesMax } from "../../api/websocket/protocol.ts";
 import { ClientGone } from "../http/exchange.ts";
 
@@ -23,74 +23,74 @@ export interface RoutedCall extends LockdCall {
 /** Resolves with the result, or with the items of a stream. */
 type Run<Request> = (lockd: ServedLockd, request: Request, call: RoutedCall) => Promise<unknown>;
 
-export interface FrameRoute {
+export interface WebSocketRoute {
   readonly form: FrameForm;
   readonly run: Run<never>;
 }
 
 /** Pairs an operation with its handler. The request has `body` if the call sends one. */
-function by<Request, Result>(
+function handler<Request, Result>(
   operation: Operation<Request, Result>,
   run: Run<Request & { readonly body: Uint8Array }>,
 ): [object, Run<never>] {
   return [operation, run];
 }
 
-const byHand = new Map([
-  by(keyCalls.acquire, async (lockd, request, call) => {
+const handWritten = new Map([
+  handler(keyCalls.acquire, async (lockd, request, call) => {
     const grant = await lockd.acquire(request, call);
     const { state } = grant;
     // The client reads a long state with a call of its own.
     const isLong = state !== undefined && !(state.body instanceof Uint8Array);
     return isLong ? { ...grant, state: undefined } : grant;
   }),
-  by(keyCalls.get, async (lockd, request, call) => {
+  handler(keyCalls.get, async (lockd, request, call) => {
     const state = await lockd.get(request, call);
     return { ...state, body: await shortBody(state.body, state.size) };
   }),
-  by(keyCalls.update, (lockd, request, call) => lockd.update(request, request.body, call)),
-  by(keyCalls.mutate, (lockd, request, call) =>
+  handler(keyCalls.update, (lockd, request, call) => lockd.update(request, request.body, call)),
+  handler(keyCalls.mutate, (lockd, request, call) =>
     lockd.mutate({ ...request, mutations: request.mutations ?? [] }, call),
   ),
-  by(attachmentCalls.attach, ({ attachments }, request, call) =>
+  handler(attachmentCalls.attach, ({ attachments }, request, call) =>
     attachments.attach(request, request.body, call),
   ),
-  by(attachmentCalls.retrieve, async ({ attachments }, request, call) => {
+  handler(attachmentCalls.retrieve, async ({ attachments }, request, call) => {
     const { attachment, body } = await attachments.retrieve(request, call);
     return { attachment, body: await shortBody(body, attachment.size) };
   }),
-  by(queueCalls.enqueue, ({ queues }, request, call) =>
+  handler(queueCalls.enqueue, ({ queues }, request, call) =>
     queues.enqueue(request, request.body, call),
   ),
-  by(queueCalls.dequeue, ({ queues }, request, call) => dequeue(queues, request, call)),
-  by(queueCalls.dequeueWithState, ({ queues }, request, call) =>
+  handler(queueCalls.dequeue, ({ queues }, request, call) => dequeue(queues, request, call)),
+  handler(queueCalls.dequeueWithState, ({ queues }, request, call) =>
     dequeue(queues, { ...request, withState: true }, call),
   ),
-  by(queueCalls.subscribe, ({ queues }, request, call) => subscribe(queues, request, call)),
-  by(queueCalls.subscribeWithState, ({ queues }, request, call) =>
+  handler(queueCalls.subscribe, ({ queues }, request, call) => subscribe(queues, request, call)),
+  handler(queueCalls.subscribeWithState, ({ queues }, request, call) =>
     subscribe(queues, { ...request, withState: true }, call),
   ),
-  by(queueCalls.nack, async ({ queues }, request, call) => {
+  handler(queueCalls.nack, async ({ queues }, request, call) => {
     // The subscription that the client has just closed must not lease the message again.
     await setImmediate();
     return await queues.nack(request, call);
   }),
-  by(queueCalls.watch, ({ queues }, request, call) => queues.watch(request, call)),
-  by(observationCalls.overview, async ({ observation }, request, call) => ({
+  handler(queueCalls.watch, ({ queues }, request, call) => queues.watch(request, call)),
+  handler(observationCalls.overview, async ({ observation }, request, call) => ({
     ...(await observation.overview(request, call)),
     mode: "server",
     ha: call.haStatus(),
   })),
-  by(observationCalls.changes, ({ observation }, request, call) =>
+  handler(observationCalls.changes, ({ observation }, request, call) =>
     observation.changes(request, call),
   ),
 ]);
 
 /** The routes by the names that calls have in packets. */
-export const frameRoutes: ReadonlyMap<string, FrameRoute> = new Map(
-  [...framedCalls].map((operation) => {
+export const webSocketRoutes: ReadonlyMap<string, WebSocketRoute> = new Map(
+  [...webSocketCalls].map((operation) => {
     const form = frameFormOf(operation);
-    const run = byHand.get(operation) ?? (operation as Partial<AnyPlainOperation>).run;
+    const run = handWritten.get(operation) ?? (operation as Partial<AnyPlainOperation>).run;
     if (!form || !run) throw new RangeError(`nothing answers the frame ${operation.name}`);
     return [form.name, { form, run }];
   }),
@@ -114,7 +114,7 @@ async function dequeue(
   request: DequeueRequest,
   call: RoutedCall,
 ): Promise<{ readonly deliveries: readonly Delivery[] }> {
-  return { deliveries: await sendable(queues, await queues.dequeue(checked(request), call), call) };
+  return { deliveries: await loadPayloads(queues, await queues.dequeue(checkFlags(request), call), call) };
 }
 
 async function subscribe(
@@ -122,12 +122,12 @@ async function subscribe(
   request: DequeueRequest,
   call: RoutedCall,
 ): Promise<DeliveryStream> {
-  const stream = await queues.subscribe(checked(request), call);
+  const stream = await queues.subscribe(checkFlags(request), call);
   return {
     async *[Symbol.asyncIterator]() {
       for await (const delivery of stream) {
         if (delivery.payload instanceof Uint8Array && !call.signal.aborted) yield delivery;
-        else yield* await sendable(queues, [delivery], call);
+        else yield* await loadPayloads(queues, [delivery], call);
       }
     },
     close: () => stream.close(),
@@ -137,13 +137,13 @@ async function subscribe(
 /**
  * Packets allow text for fields that are headers in HTTP, but the engine would read it as false.
  */
-function checked(request: DequeueRequest): DequeueRequest {
+function checkFlags(request: DequeueRequest): DequeueRequest {
   if (typeof request.txnBound !== "string" && typeof request.txnLocal !== "string") return request;
   throw failure("invalid_body", "txn_bound and txn_local must be true or false");
 }
 
 /** The deliveries with their payloads in memory. @throws ClientGone, or a payload's read error */
-async function sendable(
+async function loadPayloads(
   queues: ServedQueues,
   page: readonly Delivery[],
   call: RoutedCall,

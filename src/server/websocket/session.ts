@@ -18,8 +18,8 @@ import { BusyMap } from "../../platform/bytes/busy-map.ts";
 import { checkOutline } from "../json-outline.ts";
 import { idleConnectionMs, lingerMs } from "../limits.ts";
 import type { Router } from "../router.ts";
-import { type CallSession, FrameCall } from "./call.ts";
-import { frameRoutes } from "./routes.ts";
+import { type CallSession, WebSocketCall } from "./call.ts";
+import { webSocketRoutes } from "./routes.ts";
 
 /** With this many bytes unsent, calls and streams pause until the client has read them. */
 const unsentBytesMax = 4 * 1024 * 1024;
@@ -46,22 +46,22 @@ interface SessionDependencies {
 
 class WebSocketSession implements CallSession {
   isRetired = false;
-  isClogged = false;
+  isCongested = false;
   readonly #deps: SessionDependencies;
-  readonly #calls = new BusyMap<number, FrameCall>();
+  readonly #calls = new BusyMap<number, WebSocketCall>();
   readonly #outbox = new Outbox((message) => this.#write(message));
   /** The messages that arrived in this turn of the event loop. */
   #unread: Buffer[] = [];
   #unreadBytes = 0;
   #isOver = false;
-  #saidDraining = false;
+  #hasAnnouncedDrain = false;
 
   constructor(deps: SessionDependencies) {
     this.#deps = deps;
     const { webSocket, request, callsMax } = deps;
-    webSocket.on("message", (data: Buffer) => this.#arrived(data));
+    webSocket.on("message", (data: Buffer) => this.#receive(data));
     // Each ping gets a pong, which adds to the unsent bytes.
-    webSocket.on("ping", () => this.#holdIfClogged());
+    webSocket.on("ping", () => this.#applyBackpressure());
     const gone = (): void => {
       this.#readAll();
       this.#abandon();
@@ -73,12 +73,12 @@ class WebSocketSession implements CallSession {
     this.#notify({ calls_max: callsMax });
   }
 
-  send(frame: string): void {
-    if (this.#deps.router.draining && !this.#saidDraining) {
-      this.#saidDraining = true;
+  send(packet: string): void {
+    if (this.#deps.router.draining && !this.#hasAnnouncedDrain) {
+      this.#hasAnnouncedDrain = true;
       this.#notify({ draining: true });
     }
-    this.#outbox.add(frame);
+    this.#outbox.add(packet);
   }
 
   /** Begins no more calls, and closes once the open ones are over. */
@@ -94,7 +94,7 @@ class WebSocketSession implements CallSession {
     this.#outbox.add(JSON.stringify([0, notice]));
   }
 
-  #arrived(message: Buffer): void {
+  #receive(message: Buffer): void {
     if (this.#unread.push(message) === 1) void this.#deps.router.endOfTurn().then(this.#readAll);
     this.#unreadBytes += message.length;
     if (this.#unreadBytes >= turnBytesMax) this.#deps.webSocket.pause();
@@ -102,23 +102,23 @@ class WebSocketSession implements CallSession {
 
   readonly #readAll = (): void => {
     for (const message of this.#unread.splice(0)) if (!this.#isOver) this.#read(message);
-    if (this.#unreadBytes >= turnBytesMax && !this.isClogged) this.#deps.webSocket.resume();
+    if (this.#unreadBytes >= turnBytesMax && !this.isCongested) this.#deps.webSocket.resume();
     this.#unreadBytes = 0;
   };
 
   /** Undefined for a message that is not an array of packets, or exceeds a limit. */
-  #framesOf(message: Buffer): readonly WebSocketMessage[] | undefined {
-    const frames = orUndefined(() => {
+  #packetsOf(message: Buffer): readonly WebSocketMessage[] | undefined {
+    const packets = orUndefined(() => {
       checkOutline(message, { code: "invalid_body", valuesMax: messageValuesMax });
       return messagesIn(message.toString());
     });
-    const calls = frames?.filter(([, what]) => typeof what === "string").length ?? 0;
-    return calls <= Math.max(messageCallsMax, this.#deps.callsMax) ? frames : undefined;
+    const calls = packets?.filter(([, action]) => typeof action === "string").length ?? 0;
+    return calls <= Math.max(messageCallsMax, this.#deps.callsMax) ? packets : undefined;
   }
 
   #read(message: Buffer): void {
-    const frames = this.#framesOf(message);
-    const isValid = frames?.every((frame) => this.#isOver || this.#take(frame));
+    const packets = this.#packetsOf(message);
+    const isValid = packets?.every((packet) => this.#isOver || this.#dispatch(packet));
     if (isValid) return;
     this.#outbox.flush();
     this.#abandon();
@@ -130,22 +130,22 @@ class WebSocketSession implements CallSession {
   }
 
   /** False for a malformed packet. */
-  #take([id, what, args, context = {}]: WebSocketMessage): boolean {
+  #dispatch([id, action, args, context = {}]: WebSocketMessage): boolean {
     const open = this.#calls.get(id);
-    if (what === undefined) open?.cancel();
-    else if (Number.isSafeInteger(what)) open?.widen(what as number);
+    if (action === undefined) open?.cancel();
+    else if (Number.isSafeInteger(action)) open?.addWindow(action as number);
     else {
-      const isCall = id > 0 && typeof what === "string" && isJsonObject(context);
+      const isCall = id > 0 && typeof action === "string" && isJsonObject(context);
       if (!isCall || open !== undefined) return false;
       const { router, request } = this.#deps;
-      const call = new FrameCall({ id, context, request, router, session: this });
-      this.#begin(call, what, args);
+      const call = new WebSocketCall({ id, context, request, router, session: this });
+      this.#begin(call, action, args);
     }
     return true;
   }
 
-  #begin(call: FrameCall, name: string, args: unknown): void {
-    const route = frameRoutes.get(name);
+  #begin(call: WebSocketCall, name: string, args: unknown): void {
+    const route = webSocketRoutes.get(name);
     const { callsMax } = this.#deps;
     if (route === undefined) {
       call.fail(failure("use_http", `no frame is named "${name.slice(0, 60)}"`));
@@ -158,8 +158,8 @@ class WebSocketSession implements CallSession {
     }
   }
 
-  end(id: number, frame: string): void {
-    this.send(frame);
+  end(id: number, packet: string): void {
+    this.send(packet);
     this.#calls.delete(id);
     if (this.isRetired) this.#closeIfDone();
   }
@@ -179,23 +179,23 @@ class WebSocketSession implements CallSession {
   #write(message: string): void {
     if (this.#isOver) return;
     this.#deps.webSocket.send(message);
-    this.#holdIfClogged();
+    this.#applyBackpressure();
   }
 
-  #holdIfClogged(): void {
+  #applyBackpressure(): void {
     const { webSocket, request } = this.#deps;
-    if (this.isClogged || webSocket.bufferedAmount < unsentBytesMax) return;
-    this.isClogged = true;
+    if (this.isCongested || webSocket.bufferedAmount < unsentBytesMax) return;
+    this.isCongested = true;
     webSocket.pause();
     request.socket.once("drain", () => {
-      this.isClogged = false;
+      this.isCongested = false;
       webSocket.resume();
       this.#wakeStreams();
     });
   }
 
   #wakeStreams(): void {
-    for (const call of this.#calls.values()) call.widen(0);
+    for (const call of this.#calls.values()) call.addWindow(0);
   }
 }
 

@@ -17,14 +17,14 @@ interface UpgradeDependencies {
 }
 
 /** Lets `server` upgrade to WebSocket. @returns a function that closes those connections gently */
-export function offerWire(server: Server, { router, pipelines, callsMax }: UpgradeDependencies) {
+export function offerWebSocket(server: Server, { router, pipelines, callsMax }: UpgradeDependencies) {
   // Before Node.js 22.21 a listener would get every upgrade, and `h2c` could not be ignored.
   if (!("shouldUpgradeCallback" in server)) return (): void => {};
   let loading: Promise<WebSocketEndpoint> | undefined;
   let isClosing = false;
-  router.hasWire = true;
+  router.hasWebSocket = true;
   server.shouldUpgradeCallback = (request: IncomingMessage): boolean =>
-    asksForWire(request) &&
+    asksForWebSocket(request) &&
     router.targetOf(request) === webSocketPath &&
     pipelines.isFree(request.socket) &&
     foreignOrigin(request) === undefined &&
@@ -35,15 +35,15 @@ export function offerWire(server: Server, { router, pipelines, callsMax }: Upgra
     loading ??= import("./session.ts").then(
       ({ WebSocketEndpoint }) => new WebSocketEndpoint(router, callsMax || callsMaxDefault),
     );
-    loading.then((wire) => wire.accept(request, socket, head)).catch(() => socket.destroy());
+    loading.then((endpoint) => endpoint.accept(request, socket, head)).catch(() => socket.destroy());
   });
   return (): void => {
     isClosing = true;
-    loading?.then((wire) => wire.retire()).catch(() => {});
+    loading?.then((endpoint) => endpoint.retire()).catch(() => {});
   };
 }
 
-function asksForWire({ method, httpVersion, headers }: IncomingMessage): boolean {
+function asksForWebSocket({ method, httpVersion, headers }: IncomingMessage): boolean {
   if (method !== "GET" || httpVersion !== "1.1") return false;
   if ("content-length" in headers || "transfer-encoding" in headers) return false;
   const protocols = headers["sec-websocket-protocol"]?.split(",").map((one) => one.trim());

@@ -5,7 +5,7 @@ import { failure } from "../../../src/api/errors.ts";
 import type { ChangeEvent } from "../../../src/api/observation.ts";
 import { ownerPath } from "../../../src/api/owner-path.ts";
 import type { Gate } from "../../../src/server/gate.ts";
-import { frameRoutes } from "../../../src/server/websocket/routes.ts";
+import { webSocketRoutes } from "../../../src/server/websocket/routes.ts";
 import { startObservedServer } from "../../support/observed-server.ts";
 import { RawWire } from "../../support/raw-wire.ts";
 import { startRealServer } from "../../support/real-server.ts";
@@ -96,7 +96,7 @@ describe("calls", () => {
       new URL("../../../docs/reference/websocket.md", import.meta.url),
       "utf8",
     );
-    expect([...frameRoutes.keys()].filter((name) => !page.includes(`\`${name}\``))).toEqual([]);
+    expect([...webSocketRoutes.keys()].filter((name) => !page.includes(`\`${name}\``))).toEqual([]);
   });
 });
 
