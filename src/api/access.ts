@@ -53,14 +53,14 @@ export function isAllowed(caller: Caller | undefined, needed: readonly Permissio
 }
 
 /** Anything with an access rule. */
-export interface Ruled<Request> {
+export interface AccessRule<Request> {
   /** Access to the request's namespace, or a function. An empty list allows everybody. */
   readonly access: Access | ((request: Request) => readonly Permission[]);
 }
 
 /** The permissions that a request needs. */
 export function permissionsFor<Request>(
-  { access }: Ruled<Request>,
+  { access }: AccessRule<Request>,
   request: Request,
 ): readonly Permission[] {
   if (typeof access === "function") return access(request);

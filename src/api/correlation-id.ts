@@ -12,17 +12,17 @@ export function isValidCorrelationId(text: string): boolean {
 }
 
 /** The trimmed id of a request or response; undefined if it is missing or invalid. */
-export function acceptedCorrelationId(given: string | undefined): string | undefined {
-  return given !== undefined && isValidCorrelationId(given) ? given.trim() : undefined;
+export function acceptedCorrelationId(text: string | undefined): string | undefined {
+  return text !== undefined && isValidCorrelationId(text) ? text.trim() : undefined;
 }
 
 /**
  * The caller's id, trimmed for sending; undefined if none was given.
  * @throws LockdConfigError if it is invalid
  */
-export function callerCorrelationId(given: string | undefined): string | undefined {
-  const id = acceptedCorrelationId(given);
-  if (id !== undefined || given === undefined) return id;
+export function callerCorrelationId(text: string | undefined): string | undefined {
+  const id = acceptedCorrelationId(text);
+  if (id !== undefined || text === undefined) return id;
   throw new LockdConfigError(
     "invalid_option",
     "the correlation id must be 1 to 128 printable ASCII characters",

@@ -80,7 +80,7 @@ export interface IslandProblem {
 export function islandProblems(status: IslandsStatus): readonly IslandProblem[] {
   const { config, selfEndpoint } = status;
   if (selfEndpoint === undefined) return hasCompany(status) ? [notServed] : [];
-  if (config === undefined) return [notFounded(status)];
+  if (config === undefined) return [notBootstrapped(status)];
   const quorum = quorumOf(status);
   const lacksMajority = quorum.answering < quorum.needed;
   const lacksLeader = status.leaderEndpoint === undefined && hasCompany(status);
@@ -89,7 +89,7 @@ export function islandProblems(status: IslandsStatus): readonly IslandProblem[] 
     ...(lacksLeader ? [noLeader] : []),
     ...status.islands.flatMap((island) => {
       const isNamed = lacksMajority && quorum.missing.includes(islandName(island));
-      return isNamed ? [] : islandTrouble(island);
+      return isNamed ? [] : problemsOfIsland(island);
     }),
     ...status.witnesses
       .filter(({ reachable }) => !reachable && !lacksMajority)
@@ -121,7 +121,7 @@ const noLeader: IslandProblem = {
     "other, and that no two share a bundle (tc.* in the log of each)",
 };
 
-function notFounded({ awaited = [] }: IslandsStatus): IslandProblem {
+function notBootstrapped({ awaited = [] }: IslandsStatus): IslandProblem {
   const head = { kind: "not founded", blocks: true } as const;
   if (awaited.length === 0) {
     const text = "this island belongs to no cluster yet";
@@ -158,22 +158,22 @@ function whileCatchingUp({ islands, witnesses }: IslandsStatus, { answering, nee
   };
 }
 
-function islandTrouble(island: IslandSighting): readonly IslandProblem[] {
+function problemsOfIsland(island: IslandSighting): readonly IslandProblem[] {
   const name = islandName(island);
-  const trouble = (kind: IslandProblem["kind"], text: string, fix: string) => [
+  const problem = (kind: IslandProblem["kind"], text: string, fix: string) => [
     { kind, blocks: false, text: `${name} ${text}`, fix },
   ];
   if (!island.reachable) {
     const remove = `lockd tc remove ${island.endpoint ?? island.backendHash}`;
-    return trouble("away", "does not answer", `start it; if it is gone for good, ${remove}`);
+    return problem("away", "does not answer", `start it; if it is gone for good, ${remove}`);
   }
   if (island.role === "foreign") {
     const fix = "two clusters never merge: take it off --join, and run lockd tc leave for it";
-    return trouble("foreign", "belongs to another cluster", fix);
+    return problem("foreign", "belongs to another cluster", fix);
   }
   if (island.role === "voter" || island.role === "member") return [];
   const fix = "that takes seconds; if it lasts, see tc.*.waiting in the servers' logs";
-  return trouble("joining", `is still ${island.role}`, fix);
+  return problem("joining", `is still ${island.role}`, fix);
 }
 
 function silentWitness(store: string): IslandProblem {

@@ -26,9 +26,9 @@ export function errorInfo(error: unknown): { readonly message: string; readonly 
  * Converts any error to a form that fits a message. If a nack were rejected for its size, the
  * message would be redelivered for ever, so long strings are truncated and marked as such.
  */
-export function lastErrorOf(given: unknown): unknown {
-  if (given === undefined || given === null) return undefined;
-  let error = given instanceof Error ? errorInfo(given) : given;
+export function lastErrorOf(value: unknown): unknown {
+  if (value === undefined || value === null) return undefined;
+  let error = value instanceof Error ? errorInfo(value) : value;
   let text: string | undefined;
   try {
     text = printJson(error);
@@ -36,7 +36,7 @@ export function lastErrorOf(given: unknown): unknown {
     // The value is circular, is nested too deeply, or throws when serialized.
   }
   if (text === undefined) {
-    error = errorInfo(given);
+    error = errorInfo(value);
     text = printJson(error);
   }
   if (isShort(text)) return error;
@@ -48,8 +48,8 @@ export function lastErrorOf(given: unknown): unknown {
 }
 
 /** A message's last error on one line, unwrapping the objects that lockd's CLI and SDK store. */
-export function reasonText(given: unknown): string {
-  const error = plainJson(given);
+export function reasonText(value: unknown): string {
+  const error = plainJson(value);
   if (typeof error !== "object" || error === null) return oneLine(error);
   const { reason, previous, detail, message } = error as Readonly<Record<string, unknown>>;
   const inner = previous ?? detail ?? message;
@@ -65,8 +65,8 @@ function oneLine(value: unknown): string {
 }
 
 /** Why a message failed: its consumer's error, or else why lockd made it a dead letter. */
-export function causeText(given: unknown): string {
-  const error = plainJson(given) as { readonly previous?: unknown } | null | undefined;
+export function causeText(value: unknown): string {
+  const error = plainJson(value) as { readonly previous?: unknown } | null | undefined;
   return reasonText(error?.previous ?? error);
 }
 

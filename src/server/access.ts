@@ -50,45 +50,45 @@ export interface AccessRules {
 export function callerOf(leaf: X509Certificate, trust: Trust, rules: AccessRules): Caller {
   const { uris } = altNamesOf(leaf);
   const isUser = uris.some((uri) => /^spiffe:/i.test(uri));
-  const lacksRole = (role: PeerRole) => lackOfRole(role, { leaf, uris }, trust, rules);
-  return callerWith({ identity: identityOf(leaf), uris, isUser, lacksRole }, rules);
+  const roleRefusalFor = (role: PeerRole) => roleRefusal(role, { leaf, uris }, trust, rules);
+  return callerWith({ identity: identityOf(leaf), uris, isUser, roleRefusalFor }, rules);
 }
 
 /** The client on whose behalf another island's server forwards a request. */
 export function forwardedCaller({ identity, claims }: CallerRights, rules: NamespaceRules): Caller {
-  const lacksRole = (): string => "has no role in a request that a server passes on";
-  return callerWith({ identity, uris: claims, isUser: true, lacksRole }, rules);
+  const roleRefusalFor = (): string => "has no role in a request that a server passes on";
+  return callerWith({ identity, uris: claims, isUser: true, roleRefusalFor }, rules);
 }
 
 type NamespaceRules = Pick<AccessRules, "defaultNamespace">;
 
-interface Holder {
+interface CertificateHolder {
   readonly identity: string;
   readonly uris: readonly string[];
   /** Only a certificate with a SPIFFE id has rights in namespaces. */
   readonly isUser: boolean;
-  readonly lacksRole: (role: PeerRole) => string | undefined;
+  readonly roleRefusalFor: (role: PeerRole) => string | undefined;
 }
 
-function callerWith({ identity, uris, isUser, lacksRole }: Holder, rules: NamespaceRules): Caller {
+function callerWith({ identity, uris, isUser, roleRefusalFor }: CertificateHolder, rules: NamespaceRules): Caller {
   let claims: Claims | undefined;
-  const refuse = (lack: string): never => {
-    throw failure("namespace_forbidden", `the certificate ${identity} ${lack}`);
+  const refuse = (reason: string): never => {
+    throw failure("namespace_forbidden", `the certificate ${identity} ${reason}`);
   };
   const check = (permission: Permission): void => {
     if ("role" in permission) {
-      const lack = lacksRole(permission.role);
-      if (lack === undefined) return;
-      throw failure("tc_forbidden", `the certificate ${identity} ${lack}`);
+      const reason = roleRefusalFor(permission.role);
+      if (reason === undefined) return;
+      throw failure("tc_forbidden", `the certificate ${identity} ${reason}`);
     }
     // A malformed claim voids the whole certificate, so it throws on every request.
     claims ??= readClaims(uris);
     if (!isUser) refuse("has no spiffe:// URI, so it has no rights in any namespace");
-    const { access, namespace: asked } = permission;
+    const { access, namespace: requested } = permission;
     const namespace =
-      typeof asked === "symbol" ? asked : normalizeNamespace(asked, rules.defaultNamespace);
-    const lack = lackOfAccess(claims, access, namespace);
-    if (lack !== undefined) refuse(lack);
+      typeof requested === "symbol" ? requested : normalizeNamespace(requested, rules.defaultNamespace);
+    const reason = accessRefusal(claims, access, namespace);
+    if (reason !== undefined) refuse(reason);
   };
   return {
     identity,
@@ -99,7 +99,7 @@ function callerWith({ identity, uris, isUser, lacksRole }: Holder, rules: Namesp
   };
 }
 
-function lackOfAccess(
+function accessRefusal(
   claims: Claims,
   access: Access,
   namespace: string | typeof everywhere | typeof somewhere,
@@ -120,7 +120,7 @@ function lackOfAccess(
   return `lacks ${access} access to namespace "${namespace}" (it has ${perm})`;
 }
 
-function lackOfRole(
+function roleRefusal(
   role: PeerRole,
   { leaf, uris }: { readonly leaf: X509Certificate; readonly uris: readonly string[] },
   { isOwnCa, isTcTrusted }: Trust,

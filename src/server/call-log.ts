@@ -5,7 +5,7 @@ import type { LockdCall } from "../api/lockd.ts";
 import type { Telemetry } from "../engine/ports/telemetry.ts";
 import { ClientGone, errorResponse, StreamBroken } from "./http/exchange.ts";
 
-interface Logged {
+interface LoggedOperation {
   readonly name: string;
   readonly routine?: boolean | undefined;
 }
@@ -20,7 +20,7 @@ export class CallLog {
   }
 
   /** `startedAt` is from `performance.now`. */
-  completed({ name }: Logged, call: LockdCall, status: number, startedAt: number): void {
+  recordSuccess({ name }: LoggedOperation, call: LockdCall, status: number, startedAt: number): void {
     this.#telemetry.trace(`api.http.router.${name}`, "http.request.complete", {
       cid: call.correlationId,
       client_identity: call.caller?.identity,
@@ -30,7 +30,7 @@ export class CallLog {
   }
 
   /** Also reports a broken invariant to the owner of the process. */
-  failed({ name, routine }: Logged, call: LockdCall, error: unknown): void {
+  recordFailure({ name, routine }: LoggedOperation, call: LockdCall, error: unknown): void {
     const telemetry = this.#telemetry;
     const sys = `api.http.router.${name}`;
     const who = { cid: call.correlationId, client_identity: call.caller?.identity };

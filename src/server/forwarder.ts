@@ -11,7 +11,7 @@ import { type ClientBundle, tlsOptionsOf } from "../security/bundle.ts";
 import {
   callerChainHeader,
   callerHeader,
-  type Forwarded,
+  type ForwardResult,
   forwardedHeader,
   type KnownOwner,
 } from "./gate.ts";
@@ -35,7 +35,7 @@ const idleMsMax = 30_000;
 const replacedOwnerGraceMs = 3_000;
 
 /** Headers that belong to one connection, and those that only this server may set. */
-const notPassedOn: ReadonlySet<string> = new Set([
+const unforwardedHeaders: ReadonlySet<string> = new Set([
   ...["connection", "keep-alive", "proxy-connection", "transfer-encoding", "te", "upgrade"],
   ...["http2-settings", "expect", "date", forwardedHeader, callerHeader, callerChainHeader],
 ]);
@@ -76,7 +76,7 @@ export class Forwarder {
    * owner itself.
    * @throws ClientGone, node_passive, request_timeout
    */
-  async forward(exchange: Exchange, owner: KnownOwner): Promise<Forwarded> {
+  async forward(exchange: Exchange, owner: KnownOwner): Promise<ForwardResult> {
     // Without TLS the owner would not check the caller's rights.
     const scheme = this.#deps.bundle === undefined ? /^(http|unix):/ : /^https:/;
     const endpoint = owner.endpoints.find((one) => scheme.test(one));
@@ -95,7 +95,7 @@ export class Forwarder {
     owner.replaced.addEventListener("abort", cutSoon, { signal: over.signal });
     exchange.response.once("close", cut);
     try {
-      if (!(await this.#connected(outgoing))) return "unsent";
+      if (!(await this.#waitForConnection(outgoing))) return "unsent";
       sendBody(exchange.request, outgoing, over.signal);
       const ownerResponse = await upstream;
       if (ownerResponse === undefined) return "unanswered";
@@ -141,7 +141,7 @@ export class Forwarder {
   ): http.ClientRequest {
     const headers: http.OutgoingHttpHeaders = {};
     for (const [name, value] of Object.entries(request.headers)) {
-      if (!name.startsWith(":") && !notPassedOn.has(name)) headers[name] = value;
+      if (!name.startsWith(":") && !unforwardedHeaders.has(name)) headers[name] = value;
     }
     const mayHaveBody = isHttp2(request) || "transfer-encoding" in request.headers;
     if (mayHaveBody && !("content-length" in headers)) headers["transfer-encoding"] = "chunked";
@@ -158,8 +158,8 @@ export class Forwarder {
     return this.#request(endpoint, ownerPath(owner.writer) + request.url, { method, headers });
   }
 
-  #request(endpoint: string, target: string, given: http.RequestOptions): http.ClientRequest {
-    const options = { ...given, agent: this.#agent, maxHeaderSize: headerBytesMax };
+  #request(endpoint: string, target: string, extra: http.RequestOptions): http.ClientRequest {
+    const options = { ...extra, agent: this.#agent, maxHeaderSize: headerBytesMax };
     const url = new URL(endpoint);
     if (url.protocol === "unix:") {
       return http.request({ ...options, socketPath: url.pathname, path: target });
@@ -169,7 +169,7 @@ export class Forwarder {
   }
 
   /** Node sends nothing of a request before its first write, so a failure here is harmless. */
-  async #connected(outgoing: http.ClientRequest): Promise<boolean> {
+  async #waitForConnection(outgoing: http.ClientRequest): Promise<boolean> {
     const { promise, resolve } = Promise.withResolvers<boolean>();
     const timer = this.#deps.clock.schedule(connectMsMax, () => resolve(false));
     outgoing.once("error", () => resolve(false));
@@ -223,7 +223,7 @@ async function relay(
   const hasTrailers = request.httpVersion !== "1.0";
   const headers = pairsOf(upstream.rawHeaders).filter(([name]) => {
     const lower = name.toLowerCase();
-    return !notPassedOn.has(lower) && (hasTrailers || lower !== "trailer");
+    return !unforwardedHeaders.has(lower) && (hasTrailers || lower !== "trailer");
   });
   response.writeHead(upstream.statusCode ?? 500, headers.flat());
   if (Number.isNaN(left)) response.flushHeaders();

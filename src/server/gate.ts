@@ -4,7 +4,7 @@ import type { HaStatus } from "../api/observation.ts";
 import type { HttpRequest } from "./http/messages.ts";
 
 /** This server does not own the store, so the request has to go to another one. */
-export interface Elsewhere {
+export interface Redirect {
   /** The `node_passive` error to send if the request is not forwarded. */
   readonly refusal: LockdError;
   /** Set if the request may be forwarded. */
@@ -22,19 +22,19 @@ export interface KnownOwner {
 }
 
 /** The result of forwarding a request; `unsent` if none of it was sent or read. */
-export type Forwarded = "answered" | "unanswered" | "unsent";
+export type ForwardResult = "answered" | "unanswered" | "unsent";
 
 /** Decides for each request whether this server may serve it. Its promises never reject. */
-export interface Gate {
+export interface OwnershipGate {
   /**
    * Gives undefined, at once or after a wait, if this server owns the store and is up to date.
    * @param renews makes the owner of a shared log write a frame first
    */
-  admit(renews?: boolean): Promise<Elsewhere | undefined> | undefined;
+  admit(renews?: boolean): Promise<Redirect | undefined> | undefined;
   /** Checks who owns the store, waiting a bounded time. Undefined if this server does. */
-  look(): Promise<Elsewhere | undefined>;
+  poll(): Promise<Redirect | undefined>;
   /** True if a call failed because this server has lost or released the store. */
-  isLoss(error: unknown): boolean;
+  isOwnershipLoss(error: unknown): boolean;
   status(): HaStatus;
 }
 

@@ -8,7 +8,7 @@ import { isFrameBytes } from "../api/websocket/frame-bytes.ts";
 import { openBraceByte, ValueSkip } from "../lql/json/scan-json.ts";
 import { listItemsMax, textLengthMax } from "./limits.ts";
 
-export interface Manner {
+export interface DecodeOptions {
   /** The error code for a bad body; default `invalid_body`. */
   readonly code?: "invalid_body" | "invalid_metadata";
   /** Ignore fields that are not in the table. */
@@ -21,12 +21,12 @@ export interface Manner {
  * Parses a body as one JSON object and returns its fields by wire name; null counts as absent.
  * @throws `code`, naming the field and the expected form
  */
-export function decodeBody(text: string, fields: AnyFields, manner: Manner = {}): Json {
-  const { code = "invalid_body", lenient = false } = manner;
+export function decodeBody(text: string, fields: AnyFields, options: DecodeOptions = {}): Json {
+  const { code = "invalid_body", lenient = false } = options;
   const [value, json] = lenient ? firstValue(text, fields) : [onlyValue(text, code), text];
   if (value === null) return {};
   if (!isJsonObject(value)) throw failure(code, "the body must be one JSON object");
-  const { known, free } = bodyFields(fields);
+  const { known, passThrough } = bodyFields(fields);
   let texts: ReadonlyMap<string, string> | undefined;
   const textOf = (name: string): string => {
     texts ??= fieldTexts(json);
@@ -35,13 +35,13 @@ export function decodeBody(text: string, fields: AnyFields, manner: Manner = {})
   if (!lenient && suspiciousNumber.test(json)) {
     for (const [name, field] of known) {
       const parsed = value[name];
-      if (typeof parsed === "number" && !isFree(field))
+      if (typeof parsed === "number" && !isPassThrough(field))
         value[name] = asWritten(parsed, textOf(name));
     }
   }
-  const checked = checkFields(value, fields, manner);
+  const checked = checkFields(value, fields, options);
   // Pass-through values belong to the caller and keep their original text.
-  for (const name of free) if (checked[name] !== undefined) checked[name] = keptJson(textOf(name));
+  for (const name of passThrough) if (checked[name] !== undefined) checked[name] = keptJson(textOf(name));
   return checked;
 }
 
@@ -49,7 +49,7 @@ interface BodyFields {
   /** The fields allowed in the body, by wire name. */
   readonly known: ReadonlyMap<string, Field<unknown>>;
   /** The wire names of the fields whose values are passed through uninterpreted. */
-  readonly free: readonly string[];
+  readonly passThrough: readonly string[];
 }
 
 const tables = new WeakMap<AnyFields, BodyFields>();
@@ -63,7 +63,7 @@ function bodyFields(fields: AnyFields): BodyFields {
     );
     table = {
       known: new Map(rows.map(({ wire, field }) => [wire, field])),
-      free: rows.filter(({ field }) => isFree(field)).map(({ wire }) => wire),
+      passThrough: rows.filter(({ field }) => isPassThrough(field)).map(({ wire }) => wire),
     };
     tables.set(fields, table);
   }
@@ -71,27 +71,27 @@ function bodyFields(fields: AnyFields): BodyFields {
 }
 
 /** Validates a parsed object and modifies it in place. @throws as `decodeBody` */
-export function checkFields(values: Json, fields: AnyFields, manner: Manner): Json {
+export function checkFields(values: Json, fields: AnyFields, options: DecodeOptions): Json {
   const { known } = bodyFields(fields);
   for (const name in values) {
     const field = known.get(name);
     const value = values[name];
     if (field === undefined) {
-      if (manner.ignoresUnknown || manner.lenient) continue;
+      if (options.ignoresUnknown || options.lenient) continue;
       const detail = `unknown field "${name.slice(0, 60)}" in the body`;
-      throw failure(manner.code ?? "invalid_body", detail);
+      throw failure(options.code ?? "invalid_body", detail);
     }
     if (value === null || field.ignored) values[name] = undefined;
-    else if (!isOfKind(value, field)) throw wrongValue(name, value, field, manner);
+    else if (!isOfKind(value, field)) throw wrongValue(name, value, field, options);
     else if (field.of !== undefined) {
       const items = field.kind === "list" ? (value as Json[]) : [value as Json];
-      for (const item of items) checkFields(item, field.of, manner);
+      for (const item of items) checkFields(item, field.of, options);
     }
   }
   return values;
 }
 
-function isFree({ kind, of }: Field<unknown>): boolean {
+function isPassThrough({ kind, of }: Field<unknown>): boolean {
   return kind === "any" || (kind === "object" && of === undefined);
 }
 
@@ -120,7 +120,7 @@ function isOfKind(value: unknown, { kind, orText }: Field<unknown>): boolean {
   }
 }
 
-const rightForms: Readonly<Partial<Record<Field<unknown>["kind"], string>>> = {
+const expectedForms: Readonly<Partial<Record<Field<unknown>["kind"], string>>> = {
   string: "a string",
   boolean: "a boolean",
   true: "a boolean",
@@ -134,15 +134,15 @@ function wrongValue(
   name: string,
   value: unknown,
   { kind }: Field<unknown>,
-  { code = "invalid_body", lenient }: Manner,
+  { code = "invalid_body", lenient }: DecodeOptions,
 ): LockdApiError {
   const isTooLarge = value === notAnInt64 || Number.isInteger(value);
   const range = kind === "seconds" ? "-2^63 to 2^63-1" : "-(2^53-1) to 2^53-1";
   const integer = isTooLarge
     ? `an integer from ${range}`
     : "an integer literal without quotes or fraction";
-  const right = rightForms[kind] ?? (lenient ? "an integer up to 2^53-1" : integer);
-  return failure(code, `field "${name}" must be ${right}`);
+  const expected = expectedForms[kind] ?? (lenient ? "an integer up to 2^53-1" : integer);
+  return failure(code, `field "${name}" must be ${expected}`);
 }
 
 /**
@@ -157,7 +157,7 @@ const notAnInteger = Symbol("not an integer literal");
 /** Stands for an integer of more than 64 bits. */
 const notAnInt64 = Symbol("more than 64 bits");
 
-function onlyValue(text: string, code: NonNullable<Manner["code"]>): unknown {
+function onlyValue(text: string, code: NonNullable<DecodeOptions["code"]>): unknown {
   try {
     return JSON.parse(text);
   } catch (error) {
@@ -208,7 +208,7 @@ const codes: ReadonlyMap<string, ErrorCode> = new Map([
  * Checks the lengths in a request that was read from HTTP or a WebSocket packet, and returns it.
  * @throws invalid_body, or the code of a name, for a text or a list that is too long
  */
-export function withinLimits<Request>(fields: object, request: Request): Request {
+export function checkLimits<Request>(fields: object, request: Request): Request {
   for (const { name, wire, field } of rowsOf(fields)) {
     const value = (request as Json)[name];
     if (value === undefined || field.ownLimit || field.kind === "any") continue;
@@ -221,7 +221,7 @@ export function withinLimits<Request>(fields: object, request: Request): Request
 }
 
 function checkItem(wire: string, value: unknown, of: AnyFields | undefined): void {
-  if (of !== undefined) withinLimits(of, value);
+  if (of !== undefined) checkLimits(of, value);
   else if (typeof value === "string" && value.length > textLengthMax) {
     const detail = `field "${wire}" is far too long: over ${textLengthMax} characters`;
     throw failure(codes.get(wire) ?? "invalid_body", detail);

@@ -3,7 +3,7 @@
 import type { Permission } from "../access.ts";
 import type * as api from "../cluster.ts";
 import * as is from "./fields.ts";
-import { config, sightings } from "./islands.ts";
+import { config, clusterStatus } from "./islands.ts";
 import { type AnyPlainOperation, type Operation, plain } from "./operation.ts";
 import { betweenServers, toCoordinate, toOperate } from "./transactions.ts";
 
@@ -37,7 +37,7 @@ const leader: is.Fields<api.LeaderInfo> = {
 const grant: is.Fields<api.LeaderGrant> = { granted: is.yes, renewed: is.optionalYes, ...leader };
 const holder = { leaderId: is.optionalText, term: is.decimal };
 
-function registering(verb: "register" | "unregister"): Operation<api.RegisterRequest, api.Backend> {
+function registryCall(verb: "register" | "unregister"): Operation<api.RegisterRequest, api.Backend> {
   return {
     ...writing,
     name: `tc.rm.${verb}`,
@@ -79,7 +79,7 @@ export const clusterCalls = plain("cluster", {
     ...reading,
     name: "tc.cluster.list",
     path: "/v1/tc/cluster/list",
-    answer: { ...members, ...sightings },
+    answer: { ...members, ...clusterStatus },
   },
 
   leader: {
@@ -121,8 +121,8 @@ export const clusterCalls = plain("cluster", {
     answer: { released: is.yes },
   },
 
-  register: registering("register"),
-  unregister: registering("unregister"),
+  register: registryCall("register"),
+  unregister: registryCall("unregister"),
 
   registry: {
     ...reading,

@@ -38,8 +38,8 @@ const txnVotes = is.listOf<api.TxnVote>({
 });
 const txnOutcomes = is.listOf<api.TxnOutcome>({ txnId: is.text, state: outcome });
 const nextVote = is.optionalObjectOf(voteOf(is.objectOf(configFields)));
-const marks = { joinsFrom: is.count, votesFrom: is.count };
-const optionalMarks = { joinsFrom: is.optionalInteger, votesFrom: is.optionalInteger };
+const watermarks = { joinsFrom: is.count, votesFrom: is.count };
+const optionalWatermarks = { joinsFrom: is.optionalInteger, votesFrom: is.optionalInteger };
 
 const standing: is.Fields<api.StoreStanding> = {
   backendHash: is.optionalText,
@@ -47,34 +47,34 @@ const standing: is.Fields<api.StoreStanding> = {
   config,
   votedEpoch: is.count,
   next: nextVote,
-  ...marks,
+  ...watermarks,
   open: is.count,
   inDoubt: is.count,
   held: is.optionalTexts,
   silentWitnesses: is.optionalTexts,
 };
 
-const sighting: is.Fields<api.VoterSighting> = {
+const peerStatus: is.Fields<api.VoterSighting> = {
   role: is.oneOf(["voter", "catching up", "member", "joining", "foreign"], "member"),
   reachable: is.flag,
   seenAtMs: { ...is.optionalMilliseconds, wire: "seen_at_unix" },
   epoch: is.count,
 };
 
-export const sightings = {
+export const clusterStatus = {
   config,
-  ...optionalMarks,
+  ...optionalWatermarks,
   islands: is.listOf<api.IslandSighting>({
     backendHash: is.text,
     endpoint: is.optionalText,
-    ...sighting,
+    ...peerStatus,
     open: is.count,
     inDoubt: is.count,
     lag: is.count,
   }),
   witnesses: is.listOf<api.WitnessSighting>({
     store: is.text,
-    ...sighting,
+    ...peerStatus,
     silentTo: is.optionalTexts,
   }),
 };
@@ -88,7 +88,7 @@ export const islandsStatus: is.Fields<api.IslandsStatus> = {
   members: is.texts,
   awaited: is.optionalTexts,
   retentionSeconds: is.optionalInteger,
-  ...sightings,
+  ...clusterStatus,
 };
 
 const changing = { ...betweenServers, routine: false, access: toOperate };
@@ -140,14 +140,14 @@ export const islandCalls = plain("islands", {
       nextConfig: config,
       config,
       votes: txnVotes,
-      ...optionalMarks,
+      ...optionalWatermarks,
       last: is.optionalFlag,
     },
     answer: {
       votes: txnVotes,
       more: is.flag,
       after: is.optionalText,
-      ...marks,
+      ...watermarks,
       pass: is.count,
       votedEpoch: is.count,
     },
@@ -172,7 +172,7 @@ export const islandCalls = plain("islands", {
       storeId: is.optionalText,
       epoch: is.optionalInteger,
       config,
-      ...optionalMarks,
+      ...optionalWatermarks,
       since: is.optionalInteger,
     },
     answer: standing,

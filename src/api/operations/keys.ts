@@ -284,7 +284,7 @@ const updateMetadata: PlainOperation<api.UpdateMetadataRequest, api.UpdateMetada
   run: (lockd, request, call) => lockd.updateMetadata(request, call),
 };
 
-type Faces =
+type NonKeyProperty =
   | "cluster"
   | "islands"
   | "observation"
@@ -308,4 +308,4 @@ export const keyCalls = {
   updateMetadata,
   describe,
   status,
-} satisfies Record<Exclude<keyof Lockd, Faces>, AnyOperation>;
+} satisfies Record<Exclude<keyof Lockd, NonKeyProperty>, AnyOperation>;

@@ -48,7 +48,7 @@ const transaction: is.Fields<TxnSummary> = {
 };
 
 /** Read access to each named namespace, or to all if none is named. */
-function readingOf(namespaces: readonly (string | undefined)[]): readonly Permission[] {
+function toRead(namespaces: readonly (string | undefined)[]): readonly Permission[] {
   if (namespaces.length === 0) return [{ access: "read", namespace: everywhere }];
   return namespaces.map((namespace) => ({ access: "read", namespace }));
 }
@@ -69,7 +69,7 @@ export const haStatus: is.Fields<api.HaStatus> = {
   changes: is.count,
 };
 
-const { diedAtUnix: _, ...keptMessage } = deadLetter;
+const { diedAtUnix: _, ...storedMessage } = deadLetter;
 
 const plainCalls = plain("observation", {
   overview: {
@@ -77,7 +77,7 @@ const plainCalls = plain("observation", {
     verb: "overview",
     path: "/v1/x/overview",
     method: "GET",
-    access: ({ namespaces = [] }) => readingOf(namespaces),
+    access: ({ namespaces = [] }) => toRead(namespaces),
     changes: false,
     bare: true,
     answerBytesMax,
@@ -126,7 +126,7 @@ const plainCalls = plain("observation", {
     method: "GET",
     // Namespaces and transactions are listed across all namespaces, whichever is named.
     access: ({ kind, namespace }) =>
-      readingOf(kind === "key" || kind === "queue" ? [namespace] : []),
+      toRead(kind === "key" || kind === "queue" ? [namespace] : []),
     changes: false,
     bare: true,
     answerBytesMax,
@@ -157,7 +157,7 @@ const plainCalls = plain("observation", {
     },
     answer: {
       messages: is.listOf<api.QueuedMessage>({
-        ...keptMessage,
+        ...storedMessage,
         state: is.oneOf(messageStates, "ready"),
         owner: is.optionalText,
         notVisibleUntilUnix: is.count,
@@ -176,7 +176,7 @@ const changes: Operation<api.ChangesRequest, Omit<api.ChangeEvent, "id">> = {
   method: "GET",
   // A key, prefix or queue without a namespace belongs to the default namespace.
   access: ({ namespace = "", key, prefix, queue }) =>
-    readingOf(namespace.trim() === "" && (key ?? prefix ?? queue) === undefined ? [] : [namespace]),
+    toRead(namespace.trim() === "" && (key ?? prefix ?? queue) === undefined ? [] : [namespace]),
   changes: false,
   request: {
     namespace: is.optionalText,

@@ -114,8 +114,8 @@ function mapFields(fields: is.AnyFields, change: (field: AnyField) => AnyField):
 }
 
 /** What HTTP sends as text may be text in a packet too; values invalid in a header are refused. */
-function requestField(given: AnyField, isInUrl: boolean): AnyField {
-  const { header, inQuery, ignored: _ignored, ...field } = given;
+function requestField(original: AnyField, isInUrl: boolean): AnyField {
+  const { header, inQuery, ignored: _ignored, ...field } = original;
   const isText = isInUrl || header !== undefined || inQuery === true;
   if (!isText && field.orHeader === undefined) return field;
   if (field.kind !== "string") return { ...field, orText: true };

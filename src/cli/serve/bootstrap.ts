@@ -16,7 +16,7 @@ export interface BootstrapInput {
   /** The path of the config file, if a flag or the environment names one. */
   readonly config: string | undefined;
   /** The settings from flags and environment, without those of a config file. */
-  readonly given: SettingValues;
+  readonly provided: SettingValues;
   /** `LOCKD_CONFIG_DIR` is set here to the directory, unless it is set already. */
   readonly env: NodeJS.ProcessEnv;
   readonly nowMs: number;
@@ -25,16 +25,16 @@ export interface BootstrapInput {
 
 /** @throws UsageError, invalid_bundle, invalid_store, file_unwritable */
 export async function bootstrap(input: BootstrapInput): Promise<BootstrapFiles> {
-  const { given, env, nowMs, telemetry } = input;
+  const { provided, env, nowMs, telemetry } = input;
   const files = filesOf(input);
   const { parseStoreUrl } = await import("../../storage/store-url.ts");
   // A mistyped store must not end up in the file.
-  const store = given.store.text.trim();
+  const store = provided.store.text.trim();
   if (store !== "") parseStoreUrl(expandStoreUrl(store, env));
   const text = configText({
     // A SAS token is a secret, and has to be provided again at each start.
     store: withoutToken(store) || "mem://",
-    ...(existsSync(files.config) ? {} : addressOf(given)),
+    ...(existsSync(files.config) ? {} : addressOf(provided)),
     bundle: files.server,
     "denylist-path": files.denylist,
     "tc-client-bundle": files.tcClient,
@@ -55,8 +55,8 @@ function filesOf({ directory: named, config, env }: BootstrapInput): BootstrapFi
   const directory = placeOf(named, "--bootstrap", env);
   const at = (name: string): string => path.join(directory, name);
   // A new config file must not shadow one that the server would read anyway.
-  const usual = env.LOCKD_CONFIG_DIR ? placeOf(undefined, "config.yaml", env) : "";
-  const found = existsSync(usual) ? usual : at("config.yaml");
+  const defaults = env.LOCKD_CONFIG_DIR ? placeOf(undefined, "config.yaml", env) : "";
+  const found = existsSync(defaults) ? defaults : at("config.yaml");
   return {
     ca: at("ca.pem"),
     server: at("server.pem"),
@@ -70,11 +70,11 @@ function filesOf({ directory: named, config, env }: BootstrapInput): BootstrapFi
 /** The store that the server will use; an existing config file may name it. */
 async function storeOf(
   files: BootstrapFiles,
-  { given, env }: BootstrapInput,
+  { provided, env }: BootstrapInput,
 ): Promise<BootstrapStore | undefined> {
   const none = { path: undefined, values: {} };
   const config = existsSync(files.config) ? await loadConfig(files.config, env) : none;
-  const explicit = Object.entries(given).filter(([, { source }]) => source !== "default");
+  const explicit = Object.entries(provided).filter(([, { source }]) => source !== "default");
   const flags = Object.fromEntries(explicit.map(([name, { text }]) => [name, text]));
   const settings = readSettings({ flags, env, config });
   const store = settings.store.text.trim();
@@ -84,13 +84,13 @@ async function storeOf(
 }
 
 /** The listener's settings are saved, so that a later start without flags uses this address. */
-function addressOf(given: SettingValues) {
-  const { text, isOn } = readers(given);
-  const listen = listenAddressOf(given, true);
-  const usual = {
+function addressOf(provided: SettingValues) {
+  const { text, isOn } = readers(provided);
+  const listen = listenAddressOf(provided, true);
+  const defaults = {
     "listen-proto": listen.proto,
     ...(isOn("disable-mtls") && { "disable-mtls": "true" }),
   };
-  if (listen.proto === "unix") return { ...usual, listen: path.resolve(listen.path) };
-  return listen.port === 0 ? usual : { ...usual, listen: text("listen") };
+  if (listen.proto === "unix") return { ...defaults, listen: path.resolve(listen.path) };
+  return listen.port === 0 ? defaults : { ...defaults, listen: text("listen") };
 }

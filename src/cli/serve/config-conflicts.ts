@@ -5,21 +5,21 @@ import { expandStoreUrl } from "../../platform/home-directory.ts";
 import { type LoadedConfig, serverValue } from "../connection/config-file.ts";
 import { readers, type SettingValues } from "./settings.ts";
 
-export interface Override {
+export interface ConfigConflict {
   readonly problem: string;
   readonly fix: string;
 }
 
-export async function overridesOf(
+export async function configConflictsOf(
   settings: SettingValues,
   config: LoadedConfig,
   env: NodeJS.ProcessEnv,
-): Promise<Override[]> {
+): Promise<ConfigConflict[]> {
   const { text, isOn } = readers(settings);
-  const found: Override[] = [];
+  const found: ConfigConflict[] = [];
   const stores = [text("store"), serverValue(config, "store") ?? ""];
   const [served, inFile] = await Promise.all(
-    stores.map((url) => placeOfStore(url, env).catch(() => undefined)),
+    stores.map((url) => storeIdentity(url, env).catch(() => undefined)),
   );
   if (served !== undefined && inFile !== undefined && served !== inFile) {
     found.push({
@@ -46,7 +46,7 @@ export async function overridesOf(
 }
 
 /** Identifies a store, however its URL is spelled. @throws invalid_store, UsageError */
-async function placeOfStore(url: string, env: NodeJS.ProcessEnv): Promise<string> {
+async function storeIdentity(url: string, env: NodeJS.ProcessEnv): Promise<string> {
   const { parseStoreUrl } = await import("../../storage/store-url.ts");
   const store = parseStoreUrl(expandStoreUrl(url, env));
   if (store.kind === "memory") return "";

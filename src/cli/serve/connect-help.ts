@@ -7,10 +7,10 @@ import { admissionOf, bundleProblems } from "../../security/inspect-bundle.ts";
 import type { BootstrapFiles } from "../../server/node/bootstrap.ts";
 import { placesIn } from "../auth/bundle-places.ts";
 import { asLines } from "../output/plain-text.ts";
-import type { Override } from "./config-conflicts.ts";
+import type { ConfigConflict } from "./config-conflicts.ts";
 import type { SettingValues } from "./settings.ts";
 
-export interface Invitation {
+export interface ConnectHelp {
   /** As the server reports it, such as `https://[::]:9341`. */
   readonly endpoint: string;
   readonly machine: { readonly name: string; readonly address: string | undefined };
@@ -18,27 +18,27 @@ export interface Invitation {
   readonly store: string;
   /** What to do first, if the server would not accept the client bundle. */
   readonly obstacle: readonly string[] | undefined;
-  readonly overrides: readonly Override[];
+  readonly conflicts: readonly ConfigConflict[];
 }
 
-export function invitationText(invitation: Invitation): string {
-  const { files, store, overrides } = invitation;
+export function connectHelpText(help: ConnectHelp): string {
+  const { files, store, conflicts } = help;
   const keyFile = existsSync(files.ca) ? files.ca : files.server;
-  const keeping = /^\s*mem(ory)?:/i.test(store)
+  const dataAdvice = /^\s*mem(ory)?:/i.test(store)
     ? [
         "Nothing is kept: the store is mem://, and is gone when this server stops.",
         `To keep it, set store in ${files.config} to a directory, such as disk:///var/lib/lockd.`,
       ]
     : [`Back up ${keyFile}: without its key an encrypted store cannot be read.`];
-  const warnings = overrides.flatMap(({ problem, fix }) => [
+  const warnings = conflicts.flatMap(({ problem, fix }) => [
     `Warning: ${problem}`,
     `  fix: ${fix}`,
     "",
   ]);
-  return asLines(["", ...connecting(invitation), "", ...keeping, "", ...warnings]);
+  return asLines(["", ...connectLines(help), "", ...dataAdvice, "", ...warnings]);
 }
 
-function connecting({ endpoint, machine, files, obstacle }: Invitation): string[] {
+function connectLines({ endpoint, machine, files, obstacle }: ConnectHelp): string[] {
   const [, scheme, bound = "", port] = /^(https?):\/\/(.*):(\d+)$/.exec(endpoint) ?? [];
   const isEverywhere = ["", "[::]", "0.0.0.0"].includes(bound);
   const url =
@@ -65,25 +65,25 @@ function connecting({ endpoint, machine, files, obstacle }: Invitation): string[
 }
 
 /** The text for this machine, with the client bundle checked against the running server's. */
-export function invite(
+export function connectHelpFor(
   files: BootstrapFiles,
   settings: SettingValues,
   endpoint: string,
-  overrides: readonly Override[] = [],
+  conflicts: readonly ConfigConflict[] = [],
 ): string {
   const places = placesIn(settings, process.env);
   const admission = orUndefined(() => admissionOf(places.bundle(), places));
   const problems = bundleProblems(files.client, "client", { nowMs: Date.now(), admission });
   const failed = problems.find(({ level }) => level === "fail");
-  const outward = Object.values(orUndefined(networkInterfaces) ?? {})
+  const external = Object.values(orUndefined(networkInterfaces) ?? {})
     .flat()
     .find((one) => one?.family === "IPv4" && !one.internal);
-  return invitationText({
+  return connectHelpText({
     endpoint,
-    machine: { name: hostname(), address: outward?.address },
+    machine: { name: hostname(), address: external?.address },
     files,
     store: settings.store.text,
-    overrides,
+    conflicts,
     obstacle: failed && [failed.text, `  fix: ${failed.fix}`],
   });
 }

@@ -25,14 +25,14 @@ export function encryptionPlan(
  * For a command that opens a store itself. Reads no file, and not the table of server settings,
  * which every command would then have to load. @throws UsageError
  */
-export function commandEncryption(given: {
+export function commandEncryption(input: {
   /** The bundle that the client's settings name; it may be a client bundle. */
   readonly bundle: string | undefined;
   readonly disabled: boolean | undefined;
   readonly env: NodeJS.ProcessEnv;
   readonly config: LoadedConfig;
 }): EncryptionOptions {
-  const { env, config } = given;
+  const { env, config } = input;
   const fromEnv = (key: string) => env[variableOf(key)];
   const fromFile = (key: string) => serverValue(config, key);
   const switchIn = (from: typeof fromEnv, key: string): boolean | undefined => {
@@ -45,11 +45,11 @@ export function commandEncryption(given: {
   };
   const snappy = "storage-encryption-snappy";
   return {
-    bundle: [given.bundle, fromEnv("bundle") || fromFile("bundle")].flatMap((one) => one || []),
+    bundle: [input.bundle, fromEnv("bundle") || fromFile("bundle")].flatMap((one) => one || []),
     defaultBundle: defaultServerBundle(env),
-    disabled: given.disabled === true || (disabledIn(fromEnv) ?? disabledIn(fromFile)),
+    disabled: input.disabled === true || (disabledIn(fromEnv) ?? disabledIn(fromFile)),
     // Only the flag decrypts backups: the user may have forgotten a setting in a file.
-    decryptsBackups: given.disabled,
+    decryptsBackups: input.disabled,
     compress: switchIn(fromEnv, snappy) ?? switchIn(fromFile, snappy),
   };
 }

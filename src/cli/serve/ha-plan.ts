@@ -27,8 +27,8 @@ export function haPlan(settings: SettingValues): HaOptions {
   }
   const singleMs = ms("ha-single-presence-ttl") || singleLeaseMsDefault;
   if (singleMs > leaseMsMax) {
-    const given = text("ha-single-presence-ttl");
-    throw new UsageError(`ha-single-presence-ttl ${given} must be 30m at most`);
+    const provided = text("ha-single-presence-ttl");
+    throw new UsageError(`ha-single-presence-ttl ${provided} must be 30m at most`);
   }
   return {
     mode,
@@ -82,8 +82,8 @@ export function islandSettingsOf(
 }
 
 function joinList(text: string): string[] {
-  const given = text.split(",").filter((one) => one.trim() !== "");
-  const endpoints = given.map((one, index) => {
+  const provided = text.split(",").filter((one) => one.trim() !== "");
+  const endpoints = provided.map((one, index) => {
     const endpoint = normalEndpoint(one);
     if (endpoint !== undefined) return endpoint;
     // The message omits the entry, because it may be invalid for containing a password.
@@ -128,10 +128,10 @@ function parseFactor(text: string, name: string): number {
 }
 
 function testHooks(env: NodeJS.ProcessEnv) {
-  const given = (name: string) => (env.LOCKD_TEST === "1" && env[name]) || undefined;
-  const lease = given("LOCKD_TEST_TC_LEASE_TTL");
+  const provided = (name: string) => (env.LOCKD_TEST === "1" && env[name]) || undefined;
+  const lease = provided("LOCKD_TEST_TC_LEASE_TTL");
   return {
     leaseMs: lease === undefined ? undefined : parseTimeLimit(lease, "LOCKD_TEST_TC_LEASE_TTL"),
-    fanOutGate: given("LOCKD_TEST_FANOUT_GATE"),
+    fanOutGate: provided("LOCKD_TEST_FANOUT_GATE"),
   };
 }

@@ -47,24 +47,24 @@ export function serverBundlePath(settings: SettingValues, env: NodeJS.ProcessEnv
     readBundleFile(file, "server");
     return file;
   }
-  const usual = defaultServerBundle(env);
+  const defaultPath = defaultServerBundle(env);
   // A dangling link counts: it must be an error, not a server without TLS.
-  return usual && orUndefined(() => lstatSync(usual)) !== undefined ? usual : undefined;
+  return defaultPath && orUndefined(() => lstatSync(defaultPath)) !== undefined ? defaultPath : undefined;
 }
 
 /** Only a server that asks for certificates is open to other machines by default. */
-function usualListen(hasTls: boolean): string {
+function defaultListen(hasTls: boolean): string {
   return hasTls ? ":9341" : "127.0.0.1:9341";
 }
 
 /** The default listen address of a server with these settings. */
-export function usualListenFor(settings: SettingValues, env: NodeJS.ProcessEnv): string {
-  return usualListen(orUndefined(() => certificateOptionsOf(settings, env)) !== undefined);
+export function defaultListenFor(settings: SettingValues, env: NodeJS.ProcessEnv): string {
+  return defaultListen(orUndefined(() => certificateOptionsOf(settings, env)) !== undefined);
 }
 
 export function listenAddressOf(settings: SettingValues, hasTls: boolean): ListenerAddress {
   const { text, isOn } = readers(settings);
-  const listen = text("listen") || usualListen(hasTls);
+  const listen = text("listen") || defaultListen(hasTls);
   const protos = ["tcp", "tcp4", "tcp6", "unix"] as const;
   const proto = oneOf("listen-proto", settings["listen-proto"].text, protos);
   if (proto === "unix") {

@@ -34,31 +34,31 @@ function guardLimitsOf(settings: SettingValues, isPlainLoopback: boolean): Guard
     probeMs: msOrDefault(settings, "connguard-probe-timeout"),
   };
   if (!isOn("connguard-enabled")) return undefined;
-  const isAskedFor = isChosen(settings, "connguard-enabled");
+  const isExplicit = isChosen(settings, "connguard-enabled");
   if (text("listen-proto") === "unix") {
-    if (!isAskedFor) return undefined;
+    if (!isExplicit) return undefined;
     throw new UsageError(
       "connguard-enabled needs a TCP listener, as the clients of a unix socket have no address: " +
         "leave it out",
     );
   }
   // All local programs share one address, so a port check by one would lock out the others.
-  return isPlainLoopback && !isAskedFor ? undefined : limits;
+  return isPlainLoopback && !isExplicit ? undefined : limits;
 }
 
 function sheddingOptionsOf(settings: SettingValues, consumersMax: number): SheddingOptions {
   const { ms, whole } = readers(settings);
   const delays = ["qrf-soft-delay", "qrf-engaged-delay", "qrf-recovery-delay"] as const;
-  const usual = (name: SettingName): number => Number(defaultOf(name));
+  const defaultLimit = (name: SettingName): number => Number(defaultOf(name));
   const headroom = "qrf-memory-strict-headroom-percent";
   return {
-    limits: limitsOf(settings, usual, consumersMax),
+    limits: limitsOf(settings, defaultLimit, consumersMax),
     chosenLimits: limitsOf(settings, () => 0, 0),
     delaysMs: { soft_arm: ms(delays[0]), engaged: ms(delays[1]), recovery: ms(delays[2]) },
     hasChosenDelays: delays.some((name) => isChosen(settings, name)),
     waitMsMax: ms("qrf-max-wait"),
-    recoverySamples: whole("qrf-recovery-samples", 0) || usual("qrf-recovery-samples"),
-    headroomPercent: numberOf(settings, headroom) || usual(headroom),
+    recoverySamples: whole("qrf-recovery-samples", 0) || defaultLimit("qrf-recovery-samples"),
+    headroomPercent: numberOf(settings, headroom) || defaultLimit(headroom),
     sampleMs: msOrDefault(settings, "lsf-sample-interval"),
     logMs: ms("lsf-log-interval"),
   };
@@ -67,7 +67,7 @@ function sheddingOptionsOf(settings: SettingValues, consumersMax: number): Shedd
 /** The limits that the operator chose; `defaultLimit` and `consumersMax` supply the others. */
 function limitsOf(
   settings: SettingValues,
-  usual: (name: SettingName) => number,
+  defaultLimit: (name: SettingName) => number,
   consumersMax: number,
 ): Limits {
   const { text, whole } = readers(settings);
@@ -79,16 +79,16 @@ function limitsOf(
     both((level) => whole(`qrf-${kind}-${level}-limit`, 0));
   const bytes = (name: SettingName): number => parseSize(text(name) || "0", name);
   const offAtZero = (name: SettingName): number =>
-    isChosen(settings, name) ? numberOf(settings, name) : usual(name);
+    isChosen(settings, name) ? numberOf(settings, name) : defaultLimit(name);
   const alwaysOn = (name: SettingName): number =>
-    (/^-[\d.]+$/.test(text(name)) ? 0 : offAtZero(name)) || usual(name);
+    (/^-[\d.]+$/.test(text(name)) ? 0 : offAtZero(name)) || defaultLimit(name);
   const consumers = calls("queue-consumer");
   const hard = consumers.hard || consumersMax;
   return {
-    queue: ordered(calls("queue")),
-    consumer: ordered({ soft: consumers.soft || Math.floor(consumerSoftShare * hard), hard }),
-    lock: ordered(calls("lock")),
-    query: ordered(calls("query")),
+    queue: capSoftLimit(calls("queue")),
+    consumer: capSoftLimit({ soft: consumers.soft || Math.floor(consumerSoftShare * hard), hard }),
+    lock: capSoftLimit(calls("lock")),
+    query: capSoftLimit(calls("query")),
     memoryPercent: both((level) => alwaysOn(`qrf-memory-${level}-limit-percent`)),
     rssBytes: both((level) => bytes(`qrf-memory-${level}-limit`)),
     swapPercent: both((level) => offAtZero(`qrf-swap-${level}-limit-percent`)),
@@ -99,7 +99,7 @@ function limitsOf(
 }
 
 /** Lowers the soft limit to the hard one if it is unset or higher. */
-function ordered({ soft, hard }: Limits["lock"]): Limits["lock"] {
+function capSoftLimit({ soft, hard }: Limits["lock"]): Limits["lock"] {
   return { soft: hard > 0 && (soft === 0 || soft > hard) ? hard : soft, hard };
 }
 

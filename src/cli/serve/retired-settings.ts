@@ -28,7 +28,7 @@ const parsers: Readonly<Record<string, (text: string, what: string) => unknown>>
 };
 
 /** These promise a feature, not just tuning, so ignoring them deserves a warning. */
-const missed = ["pprof-listen", "disk-retention"];
+const warnedSettings = ["pprof-listen", "disk-retention"];
 
 export const retiredFlags = Object.fromEntries(
   Object.entries(parsers).map(([name, parse]) => {
@@ -38,7 +38,7 @@ export const retiredFlags = Object.fromEntries(
 );
 
 /** The retired settings that are set and deserve a warning. @throws UsageError for a bad flag */
-export function missedSettings(
+export function ignoredSettings(
   flags: Readonly<Record<string, unknown>>,
   env: NodeJS.ProcessEnv,
   config: LoadedConfig,
@@ -46,7 +46,7 @@ export function missedSettings(
   for (const [name, parse] of Object.entries(parsers)) {
     if (flags[name]) parse(String(flags[name]), name);
   }
-  return missed.filter((name) => {
+  return warnedSettings.filter((name) => {
     const text = flags[name] ?? (env[variableOf(name)] || serverValue(config, name));
     return /[1-9:]/.test(String(text ?? ""));
   });

@@ -17,7 +17,7 @@ import {
   serverBundlePath,
 } from "./listener-options.ts";
 import { protectionOptionsOf } from "./protection-options.ts";
-import { givenStore, readers, type SettingName, type SettingValues } from "./settings.ts";
+import { requiredStoreUrl, readers, type SettingName, type SettingValues } from "./settings.ts";
 
 export interface ServeOptions extends NodeOptions {
   readonly logLevel: LogLevel;
@@ -30,7 +30,7 @@ export function servePlan(
   { isPlain = false, isRestored = false } = {},
 ): ServeOptions {
   const { text, ms, whole, isOn } = readers(settings);
-  const storeUrl = givenStore(settings, env);
+  const storeUrl = requiredStoreUrl(settings, env);
   const engineSettings = engineSettingsOf(settings);
   checkUnused(settings);
   const profilingMetrics = isOn("enable-profiling-metrics");

@@ -9,8 +9,8 @@ import type { NodeOptions } from "../../server/node/options.ts";
 import { type LoadedConfig, loadConfig } from "../connection/config-file.ts";
 import { writeOut } from "../output/output.ts";
 import { SignalWatch } from "../run/signals.ts";
-import { type Override, overridesOf } from "./config-conflicts.ts";
-import { missedSettings } from "./retired-settings.ts";
+import { type ConfigConflict, configConflictsOf } from "./config-conflicts.ts";
+import { ignoredSettings } from "./retired-settings.ts";
 import { servePlan } from "./serve-plan.ts";
 import { readSettings, type SettingName, type SettingValues, unknownKeys } from "./settings.ts";
 
@@ -29,18 +29,18 @@ export async function serve(input: ServeInput): Promise<number> {
   const { env } = process;
   const files = input.bootstrap === undefined ? undefined : await prepare(input.bootstrap, input);
   const config = await loadConfig(files?.config ?? input.config, env);
-  const given = readSettings({ flags: input.typed, env, config });
+  const provided = readSettings({ flags: input.typed, env, config });
   // A config file that predates the bootstrap may name no bundle.
   const settings =
-    files === undefined || given.bundle.text !== ""
-      ? given
-      : { ...given, bundle: { text: files.server, source: "file" as const } };
+    files === undefined || provided.bundle.text !== ""
+      ? provided
+      : { ...provided, bundle: { text: files.server, source: "file" as const } };
   const options = servePlan(settings, env, { isRestored: input.isRestored });
   const telemetry = openLog(options.logLevel);
-  const overrides = await overridesOf(settings, config, env);
-  for (const override of overrides)
-    telemetry.warn("cli.root", "config.overridden", { ...override });
-  for (const key of missedSettings(input.flags, env, config)) {
+  const conflicts = await configConflictsOf(settings, config, env);
+  for (const conflict of conflicts)
+    telemetry.warn("cli.root", "config.overridden", { ...conflict });
+  for (const key of ignoredSettings(input.flags, env, config)) {
     telemetry.warn("cli.root", "config.no_effect", { key });
   }
   return await runServer(options, {
@@ -49,7 +49,7 @@ export async function serve(input: ServeInput): Promise<number> {
     config,
     onReload: onHangUp,
     task:
-      files && (({ server }) => announce(files, settings, server.endpoints[0] ?? "", overrides)),
+      files && (({ server }) => announce(files, settings, server.endpoints[0] ?? "", conflicts)),
   });
 }
 
@@ -120,7 +120,7 @@ async function prepare(directory: string, { config, typed }: ServeInput): Promis
   return await bootstrap({
     directory,
     config: config || undefined,
-    given: early,
+    provided: early,
     env,
     nowMs: Date.now(),
     telemetry: openLog(parseLogLevel(early["log-level"].text) ?? "info"),
@@ -132,11 +132,11 @@ async function announce(
   files: BootstrapFiles,
   settings: SettingValues,
   endpoint: string,
-  overrides: readonly Override[],
+  conflicts: readonly ConfigConflict[],
 ) {
-  const { invite } = await import("./connect-help.ts");
+  const { connectHelpFor } = await import("./connect-help.ts");
   // Other commands exit when stdout is closed; a server must keep running.
   process.stdout.removeAllListeners("error").on("error", () => {});
-  await writeOut(invite(files, settings, endpoint, overrides)).catch(() => {});
+  await writeOut(connectHelpFor(files, settings, endpoint, conflicts)).catch(() => {});
   return await new Promise<never>(() => {});
 }

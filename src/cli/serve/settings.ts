@@ -276,11 +276,11 @@ export async function serverStore(
   env: NodeJS.ProcessEnv,
 ): Promise<string> {
   const config = await loadConfig(flags.config, env);
-  return givenStore(readSettings({ flags: { store: flags.store }, env, config }), env);
+  return requiredStoreUrl(readSettings({ flags: { store: flags.store }, env, config }), env);
 }
 
 /** @throws UsageError when none is set */
-export function givenStore({ store }: SettingValues, env: NodeJS.ProcessEnv): string {
+export function requiredStoreUrl({ store }: SettingValues, env: NodeJS.ProcessEnv): string {
   const url = store.text.trim();
   if (url !== "") return expandStoreUrl(url, env);
   throw new UsageError("--store is required (or set LOCKD_STORE), such as disk:///var/lib/lockd");
@@ -319,9 +319,9 @@ function flagOf(name: SettingName, [value, help, options]: ServerSetting) {
 export const secretSettings: readonly SettingName[] = ["azure-key", "azure-sas-token"];
 
 /** The settings with their secrets masked. */
-export function shownSettings(given: SettingValues): SettingValues {
+export function shownSettings(provided: SettingValues): SettingValues {
   const shown = serverSettings.map(([name]) => {
-    const { text, source } = given[name];
+    const { text, source } = provided[name];
     const isSecret = text !== "" && secretSettings.includes(name);
     return [name, { text: isSecret ? "***" : withoutSecrets(text), source }];
   });
@@ -346,17 +346,17 @@ export const storeFlags = Object.fromEntries(
 export function typedSettings(
   flags: Readonly<Record<string, unknown>>,
 ): Partial<Record<SettingName, string>> {
-  const given = serverSettings.filter(([name]) => flags[flagNameOf(name)] !== undefined);
-  return Object.fromEntries(given.map(([name]) => [name, String(flags[flagNameOf(name)])]));
+  const provided = serverSettings.filter(([name]) => flags[flagNameOf(name)] !== undefined);
+  return Object.fromEntries(provided.map(([name]) => [name, String(flags[flagNameOf(name)])]));
 }
 
-type GivenSettings = Readonly<Partial<Record<SettingName, string>>>;
+type SettingTexts = Readonly<Partial<Record<SettingName, string>>>;
 
 /** The default configuration as YAML, with a comment on each key; a valid config file. */
-export function configText(given: GivenSettings = {}): string {
+export function configText(provided: SettingTexts = {}): string {
   const lines = ["# lockd configuration. Flags and environment variables win over this file."];
-  for (const [name, [usual, help]] of serverSettings) {
-    const value = given[name] ?? usual;
+  for (const [name, [defaultValue, help]] of serverSettings) {
+    const value = provided[name] ?? defaultValue;
     lines.push("", `# ${help} [env: ${variableOf(name)}]`);
     lines.push(`${value === "" ? "# " : ""}${name}: ${JSON.stringify(value)}`);
   }
@@ -364,6 +364,6 @@ export function configText(given: GivenSettings = {}): string {
 }
 
 /** The default configuration as JSON; also a valid config file, since JSON is YAML. */
-export function configJson(given: GivenSettings): Readonly<Record<string, ServerSetting[0]>> {
-  return Object.fromEntries(serverSettings.map(([name, [usual]]) => [name, given[name] ?? usual]));
+export function configJson(provided: SettingTexts): Readonly<Record<string, ServerSetting[0]>> {
+  return Object.fromEntries(serverSettings.map(([name, [defaultValue]]) => [name, provided[name] ?? defaultValue]));
 }

@@ -6,7 +6,7 @@ import { BaseCommand } from "../../cli/base-command.ts";
 import { destructiveFlags, Flags } from "../../cli/flags.ts";
 import { writeResult } from "../../cli/output/output.ts";
 import { asLines } from "../../cli/output/plain-text.ts";
-import { usualListenFor } from "../../cli/serve/listener-options.ts";
+import { defaultListenFor } from "../../cli/serve/listener-options.ts";
 import { configJson, configText, readSettings } from "../../cli/serve/settings.ts";
 import { configDirectory, expandHome } from "../../platform/home-directory.ts";
 import { replaceFile, writing } from "../../platform/replace-file.ts";
@@ -36,7 +36,7 @@ export default class ConfigGen extends BaseCommand {
     }
     const { env } = process;
     const defaults = readSettings({ flags: {}, env, config: { path: undefined, values: {} } });
-    const here = { listen: usualListenFor(defaults, env) };
+    const here = { listen: defaultListenFor(defaults, env) };
     if (flags.stdout) {
       await writeResult(flags, configJson(here), configText(here));
       return;

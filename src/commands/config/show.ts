@@ -2,7 +2,7 @@ import { BaseCommand } from "../../cli/base-command.ts";
 import { clientConfig, type Mode, selectMode } from "../../cli/connection/mode.ts";
 import { jsonText, writeOut } from "../../cli/output/output.ts";
 import { asLines } from "../../cli/output/plain-text.ts";
-import { usualListenFor } from "../../cli/serve/listener-options.ts";
+import { defaultListenFor } from "../../cli/serve/listener-options.ts";
 import { readSettings, shownSettings } from "../../cli/serve/settings.ts";
 import { withoutSecrets } from "../../platform/text.ts";
 
@@ -18,20 +18,20 @@ export default class ConfigShow extends BaseCommand {
     const { flags } = await this.parse(ConfigShow);
     const config = await clientConfig(this.input);
     const client = shownMode(selectMode(this.input, config));
-    const given = readSettings({ flags: {}, env: process.env, config });
-    const listen = given.listen.text || usualListenFor(given, process.env);
-    const server = { ...shownSettings(given), listen: { ...given.listen, text: listen } };
+    const provided = readSettings({ flags: {}, env: process.env, config });
+    const listen = provided.listen.text || defaultListenFor(provided, process.env);
+    const server = { ...shownSettings(provided), listen: { ...provided.listen, text: listen } };
     if (flags.json) {
       const context = config.context?.name;
       await writeOut(jsonText({ config_file: config.path ?? null, context, client, server }));
       return;
     }
-    const place = client.kind === "inline" ? client.storeUrl : client.endpoints;
+    const location = client.kind === "inline" ? client.storeUrl : client.endpoints;
     const { context } = config;
     const rows = [
       ["config file", config.path ?? "none", ""],
       ["context", context?.name ?? "none", context === undefined ? "" : `(${context.source})`],
-      ["commands use", `${client.kind} ${place}`, `(${client.source})`],
+      ["commands use", `${client.kind} ${location}`, `(${client.source})`],
       ...Object.entries(server).map(([name, { text, source }]) => [
         name,
         text || "-",

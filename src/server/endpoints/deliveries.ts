@@ -108,14 +108,14 @@ export async function subscribe(
   const writer = new DeliveryWriter(exchange);
   try {
     await relay(queues, stream, exchange, writer);
-    if (!writer.begun) {
+    if (!writer.hasBegun) {
       // The first message vanished before it could be leased; the client will retry.
       throw failure("waiting", "no message could be delivered", { retryAfterMs: 1_000 });
     }
     writer.end();
   } catch (error) {
     // After the headers no error can be sent; a clean end makes the client resubscribe.
-    if (!writer.begun || error instanceof ClientGone) throw error;
+    if (!writer.hasBegun || error instanceof ClientGone) throw error;
     writer.end();
     throw new StreamBroken(error);
   } finally {
@@ -133,14 +133,14 @@ async function relay(
 ): Promise<void> {
   for await (const delivery of stream) {
     // The client's disconnect may be queued behind the event that readied this message: yield.
-    if (writer.begun) await setImmediate();
+    if (writer.hasBegun) await setImmediate();
     if (exchange.waitSignal.aborted) {
       await giveBack(queues, delivery);
       // A half-closed client gets a clean end; nothing is written to a disconnected one.
-      if (writer.begun && !exchange.response.destroyed) return;
+      if (writer.hasBegun && !exchange.response.destroyed) return;
       throw exchange.waitSignal.reason;
     }
-    if (!writer.begun) exchange.responseCorrelationId = delivery.correlationId;
+    if (!writer.hasBegun) exchange.responseCorrelationId = delivery.correlationId;
     await writer.write({ ...delivery, meta: deliveryMeta(delivery) });
   }
 }
@@ -215,7 +215,7 @@ export class DeliveryWriter {
   }
 
   /** True once the headers are sent; an error response is no longer possible then. */
-  get begun(): boolean {
+  get hasBegun(): boolean {
     return this.#exchange.response.headersSent;
   }
 

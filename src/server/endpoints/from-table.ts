@@ -25,11 +25,11 @@ import type { Exchange } from "../http/exchange.ts";
 import type { Query } from "../http/query-string.ts";
 import { collectText } from "../http/request-body.ts";
 import { bodyBytesMaxDefault } from "../limits.ts";
-import { checkFields, decodeBody, type Manner, withinLimits } from "../request-json.ts";
+import { checkFields, decodeBody, type DecodeOptions, checkLimits } from "../request-json.ts";
 import type { Route } from "./route.ts";
 
 /** Optional hooks of a plain route. */
-interface Steps<Result> {
+interface RouteHooks<Result> {
   /** Runs before any of the request is read. */
   readonly first?: (exchange: Exchange) => void;
   /** Runs between reading the request and calling the engine. */
@@ -43,10 +43,10 @@ interface Steps<Result> {
 /** The routes of a table, in order: those in `handWritten`, and derived ones for the rest. */
 export function routesOf(
   operations: Readonly<Record<string, AnyOperation | AnyPlainOperation>>,
-  byHand: readonly Route[] = [],
+  handWritten: readonly Route[] = [],
 ): readonly Route[] {
   return [...new Set(Object.values(operations))].map((operation) => {
-    const route = byHand.find((one) => one.operation === operation);
+    const route = handWritten.find((one) => one.operation === operation);
     if (route !== undefined) return route;
     if (!("run" in operation)) throw new RangeError(`nothing answers ${operation.name}`);
     return plainRoute(operation as unknown as PlainOperation<unknown, unknown>);
@@ -56,7 +56,7 @@ export function routesOf(
 /** The route of a call whose request and response are both JSON. */
 export function plainRoute<Request, Result>(
   operation: PlainOperation<Request, Result>,
-  { first, before, once, send }: Steps<Result> = {},
+  { first, before, once, send }: RouteHooks<Result> = {},
 ): Route {
   const read = requestReader(operation);
   const cache = new ResponseCache<Result>();
@@ -119,7 +119,7 @@ export function readHead<Request>(
     const { name, header } = row;
     request[name] = header === undefined ? parameter(exchange.query, row) : headerOf(exchange, row);
   }
-  return withinLimits(operation.request, request as Request);
+  return checkLimits(operation.request, request as Request);
 }
 
 /** The header's value; undefined if the field has `words` and the value is not among them. */
@@ -158,16 +158,16 @@ function listOfText(text: string): string[] {
 /** Parses a request from JSON text, the query string and headers. @throws invalid_body */
 export function bodyReader<Request>(
   operation: Operation<Request, never> | Operation<Request, unknown>,
-  manner: Manner = { lenient: operation.lenient === true },
+  options: DecodeOptions = { lenient: operation.lenient === true },
 ): (text: string, exchange: Exchange) => Request {
   const fields = operation.request as AnyFields;
   const rows = rowsOf(fields);
   return (text, exchange) => {
     const isEmpty = operation.mayBeEmpty === true && text.trim() === "";
-    const body = isEmpty ? {} : decodeBody(text, fields, manner);
+    const body = isEmpty ? {} : decodeBody(text, fields, options);
     const request: Json = {};
     for (const row of rows) request[row.name] = fieldValue(row, body, exchange);
-    withinLimits(fields, request);
+    checkLimits(fields, request);
     return joinExact(fields, request, exchange.header(exactHeader)) as Request;
   };
 }
@@ -179,10 +179,10 @@ function fieldValue(row: Row, body: Readonly<Json>, exchange: Exchange): unknown
   const value = body[wire];
   if (orQuery && isBlank(value)) return exchange.query.get(wire);
   if (inQuery) {
-    const inAddress = exchange.query.get(wire);
-    return isBlank(inAddress) ? value : inAddress;
+    const inUrl = exchange.query.get(wire);
+    return isBlank(inUrl) ? value : inUrl;
   }
-  return of === undefined ? value : named(value, of, wire);
+  return of === undefined ? value : fromWireNames(value, of, wire);
 }
 
 /** Reads a request from the arguments of a WebSocket packet. @throws invalid_body */
@@ -195,9 +195,9 @@ export function requestOfPacket({ request: fields, operation }: FrameForm, args:
     if (field.kind === "bytes") request[name] = bytesOf((value ?? "") as FrameBytes);
     else if (field.kind === "strings" && typeof value === "string") {
       request[name] = listOfText(value);
-    } else request[name] = field.of === undefined ? value : named(value, field.of, wire);
+    } else request[name] = field.of === undefined ? value : fromWireNames(value, field.of, wire);
   }
-  return withinLimits(fields, request);
+  return checkLimits(fields, request);
 }
 
 function isBlank(value: unknown): boolean {
@@ -213,15 +213,15 @@ export function headerFlag(exchange: Exchange, { orHeader = "" }: Field<unknown>
 }
 
 /** Converts the wire names in nested objects to the API's names. @throws invalid_body */
-function named(value: unknown, fields: AnyFields, within: string): unknown {
+function fromWireNames(value: unknown, fields: AnyFields, within: string): unknown {
   if (value === undefined) return undefined;
-  if (Array.isArray(value)) return value.map((item) => named(item, fields, within));
-  const entries = rowsOf(fields).map((row) => [row.name, nested(value as Json, row, within)]);
+  if (Array.isArray(value)) return value.map((item) => fromWireNames(item, fields, within));
+  const entries = rowsOf(fields).map((row) => [row.name, nestedValue(value as Json, row, within)]);
   return Object.fromEntries(entries);
 }
 
 /** Reads a nested field. The engine reports missing top-level fields, but not nested ones. */
-function nested(object: Json, { wire, field }: Row, within: string): unknown {
+function nestedValue(object: Json, { wire, field }: Row, within: string): unknown {
   const { kind, must, optional, absent, words, of } = field;
   const value = object[wire];
   const name = `${within}.${wire}`;
@@ -233,7 +233,7 @@ function nested(object: Json, { wire, field }: Row, within: string): unknown {
   if (kind === "string" && words?.includes(value as string) === false) {
     throw failure("invalid_body", `field "${name}" must be ${words.join(" or ")}`);
   }
-  return of === undefined ? value : named(value, of, name);
+  return of === undefined ? value : fromWireNames(value, of, name);
 }
 
 /** Cached responses for each operation; about 4 MB. */

@@ -19,13 +19,13 @@ import { nonBlank, type Query } from "../http/query-string.ts";
 import { collectLongText } from "../http/request-body.ts";
 import { lentChunks } from "../http/response-streams.ts";
 import { checkOutline } from "../json-outline.ts";
-import { withinLimits } from "../request-json.ts";
+import { checkLimits } from "../request-json.ts";
 import { jsonOf, plainRoute, routesOf } from "./from-table.ts";
 
 const trailerNames = "X-Lockd-Query-Cursor, X-Lockd-Query-Index-Seq, X-Lockd-Query-Metadata";
 
 async function query(exchange: Exchange): Promise<void> {
-  const { request, returns } = await askedQuery(exchange);
+  const { request, returns } = await readQuery(exchange);
   const { queries } = exchange.lockdFor(queryCalls.keys, request);
   if (returns === "documents") {
     await sendDocuments(exchange, await queries.documents(request, exchange));
@@ -104,7 +104,7 @@ const queryValuesMax = 250_000;
  * rejects it in its usual order of checks.
  * @throws invalid_body, invalid_return, invalid_selector
  */
-async function askedQuery(exchange: Exchange) {
+async function readQuery(exchange: Exchange) {
   const { query } = exchange;
   const text = await collectLongText(exchange, {
     bytesMax: queryBodyBytesMax,
@@ -127,7 +127,7 @@ async function askedQuery(exchange: Exchange) {
     refresh: query.get("refresh"),
     returnMode,
   };
-  withinLimits(queryCalls.keys.request, request);
+  checkLimits(queryCalls.keys.request, request);
   return { request, returns: knownMode(returnMode) ?? body.returnMode };
 }
 
@@ -193,20 +193,20 @@ function isEmpty(selector: unknown): boolean {
 
 /** Invalid JSON is passed on as a string, which the engine rejects as not being an object. */
 function fieldsOf(text: string | undefined): unknown {
-  const given = nonBlank(text);
-  if (given === undefined) return undefined;
-  checkOutline(Buffer.from(given), { code: "invalid_fields", valuesMax: queryValuesMax });
+  const provided = nonBlank(text);
+  if (provided === undefined) return undefined;
+  checkOutline(Buffer.from(provided), { code: "invalid_fields", valuesMax: queryValuesMax });
   try {
-    return JSON.parse(given);
+    return JSON.parse(provided);
   } catch {
-    return given;
+    return provided;
   }
 }
 
 /** An unparsable limit is ignored. */
 function limitOf(text: string | undefined): number | undefined {
-  const given = text?.trim() ?? "";
-  return /^[+-]?\d{1,15}$/.test(given) ? Number(given) : undefined;
+  const provided = text?.trim() ?? "";
+  return /^[+-]?\d{1,15}$/.test(provided) ? Number(provided) : undefined;
 }
 
 function knownMode(mode: string | undefined): "keys" | "documents" | undefined {

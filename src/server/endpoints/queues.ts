@@ -164,10 +164,10 @@ async function metaOf(reader: MultipartReader): Promise<string> {
 /** Reads a small payload whole, so that it is known to be complete; streams a larger one. */
 async function payloadOf(reader: MultipartReader): Promise<BodyIn> {
   const { whole, bytes } = await reader.collect(collectedBodyBytesMax);
-  return whole ? bytes : following(bytes, reader);
+  return whole ? bytes : streamPayload(bytes, reader);
 }
 
-async function* following(first: Uint8Array, reader: MultipartReader): AsyncGenerator<Uint8Array> {
+async function* streamPayload(first: Uint8Array, reader: MultipartReader): AsyncGenerator<Uint8Array> {
   yield first;
   try {
     yield* reader.rest();

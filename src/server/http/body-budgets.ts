@@ -51,18 +51,18 @@ const decodersMax = 8;
 const decoders = new Map<string | undefined, { running: number; waiting: (() => void)[] }>();
 
 /** Waits for a decoder permit. The returned function releases it, as does the response's end. */
-export async function decoderTurn({ caller, response }: Exchange): Promise<() => void> {
-  const line = decoders.get(caller?.identity) ?? { running: 0, waiting: [] };
-  decoders.set(caller?.identity, line);
-  if (line.running < decodersMax) line.running += 1;
-  else await new Promise<void>((resolve) => line.waiting.push(resolve));
+export async function acquireDecoder({ caller, response }: Exchange): Promise<() => void> {
+  const permits = decoders.get(caller?.identity) ?? { running: 0, waiting: [] };
+  decoders.set(caller?.identity, permits);
+  if (permits.running < decodersMax) permits.running += 1;
+  else await new Promise<void>((resolve) => permits.waiting.push(resolve));
   let isOver = false;
   const end = (): void => {
     if (isOver) return;
     isOver = true;
-    const next = line.waiting.shift();
+    const next = permits.waiting.shift();
     if (next !== undefined) next();
-    else if (--line.running === 0) decoders.delete(caller?.identity);
+    else if (--permits.running === 0) decoders.delete(caller?.identity);
   };
   if (!response.destroyed) response.once("close", end);
   else {

@@ -1,12 +1,12 @@
 /** Decompresses request bodies. */
 import { pipeline } from "node:stream";
 import { failure } from "../../api/errors.ts";
-import { decoderTurn } from "./body-budgets.ts";
+import { acquireDecoder } from "./body-budgets.ts";
 import type { Exchange } from "./exchange.ts";
 import { type HttpRequest, hasNoBody } from "./messages.ts";
 import { RequestChunks } from "./request-chunks.ts";
 
-const unpackers = {
+const decompressors = {
   gzip: "createGunzip",
   "x-gzip": "createGunzip",
   deflate: "createInflate",
@@ -18,12 +18,12 @@ const unpackers = {
  * limit counts compressed bytes, so a kilobyte of Brotli could fill the store. Beyond `freeBytes`,
  * a body may expand only by `factorMax`.
  */
-const swelling = { freeBytes: 128 * 1024 * 1024, factorMax: 100 };
+const expansion = { freeBytes: 128 * 1024 * 1024, factorMax: 100 };
 
 /** Large, because each decompressed chunk costs a trip through the thread pool. */
 const chunkSize = 128 * 1024;
 
-type Coding = keyof typeof unpackers;
+type Coding = keyof typeof decompressors;
 
 /** Undefined for a body that is not compressed. @throws unsupported_encoding */
 export function codingOf(request: HttpRequest): Coding | undefined {
@@ -32,7 +32,7 @@ export function codingOf(request: HttpRequest): Coding | undefined {
   if (transfer?.includes(",")) throw unsupportedEncoding("Transfer-Encoding", transfer);
   if (content === undefined || isPlainCoding(content) || hasNoBody(request)) return undefined;
   const coding = content.trim().toLowerCase();
-  if (Object.hasOwn(unpackers, coding)) return coding as Coding;
+  if (Object.hasOwn(decompressors, coding)) return coding as Coding;
   throw unsupportedEncoding("Content-Encoding", content);
 }
 
@@ -49,32 +49,32 @@ export function unsupportedEncoding(header: string, value: string): Error {
  * Decompresses on demand, so that the reader's size limit applies to the expanded body.
  * @throws invalid_body; what `RequestChunks` throws
  */
-export async function* unpacked(exchange: Exchange, coding: Coding): AsyncGenerator<Uint8Array> {
-  const endTurn = coding === "br" ? await decoderTurn(exchange) : undefined;
+export async function* decompress(exchange: Exchange, coding: Coding): AsyncGenerator<Uint8Array> {
+  const releaseDecoder = coding === "br" ? await acquireDecoder(exchange) : undefined;
   const source = new RequestChunks(exchange.request);
-  const unpacker = process.getBuiltinModule("node:zlib")[unpackers[coding]]({ chunkSize });
+  const decompressor = process.getBuiltinModule("node:zlib")[decompressors[coding]]({ chunkSize });
   let broken: unknown;
-  let packedBytes = 0;
+  let compressedBytes = 0;
   let bytes = 0;
   async function* copies(): AsyncGenerator<Buffer> {
     try {
       for await (const chunk of source) {
-        packedBytes += chunk.length;
+        compressedBytes += chunk.length;
         yield Buffer.from(chunk);
       }
     } catch (error) {
-      if (!unpacker.destroyed) broken = error;
+      if (!decompressor.destroyed) broken = error;
       throw error;
     }
   }
-  pipeline(copies(), unpacker, () => {});
+  pipeline(copies(), decompressor, () => {});
   // A reader may stop after the last chunk, so hold that back until the checksum is verified.
   let last: Buffer | undefined;
   try {
-    for await (const chunk of unpacker) {
+    for await (const chunk of decompressor) {
       bytes += chunk.length;
-      if (bytes > swelling.freeBytes && bytes > packedBytes * swelling.factorMax) {
-        const detail = `the body unpacks to over ${swelling.factorMax} times its size`;
+      if (bytes > expansion.freeBytes && bytes > compressedBytes * expansion.factorMax) {
+        const detail = `the body unpacks to over ${expansion.factorMax} times its size`;
         broken = failure("invalid_body", `${detail}; send it uncompressed`);
         throw broken;
       }
@@ -85,7 +85,7 @@ export async function* unpacked(exchange: Exchange, coding: Coding): AsyncGenera
     const detail = `the body is not valid ${coding}: ${(error as Error).message}`;
     throw broken ?? failure("invalid_body", detail);
   } finally {
-    endTurn?.();
+    releaseDecoder?.();
     await source.return();
   }
   if (last !== undefined) yield last;

@@ -1,12 +1,12 @@
 import { AssertionError } from "node:assert";
-import { type Caller, type Permission, permissionsFor, type Ruled } from "../../api/access.ts";
+import { type Caller, type Permission, permissionsFor, type AccessRule } from "../../api/access.ts";
 import type { Cluster } from "../../api/cluster.ts";
 import { failure, LockdApiError, LockdError } from "../../api/errors.ts";
 import { printJson } from "../../api/json-text.ts";
 import type { AnswerReader, LockdCall, ServedLockd } from "../../api/lockd.ts";
 import type { HaStatus } from "../../api/observation.ts";
 import { webSocketHeader, webSocketProtocol } from "../../api/websocket/protocol.ts";
-import type { Gate } from "../gate.ts";
+import type { OwnershipGate } from "../gate.ts";
 import { type HttpRequest, type HttpResponse, isHttp2 } from "./messages.ts";
 import { Query } from "./query-string.ts";
 
@@ -38,12 +38,12 @@ export class StreamBroken extends Error {
 }
 
 /** What an exchange needs of its server: drain state, engine and callers. */
-interface Serving {
+interface ExchangeServer {
   /** True while the server announces its shutdown. */
   readonly draining: boolean;
   readonly lockd: ServedLockd;
   readonly cluster: Cluster;
-  readonly gate?: Gate | undefined;
+  readonly gate?: OwnershipGate | undefined;
   readonly hasWebSocket?: boolean;
   /** Undefined on a listener without TLS, where everything is allowed. */
   callerOf(request: HttpRequest): Caller | undefined;
@@ -63,9 +63,9 @@ export class Exchange implements LockdCall, AnswerReader {
   readonly caller: Caller | undefined;
   /** The correlation id of the response: the request's, or that of the message concerned. */
   responseCorrelationId: string;
-  readonly #server: Serving;
+  readonly #server: ExchangeServer;
   /** True once the call's access rule has been checked, whatever the result. */
-  #asked = false;
+  #isAccessChecked = false;
   /** Only clients that ask get the header that announces the WebSocket protocol. */
   readonly #announcesWebSocket: boolean;
   #abort: AbortController | undefined;
@@ -78,7 +78,7 @@ export class Exchange implements LockdCall, AnswerReader {
     readonly response: HttpResponse;
     readonly correlationId: string;
     readonly search: string;
-    readonly server: Serving;
+    readonly server: ExchangeServer;
   }) {
     this.request = deps.request;
     this.response = deps.response;
@@ -110,7 +110,7 @@ export class Exchange implements LockdCall, AnswerReader {
       const { response } = this;
       const limit = setTimeout(() => {
         // Once the response has begun, a failed write reveals a client that is gone.
-        if (!response.headersSent) abort.abort(hungUp());
+        if (!response.headersSent) abort.abort(halfClosedError());
       }, halfClosedMsMax);
       response.once("close", () => clearTimeout(limit));
     });
@@ -125,7 +125,7 @@ export class Exchange implements LockdCall, AnswerReader {
   get waitSignal(): AbortSignal {
     this.#waitAbort ??= this.#abortWhenGone((abort) => {
       this.response.shouldKeepAlive = false;
-      abort.abort(hungUp());
+      abort.abort(halfClosedError());
     });
     return this.#waitAbort.signal;
   }
@@ -161,21 +161,21 @@ export class Exchange implements LockdCall, AnswerReader {
   }
 
   /** The only way to the engine; throws if the caller may not make this request. */
-  lockdFor<Request>(operation: Ruled<Request>, request: Request): ServedLockd {
-    this.#asked = true;
+  lockdFor<Request>(operation: AccessRule<Request>, request: Request): ServedLockd {
+    this.#isAccessChecked = true;
     this.caller?.require(permissionsFor(operation, request));
     return this.#server.lockd;
   }
 
   /** Like `lockdFor`, for the calls that a standby serves too. */
-  clusterFor<Request>(operation: Ruled<Request>, request: Request): Cluster {
+  clusterFor<Request>(operation: AccessRule<Request>, request: Request): Cluster {
     this.permit(permissionsFor(operation, request));
     return this.#server.cluster;
   }
 
   /** Checks permissions without reaching the engine; throws if the caller lacks one. */
   permit(needed: readonly Permission[]): void {
-    this.#asked = true;
+    this.#isAccessChecked = true;
     this.caller?.require(needed);
   }
 
@@ -201,7 +201,7 @@ export class Exchange implements LockdCall, AnswerReader {
    * @throws ClientGone
    */
   write(chunk: Uint8Array): Promise<void> {
-    return this.#through((done) => this.response.write(chunk, done));
+    return this.#awaitWrite((done) => this.response.write(chunk, done));
   }
 
   /**
@@ -209,10 +209,10 @@ export class Exchange implements LockdCall, AnswerReader {
    * the client may send its next request as soon as it has the last byte.
    */
   end(chunk: Uint8Array): Promise<void> {
-    return this.#through((done) => this.response.end(chunk, done));
+    return this.#awaitWrite((done) => this.response.end(chunk, done));
   }
 
-  #through(send: (done: (error?: Error | null) => void) => void): Promise<void> {
+  #awaitWrite(send: (done: (error?: Error | null) => void) => void): Promise<void> {
     const { response } = this;
     return new Promise((resolve, reject) => {
       const gone = (): void => reject(new ClientGone());
@@ -277,14 +277,14 @@ export class Exchange implements LockdCall, AnswerReader {
 
   /** Adds the headers that every response has to `headers`. */
   head(headers: readonly string[], length: number | undefined, status = 200): string[] {
-    if (!this.#asked && status < 400) {
+    if (!this.#isAccessChecked && status < 400) {
       throw new AssertionError({ message: "answered without asking the call's access rule" });
     }
     const all = ["X-Correlation-Id", this.responseCorrelationId, ...headers];
     if (length !== undefined) all.push("Content-Length", String(length));
     // Caches store only the responses to GET and HEAD.
-    const isKept = this.request.method === "GET" || this.request.method === "HEAD";
-    if (isKept && !headers.includes("Cache-Control")) all.push("Cache-Control", "no-store");
+    const isCacheable = this.request.method === "GET" || this.request.method === "HEAD";
+    if (isCacheable && !headers.includes("Cache-Control")) all.push("Cache-Control", "no-store");
     // Checked only now: the request may have been waiting since before the drain began.
     if (this.#server.draining) all.push("Shutdown-Imminent", "true");
     if (this.#announcesWebSocket) all.push(webSocketHeader, webSocketProtocol);
@@ -293,7 +293,7 @@ export class Exchange implements LockdCall, AnswerReader {
 }
 
 /** The error that ends a wait when its client half-closes. */
-function hungUp(): Error {
+function halfClosedError(): Error {
   const detail = "the client stopped sending on this connection, which ends its waits";
   return failure("waiting", detail, { retryAfterMs: hangUpRetryMs });
 }

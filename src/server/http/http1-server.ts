@@ -24,7 +24,7 @@ export function http1Server(
       requireHostHeader: false,
       connectionsCheckingInterval: 1_000,
     },
-    (request, response) => pipelines.inTurn(response, () => handle(request, response)),
+    (request, response) => pipelines.enqueue(response, () => handle(request, response)),
   );
   server.timeout = 0;
   server.maxRequestsPerSocket = 0;

@@ -75,7 +75,7 @@ function withoutPadding(value: string): string {
   return value.slice(from, to);
 }
 
-type Sent = (error?: Error | null) => void;
+type WriteCallback = (error?: Error | null) => void;
 
 /**
  * The response on an HTTP/2 stream. Node's own `Http2ServerResponse` emits "finish" when the client
@@ -90,14 +90,14 @@ export class StreamResponse extends EventEmitter implements HttpResponse {
   #trailers: OutgoingHttpHeaders = {};
   #isEnding = false;
   #isOver = false;
-  #onSent: Sent | undefined;
+  #onSent: WriteCallback | undefined;
 
   constructor(stream: ServerHttp2Stream) {
     super();
     this.#stream = stream;
     stream.on("close", () => {
       // The stream of a complete exchange may close before its last write is reported.
-      this.#over(this.#isEnding && stream.rstCode === constants.NGHTTP2_NO_ERROR);
+      this.#finish(this.#isEnding && stream.rstCode === constants.NGHTTP2_NO_ERROR);
     });
   }
 
@@ -126,7 +126,7 @@ export class StreamResponse extends EventEmitter implements HttpResponse {
   /** Nothing to do: headers never wait for the body. */
   flushHeaders(): void {}
 
-  write(chunk: Uint8Array | string, more?: BufferEncoding | Sent): void {
+  write(chunk: Uint8Array | string, more?: BufferEncoding | WriteCallback): void {
     const [encoding, sent] = typeof more === "string" ? [more] : ["utf8" as const, more];
     if (this.destroyed) queueMicrotask(() => sent?.(new Error("the stream is closed")));
     // A response to HEAD has no body.
@@ -138,17 +138,17 @@ export class StreamResponse extends EventEmitter implements HttpResponse {
     for (const [name, value] of fields) addField(this.#trailers, name, value);
   }
 
-  end(body?: Uint8Array | string, more?: BufferEncoding | Sent): void {
+  end(body?: Uint8Array | string, more?: BufferEncoding | WriteCallback): void {
     if (this.#isEnding || this.destroyed) return;
     this.#isEnding = true;
     if (typeof more === "function") this.#onSent = more;
     const stream = this.#stream;
     if (stream.writableEnded) {
-      queueMicrotask(() => this.#over(true));
+      queueMicrotask(() => this.#finish(true));
       return;
     }
     stream.once("finish", () => {
-      if (!stream.closed) this.#over(true);
+      if (!stream.closed) this.#finish(true);
     });
     stream.end(body ?? "", typeof more === "string" ? more : "utf8");
   }
@@ -158,7 +158,7 @@ export class StreamResponse extends EventEmitter implements HttpResponse {
     if (!this.#isOver) this.#stream.destroy(new Error("the response was broken off"));
   }
 
-  #over(isSent: boolean): void {
+  #finish(isSent: boolean): void {
     if (this.#isOver) return;
     this.#isOver = true;
     if (isSent) {

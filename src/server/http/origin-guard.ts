@@ -14,7 +14,7 @@ import type { Exchange } from "./exchange.ts";
 import type { HttpRequest } from "./messages.ts";
 
 /** Paths that change a queue. They accept URL parameters, so a mere link could take a message. */
-const changingQueues = new Set(
+const queueWritePaths = new Set(
   Object.values(queueCalls).flatMap(({ path, changes }) => (changes ? [path] : [])),
 );
 
@@ -28,7 +28,7 @@ export function mayPass(exchange: Exchange, path: string, endpoint?: Endpoint): 
   // Checked here, so that every path refuses an unknown content coding alike.
   codingOf(request);
   // Other changes need a body or a lease's headers, which a link does not have.
-  const isSafe = method === "GET" ? changingQueues.has(path) : /^(HEAD|OPTIONS)$/.test(method);
+  const isSafe = method === "GET" ? queueWritePaths.has(path) : /^(HEAD|OPTIONS)$/.test(method);
   if (!changes || !isSafe) return true;
   methodNotAllowed(exchange, "POST");
   return false;
@@ -44,12 +44,12 @@ function unprovenOrigin({ headers }: HttpRequest): string | undefined {
   if (isOwnOrigin(headers) || "sec-fetch-site" in headers || "x-fencing-token" in headers) return;
   if (/^(application\/json|multipart\/related)\s*(;[^,]*)?$/i.test(type)) return;
   const how = "send Content-Type: application/json, or let the proxy set X-Forwarded-Host";
-  return `the page's origin "${shown(origin)}" may be foreign; ${how}`;
+  return `the page's origin "${truncate(origin)}" may be foreign; ${how}`;
 }
 
 /** Why the request counts as that of a foreign web page; undefined if it does not. */
 export function foreignOrigin(request: HttpRequest): string | undefined {
-  return isFromBrowser(request) ? foreignness(request) : undefined;
+  return isFromBrowser(request) ? foreignOriginReason(request) : undefined;
 }
 
 /** Browsers send one of the first two headers with every write; reads may lack both. */
@@ -58,19 +58,19 @@ function isFromBrowser({ headers }: HttpRequest): boolean {
   return origin !== undefined || site !== undefined || agent?.startsWith("Mozilla/") === true;
 }
 
-function foreignness({ headers, httpVersion, socket }: HttpRequest): string | undefined {
+function foreignOriginReason({ headers, httpVersion, socket }: HttpRequest): string | undefined {
   const { origin, host = "", "sec-fetch-site": site } = headers;
   if (site !== undefined && site !== "same-origin" && site !== "none") {
-    return `the browser sent this for a page of another origin (Sec-Fetch-Site: ${shown(site)})`;
+    return `the browser sent this for a page of another origin (Sec-Fetch-Site: ${truncate(site)})`;
   }
   // HTTP/1.0 comes from a proxy, not a browser, so Host may not be the one the browser used.
   if (httpVersion === "1.0") return undefined;
   if (site === undefined && !isOwnOrigin(headers)) {
-    return `the page's origin "${shown(origin)}" is not this server, "${shown(host)}"`;
+    return `the page's origin "${truncate(origin)}" is not this server, "${truncate(host)}"`;
   }
   // DNS rebinding: a page whose name resolves to the loopback address counts as same-origin.
   if (isLoopbackAddress(socket.localAddress ?? "") && isDomain(host)) {
-    return `"${shown(host)}" is not a name of this machine's loopback address`;
+    return `"${truncate(host)}" is not a name of this machine's loopback address`;
   }
   return undefined;
 }
@@ -88,6 +88,6 @@ function isDomain(host: string): boolean {
   return name.includes(".") && !isAddress && !name.endsWith(".localhost");
 }
 
-function shown(value: string | readonly string[] = ""): string {
+function truncate(value: string | readonly string[] = ""): string {
   return String(value).slice(0, 100);
 }

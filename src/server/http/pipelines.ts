@@ -23,7 +23,7 @@ export class Pipelines {
    * connection with too many queued requests, or with a pipelined body too long to buffer: reading
    * would stop, and a disconnect would go unnoticed.
    */
-  inTurn(response: ServerResponse, run: () => void): void {
+  enqueue(response: ServerResponse, run: () => void): void {
     const { socket } = response.req;
     const before = this.#newest.get(socket);
     this.#newest.set(socket, response);

@@ -18,8 +18,8 @@ export function handleClientErrors(server: Server, router: Router, pipelines: Pi
     const socket = stream as Socket;
     if (refused.has(socket)) return;
     refused.add(socket);
-    const nobodyAsked = socket.bytesRead === 0 || error.code === "ECONNRESET";
-    if (nobodyAsked || !socket.writable || !pipelines.isFree(socket)) socket.destroy(error);
+    const hasNoRequest = socket.bytesRead === 0 || error.code === "ECONNRESET";
+    if (hasNoRequest || !socket.writable || !pipelines.isFree(socket)) socket.destroy(error);
     else refuse(socket, router, { error: refusalOf(error) });
   });
   // After an `Upgrade` header the parser does not report a truncated body, because another protocol
@@ -41,7 +41,7 @@ export function handleClientErrors(server: Server, router: Router, pipelines: Pi
   });
   server.on("checkExpectation", (request, response) => {
     const error = expectationRefusal(request.headers.expect ?? "");
-    pipelines.inTurn(response, () => router.refuse(request, response, error));
+    pipelines.enqueue(response, () => router.refuse(request, response, error));
   });
 }
 

@@ -9,14 +9,14 @@ import { utf8Text } from "../../platform/bytes/utf8-text.ts";
 import { checkOutline, JsonOutline, type OutlineRules } from "../json-outline.ts";
 import { bodyBytesMaxDefault, bodyValuesMax, collectedBodyBytesMax } from "../limits.ts";
 import { HeldBytes } from "./body-budgets.ts";
-import { codingOf, unpacked } from "./content-coding.ts";
+import { codingOf, decompress } from "./content-coding.ts";
 import { ClientGone, type Exchange } from "./exchange.ts";
 import { type HttpRequest, hasNoBody } from "./messages.ts";
 import { nonBlank } from "./query-string.ts";
 import { RequestChunks } from "./request-chunks.ts";
 
 /** The Content-Length; undefined for a body of unknown length. */
-function announcedLength(request: HttpRequest): number | undefined {
+function contentLength(request: HttpRequest): number | undefined {
   const header = request.headers["content-length"];
   return header === undefined ? undefined : Number(header);
 }
@@ -26,8 +26,8 @@ function collect(exchange: Exchange, bytesMax: number, code: ErrorCode): Promise
   const { request } = exchange;
   if (hasNoBody(request)) return Promise.resolve(new Uint8Array(0));
   const coding = codingOf(request);
-  if (coding !== undefined) return collectAll(unpacked(exchange, coding), bytesMax, code);
-  const length = announcedLength(request);
+  if (coding !== undefined) return collectAll(decompress(exchange, coding), bytesMax, code);
+  const length = contentLength(request);
   if (length === undefined) return gather(request, bytesMax, code);
   if (length > bytesMax) return Promise.reject(tooLarge(bytesMax, code));
   return exchange.endOfTurn().then(() => {
@@ -44,10 +44,10 @@ function collect(exchange: Exchange, bytesMax: number, code: ErrorCode): Promise
 }
 
 async function collectAll(chunks: AsyncIterable<Uint8Array>, bytesMax: number, code: ErrorCode) {
-  return Buffer.concat(await Array.fromAsync(limited(chunks, bytesMax, code)));
+  return Buffer.concat(await Array.fromAsync(limitSize(chunks, bytesMax, code)));
 }
 
-async function* limited(chunks: AsyncIterable<Uint8Array>, bytesMax: number, code: ErrorCode) {
+async function* limitSize(chunks: AsyncIterable<Uint8Array>, bytesMax: number, code: ErrorCode) {
   let size = 0;
   for await (const chunk of chunks) {
     size += chunk.length;
@@ -150,7 +150,7 @@ export async function collectLongText(exchange: Exchange, rules: LongBodyRules):
   };
   const inUrl = nonBlank(query.get("namespace"));
   if (inUrl !== undefined) permit(inUrl);
-  const [length = 0, coding] = [announcedLength(request), codingOf(request)];
+  const [length = 0, coding] = [contentLength(request), codingOf(request)];
   if (length > bytesMax && coding === undefined) throw tooLarge(bytesMax, tooLargeCode);
   const isShort = length > 0 && length <= collectedBodyBytesMax && coding === undefined;
   if (isShort || hasNoBody(request)) {
@@ -165,12 +165,12 @@ export async function collectLongText(exchange: Exchange, rules: LongBodyRules):
     valuesMax,
     ...(!isPermitted && { onNamespace: permit }),
   });
-  const source = coding === undefined ? new RequestChunks(request) : unpacked(exchange, coding);
+  const source = coding === undefined ? new RequestChunks(request) : decompress(exchange, coding);
   const parts: Uint8Array[] = [];
   let size = 0;
   let held: HeldBytes | undefined;
   try {
-    for await (const chunk of toUtf8Chunks(limited(source, bytesMax, tooLargeCode), "the body")) {
+    for await (const chunk of toUtf8Chunks(limitSize(source, bytesMax, tooLargeCode), "the body")) {
       outline.add(chunk);
       size += chunk.length;
       if (Math.max(length, size) > bodyBytesMaxDefault) rules.checkHead?.();
@@ -190,10 +190,10 @@ export async function collectLongText(exchange: Exchange, rules: LongBodyRules):
  */
 export async function stateBody(exchange: Exchange): Promise<BodyIn> {
   const { request } = exchange;
-  const length = announcedLength(request);
+  const length = contentLength(request);
   if (hasNoBody(request)) return new Uint8Array(0);
   const coding = codingOf(request);
-  if (coding !== undefined) return unpacked(exchange, coding);
+  if (coding !== undefined) return decompress(exchange, coding);
   if (length !== undefined && length <= collectedBodyBytesMax) {
     return collect(exchange, collectedBodyBytesMax, "invalid_body");
   }
@@ -203,9 +203,9 @@ export async function stateBody(exchange: Exchange): Promise<BodyIn> {
 /** The chunks of a body of any length; fails if the client disconnects. */
 export function bodyChunks(exchange: Exchange): AsyncIterator<Uint8Array> {
   const { request } = exchange;
-  const length = announcedLength(request);
+  const length = contentLength(request);
   const coding = codingOf(request);
-  if (coding !== undefined) return unpacked(exchange, coding);
+  if (coding !== undefined) return decompress(exchange, coding);
   if (length !== undefined && length <= collectedBodyBytesMax) return wholeBody(exchange);
   return new RequestChunks(request);
 }

@@ -38,7 +38,7 @@ export class RequestChunks implements AsyncIterableIterator<Uint8Array> {
     if (this.#taken !== undefined) freeBytes(this.#taken);
     this.#taken = undefined;
     if (this.#state === "unread") this.#begin();
-    while (this.#ahead.length === 0 && this.#state === "reading") await this.#more();
+    while (this.#ahead.length === 0 && this.#state === "reading") await this.#waitForData();
     if (this.#failure !== undefined) throw this.#failure;
     this.#taken = this.#ahead.shift();
     if (this.#taken === undefined) return { done: true, value: undefined };
@@ -67,7 +67,7 @@ export class RequestChunks implements AsyncIterableIterator<Uint8Array> {
     }
   }
 
-  #more(): Promise<void> {
+  #waitForData(): Promise<void> {
     this.#request.resume();
     return new Promise((resolve) => {
       this.#wake = resolve;
@@ -78,7 +78,7 @@ export class RequestChunks implements AsyncIterableIterator<Uint8Array> {
     this.#ahead.push(chunk);
     this.#aheadBytes += chunk.length;
     if (this.#aheadBytes >= bodyAheadBytesMax) this.#request.pause();
-    this.#awake();
+    this.#wakeReader();
   };
 
   readonly #end = (): void => this.#stop("ended");
@@ -101,10 +101,10 @@ export class RequestChunks implements AsyncIterableIterator<Uint8Array> {
     request.off("end", this.#end);
     request.off("close", this.#close);
     // The "error" listener stays: an error that is already pending would be unhandled without it.
-    this.#awake();
+    this.#wakeReader();
   }
 
-  #awake(): void {
+  #wakeReader(): void {
     this.#wake?.();
     this.#wake = undefined;
   }

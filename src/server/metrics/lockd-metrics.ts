@@ -45,7 +45,7 @@ export class LockdMetrics implements IndexMeasures {
     this.defaultNamespace = settings.defaultNamespace;
     const { registry } = this;
     const rows = Object.entries<MetricRow>(metricTable);
-    this.#metrics = new Map(rows.map(([name, row]) => [name, declared(name, row, registry)]));
+    this.#metrics = new Map(rows.map(([name, row]) => [name, declareMetric(name, row, registry)]));
     new Gauge({
       name: "target_info",
       help: "what this is",
@@ -109,7 +109,7 @@ async function openMetricsCopy(registry: Registry): Promise<Registry<RegistryCon
   return copy;
 }
 
-function declared(name: string, row: MetricRow, registry: Registry): Counter | Histogram | Gauge {
+function declareMetric(name: string, row: MetricRow, registry: Registry): Counter | Histogram | Gauge {
   const { kind, labels: labelNames, help, buckets = histogramBounds } = row;
   const shared = { name: prometheusName(name, row), help, labelNames, registers: [registry] };
   if (kind === "histogram") return new Histogram({ ...shared, buckets: [...buckets] });
@@ -127,7 +127,7 @@ function engineMeterIn(registry: Registry): Meter {
     for (const [name, row] of Object.entries<Pick<MetricRow, "labels" | "help">>(table)) {
       const labels = row.labels.map((label) => `lockd_${label.replaceAll(".", "_")}`);
       const unit = name.endsWith("_ms") ? ({ unit: "ms" } as const) : {};
-      const metric = declared(`lockd.${name}`, { ...row, ...unit, kind, labels }, registry);
+      const metric = declareMetric(`lockd.${name}`, { ...row, ...unit, kind, labels }, registry);
       const known = new LabelValues();
       series.set(name, (values) =>
         metric.labels(...(known.admits(values.join("/")) ? values : values.map(() => "_other"))),
@@ -154,9 +154,9 @@ export class LabelValues {
    * `otherLabel` is the value of a second label. The limit applies to pairs, because a thousand
    * values of each would make a million series.
    */
-  of(raw: string | undefined, fallback: string, beside = ""): string {
+  of(raw: string | undefined, fallback: string, otherLabel = ""): string {
     const value = raw?.trim().toLowerCase() || fallback;
-    return this.admits(`${beside}/${value}`) ? value : "_other";
+    return this.admits(`${otherLabel}/${value}`) ? value : "_other";
   }
 
   admits(value: string): boolean {

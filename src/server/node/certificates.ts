@@ -33,7 +33,7 @@ const dayMs = 24 * 3_600_000;
 
 const sys = "server.lifecycle.core";
 
-interface FurtherBundle {
+interface ExtraBundle {
   reload(): void;
   files(): readonly TrustFile[];
 }
@@ -42,17 +42,17 @@ export class ServerCertificates {
   readonly #options: CertificateOptions;
   readonly #telemetry: Telemetry;
   #bundle: ServerBundle;
-  #listed: readonly string[];
+  #deniedSerials: readonly string[];
   #trustFiles: readonly TrustFile[] = [];
   #server: Pick<RunningServer, "useTls"> | undefined;
-  #beside: FurtherBundle | undefined;
+  #extra: ExtraBundle | undefined;
 
   /** @throws invalid_bundle */
   constructor(options: CertificateOptions, telemetry: Telemetry) {
     this.#options = options;
     this.#telemetry = telemetry;
     this.#bundle = this.#readBundle();
-    this.#listed = this.#readDenylist(undefined);
+    this.#deniedSerials = this.#readDenylist(undefined);
     this.#trustFiles = this.#readTrust();
   }
 
@@ -73,7 +73,7 @@ export class ServerCertificates {
     return {
       bundle: this.#bundle,
       trusted: this.#trustFiles.flatMap(({ certificates }) => certificates),
-      denied: new Set([...this.#bundle.denylist, ...this.#listed]),
+      denied: new Set([...this.#bundle.denylist, ...this.#deniedSerials]),
     };
   }
 
@@ -82,8 +82,8 @@ export class ServerCertificates {
   }
 
   /** Includes another bundle in reloads and expiry warnings. */
-  alsoKeep(further: FurtherBundle): void {
-    this.#beside = further;
+  addBundle(extra: ExtraBundle): void {
+    this.#extra = extra;
   }
 
   caFingerprints(): readonly string[] {
@@ -106,20 +106,20 @@ export class ServerCertificates {
    * still applies.
    */
   reload(): void {
-    const orKept = <Content>(read: () => Content, kept: Content): Content => {
+    const readOrKeep = <Content>(read: () => Content, previous: Content): Content => {
       try {
         return read();
       } catch (error) {
-        this.#logKept(reasonOf(error));
-        return kept;
+        this.#logReloadFailure(reasonOf(error));
+        return previous;
       }
     };
-    this.#bundle = orKept(() => this.#readBundle(), this.#bundle);
-    this.#listed = orKept(() => this.#readDenylist(this.#listed), this.#listed);
-    this.#trustFiles = orKept(() => this.#readTrust(), this.#trustFiles);
+    this.#bundle = readOrKeep(() => this.#readBundle(), this.#bundle);
+    this.#deniedSerials = readOrKeep(() => this.#readDenylist(this.#deniedSerials), this.#deniedSerials);
+    this.#trustFiles = readOrKeep(() => this.#readTrust(), this.#trustFiles);
     const material = this.material;
     this.#server?.useTls(material);
-    this.#beside?.reload();
+    this.#extra?.reload();
     const { bundle, trusted, denied } = material;
     this.#telemetry.info(sys, "mtls.reloaded", {
       certificate: identityOf(bundle.leaf),
@@ -132,7 +132,7 @@ export class ServerCertificates {
   async #warnOfExpiry(clock: Clock, ended: AbortSignal): Promise<void> {
     for (; !ended.aborted; await pause(clock, dayMs, ended)) {
       const { source: file, leaf, cas } = this.#bundle;
-      const others = [...this.#trustFiles, ...(this.#beside?.files() ?? [])];
+      const others = [...this.#trustFiles, ...(this.#extra?.files() ?? [])];
       for (const one of [{ file, certificates: [leaf, ...cas] }, ...others]) {
         for (const certificate of one.certificates) {
           const leftMs = certificate.validToDate.getTime() - clock.wallMs();
@@ -169,18 +169,18 @@ export class ServerCertificates {
   /**
    * A damaged line may have held any of the `previous` serials, so a reload then retains them all.
    */
-  #readDenylist(former: readonly string[] | undefined): readonly string[] {
+  #readDenylist(previous: readonly string[] | undefined): readonly string[] {
     const path = this.#options.denylistPath;
     if (path === undefined) return [];
     const { serials, ignoredLines } = readDenylist(path);
     if (ignoredLines.length === 0) return serials;
     const [line, count] = [ignoredLines[0], ignoredLines.length];
-    if (former === undefined) {
+    if (previous === undefined) {
       this.#telemetry.warn(sys, "denylist.not_a_serial", { path, line, count });
       return serials;
     }
-    this.#logKept(`denylist ${path}: line ${line} is not a serial; mend it before a restart`);
-    return [...new Set([...former, ...serials])];
+    this.#logReloadFailure(`denylist ${path}: line ${line} is not a serial; mend it before a restart`);
+    return [...new Set([...previous, ...serials])];
   }
 
   #readTrust(): readonly TrustFile[] {
@@ -188,17 +188,17 @@ export class ServerCertificates {
     return (directory === undefined ? [] : readTrustDirectory(directory)).map((found) => {
       const { file: path, certificates, problem } = found;
       if (certificates.length > 0) return found;
-      const kept = this.#trustFiles.find(({ file }) => file === path);
-      if (problem !== undefined && kept !== undefined && kept.certificates.length > 0) {
-        this.#logKept(problem);
-        return kept;
+      const previous = this.#trustFiles.find(({ file }) => file === path);
+      if (problem !== undefined && previous !== undefined && previous.certificates.length > 0) {
+        this.#logReloadFailure(problem);
+        return previous;
       }
       this.#telemetry.warn("server.tctrust", "tc trust: no certs found", { path, error: problem });
       return found;
     });
   }
 
-  #logKept(error: string): void {
+  #logReloadFailure(error: string): void {
     const effect = "what the file said before still applies";
     this.#telemetry.error(sys, "mtls.reload.failed", { error, effect });
   }
@@ -224,8 +224,8 @@ export class PeerCertificates {
   credentials(): PeerCredentials {
     const { bundle, trusted } = this.#own.material;
     const server = credentialsOf(bundle, bundle.source);
-    const trusting = (held: Credentials): Credentials => {
-      const trusts = alsoTrusting(held, [...server.tls.ca, ...trusted.map(String)]);
+    const trusting = (credentials: Credentials): Credentials => {
+      const trusts = alsoTrusting(credentials, [...server.tls.ca, ...trusted.map(String)]);
       return { ...trusts, wantsServerRole: this.#own.rules.tcRequireSpiffe };
     };
     return { server: trusting(server), coordinator: trusting(this.#tcClient ?? server) };
@@ -234,7 +234,7 @@ export class PeerCertificates {
   /** Calls `use` now, and after each reload. */
   watch(use: (credentials: PeerCredentials) => void): void {
     use(this.credentials());
-    this.#own.alsoKeep({
+    this.#own.addBundle({
       reload: () => {
         this.#tcClient = this.#readOrKeep();
         use(this.credentials());
@@ -253,10 +253,10 @@ export class PeerCertificates {
       return this.#read();
     } catch (error) {
       // No warning is due if no TC client bundle was configured and none is in use.
-      const isMissed = this.#tcClient !== undefined || !(error instanceof UsageError);
+      const isExpected = this.#tcClient !== undefined || !(error instanceof UsageError);
       const effect = `${(this.#tcClient ?? this.#own.material.bundle).source} is used`;
       const fields = { error: reasonOf(error), effect };
-      if (isMissed) this.#telemetry.warn("server.tctrust", "tc.client_bundle.unusable", fields);
+      if (isExpected) this.#telemetry.warn("server.tctrust", "tc.client_bundle.unusable", fields);
       return this.#tcClient;
     }
   }

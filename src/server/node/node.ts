@@ -80,7 +80,7 @@ export async function startNode(
 
 class Node {
   readonly #deps: NodeDependencies & NodeContext;
-  readonly #ending = new AbortController();
+  readonly #stopping = new AbortController();
   #ownership: Ownership | undefined;
   #server: RunningServer | undefined;
   #island: ServedIsland | undefined;
@@ -94,20 +94,20 @@ class Node {
     const deps = this.#deps;
     const { options, clock, random, observers, certificates, signal } = deps;
     const { telemetry, measures } = observers;
-    const tied =
+    const servedIsland =
       options.island &&
       (await (await import("./served-island.ts")).openIsland(deps, options.island));
-    this.#island = tied;
+    this.#island = servedIsland;
     const standby = await openServedStandby(deps);
     const { place } = standby;
-    const island = tied && { options: () => tied.options(place), started: () => tied.started() };
+    const island = servedIsland && { options: () => servedIsland.options(place), started: () => servedIsland.started() };
     // Leases survive in a shared log, so a drain would only keep a standby waiting.
     this.#drains = place.kind !== "log" || options.ha.mode === "single";
     const ownership = new Ownership({
       ...deps,
       standby,
       telemetry,
-      ha: haOn(place, options, telemetry),
+      ha: effectiveHaOptions(place, options, telemetry),
       // A server may take the store at once from an owner with its own name. Process ids repeat in
       // containers, so the default name has a random part; only `--self` gives a stable one.
       node: options.ha.self ?? `${hostname()}/${process.pid}-${random.uuid().slice(-6)}`,
@@ -115,7 +115,7 @@ class Node {
       openEngine: (store) => openServedEngine({ ...deps, island }, store),
       onChange: (isActive) => {
         measures?.count("lockd.ha.changes", 1, { lockd_ha_state: isActive ? "active" : "passive" });
-        if (isActive) void this.#listenInside(place);
+        if (isActive) void this.#listenOnOwnerSocket(place);
       },
     });
     this.#ownership = ownership;
@@ -124,10 +124,10 @@ class Node {
     signal?.removeEventListener("abort", standby.interrupt);
     const server = await this.#listen(ownership, standby);
     this.#server = server;
-    const { signal: ended } = this.#ending;
+    const { signal: ended } = this.#stopping;
     certificates?.serve(server, clock, ended);
     // Join before claiming the store: a server that cannot join must not displace its predecessor.
-    await tied?.start();
+    await servedIsland?.start();
     await ownership.start([options.ha.self ?? reachableAt(server.endpoints[0] ?? "")]);
     void idleSweep(
       { sweep: options.sweep, clock, telemetry, ownership, idleMs: server.idleMs },
@@ -144,13 +144,13 @@ class Node {
   async stop(): Promise<void> {
     const { observers } = this.#deps;
     const ownership = this.#ownership;
-    this.#ending.abort();
+    this.#stopping.abort();
     try {
       const drains = this.#drains && ownership?.served !== undefined;
       // A failure is thrown below, once the listeners are closed.
       const handOver: HandOver = async (quiet) =>
         ownership?.stop(() => quiet().then(() => this.#leaveBriefly())).catch(() => {});
-      if (ownership?.makeWay() === true) await this.#server?.stop(async () => {});
+      if (ownership?.yieldToStandby() === true) await this.#server?.stop(async () => {});
       else await this.#server?.stop(drains ? undefined : handOver);
     } finally {
       await observers.unlisten();
@@ -173,11 +173,11 @@ class Node {
       lockd: () => ownership.served?.engine,
       ha: () => ownership.status(),
       indexBacklog: () => ownership.served?.indexBacklog() ?? [],
-      ready: () => this.#server !== undefined && !this.#ending.signal.aborted,
+      ready: () => this.#server !== undefined && !this.#stopping.signal.aborted,
       certificates: certificates && (() => certificates.summary()),
       encryption: () => ownership.served?.keys,
     });
-    const inside = ownership.served === undefined ? [] : await ownerSocket(place, telemetry);
+    const ownerSockets = ownership.served === undefined ? [] : await ownerSocket(place, telemetry);
     const { startServer } = await import("../server.ts");
     const { noCluster } = await import("../../engine/consensus/no-island.ts");
     return await startServer({
@@ -194,17 +194,17 @@ class Node {
       tls: certificates?.tlsOptions(defaultNamespace),
       guard: await openGuard(options, { clock, telemetry, measures }),
       observer: observers.requests,
-      onDrained: (drain) => noteDrain(measures, drain),
+      onDrained: (drain) => recordDrain(measures, drain),
       clock,
       random,
       telemetry,
-      listeners: [options.listen, ...inside],
+      listeners: [options.listen, ...ownerSockets],
       onBug,
     });
   }
 
   /** After a takeover, listens on the socket in the store directory, which only the owner binds. */
-  async #listenInside(place: StoreLocation): Promise<void> {
+  async #listenOnOwnerSocket(place: StoreLocation): Promise<void> {
     const { telemetry } = this.#deps.observers;
     const server = this.#server;
     if (server === undefined) return;
@@ -217,7 +217,7 @@ class Node {
 }
 
 /** A local store does not record its owner's address, so `concurrent` becomes `failover`. */
-function haOn(place: StoreLocation, { ha }: NodeOptions, telemetry: Telemetry): HaOptions {
+function effectiveHaOptions(place: StoreLocation, { ha }: NodeOptions, telemetry: Telemetry): HaOptions {
   if (place.kind === "log" || ha.mode !== "concurrent") return ha;
   const fields = { requested: ha.mode, mode: "failover", reason: "the store is local" };
   telemetry.warn("server.lifecycle.init", "ha.mode.override", fields);
@@ -242,7 +242,7 @@ async function openGuard({ guard: limits }: NodeOptions, deps: Omit<GuardDepende
 }
 
 /** Records the drain histograms; only a scrape during shutdown sees them. */
-function noteDrain(measures: LockdMetrics | undefined, drain: DrainSummary): void {
+function recordDrain(measures: LockdMetrics | undefined, drain: DrainSummary): void {
   if (measures === undefined) return;
   measures.observe("lockd.shutdown.drain.active_leases", drain.activeLeases, {});
   measures.observe("lockd.shutdown.drain.remaining_leases", drain.remainingLeases, {});

@@ -14,20 +14,20 @@ import { type Clock, pause, within } from "../../engine/ports/clock.ts";
 import { type Store, StoreFailure } from "../../engine/ports/store.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import type { Occupied, Standby } from "../../storage/standby.ts";
-import type { Elsewhere, Gate, KnownOwner } from "../gate.ts";
+import type { Redirect, OwnershipGate, KnownOwner } from "../gate.ts";
 import type { HaOptions } from "./options.ts";
 import type { ServedEngine } from "./served-engine.ts";
 
-const lookEveryMs = 1_000;
+const pollIntervalMs = 1_000;
 
 /** The shortest regular interval, used when the owner's lease is about to expire. */
-const lookCloselyMs = 200;
+const pollNearExpiryMs = 200;
 
 /** Minimum time between two polls, however many requests arrive. */
-const lookGapMs = 25;
+const pollGapMs = 25;
 
 /** How long a request waits for a poll before it gets `node_passive` or is forwarded. */
-const lookWaitMs = 2_000;
+const pollWaitMs = 2_000;
 
 const sys = "server.lifecycle.core";
 
@@ -45,20 +45,20 @@ export interface OwnershipDependencies {
   readonly onBug: () => void;
 }
 
-export class Ownership implements Gate {
+export class Ownership implements OwnershipGate {
   readonly #deps: OwnershipDependencies;
-  readonly #leaving = new AbortController();
+  readonly #stopping = new AbortController();
   #endpoints: readonly string[] = [];
   #served: ServedEngine | undefined;
   /** The engine during a stop, until the calls in flight have finished. */
   #finishing: ServedEngine | undefined;
   /** Who had the store at the last poll, or why that poll failed. */
-  #seen: Occupied = { detail: "this server is starting" };
+  #occupancy: Occupied = { detail: "this server is starting" };
   #owner: (KnownOwner & { replace(): void }) | undefined;
   #hasStore = false;
   #changes = 0;
   /** Resolves when the next poll, which has not begun yet, is complete. */
-  #nextLook = Promise.withResolvers<void>();
+  #nextPoll = Promise.withResolvers<void>();
   #wake = new AbortController();
   #running: Promise<void> | undefined;
   #stopped: Promise<void> | undefined;
@@ -103,30 +103,30 @@ export class Ownership implements Gate {
     await first;
   }
 
-  admit(renews = false): Promise<Elsewhere | undefined> | undefined {
+  admit(renews = false): Promise<Redirect | undefined> | undefined {
     const served = this.#served;
     if (served === undefined) {
-      const handsOn = this.#deps.ha.mode === "concurrent" && this.#owner !== undefined;
-      return handsOn ? Promise.resolve(this.#elsewhere()) : this.look();
+      const forwards = this.#deps.ha.mode === "concurrent" && this.#owner !== undefined;
+      return forwards ? Promise.resolve(this.#redirect()) : this.poll();
     }
     return (renews ? served.log?.renew() : served.log?.catchUp())?.then(
       () => undefined,
       (error: unknown) => {
-        if (this.#served !== served) return this.look();
-        return { refusal: passive(reasonOf(error)) };
+        if (this.#served !== served) return this.poll();
+        return { refusal: passiveError(reasonOf(error)) };
       },
     );
   }
 
-  async look(): Promise<Elsewhere | undefined> {
+  async poll(): Promise<Redirect | undefined> {
     if (this.#served === undefined) {
       this.#wake.abort();
-      await within(this.#deps.clock, lookWaitMs, this.#nextLook.promise);
+      await within(this.#deps.clock, pollWaitMs, this.#nextPoll.promise);
     }
-    return this.#served === undefined ? this.#elsewhere() : undefined;
+    return this.#served === undefined ? this.#redirect() : undefined;
   }
 
-  isLoss(error: unknown): boolean {
+  isOwnershipLoss(error: unknown): boolean {
     if (!(error instanceof LockdError)) return false;
     if (error.code === "node_passive") return true;
     const isClosed = error.cause instanceof StoreFailure && error.cause.kind === "closed";
@@ -156,9 +156,9 @@ export class Ownership implements Gate {
    * drain: waiters and new acquires get `node_passive`, and held leases remain valid. The store is
    * released only after the listeners have closed, because the successor binds the same socket.
    */
-  makeWay(): boolean {
+  yieldToStandby(): boolean {
     if (this.#served === undefined || this.#deps.standby.hasSuccessor?.() !== true) return false;
-    this.#served.engine.beginDrain(0, () => passive("a standby is taking over"));
+    this.#served.engine.beginDrain(0, () => passiveError("a standby is taking over"));
     return true;
   }
 
@@ -174,71 +174,71 @@ export class Ownership implements Gate {
 
   async #stop(quiet: () => Promise<void>): Promise<void> {
     const served = this.#served;
-    this.#seen = { detail: "this server is shutting down" };
-    this.#knowOwner(undefined);
+    this.#occupancy = { detail: "this server is shutting down" };
+    this.#setKnownOwner(undefined);
     if (served !== undefined) {
       this.#resign(served);
       this.#finishing = served;
       await quiet();
       this.#finishing = undefined;
     }
-    this.#leaving.abort();
+    this.#stopping.abort();
     this.#wake.abort();
     if (!this.#hasStore) this.#deps.standby.interrupt();
     const closed = new AbortController();
     try {
       await this.#running;
-      void this.#answerOnRelease(closed.signal);
+      void this.#respondOnRelease(closed.signal);
       await served?.close();
     } finally {
       closed.abort();
-      this.#nextLook.resolve();
+      this.#nextPoll.resolve();
       await this.#deps.standby.close();
     }
   }
 
   /** Responds as soon as the log is released, without waiting for the checkpoint that follows. */
-  async #answerOnRelease(closed: AbortSignal): Promise<void> {
+  async #respondOnRelease(closed: AbortSignal): Promise<void> {
     const { standby, clock } = this.#deps;
     if (standby.writer === undefined) return;
     while (!closed.aborted && standby.status()?.owner?.writer === standby.writer) {
-      await pause(clock, lookGapMs, closed);
+      await pause(clock, pollGapMs, closed);
     }
-    this.#nextLook.resolve();
+    this.#nextPoll.resolve();
   }
 
   async #run(): Promise<void> {
     const { clock } = this.#deps;
-    const { signal: leaving } = this.#leaving;
-    while (!leaving.aborted) {
+    const { signal: stopping } = this.#stopping;
+    while (!stopping.aborted) {
       if (this.#served !== undefined) await this.#serve(this.#served);
       else {
-        await pause(clock, lookGapMs, leaving);
-        const { freeInMs = lookEveryMs } = this.#seen;
-        const delayMs = Math.min(lookEveryMs, Math.max(lookCloselyMs, freeInMs));
-        await pause(clock, delayMs - lookGapMs, this.#wake.signal);
+        await pause(clock, pollGapMs, stopping);
+        const { freeInMs = pollIntervalMs } = this.#occupancy;
+        const delayMs = Math.min(pollIntervalMs, Math.max(pollNearExpiryMs, freeInMs));
+        await pause(clock, delayMs - pollGapMs, this.#wake.signal);
       }
       if (this.#stopped !== undefined) return;
-      const asked = this.#nextLook;
-      this.#nextLook = Promise.withResolvers();
+      const awaitedPoll = this.#nextPoll;
+      this.#nextPoll = Promise.withResolvers();
       this.#wake = new AbortController();
-      await this.#take().catch((error: unknown) => this.#failed(error));
-      asked.resolve();
+      await this.#take().catch((error: unknown) => this.#handleFailure(error));
+      awaitedPoll.resolve();
     }
   }
 
   /** Resolves when the ownership ends. */
   async #serve(served: ServedEngine): Promise<void> {
-    this.#answerWaiting();
+    this.#wakeRequests();
     const ended = served.log?.ended;
-    const over = AbortSignal.any([this.#leaving.signal, ...(ended ? [ended] : [])]);
+    const over = AbortSignal.any([this.#stopping.signal, ...(ended ? [ended] : [])]);
     if (!over.aborted) await once(over, "abort");
     if (this.#served !== served) return;
     const detail = reasonOf(ended?.reason);
     this.#deps.telemetry.warn(sys, "ha.lease.renew_failed", { error: detail });
-    this.#seen = { detail };
+    this.#occupancy = { detail };
     this.#resign(served);
-    await served.close().catch((error: unknown) => this.#failed(error));
+    await served.close().catch((error: unknown) => this.#handleFailure(error));
     this.#hasStore = false;
   }
 
@@ -247,7 +247,7 @@ export class Ownership implements Gate {
     const claim = { node, endpoints: this.#endpoints, leaseMs: ha.leaseMs, cas: cas() };
     const taken = await standby.take(claim);
     this.#lastFailure = undefined;
-    if (!("store" in taken)) return this.#saw(taken);
+    if (!("store" in taken)) return this.#recordOccupancy(taken);
     this.#hasStore = true;
     try {
       const served = await openEngine(taken.store);
@@ -258,26 +258,26 @@ export class Ownership implements Gate {
       this.#hasStore = false;
       throw error;
     }
-    this.#knowOwner(undefined);
-    this.#changed();
+    this.#setKnownOwner(undefined);
+    this.#notifyChange();
   }
 
-  #saw(seen: Occupied): void {
+  #recordOccupancy(occupancy: Occupied): void {
     if (this.#stopped !== undefined) return;
-    const isNew = seen.detail !== this.#seen.detail;
+    const isNew = occupancy.detail !== this.#occupancy.detail;
     const { node, cas, telemetry } = this.#deps;
-    if (seen.owner?.node === node && seen.owner.writer !== this.#owner?.writer) {
+    if (occupancy.owner?.node === node && occupancy.owner.writer !== this.#owner?.writer) {
       const advice = "another server runs with the same --self; give each server its own";
       telemetry.error(sys, "ha.self.duplicate", { self: node, advice });
     }
-    const mismatch = isNew ? caMismatch(cas(), seen.cas) : undefined;
+    const mismatch = isNew ? caMismatch(cas(), occupancy.cas) : undefined;
     if (mismatch !== undefined) telemetry.warn(sys, "ha.ca.mismatch", mismatch);
-    this.#seen = seen;
-    this.#knowOwner(seen.owner);
+    this.#occupancy = occupancy;
+    this.#setKnownOwner(occupancy.owner);
     if (isNew) this.#logState();
   }
 
-  #knowOwner(owner: Occupied["owner"]): void {
+  #setKnownOwner(owner: Occupied["owner"]): void {
     if (owner?.writer === this.#owner?.writer) return;
     this.#owner?.replace();
     const replaced = new AbortController();
@@ -289,10 +289,10 @@ export class Ownership implements Gate {
   #resign(served: ServedEngine): void {
     this.#served = undefined;
     served.engine.beginDrain(0, () => this.#refusal());
-    this.#changed();
+    this.#notifyChange();
   }
 
-  #changed(): void {
+  #notifyChange(): void {
     this.#changes += 1;
     this.#logState();
     this.#deps.onChange(this.#served !== undefined);
@@ -304,46 +304,46 @@ export class Ownership implements Gate {
       active,
       owner,
       expires_at_unix: untilMs && Math.floor(untilMs / 1000),
-      detail: active ? undefined : this.#seen.detail,
+      detail: active ? undefined : this.#occupancy.detail,
     });
   }
 
   /** The store may work again at the next poll, so only a bug stops the server. */
-  #failed(error: unknown): void {
+  #handleFailure(error: unknown): void {
     const { telemetry, onBug } = this.#deps;
     if (error instanceof AssertionError) {
       telemetry.error(sys, "ha.lease.claim_failed", { error: error.stack });
       onBug();
     } else if (this.#stopped === undefined) {
       const detail = reasonOf(error);
-      this.#seen = { detail };
+      this.#occupancy = { detail };
       if (detail !== this.#lastFailure)
         telemetry.warn(sys, "ha.lease.claim_failed", { error: detail });
       this.#lastFailure = detail;
     }
   }
 
-  #answerWaiting(): void {
-    this.#nextLook.resolve();
-    this.#nextLook = Promise.withResolvers();
+  #wakeRequests(): void {
+    this.#nextPoll.resolve();
+    this.#nextPoll = Promise.withResolvers();
   }
 
-  #elsewhere(): Elsewhere {
+  #redirect(): Redirect {
     const owner = this.#deps.ha.mode === "concurrent" ? this.#owner : undefined;
     return { refusal: this.#refusal(), owner };
   }
 
   #refusal(): LockdError {
-    const { detail, freeInMs, node = "" } = this.#seen;
+    const { detail, freeInMs, node = "" } = this.#occupancy;
     const log = this.#stopped === undefined ? this.#deps.standby.status() : undefined;
     const lag = log && `; this standby read up to frame ${log.frame} ${log.behindMs} ms ago`;
     // The owner's endpoint shows other islands that this is a standby, not a starting island.
     const owner = node === this.#deps.node ? undefined : normalEndpoint(node);
-    return passive(`${detail}${lag ?? ""}`, freeInMs, owner);
+    return passiveError(`${detail}${lag ?? ""}`, freeInMs, owner);
   }
 }
 
-function passive(detail: string, freeInMs = 0, leaderEndpoint?: string): LockdError {
+function passiveError(detail: string, freeInMs = 0, leaderEndpoint?: string): LockdError {
   const retryAfterMs = Math.max(1_000, freeInMs);
   return failure("node_passive", detail, { retryAfterMs, leaderEndpoint });
 }

@@ -59,13 +59,13 @@ export async function openServedStandby({ options, observers, clock, blobs }: No
 }
 
 /** Instruments the store, and opens its clock. */
-async function openPlace({ options, observers, clock: machine, random }: NodeContext, bare: Store) {
+async function prepareStore({ options, observers, clock: machine, random }: NodeContext, rawStore: Store) {
   const { telemetry } = observers;
   const { openClock } = await import("../../engine/time/store-clock.ts");
   const { backendHash } = await import("../../storage/open.ts");
   // The bundle may be unreadable by the time of a takeover; a plaintext store does not need it.
-  logEncryption(bare, await bundleHasKey(options.encryption).catch(() => false), telemetry);
-  const store = await observers.store(bare);
+  logEncryption(rawStore, await bundleHasKey(options.encryption).catch(() => false), telemetry);
+  const store = await observers.store(rawStore);
   const onStep = (ms: number): void =>
     telemetry.warn("server.lifecycle.core", "clock.step", { ahead_ms: ms });
   const clock = await openClock({ store, machine, onStep });
@@ -94,7 +94,7 @@ function logEncryption({ label, encryption }: Store, hasKey: boolean, telemetry:
 
 async function newEngine(
   { options, version, defaultNamespace, observers, random, island }: NodeContext,
-  { store, clock, hash }: Awaited<ReturnType<typeof openPlace>>,
+  { store, clock, hash }: Awaited<ReturnType<typeof prepareStore>>,
   restore: (source: AsyncIterable<Uint8Array>, call: LockdCall) => Promise<RestoreResult>,
 ) {
   const { telemetry, measures } = observers;
@@ -103,7 +103,7 @@ async function newEngine(
     import("../../storage/index/open-index.ts"),
     import("../../storage/decorators/store-with.ts"),
   ]);
-  const ties = await island?.options();
+  const islandOptions = await island?.options();
   const ports = { store: keptOpen(store), clock, random, telemetry };
   const { storeUrl } = options;
   const index = openIndex({ ...ports, measures, storeUrl, publishes: true });
@@ -116,7 +116,7 @@ async function newEngine(
     meter: measures?.engineMeter,
     qrfState: observers.qrfState,
     transactions: { ...options.engine.transactions, backendHash: hash },
-    island: ties,
+    island: islandOptions,
     index: () => index,
     queryEngineDefault: engineDefault,
     defaultNamespace,
@@ -126,8 +126,8 @@ async function newEngine(
 }
 
 /** The target of requests: the engine, or a stub that refuses them if a restore is unfinished. */
-async function targetOf(engine: Engine, store: Store, deps: NodeContext): Promise<ServedLockd> {
-  const { observers, island } = deps;
+async function targetOf(engine: Engine, store: Store, context: NodeContext): Promise<ServedLockd> {
+  const { observers, island } = context;
   const { onlyRestorable, readRestoreMark, unfinished } = await import(
     "../../engine/backup/restore-mark.ts"
   );
@@ -157,19 +157,19 @@ async function warnIfIsland(engine: Engine, telemetry: Telemetry): Promise<void>
 }
 
 /** Closing the result closes the store. @throws store errors */
-export async function openServedEngine(deps: NodeContext, taken: Store) {
-  const { random } = deps;
-  const place = await openPlace(deps, taken);
-  const { store, clock } = place;
+export async function openServedEngine(context: NodeContext, taken: Store) {
+  const { random } = context;
+  const prepared = await prepareStore(context, taken);
+  const { store, clock } = prepared;
   const { onlyRestorable } = await import("../../engine/backup/restore-mark.ts");
   let isRestoring = false;
   let isClosed = false;
-  let open = await newEngine(deps, place, restore);
-  let lockd = await targetOf(open.engine, store, deps).catch(async (error: unknown) => {
+  let open = await newEngine(context, prepared, restore);
+  let lockd = await targetOf(open.engine, store, context).catch(async (error: unknown) => {
     await open.engine.close();
     throw error;
   });
-  const keys = store.encryption && (await watchKeys(store.encryption, deps.options.encryption));
+  const keys = store.encryption && (await watchKeys(store.encryption, context.options.encryption));
 
   /** Other requests are refused while a restore runs, and until one has succeeded. */
   async function restore(
@@ -191,8 +191,8 @@ export async function openServedEngine(deps: NodeContext, taken: Store) {
       } finally {
         // If the ownership has ended meanwhile, nothing would close a new engine.
         if (!isClosed) {
-          open = await newEngine(deps, place, restore);
-          lockd = await targetOf(open.engine, store, deps);
+          open = await newEngine(context, prepared, restore);
+          lockd = await targetOf(open.engine, store, context);
         }
       }
     } finally {

@@ -20,7 +20,7 @@ import type { IslandSettings } from "./options.ts";
 import { loggedSettings, type NodeContext, noticesTo } from "./served-engine.ts";
 
 /** A persistent refusal by a peer is logged again after this long. */
-const sayAgainMs = 10 * 60_000;
+const logAgainMs = 10 * 60_000;
 
 const gatePollMs = 20;
 
@@ -46,11 +46,11 @@ export class ServedIsland {
   readonly #deps: IslandDependencies;
   readonly #settings: IslandSettings;
   readonly #http: HttpPeers;
-  readonly #ending = new AbortController();
+  readonly #stopping = new AbortController();
   /** For each server of `--join`: why the last call to it failed. */
   readonly #failures = new Map<string, string>();
   /** The refusals that were logged in this period. */
-  #said = { untilMs: -Infinity, lines: new Set<string>() };
+  #logged = { untilMs: -Infinity, lines: new Set<string>() };
   #isRestored: boolean;
 
   constructor(deps: IslandDependencies, settings: IslandSettings, makeNode: MakeNode) {
@@ -96,7 +96,7 @@ export class ServedIsland {
       isRestored: this.#isRestored,
       fanOut,
       forgetIntervalMs: options.sweep.intervalMs,
-      beforeFanOut: fanOutGate === undefined ? undefined : (id) => this.#waitAt(fanOutGate, id),
+      beforeFanOut: fanOutGate === undefined ? undefined : (id) => this.#waitAtGate(fanOutGate, id),
     };
   }
 
@@ -107,7 +107,7 @@ export class ServedIsland {
 
   /** Leaves the cluster, notifying peers for two seconds at most. Idempotent; never rejects. */
   leave(): Promise<void> {
-    this.#ending.abort();
+    this.#stopping.abort();
     return this.node.stop();
   }
 
@@ -125,13 +125,13 @@ export class ServedIsland {
         this.#failures.delete(endpoint);
         return response;
       } catch (error) {
-        this.#failed(endpoint, error);
+        this.#recordFailure(endpoint, error);
         throw error;
       }
     },
   };
 
-  #failed(endpoint: string, error: unknown): void {
+  #recordFailure(endpoint: string, error: unknown): void {
     const { code, detail } = error as Partial<LockdApiError>;
     const advice =
       "that server needs --self, and then --tc-allow-default-ca if both have one CA, or else " +
@@ -142,14 +142,14 @@ export class ServedIsland {
     if (code !== "tc_forbidden" && code !== "tls_fatal") return;
     const { clock, observers } = this.#deps;
     const nowMs = clock.monotonicMs();
-    if (nowMs > this.#said.untilMs) this.#said = { untilMs: nowMs + sayAgainMs, lines: new Set() };
-    if (this.#said.lines.has(reason)) return;
-    this.#said.lines.add(reason);
+    if (nowMs > this.#logged.untilMs) this.#logged = { untilMs: nowMs + logAgainMs, lines: new Set() };
+    if (this.#logged.lines.has(reason)) return;
+    this.#logged.lines.add(reason);
     observers.telemetry.error("server.tctrust", "tc.peer.refused", { endpoint, error: reason });
   }
 
-  async #waitAt(directory: string, txnId: string): Promise<void> {
-    const { signal } = this.#ending;
+  async #waitAtGate(directory: string, txnId: string): Promise<void> {
+    const { signal } = this.#stopping;
     await writeFile(path.join(directory, `${txnId}.reached`), "");
     while (!signal.aborted && existsSync(path.join(directory, `${txnId}.hold`))) {
       await pause(this.#deps.clock, gatePollMs, signal);

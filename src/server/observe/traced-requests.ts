@@ -29,12 +29,12 @@ export function tracedRequests(tracing: Tracing): RequestObserver {
         "lockd.correlation_id": correlationId,
       };
       const start = { name: `lockd.tx.${operation}`, kind: "internal", attributes } as const;
-      return tracing.within(start, (span) => traced(span, run));
+      return tracing.within(start, (span) => runInSpan(span, run));
     },
   };
 }
 
-async function traced(span: RunningSpan, run: () => Promise<void>): Promise<void> {
+async function runInSpan(span: RunningSpan, run: () => Promise<void>): Promise<void> {
   const from = performance.now();
   span.event("lockd.tx.begin");
   let result = "ok";

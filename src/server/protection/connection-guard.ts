@@ -13,7 +13,7 @@ import type { LockdMetrics } from "../metrics/lockd-metrics.ts";
 const addressesMax = 10_000;
 
 /** Time between two handshakes of a blocked address. */
-const turnMs = 100;
+const handshakeGapMs = 100;
 
 /** The longest delay of a handshake; well below the clients' timeouts. */
 const waitMsMax = 1_000;
@@ -40,17 +40,17 @@ export interface GuardDependencies {
   readonly measures?: Pick<LockdMetrics, "count"> | undefined;
 }
 
-type Standing =
+type AddressState =
   | { readonly kind: "suspect"; readonly failedAtMs: readonly number[] }
-  | { readonly kind: "blocked"; readonly untilMs: number; nextTurnMs: number; rejected: number };
+  | { readonly kind: "blocked"; readonly untilMs: number; nextHandshakeMs: number; rejected: number };
 
 export class ConnectionGuard {
   readonly limits: GuardLimits;
   readonly #deps: GuardDependencies;
   /** In the order of the last failure. */
-  readonly #addresses = new Map<string, Standing>();
+  readonly #addresses = new Map<string, AddressState>();
   /** Addresses from which a certificate was accepted, in the order of the last time. */
-  readonly #good = new Set<string>();
+  readonly #accepted = new Set<string>();
   #period = { endsAtMs: -Infinity, lines: 0 };
 
   constructor(deps: GuardDependencies) {
@@ -61,19 +61,19 @@ export class ConnectionGuard {
   /** Milliseconds until a handshake of `ip` may begin; undefined: close it without a byte. */
   waitMs(ip: string): number | undefined {
     const remote = plainAddress(ip);
-    const standing = this.#standingOf(remote);
-    if (standing?.kind !== "blocked") return 0;
+    const state = this.#stateOf(remote);
+    if (state?.kind !== "blocked") return 0;
     const nowMs = this.#deps.clock.monotonicMs();
-    const waitMs = Math.max(0, standing.nextTurnMs - nowMs);
+    const waitMs = Math.max(0, state.nextHandshakeMs - nowMs);
     if (waitMs <= waitMsMax) {
-      standing.nextTurnMs = nowMs + waitMs + turnMs;
+      state.nextHandshakeMs = nowMs + waitMs + handshakeGapMs;
       return waitMs;
     }
-    if (this.#good.has(remote)) return waitMsMax;
+    if (this.#accepted.has(remote)) return waitMsMax;
     this.#count("rejected");
-    standing.rejected += 1;
+    state.rejected += 1;
     // One line for each block; the line at its end has the total.
-    if (standing.rejected === 1) this.#log("rejected", { remote, reason: "blocked" });
+    if (state.rejected === 1) this.#log("rejected", { remote, reason: "blocked" });
     return undefined;
   }
 
@@ -81,21 +81,21 @@ export class ConnectionGuard {
   accepted(ip: string): void {
     const remote = plainAddress(ip);
     this.#forget(remote);
-    this.#good.delete(remote);
-    this.#good.add(remote);
-    dropOldest(this.#good);
+    this.#accepted.delete(remote);
+    this.#accepted.add(remote);
+    dropOldest(this.#accepted);
   }
 
   /** Counts a handshake of `ip` that one side refused. `detail` says why, for the log. */
   suspect(ip: string, detail?: string): void {
     const reason = "tls_handshake";
     const remote = plainAddress(ip);
-    const standing = this.#standingOf(remote);
+    const state = this.#stateOf(remote);
     // Connections that were admitted before the block do not prolong it.
-    if (standing?.kind === "blocked") return;
+    if (state?.kind === "blocked") return;
     const { threshold, windowMs, blockMs } = this.limits;
     const nowMs = this.#deps.clock.monotonicMs();
-    const recent = standing?.failedAtMs.filter((atMs) => nowMs - atMs < windowMs) ?? [];
+    const recent = state?.failedAtMs.filter((atMs) => nowMs - atMs < windowMs) ?? [];
     const count = recent.length + 1;
     this.#count("suspicious");
     if (count < threshold) {
@@ -104,7 +104,7 @@ export class ConnectionGuard {
       return;
     }
     const untilMs = nowMs + blockMs;
-    this.#remember(remote, { kind: "blocked", untilMs, nextTurnMs: nowMs + turnMs, rejected: 0 });
+    this.#remember(remote, { kind: "blocked", untilMs, nextHandshakeMs: nowMs + handshakeGapMs, rejected: 0 });
     this.#count("blocked");
     const times = { window: `${windowMs}ms`, duration: `${blockMs}ms` };
     this.#log("engaged", { remote, threshold, ...times, reason, detail });
@@ -117,24 +117,24 @@ export class ConnectionGuard {
   }
 
   /** The recent failures or the block of an address; removes an expired block. */
-  #standingOf(remote: string): Standing | undefined {
-    const standing = this.#addresses.get(remote);
-    if (standing?.kind !== "blocked") return standing;
-    if (this.#deps.clock.monotonicMs() < standing.untilMs) return standing;
+  #stateOf(remote: string): AddressState | undefined {
+    const state = this.#addresses.get(remote);
+    if (state?.kind !== "blocked") return state;
+    if (this.#deps.clock.monotonicMs() < state.untilMs) return state;
     this.#forget(remote);
     return undefined;
   }
 
   #forget(remote: string): void {
-    const standing = this.#addresses.get(remote);
+    const state = this.#addresses.get(remote);
     this.#addresses.delete(remote);
-    if (standing?.kind !== "blocked") return;
-    this.#log("disengaged", { remote, rejected: standing.rejected });
+    if (state?.kind !== "blocked") return;
+    this.#log("disengaged", { remote, rejected: state.rejected });
   }
 
-  #remember(remote: string, standing: Standing): void {
+  #remember(remote: string, state: AddressState): void {
     this.#addresses.delete(remote);
-    this.#addresses.set(remote, standing);
+    this.#addresses.set(remote, state);
     dropOldest(this.#addresses);
   }
 
@@ -157,7 +157,7 @@ export class ConnectionGuard {
   }
 }
 
-function dropOldest(addresses: Set<string> | Map<string, Standing>): void {
+function dropOldest(addresses: Set<string> | Map<string, AddressState>): void {
   if (addresses.size <= addressesMax) return;
   const [oldest = ""] = addresses.keys();
   addresses.delete(oldest);

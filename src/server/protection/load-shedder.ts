@@ -31,7 +31,7 @@ const backedUpLagMs = 100;
  * While over a thousand sockets stay readable, Node reads for seconds and runs no timer. So one
  * call in `callsPerSampleCheck` checks whether the sample is `overdueMs` late, and takes it.
  */
-const callsPerLook = 1_024;
+const callsPerSampleCheck = 1_024;
 const overdueMs = 500;
 
 const sys = "control.qrf.controller";
@@ -78,7 +78,7 @@ export interface PacedKind {
 
 export class LoadShedder {
   readonly #deps: ShedderDependencies;
-  readonly #line = new WaitingLine();
+  readonly #waitQueue = new WaitQueue();
   /** Ends the wait of each call that is being delayed. */
   readonly #delayed = new Set<() => void>();
   #status = disengaged;
@@ -130,10 +130,10 @@ export class LoadShedder {
   pace(kind: PacedKind, request: object, call: LockdCall | undefined): Promise<void> | undefined {
     const { load } = kind;
     this.#arrivals += 1;
-    if (this.#arrivals % callsPerLook === 0) this.#sampleIfOverdue();
+    if (this.#arrivals % callsPerSampleCheck === 0) this.#sampleIfOverdue();
     const { state } = this.#status;
     const paced = state === "disengaged" ? undefined : this.#paceEngaged(kind, request, call);
-    if (paced === undefined) this.#line.overtake();
+    if (paced === undefined) this.#waitQueue.countBypass();
     this.#deps.measures?.count("lockd.qrf.decision", 1, {
       lockd_qrf_kind: load === "lock" || load === "query" ? load : `queue_${load}`,
       lockd_qrf_state: state,
@@ -158,7 +158,7 @@ export class LoadShedder {
       const details = { retryAfterMs: delayMs, qrfState: state };
       return Promise.reject(failure("throttled", "perimeter defence engaged", details));
     }
-    return isChosen || options.hasChosenDelays ? this.#delay(delayMs, call) : this.#giveWay(call);
+    return isChosen || options.hasChosenDelays ? this.#delay(delayMs, call) : this.#waitInQueue(call);
   }
 
   async #delay(delayMs: number, call: LockdCall | undefined): Promise<void> {
@@ -176,8 +176,8 @@ export class LoadShedder {
     signal?.throwIfAborted();
   }
 
-  async #giveWay(call: LockdCall | undefined): Promise<void> {
-    await this.#line.join();
+  async #waitInQueue(call: LockdCall | undefined): Promise<void> {
+    await this.#waitQueue.join();
     call?.signal?.throwIfAborted();
   }
 
@@ -188,7 +188,7 @@ export class LoadShedder {
       // queue. It starts at the end of an event loop turn, because most HTTP calls start then too.
       await nextTurn();
       const [fromMs, arrivals] = [clock.monotonicMs(), this.#arrivals];
-      await this.#line.join();
+      await this.#waitQueue.join();
       if (this.#timer !== timer) return;
       this.#scheduleSample();
       this.#takeSample(clock.monotonicMs() - fromMs, this.#arrivals - arrivals);
@@ -277,32 +277,32 @@ function limitFields({ limits, chosenLimits, delaysMs, waitMsMax }: SheddingOpti
 const callsPerTurn = 64;
 
 /** One queued call is released for this many that bypass the queue, so that it never starves. */
-const overtakersPerCall = 4;
+const bypassesPerCall = 4;
 
 /**
  * Releases waiting calls in order, a few in each turn of the event loop. The server never idles
  * while a call waits here, and it reads its sockets between turns, so calls that bypass the queue
  * get ahead. The number of open requests bounds the queue's length.
  */
-class WaitingLine {
+class WaitQueue {
   readonly #waiting: (() => void)[] = [];
-  #overtakers = 0;
+  #bypasses = 0;
 
   join(): Promise<void> {
     return new Promise((resolve) => {
-      if (this.#waiting.push(resolve) === 1) setImmediate(this.#turn);
+      if (this.#waiting.push(resolve) === 1) setImmediate(this.#releaseBatch);
     });
   }
 
   /** Counts a call that bypassed the queue. */
-  overtake(): void {
-    if (this.#waiting.length > 0) this.#overtakers += 1;
+  countBypass(): void {
+    if (this.#waiting.length > 0) this.#bypasses += 1;
   }
 
-  readonly #turn = (): void => {
-    const count = Math.max(callsPerTurn, Math.ceil(this.#overtakers / overtakersPerCall));
-    this.#overtakers = 0;
-    for (const goOn of this.#waiting.splice(0, count)) goOn();
-    if (this.#waiting.length > 0) setImmediate(this.#turn);
+  readonly #releaseBatch = (): void => {
+    const count = Math.max(callsPerTurn, Math.ceil(this.#bypasses / bypassesPerCall));
+    this.#bypasses = 0;
+    for (const release of this.#waiting.splice(0, count)) release();
+    if (this.#waiting.length > 0) setImmediate(this.#releaseBatch);
   };
 }

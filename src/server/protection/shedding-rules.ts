@@ -29,7 +29,7 @@ export type Reading = Readonly<Record<Measure | "producer", number>>;
 /** A limit is exceeded at its value and above; 0 means no limit. */
 export type Limits = Readonly<Record<Measure, { readonly soft: number; readonly hard: number }>>;
 
-export interface Status {
+export interface SheddingStatus {
   readonly state: QrfState;
   readonly reason: string;
   /** The measure that `reason` names, if any. */
@@ -38,7 +38,7 @@ export interface Status {
   readonly healthy: number;
 }
 
-export const disengaged: Status = { state: "disengaged", reason: "", healthy: 0 };
+export const disengaged: SheddingStatus = { state: "disengaged", reason: "", healthy: 0 };
 
 /** Base delays in milliseconds. */
 export type Delays = Readonly<Record<Exclude<QrfState, "disengaged">, number>>;
@@ -47,11 +47,11 @@ const delayMsMin: Delays = { soft_arm: 2, engaged: 10, recovery: 5 };
 
 /** The status after a reading; a state relaxes after `recoverySamples` healthy ones in a row. */
 export function nextStatus(
-  status: Status,
+  status: SheddingStatus,
   reading: Reading,
   limits: Limits,
   recoverySamples: number,
-): Status {
+): SheddingStatus {
   for (const level of ["hard", "soft"] as const) {
     const measure = measures.find((one) => reaches(reading[one], limits[one][level]));
     if (measure === undefined) continue;
@@ -103,7 +103,7 @@ export function isPaced(
 /** The delay of a paced call: it grows from a tenth of the base at the soft limit to all of it. */
 export function delayMsOf(
   load: LoadClass,
-  { state, measure }: Status,
+  { state, measure }: SheddingStatus,
   reading: Reading,
   { limits, delaysMs }: { readonly limits: Limits; readonly delaysMs: Delays },
 ): number {

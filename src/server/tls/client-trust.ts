@@ -48,19 +48,19 @@ export function chainRefusal(code: string): string {
   return `the certificate's chain is invalid (${code})`;
 }
 
-export function judge(peer: Peer, material: TlsMaterial, nowMs: number): Verdict {
+export function verifyPeer(peer: Peer, material: TlsMaterial, nowMs: number): Verdict {
   const { leaf, chainError } = peer;
   const refused = (reason: string): Verdict => ({ kind: "refused", reason });
   // OpenSSL rejects a leaf that is itself in the trust directory, because it knows no issuer.
   const isListed = material.trusted.some(({ raw }) => raw.equals(leaf.raw));
-  const isMistaken = chainError === "CERT_SIGNATURE_FAILURE" && isOfNamesake(leaf, material, nowMs);
-  if (chainError !== undefined && !isListed && !isMistaken) {
+  const isWrongIssuer = chainError === "CERT_SIGNATURE_FAILURE" && hasSameNameIssuer(leaf, material, nowMs);
+  if (chainError !== undefined && !isListed && !isWrongIssuer) {
     return refused(chainRefusal(chainError));
   }
   if (material.denied.has(serialOf(leaf))) return { kind: "revoked" };
   if (!mayBeUsedFor(leaf, "clientAuth")) return refused(notForClients);
   if (nowMs < leaf.validFromDate.getTime()) return refused(notYetValid);
-  const direct = isMistaken ? [leaf] : [];
+  const direct = isWrongIssuer ? [leaf] : [];
   const path = chainError === undefined ? pathOf(peer) : direct;
   const ownUntilMs = trustedUntilMs(path, material.bundle.cas);
   const tcUntilMs = isListed ? endOf(leaf) : trustedUntilMs(path, material.trusted);
@@ -76,7 +76,7 @@ export function judge(peer: Peer, material: TlsMaterial, nowMs: number): Verdict
  * True if a trusted CA has signed the leaf, although OpenSSL tried another CA of the same name.
  * OpenSSL's signature error hides any other error, so only a leaf that could have no other passes.
  */
-function isOfNamesake(leaf: X509Certificate, material: TlsMaterial, nowMs: number): boolean {
+function hasSameNameIssuer(leaf: X509Certificate, material: TlsMaterial, nowMs: number): boolean {
   const issuer = [...material.bundle.cas, ...material.trusted].find((ca) => hasSigned(ca, leaf));
   if (issuer === undefined || nowMs < issuer.validFromDate.getTime()) return false;
   const { keyUsage, altNames, basicConstraints, extendedKeyUsage } = extensionIds;

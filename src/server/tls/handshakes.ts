@@ -36,7 +36,7 @@ export interface HandshakeDependencies {
   readonly admit: (socket: TLSSocket, peer: Peer) => boolean;
 }
 
-interface Presented {
+interface PresentedChain {
   readonly remote: string | undefined;
   /** The chain, leaf first. */
   certificates: readonly X509Certificate[];
@@ -46,7 +46,7 @@ export class Handshakes {
   readonly #deps: HandshakeDependencies;
   /** Handshakes in progress, by address and port: all that a TLS socket shows of its TCP socket. */
   readonly #pending = new Map<string, { readonly socket: Socket; readonly settle: () => void }>();
-  readonly #presented = new WeakMap<TLSSocket, Presented>();
+  readonly #presented = new WeakMap<TLSSocket, PresentedChain>();
   #server: Server;
 
   constructor(material: TlsMaterial, deps: HandshakeDependencies) {
@@ -97,7 +97,7 @@ export class Handshakes {
     const first = socket.read() as Buffer;
     // An HTTP request begins with its method, a TLS record with a control character.
     if (/[A-Z]/.test(first.toString("latin1", 0, 1))) {
-      this.#noteRefusal("the client speaks plain HTTP; it needs https://", socket.remoteAddress);
+      this.#reportRefusal("the client speaks plain HTTP; it needs https://", socket.remoteAddress);
       endLingering(socket, notTlsResponse);
     } else {
       socket.unshift(first);
@@ -125,11 +125,11 @@ export class Handshakes {
     });
     // The only event that shows a socket before its handshake is over; the secret is not used.
     server.on("keylog", (_secret, socket) => this.#watch(socket));
-    server.on("secureConnection", (socket) => this.#secured(socket));
+    server.on("secureConnection", (socket) => this.#onSecure(socket));
     server.on("tlsClientError", (error, socket) => {
       const { remote = socket.remoteAddress, certificates } = this.#presented.get(socket) ?? {};
       const reason = reasonOf(error, socket);
-      if (reason !== undefined) this.#noteRefusal(reason, remote, certificates?.[0]);
+      if (reason !== undefined) this.#reportRefusal(reason, remote, certificates?.[0]);
       socket.destroy();
     });
     return server;
@@ -138,15 +138,15 @@ export class Handshakes {
   /** Records the client's certificates before Node's own check, which may close the socket. */
   #watch(socket: TLSSocket): void {
     if (this.#presented.has(socket)) return;
-    const presented: Presented = { remote: socket.remoteAddress, certificates: [] };
+    const presented: PresentedChain = { remote: socket.remoteAddress, certificates: [] };
     this.#presented.set(socket, presented);
     socket.prependOnceListener("secure", () => {
       presented.certificates = certificatesOf(socket);
-      if (leaksChains(process.versions.node)) spareTheChain(socket, presented.certificates[0]);
+      if (leaksChains(process.versions.node)) avoidChainLeak(socket, presented.certificates[0]);
     });
   }
 
-  #secured(socket: TLSSocket): void {
+  #onSecure(socket: TLSSocket): void {
     socket.on("error", () => socket.destroy());
     // The client must not replace the certificate that is verified now.
     socket.disableRenegotiation();
@@ -156,7 +156,7 @@ export class Handshakes {
     const chainError = socket.authorized ? undefined : String(socket.authorizationError);
     const { admit, guard } = this.#deps;
     const remote = socket.remoteAddress ?? "";
-    if (leaf === undefined) this.#noteRefusal(noCertificate, remote);
+    if (leaf === undefined) this.#reportRefusal(noCertificate, remote);
     else if (pending !== undefined) {
       pending.settle();
       if (admit(socket, { leaf, issuers, chainError })) {
@@ -168,7 +168,7 @@ export class Handshakes {
     socket.destroy();
   }
 
-  #noteRefusal(reason: string, remote: string | undefined, leaf?: X509Certificate): void {
+  #reportRefusal(reason: string, remote: string | undefined, leaf?: X509Certificate): void {
     const fields = { remote, client_identity: leaf && identityOf(leaf), reason };
     this.#deps.telemetry.warn(sys, "mtls.refused", fields);
     if (remote !== undefined) this.#deps.guard?.suspect(remote, reason);
@@ -206,7 +206,7 @@ function leaksChains(version: string): boolean {
  * calls it for each connection only to check that there is a leaf. This replaces the method;
  * otherwise one command a second would cost the server 200 MB a day.
  */
-function spareTheChain(socket: TLSSocket, leaf: X509Certificate | undefined): void {
+function avoidChainLeak(socket: TLSSocket, leaf: X509Certificate | undefined): void {
   const { _handle: handle } = socket as { _handle?: object | null };
   if (handle) Object.assign(handle, { getPeerX509Certificate: () => leaf });
 }

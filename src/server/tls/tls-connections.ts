@@ -15,14 +15,14 @@ import { callerChainHeader, callerHeader } from "../gate.ts";
 import { type Http2Dependencies, http2Server } from "../http/http2-server.ts";
 import type { HttpRequest } from "../http/messages.ts";
 import type { Connections } from "../listener.ts";
-import { judge, type Peer, type TlsMaterial, type Verdict } from "./client-trust.ts";
+import { verifyPeer, type Peer, type TlsMaterial, type Verdict } from "./client-trust.ts";
 import { type HandshakeDependencies, Handshakes, sys } from "./handshakes.ts";
 
 /** Expiry is checked when it is due, and at least this often, as the wall clock may be set. */
 const expiryCheckMs = 60_000;
 
 /** Limit of cached callers of forwarded requests; verifying one again costs signature checks. */
-const namedCallersMax = 1_000;
+const forwardedCallersMax = 1_000;
 
 export interface TlsOptions {
   readonly material: TlsMaterial;
@@ -34,16 +34,16 @@ export interface TlsOptions {
 type TlsDependencies = Omit<HandshakeDependencies, "admit"> &
   Omit<Http2Dependencies, "streamsMax"> & { readonly http1: Connections };
 
-interface Welcome {
+interface VerifiedCaller {
   readonly peer: Peer;
   readonly caller: Caller;
   readonly untilMs: number;
 }
 
-interface Admission extends Welcome {
+interface Admission extends VerifiedCaller {
   readonly trust: Trust;
   /** Whether the peer may forward requests of other callers; decided when it first tries. */
-  mayName?: boolean;
+  mayForward?: boolean;
 }
 
 export class TlsConnections implements Connections {
@@ -55,9 +55,9 @@ export class TlsConnections implements Connections {
   /** Entries outlive their socket's close: a request may still be on its way to the router. */
   readonly #admissions = new WeakMap<Socket, Admission>();
   /** The verified callers of forwarded requests, by their certificates. */
-  readonly #named = new Map<string, Welcome>();
+  readonly #forwarded = new Map<string, VerifiedCaller>();
   /** The last caller forwarded on each connection, so that revoking it ends its stream. */
-  readonly #lastNamed = new WeakMap<Socket, Welcome>();
+  readonly #lastForwarded = new WeakMap<Socket, VerifiedCaller>();
   #material: TlsMaterial;
   #expiryCheck: { readonly call: ScheduledCall; readonly atMs: number } | undefined;
   #isClosing = false;
@@ -89,14 +89,14 @@ export class TlsConnections implements Connections {
     const named = headers[callerHeader];
     if (admission === undefined || named === undefined) return admission?.caller;
     const { peer, trust } = admission;
-    admission.mayName ??= mayNameCallers(peer.leaf, trust);
-    if (!admission.mayName)
+    admission.mayForward ??= mayForwardCallers(peer.leaf, trust);
+    if (!admission.mayForward)
       return refusedCaller(peer.leaf, "is not a server's, and cannot name a caller");
-    const behind = this.#namedCaller(String(named), String(headers[callerChainHeader] ?? ""));
-    if (behind === undefined) return refusedCaller(peer.leaf, "names a caller that cannot be read");
-    this.#lastNamed.set(socket, behind);
-    this.#checkExpiryBy(behind.untilMs);
-    return behind.caller;
+    const original = this.#forwardedCaller(String(named), String(headers[callerChainHeader] ?? ""));
+    if (original === undefined) return refusedCaller(peer.leaf, "names a caller that cannot be read");
+    this.#lastForwarded.set(socket, original);
+    this.#checkExpiryBy(original.untilMs);
+    return original.caller;
   }
 
   peerOn(socket: Socket): Peer | undefined {
@@ -107,16 +107,16 @@ export class TlsConnections implements Connections {
   use(material: TlsMaterial): void {
     this.#handshakes.use(material);
     this.#material = material;
-    this.#named.clear();
-    this.#review(Infinity);
+    this.#forwarded.clear();
+    this.#reverify(Infinity);
   }
 
   /** Verifies a caller as if it had connected directly. Undefined if the headers are unreadable. */
-  #namedCaller(leaf: string, chain: string): Welcome | undefined {
+  #forwardedCaller(leaf: string, chain: string): VerifiedCaller | undefined {
     const key = `${leaf} ${chain}`;
-    const known = this.#named.get(key);
+    const known = this.#forwarded.get(key);
     if (known !== undefined && known.untilMs > this.#deps.clock.wallMs()) return known;
-    const peer = namedPeer(leaf, chain);
+    const peer = forwardedPeer(leaf, chain);
     if (peer === undefined) return undefined;
     const verdict = this.#verdictOn(peer);
     if (verdict.kind !== "accepted") {
@@ -129,10 +129,10 @@ export class TlsConnections implements Connections {
       return { peer, caller, untilMs: Infinity };
     }
     const caller = callerOf(peer.leaf, verdict.trust, this.#rules);
-    const welcome = { peer, caller, untilMs: verdict.untilMs };
-    if (this.#named.size >= namedCallersMax) this.#named.clear();
-    this.#named.set(key, welcome);
-    return welcome;
+    const verified = { peer, caller, untilMs: verdict.untilMs };
+    if (this.#forwarded.size >= forwardedCallersMax) this.#forwarded.clear();
+    this.#forwarded.set(key, verified);
+    return verified;
   }
 
   #admit(socket: TLSSocket, peer: Peer): boolean {
@@ -144,7 +144,7 @@ export class TlsConnections implements Connections {
   }
 
   #verdictOn(peer: Peer): Verdict {
-    return judge(peer, this.#material, this.#deps.clock.wallMs());
+    return verifyPeer(peer, this.#material, this.#deps.clock.wallMs());
   }
 
   /** Records the caller of the connection, or logs why it is refused. */
@@ -170,7 +170,7 @@ export class TlsConnections implements Connections {
   }
 
   /** Verifies again the connections whose verdict expires by `byMs`. */
-  #review(byMs: number): void {
+  #reverify(byMs: number): void {
     // Thousands of connections share a few certificates, and checking signatures takes time.
     const verdicts = new Map<string, Verdict>();
     const verdictOn = (peer: Peer): Verdict => {
@@ -180,12 +180,12 @@ export class TlsConnections implements Connections {
       verdicts.set(key, verdict);
       return verdict;
     };
-    const isDue = (one: Welcome | undefined): one is Welcome =>
+    const isDue = (one: VerifiedCaller | undefined): one is VerifiedCaller =>
       one !== undefined && one.untilMs <= byMs;
     for (const socket of this.#open) {
-      const [own, named] = [this.#admissions.get(socket), this.#lastNamed.get(socket)];
-      const isOwnWelcome = !isDue(own) || this.#apply(verdictOn(own.peer), socket, own.peer);
-      if (!isOwnWelcome || (isDue(named) && verdictOn(named.peer).kind !== "accepted")) {
+      const [own, named] = [this.#admissions.get(socket), this.#lastForwarded.get(socket)];
+      const isOwnValid = !isDue(own) || this.#apply(verdictOn(own.peer), socket, own.peer);
+      if (!isOwnValid || (isDue(named) && verdictOn(named.peer).kind !== "accepted")) {
         socket.destroy();
         continue;
       }
@@ -203,7 +203,7 @@ export class TlsConnections implements Connections {
     this.#expiryCheck?.call.cancel();
     const call = clock.schedule(Math.max(0, atMs - nowMs), () => {
       this.#expiryCheck = undefined;
-      this.#review(clock.wallMs());
+      this.#reverify(clock.wallMs());
     });
     this.#expiryCheck = { call, atMs };
   }
@@ -217,13 +217,13 @@ const issuersMax = 8;
  * certificate must list `serverAuth`: one without usages is valid for everything, and may well be a
  * client's.
  */
-function mayNameCallers(leaf: X509Certificate, { isOwnCa }: Trust): boolean {
+function mayForwardCallers(leaf: X509Certificate, { isOwnCa }: Trust): boolean {
   if (!isOwnCa || leaf.keyUsage?.includes(usages.serverAuth) !== true) return false;
   return rolesOf(altNamesOf(leaf).uris).every(({ role }) => role === "server");
 }
 
 /** Undefined if the headers do not hold certificates. */
-function namedPeer(leaf: string, chain: string): Peer | undefined {
+function forwardedPeer(leaf: string, chain: string): Peer | undefined {
   const read = (text: string) => new X509Certificate(Buffer.from(text, "base64"));
   try {
     const issuers = chain === "" ? [] : chain.split(",", issuersMax).map(read);

@@ -137,10 +137,10 @@ export class WebSocketCall implements RoutedCall, AnswerReader, OpenCall {
       }
       if (this.#isCancelled) throw new ClientGone();
       await router.runAsOwner(observed, () => this.#execute(route, args));
-      router.log.completed(operation, this, this.#status, startedAt);
+      router.log.recordSuccess(operation, this, this.#status, startedAt);
     } catch (error) {
       this.fail(error);
-      router.log.failed(operation, this, this.#isCancelled ? new ClientGone() : error);
+      router.log.recordFailure(operation, this, this.#isCancelled ? new ClientGone() : error);
     } finally {
       router.leave(slot);
     }

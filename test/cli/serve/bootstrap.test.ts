@@ -2,8 +2,8 @@ import { existsSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } f
 import { describe, expect, test } from "vitest";
 import { loadConfig } from "../../../src/cli/connection/config-file.ts";
 import { type BootstrapInput, bootstrap } from "../../../src/cli/serve/bootstrap.ts";
-import { overridesOf } from "../../../src/cli/serve/config-conflicts.ts";
-import { type Invitation, invitationText, invite } from "../../../src/cli/serve/connect-help.ts";
+import { configConflictsOf } from "../../../src/cli/serve/config-conflicts.ts";
+import { type ConnectHelp, connectHelpText, connectHelpFor } from "../../../src/cli/serve/connect-help.ts";
 import { servePlan } from "../../../src/cli/serve/serve-plan.ts";
 import { readSettings, unknownKeys } from "../../../src/cli/serve/settings.ts";
 import { openTelemetry } from "../../../src/platform/telemetry.ts";
@@ -28,8 +28,8 @@ async function boot(more: Partial<BootstrapInput> = {}, flags: Flags = {}) {
   const logs: Record<string, string>[] = [];
   const write = (line: string) => void logs.push(JSON.parse(line));
   const telemetry = openTelemetry({ level: "info", mode: "json", write });
-  const given = readSettings({ flags, env: {}, config: { path: undefined, values: {} } });
-  const usual = { directory: at(""), config: undefined, given, nowMs: Date.now() };
+  const provided = readSettings({ flags, env: {}, config: { path: undefined, values: {} } });
+  const usual = { directory: at(""), config: undefined, provided, nowMs: Date.now() };
   const input = { ...usual, env: {} as NodeJS.ProcessEnv, telemetry, ...more };
   const files = await bootstrap(input);
   const config = await loadConfig(files.config, {});
@@ -77,7 +77,7 @@ test("flags that contradict the config file are warned of, with the line to chan
   const { files, config } = await boot({}, first);
   const textWith = async (flags: Flags) => {
     const settings = readSettings({ flags, env: {}, config });
-    return invite(files, settings, "http://[::]:1", await overridesOf(settings, config, {}));
+    return connectHelpFor(files, settings, "http://[::]:1", await configConflictsOf(settings, config, {}));
   };
   expect(await textWith({ store: "disk://st1/", listen: first.listen })).not.toContain("Warning");
   expect(await textWith({ store: "disk:///st2" })).toMatch(
@@ -134,7 +134,7 @@ test("a CA that was taken away for safekeeping is not replaced by another", asyn
   for (const name of ["ca.pem", "client.pem"]) rmSync(at(name));
   const { logs, files, settings } = await boot();
   expect(logs).toEqual([]);
-  expect(invite(files, settings, "https://[::]:1")).toContain("lockd auth new client");
+  expect(connectHelpFor(files, settings, "https://[::]:1")).toContain("lockd auth new client");
 });
 
 test("a config file that is named is made there, and none in the directory", async () => {
@@ -153,15 +153,15 @@ test("the config file of another config directory stays in effect", async () => 
 });
 
 describe("the invitation", () => {
-  const textFor = (given: Partial<Invitation>): string =>
-    invitationText({
+  const textFor = (provided: Partial<ConnectHelp>): string =>
+    connectHelpText({
       endpoint: "https://[::]:4711",
       machine: { name: "locks-1", address: "10.0.0.5" },
       files: { ca: "/d/ca.pem", server: "/d/server.pem", client: "/d/client.pem", config: "/d/c" },
       store: "disk:///l",
       obstacle: undefined,
-      overrides: [],
-      ...given,
+      conflicts: [],
+      ...provided,
     });
 
   test.each([
@@ -183,6 +183,6 @@ describe("the invitation", () => {
     await issue("ca", "--out", at("../other.pem"));
     await issue("client", "--ca-in", at("../other.pem"));
     const { files, settings } = await boot();
-    expect(invite(files, settings, "https://[::]:1")).toContain("of another CA");
+    expect(connectHelpFor(files, settings, "https://[::]:1")).toContain("of another CA");
   });
 });
