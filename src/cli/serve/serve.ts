@@ -134,7 +134,7 @@ async function announce(
   endpoint: string,
   conflicts: readonly ConfigConflict[],
 ) {
-  const { connectHelpFor } = await import("./connect-help.ts");
+  const { connectHelpFor } = await import("./bootstrap.ts");
   // Other commands exit when stdout is closed; a server must keep running.
   process.stdout.removeAllListeners("error").on("error", () => {});
   await writeOut(connectHelpFor(files, settings, endpoint, conflicts)).catch(() => {});

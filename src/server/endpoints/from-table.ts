@@ -1,32 +1,19 @@
 /** Request parsers, response writers and whole routes, derived from the operation table. */
-
 import { hash } from "node:crypto";
 import { failure } from "../../api/errors.ts";
 import { exactHeader, joinExact } from "../../api/exact-seconds.ts";
 import { isJsonObject, printJson } from "../../api/json-text.ts";
-import {
-  type AnyFields,
-  type Field,
-  type Fields,
-  type Json,
-  type Row,
-  rowsOf,
-  writeFields,
-} from "../../api/operations/fields.ts";
-import type {
-  AnyOperation,
-  AnyPlainOperation,
-  Operation,
-  PlainOperation,
-} from "../../api/operations/operation.ts";
+import { type AnyFields, type Field, type Fields, type Json, type Row, rowsOf, writeFields } from "../../api/operations/fields.ts";
+import { type AnyOperation, type AnyPlainOperation, type Operation, type PlainOperation } from "../../api/operations/operation.ts";
 import { bytesOf, type FrameBytes } from "../../api/websocket/frame-bytes.ts";
-import type { FrameForm } from "../../api/websocket/frame-forms.ts";
-import type { Exchange } from "../http/exchange.ts";
-import type { Query } from "../http/query-string.ts";
+import { type FrameForm } from "../../api/websocket/frame-forms.ts";
+import { type Exchange } from "../http/exchange.ts";
+import { type Query } from "../http/query-string.ts";
 import { collectText } from "../http/request-body.ts";
 import { bodyBytesMaxDefault } from "../limits.ts";
 import { checkFields, decodeBody, type DecodeOptions, checkLimits } from "../request-json.ts";
-import type { Route } from "./route.ts";
+import { type Route } from "./route.ts";
+import { type Lockd } from "../../api/lockd.ts";
 
 /** Optional hooks of a plain route. */
 interface RouteHooks<Result> {
@@ -258,4 +245,18 @@ class ResponseCache<Result> {
       this.#responses.delete(this.#responses.keys().next().value ?? "");
     return answer;
   }
+}
+
+/** The route of a call that a standby serves too. It has no engine, so the call gets `cluster`. */
+export function clusterRoute(any: AnyPlainOperation): Route {
+  const operation = any as unknown as PlainOperation<unknown, unknown>;
+  const read = requestReader(operation);
+  return {
+    operation: any,
+    run: async (exchange) => {
+      const request = await read(exchange);
+      const lockd = { cluster: exchange.clusterFor(operation, request) } as Lockd;
+      sendResult(exchange, operation, await operation.run(lockd, request, exchange));
+    },
+  };
 }

@@ -12,7 +12,7 @@ import { isQueueStateKey, type Key } from "../../api/names.ts";
 import type { Delivery, DeliveryStream, EnqueueResult, QueueAddress } from "../../api/queues.ts";
 import type { MeasureLabels } from "../../engine/ports/metrics.ts";
 import type { ApplyResult } from "../../engine/ports/store.ts";
-import type { RequestObserver } from "../observe/request-observer.ts";
+import type { RequestObserver } from "../request-observer.ts";
 import type { LockdMetrics } from "./lockd-metrics.ts";
 
 /** Counts a finished call; `response` is undefined after an error. */

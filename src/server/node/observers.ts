@@ -10,7 +10,7 @@ import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import type { AroundStoreCall } from "../../storage/decorators/observed-store.ts";
 import type { LockdMetrics } from "../metrics/lockd-metrics.ts";
 import type { MetricsOptions, RunningMetrics } from "../metrics/metrics-server.ts";
-import type { RequestObserver } from "../observe/request-observer.ts";
+import type { RequestObserver } from "../request-observer.ts";
 import type { ObserverOptions } from "./options.ts";
 
 export interface ObserversInput {
@@ -38,7 +38,7 @@ export async function openObservers(input: ObserversInput) {
   let { telemetry } = input;
   let listening: RunningMetrics | undefined;
   if (tracing !== undefined) {
-    const { tracedRequests } = await import("../observe/traced-requests.ts");
+    const { tracedRequests } = await import("../request-observer.ts");
     const { tracedStoreCalls } = await import("../../storage/decorators/observed-store.ts");
     const { tracedTelemetry } = await import("../../platform/otlp/otlp-tracing.ts");
     requests = tracedRequests(tracing);

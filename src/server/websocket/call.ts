@@ -14,7 +14,7 @@ import {
 } from "../../api/websocket/protocol.ts";
 import { requestOfPacket } from "../endpoints/from-table.ts";
 import { ClientGone, errorResponse } from "../http/exchange.ts";
-import type { ObservedRequest } from "../observe/request-observer.ts";
+import type { ObservedRequest } from "../request-observer.ts";
 import type { OpenCall, Router } from "../router.ts";
 import type { WebSocketRoute, RoutedCall } from "./routes.ts";
 

@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import { loadConfig } from "../../../src/cli/connection/config-file.ts";
 import { type BootstrapInput, bootstrap } from "../../../src/cli/serve/bootstrap.ts";
 import { configConflictsOf } from "../../../src/cli/serve/config-conflicts.ts";
-import { type ConnectHelp, connectHelpText, connectHelpFor } from "../../../src/cli/serve/connect-help.ts";
+import { type ConnectHelp, connectHelpText, connectHelpFor } from "../../../src/cli/serve/bootstrap.ts";
 import { servePlan } from "../../../src/cli/serve/serve-plan.ts";
 import { readSettings, unknownKeys } from "../../../src/cli/serve/settings.ts";
 import { openTelemetry } from "../../../src/platform/telemetry.ts";

@@ -10,7 +10,7 @@ import { describe, expect, onTestFinished, test, vi } from "vitest";
 import type { Tracing } from "../../../src/engine/ports/tracing.ts";
 import { identityOf, serialOf, usages } from "../../../src/security/certificate.ts";
 import { type CertifiedKey, issueLeaf } from "../../../src/security/issue.ts";
-import { tracedRequests } from "../../../src/server/observe/traced-requests.ts";
+import { tracedRequests } from "../../../src/server/request-observer.ts";
 import { authority, bareLeaf, TestCa } from "../../support/certificates.ts";
 import { until } from "../../support/until.ts";
 import { post } from "../raw-chunks.ts";
