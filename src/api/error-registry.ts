@@ -61,7 +61,7 @@ const failed = kind(500, exitCodes.error);
 const unsupported = kind(501, exitCodes.error);
 const unavailable = kind(503, exitCodes.unavailable, true);
 
-/** Never on the wire: client, command line, embedding. */
+/** An error that no server sends: it arises in the library or the command line. */
 const local = (exit: ExitCode, meaning: string, next: string): ErrorEntry =>
   kind(0, exit)(meaning, next);
 
@@ -120,12 +120,12 @@ export const errorRegistry = {
     "stop the work this lease guarded and acquire again; `get --public` needs no lease",
   ),
   lease_expired: leaseLost(
-    "the lease ran out before this call",
+    "the lease expired before this call",
     "stop the work this lease guarded and acquire again, with a longer ttl or keepalives",
   ),
   fencing_mismatch: leaseLost(
-    "the fencing token is not the one of this lease",
-    "use the token of the same acquire as the lease id",
+    "the fencing token does not belong to this lease",
+    "pass the token and the lease id from the same acquire",
   ),
   queue_state_keepalive_unsupported: rejected(
     "the lease of a message's state cannot be renewed separately",
@@ -148,8 +148,8 @@ export const errorRegistry = {
     { status: 421 },
   ),
   unsupported_encoding: rejected(
-    "the request's body is compressed in a way that the server cannot undo",
-    "send it as it is, or with Content-Encoding gzip, deflate or br for the whole request",
+    "the request's body is compressed in a way that the server cannot decode",
+    "send it uncompressed, or with Content-Encoding gzip, deflate or br for the whole request",
     { status: 415 },
   ),
   method_not_allowed: rejected(
@@ -177,11 +177,11 @@ export const errorRegistry = {
     "pass the txn_id of the acquire that took this lease",
   ),
   expected_bytes_mismatch: conflict(
-    "the body's length is not the announced one",
+    "the body's length differs from the expected one",
     "send it again; it was damaged on the way or changed while it was read",
   ),
   expected_sha256_mismatch: conflict(
-    "the body's checksum is not the announced one",
+    "the body's checksum differs from the expected one",
     "send it again; it was damaged on the way or changed while it was read",
   ),
   cas_mismatch: conflict(
@@ -195,7 +195,7 @@ export const errorRegistry = {
     "raise json-max or store it elsewhere",
     { status: 413 },
   ),
-  throttled: throttled("the server sheds load", "wait for Retry-After and try again"),
+  throttled: throttled("the server is shedding load", "wait for Retry-After and try again"),
   overloaded: throttled(
     "too many requests of this kind at once",
     "wait for Retry-After and try again",
@@ -206,11 +206,11 @@ export const errorRegistry = {
     "see the server's log under the correlation id and report it",
   ),
   node_passive: unavailable(
-    "this node does not own the store",
+    "this server does not own the store",
     "use another endpoint or wait for Retry-After",
   ),
   shutdown_draining: unavailable(
-    "the server is shutting down and grants nothing new",
+    "the server is shutting down and grants no new leases",
     "use another endpoint or wait for Retry-After",
   ),
   state_not_published: unavailable(
@@ -218,7 +218,7 @@ export const errorRegistry = {
     "try again in a moment",
   ),
   store_unavailable: unavailable(
-    "the store does not answer, or the outcome is unknown",
+    "the store does not respond, or the outcome is unknown",
     "try again; if it persists, run `lockd verify store`",
   ),
   store_owned: unavailable(
@@ -250,12 +250,12 @@ export const errorRegistry = {
     "a stored record is damaged, or from a newer lockd",
     "use a newer lockd, or restore this key from a backup",
   ),
-  // Never on the wire: client, command line, embedding.
+  // Errors of the library and the command line; no server sends them.
   usage: local(exitCodes.usage, "the command line is wrong", "see --help"),
   invalid_option: local(exitCodes.usage, "an option has an impossible value", "see the docs"),
   not_one_cluster: local(
     exitCodes.usage,
-    "the stores of a transaction over islands are not servers of one cluster",
+    "the stores of a distributed transaction are not servers of one cluster",
     "serve each with --self and a common --join list; see `lockd tc list`",
   ),
   invalid_store: local(
@@ -281,18 +281,18 @@ export const errorRegistry = {
   ),
   transport: local(
     exitCodes.unavailable,
-    "no endpoint gave a usable answer",
+    "no endpoint gave a usable response",
     "check that the server runs and the address is right",
   ),
   tls_fatal: local(
     exitCodes.denied,
     "TLS refused the connection",
-    "mend the cause before you try again: a server blocks an address after a few failed handshakes",
+    "fix the cause before you try again: a server blocks an address after a few failed handshakes",
   ),
-  truncated: local(exitCodes.unavailable, "the answer was cut short", "try again"),
+  truncated: local(exitCodes.unavailable, "the response was truncated", "try again"),
   protocol: local(
     exitCodes.error,
-    "the answer does not follow the lockd protocol",
+    "the response does not follow the lockd protocol",
     "check the endpoint",
   ),
   timeout: local(
@@ -386,7 +386,7 @@ export const errorRegistry = {
     "give one JSON object, or nothing for an empty one",
   ),
   context_canceled: unavailable(
-    "the caller went away before the change; nothing was changed",
+    "the caller disconnected before the change; nothing was changed",
     "send it again",
     { status: 408, exit: exitCodes.timeout },
   ),
@@ -416,8 +416,8 @@ export const errorRegistry = {
     "delete some, or spread them over several keys",
   ),
   invalid_selector: rejected(
-    "the selector does not parse or has an invalid member",
-    "fix it at the place named; see docs/reference/lql.md for the forms",
+    "the selector does not parse or has an invalid field",
+    "fix it at the position named; see docs/reference/lql.md for the forms",
   ),
   invalid_cursor: rejected(
     "the cursor is damaged or from another engine",
@@ -431,7 +431,7 @@ export const errorRegistry = {
     "the namespace does not allow this query engine, or there is none",
     "see `lockd namespace get`; use --engine auto or allow a fallback",
   ),
-  query_disabled: unsupported("this server answers no queries", "use a server that does"),
+  query_disabled: unsupported("this server does not run queries", "use a server that does"),
   invalid_mode: rejected("the flush mode is unknown", "use wait or async"),
   index_flush_busy: conflict(
     "too many namespaces are being flushed",
@@ -447,7 +447,7 @@ export const errorRegistry = {
     "read it again and repeat the change",
   ),
   namespace_config_unavailable: unsupported(
-    "this server keeps no namespace configuration",
+    "this server does not store namespace configurations",
     "use a server that does",
   ),
   // Overviews and change streams.
@@ -455,7 +455,7 @@ export const errorRegistry = {
     "these options of a watch or overview cannot be combined",
     "see `lockd help watch` and docs/guides/watching.md for what can be combined",
   ),
-  // The fence guard; never on the wire.
+  // The fence guard; no server sends these.
   fencing_token_stale: local(
     exitCodes.leaseLost,
     "somebody else has acquired the key since: the guard has seen a newer token",
@@ -511,7 +511,7 @@ export const errorRegistry = {
     "too many consumers are waiting on this server",
     "try again, use another server, or raise queue-max-consumers",
   ),
-  queue_disabled: unsupported("this server keeps no queues", "use a server that does"),
+  queue_disabled: unsupported("this server has no queues", "use a server that does"),
   invalid_queue_option: rejected(
     "an option of the message is out of range",
     "see docs/guides/queues.md for the bounds of priority, group, dedupe and max_deliveries",
@@ -549,7 +549,7 @@ export const errorRegistry = {
   ),
   txn_not_found: notFound(
     "the transaction is unknown",
-    "check the id; decisions are kept for the retention time only",
+    "check the id; outcomes are deleted after the retention time",
   ),
   txn_pending: conflict(
     "the transaction is not decided yet",
@@ -570,8 +570,8 @@ export const errorRegistry = {
   ),
   tc_term_stale: conflict("the term is older than one already seen", "ask the current leader"),
   tc_not_leader: conflict(
-    "this node is not the leader, or cannot reach it",
-    "ask the leader named in the answer; if that is down, try again when another is elected",
+    "this server is not the leader, or cannot reach it",
+    "ask the leader named in the response; if that is down, try again when another is elected",
     { exit: exitCodes.unavailable },
   ),
   tc_unavailable: unavailable(
@@ -579,39 +579,39 @@ export const errorRegistry = {
     "send the same request again",
   ),
   txn_coordinator_unavailable: unavailable(
-    "the coordinator of this node could not be set up",
+    "the coordinator of this server could not be set up",
     "see the server's log",
   ),
   txn_fanout_failed: unavailable(
     "decided, but not yet applied in every store",
-    "the outcome stands; `lockd txn explain ID` shows what is missing",
+    "the outcome is final; `lockd txn explain ID` shows what is missing",
     { status: 502 },
   ),
   backend_hash_unavailable: unavailable(
-    "this node cannot identify its own store",
+    "this server cannot identify its own store",
     "check the store",
   ),
   tc_not_configured: local(
     exitCodes.unavailable,
-    "the server is no island of a cluster",
+    "the server is not part of a cluster",
     "start it with `lockd serve --self URL`",
   ),
   tc_not_joined: local(
     exitCodes.unavailable,
-    "the island has not come over to the cluster",
-    "mend the cause, and repeat `lockd tc join`",
+    "the island has not joined the cluster",
+    "fix the cause, and repeat `lockd tc join`",
   ),
   tc_outcomes_needed: local(
     exitCodes.conflict,
-    "no store that is left knows the outcome of some transactions",
+    "no surviving store knows the outcome of some transactions",
     "give each one with --commit ID or --rollback ID, or all with --rest",
   ),
   tc_voters_changed: conflict(
     "the store does not vote under this id or in this epoch",
-    "servers take the newer configuration by themselves",
+    "retry; servers adopt the newer configuration by themselves",
   ),
   tc_voters_present: conflict(
-    "a majority of the voters still answers",
+    "a majority of the voters still responds",
     "use `lockd tc vote` or `lockd tc remove`",
   ),
   invalid_voters: rejected(
@@ -619,7 +619,7 @@ export const errorRegistry = {
     "see `lockd tc list` for the islands, the witnesses and their roles",
   ),
   tc_forward_failed: unavailable(
-    "the leader's answer could not be understood",
+    "the leader's response could not be understood",
     "send the same request again",
     { status: 502 },
   ),
@@ -627,34 +627,34 @@ export const errorRegistry = {
   // Membership, election and registry.
   tc_lease_active: conflict(
     "another server holds the leader's lease",
-    "ask the leader named in the answer",
+    "ask the leader named in the response",
   ),
   tc_cluster_identity_missing: denied(
     "the caller has no server certificate with a node id",
     "use mTLS and a bundle from `lockd auth new server`",
   ),
   tc_cluster_unavailable: unavailable(
-    "not all members could be told that this server leaves",
-    "see `lockd tc list`, and repeat it when all answer",
+    "not all members could be notified that this server leaves",
+    "see `lockd tc list`, and repeat it when all are reachable",
   ),
   tc_rm_unavailable: unavailable(
     "the registry could not be stored",
     "check the store, and send the request again",
   ),
   tc_rm_replication_failed: unavailable(
-    "a member did not take the registration, so none has",
+    "a member did not accept the registration, so it was not made on any",
     "repeat it when that member is back, or its membership has ended",
     { status: 502 },
   ),
   missing_self_endpoint: rejected("the announcement names no endpoint", "pass self_endpoint"),
   invalid_self_endpoint: rejected(
-    "the announced endpoint is no plain http(s) URL",
+    "the announced endpoint is not a plain http(s) URL",
     "pass the server's --self",
   ),
   missing_backend_hash: rejected("the request names no backend", "pass backend_hash"),
   missing_endpoint: rejected("the registration names no endpoint", "pass endpoint"),
   invalid_endpoint: rejected(
-    "the endpoint is no plain http(s) URL",
+    "the endpoint is not a plain http(s) URL",
     "pass a URL with a host, and without user, query or fragment",
   ),
   missing_candidate_id: rejected("the request names no candidate", "pass candidate_id"),
@@ -717,7 +717,7 @@ export const errorRegistry = {
     "name one with --bundle, or copy client.pem into the config directory",
   ),
   store_encrypted: rejected(
-    "the store or backup is encrypted, and its key is not at hand",
+    "the store or backup is encrypted, and its key was not found",
     "name the server bundle that holds its key with --bundle",
     { exit: exitCodes.usage },
   ),

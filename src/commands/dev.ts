@@ -9,7 +9,7 @@ export default class Dev extends BaseCommand {
   static override summary = "Try things out: a server in memory, with the dashboard";
   static override description =
     'The dashboard begins with sample data in the namespace "sample", and lines to type in ' +
-    "another shell. Nothing is kept: when it is quit, the server and all it knew are gone.";
+    "another shell. Nothing is saved: quitting stops the server and discards its data.";
   static override examples = ["lockd dev", "lockd dev --listen 127.0.0.1:0", "lockd dev --no-tui"];
   static override flags = {
     ...dashboardFlags,

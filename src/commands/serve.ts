@@ -24,8 +24,8 @@ export default class Serve extends BaseCommand {
     }),
     restored: Flags.boolean({
       description:
-        "the store was set back to an older copy: among islands it has no vote until the others " +
-        "admit it anew",
+        "the store was restored from an older copy: it does not vote until the other islands " +
+        "admit it again",
     }),
     ...serveFlags,
     ...retiredFlags,

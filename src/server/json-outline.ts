@@ -65,7 +65,7 @@ export class JsonOutline {
     const first = bytes[at - 1];
     this.#values += 1;
     if (this.#values > valuesMax) {
-      throw failure(code, `the JSON has more than ${valuesMax} values and member names`);
+      throw failure(code, `the JSON has more than ${valuesMax} values and field names`);
     }
     if (first === scan.quoteByte) {
       const isWanted = onNamespace && this.#depth === 1 && (!this.#isValue || this.#isNamespace);

@@ -14,7 +14,7 @@ import { replaceFile, writing } from "../../platform/replace-file.ts";
 export default class ConfigGen extends BaseCommand {
   static override summary = "Write a config file with every server setting and its default";
   static override description =
-    "A file that changes nothing as it is: every line is a default. Exit code 4: there is a file " +
+    "Every line is a default, so the file changes nothing until edited. Exit code 4: the file exists " +
     "already; see --force. With --stdout --json: the same as one JSON object.";
   static override examples = [
     "lockd config gen --stdout",

@@ -10,7 +10,7 @@ export default class ConfigShow extends BaseCommand {
   static override summary = "Show the settings in effect and where each one comes from";
   static override description =
     "What commands on this machine would use, and every setting of a server started here. " +
-    "Flags go before the environment, that before the context, that before the config file. " +
+    "Precedence, highest first: flags, environment, context, config file. " +
     "Secrets are not shown.";
   static override examples = ["lockd config show", "lockd config show --json"];
 

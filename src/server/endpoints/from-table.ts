@@ -35,7 +35,7 @@ export function routesOf(
   return [...new Set(Object.values(operations))].map((operation) => {
     const route = handWritten.find((one) => one.operation === operation);
     if (route !== undefined) return route;
-    if (!("run" in operation)) throw new RangeError(`nothing answers ${operation.name}`);
+    if (!("run" in operation)) throw new RangeError(`${operation.name} has no handler`);
     return plainRoute(operation as unknown as PlainOperation<unknown, unknown>);
   });
 }

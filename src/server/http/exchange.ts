@@ -278,7 +278,7 @@ export class Exchange implements LockdCall, AnswerReader {
   /** Adds the headers that every response has to `headers`. */
   head(headers: readonly string[], length: number | undefined, status = 200): string[] {
     if (!this.#isAccessChecked && status < 400) {
-      throw new AssertionError({ message: "answered without asking the call's access rule" });
+      throw new AssertionError({ message: "responded without checking the call's access rule" });
     }
     const all = ["X-Correlation-Id", this.responseCorrelationId, ...headers];
     if (length !== undefined) all.push("Content-Length", String(length));

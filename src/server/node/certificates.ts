@@ -179,7 +179,7 @@ export class ServerCertificates {
       this.#telemetry.warn(sys, "denylist.not_a_serial", { path, line, count });
       return serials;
     }
-    this.#logReloadFailure(`denylist ${path}: line ${line} is not a serial; mend it before a restart`);
+    this.#logReloadFailure(`denylist ${path}: line ${line} is not a serial; fix it before a restart`);
     return [...new Set([...previous, ...serials])];
   }
 

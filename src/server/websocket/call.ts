@@ -79,6 +79,7 @@ export class WebSocketCall implements RoutedCall, AnswerReader, OpenCall {
     return this.#isCancelled;
   }
 
+  /** The prefix is part of a log field, so it keeps its released spelling. */
   get title(): string {
     return `frame ${this.#name}`;
   }
@@ -183,7 +184,7 @@ export class WebSocketCall implements RoutedCall, AnswerReader, OpenCall {
       this.#stalledSince ??= performance.now();
       await new Promise<void>((resolve) => (this.#wake = resolve));
       if (this.#isEvicted) {
-        const detail = "the stream was not read, and another call needed its place";
+        const detail = "the stream was not read, and another call needed its capacity";
         throw failure("overloaded", detail, { retryAfterMs: 1_000 });
       }
     }

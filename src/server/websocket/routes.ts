@@ -91,7 +91,7 @@ export const webSocketRoutes: ReadonlyMap<string, WebSocketRoute> = new Map(
   [...webSocketCalls].map((operation) => {
     const form = frameFormOf(operation);
     const run = handWritten.get(operation) ?? (operation as Partial<AnyPlainOperation>).run;
-    if (!form || !run) throw new RangeError(`nothing answers the frame ${operation.name}`);
+    if (!form || !run) throw new RangeError(`the WebSocket call ${operation.name} has no handler`);
     return [form.name, { form, run }];
   }),
 );

@@ -124,7 +124,7 @@ class WebSocketSession implements CallSession {
     this.#abandon();
     this.#deps.webSocket.close(
       protocolError,
-      "a message is an array of frames (docs/reference/websocket.md) within the limits " +
+      "a message is an array of packets (docs/reference/websocket.md) within the limits " +
         "(docs/reference/limits.md)",
     );
   }
@@ -148,7 +148,7 @@ class WebSocketSession implements CallSession {
     const route = webSocketRoutes.get(name);
     const { callsMax } = this.#deps;
     if (route === undefined) {
-      call.fail(failure("use_http", `no frame is named "${name.slice(0, 60)}"`));
+      call.fail(failure("use_http", `no WebSocket call is named "${name.slice(0, 60)}"`));
     } else if (this.isRetired) call.fail(failure("use_http", "this connection is closing"));
     else if (this.#calls.size >= callsMax) {
       call.fail(failure("use_http", `${callsMax} calls are open on this connection`));
