@@ -172,7 +172,8 @@ function printVerbatim(value: unknown): string {
   if (!holdsText(value, ownDepthMax)) return JSON.stringify(value);
   if (Array.isArray(value)) return `[${value.map(printVerbatim).join(",")}]`;
   const entries = Object.entries(value as object).filter(([, child]) => child !== undefined);
-  return `{${entries.map(([name, one]) => `${JSON.stringify(name)}:${printVerbatim(one)}`).join(",")}}`;
+  const fields = entries.map(([name, one]) => `${JSON.stringify(name)}:${printVerbatim(one)}`);
+  return `{${fields.join(",")}}`;
 }
 
 /** An escaped backslash, a surrogate pair, or a lone surrogate. */

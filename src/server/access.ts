@@ -70,7 +70,10 @@ interface CertificateHolder {
   readonly roleRefusalFor: (role: PeerRole) => string | undefined;
 }
 
-function callerWith({ identity, uris, isUser, roleRefusalFor }: CertificateHolder, rules: NamespaceRules): Caller {
+function callerWith(
+  { identity, uris, isUser, roleRefusalFor }: CertificateHolder,
+  rules: NamespaceRules,
+): Caller {
   let claims: Claims | undefined;
   const refuse = (reason: string): never => {
     throw failure("namespace_forbidden", `the certificate ${identity} ${reason}`);
@@ -86,7 +89,9 @@ function callerWith({ identity, uris, isUser, roleRefusalFor }: CertificateHolde
     if (!isUser) refuse("has no spiffe:// URI, so it has no rights in any namespace");
     const { access, namespace: requested } = permission;
     const namespace =
-      typeof requested === "symbol" ? requested : normalizeNamespace(requested, rules.defaultNamespace);
+      typeof requested === "symbol"
+        ? requested
+        : normalizeNamespace(requested, rules.defaultNamespace);
     const reason = accessRefusal(claims, access, namespace);
     if (reason !== undefined) refuse(reason);
   };

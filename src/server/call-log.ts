@@ -20,7 +20,12 @@ export class CallLog {
   }
 
   /** `startedAt` is from `performance.now`. */
-  recordSuccess({ name }: LoggedOperation, call: LockdCall, status: number, startedAt: number): void {
+  recordSuccess(
+    { name }: LoggedOperation,
+    call: LockdCall,
+    status: number,
+    startedAt: number,
+  ): void {
     this.#telemetry.trace(`api.http.router.${name}`, "http.request.complete", {
       cid: call.correlationId,
       client_identity: call.caller?.identity,

@@ -85,7 +85,8 @@ export class Forwarder {
     const outgoing = this.#open(exchange, endpoint, owner);
     const over = new AbortController();
     const cut = (): void => void outgoing.destroy();
-    const cutSoon = (): void => void pause(this.#deps.clock, replacedOwnerGraceMs, over.signal).then(cut);
+    const cutSoon = (): void =>
+      void pause(this.#deps.clock, replacedOwnerGraceMs, over.signal).then(cut);
     const upstream = new Promise<http.IncomingMessage | undefined>((resolve, reject) => {
       outgoing.once("response", resolve).on("error", () => resolve(undefined));
       // The request's body has stalled, and the client is still connected to receive that error.

@@ -6,7 +6,7 @@ import { pause, within } from "../engine/ports/clock.ts";
 import { http1Server } from "./http/http1-server.ts";
 import type { HttpRequest, HttpResponse } from "./http/messages.ts";
 import { limitStalls, type StallOptions } from "./http/stalled-bodies.ts";
-import { type Connections, Listener, type ListenerAddress, listen, probed } from "./listener.ts";
+import { type Connections, Listener, type ListenerAddress, listen, withProbeTimeout } from "./listener.ts";
 import type { ConnectionGuard } from "./protection/connection-guard.ts";
 import { Router, type RouterDependencies } from "./router.ts";
 import type { TlsMaterial } from "./tls/client-trust.ts";
@@ -33,7 +33,9 @@ const sys = "server.shutdown.controller";
 /** Releases the store after `quiet` has resolved, which it does once running calls have ended. */
 export type HandOver = (quiet: () => Promise<void>) => Promise<void>;
 
-export interface ServerOptions extends Omit<RouterDependencies, "callerOf" | "forward">, StallOptions {
+export interface ServerOptions
+  extends Omit<RouterDependencies, "callerOf" | "forward">,
+    StallOptions {
   readonly listeners: readonly ListenerAddress[];
   /** With it, TCP listeners speak mutual TLS; unix sockets never do. */
   readonly tls?: TlsOptions | undefined;
@@ -157,7 +159,7 @@ async function connectionsFor(
   const http1 = http1Server(router, handle, options.tls?.streamsMax);
   if (address.proto === "unix") return { connections: http1 };
   if (options.tls === undefined) {
-    return { connections: guard ? probed(http1, guard, options) : http1 };
+    return { connections: guard ? withProbeTimeout(http1, guard, options) : http1 };
   }
   const { TlsConnections } = await import("./tls/tls-connections.ts");
   const tls = new TlsConnections(options.tls, { clock, telemetry, guard, router, handle, http1 });

@@ -9,7 +9,7 @@ import { Pipelines } from "../../src/server/http/pipelines.ts";
 test("a streamed body behind an answer that is complete but not yet sent is served", async () => {
   const pipelines = new Pipelines();
   const server = createServer((request, response) =>
-    pipelines.inTurn(response, () => {
+    pipelines.enqueue(response, () => {
       if (request.method === "GET") response.end("first");
       else void text(request).then((body) => response.end(`got ${body}`));
     }),

@@ -3,7 +3,7 @@
 import type { Permission } from "../access.ts";
 import type * as api from "../cluster.ts";
 import * as is from "./fields.ts";
-import { config, clusterStatus } from "./islands.ts";
+import { clusterStatus, config } from "./islands.ts";
 import { type AnyPlainOperation, type Operation, plain } from "./operation.ts";
 import { betweenServers, toCoordinate, toOperate } from "./transactions.ts";
 
@@ -37,7 +37,9 @@ const leader: is.Fields<api.LeaderInfo> = {
 const grant: is.Fields<api.LeaderGrant> = { granted: is.yes, renewed: is.optionalYes, ...leader };
 const holder = { leaderId: is.optionalText, term: is.decimal };
 
-function registryCall(verb: "register" | "unregister"): Operation<api.RegisterRequest, api.Backend> {
+function registryCall(
+  verb: "register" | "unregister",
+): Operation<api.RegisterRequest, api.Backend> {
   return {
     ...writing,
     name: `tc.rm.${verb}`,

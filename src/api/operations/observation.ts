@@ -125,8 +125,7 @@ const plainCalls = plain("observation", {
     path: "/v1/x/names",
     method: "GET",
     // Namespaces and transactions are listed across all namespaces, whichever is named.
-    access: ({ kind, namespace }) =>
-      toRead(kind === "key" || kind === "queue" ? [namespace] : []),
+    access: ({ kind, namespace }) => toRead(kind === "key" || kind === "queue" ? [namespace] : []),
     changes: false,
     bare: true,
     answerBytesMax,

@@ -2,22 +2,23 @@
  * `--bootstrap DIR`: derives the paths and the first config file from flags and environment, and
  * prints how to connect.
  */
-import path from "node:path";
+
 import { existsSync } from "node:fs";
-import { type Telemetry } from "../../engine/ports/telemetry.ts";
+import { hostname, networkInterfaces } from "node:os";
+import path from "node:path";
+import { orUndefined } from "../../api/or-undefined.ts";
+import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import { expandHome, expandStoreUrl } from "../../platform/home-directory.ts";
-import { withoutSecrets, withoutToken, shellWord } from "../../platform/text.ts";
-import { type BootstrapFiles, type BootstrapStore } from "../../server/node/bootstrap.ts";
+import { shellWord, withoutSecrets, withoutToken } from "../../platform/text.ts";
+import { admissionOf, bundleProblems } from "../../security/inspect-bundle.ts";
+import type { BootstrapFiles, BootstrapStore } from "../../server/node/bootstrap.ts";
 import { placeOf, placesIn } from "../auth/bundle-places.ts";
 import { loadConfig } from "../connection/config-file.ts";
+import { asLines } from "../output/plain-text.ts";
 import { blobSettingsOf } from "../store/blob-settings.ts";
+import type { ConfigConflict } from "./config-conflicts.ts";
 import { listenAddressOf } from "./listener-options.ts";
 import { configText, readers, readSettings, type SettingValues } from "./settings.ts";
-import { hostname, networkInterfaces } from "node:os";
-import { orUndefined } from "../../api/or-undefined.ts";
-import { admissionOf, bundleProblems } from "../../security/inspect-bundle.ts";
-import { asLines } from "../output/plain-text.ts";
-import { type ConfigConflict } from "./config-conflicts.ts";
 
 export interface BootstrapInput {
   readonly directory: string;

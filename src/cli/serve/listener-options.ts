@@ -49,7 +49,9 @@ export function serverBundlePath(settings: SettingValues, env: NodeJS.ProcessEnv
   }
   const defaultPath = defaultServerBundle(env);
   // A dangling link counts: it must be an error, not a server without TLS.
-  return defaultPath && orUndefined(() => lstatSync(defaultPath)) !== undefined ? defaultPath : undefined;
+  return defaultPath && orUndefined(() => lstatSync(defaultPath)) !== undefined
+    ? defaultPath
+    : undefined;
 }
 
 /** Only a server that asks for certificates is open to other machines by default. */

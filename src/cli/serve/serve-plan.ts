@@ -17,7 +17,7 @@ import {
   serverBundlePath,
 } from "./listener-options.ts";
 import { protectionOptionsOf } from "./protection-options.ts";
-import { requiredStoreUrl, readers, type SettingName, type SettingValues } from "./settings.ts";
+import { readers, requiredStoreUrl, type SettingName, type SettingValues } from "./settings.ts";
 
 export interface ServeOptions extends NodeOptions {
   readonly logLevel: LogLevel;

@@ -135,7 +135,7 @@ const settings = {
   "shutdown-timeout": ["10s", "timeout of the whole shutdown; 0s for no limit"],
   "body-idle-timeout": [
     "",
-    "end a request whose body stalls this long; 0 for never; default 1m, 5m if its length is unknown",
+    "end a request whose body stalls this long; 0 for never; default 1m, 5m without a length",
   ],
   "sweeper-interval": ["5m", "how often to try a sweep, which deletes expired data"],
   "idle-sweep-grace": ["5m", "sweep only after this long without a request"],
@@ -365,5 +365,7 @@ export function configText(provided: SettingTexts = {}): string {
 
 /** The default configuration as JSON; also a valid config file, since JSON is YAML. */
 export function configJson(provided: SettingTexts): Readonly<Record<string, ServerSetting[0]>> {
-  return Object.fromEntries(serverSettings.map(([name, [defaultValue]]) => [name, provided[name] ?? defaultValue]));
+  return Object.fromEntries(
+    serverSettings.map(([name, [defaultValue]]) => [name, provided[name] ?? defaultValue]),
+  );
 }

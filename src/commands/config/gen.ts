@@ -14,8 +14,8 @@ import { replaceFile, writing } from "../../platform/replace-file.ts";
 export default class ConfigGen extends BaseCommand {
   static override summary = "Write a config file with every server setting and its default";
   static override description =
-    "Every line is a default, so the file changes nothing until edited. Exit code 4: the file exists " +
-    "already; see --force. With --stdout --json: the same as one JSON object.";
+    "Every line is a default, so the file changes nothing until edited. Exit code 4: the file " +
+    "exists; see --force. With --stdout --json: the same as one JSON object.";
   static override examples = [
     "lockd config gen --stdout",
     "lockd config gen --stdout --json | jq -r .listen",

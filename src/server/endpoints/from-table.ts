@@ -3,17 +3,30 @@ import { hash } from "node:crypto";
 import { failure } from "../../api/errors.ts";
 import { exactHeader, joinExact } from "../../api/exact-seconds.ts";
 import { isJsonObject, printJson } from "../../api/json-text.ts";
-import { type AnyFields, type Field, type Fields, type Json, type Row, rowsOf, writeFields } from "../../api/operations/fields.ts";
-import { type AnyOperation, type AnyPlainOperation, type Operation, type PlainOperation } from "../../api/operations/operation.ts";
+import type { Lockd } from "../../api/lockd.ts";
+import {
+  type AnyFields,
+  type Field,
+  type Fields,
+  type Json,
+  type Row,
+  rowsOf,
+  writeFields,
+} from "../../api/operations/fields.ts";
+import type {
+  AnyOperation,
+  AnyPlainOperation,
+  Operation,
+  PlainOperation,
+} from "../../api/operations/operation.ts";
 import { bytesOf, type FrameBytes } from "../../api/websocket/frame-bytes.ts";
-import { type FrameForm } from "../../api/websocket/frame-forms.ts";
-import { type Exchange } from "../http/exchange.ts";
-import { type Query } from "../http/query-string.ts";
+import type { FrameForm } from "../../api/websocket/frame-forms.ts";
+import type { Exchange } from "../http/exchange.ts";
+import type { Query } from "../http/query-string.ts";
 import { collectText } from "../http/request-body.ts";
 import { bodyBytesMaxDefault } from "../limits.ts";
-import { checkFields, decodeBody, type DecodeOptions, checkLimits } from "../request-json.ts";
-import { type Route } from "./route.ts";
-import { type Lockd } from "../../api/lockd.ts";
+import { checkFields, checkLimits, type DecodeOptions, decodeBody } from "../request-json.ts";
+import type { Route } from "./route.ts";
 
 /** Optional hooks of a plain route. */
 interface RouteHooks<Result> {

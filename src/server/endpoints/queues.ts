@@ -167,7 +167,10 @@ async function payloadOf(reader: MultipartReader): Promise<BodyIn> {
   return whole ? bytes : streamPayload(bytes, reader);
 }
 
-async function* streamPayload(first: Uint8Array, reader: MultipartReader): AsyncGenerator<Uint8Array> {
+async function* streamPayload(
+  first: Uint8Array,
+  reader: MultipartReader,
+): AsyncGenerator<Uint8Array> {
   yield first;
   try {
     yield* reader.rest();

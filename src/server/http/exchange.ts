@@ -1,5 +1,5 @@
 import { AssertionError } from "node:assert";
-import { type Caller, type Permission, permissionsFor, type AccessRule } from "../../api/access.ts";
+import { type AccessRule, type Caller, type Permission, permissionsFor } from "../../api/access.ts";
 import type { Cluster } from "../../api/cluster.ts";
 import { failure, LockdApiError, LockdError } from "../../api/errors.ts";
 import { printJson } from "../../api/json-text.ts";
@@ -87,7 +87,8 @@ export class Exchange implements LockdCall, AnswerReader {
     this.query = new Query(deps.search);
     this.#server = deps.server;
     this.caller = deps.server.callerOf(deps.request);
-    this.#announcesWebSocket = deps.server.hasWebSocket === true && webSocketHeader in deps.request.headers;
+    this.#announcesWebSocket =
+      deps.server.hasWebSocket === true && webSocketHeader in deps.request.headers;
   }
 
   /** True if the client has left. Node also destroys a request that was merely read to its end. */

@@ -33,7 +33,11 @@ export function http1Server(
   // the pending response would be discarded.
   Object.assign(server, { httpAllowHalfOpen: true });
   handleClientErrors(server, router, pipelines);
-  const retireWebSockets = offerWebSocket(server, { router, pipelines, callsMax: webSocketCallsMax });
+  const retireWebSockets = offerWebSocket(server, {
+    router,
+    pipelines,
+    callsMax: webSocketCallsMax,
+  });
   // Only from this event on does Node track connections, for the header timeout and for closing.
   server.emit("listening");
   return {

@@ -97,7 +97,11 @@ function serveSession(session: ServerHttp2Session, socket: Socket, deps: Http2De
 }
 
 /** Does for a stream what `node:http` does before and after it calls its handler. */
-function serveStream(stream: ServerHttp2Stream, request: StreamRequest, deps: Http2Dependencies): void {
+function serveStream(
+  stream: ServerHttp2Stream,
+  request: StreamRequest,
+  deps: Http2Dependencies,
+): void {
   const response = new StreamResponse(stream);
   response.on("finish", () => {
     if (request.readableFlowing === null) request.resume();

@@ -109,7 +109,11 @@ async function openMetricsCopy(registry: Registry): Promise<Registry<RegistryCon
   return copy;
 }
 
-function declareMetric(name: string, row: MetricRow, registry: Registry): Counter | Histogram | Gauge {
+function declareMetric(
+  name: string,
+  row: MetricRow,
+  registry: Registry,
+): Counter | Histogram | Gauge {
   const { kind, labels: labelNames, help, buckets = histogramBounds } = row;
   const shared = { name: prometheusName(name, row), help, labelNames, registers: [registry] };
   if (kind === "histogram") return new Histogram({ ...shared, buckets: [...buckets] });

@@ -115,7 +115,10 @@ export class ServerCertificates {
       }
     };
     this.#bundle = readOrKeep(() => this.#readBundle(), this.#bundle);
-    this.#deniedSerials = readOrKeep(() => this.#readDenylist(this.#deniedSerials), this.#deniedSerials);
+    this.#deniedSerials = readOrKeep(
+      () => this.#readDenylist(this.#deniedSerials),
+      this.#deniedSerials,
+    );
     this.#trustFiles = readOrKeep(() => this.#readTrust(), this.#trustFiles);
     const material = this.material;
     this.#server?.useTls(material);
@@ -179,7 +182,9 @@ export class ServerCertificates {
       this.#telemetry.warn(sys, "denylist.not_a_serial", { path, line, count });
       return serials;
     }
-    this.#logReloadFailure(`denylist ${path}: line ${line} is not a serial; fix it before a restart`);
+    this.#logReloadFailure(
+      `denylist ${path}: line ${line} is not a serial; fix it before a restart`,
+    );
     return [...new Set([...previous, ...serials])];
   }
 

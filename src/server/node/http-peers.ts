@@ -47,8 +47,10 @@ export class HttpPeers implements Peers {
     if (this.#isClosed) throw new LockdTransportError("transport", "this server has stopped");
     const needed = permissionsFor(operation, request);
     const needsServerRole = needed.some((one) => "role" in one && one.role === "server");
-    return await this.#linkTo(endpoint).call(needsServerRole ? "server" : "coordinator", call, (to, at) =>
-      to.call(operation, request, at, { persistent: false }),
+    return await this.#linkTo(endpoint).call(
+      needsServerRole ? "server" : "coordinator",
+      call,
+      (to, at) => to.call(operation, request, at, { persistent: false }),
     );
   }
 
@@ -138,7 +140,7 @@ class Link {
     const credentials = this.#credentials?.[role];
     const refusal = error instanceof LockdTransportError ? error.cause : undefined;
     if (!(refusal instanceof TlsRefusal) || credentials === undefined) return error;
-    const message = `no TLS connection to ${this.#endpoint}: ${explainRefusal(refusal, credentials)}`;
+    const message = `no TLS connection to ${this.#endpoint}: ${refusalText(refusal, credentials)}`;
     const explained = new LockdTransportError("tls_fatal", message, { cause: refusal });
     const untilMs = this.#transports[role].options.clock.monotonicMs() + refusalBackoffMs;
     if (isFirstContact && refusal.by !== undefined) this.#refusal = { error: explained, untilMs };
@@ -147,7 +149,7 @@ class Link {
 }
 
 /** Explains a TLS refusal between islands, where the advice for clients would be wrong. */
-function explainRefusal(refusal: TlsRefusal, { identity, source }: Credentials): string {
+function refusalText(refusal: TlsRefusal, { identity, source }: Credentials): string {
   const { by, message, cause } = refusal;
   const trust = (from: string, to: string): string =>
     `run 'lockd tc ca-export' ${from} and 'lockd tc trust add' ${to}, then send SIGHUP ${to}`;

@@ -100,7 +100,10 @@ class Node {
     this.#island = servedIsland;
     const standby = await openServedStandby(deps);
     const { place } = standby;
-    const island = servedIsland && { options: () => servedIsland.options(place), started: () => servedIsland.started() };
+    const island = servedIsland && {
+      options: () => servedIsland.options(place),
+      started: () => servedIsland.started(),
+    };
     // Leases survive in a shared log, so a drain would only keep a standby waiting.
     this.#drains = place.kind !== "log" || options.ha.mode === "single";
     const ownership = new Ownership({
@@ -166,8 +169,7 @@ class Node {
   }
 
   async #listen(ownership: Ownership, { place, writer }: Standby): Promise<RunningServer> {
-    const { options, clock, random, observers, certificates, defaultNamespace, onBug } =
-      this.#deps;
+    const { options, clock, random, observers, certificates, defaultNamespace, onBug } = this.#deps;
     const { telemetry, measures } = observers;
     await observers.listen({
       lockd: () => ownership.served?.engine,
@@ -217,7 +219,11 @@ class Node {
 }
 
 /** A local store does not record its owner's address, so `concurrent` becomes `failover`. */
-function effectiveHaOptions(place: StoreLocation, { ha }: NodeOptions, telemetry: Telemetry): HaOptions {
+function effectiveHaOptions(
+  place: StoreLocation,
+  { ha }: NodeOptions,
+  telemetry: Telemetry,
+): HaOptions {
   if (place.kind === "log" || ha.mode !== "concurrent") return ha;
   const fields = { requested: ha.mode, mode: "failover", reason: "the store is local" };
   telemetry.warn("server.lifecycle.init", "ha.mode.override", fields);

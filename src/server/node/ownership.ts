@@ -14,7 +14,7 @@ import { type Clock, pause, within } from "../../engine/ports/clock.ts";
 import { type Store, StoreFailure } from "../../engine/ports/store.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import type { Occupied, Standby } from "../../storage/standby.ts";
-import type { Redirect, OwnershipGate, KnownOwner } from "../gate.ts";
+import type { KnownOwner, OwnershipGate, Redirect } from "../gate.ts";
 import type { HaOptions } from "./options.ts";
 import type { ServedEngine } from "./served-engine.ts";
 
@@ -107,18 +107,18 @@ export class Ownership implements OwnershipGate {
     const served = this.#served;
     if (served === undefined) {
       const forwards = this.#deps.ha.mode === "concurrent" && this.#owner !== undefined;
-      return forwards ? Promise.resolve(this.#redirect()) : this.poll();
+      return forwards ? Promise.resolve(this.#redirect()) : this.look();
     }
     return (renews ? served.log?.renew() : served.log?.catchUp())?.then(
       () => undefined,
       (error: unknown) => {
-        if (this.#served !== served) return this.poll();
+        if (this.#served !== served) return this.look();
         return { refusal: passiveError(reasonOf(error)) };
       },
     );
   }
 
-  async poll(): Promise<Redirect | undefined> {
+  async look(): Promise<Redirect | undefined> {
     if (this.#served === undefined) {
       this.#wake.abort();
       await within(this.#deps.clock, pollWaitMs, this.#nextPoll.promise);
@@ -126,7 +126,7 @@ export class Ownership implements OwnershipGate {
     return this.#served === undefined ? this.#redirect() : undefined;
   }
 
-  isOwnershipLoss(error: unknown): boolean {
+  isLoss(error: unknown): boolean {
     if (!(error instanceof LockdError)) return false;
     if (error.code === "node_passive") return true;
     const isClosed = error.cause instanceof StoreFailure && error.cause.kind === "closed";

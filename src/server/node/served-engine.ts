@@ -59,7 +59,10 @@ export async function openServedStandby({ options, observers, clock, blobs }: No
 }
 
 /** Instruments the store, and opens its clock. */
-async function prepareStore({ options, observers, clock: machine, random }: NodeContext, rawStore: Store) {
+async function prepareStore(
+  { options, observers, clock: machine, random }: NodeContext,
+  rawStore: Store,
+) {
   const { telemetry } = observers;
   const { openClock } = await import("../../engine/time/store-clock.ts");
   const { backendHash } = await import("../../storage/open.ts");

@@ -142,7 +142,8 @@ export class ServedIsland {
     if (code !== "tc_forbidden" && code !== "tls_fatal") return;
     const { clock, observers } = this.#deps;
     const nowMs = clock.monotonicMs();
-    if (nowMs > this.#logged.untilMs) this.#logged = { untilMs: nowMs + logAgainMs, lines: new Set() };
+    if (nowMs > this.#logged.untilMs)
+      this.#logged = { untilMs: nowMs + logAgainMs, lines: new Set() };
     if (this.#logged.lines.has(reason)) return;
     this.#logged.lines.add(reason);
     observers.telemetry.error("server.tctrust", "tc.peer.refused", { endpoint, error: reason });

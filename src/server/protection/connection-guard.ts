@@ -42,7 +42,12 @@ export interface GuardDependencies {
 
 type AddressState =
   | { readonly kind: "suspect"; readonly failedAtMs: readonly number[] }
-  | { readonly kind: "blocked"; readonly untilMs: number; nextHandshakeMs: number; rejected: number };
+  | {
+      readonly kind: "blocked";
+      readonly untilMs: number;
+      nextHandshakeMs: number;
+      rejected: number;
+    };
 
 export class ConnectionGuard {
   readonly limits: GuardLimits;
@@ -104,7 +109,12 @@ export class ConnectionGuard {
       return;
     }
     const untilMs = nowMs + blockMs;
-    this.#remember(remote, { kind: "blocked", untilMs, nextHandshakeMs: nowMs + handshakeGapMs, rejected: 0 });
+    this.#remember(remote, {
+      kind: "blocked",
+      untilMs,
+      nextHandshakeMs: nowMs + handshakeGapMs,
+      rejected: 0,
+    });
     this.#count("blocked");
     const times = { window: `${windowMs}ms`, duration: `${blockMs}ms` };
     this.#log("engaged", { remote, threshold, ...times, reason, detail });

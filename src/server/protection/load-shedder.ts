@@ -158,7 +158,9 @@ export class LoadShedder {
       const details = { retryAfterMs: delayMs, qrfState: state };
       return Promise.reject(failure("throttled", "perimeter defence engaged", details));
     }
-    return isChosen || options.hasChosenDelays ? this.#delay(delayMs, call) : this.#waitInQueue(call);
+    return isChosen || options.hasChosenDelays
+      ? this.#delay(delayMs, call)
+      : this.#waitInQueue(call);
   }
 
   async #delay(delayMs: number, call: LockdCall | undefined): Promise<void> {

@@ -53,7 +53,8 @@ export function verifyPeer(peer: Peer, material: TlsMaterial, nowMs: number): Ve
   const refused = (reason: string): Verdict => ({ kind: "refused", reason });
   // OpenSSL rejects a leaf that is itself in the trust directory, because it knows no issuer.
   const isListed = material.trusted.some(({ raw }) => raw.equals(leaf.raw));
-  const isWrongIssuer = chainError === "CERT_SIGNATURE_FAILURE" && hasSameNameIssuer(leaf, material, nowMs);
+  const isWrongIssuer =
+    chainError === "CERT_SIGNATURE_FAILURE" && hasSameNameIssuer(leaf, material, nowMs);
   if (chainError !== undefined && !isListed && !isWrongIssuer) {
     return refused(chainRefusal(chainError));
   }

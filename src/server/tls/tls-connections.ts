@@ -15,7 +15,7 @@ import { callerChainHeader, callerHeader } from "../gate.ts";
 import { type Http2Dependencies, http2Server } from "../http/http2-server.ts";
 import type { HttpRequest } from "../http/messages.ts";
 import type { Connections } from "../listener.ts";
-import { verifyPeer, type Peer, type TlsMaterial, type Verdict } from "./client-trust.ts";
+import { type Peer, type TlsMaterial, type Verdict, verifyPeer } from "./client-trust.ts";
 import { type HandshakeDependencies, Handshakes, sys } from "./handshakes.ts";
 
 /** Expiry is checked when it is due, and at least this often, as the wall clock may be set. */
@@ -93,7 +93,8 @@ export class TlsConnections implements Connections {
     if (!admission.mayForward)
       return refusedCaller(peer.leaf, "is not a server's, and cannot name a caller");
     const original = this.#forwardedCaller(String(named), String(headers[callerChainHeader] ?? ""));
-    if (original === undefined) return refusedCaller(peer.leaf, "names a caller that cannot be read");
+    if (original === undefined)
+      return refusedCaller(peer.leaf, "names a caller that cannot be read");
     this.#lastForwarded.set(socket, original);
     this.#checkExpiryBy(original.untilMs);
     return original.caller;

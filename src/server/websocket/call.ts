@@ -16,7 +16,7 @@ import { requestOfPacket } from "../endpoints/from-table.ts";
 import { ClientGone, errorResponse } from "../http/exchange.ts";
 import type { ObservedRequest } from "../request-observer.ts";
 import type { OpenCall, Router } from "../router.ts";
-import type { WebSocketRoute, RoutedCall } from "./routes.ts";
+import type { RoutedCall, WebSocketRoute } from "./routes.ts";
 
 /** What a call uses of its connection. Packets are JSON text. */
 export interface CallSession {

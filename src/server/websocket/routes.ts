@@ -10,7 +10,7 @@ import { observationCalls } from "../../api/operations/observation.ts";
 import type { AnyPlainOperation, Operation } from "../../api/operations/operation.ts";
 import { queueCalls } from "../../api/operations/queues.ts";
 import type { Delivery, DeliveryStream, DequeueRequest, ServedQueues } from "../../api/queues.ts";
-import { type FrameForm, webSocketCalls, frameFormOf } from "../../api/websocket/frame-forms.ts";
+import { type FrameForm, frameFormOf, webSocketCalls } from "../../api/websocket/frame-forms.ts";
 import { frameBodyBytesMax } from "../../api/websocket/protocol.ts";
 import { ClientGone } from "../http/exchange.ts";
 
@@ -114,7 +114,9 @@ async function dequeue(
   request: DequeueRequest,
   call: RoutedCall,
 ): Promise<{ readonly deliveries: readonly Delivery[] }> {
-  return { deliveries: await loadPayloads(queues, await queues.dequeue(checkFlags(request), call), call) };
+  return {
+    deliveries: await loadPayloads(queues, await queues.dequeue(checkFlags(request), call), call),
+  };
 }
 
 async function subscribe(

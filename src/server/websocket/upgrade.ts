@@ -17,7 +17,10 @@ interface UpgradeDependencies {
 }
 
 /** Lets `server` upgrade to WebSocket. @returns a function that closes those connections gently */
-export function offerWebSocket(server: Server, { router, pipelines, callsMax }: UpgradeDependencies) {
+export function offerWebSocket(
+  server: Server,
+  { router, pipelines, callsMax }: UpgradeDependencies,
+) {
   // Before Node.js 22.21 a listener would get every upgrade, and `h2c` could not be ignored.
   if (!("shouldUpgradeCallback" in server)) return (): void => {};
   let loading: Promise<WebSocketEndpoint> | undefined;
@@ -35,7 +38,9 @@ export function offerWebSocket(server: Server, { router, pipelines, callsMax }: 
     loading ??= import("./session.ts").then(
       ({ WebSocketEndpoint }) => new WebSocketEndpoint(router, callsMax || callsMaxDefault),
     );
-    loading.then((endpoint) => endpoint.accept(request, socket, head)).catch(() => socket.destroy());
+    loading
+      .then((endpoint) => endpoint.accept(request, socket, head))
+      .catch(() => socket.destroy());
   });
   return (): void => {
     isClosing = true;

@@ -1,9 +1,14 @@
 import { existsSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { loadConfig } from "../../../src/cli/connection/config-file.ts";
-import { type BootstrapInput, bootstrap } from "../../../src/cli/serve/bootstrap.ts";
+import {
+  type BootstrapInput,
+  bootstrap,
+  type ConnectHelp,
+  connectHelpFor,
+  connectHelpText,
+} from "../../../src/cli/serve/bootstrap.ts";
 import { configConflictsOf } from "../../../src/cli/serve/config-conflicts.ts";
-import { type ConnectHelp, connectHelpText, connectHelpFor } from "../../../src/cli/serve/bootstrap.ts";
 import { servePlan } from "../../../src/cli/serve/serve-plan.ts";
 import { readSettings, unknownKeys } from "../../../src/cli/serve/settings.ts";
 import { openTelemetry } from "../../../src/platform/telemetry.ts";
@@ -77,7 +82,12 @@ test("flags that contradict the config file are warned of, with the line to chan
   const { files, config } = await boot({}, first);
   const textWith = async (flags: Flags) => {
     const settings = readSettings({ flags, env: {}, config });
-    return connectHelpFor(files, settings, "http://[::]:1", await configConflictsOf(settings, config, {}));
+    return connectHelpFor(
+      files,
+      settings,
+      "http://[::]:1",
+      await configConflictsOf(settings, config, {}),
+    );
   };
   expect(await textWith({ store: "disk://st1/", listen: first.listen })).not.toContain("Warning");
   expect(await textWith({ store: "disk:///st2" })).toMatch(

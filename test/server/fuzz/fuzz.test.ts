@@ -9,7 +9,7 @@ import { test } from "vitest";
 import { keyCalls } from "../../../src/api/operations/keys.ts";
 import type { AnyOperation } from "../../../src/api/operations/operation.ts";
 import { queueCalls } from "../../../src/api/operations/queues.ts";
-import { framedCalls } from "../../../src/api/websocket/frame-forms.ts";
+import { webSocketCalls } from "../../../src/api/websocket/frame-forms.ts";
 import { everyRoute } from "../../../src/server/router.ts";
 import { Rng } from "../../sim/rng.ts";
 import type { Settings } from "../../support/fleet.ts";
@@ -46,7 +46,7 @@ for (const [name, settings] of servers) {
     const faults = new Map<string, string>();
     for (let made = 0; made < count; made += 1) {
       const operation = rng.pick(rng.chance(0.2) ? feeding : operations);
-      const transport = rng.pick(framedCalls.has(operation) ? transports : transports.slice(0, 2));
+      const transport = rng.pick(webSocketCalls.has(operation) ? transports : transports.slice(0, 2));
       const { sent, status, text } = await client.call(operation, transport);
       if (status === 200) succeeded.add(operation.path).add(transport);
       const panic = logs.splice(0).find(({ event }) => /panic|stream\.failure/.test(`${event}`));

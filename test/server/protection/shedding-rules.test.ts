@@ -8,7 +8,7 @@ import {
   type Limits,
   nextStatus,
   type Reading,
-  type Status,
+  type SheddingStatus,
 } from "../../../src/server/protection/shedding-rules.ts";
 
 const limits: Limits = {
@@ -33,8 +33,8 @@ function statusAfter(
   state: QrfState,
   readings: readonly Partial<Reading>[],
   those = limits,
-): Status {
-  const first: Status = { state, reason: "earlier", healthy: 0 };
+): SheddingStatus {
+  const first: SheddingStatus = { state, reason: "earlier", healthy: 0 };
   return readings.reduce((status, one) => nextStatus(status, reading(one), those, 3), first);
 }
 

@@ -4,7 +4,7 @@ import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
 import type { ChangeEvent } from "../../../src/api/observation.ts";
 import { ownerPath } from "../../../src/api/owner-path.ts";
-import type { Gate } from "../../../src/server/gate.ts";
+import type { OwnershipGate } from "../../../src/server/gate.ts";
 import { webSocketRoutes } from "../../../src/server/websocket/routes.ts";
 import { startObservedServer } from "../../support/observed-server.ts";
 import { RawWire } from "../../support/raw-wire.ts";
@@ -254,7 +254,7 @@ describe("a server that leaves", () => {
   test("sends the calls to HTTP once it is passive, and finishes those it has begun", async () => {
     let isPassive = false;
     const elsewhere = async () => ({ refusal: failure("node_passive", "not mine") });
-    const gate: Gate = {
+    const gate: OwnershipGate = {
       admit: () => (isPassive ? elsewhere() : undefined),
       look: elsewhere,
       isLoss: () => false,
