@@ -6,7 +6,13 @@ import { pause, within } from "../engine/ports/clock.ts";
 import { http1Server } from "./http/http1-server.ts";
 import type { HttpRequest, HttpResponse } from "./http/messages.ts";
 import { limitStalls, type StallOptions } from "./http/stalled-bodies.ts";
-import { type Connections, Listener, type ListenerAddress, listen, withProbeTimeout } from "./listener.ts";
+import {
+  type Connections,
+  Listener,
+  type ListenerAddress,
+  listen,
+  withProbeTimeout,
+} from "./listener.ts";
 import type { ConnectionGuard } from "./protection/connection-guard.ts";
 import { Router, type RouterDependencies } from "./router.ts";
 import type { TlsMaterial } from "./tls/client-trust.ts";

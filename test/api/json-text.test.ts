@@ -32,7 +32,7 @@ describe("one value", () => {
   });
 });
 
-describe("members of a larger value", () => {
+describe("fields of a larger value", () => {
   const names = ["free", "e"];
   /** Any JSON, spelled with white space and delicate values in it. */
   const { tree } = fc.letrec<{ tree: string }>((tie) => ({
@@ -49,7 +49,7 @@ describe("members of a larger value", () => {
     ),
   }));
 
-  test("named members keep their spelling, whatever surrounds them", () => {
+  test("named fields keep their spelling, whatever surrounds them", () => {
     fc.assert(
       fc.property(tree, tree, tree, (free, e, other) => {
         const text = `{"list":[{"free": ${free} ,"n":1}],"other":"free\\":1","e":${e}}`;

@@ -14,7 +14,7 @@ import { everyRoute, Router } from "../../src/server/router.ts";
 import { rules } from "./access-table.ts";
 import { type Call, call } from "./raw-http.ts";
 
-const asked: string[] = [];
+const requested: string[] = [];
 
 /** Rejects everybody. There is no engine, so any use of it would throw. */
 const router = new Router({
@@ -24,7 +24,7 @@ const router = new Router({
   callerOf: () => ({
     identity: "somebody",
     require: (needed) => {
-      asked.push(needed.map(said).join(", ") || "nothing");
+      requested.push(needed.map(said).join(", ") || "nothing");
       throw failure("throttled", "kept out");
     },
   }),
@@ -55,12 +55,12 @@ function said(permission: Permission): string {
 
 test.each(rules)("%s needs %s", async (route, needs, { search = "", ...asking } = {}) => {
   const [method, path] = route.split(" ") as [NonNullable<Call["method"]>, string];
-  asked.length = 0;
+  requested.length = 0;
   const body = method === "POST" ? { body: "{}" } : {};
   const target = `${url}${path}?key=k&namespace=n${search}`;
-  const answer = await call(target, { method, ...body, ...asking });
-  expect(answer.json).toMatchObject({ error: "throttled" });
-  expect(asked).toEqual([needs]);
+  const reply = await call(target, { method, ...body, ...asking });
+  expect(reply.json).toMatchObject({ error: "throttled" });
+  expect(requested).toEqual([needs]);
 });
 
 test("no route is without a rule in this list", () => {
@@ -72,7 +72,7 @@ test("no route is without a rule in this list", () => {
   expect(missing).toEqual([]);
 });
 
-test("answering without checking the access rule is a bug, and nothing is sent", async () => {
+test("responding without checking the access rule is a bug, and nothing is sent", async () => {
   const thrown: unknown[] = [];
   server.removeAllListeners("request");
   server.on("request", (request, response) => {
@@ -86,7 +86,7 @@ test("answering without checking the access rule is a bug, and nothing is sent",
         endOfTurn: async () => {},
       },
     });
-    for (const answer of [
+    for (const reply of [
       () => exchange.json(200, '{"secret":1}', []),
       () => exchange.send(200, Buffer.from("secret"), []),
       () => exchange.send(200, "secret", []),
@@ -94,7 +94,7 @@ test("answering without checking the access rule is a bug, and nothing is sent",
       () => response.writeHead(200, exchange.head([], undefined)),
     ]) {
       try {
-        answer();
+        reply();
       } catch (error) {
         thrown.push(error);
       }

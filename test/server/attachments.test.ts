@@ -1,4 +1,4 @@
-/** Attachments on the wire: headers, framing, broken connections. */
+/** Attachments over HTTP: headers, framing, broken connections. */
 import { randomBytes } from "node:crypto";
 import { existsSync, readdirSync } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
@@ -123,8 +123,8 @@ test("a no-op says so, ignores the body and leaves the connection usable", async
   raw.say(uploadHead(lease, "name=f&prevent_overwrite=yes", "Content-Length: 200000"));
   raw.say("x".repeat(200_000));
   raw.say("GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n");
-  const heard = await raw.until(/"noop":true[\s\S]*HTTP\/1\.1 200 OK/);
-  expect(heard).not.toMatch(/X-Fencing-Token/i);
+  const received = await raw.until(/"noop":true[\s\S]*HTTP\/1\.1 200 OK/);
+  expect(received).not.toMatch(/X-Fencing-Token/i);
   raw.socket.destroy();
   expect((await send(lease, "attachment?name=f", { method: "GET" })).text).toBe("first");
 });
@@ -164,7 +164,7 @@ test("an oversized upload is 413 whenever it is noticed; the connection survives
   await until(async () => expect(await temporaryFiles()).toEqual([]));
 });
 
-test("deletions answer what they did, without a version while there is none", async () => {
+test("deletions report what they did, without a version while there is none", async () => {
   const lease = await held();
   const none = await send(lease, "attachment?name=f", { method: "DELETE" });
   expect(none.text).toBe('{"deleted":false}');
@@ -209,9 +209,9 @@ test("a name is sent in the header as UTF-8, control characters as spaces", asyn
   const raw = new RawConnection(server.url);
   const query = `key=${lease.key}&public=1&name=${encodeURIComponent(name)}`;
   raw.say(`GET /v1/attachment?${query} HTTP/1.1\r\nHost: x\r\n\r\n`);
-  const heard = Buffer.from(await raw.until(/\r\n\r\nx/), "latin1").toString("utf8");
+  const received = Buffer.from(await raw.until(/\r\n\r\nx/), "latin1").toString("utf8");
   raw.socket.destroy();
-  expect(heard).toContain("X-Attachment-Name: ä 日 .txt\r\n");
+  expect(received).toContain("X-Attachment-Name: ä 日 .txt\r\n");
   const listed = await publicly(lease.key, "attachments");
   expect(listed.json.attachments).toMatchObject([{ name: "a\u0001b" }, { name }]);
 });

@@ -89,7 +89,7 @@ async function refusalOf(dispatcher: Agent, url: string, asking: Call) {
     const { error } = (await body.json()) as { error: string };
     return refusals.has(error) ? error : undefined;
   }
-  // Some answers never end.
+  // Some responses never end.
   body.on("error", () => {}).destroy();
   return undefined;
 }
@@ -222,8 +222,8 @@ describe("a transaction", () => {
     ]) {
       expect(await codeOf(call())).toBe("namespace_forbidden");
     }
-    const story = await clientOf(holders.admin).transactions.explain({ txnId });
-    expect(story.state).toBe("pending");
+    const fixture = await clientOf(holders.admin).transactions.explain({ txnId });
+    expect(fixture.state).toBe("pending");
   });
 
   test("is neither joined nor ended by a holder that lacks one of its namespaces", async () => {
@@ -264,8 +264,8 @@ describe("a transaction", () => {
     const txnId = await staged("n");
     const request = { txnId, state: "commit", clusterId: "any" };
     expect(await codeOf(clientOf(holders.reader).transactions.decide(request))).not.toBe("allowed");
-    const story = await clientOf(holders.admin).transactions.explain({ txnId });
-    expect(story.state).toBe("pending");
+    const fixture = await clientOf(holders.admin).transactions.explain({ txnId });
+    expect(fixture.state).toBe("pending");
   });
 
   test("is in the overview only of those who named all its namespaces", async () => {

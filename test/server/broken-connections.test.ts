@@ -82,8 +82,8 @@ const formType = { "Content-Type": "multipart/related; boundary=b" };
 
 async function enqueue(queue: string): Promise<void> {
   const body = `${formHead({ queue, max_deliveries: 1 })}${"x".repeat(size)}\r\n--b--\r\n`;
-  const answer = await call(`${server.url}/v1/queue/enqueue`, { body, headers: formType });
-  expect(answer.status).toBe(200);
+  const response = await call(`${server.url}/v1/queue/enqueue`, { body, headers: formType });
+  expect(response.status).toBe(200);
 }
 
 async function taking(target: string): Promise<string> {
@@ -110,7 +110,7 @@ const get = (target: string): string => `GET ${target} HTTP/1.1\r\nHost: x\r\n\r
 /** Makes the text of a request for a route. */
 type Request = (route: string) => string | Promise<string>;
 
-/** Requests whose answers are long, each beside the route it belongs to. */
+/** Requests whose responses are long, each beside the route it belongs to. */
 const long: readonly (readonly [string, Request])[] = [
   ["/v1/get", (path) => get(`${path}?key=long&public=1`)],
   ["/v1/get", (path) => post(`${path}?key=long`, "", lines(held))],
@@ -129,7 +129,7 @@ const endless: readonly (readonly [string, Request])[] = [
   ["/v1/x/events", get],
 ];
 
-/** Routes that answer in one write, however much it is. */
+/** Routes that respond in one write, however much it is. */
 const answeringAtOnce = [
   ...["/v1/acquire", "/v1/keepalive", "/v1/release", "/v1/update", "/v1/remove", "/v1/metadata"],
   ...["/v1/mutate", "/v1/describe", "/v1/attachments", "/v1/namespace", "/v1/index/flush"],
@@ -142,7 +142,7 @@ const answeringAtOnce = [
   ...Object.values({ ...clusterCalls, ...islandCalls }).map(({ path }) => path),
 ];
 
-test("every route is among those whose answers are broken off here", () => {
+test("every route is among those whose responses are aborted here", () => {
   const known = new Set([...[...long, ...endless].map(([route]) => route), ...answeringAtOnce]);
   expect([...known].sort()).toEqual([...routes.keys()].sort());
 });
@@ -160,7 +160,7 @@ const ways: readonly Leave[] = [
 ];
 
 /**
- * Bytes of the answer after which the client leaves: before the head, with its first byte, in the
+ * Bytes of the response after which the client leaves: before the head, with its first byte, in the
  * first quarter of a long body, and while the rest of it, one piece, is being written.
  */
 const points = [0, 1, 0.1 * size, 0.3 * size];
@@ -178,14 +178,14 @@ async function breakOff(said: string, { bytes, leave, firstMs, quietMs }: Break)
   const connection = new RawConnection(server.url);
   const { socket } = connection;
   await once(socket, "connect");
-  let heard = 0;
+  let received = 0;
   await new Promise<void>((resolve) => {
     let quiet = setTimeout(resolve, bytes === 0 ? 0 : firstMs);
     socket.removeAllListeners("data");
     socket.on("data", (chunk: Buffer) => {
-      heard += chunk.length;
+      received += chunk.length;
       clearTimeout(quiet);
-      if (heard < bytes) quiet = setTimeout(resolve, quietMs);
+      if (received < bytes) quiet = setTimeout(resolve, quietMs);
       else resolve();
     });
     socket.once("close", resolve);
@@ -193,14 +193,14 @@ async function breakOff(said: string, { bytes, leave, firstMs, quietMs }: Break)
   });
   leave(connection);
   await connection.closed();
-  return heard;
+  return received;
 }
 
-/** Fails unless the server still answers and has closed all it opened for disconnected clients. */
+/** Fails unless the server still responds and has closed all it opened for disconnected clients. */
 async function expectCalm(): Promise<void> {
   expect((await call(`${server.url}/healthz`)).status).toBe(200);
-  const calm = { bodies: 0, files: [], uploads: [] };
-  await until(() => expect(leftOpen()).toEqual(calm));
+  const idle = { bodies: 0, files: [], uploads: [] };
+  await until(() => expect(leftOpen()).toEqual(idle));
   expect(unhandled.splice(0)).toEqual([]);
 }
 
@@ -236,11 +236,11 @@ async function walk(route: string, request: Request, quietMs = saidMs): Promise<
   return most;
 }
 
-test.each(long)("a long answer of %s may be broken off", async (route, request) => {
+test.each(long)("a long response of %s may be aborted", async (route, request) => {
   expect(await walk(route, request, busyMsMax)).toBeGreaterThanOrEqual(0.3 * size);
 });
 
-test.each(endless)("an endless answer of %s may be broken off", async (route, request) => {
+test.each(endless)("an endless response of %s may be aborted", async (route, request) => {
   expect(await walk(route, request)).toBeGreaterThan(0);
 });
 
@@ -262,7 +262,7 @@ async function beginnings(route: string): Promise<readonly string[]> {
   });
 }
 
-test.each([...routes.keys()])("a request to %s may be broken off", async (route) => {
+test.each([...routes.keys()])("a request to %s may be aborted", async (route) => {
   const said = await beginnings(route);
   const times = { firstMs: saidMs, quietMs: saidMs };
   await Promise.all(

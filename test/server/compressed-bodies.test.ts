@@ -17,8 +17,8 @@ afterAll(() => server.stop());
 
 async function post(path: string, coding: string, body: Uint8Array, more = {}) {
   const headers = { "content-encoding": coding, ...more };
-  const answer = await fetch(server.url + path, { method: "POST", headers, body: body as never });
-  return { status: answer.status, ...((await answer.json()) as object) };
+  const response = await fetch(server.url + path, { method: "POST", headers, body: body as never });
+  return { status: response.status, ...((await response.json()) as object) };
 }
 
 async function held(key: string) {
@@ -46,8 +46,8 @@ test.each([
 ])("%s is unpacked: JSON, a state, an attachment, a message", async (coding, pack) => {
   const name = coding.toLowerCase();
   const { lease, headers } = await held(name);
-  const asked = pack(`{"key":"other-${name}","owner":"w"}`);
-  expect(await post("/v1/acquire", coding, asked)).toMatchObject({ key: `other-${name}` });
+  const requested = pack(`{"key":"other-${name}","owner":"w"}`);
+  expect(await post("/v1/acquire", coding, requested)).toMatchObject({ key: `other-${name}` });
   await post(`/v1/update?key=${name}`, coding, pack(long), headers);
   await post(`/v1/attachments?key=${name}&name=a`, coding, pack(long), headers);
   await post("/v1/queue/enqueue", coding, pack(form(name, long)), multipart);
@@ -71,13 +71,13 @@ test("limits count the unpacked bytes", async () => {
 test("where there is no limit, a body still cannot swell without end", async () => {
   const head = gzipSync('--b\r\nContent-Disposition: form-data; name="payload"\r\n\r\n');
   const members = Array<Buffer>(129).fill(gzipSync(Buffer.alloc(1024 * 1024)));
-  const answer = await post(
+  const response = await post(
     "/v1/queue/enqueue?queue=swelling",
     "gzip",
     Buffer.concat([head, ...members]),
     multipart,
   );
-  expect(answer).toMatchObject({ status: 400, detail: expect.stringContaining("100 times") });
+  expect(response).toMatchObject({ status: 400, detail: expect.stringContaining("100 times") });
 });
 
 test.each([
@@ -86,12 +86,12 @@ test.each([
   ["garbled", (whole: Buffer) => gzipSync(whole).fill(0, gzipSync(whole).length - 8)],
 ])("a body that is %s leaves nothing behind", async (name, spoil) => {
   const { lease, headers } = await held(name);
-  const answers = [
+  const responses = [
     await post(`/v1/attachments?key=${name}&name=a`, "gzip", spoil(Buffer.from(long)), headers),
     await post("/v1/queue/enqueue", "gzip", spoil(form(name, long)), multipart),
   ];
   const refused = { status: 400, detail: expect.stringContaining("not valid gzip") };
-  expect(answers).toMatchObject([refused, refused]);
+  expect(responses).toMatchObject([refused, refused]);
   expect((await server.lockd.attachments.list(lease)).attachments).toEqual([]);
   expect((await server.lockd.queues.stats({ queue: name })).available).toBe(false);
 });

@@ -36,7 +36,7 @@ function acquireText(key: string, more: object = {}): string {
   return `POST /v1/acquire HTTP/1.1\r\nHost: x\r\nContent-Length: ${body.length}\r\n\r\n${body}`;
 }
 
-test("an Upgrade: h2c request is answered as HTTP/1.1", async () => {
+test("an Upgrade: h2c request is served as HTTP/1.1", async () => {
   const { url } = await started();
   const raw = new RawConnection(url);
   raw.say("GET /healthz HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n\r\n");
@@ -44,12 +44,12 @@ test("an Upgrade: h2c request is answered as HTTP/1.1", async () => {
   raw.socket.destroy();
 });
 
-test("two pipelined requests are answered in their order", async () => {
+test("two pipelined requests get their responses in order", async () => {
   const { url } = await started();
   const raw = new RawConnection(url);
   raw.say(acquireText("pipelined") + acquireText("pipelined", { block_seconds: -1 }));
-  const heard = await raw.until(/"error":"waiting"/);
-  expect(heard.indexOf("200 OK")).toBeLessThan(heard.indexOf("409 Conflict"));
+  const received = await raw.until(/"error":"waiting"/);
+  expect(received.indexOf("200 OK")).toBeLessThan(received.indexOf("409 Conflict"));
   raw.socket.destroy();
 });
 
@@ -219,9 +219,11 @@ test("far more than json-max is not read to its end, and changes nothing", async
   const { url } = await started();
   const headers = leaseHeaders(await acquire(url, "large"));
   const body = Buffer.alloc(101 * 1024 * 1024, " ");
-  // The server may close the connection after an answer that the client has not read yet.
-  const answer = await call(`${url}/v1/update?key=large`, { body, headers }).catch(() => undefined);
-  if (answer !== undefined) expect(answer.json.error).toBe("invalid_body");
+  // The server may close the connection after a response that the client has not read yet.
+  const response = await call(`${url}/v1/update?key=large`, { body, headers }).catch(
+    () => undefined,
+  );
+  if (response !== undefined) expect(response.json.error).toBe("invalid_body");
   expect((await call(`${url}/v1/x/status?key=large`)).json.staged).toBe(false);
 });
 
@@ -284,8 +286,8 @@ test("a drain announces itself, refuses acquires, and lets holders finish", asyn
     expect(seconds).toBeLessThanOrEqual(3_600);
     expect(refused.json.retry_after_seconds).toBe(seconds);
   }
-  const asked = await call(`${url}/v1/query`);
-  expect([asked.status, asked.json.error]).toEqual([503, "shutdown_draining"]);
+  const requested = await call(`${url}/v1/query`);
+  expect([requested.status, requested.json.error]).toEqual([503, "shutdown_draining"]);
   for (const [path, options] of [
     ["keepalive", { body: lease }],
     ["update?key=held", { body: '{"n":1}' }],
@@ -297,9 +299,9 @@ test("a drain announces itself, refuses acquires, and lets holders finish", asyn
     ["namespace", {}],
     ["release", { body: lease }],
   ] as const) {
-    const answer = await call(`${url}/v1/${path}`, { ...options, headers });
-    expect(`${path} ${answer.status}`).toBe(`${path} 200`);
-    expect(answer.headers["shutdown-imminent"]).toBe("true");
+    const response = await call(`${url}/v1/${path}`, { ...options, headers });
+    expect(`${path} ${response.status}`).toBe(`${path} 200`);
+    expect(response.headers["shutdown-imminent"]).toBe("true");
   }
   await stopping;
 });
@@ -345,11 +347,11 @@ async function abandonSocket(socket: string): Promise<void> {
 /** The status a plain client gets, which names no host but `unix`. */
 function overSocket(socketPath: string, path: string): Promise<number | undefined> {
   return new Promise((resolve, reject) => {
-    const asked = get({ socketPath, path, headers: { host: "unix" } }, (answer) => {
-      answer.resume();
-      resolve(answer.statusCode);
+    const requested = get({ socketPath, path, headers: { host: "unix" } }, (response) => {
+      response.resume();
+      resolve(response.statusCode);
     });
-    asked.on("error", reject);
+    requested.on("error", reject);
   });
 }
 

@@ -1,4 +1,4 @@
-/** Several servers on one store: who answers, and how the store changes hands. */
+/** Several servers on one store: who serves, and how the store changes hands. */
 import { randomUUID } from "node:crypto";
 import { existsSync, mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { hostname, tmpdir } from "node:os";
@@ -63,7 +63,7 @@ test.for(["log", "disk"])("a standby on a %s names the owner's --self", async (k
   expect(await acquire(second, "k")).toMatchObject({ ...passive, json });
 });
 
-test("a clean stop hands over without a drain, and sends waiters on", async (context) => {
+test("a clean stop hands over without a drain, and redirects waiters", async (context) => {
   const fleet = new Fleet(context);
   const first = await fleet.start({ "drain-grace": "20m", "shutdown-timeout": "0s" });
   const second = await fleet.start();
@@ -145,7 +145,7 @@ test("takeover: 2 s after a stop, lease and 2 s after a kill", async (context) =
   const before = second.link.gets;
   await clock.advance(30_000);
   expect([first.isActive(), second.isActive()]).toEqual([true, false]);
-  // One look a second, and three more requests for each of four renewals.
+  // One poll a second, and three more requests for each of four renewals.
   expect(second.link.gets - before).toBeLessThanOrEqual(30 + 3 * 4);
   await first.stop();
   await clock.advance(2_000);
@@ -166,7 +166,7 @@ test("a server under the owner's --self owns the store at once", async (context)
   expect((await fleet.start({ self: "http://127.0.0.1:1" })).isActive()).toBe(true);
 });
 
-test("a live server that is pushed out by its namesake says so, and stays out", async (context) => {
+test("a server displaced by one of its name logs it, and stays a standby", async (context) => {
   const fleet = new Fleet(context);
   const self = "http://127.0.0.1:1";
   const [first, second] = [await fleet.start({ self }), await fleet.start({ self })];
@@ -175,7 +175,7 @@ test("a live server that is pushed out by its namesake says so, and stays out", 
   expect((await acquire(second, "k")).status).toBe(200);
 });
 
-test("a server that cannot listen leaves its namesake alone", async (context) => {
+test("a server that cannot listen does not displace one of the same name", async (context) => {
   const fleet = new Fleet(context);
   const self = "http://127.0.0.1:1";
   const first = await fleet.start({ self });
@@ -184,7 +184,7 @@ test("a server that cannot listen leaves its namesake alone", async (context) =>
   expect((await acquire(first, "k")).status).toBe(200);
 });
 
-test("two servers are upgraded in turn while a client counts", async (context) => {
+test("two servers are upgraded one after the other while a client counts", async (context) => {
   const fleet = new Fleet(context);
   const members = [await fleet.start(), await fleet.start()];
   const client = createClient({ endpoints: members.map(({ url }) => url) });

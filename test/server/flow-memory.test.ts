@@ -64,12 +64,12 @@ async function read(body: BodyOut | undefined): Promise<number> {
 /** Resolves when the server has drained a rejected body and answered the next request. */
 async function unwanted(): Promise<void> {
   const socket = connect(path.join(directory, "lockd.sock"));
-  let heard = "";
+  let received = "";
   const over = new Promise<void>((resolve, reject) => {
     socket.on("error", reject);
     socket.on("data", (chunk) => {
-      heard += chunk.toString();
-      if (/ 404 .* 200 /s.test(heard)) resolve();
+      received += chunk.toString();
+      if (/ 404 .* 200 /s.test(received)) resolve();
     });
   });
   socket.write(`POST /v1/x HTTP/1.1\r\nHost: x\r\nContent-Length: ${bodyBytes}\r\n\r\n`);
@@ -80,9 +80,9 @@ async function unwanted(): Promise<void> {
 }
 
 async function mostBytes(): Promise<number> {
-  const answer = once(server, "message") as Promise<[number]>;
+  const response = once(server, "message") as Promise<[number]>;
   server.send("most?");
-  return (await answer)[0];
+  return (await response)[0];
 }
 
 const flows: readonly [string, () => Promise<unknown>][] = [

@@ -93,7 +93,7 @@ test("a wait ends at the owner when its client leaves or stops sending", async (
   }
 });
 
-test("a request is handed on once at most", async (context) => {
+test("a request is forwarded once at most", async (context) => {
   const fleet = new Fleet(context);
   const [, standby] = [await fleet.start(), await fleet.start({ ha })];
   const again = { ...acquiring("k"), headers: { "x-lockd-forwarded": "1" } };
@@ -127,7 +127,7 @@ test("a read that hangs at a replaced owner is refused, not run here", async (co
   expect(await query).toMatchObject({ ...passive, headers: { "retry-after": "1" } });
 });
 
-test("the connection to the owner is kept", async (context) => {
+test("the connection to the owner is reused", async (context) => {
   const sockets = new Set<unknown>();
   const { standby } = await behindImpostor(context, (request, response) => {
     sockets.add(request.socket);
@@ -184,7 +184,7 @@ test("the owner goes by the caller's rights and its own denylist", async (contex
   });
 });
 
-test("a caller's intermediate CAs are handed on with it", async (context) => {
+test("a caller's intermediate CAs are forwarded with it", async (context) => {
   const root = await authority("root");
   const middle = await authority("middle", root);
   const low = await authority("low", middle);

@@ -12,7 +12,7 @@ import { startRealServer } from "../support/real-server.ts";
 import { until } from "../support/until.ts";
 import { logLines } from "./protection/log-lines.ts";
 import { RawConnection } from "./raw-http.ts";
-import { ca, guardLimits, health, tlsStory, user } from "./tls/tls-story.ts";
+import { ca, guardLimits, health, tlsFixture, user } from "./tls/tls-story.ts";
 import { presenting } from "./tls-clients.ts";
 
 function guardEvents(lines: readonly { readonly event: string }[]): string[] {
@@ -23,42 +23,42 @@ describe("with TLS", () => {
   const tcpTo = (url: string) => connect(Number(new URL(url).port), "127.0.0.1").resume();
 
   /** Five connections that the server refuses, each for another reason. */
-  async function refusedFiveTimes(story: Awaited<ReturnType<typeof tlsStory>>): Promise<void> {
+  async function refusedFiveTimes(fixture: Awaited<ReturnType<typeof tlsFixture>>): Promise<void> {
     const revoked = await ca.client();
-    story.reload({ denied: [revoked.serial] });
-    await story.visit(presenting(revoked));
-    await story.visit({ rejectUnauthorized: false });
-    await story.visit({
+    fixture.reload({ denied: [revoked.serial] });
+    await fixture.visit(presenting(revoked));
+    await fixture.visit({ rejectUnauthorized: false });
+    await fixture.visit({
       ...presenting(await (await TestCa.make()).client()),
       rejectUnauthorized: false,
     });
-    for (const bytes of [health, "\x01garbage"]) await leave(tcpTo(story.url).end(bytes));
-    await story.logged({ event: "lockd.connguard.blocked", reason: "tls_handshake" });
+    for (const bytes of [health, "\x01garbage"]) await leave(tcpTo(fixture.url).end(bytes));
+    await fixture.logged({ event: "lockd.connguard.blocked", reason: "tls_handshake" });
   }
 
   const leave = (socket: Socket) =>
     new Promise((left) => socket.on("error", () => {}).on("close", left));
 
-  test("a good client at a blocked address waits for its turn, and ends the block", async () => {
-    const story = await tlsStory({ isGuarded: true });
-    await refusedFiveTimes(story);
-    const schedule = vi.spyOn(story.clock, "schedule");
-    const visit = story.visit(presenting(user));
+  test("a good client at a blocked address is delayed, and ends the block", async () => {
+    const fixture = await tlsFixture({ isGuarded: true });
+    await refusedFiveTimes(fixture);
+    const schedule = vi.spyOn(fixture.clock, "schedule");
+    const visit = fixture.visit(presenting(user));
     await until(() => expect(schedule).toHaveBeenCalledWith(100, expect.anything()));
-    await story.clock.advance(100);
+    await fixture.clock.advance(100);
     expect(await visit).toBe("served");
-    expect(await story.visit(presenting(user))).toBe("served");
+    expect(await fixture.visit(presenting(user))).toBe("served");
     const after = ["engaged", "blocked", "disengaged"];
-    expect(guardEvents(story.lines)).toEqual([...Array(4).fill("suspicious"), ...after]);
+    expect(guardEvents(fixture.lines)).toEqual([...Array(4).fill("suspicious"), ...after]);
   });
 
   test("a flood from a blocked address is closed without a byte", async () => {
-    const story = await tlsStory({ isGuarded: true });
-    await refusedFiveTimes(story);
-    const flood = Array.from({ length: 11 }, () => tcpTo(story.url).end(health));
+    const fixture = await tlsFixture({ isGuarded: true });
+    await refusedFiveTimes(fixture);
+    const flood = Array.from({ length: 11 }, () => tcpTo(fixture.url).end(health));
     await Promise.race(flood.map(leave));
     expect(flood.map(({ bytesRead }) => bytesRead)).toEqual(Array(11).fill(0));
-    expect(guardEvents(story.lines).at(-1)).toBe("rejected");
+    expect(guardEvents(fixture.lines).at(-1)).toBe("rejected");
   });
 
   test.each([
@@ -73,13 +73,13 @@ describe("with TLS", () => {
     ["half a greeting", (url: string) => tcpTo(url).end("\x16\x03\x01")],
     ["a handshake that is given up", givingUp],
   ])("%s is not held against its address", async (_, begin) => {
-    const story = await tlsStory({ isGuarded: true });
-    for (let count = 0; count < 6; count += 1) await leave(begin(story.url));
-    expect(await story.visit(presenting(user))).toBe("served");
-    expect(guardEvents(story.lines)).toEqual([]);
+    const fixture = await tlsFixture({ isGuarded: true });
+    for (let count = 0; count < 6; count += 1) await leave(begin(fixture.url));
+    expect(await fixture.visit(presenting(user))).toBe("served");
+    expect(guardEvents(fixture.lines)).toEqual([]);
   });
 
-  /** Sends the greeting of a good client, and leaves when the server's answer comes. */
+  /** Sends the greeting of a good client, and leaves when the server's response comes. */
   function givingUp(url: string): Socket {
     const socket = tcpTo(url).once("data", () => socket.destroy());
     const line = new Duplex({ read() {}, write: (bytes, _, done) => socket.write(bytes, done) });
@@ -88,17 +88,17 @@ describe("with TLS", () => {
   }
 
   test.each(["", "\x16\x03\x01"])("a handshake that stops at %j blocks nobody", async (bytes) => {
-    const story = await tlsStory({ isGuarded: true });
-    const slow = tcpTo(story.url);
+    const fixture = await tlsFixture({ isGuarded: true });
+    const slow = tcpTo(fixture.url);
     slow.write(bytes);
     await once(slow, "connect");
-    expect(await story.visit(presenting(user))).toBe("served");
-    await Promise.all([once(slow, "close"), story.clock.advance(10_000)]);
-    const unfinished = tcpTo(story.url);
+    expect(await fixture.visit(presenting(user))).toBe("served");
+    await Promise.all([once(slow, "close"), fixture.clock.advance(10_000)]);
+    const unfinished = tcpTo(fixture.url);
     await once(unfinished, "connect");
-    expect(await story.visit(presenting(user))).toBe("served");
-    await story.server.stop();
-    expect(guardEvents(story.lines)).toEqual(["deadline"]);
+    expect(await fixture.visit(presenting(user))).toBe("served");
+    await fixture.server.stop();
+    expect(guardEvents(fixture.lines)).toEqual(["deadline"]);
   });
 });
 

@@ -16,7 +16,7 @@ let url = "";
 let directory = "";
 let count = 0;
 
-// On a disk every write waits for a sync, so that no answer is ready when the client hangs up.
+// On a disk every write waits for a sync, so that no response is ready when the client hangs up.
 beforeAll(async () => {
   directory = await mkdtemp(path.join(tmpdir(), "lockd-half-closed-"));
   server = await startRealServer({ directory });
@@ -53,7 +53,7 @@ async function acquired(key: string) {
 }
 
 /** What the server says to bytes after which the client stops sending; the end of it is awaited. */
-async function saidTo(text: string): Promise<string> {
+async function responseTo(text: string): Promise<string> {
   const raw = new RawConnection(url);
   raw.say(text);
   raw.hangUp();
@@ -62,8 +62,8 @@ async function saidTo(text: string): Promise<string> {
 }
 
 async function untilWaiters(key: string, waiters: number): Promise<void> {
-  const look = async () => (await call(`${url}/v1/x/status?key=${key}`)).json.waiters;
-  await until(async () => expect(await look()).toBe(waiters));
+  const check = async () => (await call(`${url}/v1/x/status?key=${key}`)).json.waiters;
+  await until(async () => expect(await check()).toBe(waiters));
 }
 
 async function enqueue(queue: string): Promise<void> {
@@ -80,12 +80,12 @@ async function stats(queue: string): Promise<Record<string, unknown>> {
 }
 
 test("a free key is granted, even to a request that was willing to wait", async () => {
-  const heard = await saidTo(acquireText(fresh("free")));
-  expect(heard).toMatch(/^HTTP\/1\.1 200 OK\r\n/);
-  expect(heard).toContain('"fencing_token":1');
+  const received = await responseTo(acquireText(fresh("free")));
+  expect(received).toMatch(/^HTTP\/1\.1 200 OK\r\n/);
+  expect(received).toContain('"fencing_token":1');
 });
 
-test("update and release are done and answered, each to the end", async () => {
+test("update and release are run and get responses, each to the end", async () => {
   const { lease, token } = await acquired(fresh("written"));
   const headers = [
     `X-Lease-ID: ${lease.lease_id}`,
@@ -94,33 +94,33 @@ test("update and release are done and answered, each to the end", async () => {
   ];
   const update = post(`/v1/update?key=${lease.key}`, '{"n":1}', headers);
   const release = post("/v1/release", JSON.stringify(lease), [`X-Fencing-Token: ${token}`]);
-  const heard = await saidTo(update + release);
-  expect(heard).toContain('"new_version":1');
-  expect(heard).toContain('{"released":true}');
+  const received = await responseTo(update + release);
+  expect(received).toContain('"new_version":1');
+  expect(received).toContain('{"released":true}');
 });
 
-test("get, query and an upload that arrived whole are done and answered", async () => {
+test("get, query and an upload that arrived whole are run and get responses", async () => {
   const { lease, token, release } = await acquired(fresh("whole"));
   const proof = [
     `X-Lease-ID: ${lease.lease_id}`,
     `X-Txn-ID: ${lease.txn_id}`,
     `X-Fencing-Token: ${token}`,
   ];
-  const update = await saidTo(post(`/v1/update?key=${lease.key}`, '{"whole":1}', proof));
-  const upload = await saidTo(post(`/v1/attachments?key=${lease.key}&name=f`, "bytes", proof));
-  for (const heard of [update, upload]) expect(heard).toMatch(/^HTTP\/1\.1 200 OK\r\n/);
+  const update = await responseTo(post(`/v1/update?key=${lease.key}`, '{"whole":1}', proof));
+  const upload = await responseTo(post(`/v1/attachments?key=${lease.key}&name=f`, "bytes", proof));
+  for (const received of [update, upload]) expect(received).toMatch(/^HTTP\/1\.1 200 OK\r\n/);
   expect((await release()).status).toBe(200);
   const file = await call(`${url}/v1/attachment?key=${lease.key}&public=1&name=f`);
   expect([file.status, file.text]).toEqual([200, "bytes"]);
-  const got = await saidTo(post(`/v1/get?key=${lease.key}&public=1`, ""));
+  const got = await responseTo(post(`/v1/get?key=${lease.key}&public=1`, ""));
   expect(got).toMatch(/^HTTP\/1\.1 200 OK\r\n[\s\S]*\r\n\r\n\{"whole":1\}$/);
   const selector = { eq: { field: "/whole", value: "1" } };
-  const found = await saidTo(post("/v1/query", JSON.stringify({ selector })));
+  const found = await responseTo(post("/v1/query", JSON.stringify({ selector })));
   expect(found).toMatch(/^HTTP\/1\.1 200 OK\r\n/);
   expect(found).toContain(`"keys":["${lease.key}"]`);
 });
 
-test("an ack is done and answered", async () => {
+test("an ack is run and gets its response", async () => {
   const queue = fresh("jobs");
   await enqueue(queue);
   const ask = JSON.stringify({ queue, owner: "w", wait_seconds: -1 });
@@ -128,19 +128,19 @@ test("an ack is done and answered", async () => {
   const { message } = JSON.parse(/\{"message".*\}/.exec(text)?.[0] ?? "{}");
   const { message_id, lease_id, fencing_token } = message;
   const ack = { queue, message_id, lease_id, fencing_token };
-  const heard = await saidTo(post("/v1/queue/ack", JSON.stringify(ack)));
-  expect(heard).toMatch(/^HTTP\/1\.1 200 OK\r\n/);
-  expect(heard).toContain('"acked":true');
+  const received = await responseTo(post("/v1/queue/ack", JSON.stringify(ack)));
+  expect(received).toMatch(/^HTTP\/1\.1 200 OK\r\n/);
+  expect(received).toContain('"acked":true');
   // The ack removed the message: the queue is empty.
   expect(await stats(queue)).toMatchObject({ available: false, pending_candidates: 0 });
 });
 
 test("a held key is refused at once, not waited for", async () => {
   const { lease } = await acquired(fresh("held"));
-  const heard = await saidTo(acquireText(lease.key));
-  expect(heard).toMatch(/^HTTP\/1\.1 409 Conflict\r\n/);
-  expect(heard).toMatch(/\r\nRetry-After: 1\r\n/);
-  expect(heard).toContain('"error":"waiting"');
+  const received = await responseTo(acquireText(lease.key));
+  expect(received).toMatch(/^HTTP\/1\.1 409 Conflict\r\n/);
+  expect(received).toMatch(/\r\nRetry-After: 1\r\n/);
+  expect(received).toContain('"error":"waiting"');
 });
 
 test("a waiter that half-closes later gets an error, and never the lease", async () => {
@@ -159,8 +159,8 @@ test("a waiter that half-closes later gets an error, and never the lease", async
 test("requests pipelined behind an aborted wait are not run", async () => {
   const { lease } = await acquired(fresh("behind"));
   const other = fresh("other");
-  const heard = await saidTo(acquireText(lease.key) + acquireText(other));
-  expect(heard.match(/HTTP\/1\.1 /g)).toHaveLength(1);
+  const received = await responseTo(acquireText(lease.key) + acquireText(other));
+  expect(received.match(/HTTP\/1\.1 /g)).toHaveLength(1);
   expect((await acquired(other)).token).toBe("1");
 });
 
@@ -187,11 +187,11 @@ test("waiters that hang up during a release leave the key free for the next call
 test("a message that is ready is delivered, one that is not is not waited for", async () => {
   const queue = fresh("jobs");
   const ask = JSON.stringify({ queue, owner: "w", wait_seconds: 0 });
-  const early = await saidTo(post("/v1/queue/dequeue", ask));
+  const early = await responseTo(post("/v1/queue/dequeue", ask));
   expect(early).toMatch(/^HTTP\/1\.1 409 Conflict\r\n/);
   await enqueue(queue);
   expect(await stats(queue)).toMatchObject({ available: true, waiting_consumers: 0 });
-  expect(await saidTo(post("/v1/queue/dequeue", ask))).toMatch(/200 OK[\s\S]*hello/);
+  expect(await responseTo(post("/v1/queue/dequeue", ask))).toMatch(/200 OK[\s\S]*hello/);
 });
 
 test("a consumer that half-closes while waiting gets an error and no message", async () => {
@@ -221,9 +221,9 @@ test("a subscription ends cleanly when its client stops sending, and leases no m
 
 test("a subscription to an empty queue is not waited for", async () => {
   const ask = { queue: fresh("jobs"), owner: "w", page_size: 8 };
-  const heard = await saidTo(post("/v1/queue/subscribe", JSON.stringify(ask)));
-  expect(heard).toMatch(/^HTTP\/1\.1 409 Conflict\r\n/);
-  expect(heard).toContain('"error":"waiting"');
+  const received = await responseTo(post("/v1/queue/subscribe", JSON.stringify(ask)));
+  expect(received).toMatch(/^HTTP\/1\.1 409 Conflict\r\n/);
+  expect(received).toContain('"error":"waiting"');
 });
 
 test("streams of changes end cleanly, too", async () => {
@@ -243,21 +243,21 @@ test("streams of changes end cleanly, too", async () => {
 
 test("a body cut short by the end of sending changes nothing and says why", async () => {
   const { lease, token } = await acquired(fresh("short"));
-  const heard = await saidTo(
+  const received = await responseTo(
     `POST /v1/update?key=${lease.key} HTTP/1.1\r\nHost: x\r\nX-Lease-ID: ${lease.lease_id}\r\n` +
       `X-Txn-ID: ${lease.txn_id}\r\nX-Fencing-Token: ${token}\r\nContent-Length: 9\r\n\r\n[1,2]`,
   );
-  expect(heard).toMatch(/^HTTP\/1\.1 400 Bad Request\r\n/);
-  expect(heard).toContain('"error":"malformed_request"');
+  expect(received).toMatch(/^HTTP\/1\.1 400 Bad Request\r\n/);
+  expect(received).toContain('"error":"malformed_request"');
   expect((await call(`${url}/v1/x/status?key=${lease.key}`)).json.staged).toBe(false);
 });
 
 test("a truncated body after an Upgrade header is treated the same", async () => {
-  const heard = await saidTo(
+  const received = await responseTo(
     post("/v1/queue/stats", '{"queue":"q"}', ["Connection: Upgrade", "Upgrade: other"]).slice(
       0,
       -5,
     ),
   );
-  expect(heard).toMatch(/^HTTP\/1\.1 400 .*"error":"malformed_request"/s);
+  expect(received).toMatch(/^HTTP\/1\.1 400 .*"error":"malformed_request"/s);
 });

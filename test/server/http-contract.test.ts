@@ -27,37 +27,37 @@ function post(path: string, body: unknown, headers: Record<string, string> = {})
 
 async function acquired(key = freshKey(), more: object = {}) {
   const body = { key, owner: "w", ttl_seconds: 30, block_seconds: -1, ...more };
-  const answer = await post("/v1/acquire", body);
-  expect(answer.status).toBe(200);
+  const response = await post("/v1/acquire", body);
+  expect(response.status).toBe(200);
   const headers = {
-    "x-lease-id": String(answer.json.lease_id),
-    "x-txn-id": String(answer.json.txn_id),
-    "x-fencing-token": String(answer.json.fencing_token),
+    "x-lease-id": String(response.json.lease_id),
+    "x-txn-id": String(response.json.txn_id),
+    "x-fencing-token": String(response.json.fencing_token),
   };
-  const lease = { key, lease_id: answer.json.lease_id, txn_id: answer.json.txn_id };
-  return { key, answer, headers, lease };
+  const lease = { key, lease_id: response.json.lease_id, txn_id: response.json.txn_id };
+  return { key, response, headers, lease };
 }
 
 describe("acquire", () => {
   test("a grant has the expected body and headers, and no empty header value", async () => {
-    const { answer } = await acquired();
-    expect(answer.json).toMatchObject({ version: 0, fencing_token: 1, namespace: "default" });
-    expect(answer.json).not.toHaveProperty("state_etag");
-    expect(answer.headers).toMatchObject({
+    const { response } = await acquired();
+    expect(response.json).toMatchObject({ version: 0, fencing_token: 1, namespace: "default" });
+    expect(response.json).not.toHaveProperty("state_etag");
+    expect(response.headers).toMatchObject({
       "x-fencing-token": "1",
       "x-key-version": "0",
       "content-type": "application/json",
-      "x-correlation-id": String(answer.json.correlation_id),
+      "x-correlation-id": String(response.json.correlation_id),
     });
-    expect(Object.values(answer.headers)).not.toContain("");
+    expect(Object.values(response.headers)).not.toContain("");
   });
 
   test("key from the query, transaction from the header, the body wins", async () => {
     const key = freshKey();
     const body = { owner: "w", block_seconds: -1 };
     const txn = "9m4e2mr0ui3e8a215n4g";
-    const answer = await post(`/v1/acquire?key=${key}`, body, { "x-txn-id": txn });
-    expect(answer.json).toMatchObject({ key, txn_id: txn });
+    const response = await post(`/v1/acquire?key=${key}`, body, { "x-txn-id": txn });
+    expect(response.json).toMatchObject({ key, txn_id: txn });
     const other = "9m4e2mr0ui3e8a215n50";
     const both = { ...body, key: freshKey(), txn_id: other };
     expect((await post("/v1/acquire", both, { "x-txn-id": txn })).json.txn_id).toBe(other);
@@ -65,11 +65,11 @@ describe("acquire", () => {
 
   test("waiting carries the same hint in header and body", async () => {
     const { key } = await acquired();
-    const answer = await post("/v1/acquire", { key, owner: "x", block_seconds: -1 });
-    expect(answer.status).toBe(409);
-    expect(answer.json.error).toBe("waiting");
-    expect(answer.json.retry_after_seconds).toBeGreaterThanOrEqual(1);
-    expect(answer.headers["retry-after"]).toBe(String(answer.json.retry_after_seconds));
+    const response = await post("/v1/acquire", { key, owner: "x", block_seconds: -1 });
+    expect(response.status).toBe(409);
+    expect(response.json.error).toBe("waiting");
+    expect(response.json.retry_after_seconds).toBeGreaterThanOrEqual(1);
+    expect(response.headers["retry-after"]).toBe(String(response.json.retry_after_seconds));
   });
 
   test.each([
@@ -85,9 +85,9 @@ describe("acquire", () => {
     ["a number for a text", '{"owner":7}'],
     ["broken JSON", '{"owner":'],
   ])("%s in the body is invalid_body", async (_name, body) => {
-    const answer = await post("/v1/acquire", body);
-    expect([answer.status, answer.json.error]).toEqual([400, "invalid_body"]);
-    expect(String(answer.json.detail)).not.toBe("");
+    const response = await post("/v1/acquire", body);
+    expect([response.status, response.json.error]).toEqual([400, "invalid_body"]);
+    expect(String(response.json.detail)).not.toBe("");
   });
 
   test("seconds may have 64 bits, and are clamped to the configured limits", async () => {
@@ -115,14 +115,14 @@ describe("acquire", () => {
   });
 
   test("null means absent, also for the whole body", async () => {
-    const answer = await post("/v1/acquire", '{"key":null,"owner":"w","ttl_seconds":null}');
-    expect(answer.status).toBe(200);
+    const response = await post("/v1/acquire", '{"key":null,"owner":"w","ttl_seconds":null}');
+    expect(response.status).toBe(200);
     expect((await post("/v1/acquire", "null")).json.error).toBe("missing_owner");
   });
 
   test("the namespace is checked before owner and key", async () => {
-    const answer = await post("/v1/acquire", { namespace: ".txns", key: "//" });
-    expect([answer.status, answer.json.error]).toEqual([400, "invalid_namespace"]);
+    const response = await post("/v1/acquire", { namespace: ".txns", key: "//" });
+    expect([response.status, response.json.error]).toEqual([400, "invalid_namespace"]);
   });
 });
 
@@ -141,25 +141,25 @@ describe("correlation and errors", () => {
   test.each(["/nope", "/v1/acquire/", "/v1", "/v1/get/x", "/V1/get"])(
     "%s is not found, as an envelope",
     async (path) => {
-      const answer = await call(`${url}${path}`);
-      expect([answer.status, answer.json.error]).toEqual([404, "not_found"]);
-      expect(answer.headers["content-type"]).toBe("application/json");
-      expect(answer.headers["x-correlation-id"]).toBeDefined();
+      const response = await call(`${url}${path}`);
+      expect([response.status, response.json.error]).toEqual([404, "not_found"]);
+      expect(response.headers["content-type"]).toBe("application/json");
+      expect(response.headers["x-correlation-id"]).toBeDefined();
     },
   );
 
-  test("health answers an empty 200, whatever the method", async () => {
+  test("health responds with an empty 200, whatever the method", async () => {
     for (const method of ["GET", "POST", "DELETE"] as const) {
-      const answer = await call(`${url}/healthz`, { method });
-      expect([answer.status, answer.text]).toEqual([200, ""]);
+      const response = await call(`${url}/healthz`, { method });
+      expect([response.status, response.text]).toEqual([200, ""]);
     }
     expect((await call(`${url}/readyz`)).status).toBe(200);
   });
 
-  test("describe accepts POST instead of answering 405", async () => {
+  test("describe accepts POST instead of responding 405", async () => {
     const { key } = await acquired();
-    const answer = await call(`${url}/v1/describe?key=${key}`, { method: "POST", body: "x" });
-    expect(answer.status).toBe(200);
+    const response = await call(`${url}/v1/describe?key=${key}`, { method: "POST", body: "x" });
+    expect(response.status).toBe(200);
   });
 });
 
@@ -243,7 +243,7 @@ describe("state", () => {
     expect(again.text.endsWith('}{"n":1}')).toBe(true);
   });
 
-  test("metadata: a bad body is reported in its place in the order of checks", async () => {
+  test("metadata: a bad body is reported at its position in the order of checks", async () => {
     const { key, headers } = await acquired();
     const path = `/v1/metadata?key=${key}`;
     expect((await post("/v1/metadata", "{")).json.error).toBe("missing_key");

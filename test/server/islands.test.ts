@@ -111,7 +111,7 @@ describe("one server", () => {
     await until(async () => (await target.get("tc/leader")).json.leader_endpoint === self);
   });
 
-  test("answers other servers during its drain", async (context) => {
+  test("serves other servers during its drain", async (context) => {
     const settings = { self, "drain-grace": "10m", "shutdown-timeout": "0s" };
     const { lockd, get, stop, stage, said } = await alone(context, settings);
     const lease = await stage("a", newId());
@@ -122,7 +122,7 @@ describe("one server", () => {
     await stopped;
   });
 
-  test("as a standby, answers about members but not about votes", async (context) => {
+  test("as a standby, serves membership calls but not votes", async (context) => {
     const fleet = new Fleet(context);
     const owner = await fleet.start({ self });
     const standby = await fleet.start({ self: "http://127.0.0.1:2" });
@@ -213,7 +213,7 @@ describe("joining", () => {
     );
   });
 
-  test("needs a TC client bundle, a node id and somebody who answers", async (context) => {
+  test("needs a TC client bundle, a node id and somebody who serves", async (context) => {
     const sites = await IslandSites.make(context, { count: 2 });
     const [own, other] = [sites.site(0), sites.site(1)];
     const error = await sites

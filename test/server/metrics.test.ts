@@ -61,7 +61,7 @@ async function value(name: string, labels: Readonly<Record<string, string>> = {}
   return line === undefined ? undefined : Number(line.split(" ").at(-1));
 }
 
-test("lease calls are counted by result, kind and namespace, and answered unchanged", async () => {
+test("lease calls are counted by result, kind and namespace, and left unchanged", async () => {
   const lease = await lockd.acquire({ namespace: "Billing", key: "k", owner: "me" });
   expect(lease.fencingToken).toBe(1);
   const rival = { namespace: "billing", key: "k", owner: "you", blockSeconds: -1 };
@@ -82,7 +82,7 @@ test("lease calls are counted by result, kind and namespace, and answered unchan
   const bucket = "lockd_lease_release_duration_ms_milliseconds_bucket";
   expect(await value(bucket, { le: "30000" })).toBe(1);
   expect(await value("lockd_lease_active", { lockd_lease_kind: "lock" })).toBe(0);
-  // Members without a metric pass through: sub-interfaces, getters and methods alike.
+  // Properties without a metric pass through: sub-interfaces, getters and methods alike.
   expect(lockd.observation).toBe(engine.observation);
   expect(lockd.liveLeases()).toBe(0);
   expect((await lockd.status({ namespace: "billing", key: "k" })).held).toBe(false);
@@ -191,8 +191,8 @@ test("transactions: decisions are counted by outcome", async () => {
   const commit = { lockd_txn_state: "commit" };
   expect(await value("lockd_txn_decisions_recorded_total", commit)).toBe(1);
   expect(await value("lockd_txn_apply_applied_total", commit)).toBe(2);
-  const asked = "lockd_txn_tc_decide_duration_ms_milliseconds_count";
-  expect(await value(asked, commit)).toBe(1);
+  const requested = "lockd_txn_tc_decide_duration_ms_milliseconds_count";
+  expect(await value(requested, commit)).toBe(1);
   expect(await value("lockd_txn_pending")).toBe(0);
 });
 

@@ -1,4 +1,4 @@
-/** POST /v1/mutate as bytes on the wire. */
+/** POST /v1/mutate as bytes over HTTP. */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { type RealServer, startRealServer } from "../support/real-server.ts";
 import { call } from "./raw-http.ts";
@@ -24,19 +24,19 @@ function mutate(query: string, body: unknown, headers: Record<string, string> = 
   return call(`${server.url}/v1/mutate?${query}`, { body: text, headers });
 }
 
-test("body and headers of the answer", async () => {
+test("body and headers of the response", async () => {
   const headers = await leased("answer");
-  const answer = await mutate("key=answer", { mutations: [" /n++ ", ""] }, headers);
-  expect(answer.status).toBe(200);
-  expect(answer.json).toEqual({
+  const response = await mutate("key=answer", { mutations: [" /n++ ", ""] }, headers);
+  expect(response.status).toBe(200);
+  expect(response.json).toEqual({
     new_version: 1,
     new_state_etag: expect.stringMatching(/^[0-9a-f]{64}$/),
     bytes: 7,
     metadata: {},
   });
-  expect(answer.headers).toMatchObject({
+  expect(response.headers).toMatchObject({
     "x-key-version": "1",
-    etag: answer.json.new_state_etag,
+    etag: response.json.new_state_etag,
     "x-fencing-token": "1",
     "x-lockd-mutate-candidates-seen": "1",
     "x-lockd-mutate-candidates-written": "1",
@@ -46,14 +46,14 @@ test("body and headers of the answer", async () => {
     "x-lockd-mutate-spill-count": "0",
     "x-lockd-mutate-spill-bytes": "0",
   });
-  expect(answer.headers["x-lockd-released"]).toBeUndefined();
+  expect(response.headers["x-lockd-released"]).toBeUndefined();
   const stale = { ...headers, "X-If-State-ETag": '"stale"' };
   const conflict = await mutate("key=answer", { mutations: ["/n++"] }, stale);
   expect(conflict.status).toBe(409);
   expect(conflict.json).toMatchObject({
     error: "etag_mismatch",
     current_version: 1,
-    current_etag: answer.json.new_state_etag,
+    current_etag: response.json.new_state_etag,
   });
   const more = { ...headers, "X-Lockd-Release": "commit", "X-Lockd-Meta-Query-Hidden": "true" };
   const last = await mutate("key=answer", { mutations: ["/n++"] }, more);
@@ -85,15 +85,15 @@ test.each([
   ["key=k&namespace=.bad", { mutations: ["/b"] }, "invalid_namespace"],
   ["key=k", { mutations: ["/b"] }, "missing_lease"],
 ])("%s %j is %s", async (query, body, code) => {
-  const answer = await mutate(query, body);
-  expect([answer.status, answer.json.error]).toEqual([400, code]);
+  const response = await mutate(query, body);
+  expect([response.status, response.json.error]).toEqual([400, code]);
 });
 
-test("a mistake names the place and the right form", async () => {
+test("a mistake names the position and the right form", async () => {
   const headers = await leased("mistake");
-  const answer = await mutate("key=mistake", { mutations: ["/a=1", "/b"] }, headers);
-  expect(answer.json).toMatchObject({ error: "invalid_mutations" });
-  expect(answer.json.detail).toMatch(/expression 2.*at 0.*write/);
+  const response = await mutate("key=mistake", { mutations: ["/a=1", "/b"] }, headers);
+  expect(response.json).toMatchObject({ error: "invalid_mutations" });
+  expect(response.json.detail).toMatch(/expression 2.*at 0.*write/);
 });
 
 test("bodies in any Unicode encoding are read; text to be stored is never garbled", async () => {

@@ -1,4 +1,4 @@
-/** Overview and events on the wire. */
+/** Overview and events over HTTP. */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
 import { type RealServer, startRealServer } from "../support/real-server.ts";
@@ -31,7 +31,7 @@ async function next(stream: AsyncGenerator<string>): Promise<string> {
   return (await stream.next()).value ?? "END";
 }
 
-test("the overview has the expected members", async () => {
+test("the overview has the expected fields", async () => {
   const lease = await lockd.acquire({ namespace: "shape", key: "k", owner: "me", ttlSeconds: 60 });
   const response = await fetch(`${server.url}/v1/x/overview?namespaces=shape,other&limit=5`);
   const body = (await response.json()) as Record<string, unknown>;

@@ -1,4 +1,4 @@
-/** Queries as bytes on the wire. */
+/** Queries as bytes over HTTP. */
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
 import { Engine } from "../../src/engine/engine.ts";
 import { StoreFailure } from "../../src/engine/ports/store.ts";
@@ -63,8 +63,8 @@ const open = JSON.stringify({ eq: { field: "/status", value: "open" } });
 
 async function keysOf(search: string, body?: unknown): Promise<unknown> {
   const options = body === undefined ? {} : { body: JSON.stringify(body) };
-  const answer = await call(`${url}/v1/query${search}`, options);
-  return answer.status === 200 ? answer.json.keys : `${answer.status} ${answer.json.error}`;
+  const response = await call(`${url}/v1/query${search}`, options);
+  return response.status === 200 ? response.json.keys : `${response.status} ${response.json.error}`;
 }
 
 describe("keys", () => {
@@ -141,8 +141,8 @@ describe("keys", () => {
   test("mistakes are reported in a fixed order", async () => {
     const body = { return: "rows", selector: [1], namespace: ".x" };
     const text = async (raw: string) => {
-      const answer = await call(`${url}/v1/query`, { body: raw });
-      return `${answer.status} ${answer.json.error}`;
+      const response = await call(`${url}/v1/query`, { body: raw });
+      return `${response.status} ${response.json.error}`;
     };
     for (const raw of ["{", "[]", "1", '{"limit":"5"}', '{"limit":1.5}', '{"namespace":1}']) {
       expect(await text(raw)).toBe("400 invalid_body");
@@ -174,28 +174,28 @@ describe("keys", () => {
 
   test("a very deeply nested body is rejected without a crash", async () => {
     const deep = `{"selector":${'{"not":'.repeat(50_000)}{"n":1.5}${"}".repeat(50_001)}`;
-    const answer = await call(`${url}/v1/query`, { body: deep });
-    expect(answer.status).toBe(400);
-    expect(["invalid_body", "invalid_selector"]).toContain(answer.json.error);
+    const response = await call(`${url}/v1/query`, { body: deep });
+    expect(response.status).toBe(400);
+    expect(["invalid_body", "invalid_selector"]).toContain(response.json.error);
   });
 });
 
 /** Sends one request on its own connection and reads everything that comes back. */
-async function heard(target: string, method = "GET"): Promise<string> {
+async function received(target: string, method = "GET"): Promise<string> {
   const connection = new RawConnection(url);
   connection.say(`${method} ${target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n`);
   await connection.closed();
   return connection.heard;
 }
 
-/** Head, body without chunk sizes, and trailers of a chunked answer. */
-function parts(answer: string): { head: string; body: string; trailers: string } {
-  const [head = "", rest = ""] = splitAt(answer, "\r\n\r\n");
+/** Head, body without chunk sizes, and trailers of a chunked response. */
+function parts(response: string): { head: string; body: string; trailers: string } {
+  const [head = "", rest = ""] = splitAt(response, "\r\n\r\n");
   let body = "";
   let at = 0;
   for (;;) {
     const lineEnd = rest.indexOf("\r\n", at);
-    if (lineEnd === -1) throw new Error(`no last chunk in: ${answer.slice(0, 2000)}`);
+    if (lineEnd === -1) throw new Error(`no last chunk in: ${response.slice(0, 2000)}`);
     const size = Number.parseInt(rest.slice(at, lineEnd), 16);
     if (size === 0) return { head, body, trailers: rest.slice(lineEnd + 2) };
     body += rest.slice(lineEnd + 2, lineEnd + 2 + size);
@@ -210,7 +210,7 @@ function splitAt(text: string, mark: string): [string, string] {
 
 describe("documents", () => {
   test("rows, then trailers", async () => {
-    const { head, body, trailers } = parts(await heard("/v1/query?return=Docs&limit=2"));
+    const { head, body, trailers } = parts(await received("/v1/query?return=Docs&limit=2"));
     expect(head).toMatch(/^HTTP\/1\.1 200 /);
     expect(head).toMatch(/^Content-Type: application\/x-ndjson\r?$/m);
     expect(head).toMatch(/^X-Lockd-Query-Return: documents\r?$/m);
@@ -233,7 +233,7 @@ describe("documents", () => {
 
   test("no match gives an empty body and trailers without a cursor", async () => {
     const { head, body, trailers } = parts(
-      await heard("/v1/query?return=documents&eq.field=/status&eq.value=nowhere", "POST"),
+      await received("/v1/query?return=documents&eq.field=/status&eq.value=nowhere", "POST"),
     );
     expect(head).toMatch(/^HTTP\/1\.1 200 /);
     expect([body, trailers.includes("Cursor")]).toEqual(["", false]);
@@ -268,14 +268,14 @@ describe("documents", () => {
     store.scan = scan;
   });
 
-  test("a failure before the first row is an ordinary answer", async () => {
+  test("a failure before the first row is an ordinary response", async () => {
     const scan = store.scan;
     store.scan = async () => {
       throw new StoreFailure("unavailable", "busy");
     };
-    const answer = await call(`${url}/v1/query?return=documents`);
+    const response = await call(`${url}/v1/query?return=documents`);
     store.scan = scan;
-    expect([answer.status, answer.json.error]).toEqual([503, "store_unavailable"]);
+    expect([response.status, response.json.error]).toEqual([503, "store_unavailable"]);
   });
 
   test("a failure after the first row cuts the connection: no trailers", async () => {
@@ -292,12 +292,12 @@ describe("documents", () => {
         body: { [Symbol.asyncIterator]: broken, close: async () => {} },
       };
     };
-    const answer = await heard("/v1/query?namespace=long&return=documents");
+    const response = await received("/v1/query?namespace=long&return=documents");
     store.getStream = getStream;
-    expect(answer).toMatch(/^HTTP\/1\.1 200 /);
-    expect(answer).toContain('{"ns":"long","key":"one"');
-    expect(answer).not.toMatch(/\r\n0\r\n/);
-    expect(answer).not.toContain("X-Lockd-Query-Metadata:");
+    expect(response).toMatch(/^HTTP\/1\.1 200 /);
+    expect(response).toContain('{"ns":"long","key":"one"');
+    expect(response).not.toMatch(/\r\n0\r\n/);
+    expect(response).not.toContain("X-Lockd-Query-Metadata:");
   });
 
   test("a client that disconnects stops the query", async () => {
@@ -364,8 +364,8 @@ describe("namespace and index", () => {
 
   test("bodies that are not a configuration are rejected", async () => {
     const code = async (body: string, search = "") => {
-      const answer = await call(`${url}/v1/namespace${search}`, { method: "POST", body });
-      return answer.json.error;
+      const response = await call(`${url}/v1/namespace${search}`, { method: "POST", body });
+      return response.json.error;
     };
     expect(await code('{"namespace":"cfg2"}')).toBe("invalid_namespace_request");
     expect(await code('{"query":null}')).toBe("invalid_namespace_request");
@@ -388,8 +388,8 @@ describe("namespace and index", () => {
       "POST",
     ]);
     const code = async (search: string, body = "") => {
-      const answer = await call(`${at}${search}`, { method: "POST", body });
-      return `${answer.status} ${answer.json.error}`;
+      const response = await call(`${at}${search}`, { method: "POST", body });
+      return `${response.status} ${response.json.error}`;
     };
     expect(await code("?mode=later")).toBe("400 invalid_mode");
     expect(await code("?mode=wait", '{"mode":"later"}')).toBe("501 index_unavailable");

@@ -58,8 +58,8 @@ function pair(
 }
 
 /** The body with its boundary replaced, so that it can be compared. */
-function shown(heard: string): string {
-  const { head, body } = dechunked(heard);
+function shown(received: string): string {
+  const { head, body } = dechunked(received);
   const boundary = boundaryIn(head);
   expect(boundary).not.toBe("");
   return body.replaceAll(boundary, "BOUNDARY");
@@ -72,10 +72,10 @@ describe("dequeue", () => {
     server.script({ dequeue: async () => [delivery()] });
     const connection = connected();
     connection.say(post("/v1/queue/dequeue", JSON.stringify(ask), ["X-Correlation-Id: mine"]));
-    const heard = await connection.until(/--\r\n$/);
-    expect(shown(heard)).toBe(`--BOUNDARY\r\n${pair("hello")}\r\n--BOUNDARY--\r\n`);
-    expect(heard.startsWith("HTTP/1.1 200 OK\r\n")).toBe(true);
-    expect(headerIn(heard, "X-Correlation-Id")).toBe("cid-1");
+    const received = await connection.until(/--\r\n$/);
+    expect(shown(received)).toBe(`--BOUNDARY\r\n${pair("hello")}\r\n--BOUNDARY--\r\n`);
+    expect(received.startsWith("HTTP/1.1 200 OK\r\n")).toBe(true);
+    expect(headerIn(received, "X-Correlation-Id")).toBe("cid-1");
   });
 
   test("a batch has filenames, in order", async () => {
@@ -85,16 +85,16 @@ describe("dequeue", () => {
     });
     const connection = connected();
     connection.say(post("/v1/queue/dequeue", JSON.stringify({ ...ask, page_size: 3 })));
-    const heard = await connection.until(/--\r\n$/);
+    const received = await connection.until(/--\r\n$/);
     const pairs = payloads.map((text, index) => {
       const meta = metaOfFirst.replace('"payload_bytes":5', `"payload_bytes":${text.length}`);
       return pair(text, { meta, index });
     });
     const joined = pairs.join("\r\n--BOUNDARY\r\n");
-    expect(shown(heard)).toBe(`--BOUNDARY\r\n${joined}\r\n--BOUNDARY--\r\n`);
+    expect(shown(received)).toBe(`--BOUNDARY\r\n${joined}\r\n--BOUNDARY--\r\n`);
   });
 
-  test("optional members, state, and a content type of its own", async () => {
+  test("optional fields, state, and a content type of its own", async () => {
     const state = { etag: "s1", leaseId: "l", leaseExpiresAtUnix: 9, fencingToken: 2, txnId: "t" };
     const over: Partial<Delivery> = {
       state,
@@ -102,18 +102,18 @@ describe("dequeue", () => {
       attributes: { a: [1, null] },
       payloadContentType: "text/plain; charset=utf-8",
     };
-    let asked: DequeueRequest | undefined;
+    let requested: DequeueRequest | undefined;
     server.script({
       dequeue: async (request) => {
-        asked = request;
+        requested = request;
         return [delivery(over)];
       },
     });
-    const answer = await call(`${server.url}/v1/queue/dequeueWithState?queue=q&owner=w`, {
+    const response = await call(`${server.url}/v1/queue/dequeueWithState?queue=q&owner=w`, {
       method: "POST",
     });
-    expect(asked).toMatchObject({ queue: "q", owner: "w", withState: true });
-    const meta = JSON.parse(/\{"message".*\}/.exec(answer.text)?.[0] ?? "{}");
+    expect(requested).toMatchObject({ queue: "q", owner: "w", withState: true });
+    const meta = JSON.parse(/\{"message".*\}/.exec(response.text)?.[0] ?? "{}");
     expect(meta.message).toMatchObject({
       failure_attempts: 2,
       attributes: { a: [1, null] },
@@ -123,7 +123,7 @@ describe("dequeue", () => {
       state_fencing_token: 2,
       state_txn_id: "t",
     });
-    expect(answer.text).toContain("Content-Type: text/plain; charset=utf-8\r\n\r\nhello");
+    expect(response.text).toContain("Content-Type: text/plain; charset=utf-8\r\n\r\nhello");
   });
 
   test("waiting with and without a hint; fields of the wrong kind", async () => {
@@ -147,8 +147,8 @@ describe("dequeue", () => {
       { stranger: 1 },
       { owner: 1 },
     ]) {
-      const answer = await send({ ...ask, ...wrong });
-      expect([answer.status, answer.json.error]).toEqual([400, "invalid_body"]);
+      const response = await send({ ...ask, ...wrong });
+      expect([response.status, response.json.error]).toEqual([400, "invalid_body"]);
     }
   });
 
@@ -159,11 +159,11 @@ describe("dequeue", () => {
     server.script({
       dequeue: async () => [delivery({ payload, payloadBytes: bytes }), delivery()],
     });
-    const answer = await call(`${server.url}/v1/queue/dequeue`, { body: JSON.stringify(ask) });
-    const at = answer.text.indexOf("\r\n\r\n\0") + 4;
-    expect(answer.text.slice(at, at + bytes)).toBe("\0".repeat(bytes));
-    expect(answer.text.slice(at + bytes)).toMatch(/^\r\n--[0-9a-f]{32}\r\nContent-Disposition/);
-    expect(answer.text).toContain(`Content-Length: ${bytes}\r\n`);
+    const response = await call(`${server.url}/v1/queue/dequeue`, { body: JSON.stringify(ask) });
+    const at = response.text.indexOf("\r\n\r\n\0") + 4;
+    expect(response.text.slice(at, at + bytes)).toBe("\0".repeat(bytes));
+    expect(response.text.slice(at + bytes)).toMatch(/^\r\n--[0-9a-f]{32}\r\nContent-Disposition/);
+    expect(response.text).toContain(`Content-Length: ${bytes}\r\n`);
     await until(() => expect(closed).toBe(1));
   });
 
@@ -192,9 +192,11 @@ describe("dequeue", () => {
       arrived = resolve;
     });
     server.script({
-      dequeue: async (_request, asked) => {
+      dequeue: async (_request, requested) => {
         arrived();
-        const gone = new Promise((resolve) => asked?.signal?.addEventListener("abort", resolve));
+        const gone = new Promise((resolve) =>
+          requested?.signal?.addEventListener("abort", resolve),
+        );
         await new Promise<void>((resolve) => {
           release = resolve;
         });
@@ -214,15 +216,15 @@ describe("dequeue", () => {
 });
 
 describe("subscribe", () => {
-  test("a wait that times out is answered with JSON, not a stream", async () => {
+  test("a wait that times out gets JSON, not a stream", async () => {
     server.script({
       subscribe: async () => {
         throw failure("waiting", "nothing", { retryAfterMs: 1_000 });
       },
     });
-    const answer = await call(`${server.url}/v1/queue/subscribe`, { body: JSON.stringify(ask) });
-    expect([answer.status, answer.headers["content-type"]]).toEqual([409, "application/json"]);
-    expect(answer.headers["retry-after"]).toBe("1");
+    const response = await call(`${server.url}/v1/queue/subscribe`, { body: JSON.stringify(ask) });
+    expect([response.status, response.headers["content-type"]]).toEqual([409, "application/json"]);
+    expect(response.headers["retry-after"]).toBe("1");
   });
 
   test("pairs one by one, each with the next delimiter at once", async () => {
@@ -230,21 +232,21 @@ describe("subscribe", () => {
     server.script({ subscribe: async () => stream });
     const connection = connected();
     connection.say(post("/v1/queue/subscribe", JSON.stringify(ask)));
-    let heard = await connection.until(/hello\r\n--[0-9a-f]{32}\r\n$/);
-    expect(shown(heard)).toBe(`--BOUNDARY\r\n${pair("hello")}\r\n--BOUNDARY`);
-    expect(headerIn(dechunked(heard).head, "Content-Length")).toBeUndefined();
-    expect(headerIn(heard, "X-Accel-Buffering")).toBe("no");
-    expect(headerIn(heard, "X-Correlation-Id")).toBe("cid-1");
+    let received = await connection.until(/hello\r\n--[0-9a-f]{32}\r\n$/);
+    expect(shown(received)).toBe(`--BOUNDARY\r\n${pair("hello")}\r\n--BOUNDARY`);
+    expect(headerIn(dechunked(received).head, "Content-Length")).toBeUndefined();
+    expect(headerIn(received, "X-Accel-Buffering")).toBe("no");
+    expect(headerIn(received, "X-Correlation-Id")).toBe("cid-1");
 
     stream.feed(delivery({ payload: Buffer.from("wor\r\n"), correlationId: "cid-2" }));
-    heard = await connection.until(/wor\r\n\r\n--[0-9a-f]{32}\r\n$/);
+    received = await connection.until(/wor\r\n\r\n--[0-9a-f]{32}\r\n$/);
     const second = pair("wor\r\n", { meta: metaOfFirst.replace("cid-1", "cid-2") });
     const both = `--BOUNDARY\r\n${pair("hello")}\r\n--BOUNDARY\r\n${second}\r\n--BOUNDARY`;
-    expect(shown(heard)).toBe(both);
+    expect(shown(received)).toBe(both);
 
     stream.end();
-    heard = await connection.until(/\r\n0\r\n\r\n$/);
-    expect(shown(heard)).toBe(`${both}--\r\n`);
+    received = await connection.until(/\r\n0\r\n\r\n$/);
+    expect(shown(received)).toBe(`${both}--\r\n`);
   });
 
   test("a failure after the headers is a clean end; before them, an error response", async () => {

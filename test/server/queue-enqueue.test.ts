@@ -65,11 +65,11 @@ function send(body: string, type = "multipart/related; boundary=b", path = "/v1/
 }
 
 describe("enqueue", () => {
-  test("the answer's members, and the stored correlation id in header and body", async () => {
-    const answer = await send(form('{"queue":"q"}', "abc\r\n--bx"));
-    expect(answer.status).toBe(200);
-    expect(answer.text.endsWith("}\n")).toBe(true);
-    expect(answer.json).toEqual({
+  test("the response's fields, and the stored correlation id in header and body", async () => {
+    const response = await send(form('{"queue":"q"}', "abc\r\n--bx"));
+    expect(response.status).toBe(200);
+    expect(response.text.endsWith("}\n")).toBe(true);
+    expect(response.json).toEqual({
       namespace: "default",
       queue: "q",
       message_id: "018f0000-0000-7000-8000-000000000001",
@@ -80,7 +80,7 @@ describe("enqueue", () => {
       payload_bytes: 9,
       correlation_id: "stored-id",
     });
-    expect(answer.headers["x-correlation-id"]).toBe("stored-id");
+    expect(response.headers["x-correlation-id"]).toBe("stored-id");
     expect(seen[0]?.payload).toBe("abc\r\n--bx");
   });
 
@@ -97,7 +97,7 @@ describe("enqueue", () => {
     connection.socket.destroy();
   });
 
-  test("every member of meta arrives; unknown members and nulls are ignored", async () => {
+  test("every field of meta arrives; unknown fields and nulls are ignored", async () => {
     const meta = {
       namespace: "N",
       queue: "q",
@@ -115,7 +115,7 @@ describe("enqueue", () => {
       txn_id: null,
       stranger: 1.5,
     };
-    const answer = await send(form(JSON.stringify(meta), "x"));
+    const response = await send(form(JSON.stringify(meta), "x"));
     expect(seen[0]?.request).toEqual({
       namespace: "N",
       queue: "q",
@@ -132,7 +132,7 @@ describe("enqueue", () => {
       dedupeWindowSeconds: 7,
       txnId: undefined,
     });
-    expect(answer.json.duplicate).toBe(false);
+    expect(response.json.duplicate).toBe(false);
   });
 
   test.each([
@@ -150,17 +150,17 @@ describe("enqueue", () => {
     ["multipart/related; boundary=", "multipart_error"],
     [`multipart/related; boundary=${"b".repeat(71)}`, "multipart_error"],
   ])("content type %j is %s", async (type, code) => {
-    const answer = await send(form("{}", "x"), type);
-    expect([answer.status, answer.json.error]).toEqual([400, code]);
-    expect(answer.headers["x-correlation-id"]).toMatch(/^[0-9a-f-]{36}$/);
+    const response = await send(form("{}", "x"), type);
+    expect([response.status, response.json.error]).toEqual([400, code]);
+    expect(response.headers["x-correlation-id"]).toMatch(/^[0-9a-f-]{36}$/);
   });
 
   test("a body that breaks off reaches the queue as nothing or a failing stream", async () => {
     const short = form('{"queue":"q"}', "x".repeat(10)).slice(0, -8);
     const long = form('{"queue":"q"}', "x".repeat(200_000)).slice(0, -8);
     for (const body of [short, long]) {
-      const answer = await send(body);
-      expect([answer.status, answer.json.error]).toEqual([400, "multipart_error"]);
+      const response = await send(body);
+      expect([response.status, response.json.error]).toEqual([400, "multipart_error"]);
     }
     expect(seen).toEqual([]);
     expect(failures).toHaveLength(1);
@@ -196,8 +196,8 @@ describe("enqueue", () => {
   test.each(["[]", "1", "{", "", '{"queue":1}', '{"delay_seconds":1.5}', '{"attributes":[1]}'])(
     "meta %s is no meta",
     async (meta) => {
-      const answer = await send(form(meta, "x"));
-      expect([answer.status, answer.json.error]).toEqual([400, "invalid_body"]);
+      const response = await send(form(meta, "x"));
+      expect([response.status, response.json.error]).toEqual([400, "invalid_body"]);
     },
   );
 

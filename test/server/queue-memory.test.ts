@@ -34,8 +34,8 @@ test("200 MiB in and out, byte for byte", async () => {
     const client = new HttpLockd({ endpoints: `unix://${directory}/lockd.sock` });
     await client.queues.enqueue({ queue: "small" }, Buffer.from("x"));
     const before = peakMegabytes(server);
-    const answer = await client.queues.enqueue({ queue: "q" }, pieces());
-    expect(answer.payloadBytes).toBe(payloadBytes);
+    const response = await client.queues.enqueue({ queue: "q" }, pieces());
+    expect(response.payloadBytes).toBe(payloadBytes);
     const [delivery] = await client.queues.dequeue({ queue: "q", owner: "w" });
     if (delivery === undefined || delivery.payload instanceof Uint8Array) throw new Error("none");
     const wanted = pieces();

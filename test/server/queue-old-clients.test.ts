@@ -24,13 +24,13 @@ interface Message {
   readonly payload: string;
 }
 
-/** One request on a connection of its own, to the end of the answer. */
+/** One request on a connection of its own, to the end of the response. */
 async function exchange(request: string, end: RegExp): Promise<string> {
   const connection = new RawConnection(server.url);
   connection.say(request);
-  const heard = await connection.until(end);
+  const received = await connection.until(end);
   connection.socket.destroy();
-  return heard;
+  return received;
 }
 
 /** An enqueue as both clients send it: form-data parts, chunked, with `Expect: 100-continue`. */
@@ -45,11 +45,10 @@ async function enqueue(queue: string, payload: string): Promise<Record<string, u
   ];
   const type = "Content-Type: multipart/related; boundary=go";
   const request = chunked("/v1/queue/enqueue", body, [type, "Expect: 100-continue"]);
-  const heard = await exchange(request, /"message_id":"[^"]+"[^}]*}\n/);
-  return JSON.parse(heard.slice(heard.indexOf("{", heard.lastIndexOf("\r\n\r\n")))) as Record<
-    string,
-    unknown
-  >;
+  const received = await exchange(request, /"message_id":"[^"]+"[^}]*}\n/);
+  return JSON.parse(
+    received.slice(received.indexOf("{", received.lastIndexOf("\r\n\r\n"))),
+  ) as Record<string, unknown>;
 }
 
 /** Reads by lines and counts; every byte must be where it belongs, and none may be left. */
@@ -131,8 +130,8 @@ function readableBytes(arrived: string, boundary: string): number {
 async function dequeue(queue: string, more: object = {}): Promise<Message[]> {
   const body = { queue, owner: "c", visibility_timeout_seconds: 0, wait_seconds: 1, page_size: 0 };
   const request = post("/v1/queue/dequeue", JSON.stringify({ ...body, ...more }));
-  const { head, body: answer } = dechunked(await exchange(request, /--\r\n(\r\n0\r\n\r\n)?$/));
-  return new CountingReader(answer, boundaryIn(head)).all();
+  const { head, body: response } = dechunked(await exchange(request, /--\r\n(\r\n0\r\n\r\n)?$/));
+  return new CountingReader(response, boundaryIn(head)).all();
 }
 
 const nastyPayloads = ["", "\r\n", "a\r", "--", "\r\n--g", "x".repeat(100_000), "\r\n\r\n"];
@@ -213,7 +212,7 @@ describe.each(["mem://", "disk://"])("over %s", (store) => {
       },
     );
 
-    test("acks open its window; leaving frees its place", async () => {
+    test("acks open its window; leaving frees its permit", async () => {
       const queue = freshQueue();
       for (const payload of ["one", "two"]) await enqueue(queue, payload);
       const connection = new RawConnection(server.url);
@@ -256,9 +255,9 @@ test("a drain ends waits and streams, and lets holders settle", async () => {
   const ask = async (request: string, end: RegExp): Promise<string> => {
     const connection = new RawConnection(own.url);
     connection.say(request);
-    const heard = await connection.until(end);
+    const received = await connection.until(end);
     connection.socket.destroy();
-    return heard;
+    return received;
   };
   const enqueue = (queue: string) => post(`/v1/queue/enqueue?queue=${queue}`, form, [type]);
   const dequeue = (queue: string) =>

@@ -32,7 +32,7 @@ const address = {
   state_lease_id: "sl",
   state_fencing_token: 4,
 };
-const asked = {
+const requested = {
   namespace: "n",
   queue: "q",
   messageId: "m",
@@ -45,7 +45,7 @@ const asked = {
 };
 
 describe("settling", () => {
-  test("each call arrives whole and answers under the message's id", async () => {
+  test("each call arrives whole and responds under the message's id", async () => {
     const seen: unknown[] = [];
     const correlationId = "stored";
     server.script({
@@ -78,9 +78,9 @@ describe("settling", () => {
     );
     const extend = await send("/v1/queue/extend", { ...address, extend_by_seconds: 9 }, own);
     expect(seen).toEqual([
-      { ...asked, stateEtag: "se" },
-      { ...asked, stateEtag: "se", delaySeconds: 5, intent: "failure", lastError: last_error },
-      { ...asked, extendBySeconds: 9 },
+      { ...requested, stateEtag: "se" },
+      { ...requested, stateEtag: "se", delaySeconds: 5, intent: "failure", lastError: last_error },
+      { ...requested, extendBySeconds: 9 },
     ]);
     const correlation_id = "stored";
     expect(ack.json).toEqual({ acked: true, correlation_id });
@@ -91,9 +91,9 @@ describe("settling", () => {
       meta_etag: "e3",
       correlation_id,
     });
-    for (const answer of [ack, nack, extend]) {
-      expect(answer.headers["x-correlation-id"]).toBe("stored");
-      expect(answer.text.endsWith("\n")).toBe(true);
+    for (const response of [ack, nack, extend]) {
+      expect(response.headers["x-correlation-id"]).toBe("stored");
+      expect(response.text.endsWith("\n")).toBe(true);
     }
   });
 
@@ -128,7 +128,7 @@ const snapshot: QueueWatchEvent = {
 };
 
 describe("stats and watch", () => {
-  test("stats omit empty members", async () => {
+  test("stats omit empty fields", async () => {
     const empty = {
       namespace: "n",
       queue: "q",
@@ -327,10 +327,10 @@ describe("listings and dead letters", () => {
   test("one dead letter with its payload", async () => {
     server.script({ deadLetter: async () => ({ letter, payload: longPayload(100_000) }) });
     const body = { queue: "q", message_id: "m" };
-    const answer = await send("/v1/x/queue/dlq/show", body);
-    expect(answer.headers["x-correlation-id"]).toBe("stored");
-    expect(answer.text).toContain('{"letter":{"message_id":"m"');
-    expect(answer.text).toContain(`\r\n\r\n${"\0".repeat(100_000)}\r\n--`);
-    expect(answer.text).toMatch(/--\r\n$/);
+    const response = await send("/v1/x/queue/dlq/show", body);
+    expect(response.headers["x-correlation-id"]).toBe("stored");
+    expect(response.text).toContain('{"letter":{"message_id":"m"');
+    expect(response.text).toContain(`\r\n\r\n${"\0".repeat(100_000)}\r\n--`);
+    expect(response.text).toMatch(/--\r\n$/);
   });
 });

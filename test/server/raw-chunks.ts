@@ -1,10 +1,10 @@
-/** Reads chunked answers as a plain old client does: by hand, from the bytes on the wire. */
+/** Reads chunked responses as a plain old client does: by hand, from the bytes over HTTP. */
 
-/** The head of an answer, and its body with the chunk framing taken off. */
-export function dechunked(heard: string): { readonly head: string; readonly body: string } {
-  const at = heard.indexOf("\r\n\r\n");
-  const head = heard.slice(0, at);
-  let rest = heard.slice(at + 4);
+/** The head of a response, and its body with the chunk framing taken off. */
+export function dechunked(received: string): { readonly head: string; readonly body: string } {
+  const at = received.indexOf("\r\n\r\n");
+  const head = received.slice(0, at);
+  let rest = received.slice(at + 4);
   if (!/\r\ntransfer-encoding: chunked/i.test(head)) return { head, body: rest };
   let body = "";
   for (;;) {
@@ -16,7 +16,7 @@ export function dechunked(heard: string): { readonly head: string; readonly body
   }
 }
 
-/** The boundary named by the answer's head. */
+/** The boundary named by the response's head. */
 export function boundaryIn(head: string): string {
   return (
     /\r\nContent-Type: multipart\/related; boundary=([0-9a-f]{32,60})(\r\n|$)/.exec(head)?.[1] ?? ""

@@ -1,4 +1,4 @@
-/** Requests as bytes, answers as they came. */
+/** Requests as bytes, responses as they came. */
 import { connect, type Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
 import { request } from "undici";
@@ -19,19 +19,19 @@ export interface Call {
 
 /** One request through a usual client, on a connection that no server may have closed meanwhile. */
 export async function call(url: string, options: Call = {}): Promise<Answer> {
-  const answer = await request(url, {
+  const response = await request(url, {
     method: options.method ?? (options.body === undefined ? "GET" : "POST"),
     headers: { ...options.headers },
     ...(dispatcherFor(url) ?? { reset: true }),
     body: options.body === undefined ? null : Buffer.from(options.body),
   });
-  const text = await answer.body.text();
+  const text = await response.body.text();
   const headers = Object.fromEntries(
-    Object.entries(answer.headers).map(([name, value]) => [name, String(value)]),
+    Object.entries(response.headers).map(([name, value]) => [name, String(value)]),
   );
   const isJson = headers["content-type"] === "application/json" && text !== "";
   return {
-    status: answer.statusCode,
+    status: response.statusCode,
     headers,
     text,
     json: isJson ? (JSON.parse(text) as Record<string, unknown>) : {},
@@ -65,16 +65,16 @@ export class RawConnection {
   /** Resolves when the received text matches; rejects if the connection ends first. */
   until(pattern: RegExp): Promise<string> {
     return new Promise((resolve, reject) => {
-      const look = (): void => {
+      const check = (): void => {
         if (!pattern.test(this.heard)) return;
-        this.socket.off("data", look);
+        this.socket.off("data", check);
         this.socket.off("close", gone);
         resolve(this.heard);
       };
       const gone = (): void => reject(new Error(`closed after: ${this.heard}`));
-      this.socket.on("data", look);
+      this.socket.on("data", check);
       this.socket.once("close", gone);
-      look();
+      check();
       if (this.socket.closed) gone();
     });
   }

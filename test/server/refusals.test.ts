@@ -122,24 +122,24 @@ test("no error is written while an earlier request awaits its response", async (
   raw.say("garbage\r\n\r\n");
   await raw.closed();
   expect(raw.heard).toBe("");
-  const look = async () => (await call(`${url}/v1/x/status?key=held`)).json.waiters;
-  await until(async () => expect(await look()).toBe(0));
+  const check = async () => (await call(`${url}/v1/x/status?key=held`)).json.waiters;
+  await until(async () => expect(await check()).toBe(0));
 });
 
-describe("unusual and answered", () => {
+describe("unusual but served", () => {
   async function answered(text: string): Promise<string> {
     const raw = new RawConnection(url);
     raw.say(text);
-    const heard = await raw.until(/\r\n\r\n\{.*\}\n?$|Content-Length: 0\r\n[\s\S]*\r\n\r\n$/);
+    const received = await raw.until(/\r\n\r\n\{.*\}\n?$|Content-Length: 0\r\n[\s\S]*\r\n\r\n$/);
     raw.socket.destroy();
-    return heard;
+    return received;
   }
 
   test("OPTIONS * and other targets that are not paths: 404 with the envelope", async () => {
     for (const line of ["OPTIONS * HTTP/1.1", "GET http://x HTTP/1.1", "GET //healthz HTTP/1.1"]) {
-      const heard = await answered(`${line}\r\nHost: x\r\n\r\n`);
-      expect(heard).toMatch(/^HTTP\/1\.1 404 Not Found\r\nX-Correlation-Id: /);
-      expect(heard).toContain('{"error":"not_found"');
+      const received = await answered(`${line}\r\nHost: x\r\n\r\n`);
+      expect(received).toMatch(/^HTTP\/1\.1 404 Not Found\r\nX-Correlation-Id: /);
+      expect(received).toContain('{"error":"not_found"');
     }
   });
 
@@ -154,14 +154,16 @@ describe("unusual and answered", () => {
     const upgrade = "Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n";
     expect(await answered(`GET /healthz HTTP/1.1\r\n${upgrade}`)).toMatch(/^HTTP\/1\.1 200 OK\r\n/);
     const headers = `Connection: Upgrade\r\nUpgrade: h2c\r\nContent-Length: ${acquire.length}`;
-    const heard = await answered(`POST /v1/acquire HTTP/1.1\r\n${headers}\r\n\r\n${acquire}`);
-    expect(heard).toContain('"owner":"w"');
+    const received = await answered(`POST /v1/acquire HTTP/1.1\r\n${headers}\r\n\r\n${acquire}`);
+    expect(received).toContain('"owner":"w"');
   });
 
   test("405 lists the allowed methods", async () => {
-    const heard = await answered("PUT /v1/attachments?key=k HTTP/1.1\r\nContent-Length: 0\r\n\r\n");
-    expect(heard).toMatch(/^HTTP\/1\.1 405 Method Not Allowed\r\n/);
-    expect(heard).toMatch(/\r\nAllow: GET, POST, DELETE\r\n/);
-    expect(heard).toContain('"error":"method_not_allowed"');
+    const received = await answered(
+      "PUT /v1/attachments?key=k HTTP/1.1\r\nContent-Length: 0\r\n\r\n",
+    );
+    expect(received).toMatch(/^HTTP\/1\.1 405 Method Not Allowed\r\n/);
+    expect(received).toMatch(/\r\nAllow: GET, POST, DELETE\r\n/);
+    expect(received).toContain('"error":"method_not_allowed"');
   });
 });

@@ -13,7 +13,7 @@ import { messageCallsMax, messageValuesMax } from "../../src/server/websocket/se
 import { RawWire } from "../support/raw-wire.ts";
 import { fc } from "../support/seeded-fc.ts";
 import { until } from "../support/until.ts";
-import { ca, tlsStory, user } from "./tls/tls-story.ts";
+import { ca, tlsFixture, user } from "./tls/tls-story.ts";
 import { type Http2Client, presenting } from "./tls-clients.ts";
 
 const tenant = presenting(await ca.client({ own: "rw" }));
@@ -26,7 +26,7 @@ const packed = (text: string | Buffer): Buffer =>
 const part = (name: string, text: string): string =>
   `--b\r\nContent-Disposition: form-data; name="${name}"\r\n\r\n${text}\r\n`;
 
-/** The answer to a request whose body never ends. */
+/** The response to a request whose body never ends. */
 async function beforeTheEnd(client: Http2Client, path: string, beginning: string) {
   const call = client.begin(path);
   call.stream.write(beginning);
@@ -44,26 +44,26 @@ describe.each(["/v1/mutate?key=k", "/v1/query?limit=1"])("%s", (path) => {
     ["the URL", "&namespace=other", "{"],
     ["the body", "", '{"x":{"namespace":"own"},"n\\u0061mespace" : "other",'],
   ])("is refused for a namespace in %s before the rest is read", async (_, search, beginning) => {
-    const answer = await beforeTheEnd((await tlsStory()).http2(tenant), path + search, beginning);
-    expect(answer.detail).toContain('no access to namespace "other"');
+    const reply = await beforeTheEnd((await tlsFixture()).http2(tenant), path + search, beginning);
+    expect(reply.detail).toContain('no access to namespace "other"');
   });
 
   test.each([
     ["levels", "[".repeat(limits.bodyDepthMax + 1)],
     ["values", `[${"1,".repeat(250_001)}`],
   ])("is refused for too many %s before the rest is read", async (what, beginning) => {
-    const answer = await beforeTheEnd((await tlsStory()).http2(), path, beginning);
-    expect(answer).toEqual({ error: "invalid_body", detail: expect.stringContaining(what) });
+    const reply = await beforeTheEnd((await tlsFixture()).http2(), path, beginning);
+    expect(reply).toEqual({ error: "invalid_body", detail: expect.stringContaining(what) });
   });
 
   test("is refused for the default namespace before it is parsed", async () => {
-    const { json } = await (await tlsStory()).http2(tenant).ask(path, "{no JSON");
+    const { json } = await (await tlsFixture()).http2(tenant).ask(path, "{no JSON");
     expect(json.detail).toContain('no access to namespace "default"');
   });
 });
 
 test("every JSON body is scanned before it is parsed, also packed or in UTF-16", async () => {
-  const client = (await tlsStory()).http2();
+  const client = (await tlsFixture()).http2();
   // Neither is JSON: a parser would report that first.
   const texts = { levels: "[".repeat(10_001), values: `[${"0,".repeat(250_001)}` };
   for (const { operation } of everyRoute) {
@@ -101,7 +101,7 @@ describe("a text that is too long is refused in every field", () => {
     rowsOf(fields).filter(({ field }) => field.kind === "string" && field.words === undefined);
 
   test("of a body, a URL or the headers", async () => {
-    const client = (await tlsStory()).http2();
+    const client = (await tlsFixture()).http2();
     for (const { operation } of everyRoute) {
       const { path, method = "POST", request, sends } = operation;
       for (const { wire, header, field } of textsOf(request)) {
@@ -115,14 +115,14 @@ describe("a text that is too long is refused in every field", () => {
           ...(header && { [header]: tooLong }),
         };
         const target = `${path}?${isInUrl ? `${wire}=${tooLong}` : ""}&key=k`;
-        const answer = await client.ask(target, body, headers);
-        expect(answer.json.detail, `${path} ${wire}`).toMatch(/too long|must be 1 to 128/);
+        const reply = await client.ask(target, body, headers);
+        expect(reply.json.detail, `${path} ${wire}`).toMatch(/too long|must be 1 to 128/);
       }
     }
   });
 
-  test("of a frame", async () => {
-    const wire = await RawWire.open((await tlsStory()).url, presenting(user) as object);
+  test("of a packet", async () => {
+    const wire = await RawWire.open((await tlsFixture()).url, presenting(user) as object);
     for (const [name, { form }] of webSocketRoutes) {
       for (const { wire: field } of textsOf(form.request)) {
         const { detail } = await wire.call(name, { [field]: tooLong });
@@ -132,7 +132,7 @@ describe("a text that is too long is refused in every field", () => {
   });
 
   test("of the items of a list, which has a limit too", async () => {
-    const client = (await tlsStory()).http2();
+    const client = (await tlsFixture()).http2();
     const decide = (participants: object[]) => client.ask("/v1/txn/decide", { participants });
     expect((await decide([{ namespace: "a", key: tooLong }])).json.error).toBe("invalid_key");
     expect((await decide(Array(10_001).fill({}))).json.detail).toContain("10000 items");
@@ -140,7 +140,7 @@ describe("a text that is too long is refused in every field", () => {
 });
 
 test("long requests within the limits work", async () => {
-  const client = (await tlsStory()).http2(presenting(await ca.client({ default: "rw" })));
+  const client = (await tlsFixture()).http2(presenting(await ca.client({ default: "rw" })));
   const value = 'é,[{"'.repeat(300_000);
   const mutations = [`/a='${value}'`, ...Array(9_999).fill("/n++")];
   const headers = { ...(await leaseOf(client)), "x-lockd-release": "commit" };
@@ -157,7 +157,7 @@ test.each([
   ["missing_txn", "&key=k", { "x-lease-id": "l" }],
   ["missing_fencing_token", "&key=k", { "x-lease-id": "l", "x-txn-id": "t" }],
 ])("a long mutate gets %s before the rest is read", async (error, search, headers) => {
-  const client = (await tlsStory()).http2();
+  const client = (await tlsFixture()).http2();
   const path = `/v1/mutate?namespace=default${search}`;
   const announced = client.begin(path, { ...headers, "content-length": 9e7 });
   expect((await until(() => announced.json)).error).toBe(error);
@@ -167,11 +167,11 @@ test.each([
 });
 
 test("a mutate obeys json-max, whatever its result", async () => {
-  const story = await tlsStory({ jsonBytesMax: 1_000 });
-  const client = story.http2();
+  const fixture = await tlsFixture({ jsonBytesMax: 1_000 });
+  const client = fixture.http2();
   const early = await beforeTheEnd(client, "/v1/mutate?key=k", " ".repeat(1_001));
   expect(early.error).toBe("document_too_large");
-  const wire = await RawWire.open(story.url, presenting(user) as object);
+  const wire = await RawWire.open(fixture.url, presenting(user) as object);
   const mutations = Array(300).fill("/a=1");
   expect((await wire.call("mutate", { key: "k", mutations })).error).toBe("document_too_large");
 });
@@ -181,7 +181,7 @@ test.each([
   ["many malformed parameters", "%&".repeat(102), "malformed_request"],
   ["a deep selector", `selector=${"[".repeat(10_001)}${"]".repeat(10_001)}`, "invalid_selector"],
 ])("a URL with %s is refused", async (_, search, error) => {
-  const { json } = await (await tlsStory()).http2().ask(`/v1/query?${search}`);
+  const { json } = await (await tlsFixture()).http2().ask(`/v1/query?${search}`);
   expect(json).toEqual({ error, detail: expect.stringContaining("more than") });
 });
 
@@ -190,7 +190,7 @@ test.each([
   ["listed values", `{"in":{"field":"/a","any":"${"a|".repeat(250_001)}"}}`],
   ["path segments", `{"or":[${`{"exists":"${"/a".repeat(9_000)}"},`.repeat(30)}{}]}`],
 ])("a selector with too many %s is refused", async (what, selector) => {
-  const { json } = await (await tlsStory()).http2().ask("/v1/query", `{"selector":${selector}}`);
+  const { json } = await (await tlsFixture()).http2().ask("/v1/query", `{"selector":${selector}}`);
   expect(json).toEqual({ error: "invalid_selector", detail: expect.stringContaining(what) });
 });
 
@@ -199,7 +199,7 @@ test.each([
   ["commas and newlines", `/a{${",".repeat(100_001)}/b=1}`],
   ["too long a path", `/${"~0".repeat(40_000)}=1`],
 ])("a mutation is refused for %s", async (what, mutation) => {
-  const client = (await tlsStory()).http2();
+  const client = (await tlsFixture()).http2();
   const body = { mutations: [mutation] };
   const { json } = await client.ask("/v1/mutate?key=k", body, await leaseOf(client));
   expect(json).toEqual({ error: "invalid_mutations", detail: expect.stringContaining(what) });
@@ -211,7 +211,7 @@ describe("the bodies of one certificate together", () => {
     return { caller: { identity }, response } as unknown as Exchange & { response: EventEmitter };
   }
 
-  test("have a limit of memory, until their answers are over", () => {
+  test("have a limit of memory, until their responses are over", () => {
     const third = 128 * 1024 * 1024;
     const exchanges = ["a", "a", "a", "b"].map(exchangeOf);
     for (const exchange of exchanges) new HeldBytes(exchange).growTo(1).growTo(third);
@@ -222,9 +222,9 @@ describe("the bodies of one certificate together", () => {
     later.response.emit("close");
   });
 
-  test("take turns at unpacking Brotli, and hold up no other certificate", async () => {
-    const story = await tlsStory();
-    const [slow, other] = [story.http2(), story.http2(tenant)];
+  test("wait for a Brotli decoder, and hold up no other certificate", async () => {
+    const fixture = await tlsFixture();
+    const [slow, other] = [fixture.http2(), fixture.http2(tenant)];
     const body = packed('{"namespace":"own"}');
     const unfinished = Array.from({ length: 8 }, () => slow.begin("/v1/query", brotli));
     for (const { stream } of unfinished) stream.write(body.subarray(0, 1));
@@ -239,13 +239,13 @@ describe("the bodies of one certificate together", () => {
 
 test("the unknown parts of an enqueue have a limit together", async () => {
   const form = `${part("other", "x".repeat(1024 * 1024)).repeat(5)}--b--\r\n`;
-  const client = (await tlsStory()).http2();
+  const client = (await tlsFixture()).http2();
   const { json } = await client.ask("/v1/queue/enqueue?queue=q", packed(form), brotli);
   expect(json.error).toBe("multipart_error");
 });
 
 describe("on the WebSocket", () => {
-  const open = async () => RawWire.open((await tlsStory()).url, presenting(user) as object);
+  const open = async () => RawWire.open((await tlsFixture()).url, presenting(user) as object);
 
   test.each([
     ["values", [[1, "describe", { x: Array(messageValuesMax).fill(0) }]]],

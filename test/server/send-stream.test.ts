@@ -16,12 +16,12 @@ afterEach(() => {
   server?.close();
 });
 
-/** A server that answers with a body and records how each response ends. */
+/** A server that responds with a body and records how each response ends. */
 async function serving(body: () => AsyncIterable<Uint8Array>, size: number) {
   const ends: Promise<void>[] = [];
   let closed = 0;
   server = createServer((request, response) => {
-    const parts = { request, response, correlationId: "c", search: "", server: calm };
+    const parts = { request, response, correlationId: "c", search: "", server: idle };
     const stream: BodyOutStream = {
       [Symbol.asyncIterator]: () => body()[Symbol.asyncIterator](),
       close: async () => {
@@ -40,7 +40,7 @@ async function serving(body: () => AsyncIterable<Uint8Array>, size: number) {
 }
 
 const lockd = {} as ServedLockd;
-const calm = {
+const idle = {
   draining: false,
   cluster: noCluster,
   lockd,
@@ -48,7 +48,7 @@ const calm = {
   endOfTurn: async () => {},
 };
 
-test("the answer ends with the last byte, whatever its source still has to do", async () => {
+test("the response ends with the last byte, whatever its source still has to do", async () => {
   async function* source(): AsyncGenerator<Uint8Array> {
     yield Buffer.alloc(70_000, "a");
     yield Buffer.alloc(10, "b");

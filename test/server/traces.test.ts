@@ -26,61 +26,64 @@ function listening(lines: Line[]): Telemetry {
 
 const ways = ["never", "first"] as const;
 
-test.each(ways)("wire %s: a call continues its caller's trace, down to the store", async (wire) => {
-  const collector = await startCollector();
-  const lines: Line[] = [];
-  const server = await startObservedServer({
-    otlp: collector.url,
-    telemetry: listening(lines),
-  });
-  const front = await Front.before(server.url);
-  // The clock stands still, so the wait for the wire does not run out.
-  const clock = new ManualClock();
-  const lockd = new HttpLockd({ endpoints: front.url, traceContext, wire, clock });
-  const call = { correlationId: "order-4711" };
-  await lockd.acquire({ key: "k", owner: "me" }, call);
-  const rival = lockd.acquire({ key: "k", owner: "you", blockSeconds: -1 }, call);
-  await expect(rival).rejects.toMatchObject({ code: "waiting" });
-  await lockd.close();
-  await server.stop();
-  await collector.stop();
-  expect(front.paths).toHaveLength(wire === "never" ? 2 : 0);
-  const ours = collector.spans.filter((span) => span.traceId === traceId);
-  const [request, refused] = ours.filter(({ name }) => name === "lockd.http.acquire");
-  expect(request?.parentSpanId).toBe(callerSpan);
-  expect(request?.attributes).toMatchObject({
-    "http.request.method": "POST",
-    "http.route": "/v1/acquire",
-    "http.response.status_code": 200,
-  });
-  expect(refused?.attributes["http.response.status_code"]).toBe(409);
-  const [operation, refusal] = ours.filter(({ name }) => name === "lockd.tx.acquire");
-  expect(operation?.parentSpanId).toBe(request?.spanId);
-  expect(operation?.events).toEqual(["lockd.tx.begin", "lockd.tx.end"]);
-  expect(operation?.attributes).toMatchObject({
-    "lockd.sys": "api.http.router.acquire",
-    "lockd.operation": "acquire",
-    "lockd.route": "/v1/acquire",
-    "lockd.correlation_id": "order-4711",
-  });
-  expect(refusal?.failed).toBe(true);
-  expect(refusal?.attributes).toMatchObject({
-    "lockd.error_code": "waiting",
-    "lockd.error_status": 409,
-  });
-  const written = ours.find(({ name }) => name === "lockd.storage.apply");
-  expect(written?.parentSpanId).toBe(operation?.spanId);
-  expect(written?.attributes).toMatchObject({
-    "lockd.storage.operation": "apply",
-    "lockd.storage.namespace": "default",
-    "lockd.correlation_id": "order-4711",
-  });
-  expect(written?.events).toEqual(["lockd.storage.begin", "lockd.storage.end"]);
-  expect([...collector.services]).toEqual(["lockd"]);
-  const refusedLine = lines.find(({ event }) => event === "http.request.failure");
-  expect(refusedLine?.fields).toMatchObject({ cid: "order-4711", trace_id: traceId });
-  expect(refusedLine?.fields.span_id).toBe(refused?.spanId);
-});
+test.each(ways)(
+  "WebSocket %s: a call continues its caller's trace, down to the store",
+  async (wire) => {
+    const collector = await startCollector();
+    const lines: Line[] = [];
+    const server = await startObservedServer({
+      otlp: collector.url,
+      telemetry: listening(lines),
+    });
+    const front = await Front.before(server.url);
+    // The clock stands still, so the wait for the WebSocket does not run out.
+    const clock = new ManualClock();
+    const lockd = new HttpLockd({ endpoints: front.url, traceContext, wire, clock });
+    const call = { correlationId: "order-4711" };
+    await lockd.acquire({ key: "k", owner: "me" }, call);
+    const rival = lockd.acquire({ key: "k", owner: "you", blockSeconds: -1 }, call);
+    await expect(rival).rejects.toMatchObject({ code: "waiting" });
+    await lockd.close();
+    await server.stop();
+    await collector.stop();
+    expect(front.paths).toHaveLength(wire === "never" ? 2 : 0);
+    const ours = collector.spans.filter((span) => span.traceId === traceId);
+    const [request, refused] = ours.filter(({ name }) => name === "lockd.http.acquire");
+    expect(request?.parentSpanId).toBe(callerSpan);
+    expect(request?.attributes).toMatchObject({
+      "http.request.method": "POST",
+      "http.route": "/v1/acquire",
+      "http.response.status_code": 200,
+    });
+    expect(refused?.attributes["http.response.status_code"]).toBe(409);
+    const [operation, refusal] = ours.filter(({ name }) => name === "lockd.tx.acquire");
+    expect(operation?.parentSpanId).toBe(request?.spanId);
+    expect(operation?.events).toEqual(["lockd.tx.begin", "lockd.tx.end"]);
+    expect(operation?.attributes).toMatchObject({
+      "lockd.sys": "api.http.router.acquire",
+      "lockd.operation": "acquire",
+      "lockd.route": "/v1/acquire",
+      "lockd.correlation_id": "order-4711",
+    });
+    expect(refusal?.failed).toBe(true);
+    expect(refusal?.attributes).toMatchObject({
+      "lockd.error_code": "waiting",
+      "lockd.error_status": 409,
+    });
+    const written = ours.find(({ name }) => name === "lockd.storage.apply");
+    expect(written?.parentSpanId).toBe(operation?.spanId);
+    expect(written?.attributes).toMatchObject({
+      "lockd.storage.operation": "apply",
+      "lockd.storage.namespace": "default",
+      "lockd.correlation_id": "order-4711",
+    });
+    expect(written?.events).toEqual(["lockd.storage.begin", "lockd.storage.end"]);
+    expect([...collector.services]).toEqual(["lockd"]);
+    const refusedLine = lines.find(({ event }) => event === "http.request.failure");
+    expect(refusedLine?.fields).toMatchObject({ cid: "order-4711", trace_id: traceId });
+    expect(refusedLine?.fields.span_id).toBe(refused?.spanId);
+  },
+);
 
 test("a request whose caller does not sample has no spans", async () => {
   const collector = await startCollector();

@@ -1,4 +1,4 @@
-/** /v1/txn/* and /v1/x/txn/* as bytes on the wire. */
+/** /v1/txn/* and /v1/x/txn/* as bytes over HTTP. */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { systemRandom } from "../../src/platform/random.ts";
 import { type RealServer, startRealServer } from "../support/real-server.ts";
@@ -34,27 +34,30 @@ async function staged(key: string, txn: string): Promise<void> {
 }
 
 describe("leniency", () => {
-  test("an answer is one JSON object and a newline, with a correlation id", async () => {
+  test("a response is one JSON object and a newline, with a correlation id", async () => {
     const txn = random.xid();
-    const answer = await post("/v1/txn/decide", { txn_id: txn, state: "commit" });
-    expect([answer.status, answer.text]).toEqual([200, `{"txn_id":"${txn}","state":"commit"}\n`]);
-    expect(answer.headers["content-type"]).toBe("application/json");
-    expect(answer.headers["x-correlation-id"]).toMatch(/^[0-9a-f-]{36}$/);
+    const response = await post("/v1/txn/decide", { txn_id: txn, state: "commit" });
+    expect([response.status, response.text]).toEqual([
+      200,
+      `{"txn_id":"${txn}","state":"commit"}\n`,
+    ]);
+    expect(response.headers["content-type"]).toBe("application/json");
+    expect(response.headers["x-correlation-id"]).toMatch(/^[0-9a-f-]{36}$/);
   });
 
   test("unknown fields, null and what follows the first value are ignored", async () => {
     const txn = random.xid();
     const first = `{"txn_id":"${txn}","state":"pending","more":{"a":"}\\""},"participants":null}`;
     for (const rest of ["", "\n{}", " garbage {", "}"]) {
-      const answer = await post("/v1/txn/decide", first + rest);
-      expect([answer.status, answer.json.state]).toEqual([200, "pending"]);
+      const response = await post("/v1/txn/decide", first + rest);
+      expect([response.status, response.json.state]).toEqual([200, "pending"]);
     }
   });
 
   test("an empty body counts as an empty object, and the query string is used", async () => {
     const txn = random.xid();
-    const answer = await post(`/v1/txn/decide?txn_id=${txn}&state=ROLLBACK`, "");
-    expect(answer.json).toEqual({ txn_id: txn, state: "rollback" });
+    const response = await post(`/v1/txn/decide?txn_id=${txn}&state=ROLLBACK`, "");
+    expect(response.json).toEqual({ txn_id: txn, state: "rollback" });
     expect((await post("/v1/txn/decide", "")).json.error).toBe("missing_txn_id");
     expect((await post("/v1/txn/decide", "null")).json.error).toBe("missing_txn_id");
   });
@@ -83,8 +86,8 @@ describe("refusals, in their order", () => {
     [{ ...decide, participants: [{ key: "a" }] }, "invalid_namespace"],
     [{ ...decide, participants: [{ namespace: "n", key: " " }] }, "invalid_key"],
   ])("%j is %s", async (body, code) => {
-    const answer = await post("/v1/txn/decide", body);
-    expect([answer.status, answer.json.error]).toEqual([400, code]);
+    const response = await post("/v1/txn/decide", body);
+    expect([response.status, response.json.error]).toEqual([400, code]);
   });
 
   test("replay needs a body", async () => {
@@ -98,8 +101,8 @@ describe("refusals, in their order", () => {
     const long = await post("/v1/txn/decide", `{"x":"${"x".repeat(5 * 1024 * 1024)}"}`);
     expect([long.status, long.json.error]).toEqual([400, "invalid_body"]);
     for (const path of ["/v1/txn/decide", "/v1/txn/commit", "/v1/txn/replay"]) {
-      const answer = await call(`${server.url}${path}`, { method: "GET" });
-      expect([answer.status, answer.json.error]).toEqual([405, "method_not_allowed"]);
+      const response = await call(`${server.url}${path}`, { method: "GET" });
+      expect([response.status, response.json.error]).toEqual([405, "method_not_allowed"]);
     }
   });
 });
@@ -138,8 +141,8 @@ test("list and explain", async () => {
     in_doubt: false,
   });
   const explain = `${server.url}/v1/x/txn/explain?txn_id=${txn}`;
-  const story = await call(explain, { method: "GET" });
-  expect(story.json).toMatchObject({
+  const fixture = await call(explain, { method: "GET" });
+  expect(fixture.json).toMatchObject({
     state: "pending",
     record: "recorded",
     participants: [{ key: "story", now: "staged", owner: "w", fencing_token: 1 }],

@@ -20,15 +20,15 @@ interface Asked {
   readonly headers: Readonly<Record<string, string>>;
 }
 
-/** Status line, headers and body of the answer; none of these requests has a body. */
+/** Status line, headers and body of the response; none of these requests has a body. */
 async function ask(path: string, { method = "POST", version = "1.1", headers }: Asked) {
   const raw = new RawConnection(server.url);
   const all = { Host: new URL(server.url).host, "Content-Length": "0", ...headers };
   const lines = Object.entries(all).map(([name, value]) => `${name}: ${value}\r\n`);
   raw.say(`${method} ${path} HTTP/${version}\r\n${lines.join("")}\r\n`);
-  const answer = await raw.until(/\r\n\r\n/);
+  const response = await raw.until(/\r\n\r\n/);
   raw.socket.destroy();
-  return answer;
+  return response;
 }
 
 const paths = [...routes.keys()];
@@ -46,10 +46,10 @@ test.each(paths)("no page of another site reaches %s", async (path) => {
     { headers: { "Sec-Fetch-Site": "same-origin", Host: "shop.example.:9341" } },
     { headers: { "User-Agent": "Mozilla/5.0 (X11)", Host: "shop.example:9341" }, method: "GET" },
   ];
-  for (const asked of foreign) {
-    const answer = await ask(path, asked);
-    expect(answer).toMatch(/^HTTP\/1\.1 403 /);
-    expect(answer).not.toMatch(/access-control/i);
+  for (const requested of foreign) {
+    const response = await ask(path, requested);
+    expect(response).toMatch(/^HTTP\/1\.1 403 /);
+    expect(response).not.toMatch(/access-control/i);
   }
 });
 
@@ -74,31 +74,31 @@ test.each<readonly [string, Asked]>([
     "a page behind nginx without TLS",
     { headers: { Origin: "http://locks.example" }, version: "1.0" },
   ],
-])("%s is served", async (name, asked) => {
+])("%s is served", async (name, requested) => {
   const own = name.startsWith("a page of this") ? { Origin: server.url } : {};
-  const answer = await ask(stats, { ...asked, headers: { ...asked.headers, ...own } });
-  expect(answer).toMatch(/^HTTP\/1\.1 200 /);
+  const response = await ask(stats, { ...requested, headers: { ...requested.headers, ...own } });
+  expect(response).toMatch(/^HTTP\/1\.1 200 /);
 });
 
-test("HEAD of an answer that streams gets its head", async () => {
-  const answer = await ask("/v1/query?return=documents&engine=scan", {
+test("HEAD of a response that streams gets its head", async () => {
+  const response = await ask("/v1/query?return=documents&engine=scan", {
     method: "HEAD",
     headers: {},
   });
-  expect(answer).toMatch(/^HTTP\/1\.1 200 .*x-ndjson/s);
+  expect(response).toMatch(/^HTTP\/1\.1 200 .*x-ndjson/s);
 });
 
 const changing = Object.values(queueCalls).filter(({ changes }) => changes);
 
 test.each(changing.map(({ path }) => path))("%s wants a POST", async (path) => {
   for (const method of ["GET", "HEAD", "OPTIONS"]) {
-    const answer = await ask(`${path}?queue=q&owner=web`, { method, headers: {} });
-    expect(answer).toMatch(/^HTTP\/1\.1 405 /);
-    expect(answer).toMatch(/\r\nAllow: POST\r\n/);
+    const response = await ask(`${path}?queue=q&owner=web`, { method, headers: {} });
+    expect(response).toMatch(/^HTTP\/1\.1 405 /);
+    expect(response).toMatch(/\r\nAllow: POST\r\n/);
   }
   for (const method of ["PUT", "PATCH"]) {
-    const answer = await ask(path, { method, headers: {} });
-    expect(answer).not.toMatch(/^HTTP\/1\.1 405 /);
+    const response = await ask(path, { method, headers: {} });
+    expect(response).not.toMatch(/^HTTP\/1\.1 405 /);
   }
 });
 
@@ -125,7 +125,7 @@ test.each<readonly [Readonly<Record<string, string>>, number]>([
   expect(await ask("/v1/acquire", { version: "1.0", headers })).toContain(` ${status} `);
 });
 
-test("a stored page is served in a sandbox, and no cache may keep an answer", async () => {
+test("a stored page is served in a sandbox, and no cache may keep a response", async () => {
   const { lockd } = server;
   const lease = await lockd.acquire({ key: "site", owner: "w", ttlSeconds: 600 });
   const stored = { ...lease, name: "a", contentType: "text/html" };
@@ -139,7 +139,7 @@ test("a stored page is served in a sandbox, and no cache may keep an answer", as
   }
 });
 
-test("an answer of HTTP/1.0 that breaks off resets its connection", async () => {
+test("a response of HTTP/1.0 that breaks off resets its connection", async () => {
   const fails = Promise.withResolvers<never>();
   vi.spyOn(server.lockd.backups, "save").mockResolvedValueOnce({
     async *[Symbol.asyncIterator]() {

@@ -4,7 +4,7 @@ import { ServedStory } from "../support/served-story.ts";
 import { describeTranscripts } from "../support/transcript.ts";
 
 describeTranscripts(path.join(import.meta.dirname, "../transcripts/websocket/server"), () => {
-  const story = new ServedStory();
-  onTestFinished(() => story.stop());
-  return (command) => story.run(command);
+  const fixture = new ServedStory();
+  onTestFinished(() => fixture.stop());
+  return (command) => fixture.run(command);
 });

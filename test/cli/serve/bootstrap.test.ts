@@ -57,7 +57,7 @@ test("a fresh directory gets private files for a server with mTLS on every addre
   expect(await run("auth:verify")).toMatchObject({ code: 0, stderr: "" });
 });
 
-test("a store that is given goes into the config file; a mistyped one makes nothing", async () => {
+test("a store from a flag goes into the config file; a mistyped one makes nothing", async () => {
   await expect(boot({}, { store: "disc:///x" })).rejects.toMatchObject({ code: "invalid_store" });
   expect(existsSync(at(""))).toBe(false);
   expect((await boot({}, { store: "disk:///srv/l" })).settings.store.text).toBe("disk:///srv/l");
@@ -162,7 +162,7 @@ test("the config file of another config directory stays in effect", async () => 
   expect(settings.store.text).toBe("disk:///kept");
 });
 
-describe("the invitation", () => {
+describe("the help for connecting", () => {
   const textFor = (provided: Partial<ConnectHelp>): string =>
     connectHelpText({
       endpoint: "https://[::]:4711",
@@ -184,7 +184,7 @@ describe("the invitation", () => {
     expect(textFor({ endpoint })).toContain(`\n  lockd status hello ${command}`);
   });
 
-  test("says when nothing is kept, and else what to back up", () => {
+  test("says when nothing is saved, and otherwise what to back up", () => {
     expect(textFor({ store: "mem://" })).toContain("Nothing is kept");
     expect(textFor({})).toContain("Back up /d/");
   });

@@ -60,7 +60,7 @@ test("a dangling link in the default place does not turn TLS off", () => {
   expect(nodeOptionsOf({}, { LOCKD_CONFIG_DIR: directory }).tls).toBeDefined();
 });
 
-test("a plain listener guards against local programs only when asked to", () => {
+test("a plain listener guards against local programs only if configured to", () => {
   const open = { "disable-mtls": "true", listen: ":9341" };
   expect(nodeOptionsOf({}, elsewhere).guard).toBeUndefined();
   expect(nodeOptionsOf(open)).toMatchObject({ guard: { threshold: 5 }, sparesLoopback: true });

@@ -105,26 +105,26 @@ const addressFields = /endpoint$|^store$/;
 export class RequestDrawer {
   readonly #rng: Rng;
   readonly #ownUrl: string;
-  /** Objects from recent answers: leases, deliveries, transactions and configurations. */
-  readonly #heard: Json[] = [];
+  /** Objects from recent responses: leases, deliveries, transactions and configurations. */
+  readonly #received: Json[] = [];
 
   constructor(rng: Rng, ownUrl: string) {
     this.#rng = rng;
     this.#ownUrl = ownUrl;
   }
 
-  hear(answer: unknown): void {
-    if (typeof answer !== "object" || answer === null) return;
-    if (["lease_id", "store_id", "cluster_id"].some((name) => name in answer)) {
-      if (this.#heard.push(answer as Json) > 12) this.#heard.shift();
+  record(response: unknown): void {
+    if (typeof response !== "object" || response === null) return;
+    if (["lease_id", "store_id", "cluster_id"].some((name) => name in response)) {
+      if (this.#received.push(response as Json) > 12) this.#received.shift();
     }
-    for (const member of Object.values(answer).slice(0, 30)) this.hear(member);
+    for (const member of Object.values(response).slice(0, 30)) this.record(member);
   }
 
-  /** The members of a request by their wire names. */
+  /** The fields of a request by their wire names. */
   draw({ request }: Pick<AnyOperation, "request">): Json {
     const wires = rowsOf(request).map(({ wire }) => wire);
-    const fits = this.#heard.filter(
+    const fits = this.#received.filter(
       (one) => "message_id" in one === wires.includes("message_id") && wires.some((w) => w in one),
     );
     const known = fits.length === 0 ? {} : this.#rng.pick(fits);

@@ -56,18 +56,18 @@ export class FuzzClient {
   }
 
   async call(operation: AnyOperation, transport: (typeof transports)[number]): Promise<Outcome> {
-    const members = this.#drawer.draw(operation);
-    if (this.#rng.chance(0.03)) members.unknown = this.#drawer.odd();
+    const values = this.#drawer.draw(operation);
+    if (this.#rng.chance(0.03)) values.unknown = this.#drawer.odd();
     const outcome = await (transport === "WebSocket"
-      ? this.#byFrame(operation, members)
-      : this.#byHttp(operation, members, transport));
+      ? this.#byFrame(operation, values)
+      : this.#byHttp(operation, values, transport));
     for (const line of outcome.text.split("\n", 20)) {
-      if (/^[{[]/.test(line)) orUndefined(() => this.#drawer.hear(JSON.parse(line)));
+      if (/^[{[]/.test(line)) orUndefined(() => this.#drawer.record(JSON.parse(line)));
     }
     return outcome;
   }
 
-  async #byFrame(operation: AnyOperation, members: Json): Promise<Outcome> {
+  async #byFrame(operation: AnyOperation, values: Json): Promise<Outcome> {
     const [rng, drawer] = [this.#rng, this.#drawer];
     if (this.#socket?.readyState !== WebSocket.OPEN) {
       this.#socket = new WebSocket(`${this.#url}/v1/wire`, "lockd.1", this.#tls as object);
@@ -76,51 +76,52 @@ export class FuzzClient {
     const socket = this.#socket;
     const id = ++this.#lastId;
     if (operation.sends !== undefined)
-      members.body = rng.chance(0.1) ? drawer.odd() : rng.pick(bodies);
+      values.body = rng.chance(0.1) ? drawer.odd() : rng.pick(bodies);
     const extra = rng.pick(["correlation_id", "traceparent", "window", "exact_seconds"]);
     const context = rng.chance(0.1) ? { [extra]: drawer.odd() } : {};
-    const sent = print([[id, frameFormOf(operation)?.name, members, context]]);
+    const sent = print([[id, frameFormOf(operation)?.name, values, context]]);
     socket.send(sent);
     const cancel = (): void => socket.send(`[[${id},${rng.pick([1, -1, 2 ** 52])}],[${id}]]`);
     const timer = mayWait.test(operation.path) ? setTimeout(cancel, patienceMs) : undefined;
     return new Promise((resolve) => {
       const end = (status: number, text: string): void => {
-        socket.off("message", hear).off("close", closed);
-        // A stream's first frame is not its last.
+        socket.off("message", record).off("close", closed);
+        // A stream's first packet is not its last.
         if (timer !== undefined) socket.send(`[[${id}]]`);
         clearTimeout(timer);
         resolve({ sent, status, text });
       };
       const closed = (): void => end(0, "");
-      const hear = (data: Buffer): void => {
+      const record = (data: Buffer): void => {
         const frames: [number, unknown?, { status: number }?][] = JSON.parse(String(data));
         const frame = frames.find(([own]) => own === id);
         if (frame !== undefined) end(frame[2]?.status ?? 200, String(data));
       };
-      socket.on("message", hear).on("close", closed);
+      socket.on("message", record).on("close", closed);
     });
   }
 
-  #byHttp(operation: AnyOperation, members: Json, transport: string): Promise<Outcome> {
-    const { method, path, headers, body } = this.#encoded(operation, members);
+  #byHttp(operation: AnyOperation, values: Json, transport: string): Promise<Outcome> {
+    const { method, path, headers, body } = this.#encoded(operation, values);
     const sent = `${method} ${path} ${JSON.stringify(headers)} ${body}`;
     return new Promise((resolve) => {
       let [status, text] = [0, ""];
-      const read = (answer: Readable): void => void answer.on("data", (chunk) => (text += chunk));
+      const read = (response: Readable): void =>
+        void response.on("data", (chunk) => (text += chunk));
       let call: Pick<Readable, "destroy" | "on">;
       if (transport === "HTTP/2") {
         if (this.#http2?.session.destroyed ?? true) {
           this.#http2 = new Http2Client(this.#url, this.#tls);
         }
-        const asked = this.#http2?.send(path, body, { ":method": method, ...headers });
-        if (asked === undefined) return;
-        read(asked.stream.on("response", (head) => (status = Number(head[":status"]))));
-        call = asked.stream;
+        const requested = this.#http2?.send(path, body, { ":method": method, ...headers });
+        if (requested === undefined) return;
+        read(requested.stream.on("response", (head) => (status = Number(head[":status"]))));
+        call = requested.stream;
       } else {
         const options = { agent: this.#agent, method, headers, path };
-        call = http1Request(this.#url, options, (answer) => {
-          status = answer.statusCode ?? 0;
-          read(answer.on("error", () => {}));
+        call = http1Request(this.#url, options, (response) => {
+          status = response.statusCode ?? 0;
+          read(response.on("error", () => {}));
         }).end(body) as unknown as Readable;
       }
       const timer = mayWait.test(path) ? setTimeout(() => call.destroy(), patienceMs) : undefined;
@@ -132,30 +133,30 @@ export class FuzzClient {
     });
   }
 
-  /** Puts each member where the table says: into a header, the URL or the body. */
-  #encoded(operation: AnyOperation, members: Json) {
+  /** Puts each field where the table says: into a header, the URL or the body. */
+  #encoded(operation: AnyOperation, values: Json) {
     const rng = this.#rng;
     const method = operation.method ?? "POST";
     const query = new URLSearchParams();
     const headers: Record<string, string> = {};
     for (const { wire, header, field } of rowsOf(operation.request)) {
-      const value = members[wire];
+      const value = values[wire];
       const isInUrl = method !== "POST" || field.inQuery || (field.orQuery && rng.chance(0.2));
       if (value === undefined || (header === undefined && !isInUrl)) continue;
       const isPlain = typeof value === "string" || (Array.isArray(value) && value.length < 9);
       const text = (isPlain ? [value].flat().map(textOf).join() : print(value)).slice(0, 9_000);
       if (header === undefined) query.set(wire, text);
       else headers[header] = text.replace(/[^\x20-\x7e\xa1-\xff]/g, "?").trim();
-      delete members[wire];
+      delete values[wire];
     }
     if (rng.chance(0.05))
       headers["x-lockd-exact-seconds"] = rng.pick(["ttl_seconds=0.5", "=", "x"]);
     if (rng.chance(0.05)) headers["x-idempotency-key"] = "i".repeat(rng.pick([1, 20, 200]));
-    let text = operation.sends === undefined ? print(members) : rng.pick(bodies);
+    let text = operation.sends === undefined ? print(values) : rng.pick(bodies);
     if (operation.sends === "multipart/related") {
       const part = (name: string) =>
         `--b\r\nContent-Disposition: form-data; name="${name}"\r\n\r\n`;
-      text = `${part("meta")}${print(members)}\r\n${part("payload")}${text}\r\n--b--\r\n`;
+      text = `${part("meta")}${print(values)}\r\n${part("payload")}${text}\r\n--b--\r\n`;
       headers["content-type"] = "multipart/related; boundary=b";
     }
     let body = this.#damaged(Buffer.from(method === "POST" ? text : ""));

@@ -46,7 +46,9 @@ for (const [name, settings] of servers) {
     const faults = new Map<string, string>();
     for (let made = 0; made < count; made += 1) {
       const operation = rng.pick(rng.chance(0.2) ? feeding : operations);
-      const transport = rng.pick(webSocketCalls.has(operation) ? transports : transports.slice(0, 2));
+      const transport = rng.pick(
+        webSocketCalls.has(operation) ? transports : transports.slice(0, 2),
+      );
       const { sent, status, text } = await client.call(operation, transport);
       if (status === 200) succeeded.add(operation.path).add(transport);
       const panic = logs.splice(0).find(({ event }) => /panic|stream\.failure/.test(`${event}`));

@@ -27,7 +27,7 @@ describeLockd("over HTTP/2", async () => {
   return { lockd, close: () => lockd.close() };
 }, [updateCases, fusedCases, uploadCases, attachmentCases, queryCases, subscribeCases]);
 
-describe.concurrent("the wire over HTTP/2", () => {
+describe.concurrent("the protocol over HTTP/2", () => {
   const wire = Object.assign(new Wire(), { url: bridge.url });
   for (const cases of [orderWireCases, enqueueWireCases, observerWireCases]) cases(wire);
 });

@@ -6,7 +6,7 @@ import { describe, expect, test } from "vitest";
 import type { Store } from "../../../src/engine/ports/store.ts";
 import { storeWith } from "../../../src/storage/decorators/store-with.ts";
 import { standsStill, until } from "../../support/until.ts";
-import { tlsStory } from "../tls/tls-story.ts";
+import { tlsFixture } from "../tls/tls-story.ts";
 import type { Http2Call, Http2Client } from "../tls-clients.ts";
 
 const { NGHTTP2_INTERNAL_ERROR, NGHTTP2_NO_ERROR } = constants;
@@ -43,7 +43,7 @@ function cancel({ stream }: Http2Call): void {
 
 describe("a client that leaves", () => {
   test("by a reset ends its own wait only", async () => {
-    const client = (await tlsStory()).http2();
+    const client = (await tlsFixture()).http2();
     const lease = await hold(client);
     const first = client.send("/v1/acquire", waiting);
     await untilWaiters(client, 1);
@@ -56,14 +56,14 @@ describe("a client that leaves", () => {
   });
 
   test("by closing the connection ends all its waits and streams", async () => {
-    const story = await tlsStory();
-    const [staying, leaving] = [story.http2(), story.http2()];
+    const fixture = await tlsFixture();
+    const [staying, leaving] = [fixture.http2(), fixture.http2()];
     await hold(staying);
     leaving.send("/v1/acquire", waiting);
     await once(leaving.send("/v1/x/events").stream, "response");
     await untilWaiters(staying, 1);
     leaving.socket.end();
-    await until(() => expect(story.server.server.suspects()).toEqual([]));
+    await until(() => expect(fixture.server.server.suspects()).toEqual([]));
     await untilWaiters(staying, 0);
   });
 
@@ -72,28 +72,28 @@ describe("a client that leaves", () => {
     ["a reset that names no error", ({ stream }: Http2Call) => void stream.destroy()],
     ["the end of the connection", ({ stream }: Http2Call) => stream.session?.destroy()],
   ])("by %s in mid-upload stores nothing", async (_, leave) => {
-    const story = await tlsStory();
-    const client = story.http2();
+    const fixture = await tlsFixture();
+    const client = fixture.http2();
     const lease = await hold(client);
-    const half = story.http2().begin(upload, lease);
+    const half = fixture.http2().begin(upload, lease);
     await new Promise((resolve) => half.stream.write(long, resolve));
     leave(half);
-    await story.logged({ event: "http.request.abandoned" });
+    await fixture.logged({ event: "http.request.abandoned" });
     const found = await client.ask(download, "", { ...lease, ":method": "GET" });
     expect(found.status).toBe(404);
   });
 
   test("by a reset right behind its headers leaves no request open", async () => {
-    const story = await tlsStory();
-    const client = story.http2();
+    const fixture = await tlsFixture();
+    const client = fixture.http2();
     await client.ask("/healthz");
     client.begin("/v1/acquire", { "content-length": "20" }).stream.close(NGHTTP2_INTERNAL_ERROR);
-    await story.logged({ event: "http.request.abandoned" });
-    await until(() => expect(story.server.server.suspects()).toEqual([]));
+    await fixture.logged({ event: "http.request.abandoned" });
+    await until(() => expect(fixture.server.server.suspects()).toEqual([]));
   });
 
   test("may do so thousands of times on one connection", async () => {
-    const client = (await tlsStory()).http2();
+    const client = (await tlsFixture()).http2();
     for (let round = 0; round < 5; round += 1) {
       const calls = Array.from({ length: 300 }, () => client.begin("/v1/acquire"));
       await client.ask("/healthz");
@@ -106,7 +106,7 @@ describe("a client that leaves", () => {
 
 describe("bodies", () => {
   test("one without a length comes back whole, also after 100 Continue", async () => {
-    const client = (await tlsStory()).http2();
+    const client = (await tlsFixture()).http2();
     const lease = await hold(client);
     const call = client.begin(upload, { ...lease, expect: "100-continue" });
     await once(call.stream, "continue");
@@ -116,14 +116,14 @@ describe("bodies", () => {
     expect(back.text === long.toString()).toBe(true);
   });
 
-  test("a refused one is answered, and read to its end", async () => {
-    const client = (await tlsStory()).http2();
+  test("a refused one gets its response, and is read to its end", async () => {
+    const client = (await tlsFixture()).http2();
     const call = await client.ask(upload, long);
     expect([call.status, call.stream.rstCode]).toEqual([400, NGHTTP2_NO_ERROR]);
   });
 
   test("one that stalls is ended; its neighbours and a wait go on", async () => {
-    const { http2, clock } = await tlsStory({ bodyIdleTimeoutMs: 500 });
+    const { http2, clock } = await tlsFixture({ bodyIdleTimeoutMs: 500 });
     const client = http2();
     const lease = await hold(client);
     const wait = client.send("/v1/acquire", waiting);
@@ -155,7 +155,7 @@ describe("bodies", () => {
           };
         },
       });
-    const client = (await tlsStory({ around })).http2();
+    const client = (await tlsFixture({ around })).http2();
     const lease = await hold(client);
     await client.ask(upload, long, lease);
     await release(client, lease);
@@ -166,8 +166,8 @@ describe("bodies", () => {
   });
 
   test("readers that stand still hold up nobody else", async () => {
-    const story = await tlsStory();
-    const client = story.http2();
+    const fixture = await tlsFixture();
+    const client = fixture.http2();
     client.session.once("connect", () => client.session.setLocalWindowSize(2 ** 30));
     const lease = await hold(client);
     await client.ask(upload, long.subarray(0, 1024 * 1024), lease);
@@ -176,14 +176,14 @@ describe("bodies", () => {
       return once(stream.pause(), "response");
     });
     await Promise.all(readers);
-    expect(await standsStill(() => story.server.server.suspects().length)).toBeGreaterThan(0);
+    expect(await standsStill(() => fixture.server.server.suspects().length)).toBeGreaterThan(0);
     expect((await client.ask("/healthz")).status).toBe(200);
   });
 });
 
 describe("headers", () => {
   test("64 KiB of them are accepted, and space around a value is dropped", async () => {
-    const client = (await tlsStory()).http2();
+    const client = (await tlsFixture()).http2();
     const many = Array.from({ length: 1_000 }, (_, at) => [`x-${at}`, "v".repeat(64)]);
     const headers = { ...Object.fromEntries(many), "x-correlation-id": " mine " };
     const call = await client.ask("/healthz", "", headers);
@@ -195,44 +195,44 @@ describe("headers", () => {
     [{ origin: "https://elsewhere.example", ":method": "OPTIONS" }, 403, "origin_forbidden"],
     [{ ":method": "CONNECT", ":authority": "x", ":path": undefined }, 405, "method_not_allowed"],
   ])("%j is refused as over HTTP/1.1", async (headers, status, error) => {
-    const call = await (await tlsStory()).http2().ask("/v1/acquire", "", headers);
+    const call = await (await tlsFixture()).http2().ask("/v1/acquire", "", headers);
     expect([call.status, call.json.error]).toEqual([status, error]);
     expect(Object.keys(call.headers).filter((name) => /^access-control/.test(name))).toEqual([]);
   });
 
   test("the authority counts as the host", async () => {
-    const story = await tlsStory();
-    expect((await story.http2().ask("/healthz", "", { origin: story.url })).status).toBe(200);
+    const fixture = await tlsFixture();
+    expect((await fixture.http2().ask("/healthz", "", { origin: fixture.url })).status).toBe(200);
   });
 
   test.each(["/healthz", "/v1/x/overview", "/v1/x/backup", "/v1/x/events", "/nothing"])(
     "HEAD %s has no body and leaves nothing open",
     async (path) => {
-      const story = await tlsStory();
-      const call = await story.http2().ask(path, "", { ":method": "HEAD" });
+      const fixture = await tlsFixture();
+      const call = await fixture.http2().ask(path, "", { ":method": "HEAD" });
       expect([call.status < 500, call.text]).toEqual([true, ""]);
-      await until(() => expect(story.server.server.suspects()).toEqual([]));
-      expect(story.lines.filter(({ level }) => level === "error")).toEqual([]);
+      await until(() => expect(fixture.server.server.suspects()).toEqual([]));
+      expect(fixture.lines.filter(({ level }) => level === "error")).toEqual([]);
     },
   );
 });
 
 describe("a connection", () => {
-  test("is told how many requests it may have at once", async () => {
-    const { session } = (await tlsStory({ streamsMax: 7 })).http2();
+  test("learns how many requests it may have at once", async () => {
+    const { session } = (await tlsFixture({ streamsMax: 7 })).http2();
     expect((await once(session, "remoteSettings"))[0].maxConcurrentStreams).toBe(7);
   });
 
   test("is closed after six idle minutes, but not during a wait", async () => {
-    const story = await tlsStory();
-    const [idle, busy] = [story.http2(), story.http2()];
+    const fixture = await tlsFixture();
+    const [idle, busy] = [fixture.http2(), fixture.http2()];
     await hold(idle);
     busy.send("/v1/acquire", waiting);
     await untilWaiters(idle, 1);
-    await story.clock.advance(5 * 60_000);
+    await fixture.clock.advance(5 * 60_000);
     expect((await idle.ask("/healthz")).status).toBe(200);
     await until(async () => {
-      await story.clock.advance(60_000);
+      await fixture.clock.advance(60_000);
       return idle.session.closed;
     });
     await untilWaiters(busy, 1);
@@ -240,18 +240,18 @@ describe("a connection", () => {
   });
 
   test("is served while leases drain, then gets GOAWAY and finishes its requests", async () => {
-    const story = await tlsStory({ drainGraceMs: 60_000 });
-    const client = story.http2();
+    const fixture = await tlsFixture({ drainGraceMs: 60_000 });
+    const client = fixture.http2();
     const lease = await hold(client);
     const open = client.begin("/v1/queue/stats");
     await client.ask("/healthz");
-    const stopped = story.server.server.stop();
+    const stopped = fixture.server.server.stop();
     expect((await release(client, lease)).headers["shutdown-imminent"]).toBe("true");
-    await Promise.all([once(client.session, "goaway"), story.clock.advance(250)]);
+    await Promise.all([once(client.session, "goaway"), fixture.clock.advance(250)]);
     open.stream.end('{"queue":"q"}');
     expect((await open.closed).status).toBe(200);
     await stopped;
-    expect(story.lines.map(({ event }) => event)).not.toContain(
+    expect(fixture.lines.map(({ event }) => event)).not.toContain(
       "shutdown.http.timeout_force_close",
     );
   });

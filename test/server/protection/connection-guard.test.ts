@@ -63,7 +63,7 @@ test("a blocked address gets ten handshakes a second; what would wait longer is 
   expect(guard.waitMs(remote)).toBe(0);
 });
 
-test("an accepted certificate ends a block, and its address is never turned away again", () => {
+test("an accepted certificate ends a block, and its address is never refused again", () => {
   const { guard, events, fail, isBlocked } = guarding();
   fail(5);
   guard.accepted(remote);

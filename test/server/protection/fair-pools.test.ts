@@ -7,7 +7,7 @@ import { Fleet } from "../../support/fleet.ts";
 import { RawWire } from "../../support/raw-wire.ts";
 import { until } from "../../support/until.ts";
 import { RawConnection } from "../raw-http.ts";
-import { ca, serverBundle, tlsStory, user } from "../tls/tls-story.ts";
+import { ca, serverBundle, tlsFixture, user } from "../tls/tls-story.ts";
 import { Http2Client, presenting } from "../tls-clients.ts";
 
 const other = await ca.client({ ALL: "rw" });
@@ -59,7 +59,7 @@ test("a certificate has one share over all transports and a standby", async (con
   await waiting(5);
 });
 
-/** Repeats `call` until it gets a place, and lets half a minute pass before each attempt. */
+/** Repeats `call` until it gets a permit, and lets half a minute pass before each attempt. */
 function afterStall<Result>(call: () => Promise<Result>): Promise<unknown> {
   const now = performance.now.bind(performance);
   let aheadMs = 0;
@@ -72,13 +72,13 @@ function afterStall<Result>(call: () => Promise<Result>): Promise<unknown> {
 
 /** A server with a document that no socket buffer holds, and room for one more query. */
 async function withOneQueryLeft() {
-  const story = await tlsStory();
-  const { lockd } = story.server;
+  const fixture = await tlsFixture();
+  const { lockd } = fixture.server;
   const lease = await lockd.acquire({ key: "k", owner: "w" });
   await lockd.update(lease, Buffer.from(JSON.stringify({ text: "x".repeat(24_000_000) })));
   await lockd.release(lease);
   for (let count = 1; count < 256; count += 1) await lockd.queries.documents({});
-  return { ...story, query: () => lockd.queries.keys({}, newcomer) };
+  return { ...fixture, query: () => lockd.queries.keys({}, newcomer) };
 }
 
 const documents = "/v1/query?return=documents";
@@ -111,7 +111,7 @@ test("an unread query over HTTP/2 is cut for another", async () => {
 });
 
 test("over WebSocket a stream without room is cut for another, but not an idle one", async () => {
-  const { url, server } = await tlsStory();
+  const { url, server } = await tlsFixture();
   const watch = () => server.lockd.observation.changes({}, newcomer);
   const wire = await RawWire.open(url, presenting(other) as object);
   const second = await RawWire.open(url, presenting(user) as object);

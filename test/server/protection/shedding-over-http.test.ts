@@ -52,10 +52,10 @@ test("those who wait for a key cannot make its holder lose it, or keep it", asyn
   }
 });
 
-test("a shorter delay is served, and the answer says nothing of it", async () => {
+test("a shorter delay is served, and the response says nothing of it", async () => {
   const { acquire, shows } = await engagedServer({ "qrf-engaged-delay": "20ms" });
-  const answer = await acquire("free");
-  expect([answer.status, answer.headers["x-lockd-qrf-state"]]).toEqual([200, undefined]);
+  const response = await acquire("free");
+  expect([response.status, response.headers["x-lockd-qrf-state"]]).toEqual([200, undefined]);
   await shows(paced);
 });
 

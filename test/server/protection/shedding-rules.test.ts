@@ -39,7 +39,7 @@ function statusAfter(
 }
 
 describe("the state", () => {
-  const [hard, soft, calm] = [{ lock: 20 }, { lock: 10 }, {}];
+  const [hard, soft, idle] = [{ lock: 20 }, { lock: 10 }, {}];
 
   test.each<[QrfState, string]>([
     ["disengaged", "engaged soft_arm disengaged disengaged"],
@@ -47,7 +47,7 @@ describe("the state", () => {
     ["engaged", "engaged engaged engaged recovery"],
     ["recovery", "engaged soft_arm recovery disengaged"],
   ])("from %s, after a hard, a soft, two and three healthy readings: %s", (state, expected) => {
-    const runs = [[hard], [soft], [calm, calm], [calm, calm, calm]];
+    const runs = [[hard], [soft], [idle, idle], [idle, idle, idle]];
     expect(runs.map((run) => statusAfter(state, run).state).join(" ")).toBe(expected);
   });
 
@@ -67,17 +67,17 @@ describe("the state", () => {
 
   test("engaged keeps its reason over a soft limit, and relaxing has reasons of its own", () => {
     expect(statusAfter("disengaged", [hard, { cpuPercent: 70 }]).reason).toBe("lock_inflight_hard");
-    expect(statusAfter("engaged", Array(5).fill(calm))).toMatchObject({
+    expect(statusAfter("engaged", Array(5).fill(idle))).toMatchObject({
       reason: "metrics recovering",
     });
-    expect(statusAfter("engaged", Array(6).fill(calm))).toMatchObject({
+    expect(statusAfter("engaged", Array(6).fill(idle))).toMatchObject({
       reason: "metrics stabilised",
     });
   });
 
   test("healthy readings count only in a row", () => {
     for (const between of [soft, { lock: 6 }]) {
-      expect(statusAfter("engaged", [calm, calm, between, calm, calm]).state).toBe("engaged");
+      expect(statusAfter("engaged", [idle, idle, between, idle, idle]).state).toBe("engaged");
     }
   });
 
@@ -155,12 +155,12 @@ describe("the delay", () => {
   });
 
   test("is the whole base where the limits give no scale", () => {
-    const plan = { limits: { ...limits, lock: { soft: 10, hard: 0 } }, delaysMs };
+    const options = { limits: { ...limits, lock: { soft: 10, hard: 0 } }, delaysMs };
     const [recovering, armed] = [
       statusAfter("engaged", [{}, {}, {}]),
       statusAfter("recovery", [{ lock: 10 }]),
     ];
-    expect(delayMsOf("lock", recovering, reading({}), plan)).toBe(200);
-    expect(delayMsOf("lock", armed, reading({ lock: 10 }), plan)).toBe(50);
+    expect(delayMsOf("lock", recovering, reading({}), options)).toBe(200);
+    expect(delayMsOf("lock", armed, reading({ lock: 10 }), options)).toBe(50);
   });
 });

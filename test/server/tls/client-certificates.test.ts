@@ -16,7 +16,7 @@ import { until } from "../../support/until.ts";
 import { post } from "../raw-chunks.ts";
 import { call } from "../raw-http.ts";
 import { presenting } from "../tls-clients.ts";
-import { ca, health, serverBundle, tlsStory, user } from "./tls-story.ts";
+import { ca, health, serverBundle, tlsFixture, user } from "./tls-story.ts";
 
 const dayMs = 24 * 3_600_000;
 
@@ -37,23 +37,23 @@ function leafOf(issuer: CertifiedKey): Promise<CertifiedKey> {
 
 describe("the handshake", () => {
   test.each(["TLSv1.2", "TLSv1.3"] as const)("%s needs a certificate", async (maxVersion) => {
-    const story = await tlsStory();
-    expect(await story.visit({ ...presenting(user), maxVersion })).toBe("served");
-    const raw = story.http1({ ...nobody, maxVersion });
+    const fixture = await tlsFixture();
+    expect(await fixture.visit({ ...presenting(user), maxVersion })).toBe("served");
+    const raw = fixture.http1({ ...nobody, maxVersion });
     raw.say(health);
     const [error] = await once(raw.socket, "error");
     expect([raw.heard, error.message]).toEqual(["", expect.stringMatching(/ alert /)]);
-    await story.logged({ remote: "127.0.0.1", reason: "the client presented no certificate" });
+    await fixture.logged({ remote: "127.0.0.1", reason: "the client presented no certificate" });
   });
 
   test("TLS 1.1 is refused", async () => {
-    const story = await tlsStory();
+    const fixture = await tlsFixture();
     const old = {
       minVersion: "TLSv1.1",
       maxVersion: "TLSv1.1",
       ciphers: "ALL:@SECLEVEL=0",
     } as const;
-    const [error] = await once(story.http1({ ...nobody, ...old }).socket, "error");
+    const [error] = await once(fixture.http1({ ...nobody, ...old }).socket, "error");
     expect(error.code).toBe("ERR_SSL_TLSV1_ALERT_PROTOCOL_VERSION");
   });
 
@@ -61,22 +61,22 @@ describe("the handshake", () => {
     [["http/1.1", "h2"], "h2"],
     [["http/1.1"], "http/1.1"],
   ])("of %j, %s is chosen, over TLS 1.3", async (ALPNProtocols, chosen) => {
-    const story = await tlsStory();
-    const socket = story.http1({ ...presenting(user), ALPNProtocols }).socket as TLSSocket;
+    const fixture = await tlsFixture();
+    const socket = fixture.http1({ ...presenting(user), ALPNProtocols }).socket as TLSSocket;
     await once(socket, "secureConnect");
     expect([socket.alpnProtocol, socket.getProtocol()]).toEqual([chosen, "TLSv1.3"]);
   });
 
-  test("plain HTTP is told that the port speaks TLS", async () => {
-    const story = await tlsStory();
-    const { status, text } = await call(`${story.url.replace("https", "http")}/healthz`);
+  test("plain HTTP gets a notice that the port speaks TLS", async () => {
+    const fixture = await tlsFixture();
+    const { status, text } = await call(`${fixture.url.replace("https", "http")}/healthz`);
     expect([status, text]).toEqual([400, "Client sent an HTTP request to an HTTPS server.\n"]);
   });
 
   test("the socket in the store's directory stays plain", async () => {
     const directory = await mkdtemp(path.join(tmpdir(), "lockd-tls-"));
     onTestFinished(() => rm(directory, { recursive: true }));
-    await tlsStory({ directory });
+    await tlsFixture({ directory });
     const socket = connect(path.join(directory, "lockd.sock"));
     socket.end("GET /v1/x/overview HTTP/1.1\r\n\r\n");
     expect((await socket.toArray()).join("")).toMatch(/^HTTP\/1.1 200 /);
@@ -95,10 +95,10 @@ describe.each([
     ["that has expired", () => ca.leaf({ nowMs: nowMs - 400 * dayMs }), "has expired"],
     ["that is not valid yet", () => ca.leaf({ nowMs: nowMs + dayMs }), "not valid yet"],
   ])("a certificate %s gets no byte, and the log says why", async (_, make, reason) => {
-    const story = await tlsStory({ trusted });
+    const fixture = await tlsFixture({ trusted });
     const bundle = await make();
-    expect(await story.visit(as(bundle))).toBe("");
-    await story.logged({
+    expect(await fixture.visit(as(bundle))).toBe("");
+    await fixture.logged({
       event: "mtls.refused",
       remote: "127.0.0.1",
       client_identity: identityOf(bundle.certificate),
@@ -107,25 +107,25 @@ describe.each([
   });
 
   test("no certificate, or one that a user has signed, gets no byte", async () => {
-    const story = await tlsStory({ trusted });
-    expect(await story.visit(nobody)).toBe("");
-    expect(await story.visit(as(await leafOf(user), user))).toBe("");
-    expect(await story.visit(as(user))).toBe("served");
+    const fixture = await tlsFixture({ trusted });
+    expect(await fixture.visit(nobody)).toBe("");
+    expect(await fixture.visit(as(await leafOf(user), user))).toBe("");
+    expect(await fixture.visit(as(user))).toBe("served");
   });
 
   test("a revoked certificate gets no byte and no ticket, whoever issued it", async () => {
-    const story = await tlsStory({
+    const fixture = await tlsFixture({
       server: await ca.server({ denylist: [user.serial] }),
       trusted: [...trusted, foreignCa.issued.certificate],
       denied: [foreigner.serial],
     });
     for (const bundle of [user, foreigner]) {
-      const raw = story.http1(as(bundle));
+      const raw = fixture.http1(as(bundle));
       raw.socket.on("session", () => Object.assign(raw, { heard: "a ticket" }));
       raw.say(health);
       await raw.closed();
       expect(raw.heard).toBe("");
-      await story.logged({ level: "warn", event: `mtls: certificate ${bundle.serial} revoked` });
+      await fixture.logged({ level: "warn", event: `mtls: certificate ${bundle.serial} revoked` });
     }
   });
 });
@@ -133,11 +133,11 @@ describe.each([
 describe("the trust directory", () => {
   test("a leaf is trusted alone: not its siblings, not what it signs, not for ever", async () => {
     const old = await foreignCa.client({}, { nowMs: Date.now() - 400 * dayMs });
-    const story = await tlsStory({ trusted: [foreigner.certificate, old.certificate] });
-    expect(await story.visit(as(foreigner))).toBe("served");
-    expect(await story.visit(as(await foreignCa.client()))).toBe("");
-    expect(await story.visit(as(await leafOf(foreigner), foreigner))).toBe("");
-    expect(await story.visit(as(old))).toBe("");
+    const fixture = await tlsFixture({ trusted: [foreigner.certificate, old.certificate] });
+    expect(await fixture.visit(as(foreigner))).toBe("served");
+    expect(await fixture.visit(as(await foreignCa.client()))).toBe("");
+    expect(await fixture.visit(as(await leafOf(foreigner), foreigner))).toBe("");
+    expect(await fixture.visit(as(old))).toBe("");
   });
 
   test("a chain may lead through intermediate CAs, or end in one", async () => {
@@ -145,35 +145,35 @@ describe("the trust directory", () => {
     const middle = await authority("middle", root);
     const low = await authority("low", middle);
     const leaf = await leafOf(low);
-    const story = await tlsStory({ trusted: [root.certificate] });
-    expect(await story.visit(as(leaf, low, middle))).toBe("served");
-    story.reload({ trusted: [middle.certificate] });
-    expect(await story.visit(as(leaf, low))).toBe("served");
-    expect(await story.visit(as(await leafOf(root), middle))).toBe("");
+    const fixture = await tlsFixture({ trusted: [root.certificate] });
+    expect(await fixture.visit(as(leaf, low, middle))).toBe("served");
+    fixture.reload({ trusted: [middle.certificate] });
+    expect(await fixture.visit(as(leaf, low))).toBe("served");
+    expect(await fixture.visit(as(await leafOf(root), middle))).toBe("");
   });
 
   test("Node is kept from taking a chain apart, which leaks it", async () => {
     const root = await authority("root");
     const middle = await authority("middle", root);
-    const story = await tlsStory({ trusted: [root.certificate] });
+    const fixture = await tlsFixture({ trusted: [root.certificate] });
     const secured = vi.spyOn(TLSSocket.prototype, "disableRenegotiation");
     onTestFinished(() => secured.mockRestore());
-    await story.visit(as(await leafOf(middle), middle));
+    await fixture.visit(as(await leafOf(middle), middle));
     const socket = secured.mock.contexts[0] as TLSSocket;
     expect(socket.getPeerCertificate(true).issuerCertificate.subject.CN).toBe("middle");
   });
 
-  test("who may coordinate goes by signature, and changes on a kept connection", async () => {
-    const story = await tlsStory({ trusted: [foreignCa.issued.certificate] });
+  test("who may coordinate goes by signature, and changes on an open connection", async () => {
+    const fixture = await tlsFixture({ trusted: [foreignCa.issued.certificate] });
     // Our client presents the other CA's certificate along with its own.
-    const ours = story.http2(as(await ca.tcClient(), foreignCa.issued));
-    const theirs = story.http2(as(await foreignCa.tcClient()));
+    const ours = fixture.http2(as(await ca.tcClient(), foreignCa.issued));
+    const theirs = fixture.http2(as(await foreignCa.tcClient()));
     const mayCoordinate = async (client: typeof ours): Promise<boolean> => {
       const decision = { txn_id: "c0000000000000000000", state: "rollback", tc_term: 1 };
       return (await client.ask("/v1/txn/rollback", decision)).json.error !== "tc_forbidden";
     };
     expect([await mayCoordinate(ours), await mayCoordinate(theirs)]).toEqual([false, true]);
-    story.reload({ trusted: [ca.issued.certificate] });
+    fixture.reload({ trusted: [ca.issued.certificate] });
     expect(await mayCoordinate(ours)).toBe(true);
     await theirs.closed();
   });
@@ -183,21 +183,21 @@ describe("a certificate that does not name the key of its CA, among CAs of one n
   const trusted = [foreignCa.issued.certificate];
 
   test("is served, whichever CA has signed it", async () => {
-    const story = await tlsStory({ trusted });
+    const fixture = await tlsFixture({ trusted });
     for (const { issued } of [ca, foreignCa]) {
-      expect(await story.visit(as(await bareLeaf(issued)))).toBe("served");
+      expect(await fixture.visit(as(await bareLeaf(issued)))).toBe("served");
     }
   });
 
   test("has the trust of the CA that signed it", async () => {
-    const story = await tlsStory({ trusted });
+    const fixture = await tlsFixture({ trusted });
     const uri = { type: "url", value: "spiffe://lockd/tc/x" } as const;
     const errorFor = async ({ issued }: TestCa): Promise<unknown> => {
       const leaf = await bareLeaf(issued, (x509) => [
         new x509.SubjectAlternativeNameExtension([uri]),
       ]);
       const decision = { txn_id: "c0000000000000000000", state: "rollback", tc_term: 1 };
-      return (await story.http2(as(leaf)).ask("/v1/txn/rollback", decision)).json.error;
+      return (await fixture.http2(as(leaf)).ask("/v1/txn/rollback", decision)).json.error;
     };
     expect(await errorFor(ca)).toBe("tc_forbidden");
     expect(await errorFor(foreignCa)).not.toBe("tc_forbidden");
@@ -217,28 +217,28 @@ describe("a certificate that does not name the key of its CA, among CAs of one n
       (x509) => [new x509.ExtendedKeyUsageExtension([usages.serverAuth])],
     ],
   ])("is refused with %s", async (_, extensions) => {
-    const story = await tlsStory({ trusted });
+    const fixture = await tlsFixture({ trusted });
     for (const { issued } of [ca, foreignCa]) {
-      expect(await story.visit(as(await bareLeaf(issued, extensions)))).toBe("");
+      expect(await fixture.visit(as(await bareLeaf(issued, extensions)))).toBe("");
     }
   });
 
   test("is refused if it is revoked, or a third CA of that name has signed it", async () => {
     const revoked = await bareLeaf(foreignCa.issued);
-    const story = await tlsStory({ trusted, denied: [serialOf(revoked.certificate)] });
+    const fixture = await tlsFixture({ trusted, denied: [serialOf(revoked.certificate)] });
     const stranger = await TestCa.make();
-    expect(await story.visit(as(revoked))).toBe("");
-    expect(await story.visit(as(await bareLeaf(stranger.issued), stranger.issued))).toBe("");
+    expect(await fixture.visit(as(revoked))).toBe("");
+    expect(await fixture.visit(as(await bareLeaf(stranger.issued), stranger.issued))).toBe("");
   });
 });
 
 describe("as time goes by", () => {
   test("a reload serves a newly trusted CA, and presents a renewed certificate", async () => {
-    const story = await tlsStory();
-    expect(await story.visit(as(foreigner))).toBe("");
+    const fixture = await tlsFixture();
+    expect(await fixture.visit(as(foreigner))).toBe("");
     const renewed = await ca.server();
-    story.reload({ server: renewed, trusted: [foreignCa.issued.certificate] });
-    const raw = story.http1(as(foreigner));
+    fixture.reload({ server: renewed, trusted: [foreignCa.issued.certificate] });
+    const raw = fixture.http1(as(foreigner));
     raw.say(health);
     await raw.until(/^HTTP\/1.1 200 /);
     const presented = (raw.socket as TLSSocket).getPeerCertificate().raw;
@@ -249,9 +249,9 @@ describe("as time goes by", () => {
   });
 
   test("a revocation ends the connections and waits of that certificate only", async () => {
-    const story = await tlsStory();
+    const fixture = await tlsFixture();
     const doomed = presenting(await ca.client({ ALL: "rw" }, { commonName: "doomed" }));
-    const [kept, waiting, idle] = [story.http2(), story.http2(doomed), story.http1(doomed)];
+    const [kept, waiting, idle] = [fixture.http2(), fixture.http2(doomed), fixture.http1(doomed)];
     await kept.ask("/v1/acquire", { key: "k", owner: "holder" });
     const wait = waiting.send("/v1/acquire", { key: "k", owner: "w", block_seconds: 600 });
     idle.say(health);
@@ -259,7 +259,7 @@ describe("as time goes by", () => {
     const waiters = async () => (await kept.ask("/v1/x/status?key=k")).json.waiters;
     await until(async () => (await waiters()) === 1);
     const { serialNumber } = new X509Certificate(String(doomed.cert));
-    story.reload({ denied: [serialNumber.toLowerCase()] });
+    fixture.reload({ denied: [serialNumber.toLowerCase()] });
     await Promise.all([wait.closed, idle.closed()]);
     await until(async () => (await waiters()) === 0);
     expect(wait.text).toBe("");
@@ -268,8 +268,8 @@ describe("as time goes by", () => {
   test.each(["TLSv1.2", "TLSv1.3"] as const)(
     "a saved %s session is no way past a revocation",
     async (maxVersion) => {
-      const story = await tlsStory();
-      const first = story.http1({ ...presenting(user), maxVersion });
+      const fixture = await tlsFixture();
+      const first = fixture.http1({ ...presenting(user), maxVersion });
       let session: Buffer | undefined;
       first.socket.on("session", (saved) => {
         session = saved;
@@ -277,24 +277,26 @@ describe("as time goes by", () => {
       first.say(health);
       await first.until(/ 200 /);
       session ??= (first.socket as TLSSocket).getSession();
-      expect(await story.visit({ ...presenting(user), maxVersion, session })).toBe("served");
-      expect(await story.visit({ ...nobody, maxVersion, session })).toBe("");
-      story.reload({ denied: [user.serial] });
-      expect(await story.visit({ ...presenting(user), maxVersion, session })).toBe("");
+      expect(await fixture.visit({ ...presenting(user), maxVersion, session })).toBe("served");
+      expect(await fixture.visit({ ...nobody, maxVersion, session })).toBe("");
+      fixture.reload({ denied: [user.serial] });
+      expect(await fixture.visit({ ...presenting(user), maxVersion, session })).toBe("");
     },
   );
 
   test("a connection ends when its certificate does", async () => {
-    const story = await tlsStory();
+    const fixture = await tlsFixture();
     const brief = await ca.client({}, { validForMs: 150_000 });
-    const [ending, staying] = [story.http2(presenting(brief)), story.http2()];
+    const [ending, staying] = [fixture.http2(presenting(brief)), fixture.http2()];
     await Promise.all([ending.ask("/healthz"), staying.ask("/healthz")]);
-    await story.clock.advance(brief.certificate.validToDate.getTime() - story.clock.wallMs() - 1);
+    await fixture.clock.advance(
+      brief.certificate.validToDate.getTime() - fixture.clock.wallMs() - 1,
+    );
     expect((await ending.ask("/healthz")).status).toBe(200);
-    await story.clock.advance(1);
+    await fixture.clock.advance(1);
     await ending.closed();
     expect((await staying.ask("/healthz")).status).toBe(200);
-    await story.logged({
+    await fixture.logged({
       client_identity: `CN=client#${brief.serial}`,
       reason: "the certificate has expired",
     });
@@ -302,15 +304,15 @@ describe("as time goes by", () => {
 });
 
 test("requests are logged with their caller, over both versions of HTTP", async () => {
-  const story = await tlsStory();
-  await story.http2().ask("/v1/nothing");
-  await story.visit(presenting(user));
-  const own = story.lines.filter((line) => line.client_identity === `CN=client#${user.serial}`);
+  const fixture = await tlsFixture();
+  await fixture.http2().ask("/v1/nothing");
+  await fixture.visit(presenting(user));
+  const own = fixture.lines.filter((line) => line.client_identity === `CN=client#${user.serial}`);
   expect(own.map(({ event }) => event)).toEqual(["http.request.failure", "http.request.complete"]);
 });
 
 test("over HTTP/1.1 a client may still pipeline requests, stop sending and read on", async () => {
-  const raw = (await tlsStory()).http1();
+  const raw = (await tlsFixture()).http1();
   const acquire = (more: object) => post("/v1/acquire", JSON.stringify({ key: "k", ...more }));
   await once(raw.socket, "secureConnect");
   raw.socket.end(acquire({ owner: "a" }) + acquire({ owner: "b", block_seconds: 600 }));
@@ -326,7 +328,7 @@ test("spans say that the caller was identified", async () => {
     return run(span);
   };
   const observer = tracedRequests({ within } as Tracing);
-  await (await tlsStory({ serverOptions: { observer } })).visit(presenting(user));
+  await (await tlsFixture({ serverOptions: { observer } })).visit(presenting(user));
   expect(starts.at(-1)).toMatchObject({
     "lockd.enforce_identity": true,
     "lockd.has_client_identity": true,

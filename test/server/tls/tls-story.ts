@@ -32,7 +32,7 @@ export class TodaysClock extends ManualClock {
 type Options = Omit<Parameters<typeof startRealServer>[0], "tls"> &
   Partial<TestTls> & { readonly isGuarded?: boolean };
 
-export async function tlsStory(options: Options = {}) {
+export async function tlsFixture(options: Options = {}) {
   const clock = new TodaysClock();
   const { telemetry, lines } = logLines();
   const guard = new ConnectionGuard({ limits: guardLimits, clock, telemetry });
@@ -66,7 +66,7 @@ export async function tlsStory(options: Options = {}) {
       ends.push(() => client.session.destroy());
       return client;
     },
-    /** "served", or all that a refused client hears. */
+    /** "served", or all that a refused client receives. */
     async visit(tls: ConnectionOptions): Promise<string> {
       const raw = http1(tls);
       raw.say(health);

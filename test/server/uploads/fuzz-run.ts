@@ -1,4 +1,4 @@
-/** One seed of the upload fuzzer: a server, its clients, and the look for leftovers at the end. */
+/** One seed of the upload fuzzer: a server, its clients, and the check for leftovers at the end. */
 
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
@@ -18,8 +18,8 @@ import { nodeOptionsOf } from "../../support/fleet.ts";
 import { until } from "../../support/until.ts";
 import { serverBundle, user } from "../tls/tls-story.ts";
 import { Http2Client, presenting } from "../tls-clients.ts";
-import { drawTurn, inlineBytesMax, keys } from "./fuzz-plan.ts";
-import { contentsOf, type FuzzClient, playTurn, stateOf } from "./fuzz-turn.ts";
+import { drawRound, inlineBytesMax, keys } from "./fuzz-draws.ts";
+import { contentsOf, type FuzzClient, playRound, stateOf } from "./fuzz-round.ts";
 import { firstState, KeyModel } from "./key-model.ts";
 import { contentFiles, openSpoolFiles, overHttp1 } from "./open-request.ts";
 
@@ -59,7 +59,7 @@ export class FuzzRun {
       "disable-storage-encryption": String(!isEncrypted),
       "drain-grace": "0s",
       "ha-lease-ttl": "10m",
-      // The late uploads stand still for a whole turn, on a machine with any load.
+      // The late uploads stand still for a whole round, on a machine with any load.
       "body-idle-timeout": "30m",
       // Some uploads to a log then go through temporary files.
       "s3-encrypt-buffer-budget": "256KiB",
@@ -129,10 +129,10 @@ export class FuzzRun {
       await node.lockd.update({ ...lease, release: "commit" }, Buffer.from(firstState));
     }
     const clients = Array.from({ length: clientCount }, async (_, index) => {
-      const turns = Array.from({ length: turnsPerClient }, () => drawTurn(rng));
+      const rounds = Array.from({ length: turnsPerClient }, () => drawRound(rng));
       const client = this.#connect(node, index % 2 === 0 ? "first" : "never");
-      for (const turn of turns) {
-        await playTurn(client, this.#models[turn.key], turn);
+      for (const round of rounds) {
+        await playRound(client, this.#models[round.key], round);
         for (const key of keys) {
           await this.#models[key].read(async () => stateOf(await client.library.get(key)));
         }

@@ -1,4 +1,6 @@
-/** The judge of the upload fuzzer: what one key may hold, given what its clients sent and heard. */
+/**
+ * The oracle of the upload fuzzer: what one key may hold, given what its clients sent and received.
+ */
 import assert from "node:assert/strict";
 import { hash } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
@@ -24,7 +26,7 @@ export class KeyModel {
   #next: readonly Contents[] = [{ version: 1, state: hash("sha256", firstState), attachment: "" }];
   /** All that is or may be committed. */
   readonly #history = new Set(this.#next);
-  /** The highest version that anybody has seen or was told of. */
+  /** The highest version that anybody has seen or was notified of. */
   #versionSeen = 0;
   #token = 0;
   #isHeld = false;

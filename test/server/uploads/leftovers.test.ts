@@ -79,7 +79,7 @@ async function breakAll(owner: Member, openers: readonly Opener[], ending: strin
       await until(() => expect(openSpoolFiles().length).toBeGreaterThanOrEqual(6));
     }
     for (const request of begun) endings[ending]?.(request);
-    for (const { status, error } of await Promise.all(begun.map(({ answer }) => answer))) {
+    for (const { status, error } of await Promise.all(begun.map(({ reply }) => reply))) {
       if (ending === "a stall") expect([status, error]).toEqual([408, "request_timeout"]);
       else expect([0, 400]).toContain(status);
     }
@@ -134,7 +134,7 @@ test("an HTTP/2 body that ends before its announced length is not stored", async
       ...length,
     });
     await request.write(first).then(request.end);
-    expect((await request.answer).status).toBe(0);
+    expect((await request.reply).status).toBe(0);
   }
   await until(() => expect([...owner.server.suspects(), ...openSpoolFiles()]).toEqual([]));
   expect(await owner.lockd.status({ key: "k" })).toMatchObject({ staged: false, version: 0 });
@@ -161,10 +161,10 @@ test("a stalled restore is cut, and the next one succeeds", async (context) => {
   const target = await new Fleet(context).start({ "body-idle-timeout": "200ms" });
   const stalled = overHttp1(target.url)("/v1/x/restore");
   await stalled.write(backup.subarray(0, backup.length / 2));
-  expect(await stalled.answer).toMatchObject({ status: 408, error: "request_timeout" });
+  expect(await stalled.reply).toMatchObject({ status: 408, error: "request_timeout" });
   const whole = overHttp1(target.url)("/v1/x/restore");
   await whole.write(backup).then(whole.end);
-  expect(await whole.answer).toMatchObject({ status: 200, keys: 1 });
+  expect(await whole.reply).toMatchObject({ status: 200, keys: 1 });
 });
 
 test("a WebSocket message that breaks off is not carried out", async (context) => {

@@ -10,7 +10,7 @@ import type { Http2Client } from "../tls-clients.ts";
 export type Headers = Readonly<Record<string, string>>;
 
 export interface Answer {
-  /** 0 if the request ended without an answer. */
+  /** 0 if the request ended without a response. */
   readonly status: number;
   readonly error?: string;
   readonly detail?: string;
@@ -27,7 +27,7 @@ export interface OpenRequest {
   /** Closes the sending half of the connection. */
   halfClose(): void;
   /** Resolves when the connection or the stream is closed. */
-  readonly answer: Promise<Answer>;
+  readonly reply: Promise<Answer>;
 }
 
 export type Opener = (path: string, headers?: Headers) => OpenRequest;
@@ -45,20 +45,20 @@ export function overHttp1(url: string, tls?: ConnectionOptions): Opener {
     const socket: Socket = protocol === "https:" ? connectTls({ ...tls, socket: plain }) : plain;
     plain.setNoDelay().on("error", () => {});
     const sent = request({ method: "POST", path, headers, createConnection: () => socket });
-    let heard = Promise.resolve<Answer>({ status: 0 });
+    let received = Promise.resolve<Answer>({ status: 0 });
     sent.on("error", () => {}).flushHeaders();
     sent.on("response", (response) => {
-      heard = text(response)
+      received = text(response)
         .catch(() => "")
         .then((body) => answerOf(response.statusCode ?? 0, body));
     });
-    const answer = new Promise((resolve) => socket.once("close", resolve)).then(() => heard);
+    const reply = new Promise((resolve) => socket.once("close", resolve)).then(() => received);
     return {
-      write: (bytes) => written(answer, (done) => sent.write(bytes, done)),
+      write: (bytes) => written(reply, (done) => sent.write(bytes, done)),
       end: () => void sent.end(),
       reset: () => void (isUnix ? plain.destroy() : plain.resetAndDestroy()),
       halfClose: () => void socket.end(),
-      answer,
+      reply,
     };
   };
 }
@@ -67,14 +67,14 @@ export function overHttp2(client: Http2Client): Opener {
   return (path, headers) => {
     const call = client.begin(path, headers);
     const { stream } = call;
-    const answer = call.closed.then(() => answerOf(call.status || 0, call.text));
+    const reply = call.closed.then(() => answerOf(call.status || 0, call.text));
     return {
-      write: (bytes) => written(answer, (done) => stream.write(bytes, done)),
+      write: (bytes) => written(reply, (done) => stream.write(bytes, done)),
       end: () => void stream.end(),
       // Not `close`, which ends the body first.
       reset: () => void stream.destroy(new Error("given up")),
       halfClose: () => void client.socket.end(),
-      answer,
+      reply,
     };
   };
 }

@@ -18,11 +18,11 @@ import { HttpPeers } from "../../src/server/node/http-peers.ts";
 import { type RunningServer, startServer } from "../../src/server/server.ts";
 import { call } from "./raw-http.ts";
 
-let heard: unknown;
+let received: unknown;
 let answer: () => unknown = () => ({});
 
 async function listen(request: unknown): Promise<unknown> {
-  heard = request;
+  received = request;
   return answer();
 }
 
@@ -52,7 +52,7 @@ afterAll(async () => {
   await server.stop();
 });
 
-/** An object in which every member, at any depth, has a value. */
+/** An object in which every field, at any depth, has a value. */
 function filled(fields: AnyFields): Record<string, unknown> {
   return Object.fromEntries(rowsOf(fields).map(({ name, field }) => [name, sample(name, field)]));
 }
@@ -72,11 +72,11 @@ const calls: AnyPlainOperation[] = [
   ...[txnCalls.decide, txnCalls.resolve],
 ];
 
-test.each(calls)("$name arrives whole, and so does its answer", async (any) => {
+test.each(calls)("$name arrives whole, and so does its response", async (any) => {
   const operation = any as unknown as PlainOperation<unknown, unknown>;
   answer = () => filled(any.answer);
   expect(await peers.call(url, operation, filled(any.request), patient)).toEqual(answer());
-  expect(heard).toEqual(filled(any.request));
+  expect(received).toEqual(filled(any.request));
 });
 
 const post = (path: string, body: unknown, headers = {}) =>
@@ -86,7 +86,7 @@ test("lists that are null or missing are empty inside an object", async () => {
   answer = () => filled(islandCalls.admit.answer);
   await post("tc/admit", { config: { cluster_id: "c", epoch: 1, islands: null, voters: null } });
   const config = { clusterId: "c", epoch: 1, islands: [], voters: [], previous: [] };
-  expect(heard).toEqual({ config });
+  expect(received).toEqual({ config });
 });
 
 test.each([
@@ -102,16 +102,16 @@ test.each([
   expect(await post("tc/vote", body)).toMatchObject(refused);
 });
 
-test("a peer's error keeps its leader and its retry time, and is asked for once", async () => {
-  let asked = 0;
+test("a peer's error keeps its leader and its retry time, and is requested once", async () => {
+  let requested = 0;
   const details = { leaderEndpoint: "https://leader:9341", retryAfterMs: 2_000 };
   answer = () => {
-    asked += 1;
+    requested += 1;
     throw failure("node_passive", "not now", details);
   };
   const error = await peers.call(url, txnCalls.decide, {}, patient).catch((thrown) => thrown);
   expect(error).toMatchObject({ status: 503, code: "node_passive", detail: "not now", ...details });
-  expect(asked).toBe(1);
+  expect(requested).toBe(1);
   // As a server does that has forwarded a decision.
   answer = () => Promise.reject(error);
   expect(await post("txn/decide", {}, { "x-correlation-id": "the-clients" })).toMatchObject({
@@ -136,9 +136,9 @@ test.each([true, false])("txnLocal %s travels in a header, and no wait is repeat
   const request = { key: "k", queue: "q", txnId: "t", txnLocal: is };
   const { queues } = client;
   for (const send of [client.acquire, queues.dequeue.bind(queues), queues.subscribe.bind(queues)]) {
-    heard = undefined;
+    received = undefined;
     await expect(send(request)).rejects.toMatchObject({ code: "txn_conflict" });
-    expect(heard).toMatchObject({ txnLocal: is });
+    expect(received).toMatchObject({ txnLocal: is });
   }
   await client.close();
   for (const operation of [keyCalls.acquire, queueCalls.dequeue]) {
@@ -154,9 +154,9 @@ test("the flags of a transaction are read from the body first, then from headers
     { txn_local: false },
     { "x-txn-local": "true", "x-txn-bound": "True" },
   );
-  expect(heard).toMatchObject({ txnLocal: false, txnBound: true });
+  expect(received).toMatchObject({ txnLocal: false, txnBound: true });
   await post("acquire", { txn_local: true });
-  expect(heard).toMatchObject({ txnLocal: true });
+  expect(received).toMatchObject({ txnLocal: true });
   const { json } = await post("acquire", {}, { "x-txn-local": "perhaps" });
   expect(json.detail).toBe("the header X-Txn-Local must be true or false");
 });

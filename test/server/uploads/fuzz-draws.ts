@@ -11,7 +11,7 @@ export const inlineBytesMax = 8 * 1024;
 const sizes = [20, 2_000, inlineBytesMax, inlineBytesMax + 1, 65_536, 65_537, 150_000, 1_200_000];
 
 export type Write = ReturnType<typeof drawWrite>;
-export type Turn = ReturnType<typeof drawTurn>;
+export type Round = ReturnType<typeof drawRound>;
 
 function drawWrite(rng: Rng) {
   return {
@@ -25,7 +25,7 @@ function drawWrite(rng: Rng) {
     hasLength: rng.chance(0.5),
     isPacked: rng.chance(0.15),
     condition: rng.weighted({ none: 3, version: 2, etag: 2, oldVersion: 1, otherEtag: 1 }),
-    /** `unheard`: the whole body is sent, and the request is reset before its answer. */
+    /** `unheard`: the whole body is sent, and the request is reset before its response. */
     fate: rng.weighted({ whole: 5, reset: 3, short: 1, unheard: 2 }),
     /** The part of the body that is sent before a reset. */
     share: rng.pick([0, rng.fraction(), rng.fraction(), 0.999]),
@@ -34,7 +34,7 @@ function drawWrite(rng: Rng) {
   };
 }
 
-export function drawTurn(rng: Rng) {
+export function drawRound(rng: Rng) {
   return {
     key: rng.pick(keys),
     writes: Array.from({ length: rng.below(4) }, () => drawWrite(rng)),

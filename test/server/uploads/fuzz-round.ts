@@ -1,10 +1,10 @@
-/** One `acquireForUpdate` of the upload fuzzer, with all that its holder sends and must hear. */
+/** One `acquireForUpdate` of the upload fuzzer, with all that its holder sends and must receive. */
 import assert from "node:assert/strict";
 import { hash, randomUUID } from "node:crypto";
 import { gzipSync } from "node:zlib";
 import type { LeaseSession, LockdClient, StateSnapshot } from "../../../src/index.ts";
 import type { Http2Client } from "../tls-clients.ts";
-import { bodyOf, piecesOf, type Turn, type Write } from "./fuzz-plan.ts";
+import { bodyOf, piecesOf, type Round, type Write } from "./fuzz-draws.ts";
 import { type Contents, type KeyModel, oneOf } from "./key-model.ts";
 import { type Headers, leaseHeaders, type Opener, overHttp2 } from "./open-request.ts";
 
@@ -33,20 +33,20 @@ export async function contentsOf(session: LeaseSession, state?: StateSnapshot): 
   return { ...seen, attachment: file ? hash("sha256", await file.bytes()) : "" };
 }
 
-export async function playTurn(client: FuzzClient, model: KeyModel, turn: Turn): Promise<void> {
+export async function playRound(client: FuzzClient, model: KeyModel, round: Round): Promise<void> {
   const abort = new AbortController();
-  const request = { key: turn.key, owner: "fuzzer", ttlMs: 1_800_000 };
+  const request = { key: round.key, owner: "fuzzer", ttlMs: 1_800_000 };
   const options = { signal: abort.signal, retryHandler: false };
   let finishLate: (() => Promise<void>) | undefined;
   const handler = async ({ session, state }: { session: LeaseSession; state: StateSnapshot }) => {
     model.granted(session.fencingToken);
     const holder = new Holder(client, session, model.found(await contentsOf(session, state)));
-    if (turn.late) finishLate = await holder.beginLate(turn.late);
-    for (const write of turn.writes) await holder.write(write);
-    if (turn.rivals.length > 0) await holder.race(turn.rivals);
-    if (turn.hasQuitter) await holder.waitAndQuit();
-    client.note(`ending: ${turn.ending}`);
-    return await holder.end(turn, model, abort);
+    if (round.late) finishLate = await holder.beginLate(round.late);
+    for (const write of round.writes) await holder.write(write);
+    if (round.rivals.length > 0) await holder.race(round.rivals);
+    if (round.hasQuitter) await holder.waitAndQuit();
+    client.note(`ending: ${round.ending}`);
+    return await holder.end(round, model, abort);
   };
   try {
     model.acknowledged(await client.library.acquireForUpdate(request, handler, options));
@@ -77,9 +77,9 @@ class Holder {
     const refusals: Headers = { oldVersion: "version_conflict", otherEtag: "etag_mismatch" };
     const refusal = what === "state" ? refusals[condition] : undefined;
     this.#client.note(`${this.#session.key}: ${what} of ${size} by ${via}, ${condition}, ${fate}`);
-    const heard = await this.#send({ ...write, fate });
-    if (fate === "whole") assert.equal(heard, refusal ?? "done");
-    else if (fate !== "unheard") assert.notEqual(heard, "done", "half a body was acknowledged");
+    const received = await this.#send({ ...write, fate });
+    if (fate === "whole") assert.equal(received, refusal ?? "done");
+    else if (fate !== "unheard") assert.notEqual(received, "done", "half a body was acknowledged");
     const [before, after] = [this.#view, this.#with(write)];
     const outcomes = { whole: [after], unheard: [before, after], reset: [before], short: [before] };
     await this.#look(refusal === undefined ? outcomes[fate] : [before]);
@@ -91,9 +91,11 @@ class Holder {
   async race(rivals: readonly Write[]): Promise<void> {
     const common = { what: "state", condition: "etag", fate: "whole" } as const;
     const writes = rivals.map((write) => ({ ...write, ...common }));
-    const heard = await Promise.all(writes.map((write) => this.#send(write)));
-    assert.deepEqual(heard.toSorted(), ["done", "etag_mismatch"]);
-    await this.#look(writes.filter((_, at) => heard[at] === "done").map((one) => this.#with(one)));
+    const received = await Promise.all(writes.map((write) => this.#send(write)));
+    assert.deepEqual(received.toSorted(), ["done", "etag_mismatch"]);
+    await this.#look(
+      writes.filter((_, at) => received[at] === "done").map((one) => this.#with(one)),
+    );
     this.#client.note("one rival won");
   }
 
@@ -114,13 +116,13 @@ class Holder {
     await request.write(bytes.subarray(0, -1));
     return async () => {
       await request.write(bytes.subarray(-1)).then(request.end);
-      assert.equal((await request.answer).error, "lease_required");
+      assert.equal((await request.reply).error, "lease_required");
       this.#client.note("a late upload was refused");
     };
   }
 
   /** @returns the version that an acknowledgement confirms @throws `givenUp`, to roll back */
-  async end({ ending, last }: Turn, model: KeyModel, abort: AbortController): Promise<number> {
+  async end({ ending, last }: Round, model: KeyModel, abort: AbortController): Promise<number> {
     const write = { ...last, what: "state", via: "http2", condition: "version" } as const;
     const after = this.#with(write);
     if (ending === "commit") {
@@ -191,7 +193,7 @@ class Holder {
     else if (fate !== "reset") request.end();
     if (fate === "reset" || fate === "unheard")
       await this.#roundTrips(write.roundTrips).then(request.reset);
-    const { status, error } = await request.answer;
+    const { status, error } = await request.reply;
     if (fate !== "whole") await this.#roundTrips(1).then(() => this.#client.handled(id));
     return status === 200 ? "done" : (error ?? "nothing");
   }
