@@ -1,3 +1,4 @@
+/** The base class of all commands: it parses flags, connects, and reports failures. */
 import type { Interfaces } from "@oclif/core";
 import { parse } from "@oclif/core/parser";
 import { printJson } from "../api/json-text.ts";
@@ -24,12 +25,15 @@ type ParserInput = Interfaces.Input<
   Interfaces.OutputArgs<Interfaces.ArgInput>
 >;
 
-/** oclif takes a value such as `-bash: not found` for a flag. No real word holds this character. */
+/**
+ * oclif mistakes a value such as `-bash: not found` for a flag. Such values get this prefix while
+ * they are parsed; no real argument can contain a NUL.
+ */
 const shield = "\0";
 
 /**
- * The parsed values without their shields. A repeatable flag always gets a list: from the
- * environment it arrives as one string.
+ * The parsed values without the guard prefix. A repeatable flag always gets a list, although it
+ * arrives from the environment as one string.
  */
 function plainValues(
   parsed: Readonly<Record<string, unknown>>,
@@ -44,7 +48,10 @@ function plainValues(
   return Object.fromEntries(entries);
 }
 
-/** Switches with a variable take the words of all switches there, which oclif does not know. */
+/**
+ * Reads boolean flags from their environment variables, which accept more spellings than oclif
+ * knows.
+ */
 function switchesIn(env: NodeJS.ProcessEnv, defined: Interfaces.FlagInput, typed: Set<string>) {
   const entries = Object.entries(defined).flatMap(([name, { type, env: variable = "" }]) => {
     const text = type === "boolean" && !typed.has(name) ? env[variable]?.trim() : undefined;
@@ -53,13 +60,17 @@ function switchesIn(env: NodeJS.ProcessEnv, defined: Interfaces.FlagInput, typed
   return Object.fromEntries(entries) as Record<string, boolean>;
 }
 
-/** Left empty, these count as not given, and a safeguard is off. */
+/**
+ * Matches a flag that was passed empty and so counts as absent, which silently turns a safeguard
+ * off.
+ */
 const safeguards = /^--(namespace|lease|fencing-token|txn-id|if-version|dedupe-key)=\s*$/;
 
 function warnOfEmpty(words: readonly string[], defined: Interfaces.FlagInput): void {
   for (const word of words) {
     const [, name] = safeguards.exec(word) ?? [];
-    // A message outside a transaction exports no id.
+    // `dequeue` exports no transaction id outside a transaction, so an empty one is normal for ack,
+    // nack and extend.
     if (name === undefined || (name === "txn-id" && "meta-etag" in defined)) continue;
     note(`warning: --${name} is empty, and counts as not given; is a variable not set?`);
   }
@@ -76,10 +87,15 @@ const staying: ReadonlySet<string> = new Set([
   "work",
 ]);
 
-/** Consumers reconnect by themselves; probes and views of the cluster report a failure at once. */
+/**
+ * Whether the client retries the calls of a command. Consumers have their own reconnect policy.
+ * Probes, long-running commands and `tc` commands report a failure at once unless retries are
+ * configured.
+ */
 function insistsOf(id: string, typed: ReadonlySet<string>): ConnectInput["insists"] {
   if (id === "work" || id === "subscribe") return undefined;
-  // A number in the environment or the config file is meant for scripts, and must not slow a probe.
+  // A retry count from the environment or the config file is meant for scripts, and must not slow a
+  // probe down.
   if (/^(check:|doctor$)/.test(id)) return typed.has("retries") ? "always" : undefined;
   return staying.has(id) || id.startsWith("tc:") ? "if-asked" : "always";
 }
@@ -128,7 +144,7 @@ export abstract class BaseCommand {
   async execute(): Promise<void> {
     let isForShell = isEvaluated(this.context.id, this.argv);
     try {
-      // What follows `--` there belongs to another program, and reaches it unchanged.
+      // For `run` and `work`, the arguments after `--` belong to the child and reach it unchanged.
       const startsProgram = this.context.id === "run" || this.context.id === "work";
       refuseBytes(startsProgram ? ownWords(this.argv) : this.argv);
       const { baseFlags, flags, args } = this.constructor as typeof BaseCommand;
@@ -190,7 +206,10 @@ export abstract class BaseCommand {
     return { ...parsed, flags } as unknown as Interfaces.ParserOutput<F, B, A> & { argv: string[] };
   }
 
-  /** Connects to the store or server that the flags select; closed at the next, or at the end. */
+  /**
+   * Connects to the store or server that the flags select. The connection is closed by the next
+   * `connect`, or when the command ends.
+   */
   protected async connect(input: ConnectInput = this.input): Promise<Connection> {
     const takesTcBundle = input.takesTcBundle ?? this.context.id.startsWith("txn:");
     const connection = await connect({ ...input, takesTcBundle });
@@ -200,8 +219,9 @@ export abstract class BaseCommand {
   }
 
   /**
-   * Runs `part` once, or with `--all-islands` once for each island, where it then connects.
-   * @param form what it prints: `text`, `json`, or `lines` of JSON
+   * Runs `work` once. With `--all-islands` it runs once for each island, and `connect` then reaches
+   * that island.
+   * @param format what `work` prints: `text`, `json`, or `lines` of JSON
    */
   protected async onIslands(form: string, part: () => Promise<void>): Promise<void> {
     if (!this.input.typed.has("all-islands")) return await part();

@@ -1,3 +1,4 @@
+/** `lockd bench`: its options and its output. The benchmark itself is in client/admin. */
 import { isIPv4 } from "node:net";
 import { UsageError } from "../api/usage-error.ts";
 import {
@@ -133,7 +134,7 @@ export function benchJson({ place, clients, seconds, baselines, measures }: Benc
     place,
     clients,
     seconds,
-    // The released name of the baselines.
+    // `place` and `yardsticks` are the released names of the location and the baselines.
     yardsticks: baselines.map(({ name, load }) => ({ name: jsonName(name), ...loadJson(load) })),
     measures: measures.map((measure) => ({
       name: measure.name,

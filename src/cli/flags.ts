@@ -165,7 +165,7 @@ export const leaseOnlyFlags = {
   key: Flags.string({ char: "k", description: "the key [env: LOCKD_CLIENT_KEY]" }),
 } as const;
 
-/** Data is given as text or as a file, under the same letters everywhere. */
+/** `--data` and `--file`, with the same short forms in every command. */
 export const dataFlags = (what: string) => ({
   data: Flags.string({ char: "d", description: `${what} as text` }),
   file: Flags.string({ char: "f", description: `file with ${what}, - for stdin` }),

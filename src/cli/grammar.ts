@@ -1,6 +1,7 @@
 /**
- * The grammar that all commands share. Scripts are written for getopt and Go's pflag, which take
- * more than oclif's parser does, so a command line is first rewritten into a form that it knows.
+ * Adapts oclif's parser. Scripts are written for getopt and Go's pflag, which accept more than
+ * oclif does, so a command line is first rewritten into a form that oclif knows. Its parse errors
+ * are then reworded.
  */
 
 import type { Interfaces } from "@oclif/core";
@@ -25,21 +26,28 @@ interface Token {
   readonly follows?: string | undefined;
 }
 
-/** Left empty, these would pick another key, place or file. Other flags are their command's. */
+/**
+ * Flags that must not be empty, because a default would select another key, target or file.
+ * Commands check their other flags themselves.
+ */
 const neverEmpty = /^(key|queue|server|store|context|island|config|file)$/;
 
-/** Arguments that are data. */
+/** Arguments that hold data, and so may be empty. */
 const mayBeEmpty = /^(payload|mutation)$/;
 
-/** Of other flags the last one counts, so that a command line can override an alias. */
+/**
+ * Flags that may appear only once. For all others the last value wins, so that a command line can
+ * override an alias.
+ */
 const onlyOnce: ReadonlySet<string> = new Set(["key", "queue", "data", "file"]);
 
 /** Their values are free text, which may look like a flag: `--reason "-bash: not found"`. */
 const freeText: ReadonlySet<string> = new Set(["data", "reason"]);
 
 /**
- * Arguments first, then each flag as `--name` or `--name=value`, then `--` and the rest unchanged.
- * What is no flag of the command is left for the parser to refuse. @throws UsageError
+ * Normalizes a command line: arguments first, then each flag as `--name` or `--name=value`, then
+ * `--` and the rest unchanged. Unknown flags are left for the parser to refuse.
+ * @throws UsageError
  */
 export function plainWords(words: readonly string[], grammar: Grammar): string[] {
   const own = ownWords(words);
@@ -78,7 +86,10 @@ function isRepeatable(flag: Interfaces.FlagInput[string] | undefined): boolean {
   return flag?.type === "option" && flag.multiple === true;
 }
 
-/** A repeatable flag takes the words behind it too, unless the command lacks them as arguments. */
+/**
+ * Assigns the words after a repeatable flag to that flag, unless the command needs them as
+ * arguments.
+ */
 function withLists(tokens: readonly Token[], { args }: Grammar): Token[] {
   const [first, arg] = Object.entries(args)[0] ?? [];
   const isGiven = tokens.some((one) => (one.name ? one.name === first : !one.follows));
@@ -102,7 +113,7 @@ function tokensOf(words: readonly string[], flags: Grammar["flags"]): Token[] {
   for (let word = left.shift(); word !== undefined; word = left.shift()) {
     const found = flagIn(word, flags);
     if (found === undefined) {
-      // Every command has `--json`; scripts also ask for it as they do where there are more forms.
+      // Accept `--output json` for `--json`, even in commands that have no `--output` flag.
       const isApart = /^(--output|-o)$/.test(word) && left[0] === "json";
       if (isApart) left.shift();
       if (isApart || /^(--output=|-o=?)json$/.test(word)) {
@@ -125,7 +136,10 @@ function tokensOf(words: readonly string[], flags: Grammar["flags"]): Token[] {
   return tokens;
 }
 
-/** Takes the next word. A flag there means that an unquoted variable was empty. */
+/**
+ * Takes the next word as a flag's value. If that word is a flag itself, an unquoted shell variable
+ * was probably empty.
+ */
 function valueIn(left: string[], name: string, flags: Grammar["flags"]): string {
   const word = left.shift();
   const next = word === undefined ? undefined : flagIn(word, flags);

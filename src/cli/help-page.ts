@@ -1,4 +1,7 @@
-/** Finds the help pages, which the build writes in advance (scripts/help-pages.ts). */
+/**
+ * Finds the help pages, which the build writes in advance (scripts/help-pages.ts), and suggests a
+ * command for a mistyped one.
+ */
 import { existsSync, fstatSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { nearest } from "../api/nearest.ts";
@@ -10,7 +13,7 @@ export const helpSubjects = {
   "exit-codes": "What each exit code means",
 } as const;
 
-/** Stands in a page for the folder of the manual, which depends on where lockd is installed. */
+/** A placeholder for the folder of the manual, which depends on where lockd is installed. */
 export const manualFolder = "<docs>";
 
 /**

@@ -41,7 +41,10 @@ export async function launch(given: readonly string[], root: string): Promise<vo
   }
 }
 
-/** Every user of the machine can read a command line, until the process's title overwrites it. */
+/**
+ * Hides secrets from `ps`: every user can read a command line until the process title overwrites
+ * it.
+ */
 function hideSecrets(words: readonly string[]): void {
   const shown = words.map((word, at) =>
     /^--azure-(key|sas-token)$/.test(words[at - 1] ?? "") ? "***" : withoutSecrets(word),

@@ -68,7 +68,8 @@ export function queryInput(flags: Given<typeof queryFlags>, selectors: readonly 
   if (flags.all === true && given !== undefined) {
     throw new UsageError("--all and --limit cannot be combined");
   }
-  // A file passes for a complete copy, and nobody reads the notes of a nightly job.
+  // Files get all rows by default: users take them for complete, and nobody reads the notes of a
+  // nightly job.
   const isKept = flags.directory !== undefined || (flags.file ?? "-") !== "-";
   const limit = parseWhole(given ?? "0", "--limit", 0);
   const rowsMax = limit || (isKept || flags.all ? Number.POSITIVE_INFINITY : rowsDefault);
@@ -79,7 +80,7 @@ export function queryInput(flags: Given<typeof queryFlags>, selectors: readonly 
     engine: firstGiven(flags.engine),
     refresh: firstGiven(flags.refresh),
   };
-  // Whoever asks for a few rows knows that there may be more.
+  // A user who sets a small limit expects more rows, and needs no note about them.
   return { request, documents, rowsMax, wantsAll: isKept || rowsMax >= rowsDefault };
 }
 

@@ -43,8 +43,9 @@ export function waitSecondsOf(flags: WaitFlags, byDefault: string): number {
 }
 
 /**
- * For a command that has an older flag for the same, such as `--idle-exit`: the wait as that flag's
- * value, undefined for no limit. @throws UsageError
+ * Converts the wait flags to the value of an equivalent flag, such as `--idle-exit`; undefined for
+ * no limit.
+ * @throws UsageError if both are passed
  */
 export function waitAs(name: string, older: string | undefined, flags: WaitFlags) {
   if (flags.wait === undefined && flags.block === undefined && !flags["no-wait"]) return older;

@@ -53,7 +53,7 @@ export default class Acquire extends BaseCommand {
     const input = atTxnPlace(this.input, firstGiven(flags["txn-id"], env.LOCKD_CLIENT_TXN_ID));
     const connection = await this.connect(input);
     const txn = await acquireTxn(flags, env, connection, call);
-    // The place of a transaction counts no longer than the transaction.
+    // The target that `txn begin` exported applies only while that transaction lasts.
     const isOver = input !== this.input && atTxnPlace(this.input, txn.txnId) === this.input;
     const { lockd, mode } = isOver ? await this.connect() : connection;
     const { txnId, txnLocal, island } = txn;

@@ -67,7 +67,7 @@ export default class Backup extends BaseCommand {
     if (toFile) await writeOut(text);
     else noteLines(text);
     const location = locationText(mode);
-    // Beside a piped backup, the JSON has stderr to itself.
+    // When the backup goes to stdout, the JSON goes to stderr and must be alone there.
     if (toFile || !flags.json) for (const line of backupWarnings(end, location)) note(line);
     refuseIncomplete(end);
   }

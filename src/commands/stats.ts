@@ -21,7 +21,8 @@ export default class Stats extends BaseCommand {
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(Stats);
     const address = queueInput(flags, args.queue, process.env);
-    // A queue that is named may be one of the same name at the shell's usual place.
+    // A named queue is looked up at the shell's usual target, not where the last message was
+    // dequeued.
     const isNamed = (args.queue ?? flags.queue) !== undefined;
     const messageId = isNamed ? undefined : process.env.LOCKD_QUEUE_MESSAGE_ID;
     await this.onIslands(formOf(flags), async () => {

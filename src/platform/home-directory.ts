@@ -96,7 +96,7 @@ function homeOf(text: string, env: NodeJS.ProcessEnv): string {
   return requireHome(homeDirectory(env, inside || undefined));
 }
 
-/** Why the store in the home directory may not be the one that the user has in mind. */
+/** A warning if the default store is probably not the one that the user means, as under sudo. */
 export function doubtAboutHome(env: NodeJS.ProcessEnv): string | undefined {
   const home = env.LOCKD_CONFIG_DIR ? undefined : homeDirectory(env);
   if (home === undefined) return undefined;

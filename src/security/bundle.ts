@@ -7,7 +7,7 @@ import { isDescriptorOf, type StorageKeys, storageKeysIn, storageLabels } from "
 export const denylistLabel = "LOCKD DENYLIST";
 
 interface BundleSource {
-  /** The file's path, or whatever else tells the user which bundle is meant. */
+  /** The file's path, or another name for the bundle in messages. */
   readonly source: string;
   /** All blocks, unknown ones too, so that a rewrite can keep them. */
   readonly blocks: readonly PemBlock[];

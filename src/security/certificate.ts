@@ -60,7 +60,7 @@ export function shareAName(cas: readonly X509Certificate[]): boolean {
   return cas.some((one) => cas.some((ca) => ca.subject === one.subject && !ca.raw.equals(one.raw)));
 }
 
-/** The roles that the URIs name, each with the name behind it. */
+/** The roles in the URIs, each with the name that follows it. */
 export function rolesOf(uris: readonly string[]): readonly { role: Role; name: string }[] {
   return uris.flatMap((uri) => {
     const [, host, role, name = ""] = /^(\w+:\/\/\w+)\/(sdk|tc|server)\/(.+)$/.exec(uri) ?? [];

@@ -1,4 +1,4 @@
-/** What a client takes from its bundle. */
+/** Reads the credentials of a client from its bundle: TLS options, identity and rights. */
 
 import type { BundleOptions, Credentials } from "../api/credentials.ts";
 import { LockdConfigError } from "../api/errors.ts";

@@ -28,8 +28,8 @@ export function pastedSerial(text: string): string | undefined {
 }
 
 /**
- * `#` begins a comment, but may also be part of an owner. `2026 #7/CN=worker#2f1c9a` can be read
- * both ways, and revokes both serials rather than the wrong one alone.
+ * The serials in a line. `#` begins a comment, but may also be part of an owner. `2026
+ * #7/CN=worker#2f1c9a` is ambiguous, so both serials are revoked rather than only the wrong one.
  */
 function serialsInLine(text: string): string[] {
   const line = text.trim();

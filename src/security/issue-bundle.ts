@@ -175,8 +175,8 @@ function serverKeys(ofCa: StorageKeys, ofServer: readonly RootKey[]): StorageKey
 }
 
 /**
- * Which other CAs of the old bundle the new one trusts. If the old bundle already had the issuer,
- * the others are there for a CA rotation, and stay. If the issuer is new to it, they are dropped,
+ * Decides which other CAs of the old bundle the new one trusts. If the old bundle already had the
+ * issuer, the others are there for a CA rotation and are retained. Otherwise they are dropped,
  * because their keys may have leaked.
  */
 function otherCas(certificates: readonly X509Certificate[], issuer: X509Certificate) {

@@ -109,7 +109,10 @@ function publicKeyOf(key: KeyObject): x509.PublicKey {
   return new x509.PublicKey(new Uint8Array(der));
 }
 
-/** Positive and below 2^62, so that programs that keep a serial in 64 signed bits can. */
+/**
+ * A random serial, positive and below 2^62, so that it fits programs that use a signed 64-bit
+ * integer.
+ */
 function newSerial(): string {
   const serial = (randomBytes(8).readBigUInt64BE() >> 2n) | (1n << 60n);
   return serial.toString(16);

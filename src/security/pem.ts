@@ -10,7 +10,7 @@ export interface PemBlock {
 
 const base64 = /^(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$/;
 
-/** `source` is the file's path, or whatever else tells the user which bundle is meant. */
+/** `source` is the file's path, or another name for the bundle in messages. */
 export function invalidBundle(source: string, problem: string, cause?: unknown): LockdConfigError {
   return new LockdConfigError("invalid_bundle", `${source}: ${problem}`, { cause });
 }
@@ -52,7 +52,7 @@ function textOf(content: string | Uint8Array, source: string): string {
   }
   try {
     const text = lenientText(content, source);
-    // Remarks between blocks mean nothing, whatever their encoding; but a block must not be missed.
+    // Text between blocks may be in any encoding, but a bad encoding must not hide a block.
     const isSuspect = (line: string): boolean =>
       /-\0+-/.test(line) || (line.includes("\ufffd") && /-----(BEGIN|END)/.test(line));
     return text.split("\n").some(isSuspect) ? readText(content, source) : text;

@@ -13,7 +13,7 @@ export interface RootKey {
 export interface StorageKeys {
   /** Encrypts all new data. */
   readonly active: RootKey;
-  /** Only decrypt data that was written before a rotation. */
+  /** These keys only decrypt data that was written before a rotation. */
   readonly retired: readonly RootKey[];
 }
 

@@ -20,7 +20,10 @@ export async function serverPlaces(flags: { config?: string | undefined }, env: 
   return placesIn(readSettings({ flags: {}, env, config }), env);
 }
 
-/** Returns functions, because a default path needs a home directory, which not every user has. */
+/**
+ * The paths in a server's settings. Each is a function, because a default path needs a home
+ * directory, which not every user has.
+ */
 export function placesIn(settings: SettingValues, env: NodeJS.ProcessEnv) {
   const set = (name: SettingName): string | undefined => {
     const text = settings[name].text.trim();

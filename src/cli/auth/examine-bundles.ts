@@ -113,7 +113,10 @@ export async function verifyBundles(wanted: BundleFamily | undefined, flags: Exa
   return passed ? 0 : exitCodes.verifyFailed;
 }
 
-/** A client's machine has no server bundle; its bundle is then checked by itself. */
+/**
+ * What the server admits; undefined on a client's machine, which has no server bundle. Client
+ * bundles are then checked by themselves.
+ */
 function admissionFor(given: string | undefined, places: ServerPlaces) {
   const file = places.bundle(given);
   if (given !== undefined || existsSync(file)) return admissionOf(file, places);

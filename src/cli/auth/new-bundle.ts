@@ -26,10 +26,10 @@ import { type FormFlags, note, writeResult } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
 import { placeOf } from "./bundle-places.ts";
 
-/** The limit of X.509. */
+/** X.509 allows no longer common name. */
 const commonNameLengthMax = 64;
 
-/** Certificates count in seconds. */
+/** A certificate's validity has a resolution of one second. */
 const validForMsMin = 1_000;
 
 export function newFlags(kind: BundleKind) {
@@ -83,7 +83,8 @@ export function hostsOf(given: readonly string[] = []): string[] {
 function hostOf(text: string): string {
   const address = text.replace(/^\[(.*)\]$/, "$1");
   if (isIP(address) === 4) return address;
-  // The short form has no IPv4 part, which the certificate library cannot read.
+  // URL parsing rewrites `::ffff:1.2.3.4` in hex, because the certificate library cannot read the
+  // dotted part.
   if (isIP(address) === 6 && !address.includes("%"))
     return domainToASCII(`[${address}]`).slice(1, -1);
   const name = /[/:?#\\]/.test(text) ? "" : domainToASCII(text);

@@ -1,4 +1,6 @@
-/** The data that each probe collects; `judge.ts` turns it into a verdict. */
+/**
+ * The probes of `lockd check`. Each collects metrics, which `verdict.ts` compares with thresholds.
+ */
 import { hostname } from "node:os";
 import { islandProblems, islandsSummary, quorumOf } from "../../api/island-health.ts";
 import type { StatusResult } from "../../api/keys.ts";
@@ -130,7 +132,8 @@ export async function serverFacts(
   if (write) await takeAndGiveBack(lockd, address, call);
   else await lockd.status(address, call);
   const latencyMs = performance.now() - startedAt;
-  // A certificate that may read all but some namespaces cannot name them.
+  // A certificate with exceptions to its wildcard claim lists no namespaces, so use the default
+  // one.
   const namespaces = readable?.length === 0 ? [first.namespace] : undefined;
   const overview = await lockd.observation.overview({ limit: 0, namespaces }, call);
   const { mode, draining, version, uptimeMs, counts, trouble } = overview;
@@ -203,7 +206,7 @@ export async function txnFacts(lockd: Lockd, call: LockdCall): Promise<CheckFact
 
 export const islandMetrics = ["answering", "voters", "members", "in-doubt", "lag", "term"] as const;
 
-/** The islands as the server that answers sees them. */
+/** The health of the cluster, as the queried server sees it. */
 export async function islandFacts(lockd: Lockd, call: LockdCall): Promise<CheckFacts> {
   const status = await lockd.islands.status({}, call);
   const findings = islandProblems(status).map(

@@ -13,7 +13,7 @@ import {
   writtenRest,
 } from "./command-line.ts";
 
-/** A slower answer is of no use to someone who has just pressed Tab. */
+/** Slower completions are of no use to someone who has just pressed Tab. */
 const liveNamesMsDefault = 150;
 
 /** Time limit for looking up names; `LOCKD_COMPLETION_TIMEOUT` raises it for distant servers. */

@@ -36,7 +36,7 @@ export async function liveNames(
   }
   const { lockd, credentials } = await connect(input);
   try {
-    // Only a certificate for all namespaces may ask for their names.
+    // Listing namespaces needs rights on all of them, so offer those that the certificate names.
     const readable = source === "namespace" ? credentials?.readable : undefined;
     if (readable !== undefined) return readable;
     return (await fetchNames(lockd, question, env, limitMs)).slice(0, candidatesMax);

@@ -16,7 +16,7 @@ import { type ConnectInput, islandNames, type Mode } from "./mode.ts";
 
 type ClientRole = Exclude<Role, "server">;
 
-/** How the files of each role begin, as `lockd auth new` names them. */
+/** The file name prefix of each role, as `lockd auth new` writes it. */
 const prefixes: Readonly<Record<ClientRole, string>> = { sdk: "client", tc: "tc-client" };
 
 const variable = "LOCKD_CLIENT_BUNDLE";
@@ -25,7 +25,7 @@ export interface FoundBundle {
   readonly credentials: Credentials | undefined;
   /** The flag, variable or key that names it, or `discovery`. */
   readonly source: string;
-  /** Why files that discovery looked at were passed over. */
+  /** Why discovery skipped some files. */
   readonly problems: readonly string[];
 }
 
@@ -56,7 +56,10 @@ export function findClientBundle(
   throw new LockdError("no_client_bundle", `${file} (${source}) is ${kind}; ${next}`);
 }
 
-/** A client bundle that is exported or configured for all commands must not hide the TC's. */
+/**
+ * For commands that coordinate transactions: the TC client bundle to present instead of an ordinary
+ * client bundle that was exported or configured for all commands.
+ */
 function coordinatorsBundle(
   { env, takesTcBundle, needsTcBundle }: ConnectInput,
   config: LoadedConfig,
@@ -79,7 +82,10 @@ function configuredBundle(config: LoadedConfig, key: string, env: NodeJS.Process
   return { file, source: `client.${key}` };
 }
 
-/** The island of the config file whose bundle the environment holds beside a server. */
+/**
+ * The island of the config file whose bundle is exported in the environment, together with a
+ * server.
+ */
 function exportedIsland(env: NodeJS.ProcessEnv, config: LoadedConfig): string | undefined {
   if (!env.LOCKD_CLIENT_SERVER || !env[variable]) return undefined;
   return islandNames(config).find(
@@ -92,7 +98,10 @@ function isExported(env: NodeJS.ProcessEnv, config: LoadedConfig): boolean {
   return addedNames(env).includes(variable) || exportedIsland(env, config) !== undefined;
 }
 
-/** A bundle that is configured together with the server goes before the environment's. */
+/**
+ * The bundle that a flag, a context, an island, the environment or the config file names. A bundle
+ * that is configured together with the server takes precedence over the environment's.
+ */
 export function namedBundle(input: ConnectInput, config: LoadedConfig, mode: Mode) {
   const { flags, env, takesTcBundle } = input;
   const { context } = config;
@@ -106,7 +115,7 @@ export function namedBundle(input: ConnectInput, config: LoadedConfig, mode: Mod
   const ofIsland = (key: string) =>
     island === undefined ? undefined : configured(`islands.${island}.${key}`);
   const ofContext = given(context?.settings.bundle, `context ${context?.name}`);
-  // What an earlier `acquire` or an enclosing `run` exported is not meant for every island.
+  // A bundle that an earlier `acquire` or an enclosing `run` exported is for that server only.
   const isOfOtherServer = leavesExports(input, config, mode) && isExported(env, config);
   return (
     given(flags.bundle, "--bundle") ??
@@ -121,8 +130,9 @@ export function namedBundle(input: ConnectInput, config: LoadedConfig, mode: Mod
 }
 
 /**
- * The one bundle of the first role that has any in the directory. A user's bundle without any URI,
- * from another CA's tools, counts only if there is no proper one. @throws UsageError for several
+ * Searches a directory for a bundle, trying the roles in order. A bundle without any URI, as other
+ * CA tools issue them, counts only if there is none with the role.
+ * @throws UsageError if several fit
  */
 export function discoverBundle(
   directory: string | undefined,
@@ -159,8 +169,8 @@ export function isTcBundle({ uris }: Credentials): boolean {
 }
 
 /**
- * The one TC client bundle of the same CA as a client bundle, beside it or else in `directory`.
- * Another CA's would be meant for another island.
+ * Finds the single TC client bundle that has the same CA as `client`, beside that file or else in
+ * `directory`. A bundle of another CA would be meant for another island.
  */
 export function tcBundleFor(client: Credentials, directory?: string): Credentials | undefined {
   for (const place of [path.dirname(client.source), ...(directory ? [directory] : [])]) {

@@ -1,4 +1,6 @@
-/** What `--verbose` and `--log-level` tell about the way to a store or server. */
+/**
+ * The log of `--verbose` and `--log-level`: which store or server a command uses, and its retries.
+ */
 
 import { appendFileSync } from "node:fs";
 import { reasonOf, UsageError } from "../../api/usage-error.ts";

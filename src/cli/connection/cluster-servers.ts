@@ -26,7 +26,9 @@ export function endpointInput(text: string, flag: string): string {
   throw new UsageError(`${flag} "${withoutSecrets(text)}" must be ${endpointRule}`);
 }
 
-/** An operator's question fails soon, and a bundle that may coordinate is preferred. */
+/**
+ * The defaults of `tc` commands: fail fast, try endpoints in order, and prefer a TC client bundle.
+ */
 function forOperator(input: ConnectInput): ConnectInput {
   const { flags, typed } = input;
   const shuffle = typed.has("endpoint-shuffle") && flags["endpoint-shuffle"] === true;
@@ -71,7 +73,7 @@ export async function clusterInput(given: ConnectInput, flags: ReachFlags): Prom
   throw new UsageError("name a server with --endpoint, --server, --island or --context");
 }
 
-/** As {@link clusterInput}, with the certificate by which this machine's server is known. */
+/** As {@link clusterInput}, but presents the server bundle of this machine. */
 export async function serverInput(given: ConnectInput, flags: ReachFlags): Promise<ConnectInput> {
   if (given.typed.has("bundle")) {
     throw new UsageError("this command speaks for a server; name its bundle with --server-bundle");

@@ -34,7 +34,7 @@ export async function loadConfig(
 }
 
 function readText(file: string, mustExist: boolean): string | undefined {
-  // A link that leads nowhere counts: its target may be on a disk that is not mounted.
+  // A dangling symbolic link counts as a config file: its target may be on an unmounted disk.
   const found = orUndefined(() => statSync(file)) ?? orUndefined(() => lstatSync(file));
   if (!mustExist && !found?.isFile() && !found?.isSymbolicLink()) return undefined;
   let bytes: Uint8Array;
@@ -51,7 +51,7 @@ async function parseConfig(file: string, text: string): Promise<Record<string, u
   const { parseYaml } = await import("../input/yaml-json.ts");
   const { yaml, document } = await parseYaml(text, `the config file ${file}`);
   yaml.visit(document, {
-    // `namespace: 2024.10` is a name, and another one than 2024.1.
+    // Keep the text of `namespace: 2024.10`; as a number it would become 2024.1.
     Pair: (_, { key, value }) => {
       const isNumber = yaml.isScalar(value) && typeof value.value === "number";
       if (isNumber && String(key).endsWith("namespace")) value.value = value.source;
@@ -85,12 +85,12 @@ export function clientValue(config: LoadedConfig, dotted: string): string | unde
   return textOf(at);
 }
 
-/** The environment variable of a server key. */
+/** The environment variable of a server setting. */
 export function variableOf(key: string): string {
   return `LOCKD_${key.toUpperCase().replaceAll("-", "_")}`;
 }
 
-/** A server key at the top level. */
+/** A server setting, from the top level of the file. */
 export function serverValue(config: LoadedConfig, key: string): string | undefined {
   return textOf(config.values[key]);
 }

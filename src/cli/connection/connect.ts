@@ -1,4 +1,4 @@
-/** Chooses how a command reaches a key: inline, a server, or an island. */
+/** Opens the connection of a command: to a store in this process (inline), or to servers. */
 
 import type { Credentials } from "../../api/credentials.ts";
 import type { Lockd } from "../../api/lockd.ts";
@@ -30,9 +30,11 @@ export interface Connection {
   readonly credentials?: Credentials | undefined;
   /** True while this process accesses the store directly, not through a server that owns it. */
   readonly worksInline: () => boolean;
-  /** True if another server, or this process, may go on when a server is lost. */
+  /** True if another server, or this process, can take over when a server is lost. */
   readonly mayFailOver?: boolean;
-  /** As configured for a server, for callers that repeat a call themselves. */
+  /**
+   * The configured number of retries against a server, for callers that retry a call themselves.
+   */
   readonly failureRetries?: number | undefined;
 }
 
@@ -62,7 +64,10 @@ export async function connect(input: ConnectInput): Promise<Connection> {
   return { lockd, mode: used, credentials, mayFailOver, failureRetries, worksInline: () => false };
 }
 
-/** `serve --bootstrap` writes `store: mem://`, which is meant for the server alone. */
+/**
+ * Warns when an inline command picks up `store: mem://` from the config file. `serve --bootstrap`
+ * writes that for the server alone.
+ */
 function noteServersMemory(input: ConnectInput, config: LoadedConfig, storeUrl: string): void {
   if (!/^mem/i.test(storeUrl) || ownStoreUrl(input, config) !== undefined) return;
   note(
@@ -72,8 +77,9 @@ function noteServersMemory(input: ConnectInput, config: LoadedConfig, storeUrl: 
 }
 
 /**
- * Whoever types a client bundle and chooses no store has forgotten the server, and would get a lock
- * that excludes nobody there. @throws UsageError
+ * Handles a client bundle in inline mode. Without an explicit store, the user has probably
+ * forgotten `--server`, and would get a local lease that excludes none of the server's clients.
+ * @throws UsageError
  */
 function noteClientBundle(input: ConnectInput, config: LoadedConfig, file: string): void {
   const what = `${plainText(file)} is a client bundle`;
@@ -93,7 +99,7 @@ async function openInline(
   const { locationOf } = await import("../../storage/store-place.ts");
   const keys = await inlineKeys(input, config);
   const { encryption, ignored } = keys;
-  // A wrong URL shows with the first call.
+  // An invalid URL is reported by the first call.
   const place = await locationOf(mode.storeUrl).catch(() => undefined);
   const shared =
     place?.kind === "log"

@@ -38,7 +38,7 @@ export type Context = Readonly<Partial<Record<ContextSetting, string>>>;
 export interface ContextFile {
   readonly current: string | undefined;
   readonly contexts: ReadonlyMap<string, Context>;
-  /** The file's JSON, so that members unknown to this version are written back. */
+  /** The file's JSON, so that fields unknown to this version are written back. */
   readonly json?: Readonly<Record<string, unknown>>;
 }
 
@@ -57,7 +57,8 @@ export function readContexts(env: NodeJS.ProcessEnv): ContextFile {
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
     if (code === "ENOENT" || code === "ENOTDIR") return none;
-    // Another user's home, as after `su -m`; a store or server that is named needs nothing of it.
+    // `HOME` is another user's, as after `su -m`. A command that names its store or server must
+    // still work.
     if (isClosed(path.dirname(path.dirname(file)))) return none;
     const wayOut = code === "EACCES" ? "; if they are another user's, set HOME to your own" : "";
     throw new UsageError(`the contexts in ${file} cannot be read: ${message}${wayOut}`, error);

@@ -1,4 +1,7 @@
-/** Variables that let the commands of a shell, or of a child process, connect as this one did. */
+/**
+ * Exports connection settings, so that later commands of a shell, or a child process, reach the
+ * same target: the same store or server.
+ */
 
 import path from "node:path";
 import { withoutToken } from "../../platform/text.ts";
@@ -9,14 +12,14 @@ import type { ConnectInput, Mode, Variables } from "./mode.ts";
 
 type Env = NodeJS.ProcessEnv;
 
-/** Lists the variables that lockd set where the user had none, so that it can take them back. */
+/** Lists the variables that lockd set where the user had none, so that `release` can unset them. */
 export const addedVariable = "LOCKD_CLIENT_ADDED";
 
 export function addedNames(env: Env): readonly string[] {
   return env[addedVariable]?.match(/\bLOCKD_\w+/g) ?? [];
 }
 
-/** True if an island or context is named that is not the server of the environment. */
+/** True if the command selects an island or context other than the server in the environment. */
 export function leavesExports(
   { env }: ConnectInput,
   { context }: LoadedConfig,
@@ -26,9 +29,9 @@ export function leavesExports(
   return mode.island !== undefined || mode.source === `--context ${context?.name}`;
 }
 
-/** The variables, and the list of those among them that are new to this environment. */
+/** Adds `LOCKD_CLIENT_ADDED`, which lists those of the variables that this environment lacks. */
 export function handedOff(given: Variables, env: Env): Variables {
-  // Bundles are found in the config directory, also after a `cd`.
+  // Make the config directory absolute, so that its bundles are still found after a `cd`.
   const { LOCKD_CONFIG_DIR: directory = "" } = env;
   const isRelative = /^[^~]/.test(directory) && !path.isAbsolute(directory);
   const variables = isRelative ? { ...given, LOCKD_CONFIG_DIR: path.resolve(directory) } : given;
@@ -37,7 +40,7 @@ export function handedOff(given: Variables, env: Env): Variables {
   return { ...variables, [addedVariable]: [...addedNames(env), ...added].join(",") };
 }
 
-/** True if the command line says where to go, or how: the next command would not know it. */
+/** True if the command line has connection flags, which the shell's next command would lack. */
 export function namesPlace({ typed }: ConnectInput): boolean {
   const flags = ["server", "store", "island", "context", "inline", "config", "bundle"];
   return [...flags, "disable-mtls"].some((flag) => typed.has(flag));
@@ -45,7 +48,10 @@ export function namesPlace({ typed }: ConnectInput): boolean {
 
 type Subject = "QUEUE" | "BEGUN";
 
-/** Holds the id of the message or transaction that the other variables are about. */
+/**
+ * The variable with the id of the message (`QUEUE`) or transaction (`BEGUN`) to which an exported
+ * target applies. `PLACE_OF` is its released name.
+ */
 export const placeOfVariable = (subject: Subject): string => `LOCKD_${subject}_PLACE_OF`;
 
 function variablesOf(subject: Subject) {
@@ -62,7 +68,7 @@ export const queuePlaceNames: readonly string[] = [
   ...Object.values(variablesOf("QUEUE")),
 ];
 
-/** Exports a place that the command line names, in place of an earlier one. */
+/** Shell lines that export the target named on the command line, replacing any earlier one. */
 export function keptPlaceLines(subject: Subject, id: string, input: ConnectInput, mode: Mode) {
   if (!namesPlace(input)) return "";
   const variables = variablesOf(subject);

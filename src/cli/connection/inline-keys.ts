@@ -17,7 +17,7 @@ interface InlineKeys {
 }
 
 /**
- * `LOCKD_CLIENT_BUNDLE` and `client.bundle` are for servers and are not looked at.
+ * Ignores `LOCKD_CLIENT_BUNDLE` and `client.bundle`, which are for connecting to servers.
  * @throws UsageError, invalid_bundle
  */
 export async function inlineKeys(
@@ -33,12 +33,15 @@ export async function inlineKeys(
   const [named] = [encryption.bundle ?? []].flat();
   const keys = { encryption, ignored: bundle === undefined ? file : undefined };
   if (named === undefined || encryption.disabled === true) return { ...keys, variables: {} };
-  // Whoever reads the variable expands `~` and `$VAR`.
+  // Leave `~` and `$VAR` alone; the command that reads the variable expands them.
   const anywhere = /^[~$]/.test(named) ? named : path.resolve(named);
   return { ...keys, variables: { LOCKD_BUNDLE: anywhere } };
 }
 
-/** A client bundle, as in a shell alias, must not hide the server bundle of the settings. */
+/**
+ * True if the file can supply storage keys. A client bundle, perhaps from a shell alias, must not
+ * override the server bundle of the settings.
+ */
 async function isServerBundle(file: string): Promise<boolean> {
   const { parseCaBundle, parseServerBundle } = await import("../../security/bundle.ts");
   const { readBundleFile } = await import("../../security/bundle-file.ts");

@@ -43,7 +43,7 @@ export class IslandNames {
   }
 
   /**
-   * @param seen `asked` are the endpoints at which `status` was asked, perhaps through a proxy
+   * @param view `queried` holds the endpoints that `status` was requested from, perhaps a proxy's
    */
   static async of(
     input: ConnectInput,
@@ -53,7 +53,8 @@ export class IslandNames {
     const islands = status.islands.map(({ backendHash, endpoint }) => {
       return { backendHash, endpoints: endpoint === undefined ? [] : [endpoint] };
     });
-    // Several endpoints may be of several islands, and any may have answered.
+    // With several endpoints it is unknown which one responded, and they may be of different
+    // islands.
     const urls = urlsOf(asked);
     const own = { backendHash: status.backendHash, endpoints: urls.length === 1 ? urls : [] };
     const all = [...islands, own, ...others].filter(({ backendHash }) => backendHash !== "");
@@ -79,7 +80,9 @@ export class IslandNames {
     return name === undefined ? endpoint : `${name} (${endpoint})`;
   }
 
-  /** Puts names into a text of a server's, which knows islands by hash and endpoint only. */
+  /**
+   * Replaces the hashes and endpoints in a server's message by the user's names for the islands.
+   */
   inText(text: string): string {
     const mention = /island ([\da-f]{12})\b(?: \(https?:[^\s)]+\))?|https?:\/\/[^\s,;)]+/g;
     return text.replace(mention, (found, short: string | undefined) => {
@@ -90,9 +93,9 @@ export class IslandNames {
   }
 
   /**
-   * The hash for a name, an endpoint, a hash or its beginning; undefined if nothing fits. An island
-   * whose name gives no known endpoint is asked.
-   * @throws UsageError when several fit, or that island does not tell; transport errors
+   * The backend hash for a name, an endpoint, a hash or a hash prefix; undefined if nothing
+   * matches. If a named island has no known endpoint, its server is asked for the hash.
+   * @throws UsageError when several match, or that server does not report it; transport errors
    */
   async find(text: string, input: ConnectInput): Promise<string | undefined> {
     const named = this.#named.find(({ name }) => name === text);

@@ -32,24 +32,30 @@ export interface ConnectInput {
   readonly needsTcBundle?: boolean | undefined;
   /** True for long-running commands, which make many calls and so may open a WebSocket. */
   readonly stays?: boolean;
-  /** When every call that may be repeated is: always, only with `--retries`, or (unset) never. */
+  /**
+   * When the client retries every call that is safe to repeat: always, only if a retry count is
+   * configured, or (unset) never.
+   */
   readonly insists?: "always" | "if-asked" | undefined;
   /** Presented in place of any bundle that is named or found. */
   readonly credentials?: Credentials | undefined;
-  /** Completes the credentials before they are used. */
+  /** Adjusts the credentials before they are used, for example to trust more CAs. */
   readonly present?: (found: Credentials) => Credentials;
 }
 
 export type Mode = {
   readonly source: string;
-  /** What another process needs besides the place to connect as we did; set by `connect`. */
+  /**
+   * The variables that another process needs, besides the target, to connect the same way; set by
+   * `connect`.
+   */
   readonly variables?: Variables;
 } & (
   | { readonly kind: "inline"; readonly storeUrl: string }
   | { readonly kind: "server"; readonly endpoints: string; readonly island?: string }
 );
 
-/** Handed on after `--inline`: `LOCKD_CLIENT_STORE` then wins over a configured server. */
+/** Exported after `--inline`: `LOCKD_CLIENT_STORE` then wins over a configured server. */
 export const inlineVariable = "LOCKD_CLIENT_INLINE";
 
 /** Loads the config file and the active context. @throws UsageError */
@@ -64,7 +70,7 @@ export async function clientConfig({ flags, typed, env }: ConnectInput): Promise
   return { ...config, context: isContext ? activeContext(island, env) : context };
 }
 
-/** The server's setting holds without a server too. @throws UsageError */
+/** The server's `max-ttl` setting, which applies inline too. @throws UsageError */
 export function maxTtlSecondsOf(env: NodeJS.ProcessEnv, config: LoadedConfig): number | undefined {
   const text = firstGiven(env.LOCKD_MAX_TTL, serverValue(config, "max-ttl"));
   return text === undefined ? undefined : parseTtlSeconds(text, "LOCKD_MAX_TTL or max-ttl");
@@ -153,7 +159,10 @@ function inlineMode(input: ConnectInput, config: LoadedConfig, source: string): 
   return inline(storeUrl ?? defaultStoreUrl(input.env), source, input.env);
 }
 
-/** The store that anything but the server's key in the config file names. */
+/**
+ * The store that is named anywhere except by the config file's `store`, which is the server's
+ * setting.
+ */
 export function ownStoreUrl(
   { flags, env }: ConnectInput,
   config: LoadedConfig,

@@ -22,7 +22,10 @@ export interface NamedIsland {
   readonly hasBundle: boolean;
 }
 
-/** The config file's first; a context of the same name, or without a place, is left out. */
+/**
+ * The islands of the config file, then the contexts. A context is skipped if an island has its
+ * name, or if it has no target.
+ */
 export function namedIslands(config: LoadedConfig, env: NodeJS.ProcessEnv): readonly NamedIsland[] {
   const configured = (name: string) => ({
     endpoints: clientValue(config, `islands.${name}.server`),
@@ -59,7 +62,10 @@ export function knownIsland(all: readonly NamedIsland[], name: string): NamedIsl
 /** The flags that say where a command connects. */
 export const placeFlags = ["server", "island", "context", "store", "inline"] as const;
 
-/** `input` with that island in place of its own. A typed bundle serves islands that name none. */
+/**
+ * `input` with that island as its target. `--bundle` still applies if the island has no bundle of
+ * its own.
+ */
 export function islandInput(input: ConnectInput, island: NamedIsland): ConnectInput {
   const { name, flag, hasBundle } = island;
   const replaced: readonly string[] = hasBundle ? [...placeFlags, "bundle"] : placeFlags;
@@ -83,8 +89,8 @@ export async function connectIsland(input: ConnectInput, name: string): Promise<
 }
 
 /**
- * An island that fails is reported and does not stop the others; the first such failure gives the
- * exit code. JSON becomes one object, by the names of the islands.
+ * Implements `--all-islands`. A failing island is reported and does not stop the others; the first
+ * failure gives the exit code. JSON output becomes one object, keyed by island name.
  * @throws UsageError
  */
 export async function runOnAllIslands(
@@ -118,7 +124,7 @@ export async function runOnAllIslands(
   if (form !== "text") await writeOut(prettyJson(`{${members.join(",")}}`));
 }
 
-/** Not parsed, so that the numbers in documents keep all their digits. */
+/** Removes white space without parsing, so that the numbers in documents keep all their digits. */
 function compact(printed: string, form: string): string {
   const text = form === "lines" ? `[${printed.trimEnd().replaceAll("\n", ",")}]` : printed;
   return text.replace(/("[^"\\]*(?:\\.[^"\\]*)*")|\s+/g, "$1");

@@ -1,3 +1,7 @@
+/**
+ * Builds the client for a server from flags and configuration: TLS, timeouts, transport and
+ * retries.
+ */
 /** What a command presents to the servers at some endpoints. */
 
 import type { Lockd } from "../../api/lockd.ts";
@@ -25,7 +29,8 @@ export async function routeTo(
   const { parseEndpoints } = await import("../../client/transports/http/endpoints.ts");
   const disableMtls = isMtlsDisabled(input, config, mode);
   const urls = parseEndpoints(mode.endpoints, { disableMtls }).map(({ url }) => url);
-  // With their schemes spelled out, they mean the same to a command without the switch.
+  // Spell the schemes out, so that a later command without `--disable-mtls` reads the endpoints the
+  // same way.
   const endpoints = disableMtls ? urls.join(",") : mode.endpoints;
   if (!urls.some((url) => url.startsWith("https:"))) return { endpoints, variables: {} };
   if (disableMtls) {
@@ -77,8 +82,9 @@ export function timeLimits(flags: ConnectFlags, config: LoadedConfig) {
 }
 
 /**
- * How calls travel. Opening the wire adds a tenth to the time of a short command, so it is not
- * always wanted. @throws UsageError
+ * Chooses between HTTP and WebSocket (`wire` is its released name). Opening a WebSocket adds a
+ * tenth to the time of a short command, so callers say whether they want one.
+ * @throws UsageError
  */
 export function carriage({ env }: ConnectInput, config: LoadedConfig, isWireWanted: boolean) {
   const setting = firstGiven(env.LOCKD_CLIENT_WIRE, clientValue(config, "wire")) ?? "auto";
@@ -111,10 +117,10 @@ export async function openServer(
   });
 }
 
-/** Milliseconds of pauses that need no explanation. */
+/** Retries are mentioned on stderr once their pauses add up to this. */
 const silentMs = 1_000;
 
-/** Undefined unless somebody has chosen a number. @throws UsageError */
+/** The configured number of retries, if any. @throws UsageError */
 export function retriesOf({ flags }: ConnectInput, config: LoadedConfig): number | undefined {
   const text = firstGiven(flags.retries, clientSetting(config, "retries"));
   return text === undefined ? undefined : Math.max(0, parseWhole(text, "--retries", -1));

@@ -1,4 +1,4 @@
-/** What a command needs for a store that is a shared log: the way to it, and to its owner. */
+/** The options with which a command opens a shared log, and reaches the server that owns it. */
 
 import path from "node:path";
 import type { LocalLockdOptions } from "../../client/transports/in-process/local-options.ts";
@@ -22,11 +22,12 @@ export function sharedStore(
   given: { readonly mode: Mode; readonly client: string | undefined },
 ): SharedStore {
   const { mode, client } = given;
-  // A server bundle was named for the store's key, and is not presented to anybody.
+  // A server bundle only supplies the storage key here, and is never presented to a server.
   const asClient = { ...input, flags: { ...input.flags, bundle: client } };
   const options: SharedStore["options"] = {
     log: { settings: commandBlobSettings(config, input.env) },
-    // A command under a lease goes first: that runs out meanwhile.
+    // A command that holds a lease does not queue behind other writers, because its lease would run
+    // down meanwhile.
     takesTurn: !isUnderLease(input),
     async ownerAccess(endpoint) {
       const server = { kind: "server", source: mode.source, endpoints: endpoint } as const;

@@ -106,7 +106,7 @@ function directoryFindings(env: NodeJS.ProcessEnv): Finding[] {
   ];
 }
 
-/** Whoever may write a directory may put their own files there. */
+/** Fails a directory that others may write, because they could plant their own files there. */
 export function openDirectoryFindings(directory: string): Finding[] {
   const found = statOf(directory);
   if (found === undefined || (found.mode & groupOrOthersWrite) === 0) return [];

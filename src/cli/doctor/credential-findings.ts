@@ -90,7 +90,8 @@ function admissionFindings(server: string, places: ServerPlaces) {
   try {
     return { admission: admissionOf(server, places), trouble: [] };
   } catch (error) {
-    // A bundle that cannot be read has its own finding, which leaves the denylist file.
+    // An unreadable bundle has its own finding. If the bundle is readable, the denylist file is at
+    // fault.
     const isReadable = orUndefined(() => readServer(server)) !== undefined;
     const fix = "put the file back, or correct denylist-path; no server starts without it";
     return {
@@ -175,7 +176,7 @@ function trustFindings(places: ServerPlaces, nowMs: number): Finding[] {
       if (certificates.length === 0) texts.push(problem ?? `${file}: it has no certificate`);
       return texts.map((text) => warned("tc trust", text, fix));
     });
-    // Whoever may add a file there may give themselves every right.
+    // A user who can add a CA to this directory can grant themselves every right.
     return [...openDirectoryFindings(directory), ...found];
   } catch (error) {
     return [failed("tc trust", reasonOf(error), `ls -ld ${shellWord(directory)}`)];

@@ -1,4 +1,4 @@
-/** Checks whether a store is encrypted, and whether its keys are at hand. */
+/** Checks whether a store is encrypted, and whether its keys are available. */
 import { LockdError } from "../../api/errors.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { reasonOf } from "../../api/usage-error.ts";
@@ -19,7 +19,7 @@ export function isLockedOut(finding: Finding): boolean {
 }
 
 /**
- * Nothing for a store that is not there yet.
+ * Returns no findings for a store that does not exist yet.
  * @param shared for a shared log: how to reach it, and whether calls go through a server
  */
 export async function encryptionFindings(
@@ -43,7 +43,7 @@ export async function encryptionFindings(
     return [warned(name, text, `stop its server, then ${encrypt}`)];
   }
   const lacksKeys = search !== undefined && !search.keys;
-  // The machines of a bucket's clients are not meant to have the key.
+  // Client machines of a shared log that a server owns are not meant to have the key.
   if (lacksKeys && shared.isServed === true) {
     return [fine(keyless, `${label} is encrypted; calls through its server need no key here`)];
   }
@@ -68,7 +68,8 @@ export async function encryptionFindings(
     const text = `${label} is encrypted, and does not open with storage encryption disabled`;
     return [failed(name, text, "take disable-storage-encryption out of the configuration")];
   }
-  // The bundle says which key is active: a server that was not restarted still writes with its own.
+  // Take the active key from the bundle: a server that was not restarted still writes with the old
+  // one.
   const active = search?.keys?.active.id;
   const retired = note.keyIds.filter((id) => id !== active);
   if (retired.length === 0) return [fine(name, `${label}, with the storage key ${active}`)];

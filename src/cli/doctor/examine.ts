@@ -117,7 +117,7 @@ function homeFindings(storeUrl: string, env: NodeJS.ProcessEnv): Finding[] {
   return [warned("home", doubt, "export LOCKD_STORE=disk:///path, for all who share keys")];
 }
 
-/** @param bundle a client's; a server bundle that was named is for the store's key alone */
+/** @param bundle a client bundle; a named server bundle only supplies the storage key */
 function asClientOf(input: ConnectInput, server: string, bundle: string | undefined): ConnectInput {
   const flags = { ...input.flags, server, bundle, inline: false };
   return { ...input, flags, typed: new Set([...input.typed, "server"]) };
@@ -132,7 +132,7 @@ function namedBundles(input: ConnectInput, config: LoadedConfig, mode: Mode): st
     [input, { ...input, takesTcBundle: true }].map((use) => namedBundle(use, config, one)?.file),
   );
   const tc = input.env.LOCKD_TC_CLIENT_BUNDLE || serverValue(config, "tc-client-bundle");
-  // This version's server does not read that one, so it may be gone.
+  // The server does not read `tc-client-bundle`, so a missing file is no problem.
   const ofServer = tc === undefined ? [] : [expandPath(tc, input.env)].filter(existsSync);
   return [...clients.filter((file) => file !== undefined), ...ofServer];
 }

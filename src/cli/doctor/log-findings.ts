@@ -55,7 +55,10 @@ async function contentFindings(place: CheckedStore, askServer: AskServer): Promi
   ];
 }
 
-/** One endpoint that answers is enough: a server also names those that only its machine reaches. */
+/**
+ * Checks the log's owner. One reachable endpoint is enough, because a server also publishes
+ * endpoints that only its own machine can reach.
+ */
 export async function ownerFindings({ owner }: LogFacts, askServer: AskServer): Promise<Finding[]> {
   const name = "owner";
   if (owner === undefined) return [fine(name, "no server; commands write the log themselves")];

@@ -21,7 +21,7 @@ const clockOffsetMsWarn = 2_000;
 /** Above this latency, lease requests are likely to take longer than the work they guard. */
 const latencyMsWarn = 250;
 
-/** A standby reads along once a second. */
+/** A standby reads the log once a second, so this much lag is abnormal. */
 const behindMsWarn = 5_000;
 
 const refusing = " cannot be used: ";
@@ -60,21 +60,23 @@ export async function serverFindings(server: ServerToExamine): Promise<Finding[]
   }
 }
 
-/** Asked apart from the overview, which a standby refuses or has its owner answer. */
+/**
+ * Requests the role separately, because a standby refuses the overview or forwards it to the owner.
+ */
 async function roleFindings({ label, lockd }: ServerToExamine): Promise<Finding[]> {
   const { HttpLockd } = await import("../../client/transports/http/http-lockd.ts");
-  // An older server does not say.
+  // Older servers do not have this call.
   const status = lockd instanceof HttpLockd && (await lockd.haStatus().catch(() => undefined));
   return status ? roleFinding(label, status) : [];
 }
 
 async function clusterFindings({ label, lockd }: ServerToExamine): Promise<Finding[]> {
-  // An older server does not say.
+  // Older servers do not have this call.
   const status = await lockd.islands.status({}).catch(() => undefined);
   return status === undefined ? [] : islandFindings(label, status);
 }
 
-/** Nothing for a store that is no island. */
+/** Returns no findings for a store that is not an island. */
 export function islandFindings(label: string, status: IslandsStatus): Finding[] {
   const troubles = islandProblems(status).map(({ blocks, text, fix }) =>
     (blocks ? failed : warned)("islands", `${label}: ${text}`, fix),
@@ -84,7 +86,7 @@ export function islandFindings(label: string, status: IslandsStatus): Finding[] 
   return works ? [fine("islands", `${label}: ${islandsSummary(status)}`), ...troubles] : troubles;
 }
 
-/** Nothing for the owner of a store on its own disk, which is the usual case. */
+/** Returns no findings for the owner of a local directory, which is the usual case. */
 export function roleFinding(label: string, status: HaStatus): Finding[] {
   const { active, mode, owner, frame, behindMs = 0 } = status;
   const name = "server role";
@@ -122,7 +124,7 @@ export function failureFinding(label: string, error: unknown): Finding {
     const fix = code === "tls_fatal" ? bundleFix : entry.next;
     return failed("server", `${label}${refusing}${reasonOf(error)}`, fix);
   }
-  // Something listens there, so there is nothing to start.
+  // A process listens on that port, so the advice to start a server would be wrong.
   if (
     error instanceof LockdError &&
     hangUpCodes.has((error.cause as NodeJS.ErrnoException | undefined)?.code ?? "")
@@ -172,7 +174,7 @@ function versionFinding(label: string, own: string, theirs: string | undefined):
 
 const connectMsMax = 2_000;
 
-/** Undefined if there is none; one that a killed server left does not listen. */
+/** The socket of a store directory, if any. A killed server leaves one on which nobody listens. */
 export async function storeSocket(storeUrl: string) {
   const { parseStoreUrl } = await import("../../storage/store-url.ts");
   const parsed = parseStoreUrl(storeUrl);

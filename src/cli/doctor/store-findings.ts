@@ -34,7 +34,7 @@ const syncBytes = 512;
 /** A probe file older than this cannot belong to a running check. */
 const probeAgeMs = 10 * 60_000;
 
-/** For every store but a shared log. */
+/** Checks a store that is not a shared log. */
 export async function storeFindings(
   storeUrl: string,
   encryption: EncryptionOptions = {},
@@ -78,7 +78,7 @@ export async function storeFindings(
   ];
 }
 
-/** What matters about the directory of a shared log, apart from the log. */
+/** Checks the directory that holds a shared log, but not the log itself. */
 export async function logDirectoryFindings(directory: string): Promise<Finding[]> {
   const { fileSystemOf } = await import("../../storage/disk/file-systems.ts");
   const system = await fileSystemOf(directory);

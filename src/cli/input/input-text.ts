@@ -1,4 +1,4 @@
-/** The reader of text for commands, where a file in another encoding is a usage error. */
+/** Decodes the text input of commands. A file in an unsupported encoding is a usage error. */
 
 import { UsageError } from "../../api/usage-error.ts";
 import {
@@ -29,7 +29,10 @@ export function utf8Chunks(source: AsyncIterable<Uint8Array>, name: string) {
   return refusedAsUsage(toUtf8Chunks(source, name));
 }
 
-/** Decodes one line; joined files have a mark in front of later lines too. @throws UsageError */
+/**
+ * Decodes one line. Concatenated files can have a byte order mark on later lines too. @throws
+ * UsageError
+ */
 export function lineText(bytes: Uint8Array): string {
   try {
     return utf8Text(checkedUtf8(bytes, "")).replace(/^\ufeff/, "");

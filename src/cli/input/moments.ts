@@ -8,7 +8,7 @@ import { note } from "../output/output.ts";
 const dateForm =
   /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(:\d\d(?:\.\d+)?)?)? ?(Z|UTC|GMT|[+-]\d\d(?::?\d\d)?)?$/i;
 
-/** What somebody meant as a date or a time of day, in whatever form. */
+/** Matches text that is probably meant as a date or a time of day, valid or not. */
 const dateLike = /^\d+[-/.]\d+[-/.]\d|\d:\d\d|^[a-z]{3}/i;
 
 /** A file of messages may hold thousands of dates; each kind of note is given once. */
@@ -22,14 +22,14 @@ function noteOnce(kind: string, text: string): void {
 const dayMs = 86_400_000;
 
 /**
- * Milliseconds from now until a date, negative for one that is over, or those of a duration.
- * @throws UsageError
+ * Milliseconds until a date (negative if it is past), or the length of a duration. @throws
+ * UsageError
  */
 export function msUntil(text: string, what: string, nowMs = Date.now()): number {
   return dateLike.test(text.trim()) ? parseDate(text, what) - nowMs : parseDuration(text, what);
 }
 
-/** A delay in whole seconds, never too short. A date that is over means now. @throws UsageError */
+/** A delay, rounded up to whole seconds. A past date means no delay. @throws UsageError */
 export function delaySeconds(text: string | undefined, what: string): number | undefined {
   if (text === undefined) return undefined;
   const ms = msUntil(text, what);
@@ -37,7 +37,7 @@ export function delaySeconds(text: string | undefined, what: string): number | u
   return Math.max(0, Math.ceil(ms / 1000));
 }
 
-/** Whole seconds until an end, which must not be over yet. @throws UsageError */
+/** Whole seconds until a deadline, which must not be past. @throws UsageError */
 export function lifetimeSeconds(text: string | undefined, what: string): number | undefined {
   if (text === undefined) return undefined;
   const ms = msUntil(text, what);
@@ -64,7 +64,10 @@ function parseDate(given: string, what: string): number {
   return zone === undefined ? localMs(wallMs, `${what} ${text}`) : wallMs - offsetMs;
 }
 
-/** Where clocks are changed, a time on the wall comes twice or not at all. @throws UsageError */
+/**
+ * Converts a local time. Around a daylight saving change it may be ambiguous or not exist. @throws
+ * UsageError
+ */
 function localMs(wallMs: number, what: string): number {
   const byOffsetAt = (ms: number): number => wallMs + new Date(ms).getTimezoneOffset() * 60_000;
   const near = new Set([byOffsetAt(wallMs - dayMs), byOffsetAt(wallMs + dayMs)]);

@@ -21,7 +21,8 @@ export async function parseYaml(
   const text = given.replace(/\r(?!\n)/g, "\n");
   const document = yaml.parseDocument(text, { intAsBigInt });
   const problem = document.errors[0];
-  // Pasted from a web page, they look like indentation but become part of a name or a value.
+  // No-break spaces, as pasted from a web page, look like indentation but become part of a name or
+  // a value.
   let hardSpaceAt = problem === undefined ? -1 : text.search(/(?<=^ *|:)\u00a0/m);
   yaml.visit(document, {
     Scalar: (role, { type, source = "", range }) => {
@@ -45,7 +46,8 @@ export async function parseYaml(
 /** Returns compact JSON. @throws UsageError */
 export async function yamlToJson(text: string, name: string): Promise<string> {
   const { yaml, document } = await parseYaml(text, name, { intAsBigInt: true });
-  // Only comments or `---`, as a template that gave nothing leaves them, are not a wish for null.
+  // A document of only comments or `---`, as an empty template leaves it, is empty input and not
+  // `null`.
   const { contents } = document;
   if (contents === null || (yaml.isScalar(contents) && contents.range[0] === contents.range[1])) {
     throw emptyInput(name);
@@ -90,7 +92,7 @@ class YamlReader {
     return JSON.stringify(value) ?? "null";
   }
 
-  /** Member names with their JSON; a map's own members override those merged with `<<`. */
+  /** Field names with their JSON; a map's own fields override those merged with `<<`. */
   #members(map: YAMLMap): Map<string, string> {
     const members = new Map<string, string>();
     const own = new Set<string>();
@@ -113,7 +115,7 @@ class YamlReader {
     return this.#yaml.isScalar(key) && key.type === "PLAIN" && key.source === "<<";
   }
 
-  /** The merged members, in order of precedence. */
+  /** The merged fields, in order of precedence. */
   #merged(node: unknown): readonly (readonly [string, string])[] {
     const { isAlias, isMap, isSeq } = this.#yaml;
     if (isAlias(node)) return this.#follow(node, (target) => this.#merged(target));

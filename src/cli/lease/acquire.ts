@@ -74,7 +74,7 @@ export async function acquireTxn(
 ): Promise<Joining & { readonly txnId: string | undefined }> {
   const txnId = await joinedId(flags, env, connection.lockd);
   if (txnId !== undefined) {
-    // With --json nothing is exported, and the shell would not learn of the cluster.
+    // With --json nothing is exported, so the shell would not learn the transaction's cluster id.
     const terms = { ...call, mayExport: flags.json !== true && flags.output !== "json" };
     return { txnId, ...(await joinTxn(connection, txnId, env, terms)) };
   }
@@ -98,13 +98,13 @@ async function joinedId(flags: TxnFlags, env: NodeJS.ProcessEnv, lockd: Lockd) {
 }
 
 /**
- * True if the lease joined an id that the environment does not know, on an island. Such an id may
- * be of either kind there, and the shell's next commands must not call it local.
+ * True if the lease joined, on an island, a transaction that the environment does not describe. It
+ * may be local or distributed, so the shell's next commands must not declare it local.
  */
 export async function mayBeShared(lockd: Lockd, txn: Joining, call: LockdCall): Promise<boolean> {
   if (txn.txnLocal !== undefined) return false;
   const status = await lockd.islands.status({}, call).catch((error: unknown) => {
-    // An older server, which knows of no islands.
+    // Older servers do not have this call.
     if (!(error instanceof LockdError)) throw error;
   });
   return status?.selfEndpoint !== undefined;

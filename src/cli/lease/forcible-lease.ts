@@ -4,7 +4,7 @@ import type { StatusResult } from "../../api/keys.ts";
 type Held = Pick<StatusResult, "namespace" | "key" | "owner" | "leaseId" | "txnId"> &
   Pick<StatusResult, "fencingToken" | "waiters" | "inDoubt">;
 
-/** The lease that the user has seen. Only that one is ended, never a later holder's. */
+/** The lease that was shown to the user. Only this lease is ended, never a later holder's. */
 export type ShownLease = Held & Readonly<Record<"owner" | "leaseId" | "txnId", string>>;
 
 /** The lease of a held key, or why it cannot be taken away. */

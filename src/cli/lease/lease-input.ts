@@ -1,3 +1,7 @@
+/**
+ * Finds the key and lease that a command works on, in its flags or in the variables that `acquire`
+ * exported.
+ */
 import { LeaseLostError } from "../../api/errors.ts";
 import type { CasConditions, KeyAddress, LeaseAddress, StatusResult } from "../../api/keys.ts";
 import type { Lockd } from "../../api/lockd.ts";
@@ -34,7 +38,7 @@ export function keyInput(flags: KeyInput, argument: string | undefined, env: Env
   return { key, namespace: firstGiven(flags.namespace) };
 }
 
-/** As `keyInput`; an island on which one key is held stands for that key. */
+/** As `keyInput`, but naming an island on which exactly one key is held selects that key. */
 export function heldKey(flags: LeaseFlags, argument: string | undefined, env: Env): KeyAddress {
   const only = typedKey(flags, argument) === undefined ? leaseOfIsland(flags, env) : undefined;
   if (only === undefined) return keyInput(flags, argument, env);
@@ -91,7 +95,10 @@ export function casInput(flags: Given<typeof casFlags>): CasConditions {
 
 type ReadFlags = LeaseFlags & Partial<Record<"public" | "quiet", boolean | undefined>>;
 
-/** Calls `read` with the address of that view. */
+/**
+ * Calls `read` with the lease if there is one, to see staged changes; otherwise reads the committed
+ * state.
+ */
 type Reader = <T>(
   lockd: Lockd,
   read: (address: LeaseAddress & { readonly public?: boolean }) => Promise<T>,
@@ -115,7 +122,8 @@ export function readerOf(
   const isSameKey = sameKey(address, { key, namespace: firstGiven(env.LOCKD_CLIENT_NAMESPACE) });
   return async (lockd, read) => {
     try {
-      // Also for what seems another key: a script may set a lease's variables and not its key.
+      // Try the lease even if the key seems to differ: a script may set the lease's variables
+      // without its key.
       return await read(held);
     } catch (error) {
       if (!(error instanceof LeaseLostError) || isNamed) throw error;
@@ -125,7 +133,7 @@ export function readerOf(
       if (isSameKey && !wasReleased(status, held, env)) throw error;
       // The shell holds the key, and a later acquire has replaced the variables of its lease.
       if (status?.held && held.txnId !== undefined && status.txnId === held.txnId) throw error;
-      // Also with --quiet: somebody else may have released it, while the script goes on.
+      // Warn even with --quiet: somebody else may have released the lease while the script goes on.
       if (isSameKey) note("the lease was released; this is what is committed");
       else if (flags.quiet !== true)
         note(`no lease of ${address.key} is at hand; this is what is committed`);
@@ -135,8 +143,8 @@ export function readerOf(
 }
 
 /**
- * A shell goes on exporting a lease that it has released. One that expired or was taken over is
- * another matter: its holder has to learn of that.
+ * True if the lease was released, which leaves its variables in the shell. A lease that expired or
+ * was taken over does not count, because its holder must get an error.
  */
 function wasReleased(
   status: StatusResult | undefined,

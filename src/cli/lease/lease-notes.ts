@@ -1,4 +1,6 @@
-/** Says for whom `lockd acquire` or `lockd run` is waiting. */
+/**
+ * Notes on stderr about leases: whom a command is waiting for, and TTLs that the server shortened.
+ */
 
 import { ForbiddenError, LockdError, LockdTransportError } from "../../api/errors.ts";
 import type { AcquireRequest } from "../../api/keys.ts";
@@ -11,7 +13,7 @@ import { plainText, spanText, withoutSecrets } from "../../platform/text.ts";
 import { type ConnectInput, clientConfig, maxTtlSecondsOf } from "../connection/mode.ts";
 import { noteOnce } from "../output/output.ts";
 
-/** Milliseconds of waiting that need no explanation. */
+/** A shorter wait than this is not mentioned. */
 const silentMs = 1_000;
 
 type Awaited = AcquireRequest & { readonly slots?: number | undefined };
@@ -24,7 +26,7 @@ export async function explainingWait<T>(
   say: (text: string) => void,
 ): Promise<T> {
   const { key, blockSeconds = 0 } = request;
-  // A wait that ends by then is explained by its failure.
+  // If the wait times out that soon, its error names the holder anyway.
   const isBrief = blockSeconds !== 0 && blockSeconds * 1_000 <= silentMs;
   if (key === undefined || isBrief) return await acquiring;
   const done = new AbortController();
@@ -84,7 +86,10 @@ export function shortLeaseText(what: string, grantedSeconds: number, askedSecond
 
 const clock = { wallMs: () => Date.now(), monotonicMs: () => performance.now() };
 
-/** `renewedAt` is by `performance.now()`. @returns the seconds that were granted */
+/**
+ * Warns if the server shortened the TTL. `renewedAt` is a `performance.now()` time.
+ * @returns the seconds that were granted
+ */
 export async function noteShortLease(
   lockd: Pick<Lockd, "status">,
   lease: AskedLease,
@@ -95,7 +100,7 @@ export async function noteShortLease(
   return granted ?? ttlSeconds;
 }
 
-/** Warns once for all deliveries of a request, in the command's own way if it has one. */
+/** Warns, once for each request, if the server shortened the visibility timeout. */
 export function noteShortDelivery(
   delivery: Delivery,
   request: DequeueRequest,
@@ -110,7 +115,10 @@ export function noteShortDelivery(
 
 const warned = new WeakSet<DequeueRequest>();
 
-/** A consumer cannot tell that the producer's time was cut, so the producer is warned. */
+/**
+ * Warns the producer of a visibility timeout above the limit, because a consumer cannot tell that
+ * it was cut.
+ */
 export async function noteLongVisibility(input: ConnectInput, askedSeconds = 0): Promise<void> {
   if (askedSeconds === 0) return;
   const { leaseTtlSecondsMaxDefault } = await import("../../engine/limits.ts");

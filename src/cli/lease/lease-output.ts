@@ -24,29 +24,33 @@ export function acquireLines(lease: AcquireResult, mode: Mode, isStoreTyped: boo
     exportLine("LOCKD_CLIENT_NAMESPACE", lease.namespace),
     exportLine("LOCKD_CLIENT_CORRELATION_ID", lease.correlationId),
     ...Object.entries(mode.variables ?? {}).map(([name, value]) => exportLine(name, value)),
-    // From here on the whole shell is where its lease is.
+    // The shell now connects where its lease is, so the target that `txn begin` exported no longer
+    // applies.
     ...[placeOfVariable("BEGUN")].filter((name) => name in process.env).map(unsetLine),
   ];
   return asLines(lines);
 }
 
-/** Leads the shell's next command to the same server or store. */
+/** Points the shell's next command at the same server or store. */
 function placeLines(mode: Mode, isStoreTyped: boolean): string[] {
   if (mode.kind === "server") return [exportLine("LOCKD_CLIENT_SERVER", mode.endpoints)];
   return [...storeLines(mode.storeUrl, isStoreTyped), unsetLine("LOCKD_CLIENT_SERVER")];
 }
 
 interface TxnKind {
-  /** Set in a transaction over islands. */
+  /** Set in a distributed transaction. */
   readonly clusterId?: string | undefined;
-  /** The id may be local or not. */
+  /** It is unknown whether the transaction is local or distributed. */
   readonly isEither: boolean;
   readonly mode: Mode;
-  /** Of the island, where the mode has none. */
+  /** The island's name, if `mode` does not have it. */
   readonly name: string | undefined;
 }
 
-/** Says whether the exported id reaches over islands; if so, earlier leases in it stay usable. */
+/**
+ * Exports whether the transaction is distributed. If it is, the earlier leases in it are listed, so
+ * that they stay usable.
+ */
 export function kindLines(lease: AcquireResult, kind: TxnKind, env: NodeJS.ProcessEnv): string {
   const { clusterId, isEither, mode, name } = kind;
   if (clusterId === undefined) {
@@ -67,12 +71,12 @@ export function kindLines(lease: AcquireResult, kind: TxnKind, env: NodeJS.Proce
   return asLines(lines);
 }
 
-/** Those variables of a transaction over islands that are set. */
+/** The variables of a distributed transaction that are set. */
 function islandNames(env: NodeJS.ProcessEnv): string[] {
   return [txnIslandsVariable, txnClusterVariable].filter((name) => env[name] !== undefined);
 }
 
-/** A token is never printed: these lines end up in the logs of jobs. */
+/** Exports the store without its SAS token, because these lines end up in the logs of jobs. */
 function storeLines(url: string, isTyped: boolean): string[] {
   const printed = withoutToken(url);
   if (printed !== url && !isTyped) return [];

@@ -1,6 +1,7 @@
 /**
- * The leases that a shell or a command holds beside the one of `LOCKD_CLIENT_LEASE`. The variable
- * lists `NAMESPACE:KEY:LEASE:TOKEN`, separated by spaces; over islands `:TXN:PLACE:NAME` follows.
+ * The leases that a shell or a command holds besides that of `LOCKD_CLIENT_LEASE`.
+ * `LOCKD_CLIENT_LEASES` lists them as `NAMESPACE:KEY:LEASE:TOKEN`, separated by spaces. In a
+ * distributed transaction `:TXN:ENDPOINTS:ISLAND` follows.
  */
 import type { AcquireResult, KeyAddress } from "../../api/keys.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
@@ -25,7 +26,7 @@ export interface ListedLease {
 /** The flags that choose an island, as parsed: with the environment's values. */
 export type IslandFlags = Partial<Record<"server" | "island" | "context", string | undefined>>;
 
-/** `mode` is given in a transaction over islands. */
+/** One entry of the list. `mode` is passed in a distributed transaction. */
 export function leaseEntry(lease: AcquireResult, mode?: Mode, name?: string): string {
   const fields = [lease.namespace, lease.key, lease.leaseId, lease.fencingToken];
   if (mode === undefined) return fields.join(":");
@@ -33,7 +34,9 @@ export function leaseEntry(lease: AcquireResult, mode?: Mode, name?: string): st
   return [...fields, lease.txnId, ...place.map((text = "") => encodeURIComponent(text))].join(":");
 }
 
-/** Leaves out those of an earlier transaction, which a shell may still export. */
+/**
+ * Parses the list, skipping the leases of an earlier transaction, which a shell may still export.
+ */
 export function listedLeases(env: Env): readonly ListedLease[] {
   const decoded = (text = ""): string => orUndefined(() => decodeURIComponent(text)) ?? "";
   return (env[leasesVariable] ?? "").split(" ").flatMap((entry) => {
@@ -75,7 +78,8 @@ export function leaseOf(
   const all = listedLeases(env).filter(({ entry }) => entry.startsWith(wanted));
   const isHere = (one: ListedLease): boolean =>
     isNamed(one, flags, env) ?? one.server === (env.LOCKD_CLIENT_SERVER ?? "");
-  // An island that was reached without a name may be the one that is named now.
+  // A lease whose island was reached by endpoint has no name, and may be on the island that is
+  // named now.
   return all.find(isHere) ?? all.find(({ name }) => name === "") ?? all[0];
 }
 

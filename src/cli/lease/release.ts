@@ -1,4 +1,7 @@
-/** `lockd release`: reports effects that a script might not expect, and implements `--dry-run`. */
+/**
+ * `lockd release`: reports effects that a script might not expect, and implements `--dry-run` and
+ * `--force`.
+ */
 
 import { failure, LeaseLostError } from "../../api/errors.ts";
 import type { ReleaseRequest } from "../../api/keys.ts";
@@ -28,7 +31,8 @@ export async function releaseLease(
   request: ReleaseRequest,
   call: LockdCall,
 ): Promise<ReleasedLease> {
-  // Only for the notes below, which are not worth an overview; the release reports any error.
+  // This preview only feeds the notes below, so it is cheap and may fail; the release reports any
+  // error.
   const look = withoutRetries(call);
   const explain: LookUp = (_lockd, txnId) => lockd.transactions.explain({ txnId }, look);
   const before = await wouldRelease(lockd, request, look, explain).catch(() => undefined);
@@ -70,7 +74,7 @@ export async function wouldRelease(
   const status = await lockd.status(request, call);
   const { namespace, held, staged } = status;
   const key = `${namespace}:${status.key}`;
-  // An older server tells of the lease, but not of its token, transaction or staged changes.
+  // Older servers report the lease, but not its token, transaction or staged changes.
   const isPartial = status.fencingToken === 0;
   const isOurs = status.leaseId === leaseId && (isPartial || status.fencingToken === fencingToken);
   if (!held || !isOurs) return { key, held: false, state, participants: [] };
@@ -110,7 +114,7 @@ export async function leaseToForce(
   argument: string | undefined,
   call: LockdCall,
 ) {
-  // The shell's own key and lease play no part: its variables must not choose whose lease ends.
+  // Ignore the shell's variables: they must not decide whose lease is ended.
   const given = typedKey(flags, argument);
   if (given === undefined) throw new UsageError("--force needs the key: lockd release KEY --force");
   if ((flags.lease ?? flags["fencing-token"] ?? flags["txn-id"]) !== undefined) {

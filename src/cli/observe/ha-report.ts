@@ -7,7 +7,7 @@ import { plainText } from "../../platform/text.ts";
 import type { Connection } from "../connection/connect.ts";
 import { columns } from "../output/plain-text.ts";
 
-/** @throws the first server's error if none answers */
+/** @throws the first server's error if none responds */
 export async function haReport(connection: Connection) {
   const rows = await rowsOf(connection);
   const json = rows.map(({ status, ...rest }) => ({

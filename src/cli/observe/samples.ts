@@ -1,7 +1,7 @@
-/** What `lockd dev` begins with: a little of everything, so that there is something to look at. */
+/** The sample keys, leases and messages with which `lockd dev` starts. */
 import type { Lockd } from "../../api/lockd.ts";
 
-/** Apart from `default`, which stays empty for the user's own experiments and scripts. */
+/** Separate from `default`, which stays empty for the user's own experiments and scripts. */
 export const sampleNamespace = "sample";
 
 /** The longest lease that a server grants by default. */

@@ -14,7 +14,7 @@ import { cellWidth, clean, cut, sized, wrapped } from "../output/cells.ts";
 import { jsonText, note, writeOut } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
 
-/** Frames overwrite each other and erase the remainder; clearing the screen first would flicker. */
+/** Each screen overwrites the last and erases the remainder; clearing first would flicker. */
 const home = "\u001b[H";
 const clearBelow = "\u001b[J";
 const clearLine = "\u001b[K\n";
@@ -83,7 +83,7 @@ class TableScreen {
     await this.#draw();
   }
 
-  /** Above the last table: printed below it, each error would scroll the window. */
+  /** Shows an error above the last table. Below it, each error would scroll the window. */
   async fail(text: string): Promise<void> {
     this.#failure = text;
     await this.#draw();
@@ -101,7 +101,7 @@ class TableScreen {
     const failure =
       this.#failure === undefined ? [] : wrapped(`! ${this.#failure}`, Math.max(1, columns));
     const text = overviewText(this.#shown, columns, rows - 1 - failure.length);
-    // As bytes, to keep the frame's own escape sequences.
+    // Written as bytes, so that the escape sequences are not escaped.
     await writeOut(Buffer.from(tableFrame(asLines(failure) + text, rows)));
   };
 }
@@ -119,12 +119,12 @@ export function tableFrame(text: string, rows: number): string {
 interface Column<Row> {
   readonly title: string;
   readonly right?: true;
-  /** A narrow window shortens it no further. */
+  /** The column never shrinks below this width. */
   readonly widthMin?: number;
   readonly cell: (row: Row) => string | number;
   /** Longer cells are shortened in the middle. */
   readonly widthMax: number;
-  /** Left out where the window is too narrow, the highest number first. */
+  /** Columns with this set are dropped from a narrow window, the highest number first. */
   readonly spare?: number;
 }
 
@@ -197,7 +197,7 @@ export function overviewText(overview: Overview, width = Infinity, height = Infi
     { lines: table(queueColumns, queues, width), unseen: 0 },
     { lines: table(txnColumns, doubtFirst, width), unseen: 0 },
   ].filter((one) => one.lines.length + one.unseen > 0);
-  // A low window has no room for empty lines.
+  // A short window has no room for empty lines.
   const space = height < 16 ? [] : [""];
   const room = height - head.length - notes.length - tables.length * space.length;
   const shares = fairShares(

@@ -1,4 +1,4 @@
-/** `lockd watch`: follows changes and prints them as they come. */
+/** `lockd watch`: prints change events, or whether a queue has a message, as they arrive. */
 import { LockdTimeoutError } from "../../api/errors.ts";
 import { printJson } from "../../api/json-text.ts";
 import type { ChangeEvent, ChangeKind, Observation } from "../../api/observation.ts";
@@ -16,7 +16,7 @@ import { type FormFlags, formOf, note, writeOut } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
 import { queueFlags, queueInput, wholeInput } from "../queue/queue-input.ts";
 
-/** The flags of `lockd watch` for change events; those for a queue's head are in watch-queue.ts. */
+/** The flags for watching change events. */
 export const watchFlags = {
   ...keyFlags,
   namespace: queueFlags.namespace,
@@ -91,7 +91,7 @@ export async function showChanges(
   try {
     for await (const event of followChanges(observation, request, follow)) {
       if (event.kind === "ready") {
-        // Who does not wait has now seen the states that `--from-version` asks for.
+        // With `--no-wait`, stop here: the states that `--from-version` asks for have been printed.
         if (limitMs === 0) break;
         onReady();
         continue;

@@ -82,7 +82,8 @@ export function exportLine(name: string, value: string | number): string {
   const text = String(value);
   if (plainShellWord.test(text)) return `export ${name}="${text}"`;
   if (text.search(controlCharacters) === -1) return `export ${name}=${shellWord(text)}`;
-  // The shell spells the control characters. The dot protects line breaks at the value's end.
+  // Let `printf` produce the control characters. The dot protects line breaks at the end of the
+  // value.
   const spelled = text.replaceAll("\\", "\\\\").replace(controlCharacters, octalBytes);
   return `export ${name}="$(printf %b. ${shellWord(spelled)})"; ${name}="\${${name}%.}"`;
 }

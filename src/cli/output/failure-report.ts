@@ -31,7 +31,7 @@ export function failureReport(error: unknown): FailureReport {
   const api = error instanceof LockdApiError ? error : undefined;
   const retryAfter = api?.retryAfterMs;
   const shown = api === undefined ? detail : plainText(detail);
-  // The API calls a held key `waiting`, as it does an empty queue; but by now nobody is waiting.
+  // The API's code for a held key is `waiting`, which would mislead here: the wait is over.
   const isBusy = error.code === "waiting" && /\bheld by | already held/.test(detail);
   const lines = [`lockd: ${isBusy ? "busy" : plainText(error.code)}: ${shown}`];
   if (retryAfter !== undefined && retryAfter > 0) {

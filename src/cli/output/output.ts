@@ -22,7 +22,7 @@ const layout = "\n\t";
 
 const collecting = new AsyncLocalStorage<Uint8Array[]>();
 
-/** What `work` writes as its result, instead of printing it. */
+/** Runs `work` and returns its standard output instead of printing it. */
 export async function collectOut(work: () => Promise<void>): Promise<string> {
   const parts: Uint8Array[] = [];
   await collecting.run(parts, work);
@@ -59,7 +59,7 @@ export async function writeResult(flags: FormFlags, json: unknown, text: string)
   await writeOut(formOf(flags) === "json" ? jsonText(json) : text);
 }
 
-/** The defined members as `name: value` lines. */
+/** The defined fields as `name: value` lines. */
 export function memberLines(value: object): string {
   const lines = Object.entries(value)
     .filter(([, member]) => member !== undefined)
@@ -97,13 +97,15 @@ export function noteLines(lines: string): void {
   process.stderr.write(escapeControls(lines, layout));
 }
 
-/** Most commands take a form with `-o`; where it names a file, `-o json` is likely a habit. */
+/**
+ * In most commands `-o` selects the format. Where it names a file, `-o json` is probably a mistake.
+ */
 export function noteIfForm(file: string, flag: string): void {
   if (!["json", "yaml", "text"].includes(file)) return;
   note(`note: -o wrote a file named ${file}; the form is chosen with ${flag}`);
 }
 
-/** A `note` in the name of a command, or silence. */
+/** Returns a function that writes notes prefixed with the command, or nothing if `isQuiet`. */
 export function noteUnless(isQuiet: boolean | undefined, command: string): (text: string) => void {
   return (text) => (isQuiet === true ? undefined : note(`${command}: ${text}`));
 }
@@ -172,7 +174,7 @@ export async function writeTo(file: string | undefined, content: Content): Promi
 
 const noted = new Set<string>();
 
-/** Says each text once, however often the store is opened. */
+/** Writes each distinct note once, however often the store is opened. */
 export function noteOnce(text: string, isWarning = false): void {
   if (!noted.has(text)) note(`${isWarning ? "warning" : "note"}: ${plainText(text)}`);
   noted.add(text);

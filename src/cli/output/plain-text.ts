@@ -1,3 +1,4 @@
+/** Lines, columns and tables of text, with control characters escaped. */
 import { escapeControls } from "../../api/control-characters.ts";
 import { plainText } from "../../platform/text.ts";
 
@@ -11,11 +12,17 @@ export function paragraphs(blocks: readonly string[]): string {
   return blocks.filter(Boolean).join("\n");
 }
 
-/** In UTF-8 read as Latin-1: what may be a control character in JSON, and the start of one. */
+/**
+ * Both patterns match UTF-8 bytes read as Latin-1: a possible control character, and one that a
+ * chunk boundary has cut.
+ */
 const suspect = /\x7f|[\xc2\xd8][\x80-\xbf]|\xe2[\x80\x81][\x80-\xbf]/g;
 const unfinished = /(?:[\xc2\xd8]|\xe2[\x80\x81]?)$/;
 
-/** Escapes the control characters in streamed JSON. Other bytes stay, also those not UTF-8. */
+/**
+ * Escapes the control characters in streamed JSON. All other bytes pass unchanged, even invalid
+ * UTF-8.
+ */
 export async function* escapedJson(chunks: AsyncIterable<Uint8Array | string>) {
   const escaped = (bytes: string): string =>
     Buffer.from(escapeControls(Buffer.from(bytes, "latin1").toString())).toString("latin1");

@@ -1,16 +1,21 @@
 /**
- * The standard streams on a pipe or socket. Node.js makes those non-blocking, for every
- * process that shares them: the next write of another program to a full pipe then fails, and its
- * output is cut. Blocking writes will not do either, since a slow reader would hold up renewals,
- * requests and signals. So the mode is left alone: on Linux a pipe is opened once more, with a mode
- * of its own, and elsewhere a write that may block is left to a thread.
+ * Replaces the standard streams when they are pipes or sockets. Node.js makes those non-blocking
+ * for every process that shares them, so another program's next write to a full pipe fails and its
+ * output is cut. Blocking writes are no solution, because a slow reader would hold up renewals,
+ * requests and signals.
+ *
+ * So the shared descriptor keeps its mode. On Linux the pipe is reopened as a private, non-blocking
+ * descriptor; elsewhere a write that may block runs in the thread pool.
  */
 import { constants, fstatSync, openSync, readlinkSync, write, writeSync } from "node:fs";
 import { type Readable, Writable } from "node:stream";
 import { exitCodes } from "../../api/error-registry.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 
-/** Bytes that fit into any empty pipe or socket, and what the shortest write takes of them. */
+/**
+ * The capacity that any empty pipe or socket has, and how much of it even the shortest write may
+ * use.
+ */
 const roomBytes = 16_384;
 const writeBytesMin = 1_024;
 
@@ -37,24 +42,30 @@ export function leavePipesBlocking(): void {
   Object.defineProperty(process, "stdin", { get, configurable: true, enumerable: true });
 }
 
-/** Not for a named pipe: opened after its writer has left, that would never report its end. */
+/**
+ * Reopens stdin if it is an anonymous pipe. A named pipe that is opened after its writer has exited
+ * would never report its end.
+ */
 function ownInput(): Readable | undefined {
   const file = "/proc/self/fd/0";
   if (!orUndefined(() => readlinkSync(file))?.startsWith("pipe:")) return undefined;
   const fd = orUndefined(() => openSync(file, constants.O_RDONLY | constants.O_NONBLOCK));
   if (fd === undefined) return undefined;
-  // As Node.js opens its own: nothing is read until somebody asks.
+  // Like Node's own stdin, it reads nothing until it has a consumer.
   const options = { fd, readable: true, writable: false, manualStart: true };
   return new (process.getBuiltinModule("node:net").Socket)(options);
 }
 
 class SharedPipe extends Writable {
   readonly fd: number;
-  /** The pipe opened once more, non-blocking. */
+  /** The private, non-blocking descriptor of the pipe. */
   #own: number | undefined;
   /** Waits for room in that pipe; made when it is first full. */
   #waiting: Writable | undefined;
-  /** Without such a pipe, output is written at once for as long as it fits even if nobody reads. */
+  /**
+   * Bytes that can still be written synchronously without a private descriptor, even if nobody
+   * reads.
+   */
   #room = roomBytes;
 
   constructor(fd: number, isPipe: boolean) {
@@ -69,7 +80,7 @@ class SharedPipe extends Writable {
   }
 
   override _write(bytes: Buffer, _: unknown, told: Done): void {
-    // An error would end the stream, but the reader of a log may come back.
+    // Ignore errors on stderr: they would end the stream, but the reader of a log may come back.
     const done: Done = this.fd === 2 ? () => told() : told;
     this.#room -= Math.max(bytes.length, writeBytesMin);
     // A socket that fails closes its descriptor.
@@ -89,11 +100,15 @@ class SharedPipe extends Writable {
     else this.#whenThereIsRoom(this.#own).write(rest, done);
   }
 
-  /** At `process.exit`, which waits for a thread's write but drops what is queued behind it. */
+  /**
+   * Writes the buffered output at `process.exit`, which waits for a write in the thread pool but
+   * drops those queued behind it.
+   */
   flush(exitCode: number): void {
     this.#room = Number.POSITIVE_INFINITY;
     if (this.writableLength === 0 || this.#own !== undefined) return;
-    // The reader may never come, and no handler can run from now on.
+    // The writes below may block forever and no JavaScript handler can run, so let signals kill the
+    // process.
     for (const name of ["SIGINT", "SIGTERM", "SIGHUP"]) process.removeAllListeners(name);
     if (exitCode === exitCodes.interrupted) process.kill(process.pid, "SIGINT");
     if (exitCode === exitCodes.terminated) process.kill(process.pid, "SIGTERM");

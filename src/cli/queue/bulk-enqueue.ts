@@ -96,7 +96,7 @@ export async function bulkEnqueue(source: AsyncIterable<Uint8Array>, options: Bu
 
 type Fields = Readonly<Record<string, unknown>>;
 
-/** Maps each optional field of a line to its request member and parser. */
+/** Maps each optional field of a line to its request field and parser. */
 const termFields = {
   content_type: ["payloadContentType", textOf],
   delay: ["delaySeconds", secondsBy(delaySeconds)],

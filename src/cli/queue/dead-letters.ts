@@ -25,7 +25,7 @@ import { Progress, type ProgressMode, progressMode } from "../output/progress.ts
 import { namedQueueFlags, queueAndRest, queueArgs } from "./queue-input.ts";
 
 /**
- * Letters per call: few enough to keep progress and signals responsive, and enough to make the
+ * Dead letters per call: few enough to keep progress and signals responsive, and enough to make the
  * overhead per call negligible.
  */
 const batchSize = 100;

@@ -1,4 +1,7 @@
-/** Formats a delivery as assignments for `eval`, as environment variables, and as JSON. */
+/**
+ * Output of the queue commands: a delivery as shell assignments, variables or JSON, and queue
+ * counts.
+ */
 import type { Delivery, QueueSummary } from "../../api/queues.ts";
 import { queuePlaceNames } from "../connection/hand-off.ts";
 import { exportLine, unsetLine } from "../output/eval-output.ts";
@@ -40,7 +43,7 @@ export function deliveryLines(delivery: Delivery, payloadPath: string): string {
   return lines.join("");
 }
 
-/** Tells the shell in which cluster its transaction over islands has taken a message. */
+/** Exports the cluster id of the distributed transaction in which the message was dequeued. */
 export function clusterLine(clusterId: string | undefined): string {
   return clusterId === undefined ? "" : `${exportLine(txnClusterVariable, clusterId)}\n`;
 }

@@ -21,7 +21,10 @@ function resolvedType(type: StateType, file: string | undefined): Exclude<StateT
   return extension === ".yaml" || extension === ".yml" ? "yaml" : "json";
 }
 
-/** Only `raw` gives bytes; the others give text, whose control characters stdout escapes. */
+/**
+ * `raw` returns bytes. The other formats return text, whose control characters are escaped on
+ * output.
+ */
 export async function formatState(
   bytes: Uint8Array,
   type: "raw" | "json" | "yaml",

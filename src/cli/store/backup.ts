@@ -33,7 +33,7 @@ export function countsText({
   return parts.join(", ");
 }
 
-/** What to know about a backup that was just saved from `place`. */
+/** Warnings about a backup that was just saved from `location`. */
 export function backupWarnings(counts: BackupCounts, place: string): string[] {
   const split = [
     "a restore of this backup rolls back these undecided transactions on this island alone, " +
@@ -43,7 +43,7 @@ export function backupWarnings(counts: BackupCounts, place: string): string[] {
   return warnings(counts, `${emptyBackupText}; check that ${place} is the right place`, split);
 }
 
-/** What to know about a backup that was just restored. */
+/** Warnings about a backup that was just restored. */
 export function restoreWarnings(counts: BackupCounts): string[] {
   const split = [
     "these undecided transactions were rolled back on this island alone, though the other " +
@@ -91,9 +91,10 @@ export async function refuseMissingStore(input: ConnectInput): Promise<void> {
 }
 
 /**
- * The owner of a shared log checks certificates, and the `client.pem` of `serve --bootstrap` covers
- * one namespace. Whoever has the store's credentials and a server bundle can already read and write
- * all of it, so that bundle is presented unless a client bundle is named or has the right.
+ * Chooses credentials that may access a whole shared log through its owner. The `client.pem` of
+ * `serve --bootstrap` covers only one namespace. A user with the store's credentials and a server
+ * bundle can already read and write everything, so the server bundle is presented, unless a client
+ * bundle is named or has enough rights.
  */
 export async function withOwnerAccess(
   input: ConnectInput,
@@ -122,7 +123,9 @@ export async function withOwnerAccess(
   return { ...input, credentials };
 }
 
-/** Undefined unless the restore is about to make the store. */
+/**
+ * Describes the store that the restore is about to create; undefined if it exists or is a server's.
+ */
 export async function newStore(input: ConnectInput, mode: Mode) {
   if (mode.kind !== "inline") return undefined;
   const config = await clientConfig(input);
@@ -134,7 +137,10 @@ export async function newStore(input: ConnectInput, mode: Mode) {
     store: mode.storeUrl,
     encryption,
     log,
-    /** An empty plaintext store that is left behind would be served as it is. */
+    /**
+     * Fails before the store is created: an empty plaintext store left behind would later be served
+     * as it is.
+     */
     async requireKey({ keyId }: BackupHeader): Promise<void> {
       const { backupCipher } = await import("../../client/transports/in-process/restore-inline.ts");
       if (keyId !== undefined) await backupCipher(keyId, encryption);

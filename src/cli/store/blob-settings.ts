@@ -26,7 +26,7 @@ export function blobSettingsOf(settings: SettingValues, env: NodeJS.ProcessEnv):
     azureSasTokenFile: tokenFileOf(settings, env),
     bufferBytesMax: size("s3-encrypt-buffer-budget"),
     retry: retryOf(settings),
-    // A server logs it when it opens the store.
+    // A server logs the endpoint itself when it opens the store.
     onEndpoint: () => {},
   };
 }

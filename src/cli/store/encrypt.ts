@@ -1,4 +1,4 @@
-/** `lockd encrypt`: runs the conversion and words its result. */
+/** `lockd encrypt`: runs the conversion and formats its result. */
 import { failure, LockdApiError } from "../../api/errors.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import type { StorePlace } from "../../client/admin/existing-store.ts";
@@ -13,7 +13,7 @@ export async function encryptPlace(
   { store, encryption: settings, log }: StorePlace,
   options: { readonly progress: ProgressMode; readonly signal: AbortSignal },
 ): Promise<Encrypted> {
-  // Whoever names a bundle must not find the store encrypted with the key of another.
+  // If a bundle is named, never fall back to the key of another bundle.
   const [bundle] = [settings.bundle ?? []].flat();
   const encryption =
     bundle === undefined ? settings : { ...settings, bundle, defaultBundle: undefined };

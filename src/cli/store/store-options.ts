@@ -24,7 +24,7 @@ type PlaceFlags = Parameters<typeof serverStore>[0] & {
   readonly "disable-storage-encryption"?: boolean | undefined;
 };
 
-/** By the server's settings. @throws UsageError when no store is set */
+/** The store that the server's settings name. @throws UsageError when no store is set */
 export async function serverPlace(flags: PlaceFlags, env: NodeJS.ProcessEnv): Promise<StorePlace> {
   const store = await serverStore(flags, env);
   const config = await loadConfig(flags.config, env);

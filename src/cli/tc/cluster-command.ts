@@ -42,7 +42,7 @@ export const yesFlag = Flags.boolean({
   description: "do not ask; required without a terminal",
 });
 
-/** One server's view of its cluster, and the way there. */
+/** One server's view of its cluster, and the connection to that server. */
 export interface ClusterView {
   readonly input: ConnectInput;
   readonly connection: Connection;
@@ -112,7 +112,7 @@ function withNames(error: unknown, names: IslandNames): unknown {
   if (!(error instanceof LockdApiError)) return error;
   const { code, detail } = error;
   if (code !== "invalid_voters" && code !== "tc_voters_present") return error;
-  // Only the hashes: where an island answers is worth reading.
+  // Replace only the hashes; the endpoints in these messages are useful as they are.
   const named = detail.replace(/island [\da-f]{12}\b/g, (hash) => names.inText(hash));
   return failure(code, named, { cause: error });
 }

@@ -1,4 +1,4 @@
-/** What `lockd tc list` and the changes of the voters print. */
+/** Output of `lockd tc list` and of the commands that reconfigure the voters. */
 import { islandProblems, quorumOf, shortHash } from "../../api/island-health.ts";
 import type {
   IslandSighting,

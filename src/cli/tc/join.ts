@@ -1,4 +1,6 @@
-/** Makes a running server known to another, and follows its island into the cluster. */
+/**
+ * Input of `lockd tc join` and `lockd tc announce`, which introduce a running server to another.
+ */
 
 import type { IslandsStatus } from "../../api/islands.ts";
 import type { Lockd } from "../../api/lockd.ts";
@@ -21,7 +23,7 @@ export const announceFlags = {
 
 export interface Announcement {
   readonly self: string;
-  /** Connects to the server that is told. */
+  /** Connects to the server that receives the announcement. */
   readonly input: ConnectInput;
 }
 

@@ -1,4 +1,6 @@
-/** `lockd tc recover`: what is given up, and the outcomes that only an operator can choose. */
+/**
+ * `lockd tc recover`: asks for confirmation, and for the outcomes that only an operator can choose.
+ */
 import type { Outcome, TxnOutcome } from "../../api/islands.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { plainText, plural } from "../../platform/text.ts";
@@ -42,8 +44,9 @@ export function recoverQuestion({ status, names }: ClusterView): string {
 }
 
 /**
- * An outcome for each, by the flags or else by asking; without a terminal some may stay without.
- * @throws UsageError when a question is not answered
+ * Chooses an outcome for each transaction in doubt, from the flags or else by prompting. Without a
+ * terminal, some may get none.
+ * @throws UsageError when the user leaves a prompt empty
  */
 export async function chooseOutcomes(
   view: ClusterView,
@@ -72,7 +75,7 @@ async function askOutcome(txnId: string): Promise<Outcome> {
   }
 }
 
-/** The id, and its keys as far as the island that was asked knows them. */
+/** The transaction's id, and its keys as far as the queried island knows them. */
 export async function doubtLine({ connection, names }: ClusterView, txnId: string) {
   const txn = await connection.lockd.transactions.explain({ txnId }).catch(() => undefined);
   const keys = (txn?.participants ?? []).map((one) => {

@@ -89,7 +89,10 @@ export async function restoreBackup(
   return result.undecided.length > 0 ? result : { ...result, undecided: end?.undecided ?? [] };
 }
 
-/** The header of a backup that can be read only once, and still all its bytes. */
+/**
+ * Reads the header of a backup that cannot be replayed, and returns it with a stream of all the
+ * bytes.
+ */
 async function peekHeader(source: AsyncIterable<Uint8Array>) {
   const { FrameReader, readHeader } = await import("../../engine/backup/backup-format.ts");
   const chunks = source[Symbol.asyncIterator]();

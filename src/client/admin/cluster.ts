@@ -9,7 +9,10 @@ import type { ClientClock } from "../../platform/client-ports.ts";
 import { describeFailure } from "../../platform/text.ts";
 import { giveUp, type RetryPolicy, retry, retryAfter } from "../retry/retry.ts";
 
-/** A standby, and any server asked with a certificate without claims, tell it in two parts. */
+/**
+ * The status of the cluster. A standby refuses that call, as does any server if the certificate has
+ * no claims; the status is then assembled from the member list and the leader.
+ */
 export async function statusOf(lockd: Lockd): Promise<IslandsStatus> {
   try {
     return await lockd.islands.status({});
@@ -19,7 +22,7 @@ export async function statusOf(lockd: Lockd): Promise<IslandsStatus> {
     const { endpoints: members, ...seen } = await lockd.cluster.members({});
     const leader = members.length === 0 ? undefined : await lockd.cluster.leader({});
     const { leaderEndpoint, term, expiresAtMs: leaderExpiresAtMs } = leader ?? {};
-    // Neither part says whose view it is.
+    // Neither response identifies the server, so its hash and endpoint are left empty.
     const whose = { backendHash: "", selfEndpoint: members.length === 0 ? undefined : "" };
     return { ...seen, ...whose, members, leaderEndpoint, term, leaderExpiresAtMs };
   }
@@ -31,7 +34,10 @@ export function checkIsIsland({ selfEndpoint }: IslandsStatus, who = "this serve
   throw failure("tc_not_configured", `${who} runs without --self, and belongs to no cluster`);
 }
 
-/** Rethrows; a server without `--self` says `tc_unavailable` too, though no retry will help. */
+/**
+ * Rethrows the error. A server without `--self` also returns `tc_unavailable`; that becomes
+ * `tc_not_configured`, because no retry can help.
+ */
 export async function explainUnavailable(lockd: Lockd, error: unknown): Promise<never> {
   const isUnavailable = describeFailure(error).code === "tc_unavailable";
   const status = isUnavailable ? await statusOf(lockd).catch(() => undefined) : undefined;
@@ -133,7 +139,7 @@ export async function joinCluster(own: Lockd, other: Lockd, options: JoinOptions
   return await retry(poll, { clock, signal, policy });
 }
 
-/** A standby does not know its cluster, and is given the benefit of the doubt. */
+/** A standby does not know its cluster id, so it counts as being in the same cluster. */
 function isSameCluster(one: IslandsStatus, other: IslandsStatus): boolean {
   const isUnknown = [one, other].some(({ selfEndpoint, config }) => selfEndpoint === "" && !config);
   return isUnknown || one.config?.clusterId === other.config?.clusterId;
@@ -147,7 +153,10 @@ function explainDistrust(error: unknown): never {
   throw new LockdTransportError(code, text, { cause: error });
 }
 
-/** A member that is not there would hold up elections, so nothing is announced on trust. */
+/**
+ * Checks that the joining server runs under this URL, because an absent member would hold up
+ * elections.
+ */
 async function checkedSelf(own: Lockd, self: string): Promise<IslandsStatus> {
   const status = await statusOf(own).catch((error: unknown) => {
     const { detail } = describeFailure(error);

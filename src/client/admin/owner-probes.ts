@@ -46,7 +46,7 @@ export async function probeServers(
           try {
             return { endpoint, status: await client.haStatus({ signal }) };
           } catch (error) {
-            // An older server answers with an empty body.
+            // Older servers respond with an empty body.
             if (error instanceof LockdProtocolError) return { endpoint };
             onError?.(error);
             refusal.error = reasonOf(error);

@@ -26,7 +26,10 @@ export async function verifiedStore(place: CheckedStore): Promise<StoreReport> {
   return { ...report, checks: [...report.checks, check], passed: report.passed && check.ok };
 }
 
-/** An unreadable store is already reported, and a missing one must not be created. */
+/**
+ * Whether to check the transactions. An unreadable store is already reported, and a missing one
+ * must not be created.
+ */
 async function hasTransactions(place: CheckedStore, report: StoreReport): Promise<boolean> {
   const { log, checks } = report;
   // The owner of a log may want a client bundle, which a server's settings do not name.

@@ -1,6 +1,6 @@
 /**
- * A comparison with a time is false for `01.03.2025` or `1740823200`, and the document is missing
- * from the result without a trace. So such values are looked for, and named.
+ * Finds values that a time comparison silently skips. It is false for `01.03.2025` or `1740823200`,
+ * so such documents would be missing from a result without any hint.
  */
 import type { LockdCall } from "../../api/lockd.ts";
 import type { Queries, QueryRequest } from "../../api/queries.ts";
@@ -9,7 +9,10 @@ import type { SelectorNode } from "../../lql/selector/selector.ts";
 import { parseTemporal } from "../../lql/temporal.ts";
 import { plainText } from "../../platform/text.ts";
 
-/** Finding none means reading every document, which a hint is not worth in a large namespace. */
+/**
+ * Limits the search: proving that there is no such value reads every document, which a hint is not
+ * worth.
+ */
 const searchMsMax = { afterRows: 250, afterNone: 1_000 };
 
 /** A note about a document whose time cannot be compared, if one is found. Never rejects. */

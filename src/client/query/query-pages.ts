@@ -6,9 +6,9 @@ const pageRowsMax = 1_000;
 
 /** The result of a query, page after page, up to `rowsMax` rows. Can be read once. */
 export class QueryPages {
-  /** Of the last page that was read, with the counts of all pages. */
+  /** The end of the last page that was read, with the counts summed over all pages. */
   end: QueryEnd | undefined;
-  /** How many have been read. */
+  /** The number of rows read so far. */
   rows = 0;
   readonly #queries: Pick<Queries, "keys" | "documents">;
   readonly #request: QueryRequest;

@@ -25,7 +25,9 @@ export function mayRetry(error: unknown): boolean {
   return transientExits.has(exitCodeOf(error)) || error.code === "cas_mismatch";
 }
 
-/** True when our certificate, or the lack of one, is refused: asking again soon cannot help. */
+/**
+ * True when the client's certificate, or the lack of one, is refused: a prompt retry cannot help.
+ */
 export function isRefusal(error: unknown): boolean {
   return exitCodeOf(error) === exitCodes.denied;
 }

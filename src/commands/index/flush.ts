@@ -48,7 +48,7 @@ export default class IndexFlush extends BaseCommand {
   }
 }
 
-/** An inline engine heeds a signal, but no `timeoutMs`. */
+/** Adds the timeout to the signal, because an inline engine ignores `timeoutMs`. */
 function limited(signal: AbortSignal, timeoutMs: number | undefined): AbortSignal {
   if (timeoutMs === undefined) return signal;
   const late = new AbortController();

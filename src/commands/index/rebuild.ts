@@ -19,7 +19,7 @@ export default class IndexRebuild extends BaseCommand {
   ];
   static override flags = {
     ...storeFlags,
-    // Its `-n` is taken here.
+    // Redefined without its short form, because `-n` means `--namespace` here.
     "default-namespace": Flags.string({ description: "has no effect", hidden: true }),
     // No environment variable: the namespace to rebuild must be named explicitly.
     namespace: Flags.string({ char: "n", description: "the namespace" }),

@@ -22,7 +22,7 @@ export default class TcLeave extends BaseCommand {
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(TcLeave);
     const { lockd } = await this.connect(await serverInput(this.input, flags));
-    // It may have to tell the others several times.
+    // The server may need several attempts to notify the other members.
     const { endpoints } = await lockd.cluster
       .leave({}, { ...this.call, timeoutMs: 60_000 })
       .catch((error: unknown) => explainUnavailable(lockd, error));
