@@ -64,7 +64,7 @@ export function isOnThisMachine(endpoint: string): boolean {
 
 interface BenchResult {
   /** The store or the servers. */
-  readonly place: string;
+  readonly location: string;
   readonly clients: number;
   readonly seconds: number;
   readonly baselines: readonly Yardstick[];
@@ -89,7 +89,7 @@ export async function benchmark(
       measureBaselines({ store, transport: transport(), clients, ms, signal }),
     warn: (text) => note(`lockd bench: ${text}`),
   });
-  return { ...measured, place: locationText(mode), clients, seconds: ms / 1000 };
+  return { ...measured, location: locationText(mode), clients, seconds: ms / 1000 };
 }
 
 const cycleTexts: Readonly<Record<Measure["name"], string>> = {
@@ -112,7 +112,7 @@ const loadCells = (load: Load): string[] => [
 ];
 
 export function benchText(result: BenchResult): string {
-  const { place, clients, seconds, baselines, measures } = result;
+  const { location, clients, seconds, baselines, measures } = result;
   const head = ["", "PER SECOND", "P50 ms", "P95 ms", "P99 ms", "MAX ms"];
   const ratios = baselines.map(({ name }) => `x ${name.toUpperCase()}`);
   const rows = [
@@ -126,12 +126,12 @@ export function benchText(result: BenchResult): string {
   ];
   const meaning =
     baselines.length === 0 ? "" : "x: calls a second (2, 3, 3 and 5 a cycle) ÷ the baseline's\n";
-  return asLines(`${place}, ${clients} clients, ${seconds} s each`) + columns(rows) + meaning;
+  return asLines(`${location}, ${clients} clients, ${seconds} s each`) + columns(rows) + meaning;
 }
 
-export function benchJson({ place, clients, seconds, baselines, measures }: BenchResult) {
+export function benchJson({ location, clients, seconds, baselines, measures }: BenchResult) {
   return {
-    place,
+    place: location,
     clients,
     seconds,
     // `place` and `yardsticks` are the released names of the location and the baselines.

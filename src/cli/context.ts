@@ -26,8 +26,8 @@ export function contextInput(
     const value = typed.has(setting) ? String(flags[setting]).trim() : "";
     if (value !== "") settings[setting] = value;
   }
-  const places = (["server", "island", "store"] as const).filter((place) => settings[place]);
-  if (places.length !== 1) {
+  const targets = (["server", "island", "store"] as const).filter((target) => settings[target]);
+  if (targets.length !== 1) {
     throw new UsageError("a context needs exactly one of --server, --island and --store");
   }
   if (settings.server !== undefined) checkServer(settings.server);
@@ -60,7 +60,7 @@ export function contextListText(file: ContextFile, current: string | undefined):
   const rows = [...file.contexts].map(([name, context]) => [
     name === current ? "*" : "",
     name,
-    placeText(context),
+    targetText(context),
     context.namespace ?? "",
   ]);
   return table(["", "NAME", "USES", "NAMESPACE"], rows);
@@ -86,7 +86,7 @@ function settingRows(context: Context): [string, string][] {
   });
 }
 
-function placeText({ server, island, store }: Context): string {
+function targetText({ server, island, store }: Context): string {
   if (server !== undefined) return withoutSecrets(server);
   if (island !== undefined) return `island ${island}`;
   return store === undefined ? "" : withoutSecrets(store);

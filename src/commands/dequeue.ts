@@ -67,8 +67,8 @@ export default class Dequeue extends BaseCommand {
     }
     await noteIsland(txnId, joining, process.env);
     const named = payloadPath === "-" ? "" : payloadPath;
-    const place = keptPlaceLines("QUEUE", delivery.messageId, input, connection.mode);
-    const lines = deliveryLines(delivery, named) + place + clusterLine(clusterId);
+    const target = keptPlaceLines("QUEUE", delivery.messageId, input, connection.mode);
+    const lines = deliveryLines(delivery, named) + target + clusterLine(clusterId);
     const text = asJson ? jsonText(deliveryJson(delivery, named)) : lines;
     if (file === undefined) note(`payload written to ${payloadPath}`);
     else noteIfForm(file, "--json");

@@ -8,7 +8,7 @@ import { commandEncryption } from "../cli/serve/encryption-plan.ts";
 import {
   encryptedJson,
   encryptedText,
-  encryptPlace,
+  encryptTarget,
   refuseUndecrypted,
 } from "../cli/store/encrypt.ts";
 import { logOptionsOf } from "../cli/store/store-options.ts";
@@ -42,7 +42,7 @@ export default class Encrypt extends BaseCommand {
     const progress = progressMode(flags);
     const signal = this.interruptible();
     const log = await logOptionsOf(store, config, env);
-    const result = await encryptPlace({ store, encryption, log }, { progress, signal });
+    const result = await encryptTarget({ store, encryption, log }, { progress, signal });
     await writeResult(flags, encryptedJson(result), encryptedText(result));
     refuseUndecrypted(result);
   }

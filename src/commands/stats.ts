@@ -1,7 +1,7 @@
 import { writeFields } from "../api/operations/fields.ts";
 import { queueCalls } from "../api/operations/queues.ts";
 import { BaseCommand } from "../cli/base-command.ts";
-import { atQueuePlace } from "../cli/connection/hand-off.ts";
+import { withQueueTarget } from "../cli/connection/hand-off.ts";
 import { allIslandsFlag, outputIn } from "../cli/flags.ts";
 import { formOf, memberLines, writeResult } from "../cli/output/output.ts";
 import { queueArgs, queueFlags, queueInput } from "../cli/queue/queue-input.ts";
@@ -26,7 +26,7 @@ export default class Stats extends BaseCommand {
     const isNamed = (args.queue ?? flags.queue) !== undefined;
     const messageId = isNamed ? undefined : process.env.LOCKD_QUEUE_MESSAGE_ID;
     await this.onIslands(formOf(flags), async () => {
-      const { lockd } = await this.connect(atQueuePlace(this.input, messageId));
+      const { lockd } = await this.connect(withQueueTarget(this.input, messageId));
       const stats = await lockd.queues.stats(address, this.call);
       const json = writeFields(queueCalls.stats.answer, stats);
       const value = { ...json, correlation_id: undefined, head_age_seconds: stats.headAgeSeconds };

@@ -15,7 +15,7 @@ export function placeOf(given: string | undefined, name: string, env: NodeJS.Pro
 }
 
 /** The paths that a server would use if it were started here without flags. @throws UsageError */
-export async function serverPlaces(flags: { config?: string | undefined }, env: NodeJS.ProcessEnv) {
+export async function loadServerPaths(flags: { config?: string | undefined }, env: NodeJS.ProcessEnv) {
   const config = await loadConfig(flags.config, env);
   return placesIn(readSettings({ flags: {}, env, config }), env);
 }
@@ -37,4 +37,4 @@ export function placesIn(settings: SettingValues, env: NodeJS.ProcessEnv) {
   };
 }
 
-export type ServerPlaces = ReturnType<typeof placesIn>;
+export type ServerPaths = ReturnType<typeof placesIn>;

@@ -23,7 +23,7 @@ import {
 import { Flags, optionalArg } from "../flags.ts";
 import { type FormFlags, note, writeResult } from "../output/output.ts";
 import { asLines, columns, paragraphs } from "../output/plain-text.ts";
-import { placeOf, type ServerPlaces, serverPlaces } from "./bundle-places.ts";
+import { placeOf, type ServerPaths, loadServerPaths } from "./bundle-places.ts";
 
 export const kindArgs = { kind: optionalArg("default: all", { options: [...bundleFamilies] }) };
 
@@ -49,13 +49,13 @@ function namedFiles(flags: ExamineFlags): string[] {
 }
 
 /** The files of `--in`, else those of the config directory and the configured server bundle. */
-function filesToCheck(wanted: BundleFamily | undefined, flags: ExamineFlags, places: ServerPlaces) {
+function filesToCheck(wanted: BundleFamily | undefined, flags: ExamineFlags, paths: ServerPaths) {
   if (namedFiles(flags).length > 0) {
     const files = namedFiles(flags).map((given) => placeOf(given, "a bundle", process.env));
     return files.map((file) => ({ file, family: wanted ?? familyOf(file) }));
   }
   return (wanted === undefined ? bundleFamilies : [wanted]).flatMap((family) => {
-    const configured = family === "server" ? [places.bundle()].filter(existsSync) : [];
+    const configured = family === "server" ? [paths.bundle()].filter(existsSync) : [];
     const files = new Set([...bundlesIn(configDirectory(process.env), family), ...configured]);
     return [...files].map((file) => ({ file, family }));
   });
@@ -67,8 +67,8 @@ function noBundlesText(wanted: BundleFamily | undefined): string {
 
 /** Shows a damaged file that was discovered, but fails for one that the user named. */
 export async function inspectBundles(wanted: BundleFamily | undefined, flags: ExamineFlags) {
-  const places = await serverPlaces(flags, process.env);
-  const reports = filesToCheck(wanted, flags, places).map(({ file, family }) => {
+  const paths = await loadServerPaths(flags, process.env);
+  const reports = filesToCheck(wanted, flags, paths).map(({ file, family }) => {
     const read = () => bundleInfo(file, readBlocks(file, family));
     const info = namedFiles(flags).length === 0 ? orUndefined(read) : read();
     const problems = bundleProblems(file, family, { nowMs: Date.now() }).map(({ text }) => text);
@@ -86,10 +86,10 @@ export async function inspectBundles(wanted: BundleFamily | undefined, flags: Ex
 
 /** @returns the exit code */
 export async function verifyBundles(wanted: BundleFamily | undefined, flags: ExamineFlags) {
-  const places = await serverPlaces(flags, process.env);
-  const files = filesToCheck(wanted, flags, places);
+  const paths = await loadServerPaths(flags, process.env);
+  const files = filesToCheck(wanted, flags, paths);
   const hasClients = files.some(({ family }) => family === "client");
-  const admission = hasClients ? admissionFor(flags["server-in"], places) : undefined;
+  const admission = hasClients ? admissionFor(flags["server-in"], paths) : undefined;
   const bundles = files.map(({ file, family }) => {
     const problems = bundleProblems(file, family, { nowMs: Date.now(), admission });
     return {
@@ -117,9 +117,9 @@ export async function verifyBundles(wanted: BundleFamily | undefined, flags: Exa
  * What the server admits; undefined on a client's machine, which has no server bundle. Client
  * bundles are then checked by themselves.
  */
-function admissionFor(given: string | undefined, places: ServerPlaces) {
-  const file = places.bundle(given);
-  if (given !== undefined || existsSync(file)) return admissionOf(file, places);
+function admissionFor(given: string | undefined, paths: ServerPaths) {
+  const file = paths.bundle(given);
+  if (given !== undefined || existsSync(file)) return admissionOf(file, paths);
   note(plainText(`note: without ${file} or --server-in, revocation is not checked`));
   return undefined;
 }

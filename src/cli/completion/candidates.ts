@@ -95,17 +95,17 @@ export function planCompletion(
   }
   const flags = Object.values(command.flags);
   const typed = readTyped([...leading, ...spelled.slice(found.length)], flags);
-  const place = { ...typed, command: found.id };
+  const typedSoFar = { ...typed, command: found.id };
   if (typed.ended) return { kind: "files" };
-  if (typed.waiting !== undefined) return valuePlan(typed.waiting, current, "", place);
+  if (typed.waiting !== undefined) return valuePlan(typed.waiting, current, "", typedSoFar);
   const equals = /^(--[a-z0-9-]+=)(.*)$/s.exec(current);
   if (equals !== null) {
     const [, lead = "", prefix = ""] = equals;
     const flag = flags.find(({ name }) => `--${name}=` === lead);
-    return flag === undefined ? nothing : valuePlan(flag, prefix, lead, place);
+    return flag === undefined ? nothing : valuePlan(flag, prefix, lead, typedSoFar);
   }
   if (current.startsWith("-")) return flagPlan(flags, typed.flags, current);
-  return argPlan(command, current, place);
+  return argPlan(command, current, typedSoFar);
 }
 
 function matching(candidates: readonly Candidate[], current: string): CompletionPlan {

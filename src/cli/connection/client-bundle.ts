@@ -11,7 +11,7 @@ import { bundleFilesIn, expandPath } from "../../security/bundle-file.ts";
 import { type Role, rolesOf } from "../../security/certificate.ts";
 import { readCredentials } from "../../security/client-credentials.ts";
 import { clientValue, type LoadedConfig } from "./config-file.ts";
-import { addedNames, leavesExports } from "./hand-off.ts";
+import { addedNames, overridesExportedServer } from "./hand-off.ts";
 import { type ConnectInput, islandNames, type Mode } from "./mode.ts";
 
 type ClientRole = Exclude<Role, "server">;
@@ -116,7 +116,7 @@ export function namedBundle(input: ConnectInput, config: LoadedConfig, mode: Mod
     island === undefined ? undefined : configured(`islands.${island}.${key}`);
   const ofContext = given(context?.settings.bundle, `context ${context?.name}`);
   // A bundle that an earlier `acquire` or an enclosing `run` exported is for that server only.
-  const isOfOtherServer = leavesExports(input, config, mode) && isExported(env, config);
+  const isOfOtherServer = overridesExportedServer(input, config, mode) && isExported(env, config);
   return (
     given(flags.bundle, "--bundle") ??
     (mode.source === `${context?.source} ${context?.name}` ? ofContext : undefined) ??

@@ -6,7 +6,7 @@ import { withoutSecrets } from "../../platform/text.ts";
 import { readBundleFile } from "../../security/bundle-file.ts";
 import { alsoTrusting, credentialsIn } from "../../security/client-credentials.ts";
 import { readTrustDirectory } from "../../security/trust-directory.ts";
-import { serverPlaces } from "../auth/bundle-places.ts";
+import { loadServerPaths } from "../auth/bundle-places.ts";
 import { isTcBundle } from "./client-bundle.ts";
 import { type Connection, connect } from "./connect.ts";
 import { islandAt, islandsByName } from "./island-names.ts";
@@ -43,9 +43,9 @@ function forOperator(input: ConnectInput): ConnectInput {
 
 /** Also trusts the CAs of the other islands, as a server on this machine does. */
 async function trusting(input: ConnectInput, flags: ReachFlags): Promise<ConnectInput> {
-  const places = await serverPlaces(input.flags, input.env);
+  const paths = await loadServerPaths(input.flags, input.env);
   const present = (found: Credentials) => {
-    const files = readTrustDirectory(places.trustDirectory(flags["trust-dir"]));
+    const files = readTrustDirectory(paths.trustDirectory(flags["trust-dir"]));
     return alsoTrusting(
       found,
       files.flatMap(({ certificates }) => certificates.map(String)),
@@ -68,7 +68,7 @@ export async function clusterInput(given: ConnectInput, flags: ReachFlags): Prom
   if (endpoints.length > 0) return inputAt(input, endpoints);
   const mode = selectMode(input, await clientConfig(input));
   if (mode.kind === "server" || mode.source !== "default" || input.typed.has("store")) return input;
-  const self = (await serverPlaces(input.flags, input.env)).self();
+  const self = (await loadServerPaths(input.flags, input.env)).self();
   if (self !== undefined) return inputAt(input, [endpointInput(self, "self")]);
   throw new UsageError("name a server with --endpoint, --server, --island or --context");
 }
@@ -80,7 +80,7 @@ export async function serverInput(given: ConnectInput, flags: ReachFlags): Promi
   }
   const input = await clusterInput(given, flags);
   if (input.flags["disable-mtls"] === true) return input;
-  const file = (await serverPlaces(input.flags, input.env)).bundle(flags["server-bundle"]);
+  const file = (await loadServerPaths(input.flags, input.env)).bundle(flags["server-bundle"]);
   return { ...input, credentials: credentialsIn(readBundleFile(file, "server"), file) };
 }
 

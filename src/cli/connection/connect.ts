@@ -9,7 +9,7 @@ import { firstGiven, listItems } from "../../platform/values.ts";
 import { note, noteOnce } from "../output/output.ts";
 import { clientLog } from "./client-log.ts";
 import { clientValue, type LoadedConfig, serverValue } from "./config-file.ts";
-import { handedOff } from "./hand-off.ts";
+import { variablesToExport } from "./hand-off.ts";
 import {
   allIslandNames,
   type ConnectInput,
@@ -18,7 +18,7 @@ import {
   type Mode,
   maxTtlSecondsOf,
   ownStoreUrl,
-  type PlaceKind,
+  type TargetKind,
   selectMode,
 } from "./mode.ts";
 import { carriage, openServer, retriesOf, routeTo, timeLimits } from "./server-options.ts";
@@ -45,9 +45,9 @@ export async function connect(input: ConnectInput): Promise<Connection> {
   const log = clientLog(input, config);
   if (log !== undefined) {
     const { storeLabel } = await import("../../storage/store-url.ts");
-    const place =
+    const location =
       mode.kind === "inline" ? `store ${storeLabel(mode.storeUrl)}` : `endpoints ${mode.endpoints}`;
-    log("debug", `client.mode mode=${mode.kind} source=${mode.source} ${withoutSecrets(place)}`);
+    log("debug", `client.mode mode=${mode.kind} source=${mode.source} ${withoutSecrets(location)}`);
   }
   // Validated in inline mode too, so that bad values fail early.
   const limits = timeLimits(input.flags, config);
@@ -59,7 +59,7 @@ export async function connect(input: ConnectInput): Promise<Connection> {
   const { variables, ...route } = await routeTo(input, config, mode);
   const lockd = await openServer(input, config, { ...route, ...limits });
   const { endpoints, credentials } = route;
-  const used = { ...mode, endpoints, variables: handedOff(variables, input.env) };
+  const used = { ...mode, endpoints, variables: variablesToExport(variables, input.env) };
   const mayFailOver = endpoints.includes(",");
   return { lockd, mode: used, credentials, mayFailOver, failureRetries, worksInline: () => false };
 }
@@ -100,9 +100,9 @@ async function openInline(
   const keys = await inlineKeys(input, config);
   const { encryption, ignored } = keys;
   // An invalid URL is reported by the first call.
-  const place = await locationOf(mode.storeUrl).catch(() => undefined);
+  const location = await locationOf(mode.storeUrl).catch(() => undefined);
   const shared =
-    place?.kind === "log"
+    location?.kind === "log"
       ? (await import("./shared-store.ts")).sharedStore(input, config, { mode, client: ignored })
       : undefined;
   if (ignored !== undefined && shared === undefined && input.typed.has("bundle")) {
@@ -139,7 +139,7 @@ async function openInline(
     clientValue(config, "island"),
   );
   const kept = hasServer === undefined ? {} : { [inlineVariable]: "1" };
-  const variables = handedOff({ ...keys.variables, ...shared?.variables, ...kept }, input.env);
+  const variables = variablesToExport({ ...keys.variables, ...shared?.variables, ...kept }, input.env);
   const mayFailOver = shared !== undefined;
   return { lockd, mode: { ...mode, variables }, mayFailOver, worksInline: () => inline };
 }
@@ -177,13 +177,13 @@ export async function connectEach(input: ConnectInput, options: EachOptions) {
 }
 
 /** A connection target, as a flag and its value. */
-type Target = readonly [flag: PlaceKind, value: string];
+type ConnectionTarget = readonly [flag: TargetKind, value: string];
 
-function islands(config: LoadedConfig): readonly Target[] {
+function islands(config: LoadedConfig): readonly ConnectionTarget[] {
   return allIslandNames(config).map((name) => ["island", name]);
 }
 
-function endpoints(input: ConnectInput, config: LoadedConfig, each: boolean): readonly Target[] {
+function endpoints(input: ConnectInput, config: LoadedConfig, each: boolean): readonly ConnectionTarget[] {
   const mode = selectMode(input, config);
   if (mode.kind === "inline") return [["store", mode.storeUrl]];
   const parts = each ? listItems([mode.endpoints]) : [mode.endpoints];

@@ -20,7 +20,7 @@ export function addedNames(env: Env): readonly string[] {
 }
 
 /** True if the command selects an island or context other than the server in the environment. */
-export function leavesExports(
+export function overridesExportedServer(
   { env }: ConnectInput,
   { context }: LoadedConfig,
   mode: Mode,
@@ -30,7 +30,7 @@ export function leavesExports(
 }
 
 /** Adds `LOCKD_CLIENT_ADDED`, which lists those of the variables that this environment lacks. */
-export function handedOff(given: Variables, env: Env): Variables {
+export function variablesToExport(given: Variables, env: Env): Variables {
   // Make the config directory absolute, so that its bundles are still found after a `cd`.
   const { LOCKD_CONFIG_DIR: directory = "" } = env;
   const isRelative = /^[^~]/.test(directory) && !path.isAbsolute(directory);
@@ -52,7 +52,7 @@ type Subject = "QUEUE" | "BEGUN";
  * The variable with the id of the message (`QUEUE`) or transaction (`BEGUN`) to which an exported
  * target applies. `PLACE_OF` is its released name.
  */
-export const placeOfVariable = (subject: Subject): string => `LOCKD_${subject}_PLACE_OF`;
+export const targetIdVariable = (subject: Subject): string => `LOCKD_${subject}_PLACE_OF`;
 
 function variablesOf(subject: Subject) {
   return {
@@ -64,7 +64,7 @@ function variablesOf(subject: Subject) {
 }
 
 export const queuePlaceNames: readonly string[] = [
-  placeOfVariable("QUEUE"),
+  targetIdVariable("QUEUE"),
   ...Object.values(variablesOf("QUEUE")),
 ];
 
@@ -73,14 +73,14 @@ export function keptPlaceLines(subject: Subject, id: string, input: ConnectInput
   if (!namesPlace(input)) return "";
   const variables = variablesOf(subject);
   const given = mode.variables ?? {};
-  const place = {
-    [placeOfVariable(subject)]: id,
+  const target = {
+    [targetIdVariable(subject)]: id,
     [variables.server]: mode.kind === "server" ? mode.endpoints : undefined,
     [variables.store]: mode.kind === "inline" ? withoutToken(mode.storeUrl) : undefined,
     [variables.bundle]: given.LOCKD_CLIENT_BUNDLE ?? given.LOCKD_BUNDLE,
     [variables["disable-mtls"]]: given.LOCKD_CLIENT_DISABLE_MTLS,
   };
-  const lines = Object.entries(place).flatMap(([name, value]) => {
+  const lines = Object.entries(target).flatMap(([name, value]) => {
     if (value !== undefined) return `${exportLine(name, value)}\n`;
     return name in input.env ? `${unsetLine(name)}\n` : [];
   });
@@ -88,20 +88,20 @@ export function keptPlaceLines(subject: Subject, id: string, input: ConnectInput
 }
 
 /** For a command about a message: as if the flags of its `dequeue` were repeated. */
-export function atQueuePlace(input: ConnectInput, messageId: string | undefined): ConnectInput {
-  return atPlace("QUEUE", messageId, input);
+export function withQueueTarget(input: ConnectInput, messageId: string | undefined): ConnectInput {
+  return withExportedTarget("QUEUE", messageId, input);
 }
 
 /** For a command in a transaction: as if the flags of its `txn begin` were repeated. */
 export function atTxnPlace(input: ConnectInput, txnId: string | undefined): ConnectInput {
-  return atPlace("BEGUN", txnId, input);
+  return withExportedTarget("BEGUN", txnId, input);
 }
 
-function atPlace(subject: Subject, id: string | undefined, input: ConnectInput): ConnectInput {
+function withExportedTarget(subject: Subject, id: string | undefined, input: ConnectInput): ConnectInput {
   const { env, typed } = input;
-  if (id === undefined || id !== env[placeOfVariable(subject)]) return input;
-  const places = ["server", "store", "island", "context", "inline", "config"];
-  if (places.some((one) => typed.has(one))) return input;
+  if (id === undefined || id !== env[targetIdVariable(subject)]) return input;
+  const targets = ["server", "store", "island", "context", "inline", "config"];
+  if (targets.some((one) => typed.has(one))) return input;
   const variables = Object.entries(variablesOf(subject));
   const given = variables.flatMap(([flag, name]): [string, unknown][] => {
     const value = env[name];

@@ -76,15 +76,15 @@ export function maxTtlSecondsOf(env: NodeJS.ProcessEnv, config: LoadedConfig): n
   return text === undefined ? undefined : parseTtlSeconds(text, "LOCKD_MAX_TTL or max-ttl");
 }
 
-export type PlaceKind = "server" | "island" | "store";
+export type TargetKind = "server" | "island" | "store";
 
-type Candidate = readonly [value: string | undefined, source: string, kind: PlaceKind];
+type Candidate = readonly [value: string | undefined, source: string, kind: TargetKind];
 
 /** The context's server, island and store; at most one of them is set. */
-function contextPlace(context: ActiveContext | undefined): readonly Candidate[] {
+function contextTargets(context: ActiveContext | undefined): readonly Candidate[] {
   if (context === undefined) return [];
   const source = `${context.source} ${context.name}`;
-  const kinds: readonly PlaceKind[] = ["server", "island", "store"];
+  const kinds: readonly TargetKind[] = ["server", "island", "store"];
   return kinds.map((kind) => [context.settings[kind], source, kind]);
 }
 
@@ -110,12 +110,12 @@ export function selectMode(input: ConnectInput, config: LoadedConfig): Mode {
     [typed.has("island") && !isContext ? flags.island : undefined, "--island", "island"],
     // `--store` overrides a context; without one it does not force inline mode.
     [context !== undefined && typed.has("store") ? flags.store : undefined, "--store", "store"],
-    ...(context?.typed === true ? contextPlace(context) : []),
+    ...(context?.typed === true ? contextTargets(context) : []),
     [env.LOCKD_CLIENT_SERVER, "LOCKD_CLIENT_SERVER", "server"],
     [keptStore, "LOCKD_CLIENT_STORE", "store"],
     [env.LOCKD_CLIENT_ISLAND, "LOCKD_CLIENT_ISLAND", "island"],
     [envStore, "LOCKD_CLIENT_STORE", "store"],
-    ...contextPlace(context),
+    ...contextTargets(context),
     [clientValue(config, "server"), "client.server", "server"],
     [clientValue(config, "island"), "client.island", "island"],
   ];

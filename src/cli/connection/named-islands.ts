@@ -37,9 +37,9 @@ export function namedIslands(config: LoadedConfig, env: NodeJS.ProcessEnv): read
   for (const [name, { server, island, store, bundle }] of readContexts(env).contexts) {
     if (names.includes(name) || (server ?? island ?? store) === undefined) continue;
     const own = { endpoints: server, backendHash: undefined, hasBundle: false };
-    const place = island === undefined ? own : configured(island);
-    const hasBundle = place.hasBundle || bundle !== undefined;
-    all.push({ name, flag: "context", ...place, hasBundle });
+    const target = island === undefined ? own : configured(island);
+    const hasBundle = target.hasBundle || bundle !== undefined;
+    all.push({ name, flag: "context", ...target, hasBundle });
   }
   return all;
 }
@@ -60,7 +60,7 @@ export function knownIsland(all: readonly NamedIsland[], name: string): NamedIsl
 }
 
 /** The flags that say where a command connects. */
-export const placeFlags = ["server", "island", "context", "store", "inline"] as const;
+export const targetFlags = ["server", "island", "context", "store", "inline"] as const;
 
 /**
  * `input` with that island as its target. `--bundle` still applies if the island has no bundle of
@@ -68,7 +68,7 @@ export const placeFlags = ["server", "island", "context", "store", "inline"] as 
  */
 export function islandInput(input: ConnectInput, island: NamedIsland): ConnectInput {
   const { name, flag, hasBundle } = island;
-  const replaced: readonly string[] = hasBundle ? [...placeFlags, "bundle"] : placeFlags;
+  const replaced: readonly string[] = hasBundle ? [...targetFlags, "bundle"] : targetFlags;
   const flags = Object.entries(input.flags).filter(([given]) => !replaced.includes(given));
   const typed = [...input.typed].filter((given) => !replaced.includes(given));
   return {
@@ -98,7 +98,7 @@ export async function runOnAllIslands(
   form: string,
   run: (input: ConnectInput) => Promise<void>,
 ): Promise<void> {
-  const other = [...placeFlags, "endpoint"].find(
+  const other = [...targetFlags, "endpoint"].find(
     (flag) => flag !== "context" && input.typed.has(flag),
   );
   if (other !== undefined) throw new UsageError(`--all-islands and --${other} cannot be combined`);

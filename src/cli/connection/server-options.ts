@@ -12,7 +12,7 @@ import { firstGiven, parseSwitch, parseTimeout, parseWhole } from "../../platfor
 import { note } from "../output/output.ts";
 import { clientLog } from "./client-log.ts";
 import { clientSetting, clientValue, type LoadedConfig } from "./config-file.ts";
-import { addedNames, leavesExports } from "./hand-off.ts";
+import { addedNames, overridesExportedServer } from "./hand-off.ts";
 import type { ConnectFlags, ConnectInput, Mode, Variables } from "./mode.ts";
 
 interface Route extends Pick<HttpLockdOptions, "credentials" | "bundleAdvice"> {
@@ -56,7 +56,7 @@ function isMtlsDisabled(
   const { flags, typed, env } = input;
   const { island } = mode;
   const isOfOtherServer =
-    leavesExports(input, config, mode) && addedNames(env).includes("LOCKD_CLIENT_DISABLE_MTLS");
+    overridesExportedServer(input, config, mode) && addedNames(env).includes("LOCKD_CLIENT_DISABLE_MTLS");
   if (typed.has("disable-mtls")) return flags["disable-mtls"] === true;
   if (flags["disable-mtls"] === true && !isOfOtherServer) return true;
   // An explicit `false` in the environment wins over the file.

@@ -28,7 +28,7 @@ import {
 } from "../../security/inspect-bundle.ts";
 import { rootKeysIn } from "../../security/storage-keys.ts";
 import { readTrustDirectory } from "../../security/trust-directory.ts";
-import { placesIn, type ServerPlaces } from "../auth/bundle-places.ts";
+import { placesIn, type ServerPaths } from "../auth/bundle-places.ts";
 import type { SettingValues } from "../serve/settings.ts";
 import { bundlesMax, openDirectoryFindings, readableFindings, statOf } from "./config-findings.ts";
 import { type Finding, failed, fine, warned } from "./finding.ts";
@@ -47,14 +47,14 @@ const name = "certificate";
 
 export function credentialFindings(setup: Setup): Finding[] {
   const { directory, settings, env, nowMs } = setup;
-  const places = placesIn(settings, env);
-  const server = orUndefined(places.bundle);
+  const paths = placesIn(settings, env);
+  const server = orUndefined(paths.bundle);
   const hasServer = server !== undefined && (settings.bundle.text !== "" || existsSync(server));
   const ofServer = hasServer ? [caBeside(server)].filter(existsSync).concat(server) : [];
   const files = [...new Set([...foundIn(directory), ...ofServer, ...setup.named])];
   // The modes in the config directory are checked with the configuration.
   const elsewhere = files.filter((file) => path.dirname(file) !== directory);
-  const { admission, trouble } = hasServer ? admissionFindings(server, places) : { trouble: [] };
+  const { admission, trouble } = hasServer ? admissionFindings(server, paths) : { trouble: [] };
   return [
     ...readableFindings(elsewhere),
     ...[...new Set(elsewhere.map(path.dirname))]
@@ -62,8 +62,8 @@ export function credentialFindings(setup: Setup): Finding[] {
       .flatMap(openDirectoryFindings),
     ...files.flatMap((file) => bundleFindings(file, admission, setup)),
     ...trouble,
-    ...denylistFindings(places),
-    ...(hasServer ? trustFindings(places, nowMs) : []),
+    ...denylistFindings(paths),
+    ...(hasServer ? trustFindings(paths, nowMs) : []),
   ];
 }
 
@@ -86,9 +86,9 @@ function foundIn(directory: string | undefined): string[] {
   return [...usual, ...others].slice(0, bundlesMax);
 }
 
-function admissionFindings(server: string, places: ServerPlaces) {
+function admissionFindings(server: string, paths: ServerPaths) {
   try {
-    return { admission: admissionOf(server, places), trouble: [] };
+    return { admission: admissionOf(server, paths), trouble: [] };
   } catch (error) {
     // An unreadable bundle has its own finding. If the bundle is readable, the denylist file is at
     // fault.
@@ -101,8 +101,8 @@ function admissionFindings(server: string, places: ServerPlaces) {
   }
 }
 
-function denylistFindings(places: ServerPlaces): Finding[] {
-  const file = orUndefined(places.denylist);
+function denylistFindings(paths: ServerPaths): Finding[] {
+  const file = orUndefined(paths.denylist);
   const lines =
     file === undefined ? [] : (orUndefined(() => readDenylist(file))?.ignoredLines ?? []);
   if (lines.length === 0) return [];
@@ -164,8 +164,8 @@ function keyFindings(file: string, directory: string | undefined): Finding[] {
 }
 
 /** A trusted CA that has expired shuts out another island, not this one. */
-function trustFindings(places: ServerPlaces, nowMs: number): Finding[] {
-  const directory = orUndefined(places.trustDirectory);
+function trustFindings(paths: ServerPaths, nowMs: number): Finding[] {
+  const directory = orUndefined(paths.trustDirectory);
   if (directory === undefined) return [];
   try {
     const found = readTrustDirectory(directory).flatMap(({ file, certificates, problem }) => {

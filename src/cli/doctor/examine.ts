@@ -51,7 +51,7 @@ export async function examine(input: ConnectInput, version: string): Promise<Dia
   const config = await readConfig(input, findings);
   if (config !== undefined) {
     findings.push(...configFindings(config, input.env));
-    findings.push(...(await placeFindings(input, version)));
+    findings.push(...(await targetFindings(input, version)));
   }
   findings.push(...openFilesFinding(readLimits()), leftoverFinding());
   const watchedMs = readClocks().monotonicMs - before.monotonicMs;
@@ -75,7 +75,7 @@ async function readConfig(
 }
 
 /** Checks the bundles, and the store or the servers that commands would use. */
-async function placeFindings(input: ConnectInput, version: string): Promise<Finding[]> {
+async function targetFindings(input: ConnectInput, version: string): Promise<Finding[]> {
   const findings: Finding[] = [];
   try {
     const { env } = input;
@@ -100,9 +100,9 @@ async function placeFindings(input: ConnectInput, version: string): Promise<Find
       return undefined;
     });
     if (log !== undefined) {
-      const place = { store: mode.storeUrl, encryption, log, leaseMs: haPlan(settings).leaseMs };
+      const target = { store: mode.storeUrl, encryption, log, leaseMs: haPlan(settings).leaseMs };
       const ask = (server: string) => serversFindings(asClientOf(input, server, bundle), version);
-      return [...findings, ...(await logFindings(place, ask))];
+      return [...findings, ...(await logFindings(target, ask))];
     }
     const store = await storeFindings(mode.storeUrl, encryption);
     return [...findings, ...store, ...(await ownerFindings(mode.storeUrl, version))];

@@ -18,26 +18,26 @@ import {
 /** Gives the findings about the server at an endpoint. */
 type AskServer = (endpoint: string) => Promise<Finding[]>;
 
-export async function logFindings(place: CheckedStore, askServer: AskServer): Promise<Finding[]> {
-  const url = (await import("../../storage/store-url.ts")).parseStoreUrl(place.store);
-  if (url.kind !== "disk") return contentFindings(place, askServer);
+export async function logFindings(target: CheckedStore, askServer: AskServer): Promise<Finding[]> {
+  const url = (await import("../../storage/store-url.ts")).parseStoreUrl(target.store);
+  if (url.kind !== "disk") return contentFindings(target, askServer);
   if (statOf(url.directory) === undefined) return [await notThereYet(url.directory)];
   const ofDirectory = await logDirectoryFindings(url.directory);
-  return [...ofDirectory, ...(await contentFindings(place, askServer))];
+  return [...ofDirectory, ...(await contentFindings(target, askServer))];
 }
 
-async function contentFindings(place: CheckedStore, askServer: AskServer): Promise<Finding[]> {
-  const { store, encryption } = place;
+async function contentFindings(target: CheckedStore, askServer: AskServer): Promise<Finding[]> {
+  const { store, encryption } = target;
   let report: StoreReport;
   try {
-    report = await verifiedStore(place);
+    report = await verifiedStore(target);
   } catch (error) {
     return [failed("store", reasonOf(error), "see lockd verify store --help")];
   }
   const { log, hint } = report;
   if (log === undefined) return checkFindings(store, report.checks);
   const isServed = log.owner?.alive === true;
-  const keys = await encryptionFindings(store, encryption, { log: place.log, isServed });
+  const keys = await encryptionFindings(store, encryption, { log: target.log, isServed });
   // Without its keys, every check of what is stored would only repeat that.
   const opens = !keys.some(isLockedOut);
   const checks = report.checks.filter(
@@ -50,7 +50,7 @@ async function contentFindings(place: CheckedStore, askServer: AskServer): Promi
     ...(hint === undefined ? [] : [fine("store", `note: ${hint}`)]),
     ...keys,
     ...checkFindings(store, checks),
-    ...(opens && report.passed && !isServed && log.frame > 0 ? await payloadFindings(place) : []),
+    ...(opens && report.passed && !isServed && log.frame > 0 ? await payloadFindings(target) : []),
     ...(await ownerFindings(log, askServer)),
   ];
 }

@@ -3,7 +3,7 @@
 import { accessSync, constants } from "node:fs";
 import path from "node:path";
 import { reasonOf } from "../../api/usage-error.ts";
-import type { StorePlace } from "../../client/admin/existing-store.ts";
+import type { StoreTarget } from "../../client/admin/existing-store.ts";
 import { verifiedStore } from "../../client/admin/verify-store.ts";
 import { checkedQueues } from "../../client/queue/bulk-calls.ts";
 import { shellWord, withoutSecrets } from "../../platform/text.ts";
@@ -66,13 +66,13 @@ export async function storeFindings(
   const keys = await encryptionFindings(storeUrl, encryption);
   // Without its keys, every check of what is stored would only repeat that.
   const opens = !keys.some(isLockedOut);
-  const place = { store: storeUrl, encryption };
+  const target = { store: storeUrl, encryption };
   return [
     ...ofDisk,
     ...(await permissionFindings(directory, found)),
     ...keys,
-    ...(opens ? checkFindings(storeUrl, (await verifiedStore(place)).checks) : []),
-    ...(opens ? await payloadFindings(place) : []),
+    ...(opens ? checkFindings(storeUrl, (await verifiedStore(target)).checks) : []),
+    ...(opens ? await payloadFindings(target) : []),
     ...(await speedFindings(directory)),
     ...leftoverProbes(directory),
   ];
@@ -155,7 +155,7 @@ export function checkFindings(storeUrl: string, checks: readonly StoreCheck[]): 
   return [...passed, ...problems];
 }
 
-export async function payloadFindings({ store, encryption, log }: StorePlace): Promise<Finding[]> {
+export async function payloadFindings({ store, encryption, log }: StoreTarget): Promise<Finding[]> {
   const { storeExists } = await import("../../storage/open.ts");
   if (!(await storeExists(store, log).catch(() => false))) return [];
   const { LocalLockd } = await import("../../client/transports/in-process/local-lockd.ts");

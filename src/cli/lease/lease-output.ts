@@ -1,7 +1,7 @@
 /** Output of the lease commands: assignments for `eval`, text and JSON. */
 import type { AcquireResult, StatusResult } from "../../api/keys.ts";
 import { isoTime, plainText, spanText, withoutToken } from "../../platform/text.ts";
-import { addedNames, addedVariable, placeOfVariable } from "../connection/hand-off.ts";
+import { addedNames, addedVariable, targetIdVariable } from "../connection/hand-off.ts";
 import type { Mode } from "../connection/mode.ts";
 import { exportLine, unsetLine } from "../output/eval-output.ts";
 import { note } from "../output/output.ts";
@@ -17,7 +17,7 @@ export function acquireLines(lease: AcquireResult, mode: Mode, isStoreTyped: boo
     exportLine("LOCKD_CLIENT_OWNER", lease.owner),
     exportLine("LOCKD_CLIENT_FENCING_TOKEN", lease.fencingToken),
     exportLine("LOCKD_CLIENT_TXN_ID", lease.txnId),
-    ...placeLines(mode, isStoreTyped),
+    ...targetLines(mode, isStoreTyped),
     exportLine("LOCKD_CLIENT_VERSION", lease.version),
     exportLine("LOCKD_CLIENT_ETAG", lease.stateEtag ?? ""),
     exportLine("LOCKD_CLIENT_EXPIRES_UNIX", lease.expiresAtUnix),
@@ -26,13 +26,13 @@ export function acquireLines(lease: AcquireResult, mode: Mode, isStoreTyped: boo
     ...Object.entries(mode.variables ?? {}).map(([name, value]) => exportLine(name, value)),
     // The shell now connects where its lease is, so the target that `txn begin` exported no longer
     // applies.
-    ...[placeOfVariable("BEGUN")].filter((name) => name in process.env).map(unsetLine),
+    ...[targetIdVariable("BEGUN")].filter((name) => name in process.env).map(unsetLine),
   ];
   return asLines(lines);
 }
 
 /** Points the shell's next command at the same server or store. */
-function placeLines(mode: Mode, isStoreTyped: boolean): string[] {
+function targetLines(mode: Mode, isStoreTyped: boolean): string[] {
   if (mode.kind === "server") return [exportLine("LOCKD_CLIENT_SERVER", mode.endpoints)];
   return [...storeLines(mode.storeUrl, isStoreTyped), unsetLine("LOCKD_CLIENT_SERVER")];
 }

@@ -30,8 +30,8 @@ export type IslandFlags = Partial<Record<"server" | "island" | "context", string
 export function leaseEntry(lease: AcquireResult, mode?: Mode, name?: string): string {
   const fields = [lease.namespace, lease.key, lease.leaseId, lease.fencingToken];
   if (mode === undefined) return fields.join(":");
-  const place = mode.kind === "server" ? [mode.endpoints, name ?? mode.island ?? ""] : ["", name];
-  return [...fields, lease.txnId, ...place.map((text = "") => encodeURIComponent(text))].join(":");
+  const target = mode.kind === "server" ? [mode.endpoints, name ?? mode.island ?? ""] : ["", name];
+  return [...fields, lease.txnId, ...target.map((text = "") => encodeURIComponent(text))].join(":");
 }
 
 /**
@@ -42,8 +42,8 @@ export function listedLeases(env: Env): readonly ListedLease[] {
   return (env[leasesVariable] ?? "").split(" ").flatMap((entry) => {
     const [namespace = "", key, leaseId, token, txnId, server, name] = entry.split(":");
     if (key === undefined || (txnId !== undefined && txnId !== env.LOCKD_CLIENT_TXN_ID)) return [];
-    const place = { server: decoded(server), name: decoded(name) };
-    return [{ namespace, key, leaseId, token, ...place, entry }];
+    const target = { server: decoded(server), name: decoded(name) };
+    return [{ namespace, key, leaseId, token, ...target, entry }];
   });
 }
 

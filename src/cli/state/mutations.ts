@@ -45,8 +45,8 @@ export function mutationWords(words: readonly string[], files: "refuse" | "allow
   }
   const [first = ""] = given;
   if (keyLike.test(first)) {
-    const place = "a key is named with -k, the file of lockd edit with -f";
-    throw new UsageError(`"${first}" is not a mutation such as '/count++'; ${place}`);
+    const hint = "a key is named with -k, the file of lockd edit with -f";
+    throw new UsageError(`"${first}" is not a mutation such as '/count++'; ${hint}`);
   }
   const inputs = given.map((word) => mutationInput(word, files));
   return {

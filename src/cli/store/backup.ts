@@ -34,13 +34,13 @@ export function countsText({
 }
 
 /** Warnings about a backup that was just saved from `location`. */
-export function backupWarnings(counts: BackupCounts, place: string): string[] {
+export function backupWarnings(counts: BackupCounts, location: string): string[] {
   const split = [
     "a restore of this backup rolls back these undecided transactions on this island alone, " +
       "though the other islands may commit them:",
     "to move the island, back it up when `lockd txn list` shows none of them as pending",
   ] as const;
-  return warnings(counts, `${emptyBackupText}; check that ${place} is the right place`, split);
+  return warnings(counts, `${emptyBackupText}; check that ${location} is the right place`, split);
 }
 
 /** Warnings about a backup that was just restored. */

@@ -1,7 +1,7 @@
 /** `lockd encrypt`: runs the conversion and formats its result. */
 import { failure, LockdApiError } from "../../api/errors.ts";
 import { UsageError } from "../../api/usage-error.ts";
-import type { StorePlace } from "../../client/admin/existing-store.ts";
+import type { StoreTarget } from "../../client/admin/existing-store.ts";
 import { plural } from "../../platform/text.ts";
 import type { Encrypted } from "../../storage/encryption/encrypt-store.ts";
 import { asLines } from "../output/plain-text.ts";
@@ -9,8 +9,8 @@ import { Progress, type ProgressMode, sizeText } from "../output/progress.ts";
 import { refuseDamage } from "./backup.ts";
 
 /** @throws invalid_store, invalid_bundle, store_encrypted, UsageError, store errors */
-export async function encryptPlace(
-  { store, encryption: settings, log }: StorePlace,
+export async function encryptTarget(
+  { store, encryption: settings, log }: StoreTarget,
   options: { readonly progress: ProgressMode; readonly signal: AbortSignal },
 ): Promise<Encrypted> {
   // If a bundle is named, never fall back to the key of another bundle.

@@ -2,13 +2,13 @@
 
 import { failure } from "../../api/errors.ts";
 import { normalizeNamespace } from "../../api/names.ts";
-import { requireStore, type StorePlace } from "../../client/admin/existing-store.ts";
+import { requireStore, type StoreTarget } from "../../client/admin/existing-store.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { writeOut } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
 import { Progress, type ProgressMode } from "../output/progress.ts";
 
-interface RebuildPlan extends StorePlace {
+interface RebuildPlan extends StoreTarget {
   /** Undefined: all namespaces. */
   readonly namespace: string | undefined;
   readonly signal: AbortSignal;

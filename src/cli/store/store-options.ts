@@ -1,6 +1,6 @@
 /** The store that a maintenance command opens itself, and where its keys are. */
 
-import type { StorePlace } from "../../client/admin/existing-store.ts";
+import type { StoreTarget } from "../../client/admin/existing-store.ts";
 import type { LogOptions } from "../../storage/lasting-store.ts";
 import { type LoadedConfig, loadConfig } from "../connection/config-file.ts";
 import { commandEncryption } from "../serve/encryption-plan.ts";
@@ -19,13 +19,13 @@ export async function logOptionsOf(
   return { settings: commandBlobSettings(config, env, typedSettings(flags)) };
 }
 
-type PlaceFlags = Parameters<typeof serverStore>[0] & {
+type StoreTargetFlags = Parameters<typeof serverStore>[0] & {
   readonly bundle?: string | undefined;
   readonly "disable-storage-encryption"?: boolean | undefined;
 };
 
 /** The store that the server's settings name. @throws UsageError when no store is set */
-export async function serverPlace(flags: PlaceFlags, env: NodeJS.ProcessEnv): Promise<StorePlace> {
+export async function serverStoreTarget(flags: StoreTargetFlags, env: NodeJS.ProcessEnv): Promise<StoreTarget> {
   const store = await serverStore(flags, env);
   const config = await loadConfig(flags.config, env);
   const { bundle, "disable-storage-encryption": disabled } = flags;

@@ -7,7 +7,7 @@ import type { Lockd } from "../../api/lockd.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { joinCluster, type WaitOptions } from "../../client/admin/cluster.ts";
 import { SystemClock } from "../../platform/clock.ts";
-import { serverPlaces } from "../auth/bundle-places.ts";
+import { loadServerPaths } from "../auth/bundle-places.ts";
 import { endpointInput, serverInput } from "../connection/cluster-servers.ts";
 import { connect } from "../connection/connect.ts";
 import { IslandNames } from "../connection/island-names.ts";
@@ -32,7 +32,7 @@ export async function announcement(
   given: ConnectInput,
   flags: Given<typeof announceFlags>,
 ): Promise<Announcement> {
-  const text = flags.self ?? (await serverPlaces(given.flags, given.env)).self();
+  const text = flags.self ?? (await loadServerPaths(given.flags, given.env)).self();
   if (text === undefined) throw new UsageError("--self is required: the URL of the joining server");
   const self = endpointInput(text, "--self");
   const input = await serverInput(given, flags);

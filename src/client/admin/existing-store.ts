@@ -6,7 +6,7 @@ import { orUndefined } from "../../api/or-undefined.ts";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
 import type { LogOptions } from "../../storage/lasting-store.ts";
 
-export interface StorePlace {
+export interface StoreTarget {
   /** Store URL. */
   readonly store: string;
   readonly encryption: EncryptionOptions;

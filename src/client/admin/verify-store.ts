@@ -3,7 +3,7 @@ import { pagesOf } from "../../api/pages.ts";
 import type { Transactions } from "../../api/transactions.ts";
 import { reasonOf } from "../../api/usage-error.ts";
 import type { StoreCheck, StoreReport, VerifyOptions } from "../../storage/verify.ts";
-import type { StorePlace } from "./existing-store.ts";
+import type { StoreTarget } from "./existing-store.ts";
 
 const checkName = "StoredTransactions";
 
@@ -15,14 +15,14 @@ const pagesMax = 100;
 /** This many damaged transactions are named; the rest are only counted. */
 const namedMax = 20;
 
-export type CheckedStore = StorePlace & VerifyOptions;
+export type CheckedStore = StoreTarget & VerifyOptions;
 
 /** @throws invalid_store, the signal's reason */
-export async function verifiedStore(place: CheckedStore): Promise<StoreReport> {
+export async function verifiedStore(target: CheckedStore): Promise<StoreReport> {
   const { verifyStore } = await import("../../storage/verify.ts");
-  const report = await verifyStore(place.store, place);
-  if (!(await hasTransactions(place, report))) return report;
-  const check = await transactionsCheck(place);
+  const report = await verifyStore(target.store, target);
+  if (!(await hasTransactions(target, report))) return report;
+  const check = await transactionsCheck(target);
   return { ...report, checks: [...report.checks, check], passed: report.passed && check.ok };
 }
 
@@ -30,16 +30,16 @@ export async function verifiedStore(place: CheckedStore): Promise<StoreReport> {
  * Whether to check the transactions. An unreadable store is already reported, and a missing one
  * must not be created.
  */
-async function hasTransactions(place: CheckedStore, report: StoreReport): Promise<boolean> {
+async function hasTransactions(target: CheckedStore, report: StoreReport): Promise<boolean> {
   const { log, checks } = report;
   // The owner of a log may want a client bundle, which a server's settings do not name.
   if (log !== undefined) return report.passed && log.frame > 0 && log.owner?.alive !== true;
   const isRead = checks.some(({ name, ok, warning }) => name === "StoredData" && ok && !warning);
-  return isRead && (await import("../../storage/open.ts")).storeExists(place.store);
+  return isRead && (await import("../../storage/open.ts")).storeExists(target.store);
 }
 
 /** Goes through the server that owns the store, if there is one. */
-async function transactionsCheck({ store, encryption, log }: StorePlace): Promise<StoreCheck> {
+async function transactionsCheck({ store, encryption, log }: StoreTarget): Promise<StoreCheck> {
   const { LocalLockd } = await import("../transports/in-process/local-lockd.ts");
   const lockd = new LocalLockd({ store, encryption, log });
   try {

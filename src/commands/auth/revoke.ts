@@ -1,5 +1,5 @@
 import path from "node:path";
-import { placeOf, serverPlaces } from "../../cli/auth/bundle-places.ts";
+import { placeOf, loadServerPaths } from "../../cli/auth/bundle-places.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags, optionalArg, outputIn, serverBundleFlag } from "../../cli/flags.ts";
 import { note, writeResult } from "../../cli/output/output.ts";
@@ -41,8 +41,8 @@ export default class AuthRevoke extends BaseCommand {
     const { revoke, serialsOf, shortSerialNotes } = await import("../../security/revoke.ts");
     const { changeBundlesIn } = await import("../../storage/file-lock.ts");
     const serials = serialsOf(argv);
-    const places = await serverPlaces(flags, process.env);
-    const source = places.bundle(flags["server-in"] ?? flags.bundle);
+    const paths = await loadServerPaths(flags, process.env);
+    const source = paths.bundle(flags["server-in"] ?? flags.bundle);
     const file = flags.out === undefined ? source : placeOf(flags.out, "a bundle", process.env);
     const target = { file, ifExists: flags.force || file === source ? "replace" : "fail" } as const;
     const done = await revoke(

@@ -4,7 +4,7 @@ import { destructiveFlags, Flags, progressFlag } from "../../cli/flags.ts";
 import { progressMode } from "../../cli/output/progress.ts";
 import { storeFlags } from "../../cli/serve/settings.ts";
 import { printRebuilds } from "../../cli/store/rebuild-index.ts";
-import { serverPlace } from "../../cli/store/store-options.ts";
+import { serverStoreTarget } from "../../cli/store/store-options.ts";
 import { parseTimeLimit } from "../../platform/values.ts";
 
 export default class IndexRebuild extends BaseCommand {
@@ -46,7 +46,7 @@ export default class IndexRebuild extends BaseCommand {
     }
     parseTimeLimit(flags["cleanup-delay"], "--cleanup-delay");
     await printRebuilds({
-      ...(await serverPlace(flags, process.env)),
+      ...(await serverStoreTarget(flags, process.env)),
       namespace: flags.namespace,
       dryRun: flags["dry-run"] === true,
       asJson: flags.json === true,

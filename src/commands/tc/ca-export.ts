@@ -1,4 +1,4 @@
-import { placeOf, serverPlaces } from "../../cli/auth/bundle-places.ts";
+import { placeOf, loadServerPaths } from "../../cli/auth/bundle-places.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags, outputIn } from "../../cli/flags.ts";
 import { writeResult } from "../../cli/output/output.ts";
@@ -22,8 +22,8 @@ export default class TcCaExport extends BaseCommand {
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(TcCaExport);
     const { anchorsIn, trustEntryOf, saveExport } = await import("../../security/change-trust.ts");
-    const places = await serverPlaces(flags, process.env);
-    const cas = anchorsIn(places.bundle(flags.bundle), "server");
+    const paths = await loadServerPaths(flags, process.env);
+    const cas = anchorsIn(paths.bundle(flags.bundle), "server");
     const pem = cas.join("");
     const file = flags.out === undefined ? undefined : placeOf(flags.out, "a file", process.env);
     if (file !== undefined) await saveExport(file, pem);

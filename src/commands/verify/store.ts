@@ -4,7 +4,7 @@ import { outputIn } from "../../cli/flags.ts";
 import { writeResult } from "../../cli/output/output.ts";
 import { haPlan } from "../../cli/serve/ha-plan.ts";
 import { readSettings, storeFlags, typedSettings } from "../../cli/serve/settings.ts";
-import { serverPlace } from "../../cli/store/store-options.ts";
+import { serverStoreTarget } from "../../cli/store/store-options.ts";
 import { verifyText } from "../../cli/store/verify-output.ts";
 import { verifiedStore } from "../../client/admin/verify-store.ts";
 
@@ -33,11 +33,11 @@ export default class VerifyStore extends BaseCommand {
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(VerifyStore);
     const { env } = process;
-    const place = await serverPlace(flags, env);
+    const target = await serverStoreTarget(flags, env);
     const config = await loadConfig(flags.config, env);
     const settings = readSettings({ flags: typedSettings(flags), env, config });
-    const shared = place.log && { leaseMs: haPlan(settings).leaseMs };
-    const report = await verifiedStore({ ...place, ...shared, signal: this.interruptible() });
+    const shared = target.log && { leaseMs: haPlan(settings).leaseMs };
+    const report = await verifiedStore({ ...target, ...shared, signal: this.interruptible() });
     await writeResult(flags, report, verifyText(report));
     if (!report.passed) process.exitCode = 11;
   }

@@ -1,4 +1,4 @@
-import { serverPlaces } from "../../../cli/auth/bundle-places.ts";
+import { loadServerPaths } from "../../../cli/auth/bundle-places.ts";
 import { BaseCommand } from "../../../cli/base-command.ts";
 import { trustFlags } from "../../../cli/flags.ts";
 import { writeResult } from "../../../cli/output/output.ts";
@@ -16,8 +16,8 @@ export default class TcTrustList extends BaseCommand {
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(TcTrustList);
     const { listTrust } = await import("../../../security/change-trust.ts");
-    const places = await serverPlaces(flags, process.env);
-    const entries = listTrust(places.trustDirectory(flags["trust-dir"]));
+    const paths = await loadServerPaths(flags, process.env);
+    const entries = listTrust(paths.trustDirectory(flags["trust-dir"]));
     const lines = entries.map((entry) => {
       const what =
         "error" in entry ? `(${entry.error})` : `${entry.subject}  (sha256:${entry.fingerprint})`;

@@ -1,5 +1,5 @@
 import { UsageError } from "../../../api/usage-error.ts";
-import { serverPlaces } from "../../../cli/auth/bundle-places.ts";
+import { loadServerPaths } from "../../../cli/auth/bundle-places.ts";
 import { BaseCommand } from "../../../cli/base-command.ts";
 import { Flags, trustFlags } from "../../../cli/flags.ts";
 import { note, writeResult } from "../../../cli/output/output.ts";
@@ -25,7 +25,7 @@ export default class TcTrustRemove extends BaseCommand {
     const { removeByFile, removeByFingerprint } = await import("../../../security/change-trust.ts");
     const given = flags.fingerprint ?? flags.file;
     if (given === undefined) throw new UsageError("--fingerprint or --file is required");
-    const directory = (await serverPlaces(flags, process.env)).trustDirectory(flags["trust-dir"]);
+    const directory = (await loadServerPaths(flags, process.env)).trustDirectory(flags["trust-dir"]);
     const remove = flags.file === undefined ? removeByFingerprint : removeByFile;
     const removed = await remove(directory, given);
     const lines = removed.map((file) => `removed ${plainText(file)}\n`);
