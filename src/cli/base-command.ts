@@ -7,7 +7,7 @@ import { type Connection, connect } from "./connection/connect.ts";
 import { useContextNamespace } from "./connection/contexts.ts";
 import type { ConnectInput } from "./connection/mode.ts";
 import { globalFlags } from "./flags.ts";
-import { parseFailure, plainWords } from "./grammar.ts";
+import { parseFailure, normalizeArgv } from "./grammar.ts";
 import {
   failEvaluation,
   failEvaluationOnSignals,
@@ -29,17 +29,17 @@ type ParserInput = Interfaces.Input<
  * oclif mistakes a value such as `-bash: not found` for a flag. Such values get this prefix while
  * they are parsed; no real argument can contain a NUL.
  */
-const shield = "\0";
+const valueGuard = "\0";
 
 /**
  * The parsed values without the guard prefix. A repeatable flag always gets a list, although it
  * arrives from the environment as one string.
  */
-function plainValues(
+function unguardedValues(
   parsed: Readonly<Record<string, unknown>>,
   defined: Readonly<Record<string, object>>,
 ): Record<string, unknown> {
-  const bare = (one: unknown) => (typeof one === "string" ? one.replace(shield, "") : one);
+  const bare = (one: unknown) => (typeof one === "string" ? one.replace(valueGuard, "") : one);
   const entries = Object.entries(parsed).map(([name, value]) => {
     const flag = defined[name];
     const repeatable = flag !== undefined && "multiple" in flag && flag.multiple === true;
@@ -77,7 +77,7 @@ function warnOfEmpty(words: readonly string[], defined: Interfaces.FlagInput): v
 }
 
 /** Commands that make many calls or follow a stream. */
-const staying: ReadonlySet<string> = new Set([
+const longRunningCommands: ReadonlySet<string> = new Set([
   "bench",
   "run",
   "subscribe",
@@ -92,12 +92,12 @@ const staying: ReadonlySet<string> = new Set([
  * Probes, long-running commands and `tc` commands report a failure at once unless retries are
  * configured.
  */
-function insistsOf(id: string, typed: ReadonlySet<string>): ConnectInput["insists"] {
+function retryModeOf(id: string, typed: ReadonlySet<string>): ConnectInput["retryMode"] {
   if (id === "work" || id === "subscribe") return undefined;
   // A retry count from the environment or the config file is meant for scripts, and must not slow a
   // probe down.
   if (/^(check:|doctor$)/.test(id)) return typed.has("retries") ? "always" : undefined;
-  return staying.has(id) || id.startsWith("tc:") ? "if-asked" : "always";
+  return longRunningCommands.has(id) || id.startsWith("tc:") ? "if-configured" : "always";
 }
 
 export interface CommandContext {
@@ -149,7 +149,7 @@ export abstract class BaseCommand {
       refuseBytes(startsProgram ? ownWords(this.argv) : this.argv);
       const { baseFlags, flags, args } = this.constructor as typeof BaseCommand;
       const hasSettings = "listen-proto" in flags;
-      this.argv = plainWords(this.argv, { flags: { ...baseFlags, ...flags }, args, hasSettings });
+      this.argv = normalizeArgv(this.argv, { flags: { ...baseFlags, ...flags }, args, hasSettings });
       isForShell = isEvaluated(this.context.id, this.argv);
       if (isForShell) failEvaluationOnSignals();
       useContextNamespace(this.argv, process.env);
@@ -187,22 +187,22 @@ export abstract class BaseCommand {
     const { args, strict } = options;
     const input = { context: this, ...options, args, strict, flags: defined };
     const own = ownWords(argv);
-    const shielded = own.map((word) =>
+    const guarded = own.map((word) =>
       word.replace(/^--([\w-]+)=(?=-\D)/, (head, name: string) =>
-        "options" in (defined[name] ?? {}) ? head : head + shield,
+        "options" in (defined[name] ?? {}) ? head : head + valueGuard,
       ),
     );
-    const words = [...shielded, ...argv.slice(own.length)];
+    const words = [...guarded, ...argv.slice(own.length)];
     const parsed = await parse(words, input as unknown as ParserInput);
     const typed = new Set(parsed.raw.flatMap((one) => (one.type === "flag" ? [one.flag] : [])));
     const flags = {
-      ...plainValues(parsed.flags, defined),
+      ...unguardedValues(parsed.flags, defined),
       ...switchesIn(process.env, defined, typed),
     };
     if (!own.includes("--json")) warnOfEmpty(own, defined);
     const { id } = this.context;
-    const insists = insistsOf(id, typed);
-    this.input = { flags, typed, env: process.env, stays: staying.has(id), insists };
+    const retryMode = retryModeOf(id, typed);
+    this.input = { flags, typed, env: process.env, isLongRunning: longRunningCommands.has(id), retryMode };
     return { ...parsed, flags } as unknown as Interfaces.ParserOutput<F, B, A> & { argv: string[] };
   }
 
@@ -223,12 +223,12 @@ export abstract class BaseCommand {
    * that island.
    * @param format what `work` prints: `text`, `json`, or `lines` of JSON
    */
-  protected async onIslands(form: string, part: () => Promise<void>): Promise<void> {
-    if (!this.input.typed.has("all-islands")) return await part();
+  protected async onIslands(format: string, work: () => Promise<void>): Promise<void> {
+    if (!this.input.typed.has("all-islands")) return await work();
     const { runOnAllIslands } = await import("./connection/named-islands.ts");
-    await runOnAllIslands(this.input, form, async (input) => {
+    await runOnAllIslands(this.input, format, async (input) => {
       this.input = input;
-      await part();
+      await work();
     });
   }
 

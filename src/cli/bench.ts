@@ -2,12 +2,12 @@
 import { isIPv4 } from "node:net";
 import { UsageError } from "../api/usage-error.ts";
 import {
-  type BenchPlan,
+  type BenchOptions,
   type Load,
   type Measure,
   measureNames,
   runBench,
-  type Yardstick,
+  type Baseline,
 } from "../client/admin/bench.ts";
 import { parseWhole } from "../platform/values.ts";
 import type { LogOptions } from "../storage/lasting-store.ts";
@@ -23,12 +23,12 @@ const secondsMax = 60;
 const clientsMax = 256;
 
 /** @throws UsageError */
-export function benchPlan(flags: {
+export function benchOptionsOf(flags: {
   readonly namespace: string;
   readonly clients: string;
   readonly seconds: string;
   readonly only?: readonly string[] | undefined;
-}): BenchPlan {
+}): BenchOptions {
   const clients = parseWhole(flags.clients, "--clients", 1);
   if (clients > clientsMax) throw new UsageError(`--clients may be ${clientsMax} at most`);
   const seconds = Number(flags.seconds);
@@ -67,14 +67,14 @@ interface BenchResult {
   readonly location: string;
   readonly clients: number;
   readonly seconds: number;
-  readonly baselines: readonly Yardstick[];
+  readonly baselines: readonly Baseline[];
   readonly measures: readonly Measure[];
 }
 
 /** `log` is set for a store that is a shared log. */
 export async function benchmark(
   { lockd, mode, worksInline }: Connection,
-  { log, ...options }: BenchPlan & { readonly log: LogOptions | undefined },
+  { log, ...options }: BenchOptions & { readonly log: LogOptions | undefined },
   signal: AbortSignal,
 ): Promise<BenchResult> {
   const { measureBaselines } = await import("../client/admin/bench-baselines.ts");
@@ -100,7 +100,7 @@ const cycleTexts: Readonly<Record<Measure["name"], string>> = {
 };
 
 /** Calls per second as a multiple of the baseline's rate. */
-function ratio({ load, calls }: Measure, baseline: Yardstick): number {
+function ratio({ load, calls }: Measure, baseline: Baseline): number {
   return (load.perSecond * calls) / baseline.load.perSecond;
 }
 
@@ -129,12 +129,12 @@ export function benchText(result: BenchResult): string {
   return asLines(`${location}, ${clients} clients, ${seconds} s each`) + columns(rows) + meaning;
 }
 
+/** `place` and `yardsticks` are the released names of the location and the baselines. */
 export function benchJson({ location, clients, seconds, baselines, measures }: BenchResult) {
   return {
     place: location,
     clients,
     seconds,
-    // `place` and `yardsticks` are the released names of the location and the baselines.
     yardsticks: baselines.map(({ name, load }) => ({ name: jsonName(name), ...loadJson(load) })),
     measures: measures.map((measure) => ({
       name: measure.name,

@@ -18,8 +18,8 @@ export const requiredArg = (description: string, allowed?: { options: string[] }
 export type Given<Defined> = Partial<Omit<Interfaces.InferredFlags<Defined>, "json">>;
 
 /** The `--output` flag; the first format is the default. */
-export const outputIn = (...forms: readonly string[]) =>
-  Flags.string({ char: "o", options: [...forms], default: forms[0] ?? "" });
+export const outputIn = (...formats: readonly string[]) =>
+  Flags.string({ char: "o", options: [...formats], default: formats[0] ?? "" });
 
 /** A timeout flag; validated while parsing, even if the command does not use it. */
 const timeLimit = (name: string, options: { readonly env: string; readonly description: string }) =>

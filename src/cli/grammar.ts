@@ -49,7 +49,7 @@ const freeText: ReadonlySet<string> = new Set(["data", "reason"]);
  * `--` and the rest unchanged. Unknown flags are left for the parser to refuse.
  * @throws UsageError
  */
-export function plainWords(words: readonly string[], grammar: Grammar): string[] {
+export function normalizeArgv(words: readonly string[], grammar: Grammar): string[] {
   const own = ownWords(words);
   const tokens = withLists(tokensOf(own, grammar.flags), grammar);
   const given = tokens.filter(({ name }) => name === undefined).map(({ value }) => String(value));

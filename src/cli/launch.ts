@@ -60,7 +60,7 @@ async function dispatch(words: readonly string[], program: Program): Promise<voi
     await execute({ args: [...words], loadOptions: { root: program.root } });
     return;
   }
-  if (words[0] === "complete") return answerCompletion(program, words.slice(1));
+  if (words[0] === "complete") return runCompletion(program, words.slice(1));
   if (words.length === 0) return startOrHelp(program);
   const arranged = arrangeWords(words, program);
   const { id } = arranged;
@@ -70,13 +70,13 @@ async function dispatch(words: readonly string[], program: Program): Promise<voi
 }
 
 /** Bypasses the command machinery, so that none of it is loaded while the shell waits. */
-async function answerCompletion(program: Program, words: readonly string[]): Promise<void> {
-  const { answerShell } = await import("./completion/answer-shell.ts");
+async function runCompletion(program: Program, words: readonly string[]): Promise<void> {
+  const { printCompletions } = await import("./completion/answer-shell.ts");
   const { oclif } = JSON.parse(readFileSync(path.join(program.root, "package.json"), "utf8")) as {
     readonly oclif: { readonly topics: Outline["topics"] };
   };
   const { commands } = readManifest(program.root);
-  await answerShell(words, { commands, topics: oclif.topics }, writeOut);
+  await printCompletions(words, { commands, topics: oclif.topics }, writeOut);
 }
 
 async function runCommand(
@@ -139,7 +139,7 @@ async function helpOrSuggest(program: Program, words: readonly string[]): Promis
   throw new UsageError(`there is no command "${typed.join(" ")}"${hint} (see lockd ${topicHelp})`);
 }
 
-interface Arranged {
+interface ArrangedWords {
   /** The command's id; undefined when none was named. */
   readonly id: string | undefined;
   readonly words: readonly string[];
@@ -156,7 +156,7 @@ const helpWords = new Set(["--help", "-h"]);
 export function arrangeWords(
   words: readonly string[],
   program: Pick<ProgramOutline, "ids" | "leadingFlags">,
-): Arranged {
+): ArrangedWords {
   const shapes = [...program.leadingFlags, { name: "namespace", char: "n", takesValue: true }];
   let { leading, rest } = splitLeading(words, shapes);
   const longForm = rest[0] === "client";

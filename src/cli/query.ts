@@ -70,9 +70,9 @@ export function queryInput(flags: Given<typeof queryFlags>, selectors: readonly 
   }
   // Files get all rows by default: users take them for complete, and nobody reads the notes of a
   // nightly job.
-  const isKept = flags.directory !== undefined || (flags.file ?? "-") !== "-";
+  const isSaved = flags.directory !== undefined || (flags.file ?? "-") !== "-";
   const limit = parseWhole(given ?? "0", "--limit", 0);
-  const rowsMax = limit || (isKept || flags.all ? Number.POSITIVE_INFINITY : rowsDefault);
+  const rowsMax = limit || (isSaved || flags.all ? Number.POSITIVE_INFINITY : rowsDefault);
   const request: QueryRequest = {
     namespace: firstGiven(flags.namespace),
     selector: parseSelector(selectors.join("\n")),
@@ -81,7 +81,7 @@ export function queryInput(flags: Given<typeof queryFlags>, selectors: readonly 
     refresh: firstGiven(flags.refresh),
   };
   // A user who sets a small limit expects more rows, and needs no note about them.
-  return { request, documents, rowsMax, wantsAll: isKept || rowsMax >= rowsDefault };
+  return { request, documents, rowsMax, wantsAll: isSaved || rowsMax >= rowsDefault };
 }
 
 /** Writes the keys as one JSON array, or one a line. */

@@ -3,7 +3,7 @@ import { keyCalls } from "../api/operations/keys.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { atTxnPlace } from "../cli/connection/hand-off.ts";
 import { Flags, keyArgs, keyFlags, leaseFlags, outputIn } from "../cli/flags.ts";
-import { acquireLease, acquireTxn, mayBeShared } from "../cli/lease/acquire.ts";
+import { acquireLease, acquireTxn, mayBeDistributed } from "../cli/lease/acquire.ts";
 import { typedKey } from "../cli/lease/lease-input.ts";
 import { acquireLines, kindLines } from "../cli/lease/lease-output.ts";
 import { note, noteUnless, writeResult } from "../cli/output/output.ts";
@@ -54,13 +54,13 @@ export default class Acquire extends BaseCommand {
     const connection = await this.connect(input);
     const txn = await acquireTxn(flags, env, connection, call);
     // The target that `txn begin` exported applies only while that transaction lasts.
-    const isOver = input !== this.input && atTxnPlace(this.input, txn.txnId) === this.input;
-    const { lockd, mode } = isOver ? await this.connect() : connection;
+    const hasEnded = input !== this.input && atTxnPlace(this.input, txn.txnId) === this.input;
+    const { lockd, mode } = hasEnded ? await this.connect() : connection;
     const { txnId, txnLocal, island } = txn;
-    const terms = { ...call, say: noteUnless(flags.quiet || flags.json, "lockd acquire") };
-    const lease = await acquireLease(lockd, { ...request, txnId, txnLocal, island }, env, terms);
-    const sayMade = noteUnless(flags.quiet || request.key !== undefined, "lockd acquire");
-    sayMade(`no key was given, so one was made: ${lease.key}`);
+    const options = { ...call, say: noteUnless(flags.quiet || flags.json, "lockd acquire") };
+    const lease = await acquireLease(lockd, { ...request, txnId, txnLocal, island }, env, options);
+    const noteGenerated = noteUnless(flags.quiet || request.key !== undefined, "lockd acquire");
+    noteGenerated(`no key was given, so one was made: ${lease.key}`);
     const named = island === undefined ? firstGiven(flags["txn-id"]) : txnId;
     if (named !== undefined && named !== lease.txnId) {
       note(`transaction ${txnId} is over; ${lease.key} is held under a new one: ${lease.txnId}`);
@@ -68,9 +68,9 @@ export default class Acquire extends BaseCommand {
     const json = writeFields(keyCalls.acquire.answer, lease);
     const isStoreTyped = ["store", "context"].some((name) => this.input.typed.has(name));
     if (flags.json || flags.output === "json") return await writeResult(flags, json, "");
-    const isEither = txnId !== undefined && (await mayBeShared(lockd, txn, call));
+    const isKindUnknown = txnId !== undefined && (await mayBeDistributed(lockd, txn, call));
     const name = this.input.typed.has("context") ? flags.context : undefined;
-    const kind = kindLines(lease, { ...txn, isEither, mode, name }, env);
+    const kind = kindLines(lease, { ...txn, isKindUnknown, mode, name }, env);
     await writeResult(flags, json, acquireLines(lease, mode, isStoreTyped) + kind);
   }
 }

@@ -1,5 +1,5 @@
 import { BaseCommand } from "../cli/base-command.ts";
-import { benchJson, benchmark, benchPlan, benchText, requireYesForRemote } from "../cli/bench.ts";
+import { benchJson, benchmark, benchOptionsOf, benchText, requireYesForRemote } from "../cli/bench.ts";
 import { clientConfig, selectMode } from "../cli/connection/mode.ts";
 import { Flags } from "../cli/flags.ts";
 import { writeResult } from "../cli/output/output.ts";
@@ -36,7 +36,7 @@ export default class Bench extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(Bench);
-    const options = benchPlan(flags);
+    const options = benchOptionsOf(flags);
     const config = await clientConfig(this.input);
     const mode = selectMode(this.input, config);
     requireYesForRemote(mode, flags.yes);

@@ -2,7 +2,7 @@ import type { Delivery } from "../api/queues.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { atTxnPlace, keptPlaceLines } from "../cli/connection/hand-off.ts";
 import { Flags } from "../cli/flags.ts";
-import { jsonText, note, noteIfForm, noteLines, writeOut } from "../cli/output/output.ts";
+import { jsonText, note, noteIfFormatName, noteLines, writeOut } from "../cli/output/output.ts";
 import { queueArgs, takeFlags, takeInput } from "../cli/queue/queue-input.ts";
 import { clusterLine, deliveryJson, deliveryLines } from "../cli/queue/queue-output.ts";
 import { endEmpty, newPayloadPath, takeMessage } from "../cli/queue/receive.ts";
@@ -71,7 +71,7 @@ export default class Dequeue extends BaseCommand {
     const lines = deliveryLines(delivery, named) + target + clusterLine(clusterId);
     const text = asJson ? jsonText(deliveryJson(delivery, named)) : lines;
     if (file === undefined) note(`payload written to ${payloadPath}`);
-    else noteIfForm(file, "--json");
+    else noteIfFormatName(file, "--json");
     if (payloadPath === "-") noteLines(text);
     else await writeOut(text);
   }

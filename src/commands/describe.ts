@@ -4,7 +4,7 @@ import { keyCalls } from "../api/operations/keys.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { allIslandsFlag, keyArgs, keyFlags, outputIn } from "../cli/flags.ts";
 import { keyInput } from "../cli/lease/lease-input.ts";
-import { formOf, memberLines, writeResult } from "../cli/output/output.ts";
+import { formOf, fieldLines, writeResult } from "../cli/output/output.ts";
 
 export default class Describe extends BaseCommand {
   static override summary = "Show what is known of a key, without a lease";
@@ -29,7 +29,7 @@ export default class Describe extends BaseCommand {
         throw failure("not_found", `${found.namespace}/${found.key} was never acquired`);
       }
       const value = writeFields(keyCalls.describe.answer, found);
-      await writeResult(flags, value, memberLines(value));
+      await writeResult(flags, value, fieldLines(value));
     });
   }
 }

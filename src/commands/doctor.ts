@@ -27,12 +27,12 @@ export default class Doctor extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(Doctor);
-    const { examine } = await import("../cli/doctor/examine.ts");
-    const patience = { timeout: flags.timeout ?? timeoutDefault, retries: flags.retries ?? "-1" };
-    const input = { ...this.input, flags: { ...flags, ...patience } };
-    const diagnosis = await examine(input, this.context.version);
+    const { diagnose } = await import("../cli/doctor/examine.ts");
+    const limits = { timeout: flags.timeout ?? timeoutDefault, retries: flags.retries ?? "-1" };
+    const input = { ...this.input, flags: { ...flags, ...limits } };
+    const diagnosis = await diagnose(input, this.context.version);
     await writeResult(flags, diagnosisJson(diagnosis), diagnosisText(diagnosis));
-    const trouble = diagnosis.failures + (flags.strict ? diagnosis.warnings : 0);
-    if (trouble > 0) process.exitCode = 1;
+    const problems = diagnosis.failures + (flags.strict ? diagnosis.warnings : 0);
+    if (problems > 0) process.exitCode = 1;
   }
 }

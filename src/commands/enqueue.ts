@@ -8,10 +8,10 @@ import {
   bulkFlags,
   enqueueFlags,
   enqueueJson,
-  enqueueTerms,
+  enqueueOptionsOf,
   enqueueText,
   payloadInput,
-  typedWords,
+  enqueueArgsOf,
 } from "../cli/queue/enqueue-input.ts";
 import { namedQueue, namedQueueFlags } from "../cli/queue/queue-input.ts";
 import { noteIsland, ownTxnId } from "../cli/run/own-transaction.ts";
@@ -49,28 +49,28 @@ export default class Enqueue extends BaseCommand {
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(Enqueue);
     const hasPayload = (flags.data ?? flags.file ?? flags.jsonl) !== undefined;
-    const { queue, payload: typed } = typedWords(flags.queue, args, hasPayload);
+    const { queue, payload: typed } = enqueueArgsOf(flags.queue, args, hasPayload);
     const address = namedQueue(flags, queue, process.env);
-    const given = enqueueTerms(flags);
+    const given = enqueueOptionsOf(flags);
     await noteLongVisibility(this.input, given.visibilityTimeoutSeconds);
     const txnId = given.txnId ?? ownTxnId(process.env);
     const asJson = flags.json || flags.output === "json";
     const call = this.interruptibleCall();
-    const stays = flags.jsonl !== undefined;
-    const connection = await this.connect({ ...atTxnPlace(this.input, txnId), stays });
+    const isLongRunning = flags.jsonl !== undefined;
+    const connection = await this.connect({ ...atTxnPlace(this.input, txnId), isLongRunning });
     const { queues } = connection.lockd;
     const joining = await joinTxn(connection, txnId, process.env, call);
     await noteIsland(txnId, joining, process.env);
-    const terms = { ...given, txnId, txnLocal: joining.txnLocal };
+    const messageOptions = { ...given, txnId, txnLocal: joining.txnLocal };
     if (flags.jsonl !== undefined) {
       if ((typed ?? flags.data ?? flags.file) !== undefined) {
         throw new UsageError("--jsonl holds the payloads; give no other");
       }
       const { runBulk } = await import("../cli/queue/bulk-enqueue.ts");
-      return await runBulk(flags, { queues, address, defaults: terms, call }, asJson);
+      return await runBulk(flags, { queues, address, defaults: messageOptions, call }, asJson);
     }
     const payload = payloadInput(address.queue, typed, flags);
-    const result = await queues.enqueue({ ...address, ...terms }, payload, call);
+    const result = await queues.enqueue({ ...address, ...messageOptions }, payload, call);
     await writeResult(flags, enqueueJson(result), enqueueText(result));
   }
 }

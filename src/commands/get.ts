@@ -2,7 +2,7 @@ import { failure } from "../api/errors.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { Flags, keyArgs, leaseFlags } from "../cli/flags.ts";
 import { readerOf } from "../cli/lease/lease-input.ts";
-import { memberLines, note, noteIfForm, noteLines } from "../cli/output/output.ts";
+import { fieldLines, note, noteIfFormatName, noteLines } from "../cli/output/output.ts";
 import { printState, type StateType, stateTypes } from "../cli/state/state-format.ts";
 
 export default class Get extends BaseCommand {
@@ -37,10 +37,10 @@ export default class Get extends BaseCommand {
     });
     const type = flags.type as StateType;
     const written = await printState(state, { file: flags.output, type });
-    noteIfForm(flags.output, "--type");
+    noteIfFormatName(flags.output, "--type");
     if (flags.quiet) return;
     const version = state.exists ? String(state.version) : "";
     note(JSON.stringify({ bytes: written, etag: state.exists ? state.etag : undefined, version }));
-    if (flags["show-meta"]) noteLines(memberLines({ version, etag: String(state.etag) }));
+    if (flags["show-meta"]) noteLines(fieldLines({ version, etag: String(state.etag) }));
   }
 }

@@ -2,7 +2,7 @@ import { BaseCommand } from "../cli/base-command.ts";
 import { casFlags, dataFlags, Flags, leaseOnlyFlags, outputIn } from "../cli/flags.ts";
 import { casInput, leaseInput } from "../cli/lease/lease-input.ts";
 import { writeChange } from "../cli/state/change-output.ts";
-import { changeLocal, givenMutations, mutationArgs } from "../cli/state/mutations.ts";
+import { changeLocal, readMutations, mutationArgs } from "../cli/state/mutations.ts";
 
 export default class Mutate extends BaseCommand {
   static override summary = "Change parts of a state you hold";
@@ -30,7 +30,7 @@ export default class Mutate extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags, argv } = await this.parse(Mutate);
-    const input = await givenMutations(argv, flags, flags.local ? "allow" : "refuse");
+    const input = await readMutations(argv, flags, flags.local ? "allow" : "refuse");
     const lease = leaseInput(flags, undefined, { env: process.env, txn: "required" });
     const cas = casInput(flags);
     const { lockd } = await this.connect();

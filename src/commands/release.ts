@@ -3,11 +3,11 @@ import { destructiveFlags, Flags, keyArgs, leaseFlags, outputIn } from "../cli/f
 import { leaseInput } from "../cli/lease/lease-input.ts";
 import { releaseLines } from "../cli/lease/lease-output.ts";
 import {
-  changesLost,
+  changesLostError,
   leaseToForce,
   releaseLease,
-  wouldRelease,
-  wouldReleaseText,
+  previewRelease,
+  releasePreviewText,
 } from "../cli/lease/release.ts";
 import { formOf, writeOut, writeResult } from "../cli/output/output.ts";
 import { asLines } from "../cli/output/plain-text.ts";
@@ -46,10 +46,10 @@ export default class Release extends BaseCommand {
       : await leaseToForce(lockd, flags, args.key, this.call);
     if (!request) return await writeResult(flags, { released: false }, "released: false\n");
     if (flags["dry-run"]) {
-      const would = await wouldRelease(lockd, request, this.call);
-      const { held, state, participants } = would;
+      const preview = await previewRelease(lockd, request, this.call);
+      const { held, state, participants } = preview;
       const json = { released: true, held, state, participants };
-      return await writeDryRun(flags, json, wouldReleaseText(would));
+      return await writeDryRun(flags, json, releasePreviewText(preview));
     }
     refuseToDecide(request.txnId, env);
     if (request.rollback) await noteRollback(request.txnId, env);
@@ -57,6 +57,6 @@ export default class Release extends BaseCommand {
     const result = await releaseLease(lockd, request, this.call);
     if (formOf(flags) === "env") await writeOut(releaseLines());
     else await writeResult(flags, result, asLines(`released: ${result.released}`));
-    if (result.lost === true) throw changesLost(request);
+    if (result.lost === true) throw changesLostError(request);
   }
 }

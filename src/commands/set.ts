@@ -2,7 +2,7 @@ import { BaseCommand } from "../cli/base-command.ts";
 import { casFlags, dataFlags, Flags, leaseOnlyFlags, outputIn } from "../cli/flags.ts";
 import { casInput, leaseInput } from "../cli/lease/lease-input.ts";
 import { writeChange } from "../cli/state/change-output.ts";
-import { changeLocal, givenMutations, mutationArgs } from "../cli/state/mutations.ts";
+import { changeLocal, readMutations, mutationArgs } from "../cli/state/mutations.ts";
 
 export default class SetState extends BaseCommand {
   static override summary = "Change parts of a state you hold, applying the mutations locally";
@@ -27,7 +27,7 @@ export default class SetState extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags, argv } = await this.parse(SetState);
-    const { mutations } = await givenMutations(argv, flags, "allow");
+    const { mutations } = await readMutations(argv, flags, "allow");
     const lease = leaseInput(flags, undefined, { env: process.env, txn: "required" });
     const fetchedCas = flags["no-cas"] !== true;
     const cas = fetchedCas ? casInput(flags) : {};

@@ -3,7 +3,7 @@ import { queueCalls } from "../api/operations/queues.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { withQueueTarget } from "../cli/connection/hand-off.ts";
 import { allIslandsFlag, outputIn } from "../cli/flags.ts";
-import { formOf, memberLines, writeResult } from "../cli/output/output.ts";
+import { formOf, fieldLines, writeResult } from "../cli/output/output.ts";
 import { queueArgs, queueFlags, queueInput } from "../cli/queue/queue-input.ts";
 
 export default class Stats extends BaseCommand {
@@ -30,7 +30,7 @@ export default class Stats extends BaseCommand {
       const stats = await lockd.queues.stats(address, this.call);
       const json = writeFields(queueCalls.stats.answer, stats);
       const value = { ...json, correlation_id: undefined, head_age_seconds: stats.headAgeSeconds };
-      await writeResult(flags, value, memberLines(value));
+      await writeResult(flags, value, fieldLines(value));
     });
   }
 }

@@ -32,7 +32,7 @@ export default class Subscribe extends BaseCommand {
     const { flags, args } = await this.parse(Subscribe);
     const waitSeconds = waitSecondsOf(flags, "forever");
     const idleExit = waitSeconds === 0 ? undefined : `${Math.max(0, waitSeconds)}s`;
-    const terms = workTerms({ ...flags, "idle-exit": idleExit }, flags.exec);
+    const options = workTerms({ ...flags, "idle-exit": idleExit }, flags.exec);
     const take = takeInput(flags, args.queue, process.env);
     const pageSize = wholeInput(flags.prefetch, "--prefetch", 1) ?? 1;
     const say = (text: string): void => note(`lockd subscribe: ${text}`);
@@ -40,10 +40,10 @@ export default class Subscribe extends BaseCommand {
     if (flags.exec === undefined) {
       process.exitCode = await printDeliveries(connection.lockd.queues, {
         take: { ...take, pageSize, waitSeconds },
-        max: terms.plan.max,
+        max: options.plan.max,
         say,
         ack: flags.ack,
-        payloadDirectory: terms.payloadDirectory,
+        payloadDirectory: options.payloadDirectory,
         signal: this.interruptible(),
       });
       return;
@@ -51,8 +51,8 @@ export default class Subscribe extends BaseCommand {
     const { runWorker } = await import("../cli/work/run-worker.ts");
     const command = ["/bin/sh", "-c", flags.exec];
     const env = clientEnvironment(flags, process.env);
-    const parts = { ...terms, connection, input: this.input, take, command, env, say };
-    process.exitCode = await runWorker(parts);
-    setTimeout(() => process.exit(), terms.plan.closeTimeoutMs).unref();
+    const dependencies = { ...options, connection, input: this.input, take, command, env, say };
+    process.exitCode = await runWorker(dependencies);
+    setTimeout(() => process.exit(), options.plan.closeTimeoutMs).unref();
   }
 }

@@ -5,7 +5,7 @@ import {
   watchedQueue,
   watchedQueueFlags,
   watchFlags,
-  watchPlan,
+  watchOptionsOf,
   watchQueue,
 } from "../cli/observe/watch.ts";
 import { note } from "../cli/output/output.ts";
@@ -44,12 +44,12 @@ export default class Watch extends BaseCommand {
       return await watchQueue(lockd.queues, queue, call);
     }
     const namespace = flags.namespace ?? process.env.LOCKD_CLIENT_NAMESPACE;
-    const plan = watchPlan({ ...flags, namespace }, args.key);
+    const watch = watchOptionsOf({ ...flags, namespace }, args.key);
     // Confirm the start on a terminal, so that a quiet key does not look like a hang.
     const announces = flags.verbose || process.stderr.isTTY === true;
     const call = this.interruptibleCall();
     const { lockd } = await this.connect();
-    await showChanges(lockd.observation, plan, call, () => {
+    await showChanges(lockd.observation, watch, call, () => {
       if (announces) note("watching; Ctrl-C ends it");
     });
   }

@@ -97,7 +97,7 @@ function homeOf(text: string, env: NodeJS.ProcessEnv): string {
 }
 
 /** A warning if the default store is probably not the one that the user means, as under sudo. */
-export function doubtAboutHome(env: NodeJS.ProcessEnv): string | undefined {
+export function homeStoreWarning(env: NodeJS.ProcessEnv): string | undefined {
   const home = env.LOCKD_CONFIG_DIR ? undefined : homeDirectory(env);
   if (home === undefined) return undefined;
   const store = storeIn(home);

@@ -3,7 +3,7 @@
 import path from "node:path";
 import { parse } from "@oclif/core/parser";
 import { describe, expect, test } from "vitest";
-import { plainWords } from "../../src/cli/grammar.ts";
+import { normalizeArgv } from "../../src/cli/grammar.ts";
 import { arrangeWords } from "../../src/cli/launch.ts";
 import { readManifest, readProgram } from "../../src/cli/program.ts";
 import { waitAs, waitSecondsOf } from "../../src/cli/wait-flags.ts";
@@ -29,7 +29,7 @@ async function spelled(line: string): Promise<string> {
   const words = line.split(" ").map((word) => word.replace(/^''$/, ""));
   const { id = "", words: own } = arrangeWords(words, readProgram(root));
   const grammar = await grammarOf(id);
-  const plain = plainWords(own, { ...grammar, hasSettings: id === "serve" });
+  const plain = normalizeArgv(own, { ...grammar, hasSettings: id === "serve" });
   const end = plain.includes("--") ? plain.indexOf("--") : undefined;
   await parse(plain.slice(0, end), grammar as never);
   return [id, ...plain].join(" ");
@@ -69,9 +69,9 @@ describe("every command", () => {
       for (const [name, flag] of Object.entries(grammar.flags)) {
         if (flag.type !== "boolean") continue;
         const off = flag.allowNo ? [`--no-${name}`] : [];
-        expect(plainWords([`--${name}=True`], grammar)).toEqual([`--${name}`]);
-        expect(plainWords([`--${name}`, `--${name}=0`], grammar)).toEqual(off);
-        expect(plainWords([`--no-${name}`], grammar)).toEqual(off);
+        expect(normalizeArgv([`--${name}=True`], grammar)).toEqual([`--${name}`]);
+        expect(normalizeArgv([`--${name}`, `--${name}=0`], grammar)).toEqual(off);
+        expect(normalizeArgv([`--no-${name}`], grammar)).toEqual(off);
         // Left out, a switch would be turned on again by its variable or its default.
         if (flag.env !== undefined || flag.default === true) expect(off, name).not.toEqual([]);
       }
@@ -82,11 +82,11 @@ describe("every command", () => {
     const names = ["key", "queue", "server", "store", "context", "island", "file"];
     for (const grammar of all) {
       for (const name of names.filter((one) => one in grammar.flags)) {
-        expect(() => plainWords([`--${name}`, " "], grammar)).toThrow(/ is empty/);
+        expect(() => normalizeArgv([`--${name}`, " "], grammar)).toThrow(/ is empty/);
       }
       if (!("key" in grammar.args || "queue" in grammar.args)) continue;
-      expect(() => plainWords([""], grammar)).toThrow(/the (key|queue) is empty/);
-      expect(() => plainWords(["--", ""], grammar)).toThrow(/the (key|queue) is empty/);
+      expect(() => normalizeArgv([""], grammar)).toThrow(/the (key|queue) is empty/);
+      expect(() => normalizeArgv(["--", ""], grammar)).toThrow(/the (key|queue) is empty/);
     }
   });
 });

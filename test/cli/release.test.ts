@@ -1,6 +1,6 @@
 /** What `lockd release` finds out beforehand, from a server that tells less than ours. */
 import { expect, test } from "vitest";
-import { wouldRelease } from "../../src/cli/lease/release.ts";
+import { previewRelease } from "../../src/cli/lease/release.ts";
 import { addressOf } from "../conformance/lockd-suite.ts";
 import { ProbedLockd } from "../support/probed-lockd.ts";
 import { testEngine } from "../support/test-engine.ts";
@@ -14,8 +14,8 @@ test("without a token in the status, the lease id says whether it is held", asyn
     fencingToken: 0,
     txnId: undefined,
   });
-  expect(await wouldRelease(lockd, lease, {})).toMatchObject({ held: true });
-  expect(await wouldRelease(lockd, { ...lease, leaseId: "other" }, {})).toMatchObject({
+  expect(await previewRelease(lockd, lease, {})).toMatchObject({ held: true });
+  expect(await previewRelease(lockd, { ...lease, leaseId: "other" }, {})).toMatchObject({
     held: false,
   });
 });

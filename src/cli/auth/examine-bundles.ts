@@ -30,7 +30,7 @@ export const kindArgs = { kind: optionalArg("default: all", { options: [...bundl
 export const inFlag = (description: string) =>
   Flags.string({ description, multiple: true, multipleNonGreedy: true });
 
-interface ExamineFlags extends FormFlags {
+interface InspectFlags extends FormFlags {
   readonly config?: string | undefined;
   /** The global flag; here it means the same as `--in`. */
   readonly bundle?: string | undefined;
@@ -44,12 +44,12 @@ const titles: Readonly<Record<BundleFamily, string>> = {
   client: "Client",
 };
 
-function namedFiles(flags: ExamineFlags): string[] {
+function namedFiles(flags: InspectFlags): string[] {
   return [flags.in ?? [], flags.bundle ?? []].flat();
 }
 
 /** The files of `--in`, else those of the config directory and the configured server bundle. */
-function filesToCheck(wanted: BundleFamily | undefined, flags: ExamineFlags, paths: ServerPaths) {
+function filesToCheck(wanted: BundleFamily | undefined, flags: InspectFlags, paths: ServerPaths) {
   if (namedFiles(flags).length > 0) {
     const files = namedFiles(flags).map((given) => placeOf(given, "a bundle", process.env));
     return files.map((file) => ({ file, family: wanted ?? familyOf(file) }));
@@ -66,7 +66,7 @@ function noBundlesText(wanted: BundleFamily | undefined): string {
 }
 
 /** Shows a damaged file that was discovered, but fails for one that the user named. */
-export async function inspectBundles(wanted: BundleFamily | undefined, flags: ExamineFlags) {
+export async function inspectBundles(wanted: BundleFamily | undefined, flags: InspectFlags) {
   const paths = await loadServerPaths(flags, process.env);
   const reports = filesToCheck(wanted, flags, paths).map(({ file, family }) => {
     const read = () => bundleInfo(file, readBlocks(file, family));
@@ -85,7 +85,7 @@ export async function inspectBundles(wanted: BundleFamily | undefined, flags: Ex
 }
 
 /** @returns the exit code */
-export async function verifyBundles(wanted: BundleFamily | undefined, flags: ExamineFlags) {
+export async function verifyBundles(wanted: BundleFamily | undefined, flags: InspectFlags) {
   const paths = await loadServerPaths(flags, process.env);
   const files = filesToCheck(wanted, flags, paths);
   const hasClients = files.some(({ family }) => family === "client");

@@ -11,7 +11,7 @@ import { parseFailure } from "../grammar.ts";
 import { failureReport } from "../output/failure-report.ts";
 import { jsonText, writeOut } from "../output/output.ts";
 import {
-  type CheckFacts,
+  type ProbeResult,
   type CheckResult,
   type CheckStatus,
   checkExit,
@@ -75,7 +75,7 @@ export interface Probe {
     lockd: Lockd,
     call: LockdCall,
     credentials?: Credentials,
-  ) => Promise<CheckFacts>;
+  ) => Promise<ProbeResult>;
 }
 
 /**
@@ -86,10 +86,10 @@ export abstract class CheckCommand extends BaseCommand {
   protected readonly unreachable: CheckStatus = "UNKNOWN";
 
   /** Parses the flags first, and only then loads the probe's code. */
-  protected abstract plan(): Promise<Probe>;
+  protected abstract prepare(): Promise<Probe>;
 
   protected override async run(): Promise<void> {
-    const { flags, metrics, collect } = await this.plan();
+    const { flags, metrics, collect } = await this.prepare();
     const thresholds = thresholdsOf(flags, metrics);
     const timeout = flags.timeout ?? timeoutDefault;
     const retries = flags.retries ?? retriesDefault;

@@ -12,7 +12,7 @@ import { listedQueues } from "../../client/queue/bulk-calls.ts";
 import { spanText } from "../../platform/text.ts";
 import { heldForMs } from "../lease/lease-output.ts";
 import { counted } from "../queue/queue-output.ts";
-import type { CheckFacts, Finding, Metric } from "./judge.ts";
+import type { ProbeResult, CheckFinding, Metric } from "./judge.ts";
 
 const metric = (name: string, value: number, unit: Metric["unit"] = "") => ({ name, value, unit });
 
@@ -30,11 +30,11 @@ export interface KeyProbe {
   readonly owner: string | undefined;
 }
 
-export async function keyFacts(
+export async function probeKey(
   lockd: Lockd,
   probe: KeyProbe,
   call: LockdCall,
-): Promise<CheckFacts> {
+): Promise<ProbeResult> {
   const { namespace, key } = probe;
   const status = await lockd.status({ namespace, key }, call);
   const { held, owner = "somebody", remainingMs = 0, waiters } = status;
@@ -77,11 +77,11 @@ function isOwner(holder: string, owner: string): boolean {
 export const queueMetrics = ["ready", "age", "in-flight", "delayed", "dead"] as const;
 
 /** A queue without messages is not listed; all its metrics are 0. */
-export async function queueFacts(
+export async function probeQueue(
   lockd: Lockd,
   probe: QueueAddress,
   call: LockdCall,
-): Promise<CheckFacts> {
+): Promise<ProbeResult> {
   // `stats` normalizes the names and rejects invalid ones.
   const { namespace, queue } = await lockd.queues.stats(probe, call);
   const listed = await listedQueues(lockd.queues, { namespace, queue }, call);
@@ -108,7 +108,7 @@ export async function queueFacts(
 export const serverMetrics = ["latency", "held", "waiters"] as const;
 
 /** Whether the server responds, how fast, and which problems it reports. */
-export async function serverFacts(
+export async function probeServer(
   lockd: Lockd,
   probe: {
     readonly namespace: string | undefined;
@@ -118,7 +118,7 @@ export async function serverFacts(
     readonly readable?: readonly string[] | undefined;
   },
   call: LockdCall,
-): Promise<CheckFacts> {
+): Promise<ProbeResult> {
   const { write, readable } = probe;
   const namespace = probe.namespace ?? readable?.find((one) => one === "default") ?? readable?.[0];
   const host = hostname()
@@ -129,7 +129,7 @@ export async function serverFacts(
   // Warm-up: opening the connection or the store is not part of the latency.
   const first = await lockd.status(address, call);
   const startedAt = performance.now();
-  if (write) await takeAndGiveBack(lockd, address, call);
+  if (write) await acquireAndRelease(lockd, address, call);
   else await lockd.status(address, call);
   const latencyMs = performance.now() - startedAt;
   // A certificate with exceptions to its wildcard claim lists no namespaces, so use the default
@@ -148,19 +148,19 @@ export async function serverFacts(
       metric("held", counts.keysHeld),
       ...waitersOf(counts.waiters),
     ],
-    findings: warnings.map((text): Finding => ({ status: "WARNING", text })),
+    findings: warnings.map((text): CheckFinding => ({ status: "WARNING", text })),
     text: `${done} in ${latencyMs.toFixed(1)} ms`,
   };
 }
 
-async function takeAndGiveBack(
+async function acquireAndRelease(
   lockd: Lockd,
   address: { readonly namespace: string | undefined; readonly key: string },
   call: LockdCall,
 ): Promise<void> {
   // A probe that dies holding the lease blocks later ones until this TTL expires.
-  const terms = { owner: "lockd check", ttlSeconds: 5, blockSeconds: 5 };
-  const { leaseId, txnId, fencingToken } = await lockd.acquire({ ...address, ...terms }, call);
+  const options = { owner: "lockd check", ttlSeconds: 5, blockSeconds: 5 };
+  const { leaseId, txnId, fencingToken } = await lockd.acquire({ ...address, ...options }, call);
   await lockd.release({ ...address, leaseId, txnId, fencingToken }, call);
 }
 
@@ -173,7 +173,7 @@ const txnPagesMax = 100;
  * A transaction is in doubt when it is pending past its deadline, or decided but not applied
  * everywhere. A damaged one cannot be finished, so it is CRITICAL regardless of thresholds.
  */
-export async function txnFacts(lockd: Lockd, call: LockdCall): Promise<CheckFacts> {
+export async function probeTransactions(lockd: Lockd, call: LockdCall): Promise<ProbeResult> {
   // Compute ages with the server's clock, which the timestamps come from.
   const { nowUnixMs } = await lockd.observation.overview({ limit: 0 }, call);
   const all: TxnSummary[] = [];
@@ -199,7 +199,7 @@ export async function txnFacts(lockd: Lockd, call: LockdCall): Promise<CheckFact
       metric("pending", pending.length),
       metric("pending-age", ageSeconds, "s"),
     ],
-    findings: damaged.map(({ detail }): Finding => ({ status: "CRITICAL", text: detail })),
+    findings: damaged.map(({ detail }): CheckFinding => ({ status: "CRITICAL", text: detail })),
     text: `${pending.length} pending${oldest}, ${inDoubt.length} in doubt${example}`,
   };
 }
@@ -207,17 +207,17 @@ export async function txnFacts(lockd: Lockd, call: LockdCall): Promise<CheckFact
 export const islandMetrics = ["answering", "voters", "members", "in-doubt", "lag", "term"] as const;
 
 /** The health of the cluster, as the queried server sees it. */
-export async function islandFacts(lockd: Lockd, call: LockdCall): Promise<CheckFacts> {
+export async function islandFacts(lockd: Lockd, call: LockdCall): Promise<ProbeResult> {
   const status = await lockd.islands.status({}, call);
   const findings = islandProblems(status).map(
-    ({ blocks, text, fix }): Finding => ({
+    ({ blocks, text, fix }): CheckFinding => ({
       status: blocks ? "CRITICAL" : "WARNING",
       text: `${text} (${fix})`,
     }),
   );
   const subject = "islands";
   if (status.selfEndpoint === undefined) {
-    const none: Finding = { status: "UNKNOWN", text: "this is no island" };
+    const none: CheckFinding = { status: "UNKNOWN", text: "this is no island" };
     const text = "ask a server with --self";
     return { subject, metrics: [], findings: findings.length > 0 ? findings : [none], text };
   }

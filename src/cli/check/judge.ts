@@ -29,16 +29,16 @@ export interface Thresholds {
 }
 
 /** A problem independent of thresholds, such as a wrong key holder or a draining server. */
-export interface Finding {
+export interface CheckFinding {
   readonly status: CheckStatus;
   readonly text: string;
 }
 
-export interface CheckFacts {
+export interface ProbeResult {
   /** What was probed, for example `default/jobs`. */
   readonly subject: string;
   readonly metrics: readonly Metric[];
-  readonly findings: readonly Finding[];
+  readonly findings: readonly CheckFinding[];
   /** Summary that is always printed, after any problems. */
   readonly text: string;
 }
@@ -52,17 +52,17 @@ export interface CheckResult {
   readonly metrics: readonly JudgedMetric[];
 }
 
-export function judge(check: string, facts: CheckFacts, thresholds: Thresholds): CheckResult {
-  const metrics = facts.metrics.map((metric) => judgeMetric(metric, thresholds));
+export function judge(check: string, probed: ProbeResult, thresholds: Thresholds): CheckResult {
+  const metrics = probed.metrics.map((metric) => judgeMetric(metric, thresholds));
   const reasons = [
-    ...facts.findings,
+    ...probed.findings,
     ...metrics.map((metric) => ({ status: metric.status, text: reasonOf(metric) })),
   ].filter(({ status }) => status !== "OK");
   const worst = [...reasons].sort(
     (a, b) => severity.indexOf(b.status) - severity.indexOf(a.status),
   );
-  const said = [...worst.map(({ text }) => text), facts.text].join("; ");
-  const text = `${facts.subject}: ${said}`;
+  const summary = [...worst.map(({ text }) => text), probed.text].join("; ");
+  const text = `${probed.subject}: ${summary}`;
   return { check, status: worst[0]?.status ?? "OK", text, metrics };
 }
 

@@ -4,7 +4,7 @@
  */
 import { parseTimeLimit } from "../../platform/values.ts";
 import type { Outline } from "../program.ts";
-import { type Candidate, type CompletionPlan, planCompletion } from "./candidates.ts";
+import { type Candidate, type Completion, completionAt } from "./candidates.ts";
 import {
   isOfferable,
   lineLengthMax,
@@ -37,25 +37,25 @@ const shareMin = 2 / 3;
  * Never rejects. Exits the process unless names were looked up: bin/load-program.cjs caches the
  * bytecode when a run ends normally, and the cache should include the lookup code.
  */
-export async function answerShell(
+export async function printCompletions(
   words: readonly string[],
   outline: Outline,
   write: (text: string) => Promise<void>,
 ): Promise<void> {
   const [shell = "", ...rest] = words;
   const line = shell === "bash" ? bashLine(rest) : typedLine(rest);
-  const plan = planCompletion(line.words, line.current, outline);
-  if (plan.kind === "files") return await write("files\n").then(exit);
-  if (plan.kind === "words") {
-    return await write(answerText(plan.candidates, line, shell)).then(exit);
+  const completion = completionAt(line.words, line.current, outline);
+  if (completion.kind === "files") return await write("files\n").then(exit);
+  if (completion.kind === "words") {
+    return await write(responseText(completion.candidates, line, shell)).then(exit);
   }
   const limitMs = liveNamesMs(process.env);
   const leftMs = Math.max(limitMs * shareMin, startMs + limitMs - performance.now());
   const late = setTimeout(() => void write("words\n").then(exit), leftMs);
   // Without a server, a store or permission there is simply nothing to offer.
-  const names = await namesOf(plan, line, limitMs).catch(() => []);
+  const names = await namesOf(completion, line, limitMs).catch(() => []);
   clearTimeout(late);
-  await write(answerText(names, line, shell));
+  await write(responseText(names, line, shell));
 }
 
 function exit(): void {
@@ -75,21 +75,21 @@ function typedLine(words: readonly string[]): TypedLine {
   return { words: words.slice(0, -1), current: words.at(-1) ?? "", quote: "", lead: "" };
 }
 
-function answerText(candidates: readonly Candidate[], line: TypedLine, shell: string): string {
+function responseText(candidates: readonly Candidate[], line: TypedLine, shell: string): string {
   const isOpen = candidates.length > 0 && candidates.every(({ word }) => /[/=]$/.test(word));
   const lines = candidates.map((candidate) => rendered(candidate, line, shell));
   return [isOpen ? "nospace" : "words", ...lines, ""].join("\n");
 }
 
 async function namesOf(
-  plan: CompletionPlan & { readonly kind: "names" },
+  completion: Completion & { readonly kind: "names" },
   line: TypedLine,
   limitMs: number,
 ): Promise<readonly Candidate[]> {
   const { liveNames } = await import("./live-names.ts");
-  const names = await liveNames(plan, process.env, limitMs);
+  const names = await liveNames(completion, process.env, limitMs);
   return names
-    .map((name) => ({ word: plan.lead + name }))
+    .map((name) => ({ word: completion.lead + name }))
     .filter(({ word }) => word.startsWith(line.current) && isOfferable(word, line));
 }
 

@@ -23,7 +23,7 @@ export type NameSource =
   | "context"
   | "island";
 
-export type CompletionPlan =
+export type Completion =
   | { readonly kind: "words"; readonly candidates: readonly Candidate[] }
   | {
       readonly kind: "names";
@@ -72,14 +72,14 @@ const fileFlags = new Set([
   ...["bundle", "server-bundle", "trust-dir"],
 ]);
 const fileArgs = new Set(["input"]);
-const nothing: CompletionPlan = { kind: "words", candidates: [] };
+const nothing: Completion = { kind: "words", candidates: [] };
 
 /** `words` are those before `current`, without the program name. */
-export function planCompletion(
+export function completionAt(
   words: readonly string[],
   current: string,
   outline: Outline,
-): CompletionPlan {
+): Completion {
   const globals = Object.values(outline.commands.serve?.flags ?? {});
   const { leading, rest } = splitLeading(words, globals);
   if (rest[0] === "help") return matching(nextWords(rest.slice(1), outline), current);
@@ -89,26 +89,26 @@ export function planCompletion(
   if (found === undefined || command === undefined) {
     // No complete command yet: offer a flag's value, a global flag or the next command word.
     const { waiting, ...typed } = readTyped(leading, globals);
-    if (waiting !== undefined) return valuePlan(waiting, current, "", { ...typed, command: "" });
-    if (current.startsWith("-")) return flagPlan(globals, new Map(), current);
+    if (waiting !== undefined) return completeValue(waiting, current, "", { ...typed, command: "" });
+    if (current.startsWith("-")) return completeFlag(globals, new Map(), current);
     return matching(nextWords(spelled, outline), current);
   }
   const flags = Object.values(command.flags);
   const typed = readTyped([...leading, ...spelled.slice(found.length)], flags);
   const typedSoFar = { ...typed, command: found.id };
   if (typed.ended) return { kind: "files" };
-  if (typed.waiting !== undefined) return valuePlan(typed.waiting, current, "", typedSoFar);
+  if (typed.waiting !== undefined) return completeValue(typed.waiting, current, "", typedSoFar);
   const equals = /^(--[a-z0-9-]+=)(.*)$/s.exec(current);
   if (equals !== null) {
     const [, lead = "", prefix = ""] = equals;
     const flag = flags.find(({ name }) => `--${name}=` === lead);
-    return flag === undefined ? nothing : valuePlan(flag, prefix, lead, typedSoFar);
+    return flag === undefined ? nothing : completeValue(flag, prefix, lead, typedSoFar);
   }
-  if (current.startsWith("-")) return flagPlan(flags, typed.flags, current);
-  return argPlan(command, current, typedSoFar);
+  if (current.startsWith("-")) return completeFlag(flags, typed.flags, current);
+  return completeArg(command, current, typedSoFar);
 }
 
-function matching(candidates: readonly Candidate[], current: string): CompletionPlan {
+function matching(candidates: readonly Candidate[], current: string): Completion {
   return { kind: "words", candidates: candidates.filter(({ word }) => word.startsWith(current)) };
 }
 
@@ -168,11 +168,11 @@ function nextWords(words: readonly string[], { commands, topics }: Outline): Can
   return [...found.values()].sort((a, b) => (a.word < b.word ? -1 : 1));
 }
 
-function flagPlan(
+function completeFlag(
   flags: readonly FlagOutline[],
   typed: ReadonlyMap<string, string>,
   current: string,
-): CompletionPlan {
+): Completion {
   const candidates = flags
     .filter(({ name, hidden, multiple }) => hidden !== true && (multiple || !typed.has(name)))
     .flatMap(({ name, description: about, allowNo }) => {
@@ -182,12 +182,12 @@ function flagPlan(
   return matching([...candidates, { word: "--help", about: "explain the command" }], current);
 }
 
-function valuePlan(
+function completeValue(
   flag: FlagOutline,
   prefix: string,
   lead: string,
   typed: TypedWords,
-): CompletionPlan {
+): Completion {
   const { options, name, type } = flag;
   const choices = type === "boolean" ? ["true", "false"] : options;
   if (choices !== undefined) {
@@ -199,7 +199,7 @@ function valuePlan(
   return fileFlags.has(name) ? { kind: "files" } : nothing;
 }
 
-function argPlan(command: CommandOutline, current: string, typed: TypedWords): CompletionPlan {
+function completeArg(command: CommandOutline, current: string, typed: TypedWords): Completion {
   const names = Object.keys(command.args ?? {});
   const last = command.strict === false ? names.length - 1 : Number.POSITIVE_INFINITY;
   const name = names[Math.min(typed.args.length, last)];

@@ -5,20 +5,20 @@ import { connect } from "../connection/connect.ts";
 import { readContexts, useContextNamespace } from "../connection/contexts.ts";
 import { type ConnectInput, clientConfig, selectMode } from "../connection/mode.ts";
 import { namedIslands } from "../connection/named-islands.ts";
-import type { CompletionPlan, TypedWords } from "./candidates.ts";
+import type { Completion, TypedWords } from "./candidates.ts";
 
 /** More candidates than this are too many to read. */
 const candidatesMax = 100;
 
-type NameQuestion = CompletionPlan & { readonly kind: "names" };
+type NameLookup = Completion & { readonly kind: "names" };
 
 /** The result may include names that do not match; the caller filters by prefix. */
 export async function liveNames(
-  question: NameQuestion,
+  lookup: NameLookup,
   env: NodeJS.ProcessEnv,
   limitMs: number,
 ): Promise<readonly string[]> {
-  const { source, typed } = question;
+  const { source, typed } = lookup;
   if (source === "context") return [...readContexts(env).contexts.keys()];
   const input = connectInput(typed, env, limitMs);
   const config = await clientConfig(input);
@@ -39,7 +39,7 @@ export async function liveNames(
     // Listing namespaces needs rights on all of them, so offer those that the certificate names.
     const readable = source === "namespace" ? credentials?.readable : undefined;
     if (readable !== undefined) return readable;
-    return (await fetchNames(lockd, question, env, limitMs)).slice(0, candidatesMax);
+    return (await fetchNames(lockd, lookup, env, limitMs)).slice(0, candidatesMax);
   } finally {
     await lockd.close();
   }
@@ -76,7 +76,7 @@ function connectInput(
 
 async function fetchNames(
   lockd: Lockd,
-  { source, prefix, typed }: NameQuestion,
+  { source, prefix, typed }: NameLookup,
   env: NodeJS.ProcessEnv,
   timeoutMs: number,
 ): Promise<readonly string[]> {

@@ -48,7 +48,7 @@ export function findClientBundle(
   const held = rolesOf(credentials.uris).map(({ role }) => role);
   if (held.length === 0 || roles.some((role) => held.includes(role))) {
     const found = { credentials, source, problems: [] };
-    return { ...found, ...coordinatorsBundle(input, config, found) };
+    return { ...found, ...preferredTcBundle(input, config, found) };
   }
   // A server bundle would be accepted, but it holds the storage key and must not be passed around.
   const kind = held.includes("server") ? "a server bundle" : "a TC client bundle";
@@ -60,7 +60,7 @@ export function findClientBundle(
  * For commands that coordinate transactions: the TC client bundle to present instead of an ordinary
  * client bundle that was exported or configured for all commands.
  */
-function coordinatorsBundle(
+function preferredTcBundle(
   { env, takesTcBundle, needsTcBundle }: ConnectInput,
   config: LoadedConfig,
   { credentials, source }: { readonly credentials: Credentials; readonly source: string },

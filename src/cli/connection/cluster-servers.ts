@@ -13,7 +13,7 @@ import { islandAt, islandsByName } from "./island-names.ts";
 import { type ConnectInput, clientConfig, inputAt, selectMode } from "./mode.ts";
 import { islandInput } from "./named-islands.ts";
 
-export interface ReachFlags {
+export interface ClusterServerFlags {
   readonly endpoint?: readonly string[] | undefined;
   readonly "trust-dir"?: string | undefined;
   readonly "server-bundle"?: string | undefined;
@@ -42,7 +42,7 @@ function forOperator(input: ConnectInput): ConnectInput {
 }
 
 /** Also trusts the CAs of the other islands, as a server on this machine does. */
-async function trusting(input: ConnectInput, flags: ReachFlags): Promise<ConnectInput> {
+async function withTrustDirectory(input: ConnectInput, flags: ClusterServerFlags): Promise<ConnectInput> {
   const paths = await loadServerPaths(input.flags, input.env);
   const present = (found: Credentials) => {
     const files = readTrustDirectory(paths.trustDirectory(flags["trust-dir"]));
@@ -58,8 +58,8 @@ async function trusting(input: ConnectInput, flags: ReachFlags): Promise<Connect
  * Where a `tc` command connects: `--endpoint`, else as other commands do, else to the server that
  * the settings of this machine describe. @throws UsageError
  */
-export async function clusterInput(given: ConnectInput, flags: ReachFlags): Promise<ConnectInput> {
-  const input = forOperator(await trusting(given, flags));
+export async function clusterInput(given: ConnectInput, flags: ClusterServerFlags): Promise<ConnectInput> {
+  const input = forOperator(await withTrustDirectory(given, flags));
   const texts = (flags.endpoint ?? []).flatMap((text) => text.split(","));
   const endpoints = texts.map((text) => endpointInput(text, "--endpoint"));
   if (endpoints.length > 1 && input.flags["disable-mtls"] === true) {
@@ -74,7 +74,7 @@ export async function clusterInput(given: ConnectInput, flags: ReachFlags): Prom
 }
 
 /** As {@link clusterInput}, but presents the server bundle of this machine. */
-export async function serverInput(given: ConnectInput, flags: ReachFlags): Promise<ConnectInput> {
+export async function serverInput(given: ConnectInput, flags: ClusterServerFlags): Promise<ConnectInput> {
   if (given.typed.has("bundle")) {
     throw new UsageError("this command speaks for a server; name its bundle with --server-bundle");
   }
@@ -93,7 +93,7 @@ export async function connectPeer(
   own: Connection,
   endpoint: string,
 ): Promise<Connection> {
-  const input = forOperator(given.present === undefined ? await trusting(given, {}) : given);
+  const input = forOperator(given.present === undefined ? await withTrustDirectory(given, {}) : given);
   const island = islandAt(await islandsByName(input), endpoint);
   if (island !== undefined) {
     const named = await connect(islandInput(input, island));

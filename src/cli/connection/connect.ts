@@ -3,7 +3,7 @@
 import type { Credentials } from "../../api/credentials.ts";
 import type { Lockd } from "../../api/lockd.ts";
 import { UsageError } from "../../api/usage-error.ts";
-import { doubtAboutHome } from "../../platform/home-directory.ts";
+import { homeStoreWarning } from "../../platform/home-directory.ts";
 import { plainText, withoutSecrets } from "../../platform/text.ts";
 import { firstGiven, listItems } from "../../platform/values.ts";
 import { note, noteOnce } from "../output/output.ts";
@@ -21,7 +21,7 @@ import {
   type TargetKind,
   selectMode,
 } from "./mode.ts";
-import { carriage, openServer, retriesOf, routeTo, timeLimits } from "./server-options.ts";
+import { transportOptions, openServer, retriesOf, routeTo, timeLimits } from "./server-options.ts";
 
 export interface Connection {
   readonly lockd: Lockd;
@@ -68,7 +68,7 @@ export async function connect(input: ConnectInput): Promise<Connection> {
  * Warns when an inline command picks up `store: mem://` from the config file. `serve --bootstrap`
  * writes that for the server alone.
  */
-function noteServersMemory(input: ConnectInput, config: LoadedConfig, storeUrl: string): void {
+function noteMemoryStore(input: ConnectInput, config: LoadedConfig, storeUrl: string): void {
   if (!/^mem/i.test(storeUrl) || ownStoreUrl(input, config) !== undefined) return;
   note(
     `warning: the store in ${config.path} is ${storeUrl}, which only this process sees and ` +
@@ -84,8 +84,8 @@ function noteServersMemory(input: ConnectInput, config: LoadedConfig, storeUrl: 
 function noteClientBundle(input: ConnectInput, config: LoadedConfig, file: string): void {
   const what = `${plainText(file)} is a client bundle`;
   if (input.flags.inline !== true && ownStoreUrl(input, config) === undefined) {
-    const wayOut = "name it with --server, or say --inline to work on this machine's store";
-    throw new UsageError(`${what}, but no server is named; ${wayOut}`);
+    const advice = "name it with --server, or say --inline to work on this machine's store";
+    throw new UsageError(`${what}, but no server is named; ${advice}`);
   }
   note(`note: ${what}, and is ignored without --server; only a server bundle encrypts a store`);
 }
@@ -108,10 +108,10 @@ async function openInline(
   if (ignored !== undefined && shared === undefined && input.typed.has("bundle")) {
     noteClientBundle(input, config, ignored);
   }
-  noteServersMemory(input, config, mode.storeUrl);
+  noteMemoryStore(input, config, mode.storeUrl);
   const named = firstGiven(ownStoreUrl(input, config), serverValue(config, "store"));
-  const doubt = named === undefined ? doubtAboutHome(input.env) : undefined;
-  if (doubt !== undefined) noteOnce(doubt);
+  const warning = named === undefined ? homeStoreWarning(input.env) : undefined;
+  if (warning !== undefined) noteOnce(warning);
   const { LocalLockd } = await import("../../client/transports/in-process/local-lockd.ts");
   const { inheritedTraceContext } = await import("../../platform/trace-context.ts");
   const traceContext = inheritedTraceContext(process.env);
@@ -125,7 +125,7 @@ async function openInline(
     maxTtlSeconds: maxTtlSecondsOf(input.env, config),
     owner: {
       ...(shared && timeLimits(input.flags, config)),
-      ...carriage(input, config, shared === undefined || input.stays === true),
+      ...transportOptions(input, config, shared === undefined || input.isLongRunning === true),
       traceContext,
     },
     onCarrier: (carrier) => {
@@ -138,8 +138,8 @@ async function openInline(
     clientValue(config, "server"),
     clientValue(config, "island"),
   );
-  const kept = hasServer === undefined ? {} : { [inlineVariable]: "1" };
-  const variables = variablesToExport({ ...keys.variables, ...shared?.variables, ...kept }, input.env);
+  const inlineMarker = hasServer === undefined ? {} : { [inlineVariable]: "1" };
+  const variables = variablesToExport({ ...keys.variables, ...shared?.variables, ...inlineMarker }, input.env);
   const mayFailOver = shared !== undefined;
   return { lockd, mode: { ...mode, variables }, mayFailOver, worksInline: () => inline };
 }

@@ -60,8 +60,8 @@ export function readContexts(env: NodeJS.ProcessEnv): ContextFile {
     // `HOME` is another user's, as after `su -m`. A command that names its store or server must
     // still work.
     if (isClosed(path.dirname(path.dirname(file)))) return none;
-    const wayOut = code === "EACCES" ? "; if they are another user's, set HOME to your own" : "";
-    throw new UsageError(`the contexts in ${file} cannot be read: ${message}${wayOut}`, error);
+    const advice = code === "EACCES" ? "; if they are another user's, set HOME to your own" : "";
+    throw new UsageError(`the contexts in ${file} cannot be read: ${message}${advice}`, error);
   }
   const text = fileText(bytes, file);
   try {

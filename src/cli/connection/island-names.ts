@@ -47,15 +47,15 @@ export class IslandNames {
    */
   static async of(
     input: ConnectInput,
-    seen: { status: IslandsStatus; asked?: string | undefined; others?: readonly KnownBackend[] },
+    view: { status: IslandsStatus; queried?: string | undefined; others?: readonly KnownBackend[] },
   ): Promise<IslandNames> {
-    const { status, asked, others = [] } = seen;
+    const { status, queried, others = [] } = view;
     const islands = status.islands.map(({ backendHash, endpoint }) => {
       return { backendHash, endpoints: endpoint === undefined ? [] : [endpoint] };
     });
     // With several endpoints it is unknown which one responded, and they may be of different
     // islands.
-    const urls = urlsOf(asked);
+    const urls = urlsOf(queried);
     const own = { backendHash: status.backendHash, endpoints: urls.length === 1 ? urls : [] };
     const all = [...islands, own, ...others].filter(({ backendHash }) => backendHash !== "");
     return new IslandNames(await islandsByName(input), all);

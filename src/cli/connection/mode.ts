@@ -31,12 +31,12 @@ export interface ConnectInput {
    */
   readonly needsTcBundle?: boolean | undefined;
   /** True for long-running commands, which make many calls and so may open a WebSocket. */
-  readonly stays?: boolean;
+  readonly isLongRunning?: boolean;
   /**
    * When the client retries every call that is safe to repeat: always, only if a retry count is
    * configured, or (unset) never.
    */
-  readonly insists?: "always" | "if-asked" | undefined;
+  readonly retryMode?: "always" | "if-configured" | undefined;
   /** Presented in place of any bundle that is named or found. */
   readonly credentials?: Credentials | undefined;
   /** Adjusts the credentials before they are used, for example to trust more CAs. */
@@ -101,7 +101,7 @@ export function selectMode(input: ConnectInput, config: LoadedConfig): Mode {
   const { context } = config;
   // LOCKD_CLIENT_STORE overrides a context: `acquire` set it to where the shell's lease is.
   const envStore = context === undefined ? undefined : env.LOCKD_CLIENT_STORE;
-  const keptStore = env[inlineVariable] === "1" ? env.LOCKD_CLIENT_STORE : undefined;
+  const exportedStore = env[inlineVariable] === "1" ? env.LOCKD_CLIENT_STORE : undefined;
   // `--island` may name a context, which is then the active one.
   const isContext =
     context?.typed && context.name === flags.island && !islandNames(config).includes(context.name);
@@ -112,7 +112,7 @@ export function selectMode(input: ConnectInput, config: LoadedConfig): Mode {
     [context !== undefined && typed.has("store") ? flags.store : undefined, "--store", "store"],
     ...(context?.typed === true ? contextTargets(context) : []),
     [env.LOCKD_CLIENT_SERVER, "LOCKD_CLIENT_SERVER", "server"],
-    [keptStore, "LOCKD_CLIENT_STORE", "store"],
+    [exportedStore, "LOCKD_CLIENT_STORE", "store"],
     [env.LOCKD_CLIENT_ISLAND, "LOCKD_CLIENT_ISLAND", "island"],
     [envStore, "LOCKD_CLIENT_STORE", "store"],
     ...contextTargets(context),

@@ -95,7 +95,7 @@ export async function connectIsland(input: ConnectInput, name: string): Promise<
  */
 export async function runOnAllIslands(
   input: ConnectInput,
-  form: string,
+  format: string,
   run: (input: ConnectInput) => Promise<void>,
 ): Promise<void> {
   const other = [...targetFlags, "endpoint"].find(
@@ -104,13 +104,13 @@ export async function runOnAllIslands(
   if (other !== undefined) throw new UsageError(`--all-islands and --${other} cannot be combined`);
   const config = await clientConfig(input);
   const islands = namedIslands(config, input.env);
-  const members: string[] = [];
+  const fields: string[] = [];
   for (const name of allIslandNames(config)) {
-    const part = () => run(islandInput(input, knownIsland(islands, name)));
-    const add = (json: string) => members.push(`${printJson(name)}:${json}`);
+    const work = () => run(islandInput(input, knownIsland(islands, name)));
+    const add = (json: string) => fields.push(`${printJson(name)}:${json}`);
     try {
-      if (form === "text") await writeOut(`# island: ${plainText(name)}\n`).then(part);
-      else add(compact(await collectOut(part), form));
+      if (format === "text") await writeOut(`# island: ${plainText(name)}\n`).then(work);
+      else add(compact(await collectOut(work), format));
     } catch (error) {
       const { exitCode, json, text } = failureReport(error);
       process.exitCode ||= exitCode;
@@ -121,11 +121,11 @@ export async function runOnAllIslands(
       if (json.error === "interrupted") break;
     }
   }
-  if (form !== "text") await writeOut(prettyJson(`{${members.join(",")}}`));
+  if (format !== "text") await writeOut(prettyJson(`{${fields.join(",")}}`));
 }
 
 /** Removes white space without parsing, so that the numbers in documents keep all their digits. */
-function compact(printed: string, form: string): string {
-  const text = form === "lines" ? `[${printed.trimEnd().replaceAll("\n", ",")}]` : printed;
+function compact(printed: string, format: string): string {
+  const text = format === "lines" ? `[${printed.trimEnd().replaceAll("\n", ",")}]` : printed;
   return text.replace(/("[^"\\]*(?:\\.[^"\\]*)*")|\s+/g, "$1");
 }

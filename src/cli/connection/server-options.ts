@@ -86,13 +86,13 @@ export function timeLimits(flags: ConnectFlags, config: LoadedConfig) {
  * tenth to the time of a short command, so callers say whether they want one.
  * @throws UsageError
  */
-export function carriage({ env }: ConnectInput, config: LoadedConfig, isWireWanted: boolean) {
+export function transportOptions({ env }: ConnectInput, config: LoadedConfig, wantsWebSocket: boolean) {
   const setting = firstGiven(env.LOCKD_CLIENT_WIRE, clientValue(config, "wire")) ?? "auto";
   if (setting !== "auto" && setting !== "never") {
     const what = "LOCKD_CLIENT_WIRE or client.wire";
     throw new UsageError(`${what} must be auto or never, not "${plainText(setting)}"`);
   }
-  const wire = isWireWanted && setting === "auto" ? "first" : "never";
+  const wire = wantsWebSocket && setting === "auto" ? "first" : "never";
   return { httpLibrary: "node", wire } as const;
 }
 
@@ -101,13 +101,13 @@ export async function openServer(
   config: LoadedConfig,
   options: HttpLockdOptions,
 ): Promise<Lockd> {
-  const { flags, typed, stays = false } = input;
+  const { flags, typed, isLongRunning = false } = input;
   const { HttpLockd } = await import("../../client/transports/http/http-lockd.ts");
   const { inheritedTraceContext } = await import("../../platform/trace-context.ts");
   const shuffle = clientSetting(config, "endpoint-shuffle");
   return new HttpLockd({
     ...options,
-    ...carriage(input, config, stays),
+    ...transportOptions(input, config, isLongRunning),
     ...retryOptions(input, config),
     traceContext: inheritedTraceContext(process.env),
     shuffle:
@@ -130,16 +130,16 @@ export function retriesOf({ flags }: ConnectInput, config: LoadedConfig): number
 export function retryOptions(input: ConnectInput, config: LoadedConfig): HttpLockdOptions {
   const failureRetries = retriesOf(input, config);
   const isAsked = failureRetries !== undefined;
-  const insists = input.insists === "always" || (input.insists === "if-asked" && isAsked);
+  const retriesAll = input.retryMode === "always" || (input.retryMode === "if-configured" && isAsked);
   let pausedMs = 0;
   const onRetry = (error: unknown, retry: number, pauseMs: number): void => {
     const reason = plainText(withoutSecrets(reasonOf(error)));
-    const isNews = pausedMs < silentMs && pausedMs + pauseMs >= silentMs;
+    const isFirstLongPause = pausedMs < silentMs && pausedMs + pauseMs >= silentMs;
     pausedMs += pauseMs;
     clientLog(input, config)?.("warn", `client.retry retry ${retry}: ${reason}`);
-    if (isNews && !isQuiet(input)) note(`trying again (see --retries): ${reason}`);
+    if (isFirstLongPause && !isQuiet(input)) note(`trying again (see --retries): ${reason}`);
   };
-  return { failureRetries, insistence: insists ? { isAsked, onRetry } : undefined };
+  return { failureRetries, insistence: retriesAll ? { isAsked, onRetry } : undefined };
 }
 
 /** With `--json`, stderr is one error object. */

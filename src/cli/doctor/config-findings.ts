@@ -10,7 +10,7 @@ import { bundleFilesIn, readBlocks } from "../../security/bundle-file.ts";
 import { clientValue, type LoadedConfig, serverValue } from "../connection/config-file.ts";
 import { servePlan } from "../serve/serve-plan.ts";
 import { readSettings, secretSettings, serverSettings, unknownKeys } from "../serve/settings.ts";
-import { type Finding, failed, fine, warned } from "./finding.ts";
+import { type Finding, failed, okFinding, warnFinding } from "./finding.ts";
 
 /** Valid keys under `client:`. */
 const clientKeys = [
@@ -27,14 +27,14 @@ const groupOrOthers = 0o077;
 
 export function configFindings(config: LoadedConfig, env: NodeJS.ProcessEnv): Finding[] {
   if (config.path === undefined) {
-    return [fine("config", "no file, defaults are in effect"), ...directoryFindings(env)];
+    return [okFinding("config", "no file, defaults are in effect"), ...directoryFindings(env)];
   }
   const wrong = [
     ...unknownFindings(config),
     ...valueFindings(config, env),
     ...fileFindings(config.path, config),
   ];
-  const good = wrong.length === 0 ? [fine("config", config.path)] : [];
+  const good = wrong.length === 0 ? [okFinding("config", config.path)] : [];
   return [...good, ...wrong, ...directoryFindings(env)];
 }
 
@@ -57,7 +57,7 @@ function unknownFindings(config: LoadedConfig): Finding[] {
 function unknownFinding(shown: string, key: string, known: readonly string[]): Finding {
   const near = nearest(key, known);
   const fix = near === undefined ? "see lockd config gen --stdout" : `did you mean ${near}?`;
-  return warned("config", `${shown} means nothing to lockd and is ignored`, fix);
+  return warnFinding("config", `${shown} means nothing to lockd and is ignored`, fix);
 }
 
 /** Reports values that `serve` would reject. */
@@ -102,7 +102,7 @@ function directoryFindings(env: NodeJS.ProcessEnv): Finding[] {
   return [
     ...openDirectoryFindings(directory),
     ...loose,
-    ...(isPrivate ? [fine("credentials", `${bundles.length} in ${directory}, private`)] : []),
+    ...(isPrivate ? [okFinding("credentials", `${bundles.length} in ${directory}, private`)] : []),
   ];
 }
 

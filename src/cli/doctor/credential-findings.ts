@@ -31,9 +31,9 @@ import { readTrustDirectory } from "../../security/trust-directory.ts";
 import { placesIn, type ServerPaths } from "../auth/bundle-places.ts";
 import type { SettingValues } from "../serve/settings.ts";
 import { bundlesMax, openDirectoryFindings, readableFindings, statOf } from "./config-findings.ts";
-import { type Finding, failed, fine, warned } from "./finding.ts";
+import { type Finding, failed, okFinding, warnFinding } from "./finding.ts";
 
-export interface Setup {
+export interface CredentialSetup {
   /** The config directory; undefined for a user without a home. */
   readonly directory: string | undefined;
   readonly settings: SettingValues;
@@ -45,7 +45,7 @@ export interface Setup {
 
 const name = "certificate";
 
-export function credentialFindings(setup: Setup): Finding[] {
+export function credentialFindings(setup: CredentialSetup): Finding[] {
   const { directory, settings, env, nowMs } = setup;
   const paths = placesIn(settings, env);
   const server = orUndefined(paths.bundle);
@@ -54,14 +54,14 @@ export function credentialFindings(setup: Setup): Finding[] {
   const files = [...new Set([...foundIn(directory), ...ofServer, ...setup.named])];
   // The modes in the config directory are checked with the configuration.
   const elsewhere = files.filter((file) => path.dirname(file) !== directory);
-  const { admission, trouble } = hasServer ? admissionFindings(server, paths) : { trouble: [] };
+  const { admission, findings } = hasServer ? admissionFindings(server, paths) : { findings: [] };
   return [
     ...readableFindings(elsewhere),
     ...[...new Set(elsewhere.map(path.dirname))]
       .filter(isReplaceable)
       .flatMap(openDirectoryFindings),
     ...files.flatMap((file) => bundleFindings(file, admission, setup)),
-    ...trouble,
+    ...findings,
     ...denylistFindings(paths),
     ...(hasServer ? trustFindings(paths, nowMs) : []),
   ];
@@ -88,7 +88,7 @@ function foundIn(directory: string | undefined): string[] {
 
 function admissionFindings(server: string, paths: ServerPaths) {
   try {
-    return { admission: admissionOf(server, paths), trouble: [] };
+    return { admission: admissionOf(server, paths), findings: [] };
   } catch (error) {
     // An unreadable bundle has its own finding. If the bundle is readable, the denylist file is at
     // fault.
@@ -96,7 +96,7 @@ function admissionFindings(server: string, paths: ServerPaths) {
     const fix = "put the file back, or correct denylist-path; no server starts without it";
     return {
       admission: undefined,
-      trouble: isReadable ? [failed(name, reasonOf(error), fix)] : [],
+      findings: isReadable ? [failed(name, reasonOf(error), fix)] : [],
     };
   }
 }
@@ -108,10 +108,10 @@ function denylistFindings(paths: ServerPaths): Finding[] {
   if (lines.length === 0) return [];
   const more = lines.length === 1 ? "" : ` (and ${lines.length - 1} more)`;
   const text = `${file}: line ${lines[0]}${more} is not a serial, and revokes nothing`;
-  return [warned("denylist", text, "write one serial a line, in hex; # begins a comment")];
+  return [warnFinding("denylist", text, "write one serial a line, in hex; # begins a comment")];
 }
 
-function bundleFindings(file: string, admission: Admission | undefined, setup: Setup): Finding[] {
+function bundleFindings(file: string, admission: Admission | undefined, setup: CredentialSetup): Finding[] {
   const { nowMs, directory } = setup;
   const family = familyOf(file);
   const own = bundleProblems(file, family, { nowMs });
@@ -121,17 +121,17 @@ function bundleFindings(file: string, admission: Admission | undefined, setup: S
     family === "client" && admission ? refusalProblems(readClient(file), admission) : [];
   const problems = [
     ...own.map(findingOf),
-    ...refusals.map(({ text, fix }) => warned(name, `${file}: ${text}`, fix)),
+    ...refusals.map(({ text, fix }) => warnFinding(name, `${file}: ${text}`, fix)),
     ...(family === "server" ? keyFindings(file, directory) : []),
   ];
   const info = bundleInfo(file, readBlocks(file, family));
-  const good = fine(name, `${file}: ${info.subject}, valid until ${info.not_after}`);
-  const isAlmighty = info.kind === "client" && info.claims.ALL === "rw";
+  const good = okFinding(name, `${file}: ${info.subject}, valid until ${info.not_after}`);
+  const hasAllRights = info.kind === "client" && info.claims.ALL === "rw";
   const remark = {
-    ...fine("rights", `${file} may read and write every namespace (ALL=rw)`),
+    ...okFinding("rights", `${file} may read and write every namespace (ALL=rw)`),
     fix: "unless it is an administrator's, issue one with less: lockd auth new client -n NAME=rw",
   };
-  return [...(problems.length === 0 ? [good] : problems), ...(isAlmighty ? [remark] : [])];
+  return [...(problems.length === 0 ? [good] : problems), ...(hasAllRights ? [remark] : [])];
 }
 
 function findingOf(problem: BundleProblem): Finding {
@@ -155,12 +155,12 @@ function keyFindings(file: string, directory: string | undefined): Finding[] {
       issuerAmong([ca.certificate], server.leaf) === undefined
         ? `back up ${file} or the CA that issued it; after a change-over, make that one ca.pem`
         : `${renewalCommand(server)}, then back up ${ca.source} again`;
-    return [warned("encryption", text, fix)];
+    return [warnFinding("encryption", text, fix)];
   }
   const [active] = own;
   if (active === undefined || active === ofCa[0]) return [];
   const text = `${file} still encrypts with the storage key ${active}, which ${ca.source} retired`;
-  return [warned("encryption", text, `${renewalCommand(server)}, then restart its server`)];
+  return [warnFinding("encryption", text, `${renewalCommand(server)}, then restart its server`)];
 }
 
 /** A trusted CA that has expired shuts out another island, not this one. */
@@ -174,7 +174,7 @@ function trustFindings(paths: ServerPaths, nowMs: number): Finding[] {
         .flatMap((one) => validityProblems(one, nowMs, fix))
         .map(({ text }) => `${file}: ${text}`);
       if (certificates.length === 0) texts.push(problem ?? `${file}: it has no certificate`);
-      return texts.map((text) => warned("tc trust", text, fix));
+      return texts.map((text) => warnFinding("tc trust", text, fix));
     });
     // A user who can add a CA to this directory can grant themselves every right.
     return [...openDirectoryFindings(directory), ...found];

@@ -5,17 +5,17 @@ import { reasonOf } from "../../api/usage-error.ts";
 import { shellWord, withoutSecrets } from "../../platform/text.ts";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
 import type { LogOptions } from "../../storage/lasting-store.ts";
-import { type Finding, failed, fine, warned } from "./finding.ts";
+import { type Finding, failed, okFinding, warnFinding } from "./finding.ts";
 import { storeSocket } from "./server-findings.ts";
 
 const name = "encryption";
 
 /** The name of the finding that only the store's server has the key. */
-const keyless = "storage key";
+const missingKeyName = "storage key";
 
 /** True if the finding says that this process cannot open the store. */
 export function isLockedOut(finding: Finding): boolean {
-  return finding.level === "fail" || finding.name === keyless;
+  return finding.level === "fail" || finding.name === missingKeyName;
 }
 
 /**
@@ -40,16 +40,16 @@ export async function encryptionFindings(
   if (note === undefined) {
     if (search?.keys === undefined || options.disabled === true) return [];
     const text = `${label} is plaintext, although there is a server bundle with a storage key`;
-    return [warned(name, text, `stop its server, then ${encrypt}`)];
+    return [warnFinding(name, text, `stop its server, then ${encrypt}`)];
   }
   const lacksKeys = search !== undefined && !search.keys;
   // Client machines of a shared log that a server owns are not meant to have the key.
   if (lacksKeys && shared.isServed === true) {
-    return [fine(keyless, `${label} is encrypted; calls through its server need no key here`)];
+    return [okFinding(missingKeyName, `${label} is encrypted; calls through its server need no key here`)];
   }
   if (lacksKeys && (await storeSocket(url))?.listens) {
     const text = `${label} is served, but not checked without its key: ${search.report}`;
-    return [warned(keyless, text, "name its server's bundle with --bundle")];
+    return [warnFinding(missingKeyName, text, "name its server's bundle with --bundle")];
   }
   try {
     keysFor(label, note.keyIds, options);
@@ -72,11 +72,11 @@ export async function encryptionFindings(
   // one.
   const active = search?.keys?.active.id;
   const retired = note.keyIds.filter((id) => id !== active);
-  if (retired.length === 0) return [fine(name, `${label}, with the storage key ${active}`)];
+  if (retired.length === 0) return [okFinding(name, `${label}, with the storage key ${active}`)];
   const text = `${label} still needs the retired storage key ${retired.join(" and ")}`;
   const restart = note.keyIds[0] === active ? "" : "restart its server (SIGHUP is not enough); ";
   const fix = `${restart}keep that key until an idle server has rewritten it all, or ${encrypt}`;
-  return [warned(name, text, fix)];
+  return [warnFinding(name, text, fix)];
 }
 
 function bundleWords({ bundle = [], defaultBundle }: EncryptionOptions): string[] {

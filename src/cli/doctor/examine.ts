@@ -4,7 +4,7 @@ import { existsSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { reasonOf, UsageError } from "../../api/usage-error.ts";
 import {
-  doubtAboutHome,
+  homeStoreWarning,
   expandStoreUrl,
   knownConfigDirectory,
 } from "../../platform/home-directory.ts";
@@ -17,6 +17,7 @@ import { inlineKeys } from "../connection/inline-keys.ts";
 import {
   type ConnectInput,
   clientConfig,
+  inputAt,
   islandNames,
   type Mode,
   selectMode,
@@ -28,7 +29,7 @@ import { logOptionsOf } from "../store/store-options.ts";
 import { configFindings } from "./config-findings.ts";
 import { credentialFindings } from "./credential-findings.ts";
 import { encryptionFindings } from "./encryption-findings.ts";
-import { type Diagnosis, diagnosisOf, type Finding, failed, warned } from "./finding.ts";
+import { type Diagnosis, diagnosisOf, type Finding, failed, warnFinding } from "./finding.ts";
 import { logFindings } from "./log-findings.ts";
 import {
   clockFinding,
@@ -45,7 +46,7 @@ import { storeFindings } from "./store-findings.ts";
 const serversMax = 16;
 
 /** Problems are returned as findings, not thrown. */
-export async function examine(input: ConnectInput, version: string): Promise<Diagnosis> {
+export async function diagnose(input: ConnectInput, version: string): Promise<Diagnosis> {
   const before = readClocks();
   const findings = await versionFindings(version);
   const config = await readConfig(input, findings);
@@ -112,15 +113,14 @@ async function targetFindings(input: ConnectInput, version: string): Promise<Fin
 }
 
 function homeFindings(storeUrl: string, env: NodeJS.ProcessEnv): Finding[] {
-  const doubt = doubtAboutHome(env);
-  if (doubt === undefined || !storeUrl.endsWith("/.lockd/store")) return [];
-  return [warned("home", doubt, "export LOCKD_STORE=disk:///path, for all who share keys")];
+  const warning = homeStoreWarning(env);
+  if (warning === undefined || !storeUrl.endsWith("/.lockd/store")) return [];
+  return [warnFinding("home", warning, "export LOCKD_STORE=disk:///path, for all who share keys")];
 }
 
 /** @param bundle a client bundle; a named server bundle only supplies the storage key */
 function asClientOf(input: ConnectInput, server: string, bundle: string | undefined): ConnectInput {
-  const flags = { ...input.flags, server, bundle, inline: false };
-  return { ...input, flags, typed: new Set([...input.typed, "server"]) };
+  return inputAt({ ...input, flags: { ...input.flags, bundle } }, [server]);
 }
 
 /** The client bundles that flags, variables, the context and the config file name. */
@@ -154,12 +154,12 @@ async function ownerFindings(storeUrl: string, version: string): Promise<Finding
   if (found === undefined) return [];
   if (found.via === undefined) {
     const text = `${found.socketPath} is too long for a socket, so commands find no server there`;
-    return [warned("socket", text, "name the store by a shorter path, such as a symbolic link")];
+    return [warnFinding("socket", text, "name the store by a shorter path, such as a symbolic link")];
   }
   const { socketPath, listens } = found;
   if (!listens) {
     const text = `nobody listens on ${socketPath}; harmless, the next server replaces it`;
-    return [warned("socket", text, `rm ${shellWord(socketPath)}`)];
+    return [warnFinding("socket", text, `rm ${shellWord(socketPath)}`)];
   }
   const { HttpLockd } = await import("../../client/transports/http/http-lockd.ts");
   const lockd = new HttpLockd({

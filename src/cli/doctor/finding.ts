@@ -13,9 +13,9 @@ export interface Finding {
   readonly fix?: string | undefined;
 }
 
-export const fine = (name: string, text: string): Finding => ({ name, level: "ok", text });
+export const okFinding = (name: string, text: string): Finding => ({ name, level: "ok", text });
 
-export function warned(name: string, text: string, fix: string): Finding {
+export function warnFinding(name: string, text: string, fix: string): Finding {
   return { name, level: "warn", text, fix };
 }
 

@@ -1,36 +1,36 @@
 /** Checks a store that is a shared log, and the server that owns it. */
 
 import { reasonOf } from "../../api/usage-error.ts";
-import { type CheckedStore, verifiedStore } from "../../client/admin/verify-store.ts";
+import { type CheckedStore, verifyStoreAndTransactions } from "../../client/admin/verify-store.ts";
 import type { LogFacts } from "../../storage/log/stored-log.ts";
 import type { StoreReport } from "../../storage/verify.ts";
 import { statOf } from "./config-findings.ts";
 import { encryptionFindings, isLockedOut } from "./encryption-findings.ts";
-import { type Finding, failed, fine, warned } from "./finding.ts";
+import { type Finding, failed, okFinding, warnFinding } from "./finding.ts";
 import { isRefusalFinding } from "./server-findings.ts";
 import {
   checkFindings,
   logDirectoryFindings,
-  notThereYet,
+  missingDirectoryFinding,
   payloadFindings,
 } from "./store-findings.ts";
 
 /** Gives the findings about the server at an endpoint. */
-type AskServer = (endpoint: string) => Promise<Finding[]>;
+type CheckServer = (endpoint: string) => Promise<Finding[]>;
 
-export async function logFindings(target: CheckedStore, askServer: AskServer): Promise<Finding[]> {
+export async function logFindings(target: CheckedStore, checkServer: CheckServer): Promise<Finding[]> {
   const url = (await import("../../storage/store-url.ts")).parseStoreUrl(target.store);
-  if (url.kind !== "disk") return contentFindings(target, askServer);
-  if (statOf(url.directory) === undefined) return [await notThereYet(url.directory)];
+  if (url.kind !== "disk") return contentFindings(target, checkServer);
+  if (statOf(url.directory) === undefined) return [await missingDirectoryFinding(url.directory)];
   const ofDirectory = await logDirectoryFindings(url.directory);
-  return [...ofDirectory, ...(await contentFindings(target, askServer))];
+  return [...ofDirectory, ...(await contentFindings(target, checkServer))];
 }
 
-async function contentFindings(target: CheckedStore, askServer: AskServer): Promise<Finding[]> {
+async function contentFindings(target: CheckedStore, checkServer: CheckServer): Promise<Finding[]> {
   const { store, encryption } = target;
   let report: StoreReport;
   try {
-    report = await verifiedStore(target);
+    report = await verifyStoreAndTransactions(target);
   } catch (error) {
     return [failed("store", reasonOf(error), "see lockd verify store --help")];
   }
@@ -46,12 +46,12 @@ async function contentFindings(target: CheckedStore, askServer: AskServer): Prom
   const state =
     log.frame === 0 ? "is empty; the first command founds it" : `is at frame ${log.frame}`;
   return [
-    fine("store", `the shared log ${report.store} ${state}`),
-    ...(hint === undefined ? [] : [fine("store", `note: ${hint}`)]),
+    okFinding("store", `the shared log ${report.store} ${state}`),
+    ...(hint === undefined ? [] : [okFinding("store", `note: ${hint}`)]),
     ...keys,
     ...checkFindings(store, checks),
     ...(opens && report.passed && !isServed && log.frame > 0 ? await payloadFindings(target) : []),
-    ...(await ownerFindings(log, askServer)),
+    ...(await ownerFindings(log, checkServer)),
   ];
 }
 
@@ -59,27 +59,27 @@ async function contentFindings(target: CheckedStore, askServer: AskServer): Prom
  * Checks the log's owner. One reachable endpoint is enough, because a server also publishes
  * endpoints that only its own machine can reach.
  */
-export async function ownerFindings({ owner }: LogFacts, askServer: AskServer): Promise<Finding[]> {
+export async function ownerFindings({ owner }: LogFacts, checkServer: CheckServer): Promise<Finding[]> {
   const name = "owner";
-  if (owner === undefined) return [fine(name, "no server; commands write the log themselves")];
+  if (owner === undefined) return [okFinding(name, "no server; commands write the log themselves")];
   const { node, endpoints, alive } = owner;
   if (!alive) {
     const text = `${node} ended without giving the log up, and no server has taken over`;
-    return [warned(name, text, "start it again if it should run; commands work without it")];
+    return [warnFinding(name, text, "start it again if it should run; commands work without it")];
   }
   if (endpoints.length === 0) {
     const text = `${node} has the store to itself, and takes no calls`;
-    return [warned(name, text, "wait for that restore or encrypt to end")];
+    return [warnFinding(name, text, "wait for that restore or encrypt to end")];
   }
-  const answers = await Promise.all(endpoints.map(askServer));
-  const reached = answers.find(([first]) => first?.level !== "fail");
-  if (reached !== undefined) return [fine(name, `${node}; commands go through it`), ...reached];
-  const refusal = answers.flat().find(isRefusalFinding);
+  const results = await Promise.all(endpoints.map(checkServer));
+  const reached = results.find(([first]) => first?.level !== "fail");
+  if (reached !== undefined) return [okFinding(name, `${node}; commands go through it`), ...reached];
+  const refusal = results.flat().find(isRefusalFinding);
   if (refusal !== undefined)
-    return [fine(name, `${node}; commands have to go through it`), refusal];
+    return [okFinding(name, `${node}; commands have to go through it`), refusal];
   const text = `${node} owns the log and cannot be reached, so commands here fail`;
   const fix =
     "if it was just killed, wait for its lease to end; else give it a --self that this " +
     "machine reaches, or name it with --server";
-  return [failed(name, text, fix), ...answers.flat()];
+  return [failed(name, text, fix), ...results.flat()];
 }

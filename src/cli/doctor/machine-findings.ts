@@ -6,7 +6,7 @@ import { orUndefined } from "../../api/or-undefined.ts";
 import { reasonOf } from "../../api/usage-error.ts";
 import { shellWord } from "../../platform/text.ts";
 import { abandonedDirectories } from "../work/owned-directories.ts";
-import { type Finding, failed, fine, warned } from "./finding.ts";
+import { type Finding, failed, okFinding, warnFinding } from "./finding.ts";
 
 /** Tolerated drift between the wall clock and the monotonic clock during the run. */
 const clockJumpMsWarn = 50;
@@ -31,19 +31,19 @@ export function clockFinding(before: ClockReading, after: ClockReading): Finding
   const watchedMs = after.monotonicMs - before.monotonicMs;
   const jumpMs = after.wallMs - before.wallMs - watchedMs;
   const seconds = (watchedMs / 1000).toFixed(1);
-  if (Math.abs(jumpMs) <= clockJumpMsWarn) return fine("clock", `steady for ${seconds} s`);
+  if (Math.abs(jumpMs) <= clockJumpMsWarn) return okFinding("clock", `steady for ${seconds} s`);
   const text = `the wall clock jumped by ${Math.round(jumpMs)} ms within ${seconds} s`;
-  return warned("clock", text, "let it be slewed: timedatectl set-ntp true, or chronyd");
+  return warnFinding("clock", text, "let it be slewed: timedatectl set-ntp true, or chronyd");
 }
 
 export function openFilesFinding(limits: string | undefined): Finding[] {
   const soft = /^Max open files\s+(\d+|unlimited)/m.exec(limits ?? "")?.[1];
   if (soft === undefined) return [];
   if (soft === "unlimited" || Number(soft) >= openFilesWarn) {
-    return [fine("open files", `${soft} at most`)];
+    return [okFinding("open files", `${soft} at most`)];
   }
   const text = `only ${soft} at most: a server needs one for each connection`;
-  return [warned("open files", text, "ulimit -n 65536, or LimitNOFILE=65536 in the systemd unit")];
+  return [warnFinding("open files", text, "ulimit -n 65536, or LimitNOFILE=65536 in the systemd unit")];
 }
 
 export function readLimits(): string | undefined {
@@ -54,21 +54,21 @@ export function readLimits(): string | undefined {
 export function leftoverFinding(): Finding {
   const parent = tmpdir();
   const left = abandonedDirectories(parent);
-  if (left.length === 0) return fine("leftovers", `none in ${parent}`);
+  if (left.length === 0) return okFinding("leftovers", `none in ${parent}`);
   const text = `${left.length} of killed workers in ${parent}; the next lockd work removes them`;
-  return warned("leftovers", text, `rm -r ${left.map(shellWord).join(" ")}`);
+  return warnFinding("leftovers", text, `rm -r ${left.map(shellWord).join(" ")}`);
 }
 
 /** Oldest supported Node.js; a test keeps it equal to `engines` in package.json. */
 export const nodeVersionMin = "22.19.0";
 
 export async function versionFindings(version: string): Promise<Finding[]> {
-  return [fine("lockd", `version ${version}`), nodeFinding(process.versions.node), await sqlite()];
+  return [okFinding("lockd", `version ${version}`), nodeFinding(process.versions.node), await sqlite()];
 }
 
 export function nodeFinding(version: string): Finding {
   const isSupported = version.localeCompare(nodeVersionMin, "en", { numeric: true }) >= 0;
-  if (isSupported) return fine("node", `version ${version}`);
+  if (isSupported) return okFinding("node", `version ${version}`);
   const text = `version ${version} is older than ${nodeVersionMin}`;
   return failed("node", text, "install a newer Node.js and start lockd with it");
 }
@@ -80,7 +80,7 @@ async function sqlite(): Promise<Finding> {
     const db = new Database(":memory:");
     try {
       const row = db.prepare("SELECT sqlite_version() AS version").get() as { version: string };
-      return fine("better-sqlite3", `loads, SQLite ${row.version}`);
+      return okFinding("better-sqlite3", `loads, SQLite ${row.version}`);
     } finally {
       db.close();
     }

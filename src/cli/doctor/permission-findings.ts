@@ -3,7 +3,7 @@ import type { Stats } from "node:fs";
 import path from "node:path";
 import { shellWord } from "../../platform/text.ts";
 import { modeText, statOf } from "./config-findings.ts";
-import { type Finding, failed, fine, warned } from "./finding.ts";
+import { type Finding, failed, okFinding, warnFinding } from "./finding.ts";
 
 const what = "permissions";
 
@@ -39,11 +39,11 @@ export async function deniedFinding(directory: string): Promise<Finding | undefi
   }
   const isOutside = (found.mode & 0o060) === 0o060;
   const join = `sudo usermod -aG ${found.gid} "$USER", and log in again`;
-  return failed(what, text, isOutside ? join : sharing(directory, top));
+  return failed(what, text, isOutside ? join : sharingCommands(directory, top));
 }
 
 /** The commands that share an existing store with a group. */
-function sharing(directory: string, { mode, gid }: Stats): string {
+function sharingCommands(directory: string, { mode, gid }: Stats): string {
   const group = (mode & 0o2000) === 0 ? "GROUP" : gid;
   const word = shellWord(directory);
   return `to share it: sudo chgrp -R ${group} ${word} && sudo chmod -R g+rwXs ${word}`;
@@ -53,14 +53,14 @@ export async function permissionFindings(directory: string, found: Stats): Promi
   const { accessIn, isSetUpForGroup } = await import("../../storage/inherited-access.ts");
   const isForGroup = isSetUpForGroup(found);
   const findings: Finding[] = [];
-  const [strangers, who] = isForGroup ? [0o007, "o"] : [0o077, "go"];
-  if ((found.mode & strangers & 0o022) !== 0) {
+  const [othersMask, who] = isForGroup ? [0o007, "o"] : [0o077, "go"];
+  if ((found.mode & othersMask & 0o022) !== 0) {
     const text = `others may change ${directory} (${modeText(found)})`;
     findings.push(failed(what, text, `chmod ${who}-w ${shellWord(directory)}`));
   }
   if (isForGroup && accessIn(directory)?.isForGroup !== true) {
     const text = `${directory} is for group ${found.gid}, but the store in it is private`;
-    findings.push(warned(what, text, sharing(directory, found)));
+    findings.push(warnFinding(what, text, sharingCommands(directory, found)));
   }
   for (const [name, gives] of [
     ["lockd.db", "everything stored"],
@@ -69,11 +69,11 @@ export async function permissionFindings(directory: string, found: Stats): Promi
     const file = path.join(directory, name);
     const own = statOf(file);
     // File modes do not matter in a directory that others cannot enter.
-    if (own === undefined || (own.mode & strangers) === 0 || (found.mode & strangers) === 0)
+    if (own === undefined || (own.mode & othersMask) === 0 || (found.mode & othersMask) === 0)
       continue;
     const text = `${file} gives others ${gives} (${modeText(own)})`;
     findings.push(failed(what, text, `chmod ${isForGroup ? 660 : 600} ${shellWord(file)}`));
   }
   const shared = isForGroup ? `, shared by group ${found.gid}` : "";
-  return findings.length > 0 ? findings : [fine(what, `${directory}, ${modeText(found)}${shared}`)];
+  return findings.length > 0 ? findings : [okFinding(what, `${directory}, ${modeText(found)}${shared}`)];
 }

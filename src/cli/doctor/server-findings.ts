@@ -13,7 +13,7 @@ import { isLinkedSocket, socketName } from "../../client/transports/in-process/o
 import { usableSocketPath } from "../../platform/socket-path.ts";
 import { spanText } from "../../platform/text.ts";
 import { statOf } from "./config-findings.ts";
-import { type Finding, failed, fine, warned } from "./finding.ts";
+import { type Finding, failed, okFinding, warnFinding } from "./finding.ts";
 
 /** Tolerated difference between a server's clock and this machine's. */
 const clockOffsetMsWarn = 2_000;
@@ -28,7 +28,7 @@ const refusing = " cannot be used: ";
 
 const hangUpCodes = new Set(["ECONNRESET", "EPIPE"]);
 
-export interface ServerToExamine {
+export interface ServerToCheck {
   readonly label: string;
   readonly lockd: Lockd;
   readonly version: string;
@@ -37,40 +37,40 @@ export interface ServerToExamine {
 export interface ServerSample {
   readonly overview: Overview;
   readonly sentAtMs: number;
-  readonly answeredAtMs: number;
+  readonly receivedAtMs: number;
 }
 
-export async function serverFindings(server: ServerToExamine): Promise<Finding[]> {
+export async function serverFindings(server: ServerToCheck): Promise<Finding[]> {
   const { label, lockd, version } = server;
   try {
     // Warm-up: the first request also connects, and the server may have to load its held leases.
     await lockd.observation.overview({ limit: 0 });
     const sentAtMs = Date.now();
     const overview = await lockd.observation.overview({ limit: 0 });
-    const found = sampleFindings(label, version, { overview, sentAtMs, answeredAtMs: Date.now() });
+    const found = sampleFindings(label, version, { overview, sentAtMs, receivedAtMs: Date.now() });
     return [...found, ...(await roleFindings(server)), ...(await clusterFindings(server))];
   } catch (error) {
     const code = error instanceof LockdError ? error.code : "";
     if (code === "namespace_forbidden") {
       const more = [...(await roleFindings(server)), ...(await clusterFindings(server))];
-      return [failureFinding(label, error), ...more];
+      return [errorFinding(label, error), ...more];
     }
     const role = code === "node_passive" ? await roleFindings(server) : [];
-    return role.length > 0 ? role : [failureFinding(label, error)];
+    return role.length > 0 ? role : [errorFinding(label, error)];
   }
 }
 
 /**
  * Requests the role separately, because a standby refuses the overview or forwards it to the owner.
  */
-async function roleFindings({ label, lockd }: ServerToExamine): Promise<Finding[]> {
+async function roleFindings({ label, lockd }: ServerToCheck): Promise<Finding[]> {
   const { HttpLockd } = await import("../../client/transports/http/http-lockd.ts");
   // Older servers do not have this call.
   const status = lockd instanceof HttpLockd && (await lockd.haStatus().catch(() => undefined));
   return status ? roleFinding(label, status) : [];
 }
 
-async function clusterFindings({ label, lockd }: ServerToExamine): Promise<Finding[]> {
+async function clusterFindings({ label, lockd }: ServerToCheck): Promise<Finding[]> {
   // Older servers do not have this call.
   const status = await lockd.islands.status({}).catch(() => undefined);
   return status === undefined ? [] : islandFindings(label, status);
@@ -78,12 +78,12 @@ async function clusterFindings({ label, lockd }: ServerToExamine): Promise<Findi
 
 /** Returns no findings for a store that is not an island. */
 export function islandFindings(label: string, status: IslandsStatus): Finding[] {
-  const troubles = islandProblems(status).map(({ blocks, text, fix }) =>
-    (blocks ? failed : warned)("islands", `${label}: ${text}`, fix),
+  const problems = islandProblems(status).map(({ blocks, text, fix }) =>
+    (blocks ? failed : warnFinding)("islands", `${label}: ${text}`, fix),
   );
   const works =
-    status.selfEndpoint !== undefined && troubles.every(({ level }) => level !== "fail");
-  return works ? [fine("islands", `${label}: ${islandsSummary(status)}`), ...troubles] : troubles;
+    status.selfEndpoint !== undefined && problems.every(({ level }) => level !== "fail");
+  return works ? [okFinding("islands", `${label}: ${islandsSummary(status)}`), ...problems] : problems;
 }
 
 /** Returns no findings for the owner of a local directory, which is the usual case. */
@@ -91,18 +91,18 @@ export function roleFinding(label: string, status: HaStatus): Finding[] {
   const { active, mode, owner, frame, behindMs = 0 } = status;
   const name = "server role";
   if (active) {
-    return frame === undefined ? [] : [fine(name, `${label} owns the log, at frame ${frame}`)];
+    return frame === undefined ? [] : [okFinding(name, `${label} owns the log, at frame ${frame}`)];
   }
   const standby = `${label} is a standby (${mode})`;
-  if (frame === undefined) return [fine(name, `${standby}, waiting for its store`)];
+  if (frame === undefined) return [okFinding(name, `${standby}, waiting for its store`)];
   const read = `it read up to frame ${frame} ${behindMs} ms ago`;
   if (behindMs > behindMsWarn) {
     const fix = "see its log, and run lockd verify store on its machine";
-    return [warned(name, `${standby} that has fallen behind: ${read}`, fix)];
+    return [warnFinding(name, `${standby} that has fallen behind: ${read}`, fix)];
   }
-  if (owner !== undefined) return [fine(name, `${standby} of ${owner}; ${read}`)];
+  if (owner !== undefined) return [okFinding(name, `${standby} of ${owner}; ${read}`)];
   return [
-    warned(name, `${standby}, and nobody owns the log; ${read}`, "if that lasts, see its log"),
+    warnFinding(name, `${standby}, and nobody owns the log; ${read}`, "if that lasts, see its log"),
   ];
 }
 
@@ -111,10 +111,10 @@ export function isRefusalFinding({ level, text }: Finding): boolean {
   return level === "fail" && text.includes(refusing);
 }
 
-export function failureFinding(label: string, error: unknown): Finding {
+export function errorFinding(label: string, error: unknown): Finding {
   const code = error instanceof LockdError ? error.code : "";
   if (code === "namespace_forbidden") {
-    return fine("server", `${label} answers; this bundle may not read its version and clock`);
+    return okFinding("server", `${label} answers; this bundle may not read its version and clock`);
   }
   const entry = errorEntry(code);
   if (entry?.exit === exitCodes.denied) {
@@ -139,17 +139,17 @@ export function failureFinding(label: string, error: unknown): Finding {
 }
 
 export function sampleFindings(label: string, version: string, sample: ServerSample): Finding[] {
-  const { overview, sentAtMs, answeredAtMs } = sample;
-  const tripMs = answeredAtMs - sentAtMs;
+  const { overview, sentAtMs, receivedAtMs } = sample;
+  const tripMs = receivedAtMs - sentAtMs;
   const findings = [
     tripMs > latencyMsWarn
-      ? warned("server", `${label} takes ${tripMs} ms`, "look for load, or a slow network")
-      : fine("server", `${label} answers in ${tripMs} ms, up ${spanText(overview.uptimeMs)}`),
+      ? warnFinding("server", `${label} takes ${tripMs} ms`, "look for load, or a slow network")
+      : okFinding("server", `${label} answers in ${tripMs} ms, up ${spanText(overview.uptimeMs)}`),
     clockFinding(label, sample),
     versionFinding(label, version, overview.version),
   ];
   if (overview.draining) {
-    findings.push(warned("server", `${label} is shutting down`, "use another one, or wait"));
+    findings.push(warnFinding("server", `${label} is shutting down`, "use another one, or wait"));
   }
   for (const { part, code, detail } of overview.trouble) {
     findings.push(failed("server", `${label}: ${part}: ${code}: ${detail}`, "see its log"));
@@ -157,19 +157,19 @@ export function sampleFindings(label: string, version: string, sample: ServerSam
   return findings;
 }
 
-function clockFinding(label: string, { overview, sentAtMs, answeredAtMs }: ServerSample): Finding {
-  const offsetMs = overview.nowUnixMs - (sentAtMs + answeredAtMs) / 2;
-  const surelyMs = Math.abs(offsetMs) - (answeredAtMs - sentAtMs) / 2;
+function clockFinding(label: string, { overview, sentAtMs, receivedAtMs }: ServerSample): Finding {
+  const offsetMs = overview.nowUnixMs - (sentAtMs + receivedAtMs) / 2;
+  const surelyMs = Math.abs(offsetMs) - (receivedAtMs - sentAtMs) / 2;
   const side = offsetMs < 0 ? "behind" : "ahead of";
   const text = `${label} is ${Math.round(Math.abs(offsetMs))} ms ${side} this machine`;
-  if (surelyMs <= clockOffsetMsWarn) return fine("server clock", text);
-  return warned("server clock", text, "timedatectl set-ntp true, on both machines");
+  if (surelyMs <= clockOffsetMsWarn) return okFinding("server clock", text);
+  return warnFinding("server clock", text, "timedatectl set-ntp true, on both machines");
 }
 
 function versionFinding(label: string, own: string, theirs: string | undefined): Finding {
-  if (theirs === own) return fine("server version", `${label} has ${theirs}, as this program`);
+  if (theirs === own) return okFinding("server version", `${label} has ${theirs}, as this program`);
   const text = `${label} has ${theirs ?? "an unknown version"}, this program ${own}`;
-  return warned("server version", text, "upgrade the older of the two");
+  return warnFinding("server version", text, "upgrade the older of the two");
 }
 
 const connectMsMax = 2_000;

@@ -4,7 +4,7 @@ import { accessSync, constants } from "node:fs";
 import path from "node:path";
 import { reasonOf } from "../../api/usage-error.ts";
 import type { StoreTarget } from "../../client/admin/existing-store.ts";
-import { verifiedStore } from "../../client/admin/verify-store.ts";
+import { verifyStoreAndTransactions } from "../../client/admin/verify-store.ts";
 import { checkedQueues } from "../../client/queue/bulk-calls.ts";
 import { shellWord, withoutSecrets } from "../../platform/text.ts";
 import type { FileSystem } from "../../storage/disk/file-systems.ts";
@@ -13,7 +13,7 @@ import type { StoreCheck } from "../../storage/verify.ts";
 import { lostPayloadLines } from "../queue/queue-output.ts";
 import { namesIn, statOf } from "./config-findings.ts";
 import { encryptionFindings, isLockedOut } from "./encryption-findings.ts";
-import { type Finding, failed, fine, warned } from "./finding.ts";
+import { type Finding, failed, okFinding, warnFinding } from "./finding.ts";
 import { deniedFinding, permissionFindings } from "./permission-findings.ts";
 
 /** Free space that triggers a warning, and that below which writes are about to fail. */
@@ -45,7 +45,7 @@ export async function storeFindings(
     const parsed = parseStoreUrl(storeUrl);
     if (parsed.kind !== "disk") {
       return [
-        warned("store", "mem:// forgets everything when its process ends", "use disk:///path"),
+        warnFinding("store", "mem:// forgets everything when its process ends", "use disk:///path"),
       ];
     }
     directory = parsed.directory;
@@ -53,7 +53,7 @@ export async function storeFindings(
     return [failed("store", reasonOf(error), "see lockd verify store --help")];
   }
   const found = statOf(directory);
-  if (found === undefined) return [await notThereYet(directory)];
+  if (found === undefined) return [await missingDirectoryFinding(directory)];
   if (!found.isDirectory()) {
     return [failed("store", `${directory} is not a directory`, "name another --store")];
   }
@@ -71,7 +71,7 @@ export async function storeFindings(
     ...ofDisk,
     ...(await permissionFindings(directory, found)),
     ...keys,
-    ...(opens ? checkFindings(storeUrl, (await verifiedStore(target)).checks) : []),
+    ...(opens ? checkFindings(storeUrl, (await verifyStoreAndTransactions(target)).checks) : []),
     ...(opens ? await payloadFindings(target) : []),
     ...(await speedFindings(directory)),
     ...leftoverProbes(directory),
@@ -84,7 +84,7 @@ export async function logDirectoryFindings(directory: string): Promise<Finding[]
   const system = await fileSystemOf(directory);
   return [
     system.trait === "network"
-      ? fine("file system", `${system.name}, shared`)
+      ? okFinding("file system", `${system.name}, shared`)
       : fileSystemFinding(directory, system),
     spaceFinding(directory, system),
     ...[await deniedFinding(directory)].filter((finding) => finding !== undefined),
@@ -92,7 +92,7 @@ export async function logDirectoryFindings(directory: string): Promise<Finding[]
   ];
 }
 
-export async function notThereYet(directory: string): Promise<Finding> {
+export async function missingDirectoryFinding(directory: string): Promise<Finding> {
   const { existingAbove, mistakeInName } = await import("../../storage/disk/store-directory.ts");
   const mistake = mistakeInName(directory);
   if (mistake !== undefined)
@@ -100,7 +100,7 @@ export async function notThereYet(directory: string): Promise<Finding> {
   const parent = existingAbove(directory);
   try {
     accessSync(parent, constants.W_OK | constants.X_OK);
-    return fine("store", `${directory} is not there yet; the first command makes it`);
+    return okFinding("store", `${directory} is not there yet; the first command makes it`);
   } catch {
     const text = `${directory} is not there, and ${parent} cannot be written`;
     const fix = `sudo install -d -o "$USER" -m 700 ${shellWord(directory)}`;
@@ -116,17 +116,17 @@ export function fileSystemFinding(directory: string, { name, trait }: FileSystem
   }
   if (trait === "memory") {
     const text = `${directory} is on ${name}: gone with the next restart, and tokens start anew`;
-    return warned(what, text, "move the store to a disk");
+    return warnFinding(what, text, "move the store to a disk");
   }
   if (trait === "container") {
     const text = `${directory} is on ${name}: gone with the container`;
-    return warned(what, text, "mount a volume there");
+    return warnFinding(what, text, "mount a volume there");
   }
   if (trait === "fuse") {
     const text = `${directory} is on ${name}: what it promises is up to the program behind it`;
-    return warned(what, text, "move the store to a local disk unless you know that it syncs");
+    return warnFinding(what, text, "move the store to a local disk unless you know that it syncs");
   }
-  return fine(what, `${name}, local`);
+  return okFinding(what, `${name}, local`);
 }
 
 export function spaceFinding(directory: string, system: FileSystem): Finding {
@@ -135,11 +135,11 @@ export function spaceFinding(directory: string, system: FileSystem): Finding {
   const fix = `make room: du -xh ${shellWord(directory)} | sort -h | tail`;
   if (freeBytes < freeBytesFail) return failed("disk space", `${free}: writes will fail`, fix);
   if (freeFiles === 0) return failed("disk space", "no file can be made any more", fix);
-  if (freeBytes < freeBytesWarn) return warned("disk space", free, fix);
+  if (freeBytes < freeBytesWarn) return warnFinding("disk space", free, fix);
   if (freeFiles !== undefined && freeFiles < freeFilesWarn) {
-    return warned("disk space", `only ${freeFiles} files can still be made`, fix);
+    return warnFinding("disk space", `only ${freeFiles} files can still be made`, fix);
   }
-  return fine("disk space", free);
+  return okFinding("disk space", free);
 }
 
 /** The checks of `verify store`, as one line when all pass. */
@@ -147,11 +147,11 @@ export function checkFindings(storeUrl: string, checks: readonly StoreCheck[]): 
   const what = "verify store";
   const again = `lockd verify store --store ${shellWord(withoutSecrets(storeUrl))}`;
   const problems = checks.flatMap(({ name, error, warning, fix = again }) => {
-    if (warning !== undefined) return [warned(what, `${name}: ${warning}`, fix)];
+    if (warning !== undefined) return [warnFinding(what, `${name}: ${warning}`, fix)];
     const isNew = error !== undefined && !error.startsWith("not tried, ");
     return isNew ? [failed(what, `${name}: ${error}`, fix)] : [];
   });
-  const passed = checks.every(({ ok }) => ok) ? [fine(what, `${checks.length} checks passed`)] : [];
+  const passed = checks.every(({ ok }) => ok) ? [okFinding(what, `${checks.length} checks passed`)] : [];
   return [...passed, ...problems];
 }
 
@@ -187,9 +187,9 @@ export function speedFinding(times: readonly number[]): Finding {
   const sorted = [...times].sort((a, b) => a - b);
   const median = sorted[Math.floor(sorted.length / 2)] ?? Number.POSITIVE_INFINITY;
   const text = `a synced write takes ${median.toFixed(1)} ms (median of ${times.length})`;
-  if (median <= syncMsWarn) return fine("sync", text);
+  if (median <= syncMsWarn) return okFinding("sync", text);
   const slow = `${text}, above ${syncMsWarn} ms: every acquire waits for one`;
-  return warned("sync", slow, "use a faster disk; see lockd bench for what it means");
+  return warnFinding("sync", slow, "use a faster disk; see lockd bench for what it means");
 }
 
 /** Finds probe files and directories left by killed checks. */
@@ -202,5 +202,5 @@ function leftoverProbes(directory: string): Finding[] {
   });
   if (old.length === 0) return [];
   const files = old.map((name) => shellWord(path.join(directory, name))).join(" ");
-  return [warned("leftovers", `${old.length} of checks that were killed`, `rm -r ${files}`)];
+  return [warnFinding("leftovers", `${old.length} of checks that were killed`, `rm -r ${files}`)];
 }

@@ -55,14 +55,14 @@ export async function yamlToJson(text: string, name: string): Promise<string> {
   try {
     return new YamlReader(yaml, document).json(document.contents);
   } catch (error) {
-    if (!(error instanceof NoJson)) throw error;
+    if (!(error instanceof NotJson)) throw error;
     throw new UsageError(`${name} cannot be JSON: ${error.message}`, error);
   }
 }
 
 /** The YAML has no JSON equivalent. */
-class NoJson extends Error {
-  override readonly name = "NoJson";
+class NotJson extends Error {
+  override readonly name = "NotJson";
 }
 
 class YamlReader {
@@ -77,13 +77,13 @@ class YamlReader {
     this.#document = document;
   }
 
-  /** @throws NoJson */
+  /** @throws NotJson */
   json(node: unknown): string {
     const { isAlias, isMap, isScalar, isSeq } = this.#yaml;
     if (isAlias(node)) return this.#follow(node, (target) => this.json(target));
     if (isMap(node)) {
-      const members = [...this.#members(node)];
-      return `{${members.map(([name, value]) => `${JSON.stringify(name)}:${value}`).join(",")}}`;
+      const fields = [...this.#fields(node)];
+      return `{${fields.map(([name, value]) => `${JSON.stringify(name)}:${value}`).join(",")}}`;
     }
     if (isSeq(node)) return `[${node.items.map((item) => this.json(item)).join(",")}]`;
     if (!isScalar(node)) return "null";
@@ -93,22 +93,22 @@ class YamlReader {
   }
 
   /** Field names with their JSON; a map's own fields override those merged with `<<`. */
-  #members(map: YAMLMap): Map<string, string> {
-    const members = new Map<string, string>();
+  #fields(map: YAMLMap): Map<string, string> {
+    const fields = new Map<string, string>();
     const own = new Set<string>();
     for (const { key, value } of map.items) {
       if (this.#isMerge(key)) {
         for (const [name, json] of this.#merged(value)) {
-          if (!members.has(name)) members.set(name, json);
+          if (!fields.has(name)) fields.set(name, json);
         }
         continue;
       }
       const name = this.#name(key);
-      if (own.has(name)) throw new NoJson(`the name ${name} is there twice`);
+      if (own.has(name)) throw new NotJson(`the name ${name} is there twice`);
       own.add(name);
-      members.set(name, this.json(value));
+      fields.set(name, this.json(value));
     }
-    return members;
+    return fields;
   }
 
   #isMerge(key: Pair["key"]): boolean {
@@ -119,15 +119,15 @@ class YamlReader {
   #merged(node: unknown): readonly (readonly [string, string])[] {
     const { isAlias, isMap, isSeq } = this.#yaml;
     if (isAlias(node)) return this.#follow(node, (target) => this.#merged(target));
-    if (isMap(node)) return [...this.#members(node)];
-    if (!isSeq(node)) throw new NoJson("<< merges maps only");
+    if (isMap(node)) return [...this.#fields(node)];
+    if (!isSeq(node)) throw new NotJson("<< merges maps only");
     return node.items.flatMap((item) => this.#merged(item));
   }
 
   #name(key: unknown): string {
     const { isAlias, isScalar } = this.#yaml;
     if (isAlias(key)) return this.#follow(key, (target) => this.#name(target));
-    if (!isScalar(key)) throw new NoJson("a name must be a text");
+    if (!isScalar(key)) throw new NotJson("a name must be a text");
     const { value, source } = key;
     return typeof value === "number" && source !== undefined ? source : String(value);
   }
@@ -137,10 +137,10 @@ class YamlReader {
     use: (target: Node) => Result,
   ): Result {
     const target = alias.resolve(this.#document);
-    if (target === undefined) throw new NoJson(`nothing is named &${alias.source}`);
-    if (this.#followed.has(target)) throw new NoJson(`&${alias.source} contains itself`);
+    if (target === undefined) throw new NotJson(`nothing is named &${alias.source}`);
+    if (this.#followed.has(target)) throw new NotJson(`&${alias.source} contains itself`);
     this.#aliases += 1;
-    if (this.#aliases > aliasesMax) throw new NoJson(`more than ${aliasesMax} aliases`);
+    if (this.#aliases > aliasesMax) throw new NotJson(`more than ${aliasesMax} aliases`);
     this.#followed.add(target);
     try {
       return use(target);
@@ -156,7 +156,7 @@ function numberText(value: number | bigint, source: string | undefined): string 
   // In a document that declares YAML 1.1, 010 is octal.
   if (whole !== undefined && Number(text) === Number(value)) return text;
   if (typeof value === "bigint" || Number.isFinite(value)) return String(value);
-  throw new NoJson(`it has no number ${source}`);
+  throw new NotJson(`it has no number ${source}`);
 }
 
 /** The input must be valid JSON. */

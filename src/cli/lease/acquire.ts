@@ -75,14 +75,14 @@ export async function acquireTxn(
   const txnId = await joinedId(flags, env, connection.lockd);
   if (txnId !== undefined) {
     // With --json nothing is exported, so the shell would not learn the transaction's cluster id.
-    const terms = { ...call, mayExport: flags.json !== true && flags.output !== "json" };
-    return { txnId, ...(await joinTxn(connection, txnId, env, terms)) };
+    const options = { ...call, mayExport: flags.json !== true && flags.output !== "json" };
+    return { txnId, ...(await joinTxn(connection, txnId, env, options)) };
   }
   if (txnLocalOf(undefined, env) === false) {
     note(`transaction ${env.LOCKD_CLIENT_TXN_ID} is over; the new one is local to this island`);
   }
-  const isLeft = flags.implicit === true || flags["idempotency-key"] !== undefined;
-  if (isLeft) return { txnId: undefined, txnLocal: undefined };
+  const serverChoosesId = flags.implicit === true || flags["idempotency-key"] !== undefined;
+  if (serverChoosesId) return { txnId: undefined, txnLocal: undefined };
   const { mintTxnId } = await import("../../client/txn/own-txn.ts");
   return { txnId: mintTxnId(Date.now()), txnLocal: true };
 }
@@ -93,7 +93,7 @@ async function joinedId(flags: TxnFlags, env: NodeJS.ProcessEnv, lockd: Lockd) {
   const own = ownTxnId(env);
   const ofShell = firstGiven(env.LOCKD_CLIENT_TXN_ID, env.LOCKD_TXN_ID, own);
   if (own !== undefined && ofShell === own) return own;
-  if (ofShell !== undefined && !(await isOver(lockd, ofShell, env))) return ofShell;
+  if (ofShell !== undefined && !(await hasEnded(lockd, ofShell, env))) return ofShell;
   return own;
 }
 
@@ -101,7 +101,7 @@ async function joinedId(flags: TxnFlags, env: NodeJS.ProcessEnv, lockd: Lockd) {
  * True if the lease joined, on an island, a transaction that the environment does not describe. It
  * may be local or distributed, so the shell's next commands must not declare it local.
  */
-export async function mayBeShared(lockd: Lockd, txn: Joining, call: LockdCall): Promise<boolean> {
+export async function mayBeDistributed(lockd: Lockd, txn: Joining, call: LockdCall): Promise<boolean> {
   if (txn.txnLocal !== undefined) return false;
   const status = await lockd.islands.status({}, call).catch((error: unknown) => {
     // Older servers do not have this call.
@@ -111,7 +111,7 @@ export async function mayBeShared(lockd: Lockd, txn: Joining, call: LockdCall): 
 }
 
 /** A shell keeps exporting the id of a transaction that has ended, which must not be joined. */
-async function isOver(lockd: Lockd, txnId: string, env: NodeJS.ProcessEnv): Promise<boolean> {
+async function hasEnded(lockd: Lockd, txnId: string, env: NodeJS.ProcessEnv): Promise<boolean> {
   try {
     const txnLocal = txnLocalOf(undefined, env);
     return (await txnState(lockd.transactions, txnId, withoutRetries({}), txnLocal)) !== "pending";

@@ -1,14 +1,14 @@
 /** Which leases can be taken from their holders, by `lockd release --force` or the dashboard. */
 import type { StatusResult } from "../../api/keys.ts";
 
-type Held = Pick<StatusResult, "namespace" | "key" | "owner" | "leaseId" | "txnId"> &
+type HeldKeyStatus = Pick<StatusResult, "namespace" | "key" | "owner" | "leaseId" | "txnId"> &
   Pick<StatusResult, "fencingToken" | "waiters" | "inDoubt">;
 
 /** The lease that was shown to the user. Only this lease is ended, never a later holder's. */
-export type ShownLease = Held & Readonly<Record<"owner" | "leaseId" | "txnId", string>>;
+export type ShownLease = HeldKeyStatus & Readonly<Record<"owner" | "leaseId" | "txnId", string>>;
 
 /** The lease of a held key, or why it cannot be taken away. */
-export function forcibleLease(held: Held): ShownLease | string {
+export function forcibleLease(held: HeldKeyStatus): ShownLease | string {
   const { owner = "somebody", leaseId, txnId } = held;
   if (held.inDoubt) return `transaction ${txnId} is in doubt and keeps the key until it is decided`;
   if (leaseId && txnId) return { ...held, owner, leaseId, txnId };

@@ -10,7 +10,7 @@ import { UsageError } from "../../api/usage-error.ts";
 import { firstGiven, parseWhole } from "../../platform/values.ts";
 import type { casFlags, Given, keyFlags, leaseFlags } from "../flags.ts";
 import { note } from "../output/output.ts";
-import { type IslandFlags, leaseOf, leaseOfIsland, refuseElsewhere } from "./listed-leases.ts";
+import { type IslandFlags, leaseOf, leaseOfIsland, refuseOtherIsland } from "./listed-leases.ts";
 
 type Env = NodeJS.ProcessEnv;
 
@@ -59,7 +59,7 @@ export function leaseInput(
   const { env } = options;
   const address = heldKey(flags, argument, env);
   const known = leaseOf(address, env, flags);
-  if (known !== undefined && flags.lease === undefined) refuseElsewhere(known, flags, env);
+  if (known !== undefined && flags.lease === undefined) refuseOtherIsland(known, flags, env);
   const leaseId = firstGiven(
     flags.lease,
     known?.leaseId,

@@ -16,13 +16,13 @@ import { noteOnce } from "../output/output.ts";
 /** A shorter wait than this is not mentioned. */
 const silentMs = 1_000;
 
-type Awaited = AcquireRequest & { readonly slots?: number | undefined };
+type WaitingAcquire = AcquireRequest & { readonly slots?: number | undefined };
 
 /** Settles like `acquiring`; if that takes a while, says once what it waits for. */
 export async function explainingWait<T>(
   acquiring: Promise<T>,
   lockd: Pick<Lockd, "status">,
-  request: Awaited,
+  request: WaitingAcquire,
   say: (text: string) => void,
 ): Promise<T> {
   const { key, blockSeconds = 0 } = request;
@@ -58,10 +58,10 @@ export async function explainingWait<T>(
 /** Undefined if nobody holds it just now. */
 async function waitText(
   lockd: Pick<Lockd, "status">,
-  { namespace, slots, ...asked }: Awaited & { readonly key: string },
+  { namespace, slots, ...requested }: WaitingAcquire & { readonly key: string },
   signal: AbortSignal,
 ): Promise<string | undefined> {
-  const key = acquiredKeyText(asked.key, normalizeNamespace(namespace, "default"));
+  const key = acquiredKeyText(requested.key, normalizeNamespace(namespace, "default"));
   const call = withoutRetries({ signal });
   if (slots === undefined) {
     const status = await lockd.status({ namespace, key }, call);
@@ -78,10 +78,10 @@ async function waitText(
   return `a slot of ${found[0]?.namespace}/${key}, held by ${holdersText(owners, slots)}`;
 }
 
-export function shortLeaseText(what: string, grantedSeconds: number, askedSeconds: number): string {
-  const [granted, asked] = [grantedSeconds, askedSeconds].map((one) => spanText(one * 1_000));
+export function shortLeaseText(what: string, grantedSeconds: number, requestedSeconds: number): string {
+  const [granted, requested] = [grantedSeconds, requestedSeconds].map((one) => spanText(one * 1_000));
   const advice = "set LOCKD_MAX_TTL, for the server if there is one";
-  return `the lease of ${what} lasts about ${granted}, not ${asked}; to raise the limit, ${advice}`;
+  return `the lease of ${what} lasts about ${granted}, not ${requested}; to raise the limit, ${advice}`;
 }
 
 const clock = { wallMs: () => Date.now(), monotonicMs: () => performance.now() };
@@ -106,11 +106,11 @@ export function noteShortDelivery(
   request: DequeueRequest,
   say = (text: string): void => noteOnce(text, true),
 ): void {
-  const { queue, visibilityTimeoutSeconds: asked = 0 } = request;
-  const granted = deliveryShortenedTo(delivery, asked);
+  const { queue, visibilityTimeoutSeconds: requested = 0 } = request;
+  const granted = deliveryShortenedTo(delivery, requested);
   if (granted === undefined || warned.has(request)) return;
   warned.add(request);
-  say(shortLeaseText(`a message of ${queue}`, granted, asked));
+  say(shortLeaseText(`a message of ${queue}`, granted, requested));
 }
 
 const warned = new WeakSet<DequeueRequest>();
@@ -119,11 +119,11 @@ const warned = new WeakSet<DequeueRequest>();
  * Warns the producer of a visibility timeout above the limit, because a consumer cannot tell that
  * it was cut.
  */
-export async function noteLongVisibility(input: ConnectInput, askedSeconds = 0): Promise<void> {
-  if (askedSeconds === 0) return;
+export async function noteLongVisibility(input: ConnectInput, requestedSeconds = 0): Promise<void> {
+  if (requestedSeconds === 0) return;
   const { leaseTtlSecondsMaxDefault } = await import("../../engine/limits.ts");
   const max = maxTtlSecondsOf(input.env, await clientConfig(input)) ?? leaseTtlSecondsMaxDefault;
-  if (askedSeconds <= max) return;
+  if (requestedSeconds <= max) return;
   const unless = "unless LOCKD_MAX_TTL is higher for the server, or else for the consumer";
   noteOnce(`--visibility is cut to ${spanText(max * 1_000)} at each delivery, ${unless}`, true);
 }

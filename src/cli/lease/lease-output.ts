@@ -41,7 +41,7 @@ interface TxnKind {
   /** Set in a distributed transaction. */
   readonly clusterId?: string | undefined;
   /** It is unknown whether the transaction is local or distributed. */
-  readonly isEither: boolean;
+  readonly isKindUnknown: boolean;
   readonly mode: Mode;
   /** The island's name, if `mode` does not have it. */
   readonly name: string | undefined;
@@ -52,9 +52,9 @@ interface TxnKind {
  * that they stay usable.
  */
 export function kindLines(lease: AcquireResult, kind: TxnKind, env: NodeJS.ProcessEnv): string {
-  const { clusterId, isEither, mode, name } = kind;
+  const { clusterId, isKindUnknown, mode, name } = kind;
   if (clusterId === undefined) {
-    const either = isEither ? [exportLine(txnIslandsVariable, eitherKind)] : [];
+    const either = isKindUnknown ? [exportLine(txnIslandsVariable, eitherKind)] : [];
     return asLines([...islandNames(env).map(unsetLine), ...either]);
   }
   const entry = leaseEntry(lease, mode, name);

@@ -84,7 +84,7 @@ export function leaseOf(
 }
 
 /** @throws UsageError when the command is about to use the lease on another island than its own */
-export function refuseElsewhere(lease: ListedLease, flags: IslandFlags, env: Env): void {
+export function refuseOtherIsland(lease: ListedLease, flags: IslandFlags, env: Env): void {
   const { key, server, name } = lease;
   if (server === "" || server === env.LOCKD_CLIENT_SERVER) return;
   if (isNamed(lease, flags, env) !== undefined) return;

@@ -33,9 +33,9 @@ export async function releaseLease(
 ): Promise<ReleasedLease> {
   // This preview only feeds the notes below, so it is cheap and may fail; the release reports any
   // error.
-  const look = withoutRetries(call);
-  const explain: LookUp = (_lockd, txnId) => lockd.transactions.explain({ txnId }, look);
-  const before = await wouldRelease(lockd, request, look, explain).catch(() => undefined);
+  const previewCall = withoutRetries(call);
+  const explain: LookUp = (_lockd, txnId) => lockd.transactions.explain({ txnId }, previewCall);
+  const before = await previewRelease(lockd, request, previewCall, explain).catch(() => undefined);
   const { released, lost } = await lockd.release(request, call);
   if (lost === true) return { released, lost };
   if (before?.held === false) note(`${before.key} was not held under this lease any more`);
@@ -47,13 +47,13 @@ export async function releaseLease(
 }
 
 /** Exit code 6, as for any operation without a valid lease. */
-export function changesLost({ namespace = "default", key }: ReleaseRequest): LeaseLostError {
+export function changesLostError({ namespace = "default", key }: ReleaseRequest): LeaseLostError {
   const name = `${namespace}/${key}`;
   const detail = `the lease of ${name} was gone before the release; its staged changes are lost`;
   return new LeaseLostError("lease_required", detail, { staged: true });
 }
 
-export interface WouldRelease {
+export interface ReleasePreview {
   readonly key: string;
   /** False when the lease is already gone, so that nothing would change. */
   readonly held: boolean;
@@ -63,12 +63,12 @@ export interface WouldRelease {
 }
 
 /** @throws txn_mismatch, txn_conflict when the transaction is decided the other way */
-export async function wouldRelease(
+export async function previewRelease(
   lockd: Lockd,
   request: ReleaseRequest,
   call: LockdCall,
   lookUp?: LookUp,
-): Promise<WouldRelease> {
+): Promise<ReleasePreview> {
   const { leaseId, fencingToken, txnId = "", rollback } = request;
   const state = rollback === true ? "rollback" : "commit";
   const status = await lockd.status(request, call);
@@ -92,7 +92,7 @@ export async function wouldRelease(
   return { key, held, state, participants: [own] };
 }
 
-export function wouldReleaseText({ key, held, state, participants }: WouldRelease): string {
+export function releasePreviewText({ key, held, state, participants }: ReleasePreview): string {
   if (!held) return asLines(`${key} is not held under this lease any more: nothing would change`);
   const done = state === "commit" ? "committed" : "rolled back";
   const rows = participants.map(
@@ -133,7 +133,7 @@ export async function leaseToForce(
   const request = { namespace, key, leaseId, txnId, fencingToken, rollback: true };
   note(`${name} is held by ${plainText(owner)} (token ${fencingToken})`);
   if (flags.yes || flags["dry-run"]) return request;
-  const { participants } = await wouldRelease(lockd, request, call);
+  const { participants } = await previewRelease(lockd, request, call);
   const others = participants.filter((one) => nameOf(one) !== nameOf(lease));
   if (others.length > 0) note(`its transaction would be rolled back too: ${namesText(others)}`);
   const { confirm } = await import("../input/prompt.ts");

@@ -10,20 +10,20 @@ const ttlSeconds = 30 * 60;
 const json = (value: unknown): Buffer => Buffer.from(JSON.stringify(value));
 
 export async function addSamples(lockd: Lockd, namespace: string): Promise<void> {
-  const terms = { namespace, ttlSeconds, blockSeconds: -1 };
+  const options = { namespace, ttlSeconds, blockSeconds: -1 };
   const states = {
     "orders/1041": { customer: "anna", status: "shipped", total: 49.9 },
     "orders/1042": { customer: "bo", status: "open", total: 120 },
     deploy: { version: "1.4.2", by: "ci-runner-9" },
   };
   for (const [key, state] of Object.entries(states)) {
-    const lease = await lockd.acquire({ ...terms, key, owner: "lockd-dev" });
+    const lease = await lockd.acquire({ ...options, key, owner: "lockd-dev" });
     await lockd.update({ ...lease, release: "commit" }, json(state));
   }
-  await lockd.acquire({ ...terms, key: "orders/1042", owner: "billing-2", ttlSeconds: 600 });
-  await lockd.acquire({ ...terms, key: "deploy", owner: "ci-runner-9" });
+  await lockd.acquire({ ...options, key: "orders/1042", owner: "billing-2", ttlSeconds: 600 });
+  await lockd.acquire({ ...options, key: "deploy", owner: "ci-runner-9" });
   // Waits until the key is released or the server ends.
-  lockd.acquire({ ...terms, key: "deploy", owner: "anna@laptop", blockSeconds: 0 }).catch(() => {});
+  lockd.acquire({ ...options, key: "deploy", owner: "anna@laptop", blockSeconds: 0 }).catch(() => {});
 
   const mail = { namespace, queue: "mail", payloadContentType: "application/json" };
   await lockd.queues.enqueue(

@@ -102,12 +102,12 @@ class TableScreen {
       this.#failure === undefined ? [] : wrapped(`! ${this.#failure}`, Math.max(1, columns));
     const text = overviewText(this.#shown, columns, rows - 1 - failure.length);
     // Written as bytes, so that the escape sequences are not escaped.
-    await writeOut(Buffer.from(tableFrame(asLines(failure) + text, rows)));
+    await writeOut(Buffer.from(tableScreen(asLines(failure) + text, rows)));
   };
 }
 
 /** Fits the text to a window of `rows`, leaving the last row for the cursor. */
-export function tableFrame(text: string, rows: number): string {
+export function tableScreen(text: string, rows: number): string {
   const lines = text.trimEnd().split("\n");
   const room = Math.max(1, rows - 1);
   const hidden = lines.length - room;

@@ -36,7 +36,7 @@ export const watchFlags = {
 } as const;
 
 /** @throws UsageError unless exactly one thing is watched */
-export function watchPlan(
+export function watchOptionsOf(
   flags: Given<typeof watchFlags> & FormFlags,
   argument: string | undefined,
 ) {
@@ -72,12 +72,12 @@ export function watchPlan(
 /** @throws Interrupted, LockdTimeoutError when fewer than `count` events arrived in time */
 export async function showChanges(
   observation: Observation,
-  plan: ReturnType<typeof watchPlan>,
+  watch: ReturnType<typeof watchOptionsOf>,
   call: { readonly signal: AbortSignal; readonly correlationId: string | undefined },
   onReady: () => void,
 ): Promise<void> {
   const { followChanges } = await import("../../client/observation/follow-changes.ts");
-  const { request, count, limitMs, keepsStates, asJson } = plan;
+  const { request, count, limitMs, keepsStates, asJson } = watch;
   const over = new AbortController();
   const limit = !limitMs ? undefined : setTimeout(() => over.abort(), limitMs);
   const follow = {

@@ -14,7 +14,7 @@ const unprintable = new RegExp(
  * Emoji modifiers and variation selectors. Terminals disagree on the width of an emoji that has
  * them, which would misalign the following columns.
  */
-const emojiLooks = /[\ufe00-\ufe0f\u20e3\u{1f3fb}-\u{1f3ff}]/gu;
+const emojiModifiers = /[\ufe00-\ufe0f\u20e3\u{1f3fb}-\u{1f3ff}]/gu;
 
 /** Several emoji drawn as one, such as a family. */
 const joinedEmoji = /(\p{Extended_Pictographic})(?:\u200d\p{Extended_Pictographic})+/gu;
@@ -40,7 +40,7 @@ export function clean(text: string): string {
   if (printableAscii.test(text)) return text;
   return text
     .toWellFormed()
-    .replace(emojiLooks, "")
+    .replace(emojiModifiers, "")
     .replace(joinedEmoji, "$1")
     .replace(flagLetter, (letter) =>
       String.fromCharCode(65 + (letter.codePointAt(0) ?? 0) - firstFlagLetter),
@@ -114,14 +114,14 @@ export function wrapped(raw: string, width: number): readonly string[] {
   }
 }
 
-export interface SizedHow {
+export interface FitOptions {
   readonly align?: "left" | "right" | undefined;
   readonly cut?: Cut | undefined;
 }
 
 /** Truncates or pads to exactly `width` cells. */
-export function sized(raw: string, width: number, how: SizedHow = {}): string {
-  const text = cut(raw, width, how.cut);
+export function sized(raw: string, width: number, options: FitOptions = {}): string {
+  const text = cut(raw, width, options.cut);
   const space = " ".repeat(Math.max(0, width - cellWidth(text)));
-  return how.align === "right" ? space + text : text + space;
+  return options.align === "right" ? space + text : text + space;
 }

@@ -13,11 +13,11 @@ export interface FailureReport {
 }
 
 export function failureReport(error: unknown): FailureReport {
-  if (error instanceof PartlyDone) {
+  if (error instanceof PartialFailure) {
     // Report the cause, plus the progress made before it.
-    const { cause, member, count } = error.part;
+    const { cause, field, count } = error.part;
     const { exitCode, text, json } = failureReport(cause);
-    return { exitCode, text: text + asLines(error.text), json: { ...json, [member]: count } };
+    return { exitCode, text: text + asLines(error.text), json: { ...json, [field]: count } };
   }
   const exitCode = exitCodeOf(error);
   const { detail } = describeFailure(error);
@@ -72,37 +72,37 @@ function nextStep({ code, cause, outcomeUnknown }: LockdError): string | undefin
   return code === "invalid_bundle" && isMissing ? "check the path" : errorEntry(code)?.next;
 }
 
-export interface DonePart {
+export interface PartialProgress {
   /** The error that stopped the work. */
   readonly cause: unknown;
   /** Name of the count, as in the command's normal output, such as `purged`. */
-  readonly member: string;
+  readonly field: string;
   readonly count: number;
   /** Undefined when unknown. */
   readonly total: number | undefined;
   /** True when the last call's outcome is unknown, so `count` may be too low. */
-  readonly isUnsure: boolean;
+  readonly isOutcomeUnknown: boolean;
   /** True when running the same command again does the rest. */
-  readonly goesOn: boolean;
+  readonly isResumable: boolean;
 }
 
 /** A bulk command stopped partway. Reported like its cause, plus how far it got. */
-export class PartlyDone extends LockdError {
-  override readonly name = "PartlyDone";
-  readonly part: DonePart;
+export class PartialFailure extends LockdError {
+  override readonly name = "PartialFailure";
+  readonly part: PartialProgress;
 
-  constructor(part: DonePart) {
+  constructor(part: PartialProgress) {
     const { cause } = part;
     super(cause instanceof LockdError ? cause.code : "internal", String(cause), { cause });
     this.part = part;
   }
 
   get text(): string {
-    const { member, count, total, isUnsure, goesOn } = this.part;
+    const { field, count, total, isOutcomeUnknown, isResumable } = this.part;
     const of = total === undefined ? "" : ` of ${total}`;
-    const more = isUnsure ? ", plus whatever the last call did" : "";
-    const next = goesOn ? "; the same command goes on with the rest" : "";
-    return `${member}=${count}${of}${more}${next}`;
+    const more = isOutcomeUnknown ? ", plus whatever the last call did" : "";
+    const next = isResumable ? "; the same command goes on with the rest" : "";
+    return `${field}=${count}${of}${more}${next}`;
   }
 }
 

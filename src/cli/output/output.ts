@@ -60,12 +60,12 @@ export async function writeResult(flags: FormFlags, json: unknown, text: string)
 }
 
 /** The defined fields as `name: value` lines. */
-export function memberLines(value: object): string {
+export function fieldLines(value: object): string {
   const lines = Object.entries(value)
-    .filter(([, member]) => member !== undefined)
+    .filter(([, field]) => field !== undefined)
     .map(
-      ([name, member]) =>
-        `${name}: ${typeof member === "object" ? JSON.stringify(member) : member}`,
+      ([name, field]) =>
+        `${name}: ${typeof field === "object" ? JSON.stringify(field) : field}`,
     );
   return asLines(lines);
 }
@@ -100,7 +100,7 @@ export function noteLines(lines: string): void {
 /**
  * In most commands `-o` selects the format. Where it names a file, `-o json` is probably a mistake.
  */
-export function noteIfForm(file: string, flag: string): void {
+export function noteIfFormatName(file: string, flag: string): void {
   if (!["json", "yaml", "text"].includes(file)) return;
   note(`note: -o wrote a file named ${file}; the form is chosen with ${flag}`);
 }

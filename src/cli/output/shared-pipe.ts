@@ -79,9 +79,9 @@ class SharedPipe extends Writable {
     this._write(Buffer.concat(parts.map(({ chunk }) => chunk)), "buffer", done);
   }
 
-  override _write(bytes: Buffer, _: unknown, told: Done): void {
+  override _write(bytes: Buffer, _: unknown, callback: Done): void {
     // Ignore errors on stderr: they would end the stream, but the reader of a log may come back.
-    const done: Done = this.fd === 2 ? () => told() : told;
+    const done: Done = this.fd === 2 ? () => callback() : callback;
     this.#room -= Math.max(bytes.length, writeBytesMin);
     // A socket that fails closes its descriptor.
     if (this.#waiting?.destroyed) this.#own = undefined;

@@ -12,7 +12,7 @@ import { inputLines, lineText } from "../input/input-text.ts";
 import { delaySeconds, lifetimeSeconds } from "../input/moments.ts";
 import { note, writeOut } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
-import { type bulkFlags, enqueueJson, type MessageTerms } from "./enqueue-input.ts";
+import { type bulkFlags, enqueueJson, type MessageOptions } from "./enqueue-input.ts";
 import { secondsInput, wholeInput } from "./queue-input.ts";
 
 /** Interval of progress notes, which are shown on a terminal only. */
@@ -24,7 +24,7 @@ const bulkParallelMax = 64;
 interface BulkTarget {
   readonly queues: Pick<Queues, "enqueue">;
   readonly address: QueueAddress;
-  readonly defaults: MessageTerms;
+  readonly defaults: MessageOptions;
   readonly call: LockdCall;
 }
 
@@ -81,8 +81,8 @@ export async function bulkEnqueue(source: AsyncIterable<Uint8Array>, options: Bu
   const counts = await enqueueAll(queues, inputLines(source, name), {
     ...options,
     messageOf: ({ bytes }) => {
-      const { payload, terms } = parseMessageLine(lineText(bytes), defaults);
-      return { request: { ...address, ...terms }, payload };
+      const { payload, messageOptions } = parseMessageLine(lineText(bytes), defaults);
+      return { request: { ...address, ...messageOptions }, payload };
     },
     onEnqueued: options.done,
     onFailed: ({ number }, error) => {
@@ -97,7 +97,7 @@ export async function bulkEnqueue(source: AsyncIterable<Uint8Array>, options: Bu
 type Fields = Readonly<Record<string, unknown>>;
 
 /** Maps each optional field of a line to its request field and parser. */
-const termFields = {
+const optionFields = {
   content_type: ["payloadContentType", textOf],
   delay: ["delaySeconds", secondsBy(delaySeconds)],
   visibility: ["visibilityTimeoutSeconds", secondsBy(secondsInput)],
@@ -110,7 +110,7 @@ const termFields = {
   dedupe_window: ["dedupeWindowSeconds", secondsBy(secondsInput)],
   attributes: ["attributes", objectOf],
 } as const satisfies Readonly<
-  Record<string, [keyof MessageTerms, (value: unknown, name: string) => unknown]>
+  Record<string, [keyof MessageOptions, (value: unknown, name: string) => unknown]>
 >;
 
 /**
@@ -119,21 +119,21 @@ const termFields = {
  */
 export function parseMessageLine(
   text: string,
-  defaults: MessageTerms,
-): { readonly payload: Uint8Array; readonly terms: MessageTerms } {
+  defaults: MessageOptions,
+): { readonly payload: Uint8Array; readonly messageOptions: MessageOptions } {
   const { payload, payload_base64: base64, ...rest } = lineFields(text);
-  const terms: Record<string, unknown> = { ...defaults };
+  const messageOptions: Record<string, unknown> = { ...defaults };
   for (const [name, value] of Object.entries(rest)) {
-    if (!Object.hasOwn(termFields, name)) {
-      const known = ["payload", "payload_base64", ...Object.keys(termFields)].join(", ");
+    if (!Object.hasOwn(optionFields, name)) {
+      const known = ["payload", "payload_base64", ...Object.keys(optionFields)].join(", ");
       throw new UsageError(`field "${name}" is unknown; known are ${known}`);
     }
-    const [term, read] = termFields[name as keyof typeof termFields];
-    terms[term] = read(value, name);
+    const [option, read] = optionFields[name as keyof typeof optionFields];
+    messageOptions[option] = read(value, name);
   }
   const isJson = payload !== undefined && typeof payload !== "string";
-  if (isJson) terms.payloadContentType ??= "application/json";
-  return { payload: payloadOf(payload, base64), terms };
+  if (isJson) messageOptions.payloadContentType ??= "application/json";
+  return { payload: payloadOf(payload, base64), messageOptions };
 }
 
 function lineFields(text: string): Fields {

@@ -18,7 +18,7 @@ import { isoTime } from "../../platform/text.ts";
 import { BaseCommand } from "../base-command.ts";
 import { destructiveFlags, Flags, outputIn, progressFlag } from "../flags.ts";
 import { confirm } from "../input/prompt.ts";
-import { PartlyDone } from "../output/failure-report.ts";
+import { PartialFailure } from "../output/failure-report.ts";
 import { note, writeResult } from "../output/output.ts";
 import { asLines, table } from "../output/plain-text.ts";
 import { Progress, type ProgressMode, progressMode } from "../output/progress.ts";
@@ -34,10 +34,10 @@ const batchSize = 100;
 const graceMs = 3_000;
 
 /** Name of the count in each command's output. */
-const members = { redrive: "redriven", purge: "purged" } as const;
+const countFields = { redrive: "redriven", purge: "purged" } as const;
 
 /** Redrive or purge: all dead letters of a queue, or those that are named. */
-export abstract class LettersCommand extends BaseCommand {
+export abstract class DeadLettersCommand extends BaseCommand {
   static override strict = false;
   static override args = queueArgs;
   static override flags = {
@@ -50,7 +50,7 @@ export abstract class LettersCommand extends BaseCommand {
   protected abstract readonly kind: "redrive" | "purge";
 
   protected override async run(): Promise<void> {
-    const { flags, argv } = await this.parse(this.constructor as typeof LettersCommand);
+    const { flags, argv } = await this.parse(this.constructor as typeof DeadLettersCommand);
     const { kind } = this;
     const { address, rest } = queueAndRest(flags, argv, process.env);
     const chosen = chosenLetters(rest, flags.all);
@@ -60,7 +60,7 @@ export abstract class LettersCommand extends BaseCommand {
     }
     const call = this.interruptibleCall();
     const { queues } = (await this.connect()).lockd;
-    const member = members[kind];
+    const field = countFields[kind];
     if (flags["dry-run"]) {
       const { count, messageIds, damaged } = await previewDeadLetters(
         queues,
@@ -68,9 +68,9 @@ export abstract class LettersCommand extends BaseCommand {
         chosen,
         call,
       );
-      const json = { dry_run: true, [member]: count, message_ids: messageIds };
+      const json = { dry_run: true, [field]: count, message_ids: messageIds };
       const more = count > messageIds.length ? [`and ${count - messageIds.length} more`] : [];
-      const lines = [`would be ${member}: ${count}`, ...messageIds, ...more];
+      const lines = [`would be ${field}: ${count}`, ...messageIds, ...more];
       await writeResult(flags, json, asLines(lines));
       const unreadable = damagedLetters(address.queue, damaged);
       if (unreadable !== undefined) note(unreadable.detail);
@@ -79,7 +79,7 @@ export abstract class LettersCommand extends BaseCommand {
     const progress = progressMode(flags);
     const work = { kind, address, chosen, progress, stop: call.signal };
     const changed = await changeLetters(queues, { ...work, correlationId: call.correlationId });
-    await writeResult(flags, { [member]: changed }, asLines(`${member}=${changed}`));
+    await writeResult(flags, { [field]: changed }, asLines(`${field}=${changed}`));
   }
 }
 
@@ -102,7 +102,7 @@ export interface LetterWork {
   readonly correlationId: string | undefined;
 }
 
-/** Returns the number of letters changed. @throws PartlyDone when stopped partway */
+/** Returns the number of letters changed. @throws PartialFailure when stopped partway */
 export async function changeLetters(queues: Queues, work: LetterWork): Promise<number> {
   const { kind, address, chosen, progress: mode, stop } = work;
   const call = { signal: abortLater(stop, graceMs), correlationId: work.correlationId };
@@ -110,7 +110,7 @@ export async function changeLetters(queues: Queues, work: LetterWork): Promise<n
   const label = `${kind} ${address.queue}`;
   const progress = new Progress({ label, total, counted: "letters" }, mode);
   const damaged: DamagedLetter[] = [];
-  const done = { member: members[kind], total };
+  const done = { field: countFields[kind], total };
   let count = 0;
   progress.start();
   try {
@@ -120,15 +120,15 @@ export async function changeLetters(queues: Queues, work: LetterWork): Promise<n
       progress.reach(count);
     }
   } catch (cause) {
-    const isUnsure = call.signal.aborted || (cause instanceof LockdError && cause.outcomeUnknown);
-    if (count === 0 && !isUnsure && !stop.aborted) throw cause;
-    throw new PartlyDone({ ...done, cause, count, isUnsure, goesOn: chosen === undefined });
+    const isOutcomeUnknown = call.signal.aborted || (cause instanceof LockdError && cause.outcomeUnknown);
+    if (count === 0 && !isOutcomeUnknown && !stop.aborted) throw cause;
+    throw new PartialFailure({ ...done, cause, count, isOutcomeUnknown, isResumable: chosen === undefined });
   } finally {
     progress.stop();
   }
   const cause = damagedLetters(address.queue ?? "", damaged);
   if (cause === undefined) return count;
-  throw new PartlyDone({ ...done, cause, count, isUnsure: false, goesOn: false });
+  throw new PartialFailure({ ...done, cause, count, isOutcomeUnknown: false, isResumable: false });
 }
 
 /** Yields the result of each call. */

@@ -49,10 +49,10 @@ export const bulkFlags = {
   "continue-on-error": Flags.boolean({ description: "continue after a line that fails" }),
 } as const;
 
-export type MessageTerms = Omit<EnqueueRequest, "namespace" | "queue">;
+export type MessageOptions = Omit<EnqueueRequest, "namespace" | "queue">;
 
 /** @throws UsageError */
-export function enqueueTerms(flags: Given<typeof enqueueFlags>): MessageTerms {
+export function enqueueOptionsOf(flags: Given<typeof enqueueFlags>): MessageOptions {
   const maxDeliveries = wholeInput(flags["max-deliveries"], "--max-deliveries", 0);
   const delay = delaySeconds(flags.delay, "--delay");
   const ttlSeconds = lifetimeSeconds(flags.ttl, "--ttl");
@@ -80,17 +80,17 @@ export function attributesInput(
   texts: readonly string[],
   jsons: readonly string[],
 ): Readonly<Record<string, unknown>> | undefined {
-  const members = new Map<string, string>();
+  const fields = new Map<string, string>();
   for (const text of texts.flatMap((one) => one.split(","))) {
     const { name, value } = pairOf(text, "--attr");
-    members.set(name, JSON.stringify(value));
+    fields.set(name, JSON.stringify(value));
   }
   for (const text of jsons) {
     const { name, value } = pairOf(text, "--attr-json");
-    members.set(name, checkedJson(name, value));
+    fields.set(name, checkedJson(name, value));
   }
-  if (members.size === 0) return undefined;
-  const json = [...members].map(([name, value]) => `${JSON.stringify(name)}:${value}`);
+  if (fields.size === 0) return undefined;
+  const json = [...fields].map(([name, value]) => `${JSON.stringify(name)}:${value}`);
   return keptJson(`{${json.join(",")}}`) as Readonly<Record<string, unknown>>;
 }
 
@@ -123,7 +123,7 @@ export function enqueueJson(result: EnqueueResult): Readonly<Record<string, unkn
   return { ...json, duplicate: result.duplicate ? true : undefined };
 }
 
-interface TypedWords {
+interface EnqueueArgs {
   readonly queue: string | undefined;
   readonly payload: string | undefined;
 }
@@ -132,11 +132,11 @@ interface TypedWords {
  * Assigns the positional arguments. With `--queue`, a single argument is the payload, unless it
  * repeats the queue name and the payload is given by a flag.
  */
-export function typedWords(
+export function enqueueArgsOf(
   named: string | undefined,
-  { queue, payload }: TypedWords,
+  { queue, payload }: EnqueueArgs,
   hasPayload: boolean,
-): TypedWords {
+): EnqueueArgs {
   const isAgain = hasPayload && queue === named;
   const isPayload = named !== undefined && payload === undefined && !isAgain;
   return isPayload ? { queue: undefined, payload: queue } : { queue, payload };

@@ -7,10 +7,10 @@ import { queuePlaceNames } from "../connection/hand-off.ts";
 import { exportLine, unsetLine } from "../output/eval-output.ts";
 import { txnClusterVariable } from "../txn/txn-locality.ts";
 
-type Exported = (delivery: Delivery, payloadPath: string) => string | number | undefined;
+type VariableReader = (delivery: Delivery, payloadPath: string) => string | number | undefined;
 
 /** The variables that a delivery exports; scripts may rely on this order. */
-const variables: Readonly<Record<string, Exported>> = {
+const variables: Readonly<Record<string, VariableReader>> = {
   LOCKD_QUEUE_NAMESPACE: ({ namespace }) => namespace,
   LOCKD_QUEUE_NAME: ({ queue }) => queue,
   LOCKD_QUEUE_MESSAGE_ID: ({ messageId }) => messageId,

@@ -119,10 +119,10 @@ export async function saveAttachment(
 /** Streams a file or standard input into an attachment. @throws UsageError for the file */
 export async function sendAttachment(
   lockd: Lockd,
-  parts: { readonly request: AttachRequest; readonly call: LockdCall; readonly file: string },
+  options: { readonly request: AttachRequest; readonly call: LockdCall; readonly file: string },
   flags: ProgressFlags,
 ): Promise<AttachResult> {
-  const { request, call, file } = parts;
+  const { request, call, file } = options;
   const opened = await openFileBody(file);
   const mode = progressMode(flags);
   const progress = new Progress({ label: request.name ?? "", total: opened.size }, mode);

@@ -4,7 +4,7 @@ import { failure } from "../../api/errors.ts";
 import type { CasConditions, LeaseAddress, UpdateResult } from "../../api/keys.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { exportLine } from "../output/eval-output.ts";
-import { type FormFlags, formOf, memberLines, writeResult } from "../output/output.ts";
+import { type FormFlags, formOf, fieldLines, writeResult } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
 
 export interface Change {
@@ -19,7 +19,7 @@ export function changeLines(output: string, change: Change): string {
     const version = exportLine("LOCKD_CLIENT_VERSION", change.version);
     return asLines([version, exportLine("LOCKD_CLIENT_ETAG", change.etag ?? "")]);
   }
-  return memberLines(change);
+  return fieldLines(change);
 }
 
 /** Prints what update, mutate and set staged. */

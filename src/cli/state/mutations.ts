@@ -27,7 +27,7 @@ export const mutationArgs = { mutation: optionalArg("LQL expression, several all
 const keyLike = /^[\w.-]+(\/[\w.-]+)*$/;
 
 /** The arguments, and what `--data` and `--file` hold. @throws LqlSyntaxError, UsageError */
-export async function givenMutations(
+export async function readMutations(
   words: readonly string[],
   { data = "", file }: { readonly data?: string | undefined; readonly file?: string | undefined },
   files: "refuse" | "allow",
@@ -61,7 +61,7 @@ export function mutationWords(words: readonly string[], files: "refuse" | "allow
  */
 export async function changeLocal(
   lockd: Lockd,
-  parts: {
+  options: {
     readonly lease: LeaseAddress;
     readonly mutations: readonly Mutation[];
     readonly cas: CasConditions;
@@ -69,10 +69,10 @@ export async function changeLocal(
   },
   call: LockdCall,
 ): Promise<UpdateResult> {
-  const { lease, cas, fetchedCas } = parts;
+  const { lease, cas, fetchedCas } = options;
   const local = {
     lease,
-    mutations: withAbsoluteFiles(parts.mutations, process.cwd()),
+    mutations: withAbsoluteFiles(options.mutations, process.cwd()),
     openFile: openLocalFile,
     conditions: ({ version, etag }: { readonly version: number; readonly etag: string }) => ({
       ifVersion: cas.ifVersion ?? (fetchedCas ? version || undefined : undefined),

@@ -87,7 +87,7 @@ async function* withLineEnd(body: AsyncIterable<Uint8Array>): AsyncGenerator<Uin
 /** Reads the input and stages it; JSON and YAML are checked here, raw text is streamed. */
 export async function sendState(
   lockd: Lockd,
-  parts: {
+  options: {
     readonly request: UpdateRequest;
     readonly call: LockdCall;
     readonly input: string | undefined;
@@ -96,17 +96,17 @@ export async function sendState(
     readonly type: StateType;
   },
 ): Promise<UpdateResult> {
-  const type = resolvedType(parts.type, parts.input);
-  if (parts.data !== undefined) {
-    if (parts.data.trim() === "") throw emptyInput("--data");
-    const bytes = Buffer.from(parts.data);
+  const type = resolvedType(options.type, options.input);
+  if (options.data !== undefined) {
+    if (options.data.trim() === "") throw emptyInput("--data");
+    const bytes = Buffer.from(options.data);
     const state = type === "raw" ? bytes : await compactInput(bytes, type, "--data");
-    return lockd.update(parts.request, state, parts.call);
+    return lockd.update(options.request, state, options.call);
   }
-  const input = commandInput(parts.input);
+  const input = commandInput(options.input);
   const body =
     type === "raw"
       ? textChunks(input.stream(), input.name)
       : await compactInput(await input.bytes(), type, input.name);
-  return lockd.update(parts.request, body, parts.call);
+  return lockd.update(options.request, body, options.call);
 }

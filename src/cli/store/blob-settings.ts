@@ -61,11 +61,11 @@ function retryOf(settings: SettingValues): Partial<RetryPolicy> {
   const { text, whole } = readers(settings);
   const retry: { -readonly [Name in keyof RetryPolicy]?: number } = {};
   if (text("storage-retry-attempts") !== "") retry.attempts = whole("storage-retry-attempts", 1);
-  for (const [member, name] of [
+  for (const [field, name] of [
     ["baseDelayMs", "storage-retry-base-delay"],
     ["maxDelayMs", "storage-retry-max-delay"],
   ] as const) {
-    if (text(name) !== "") retry[member] = parseTimeLimit(text(name), name);
+    if (text(name) !== "") retry[field] = parseTimeLimit(text(name), name);
   }
   if ((retry.baseDelayMs ?? 0) > (retry.maxDelayMs ?? Number.POSITIVE_INFINITY)) {
     throw new UsageError("storage-retry-max-delay must not be below storage-retry-base-delay");

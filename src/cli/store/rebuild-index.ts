@@ -8,7 +8,7 @@ import { writeOut } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
 import { Progress, type ProgressMode } from "../output/progress.ts";
 
-interface RebuildPlan extends StoreTarget {
+interface RebuildOptions extends StoreTarget {
   /** Undefined: all namespaces. */
   readonly namespace: string | undefined;
   readonly signal: AbortSignal;
@@ -19,8 +19,8 @@ interface RebuildPlan extends StoreTarget {
 }
 
 /** Rebuilds indexes, printing one line per namespace. @throws not_found, index_unavailable */
-export async function printRebuilds(plan: RebuildPlan): Promise<void> {
-  const { store, encryption, log, namespace, dryRun, asJson } = plan;
+export async function printRebuilds(job: RebuildOptions): Promise<void> {
+  const { store, encryption, log, namespace, dryRun, asJson } = job;
   await requireStore(store, log);
   const label = (await import("../../storage/store-url.ts")).storeLabel(store);
   const { openInlineEngine } = await import("../../client/transports/in-process/inline-engine.ts");
@@ -32,9 +32,9 @@ export async function printRebuilds(plan: RebuildPlan): Promise<void> {
       const normal = normalizeNamespace(name, "default");
       const result = dryRun
         ? { namespace: normal, rebuilt: false, dry_run: true }
-        : await rebuild(engine, name, plan);
-      const facts = Object.entries(result).map(([fact, value]) => `${fact}=${value}`);
-      const text = dryRun ? `namespace=${normal} would be rebuilt` : facts.join(" ");
+        : await rebuild(engine, name, job);
+      const fields = Object.entries(result).map(([field, value]) => `${field}=${value}`);
+      const text = dryRun ? `namespace=${normal} would be rebuilt` : fields.join(" ");
       await writeOut(asLines(asJson ? JSON.stringify(result) : text));
     }
   } finally {
@@ -43,7 +43,7 @@ export async function printRebuilds(plan: RebuildPlan): Promise<void> {
 }
 
 /** Progress has no total: the index is built in one pass, without counting documents first. */
-async function rebuild(engine: Engine, name: string, { signal, progress: mode }: RebuildPlan) {
+async function rebuild(engine: Engine, name: string, { signal, progress: mode }: RebuildOptions) {
   const work = { label: `index ${name}`, total: undefined, counted: "documents" };
   const progress = new Progress(work, mode);
   progress.start();

@@ -24,7 +24,7 @@ export function verifyText(report: StoreReport): string {
 
 function headLines(report: StoreReport): string[] {
   const { store, provider, endpoint, insecure, bucket, prefix, credentials: key, hint } = report;
-  const facts = {
+  const fields = {
     Store: store,
     Provider: provider,
     Endpoint: endpoint && `${endpoint} (insecure:${insecure})`,
@@ -34,5 +34,5 @@ function headLines(report: StoreReport): string[] {
       key && `${key.access_key || "none"} (has_secret:${key.has_secret} source:${key.source})`,
     Hint: hint,
   };
-  return Object.entries(facts).flatMap(([name, value]) => (value ? [`${name}: ${value}`] : []));
+  return Object.entries(fields).flatMap(([name, value]) => (value ? [`${name}: ${value}`] : []));
 }

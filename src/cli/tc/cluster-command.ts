@@ -12,7 +12,7 @@ import {
 import { SystemClock } from "../../platform/clock.ts";
 import { plainText } from "../../platform/text.ts";
 import { BaseCommand } from "../base-command.ts";
-import { clusterInput, connectPeer, type ReachFlags } from "../connection/cluster-servers.ts";
+import { clusterInput, connectPeer, type ClusterServerFlags } from "../connection/cluster-servers.ts";
 import type { Connection } from "../connection/connect.ts";
 import { IslandNames } from "../connection/island-names.ts";
 import { type ConnectInput, inputAt } from "../connection/mode.ts";
@@ -51,7 +51,7 @@ export interface ClusterView {
 }
 
 export abstract class ClusterCommand extends BaseCommand {
-  protected async view(flags: ReachFlags, { withRegistry = false } = {}): Promise<ClusterView> {
+  protected async view(flags: ClusterServerFlags, { withRegistry = false } = {}): Promise<ClusterView> {
     const input = await clusterInput(this.input, flags);
     let connection = await this.connect(input);
     let status = await statusOf(connection.lockd);
@@ -64,8 +64,8 @@ export abstract class ClusterCommand extends BaseCommand {
     }
     const { lockd, mode } = connection;
     const { backends = [] } = withRegistry ? await lockd.cluster.registry({}) : {};
-    const asked = mode.kind === "server" ? mode.endpoints : undefined;
-    const names = await IslandNames.of(input, { status, asked, others: backends });
+    const queried = mode.kind === "server" ? mode.endpoints : undefined;
+    const names = await IslandNames.of(input, { status, queried, others: backends });
     return { input, connection, status, names };
   }
 }
@@ -78,7 +78,7 @@ export abstract class LeaderCommand extends ClusterCommand {
   }
 
   /** @throws tc_not_configured */
-  protected override async view(flags: ReachFlags, options = {}): Promise<ClusterView> {
+  protected override async view(flags: ClusterServerFlags, options = {}): Promise<ClusterView> {
     const view = await super.view(flags, options);
     checkIsIsland(view.status);
     return view;

@@ -30,8 +30,8 @@ export function adviceOf(status: IslandsStatus, names: IslandNames): string | un
   if (selfEndpoint === "" && islands.length === 0) {
     return "this is a standby; the server that owns its store knows the islands";
   }
-  const [trouble] = islandProblems(status);
-  if (trouble !== undefined) return names.inText(`${trouble.text}; ${trouble.fix}`);
+  const [problem] = islandProblems(status);
+  if (problem !== undefined) return names.inText(`${problem.text}; ${problem.fix}`);
   const holding = islands.filter(({ open, inDoubt }) => open + inDoubt > 0);
   if (holding.length === 0) return undefined;
   return `see lockd txn list --in-doubt on ${labels(holding, names)}`;
@@ -55,17 +55,17 @@ export function clusterText(status: IslandsStatus, names: IslandNames, nowMs: nu
     ...servers.map((server, at) => [at === 0 ? "members" : "", server]),
     ["voters", config === undefined ? "none" : voters],
   ]);
-  const answers = ({ reachable, seenAtMs }: VoterSighting): string => {
+  const reachableText = ({ reachable, seenAtMs }: VoterSighting): string => {
     if (reachable) return "yes";
     return seenAtMs === undefined ? "NO" : `NO, for ${spanText(nowMs - seenAtMs)}`;
   };
   const islands = status.islands.map((island) => {
     const { backendHash: hash, endpoint = "-", role, lag } = island;
     const label = names.label(hash) + (hash === status.backendHash ? " (asked)" : "");
-    return [label, role, answers(island), String(lag), heldBack(island), shortHash(hash), endpoint];
+    return [label, role, reachableText(island), String(lag), heldBack(island), shortHash(hash), endpoint];
   });
   const witnesses = status.witnesses.map((one) => {
-    return ["(witness)", one.role, answers(one), "-", "-", "-", one.store];
+    return ["(witness)", one.role, reachableText(one), "-", "-", "-", one.store];
   });
   const titles = ["ISLAND", "ROLE", "ANSWERS", "LAG", "HOLDS BACK", "BACKEND", "WHERE"];
   const advice = adviceOf(status, names);

@@ -10,7 +10,7 @@ import { txnIdInput } from "../txn/txn-input.ts";
 import { nameOf } from "../txn/txn-output.ts";
 import type { ClusterView } from "./cluster-command.ts";
 
-export interface Choices {
+export interface OutcomeChoices {
   readonly byId: ReadonlyMap<string, Outcome>;
   readonly rest: Outcome | undefined;
 }
@@ -20,7 +20,7 @@ export function choicesInput(flags: {
   readonly commit?: readonly string[] | undefined;
   readonly rollback?: readonly string[] | undefined;
   readonly rest?: string | undefined;
-}): Choices {
+}): OutcomeChoices {
   const byId = new Map<string, Outcome>();
   for (const state of ["commit", "rollback"] as const) {
     for (const text of (flags[state] ?? []).flatMap((list) => list.split(","))) {
@@ -51,27 +51,27 @@ export function recoverQuestion({ status, names }: ClusterView): string {
 export async function chooseOutcomes(
   view: ClusterView,
   inDoubt: readonly string[],
-  { byId, rest }: Choices,
+  { byId, rest }: OutcomeChoices,
 ): Promise<readonly TxnOutcome[]> {
   const open = inDoubt.filter((txnId) => (byId.get(txnId) ?? rest) === undefined);
-  const answers = new Map<string, Outcome>();
+  const replies = new Map<string, Outcome>();
   if (open.length > 0 && canAsk()) {
     note(`No store that is left knows the outcome of ${plural(open.length, "transaction")}:`);
     for (const txnId of open) note(`  ${await doubtLine(view, txnId)}`);
     note("Roll back, unless you know that a lost island has committed it.");
-    for (const txnId of open) answers.set(txnId, await askOutcome(txnId));
+    for (const txnId of open) replies.set(txnId, await askOutcome(txnId));
   }
   return inDoubt.flatMap((txnId) => {
-    const state = byId.get(txnId) ?? rest ?? answers.get(txnId);
+    const state = byId.get(txnId) ?? rest ?? replies.get(txnId);
     return state === undefined ? [] : { txnId, state };
   });
 }
 
 async function askOutcome(txnId: string): Promise<Outcome> {
   for (;;) {
-    const answer = (await ask(`${txnId}: commit or rollback? (nothing: stop)`)).toLowerCase();
-    if (answer === "") throw notConfirmed();
-    if (answer === "commit" || answer === "rollback") return answer;
+    const reply = (await ask(`${txnId}: commit or rollback? (nothing: stop)`)).toLowerCase();
+    if (reply === "") throw notConfirmed();
+    if (reply === "commit" || reply === "rollback") return reply;
   }
 }
 

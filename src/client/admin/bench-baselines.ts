@@ -8,14 +8,14 @@ import path from "node:path";
 import { Worker } from "node:worker_threads";
 import type { LogOptions } from "../../storage/lasting-store.ts";
 import type { LogUrl } from "../../storage/store-url.ts";
-import { loadOf, runLoad, type Yardstick } from "./bench.ts";
+import { loadOf, runLoad, type Baseline } from "./bench.ts";
 
 /** About the size of a lease record. */
 const recordBytes = 512;
 
 /** About the sizes of an acquire request and its response. */
 const requestBytes = 300;
-const answerBytes = 330;
+const responseBytes = 330;
 
 interface BaselineOptions {
   /** The store, if the benchmark has named one and not a server; `log` is set for a shared log. */
@@ -28,28 +28,28 @@ interface BaselineOptions {
 }
 
 /** Measures the baselines that apply: writes to the store, and a round trip to a server. */
-export async function measureBaselines(options: BaselineOptions): Promise<Yardstick[]> {
+export async function measureBaselines(options: BaselineOptions): Promise<Baseline[]> {
   const { store, transport } = options;
-  const baselines: Yardstick[] = [];
+  const baselines: Baseline[] = [];
   if (store !== undefined) {
     const { locationOf } = await import("../../storage/store-place.ts");
     const location = await locationOf(store.url);
     if (location.kind === "sqlite") {
-      baselines.push(await syncedWriteYardstick(location.directory, options));
+      baselines.push(await syncedWriteBaseline(location.directory, options));
     }
     if (location.kind === "log") {
-      baselines.push(await storeWriteYardstick(location.url, { ...options, log: store.log }));
+      baselines.push(await storeWriteBaseline(location.url, { ...options, log: store.log }));
     }
   }
-  if (transport !== undefined) baselines.push(await bareHttpYardstick({ ...options, transport }));
+  if (transport !== undefined) baselines.push(await bareHttpBaseline({ ...options, transport }));
   return baselines;
 }
 
 /** One writer that appends and syncs, as a journal would. */
-async function syncedWriteYardstick(
+async function syncedWriteBaseline(
   directory: string,
   { ms, signal }: { readonly ms: number; readonly signal: AbortSignal },
-): Promise<Yardstick> {
+): Promise<Baseline> {
   const { syncedWrites } = await import("../../storage/disk/synced-writes.ts");
   const options = { directory, bytes: recordBytes, writesMax: 1_000_000, msMax: ms, signal };
   const times = await syncedWrites(options);
@@ -62,14 +62,14 @@ async function syncedWriteYardstick(
 const storeWritesMax = 200;
 
 /** One writer that creates one object after the other, as a shared log does. */
-async function storeWriteYardstick(
+async function storeWriteBaseline(
   url: LogUrl,
   options: {
     readonly ms: number;
     readonly signal: AbortSignal;
     readonly log?: LogOptions | undefined;
   },
-): Promise<Yardstick> {
+): Promise<Baseline> {
   const { ms, signal, log } = options;
   const { openNode } = await import("../../storage/log/open-log.ts");
   const { StoreProbe } = await import("../../storage/log/create-once.ts");
@@ -94,12 +94,12 @@ async function storeWriteYardstick(
 const echoProgram = `
   const { createServer } = require("node:http");
   const { parentPort, workerData } = require("node:worker_threads");
-  const answer = Buffer.alloc(workerData.answerBytes, "a");
+  const body = Buffer.alloc(workerData.responseBytes, "a");
   const server = createServer((request, response) => {
     request.resume();
     request.on("end", () => {
-      response.writeHead(200, { "Content-Length": answer.length });
-      response.end(answer);
+      response.writeHead(200, { "Content-Length": body.length });
+      response.end(body);
     });
   });
   server.listen(workerData.listen, () => parentPort.postMessage(server.address()));
@@ -114,16 +114,16 @@ interface EchoOptions {
 }
 
 /** Uses the same HTTP client as the commands, so that only the server differs. */
-async function bareHttpYardstick(options: EchoOptions): Promise<Yardstick> {
+async function bareHttpBaseline(options: EchoOptions): Promise<Baseline> {
   const { transport, clients, ms, signal } = options;
   const socketPath = path.join(tmpdir(), `lockd-bench-${randomUUID().slice(0, 8)}.sock`);
   const listen = transport === "unix" ? { path: socketPath } : { host: "127.0.0.1", port: 0 };
-  const echo = new Worker(echoProgram, { eval: true, workerData: { answerBytes, listen } });
+  const echo = new Worker(echoProgram, { eval: true, workerData: { responseBytes, listen } });
   const agent = new Agent({ keepAlive: true });
   try {
     const [address] = (await once(echo, "message")) as [string | { port: number }];
     const target = typeof address === "string" ? { socketPath } : { port: address.port };
-    const result = await runLoad({ clients, ms, signal, once: () => ask({ ...target, agent }) });
+    const result = await runLoad({ clients, ms, signal, once: () => roundTrip({ ...target, agent }) });
     return { name: "bare HTTP", load: result };
   } finally {
     agent.destroy();
@@ -132,16 +132,16 @@ async function bareHttpYardstick(options: EchoOptions): Promise<Yardstick> {
   }
 }
 
-function ask(target: {
+function roundTrip(target: {
   readonly agent: Agent;
   readonly port?: number;
   readonly socketPath?: string;
 }): Promise<void> {
   return new Promise((resolve, reject) => {
     const headers = { "Content-Length": requestBytes };
-    const sent = request({ ...target, method: "POST", path: "/echo", headers }, (answer) => {
-      answer.resume();
-      answer.on("end", resolve).on("error", reject);
+    const sent = request({ ...target, method: "POST", path: "/echo", headers }, (response) => {
+      response.resume();
+      response.on("end", resolve).on("error", reject);
     });
     sent.on("error", reject);
     sent.end(Buffer.alloc(requestBytes, "q"));

@@ -26,13 +26,13 @@ function benchCycles(lockd: Lockd, namespace: string) {
   const address = { namespace, queue: "bench" };
   const acquire = async (key: string, txn?: string) => {
     const joined = txn === undefined ? {} : { txnId: txn, txnLocal: true };
-    const terms = { owner, ttlSeconds, ...joined, blockSeconds: ttlSeconds };
-    const { leaseId, fencingToken, txnId } = await lockd.acquire({ namespace, key, ...terms });
+    const options = { owner, ttlSeconds, ...joined, blockSeconds: ttlSeconds };
+    const { leaseId, fencingToken, txnId } = await lockd.acquire({ namespace, key, ...options });
     return { namespace, key, leaseId, fencingToken, txnId };
   };
   const take = async (waitSeconds: number): Promise<void> => {
-    const terms = { owner, waitSeconds, visibilityTimeoutSeconds: ttlSeconds, pageSize: 1 };
-    for (const delivery of await lockd.queues.dequeue({ ...address, ...terms })) {
+    const options = { owner, waitSeconds, visibilityTimeoutSeconds: ttlSeconds, pageSize: 1 };
+    for (const delivery of await lockd.queues.dequeue({ ...address, ...options })) {
       if (!(delivery.payload instanceof Uint8Array)) await delivery.payload.close();
       await lockd.queues.ack({ ...delivery, stateEtag: undefined });
     }
@@ -97,7 +97,7 @@ export const measureNames = ["lease", "update", "queue", "txn"] as const;
 
 export type MeasureName = (typeof measureNames)[number];
 
-export interface BenchPlan {
+export interface BenchOptions {
   readonly namespace: string;
   readonly clients: number;
   readonly measureMs: number;
@@ -173,7 +173,7 @@ export function loadOf(times: readonly number[], count: number, elapsedMs: numbe
   };
 }
 
-export interface Yardstick {
+export interface Baseline {
   readonly name: "synced write" | "store write" | "bare HTTP";
   readonly load: Load;
 }
@@ -190,12 +190,12 @@ export interface Measure {
 interface BenchHooks {
   readonly signal: AbortSignal;
   /** Runs first, while other benchmarks are already kept out. */
-  readonly measureBaselines: () => Promise<Yardstick[]>;
+  readonly measureBaselines: () => Promise<Baseline[]>;
   readonly warn: (text: string) => void;
 }
 
 /** @throws waiting when another benchmark is running; the signal's reason; any lockd error */
-export async function runBench(lockd: Lockd, options: BenchPlan, hooks: BenchHooks) {
+export async function runBench(lockd: Lockd, options: BenchOptions, hooks: BenchHooks) {
   const { namespace, clients, measureMs: ms } = options;
   const ttlSeconds = Math.ceil(((options.measures.length + 2) * ms) / 1000) + spareSeconds;
   const mutex = { namespace, key: "bench/turn" };

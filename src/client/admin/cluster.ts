@@ -107,7 +107,7 @@ interface JoinOptions extends WaitOptions {
  */
 export async function joinCluster(own: Lockd, other: Lockd, options: JoinOptions) {
   const { self, clock, waitMs, signal } = options;
-  const before = await checkedSelf(own, self);
+  const before = await checkSelf(own, self);
   const theirs = await statusOf(other).catch(explainDistrust);
   checkIsIsland(theirs, "the other server");
   // Once announced, the servers of two clusters would elect one leader.
@@ -157,7 +157,7 @@ function explainDistrust(error: unknown): never {
  * Checks that the joining server runs under this URL, because an absent member would hold up
  * elections.
  */
-async function checkedSelf(own: Lockd, self: string): Promise<IslandsStatus> {
+async function checkSelf(own: Lockd, self: string): Promise<IslandsStatus> {
   const status = await statusOf(own).catch((error: unknown) => {
     const { detail } = describeFailure(error);
     throw failure("tc_not_joined", `the server that is to join does not answer: ${detail}`);

@@ -29,6 +29,6 @@ export async function requireStore(store: string, log: LogOptions | undefined): 
 }
 
 function canSearch(directory: string): boolean {
-  const look = () => statSync(path.join(directory, "lockd.db"), { throwIfNoEntry: false }) ?? true;
-  return orUndefined(look) !== undefined;
+  const statDatabase = () => statSync(path.join(directory, "lockd.db"), { throwIfNoEntry: false }) ?? true;
+  return orUndefined(statDatabase) !== undefined;
 }

@@ -18,7 +18,7 @@ const namedMax = 20;
 export type CheckedStore = StoreTarget & VerifyOptions;
 
 /** @throws invalid_store, the signal's reason */
-export async function verifiedStore(target: CheckedStore): Promise<StoreReport> {
+export async function verifyStoreAndTransactions(target: CheckedStore): Promise<StoreReport> {
   const { verifyStore } = await import("../../storage/verify.ts");
   const report = await verifyStore(target.store, target);
   if (!(await hasTransactions(target, report))) return report;

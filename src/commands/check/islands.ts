@@ -14,7 +14,7 @@ export default class CheckIslands extends CheckCommand {
   ];
   static override flags = { ...thresholdFlags };
 
-  protected override async plan(): Promise<Probe> {
+  protected override async prepare(): Promise<Probe> {
     const { flags } = await this.parse(CheckIslands);
     const { islandFacts, islandMetrics } = await import("../../cli/check/facts.ts");
     return { flags, metrics: islandMetrics, collect: islandFacts };

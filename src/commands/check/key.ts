@@ -27,12 +27,12 @@ export default class CheckKey extends CheckCommand {
     ...thresholdFlags,
   };
 
-  protected override async plan(): Promise<Probe> {
+  protected override async prepare(): Promise<Probe> {
     const { flags, args } = await this.parse(CheckKey);
-    const { keyFacts, keyMetrics } = await import("../../cli/check/facts.ts");
+    const { probeKey, keyMetrics } = await import("../../cli/check/facts.ts");
     const { namespace, key = "" } = keyInput(flags, args.key, process.env);
     const probe = { namespace, key, expect: flags.expect, owner: firstGiven(flags.owner) };
-    const collect: Probe["collect"] = (lockd, call) => keyFacts(lockd, probe, call);
+    const collect: Probe["collect"] = (lockd, call) => probeKey(lockd, probe, call);
     return { flags, metrics: keyMetrics, collect };
   }
 }

@@ -15,11 +15,11 @@ export default class CheckQueue extends CheckCommand {
   static override args = queueArgs;
   static override flags = { ...queueFlags, ...thresholdFlags };
 
-  protected override async plan(): Promise<Probe> {
+  protected override async prepare(): Promise<Probe> {
     const { flags, args } = await this.parse(CheckQueue);
-    const { queueFacts, queueMetrics } = await import("../../cli/check/facts.ts");
+    const { probeQueue, queueMetrics } = await import("../../cli/check/facts.ts");
     const probe = queueInput(flags, args.queue, process.env);
-    const collect: Probe["collect"] = (lockd, call) => queueFacts(lockd, probe, call);
+    const collect: Probe["collect"] = (lockd, call) => probeQueue(lockd, probe, call);
     return { flags, metrics: queueMetrics, collect };
   }
 }

@@ -21,12 +21,12 @@ export default class CheckServer extends CheckCommand {
   };
   protected override readonly unreachable: CheckStatus = "CRITICAL";
 
-  protected override async plan(): Promise<Probe> {
+  protected override async prepare(): Promise<Probe> {
     const { flags } = await this.parse(CheckServer);
-    const { serverFacts, serverMetrics } = await import("../../cli/check/facts.ts");
+    const { probeServer, serverMetrics } = await import("../../cli/check/facts.ts");
     const probe = { namespace: firstGiven(flags.namespace), write: flags.write };
     const collect: Probe["collect"] = (lockd, call, credentials) =>
-      serverFacts(lockd, { ...probe, readable: credentials?.readable }, call);
+      probeServer(lockd, { ...probe, readable: credentials?.readable }, call);
     return { flags, metrics: serverMetrics, collect };
   }
 }

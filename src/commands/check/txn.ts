@@ -13,11 +13,11 @@ export default class CheckTxn extends CheckCommand {
   ];
   static override flags = { ...thresholdFlags };
 
-  protected override async plan(): Promise<Probe> {
+  protected override async prepare(): Promise<Probe> {
     const { flags } = await this.parse(CheckTxn);
-    const { txnFacts, txnMetrics } = await import("../../cli/check/facts.ts");
+    const { probeTransactions, txnMetrics } = await import("../../cli/check/facts.ts");
     // A default: the last range of a metric wins, so the user's own overrides it.
     const warning = ["in-doubt=0", ...(flags.warning ?? [])];
-    return { flags: { ...flags, warning }, metrics: txnMetrics, collect: txnFacts };
+    return { flags: { ...flags, warning }, metrics: txnMetrics, collect: probeTransactions };
   }
 }

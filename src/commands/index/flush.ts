@@ -2,7 +2,7 @@ import { LockdTimeoutError } from "../../api/errors.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags, keyFlags, outputIn } from "../../cli/flags.ts";
-import { memberLines, writeResult } from "../../cli/output/output.ts";
+import { fieldLines, writeResult } from "../../cli/output/output.ts";
 import { waitFlags, waitMsOf } from "../../cli/wait-flags.ts";
 import { firstGiven, timeLimitMsMax } from "../../platform/values.ts";
 
@@ -44,7 +44,7 @@ export default class IndexFlush extends BaseCommand {
       index_seq: result.indexSeq,
       flush_id: result.flushId,
     };
-    await writeResult(flags, value, memberLines(value));
+    await writeResult(flags, value, fieldLines(value));
   }
 }
 

@@ -24,17 +24,17 @@ export default class TcJoin extends BaseCommand {
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(TcJoin);
     const waitMs = waitMsOf(flags, "45s");
-    const told = await announcement(this.input, flags);
+    const announced = await announcement(this.input, flags);
     const signal = this.interruptible();
-    const { lockd } = await this.connect(told.input);
-    const { status, island } = await join(told, lockd, { waitMs, signal });
-    const names = await IslandNames.of(told.input, { status });
+    const { lockd } = await this.connect(announced.input);
+    const { status, island } = await join(announced, lockd, { waitMs, signal });
+    const names = await IslandNames.of(announced.input, { status });
     const advice = adviceOf(status, names);
     const { backendHash, role } = island;
     await writeEndpoints(flags, status.members, { backend_hash: backendHash, role, advice });
     if (formOf(flags) === "json") return;
     const size = plural(status.config?.islands.length ?? 0, "island");
-    note(plainText(`joined: ${names.server(told.self)} is in a cluster of ${size}`));
+    note(plainText(`joined: ${names.server(announced.self)} is in a cluster of ${size}`));
     if (advice !== undefined) note(plainText(`advice: ${advice}`));
   }
 }

@@ -4,7 +4,7 @@ import { writeFields } from "../../api/operations/fields.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { clusterInput } from "../../cli/connection/cluster-servers.ts";
 import { allIslandsFlag } from "../../cli/flags.ts";
-import { formOf, memberLines, writeResult } from "../../cli/output/output.ts";
+import { formOf, fieldLines, writeResult } from "../../cli/output/output.ts";
 import { clusterFlags } from "../../cli/tc/cluster-command.ts";
 import { explainUnavailable } from "../../client/admin/cluster.ts";
 import { isoTime } from "../../platform/text.ts";
@@ -30,7 +30,7 @@ export default class TcLeader extends BaseCommand {
       if (!leader.leaderEndpoint) throw failure("tc_unavailable", "no leader is elected yet");
       const json = writeFields(clusterCalls.leader.answer, leader);
       const shown = { ...json, expires_at: isoTime(Math.floor((leader.expiresAtMs ?? 0) / 1000)) };
-      await writeResult(flags, json, memberLines(shown));
+      await writeResult(flags, json, fieldLines(shown));
     });
   }
 }

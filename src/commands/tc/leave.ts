@@ -27,13 +27,13 @@ export default class TcLeave extends BaseCommand {
       .leave({}, { ...this.call, timeoutMs: 60_000 })
       .catch((error: unknown) => explainUnavailable(lockd, error));
     await writeEndpoints(flags, endpoints);
-    const { selfEndpoint: asked } = await statusOf(lockd).catch(() => ({ selfEndpoint: "" }));
-    if (!asked) return;
-    if (endpoints.includes(asked)) {
+    const { selfEndpoint: queried } = await statusOf(lockd).catch(() => ({ selfEndpoint: "" }));
+    if (!queried) return;
+    if (endpoints.includes(queried)) {
       const effect = "a server that still runs announces itself again; send this to that one";
-      note(plainText(`warning: the bundle is not that of ${asked}, and ${effect}`));
+      note(plainText(`warning: the bundle is not that of ${queried}, and ${effect}`));
     } else if (formOf(flags) !== "json") {
-      note(plainText(`${asked} has left; its island stays until lockd tc remove`));
+      note(plainText(`${queried} has left; its island stays until lockd tc remove`));
     }
   }
 }

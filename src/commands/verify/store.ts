@@ -6,7 +6,7 @@ import { haPlan } from "../../cli/serve/ha-plan.ts";
 import { readSettings, storeFlags, typedSettings } from "../../cli/serve/settings.ts";
 import { serverStoreTarget } from "../../cli/store/store-options.ts";
 import { verifyText } from "../../cli/store/verify-output.ts";
-import { verifiedStore } from "../../client/admin/verify-store.ts";
+import { verifyStoreAndTransactions } from "../../client/admin/verify-store.ts";
 
 export default class VerifyStore extends BaseCommand {
   static override summary = "Check that a store can be trusted";
@@ -37,7 +37,7 @@ export default class VerifyStore extends BaseCommand {
     const config = await loadConfig(flags.config, env);
     const settings = readSettings({ flags: typedSettings(flags), env, config });
     const shared = target.log && { leaseMs: haPlan(settings).leaseMs };
-    const report = await verifiedStore({ ...target, ...shared, signal: this.interruptible() });
+    const report = await verifyStoreAndTransactions({ ...target, ...shared, signal: this.interruptible() });
     await writeResult(flags, report, verifyText(report));
     if (!report.passed) process.exitCode = 11;
   }

@@ -1,6 +1,6 @@
 /** Limits of a benchmark, and its load generator. */
 import { expect, test } from "vitest";
-import { benchPlan, isOnThisMachine, requireYesForRemote } from "../../../src/cli/bench.ts";
+import { benchOptionsOf, isOnThisMachine, requireYesForRemote } from "../../../src/cli/bench.ts";
 import { loadOf, runLoad } from "../../../src/client/admin/bench.ts";
 
 test.each([
@@ -27,9 +27,9 @@ test("a remote server needs --yes", () => {
 
 test("clients and seconds are limited", () => {
   const flags = { namespace: "n", clients: "8", seconds: "0.5", only: ["txn", "lease", "lease"] };
-  expect(benchPlan(flags)).toMatchObject({ measureMs: 500, measures: ["lease", "txn"] });
+  expect(benchOptionsOf(flags)).toMatchObject({ measureMs: 500, measures: ["lease", "txn"] });
   for (const wrong of [{ clients: "257" }, { clients: "0" }, { seconds: "61" }, { seconds: "" }]) {
-    expect(() => benchPlan({ ...flags, ...wrong })).toThrow(/--(clients|seconds)/);
+    expect(() => benchOptionsOf({ ...flags, ...wrong })).toThrow(/--(clients|seconds)/);
   }
 });
 

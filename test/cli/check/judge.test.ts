@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { thresholdsOf } from "../../../src/cli/check/check-command.ts";
 import {
-  type CheckFacts,
+  type ProbeResult,
   checkJson,
   checkLine,
   isAlert,
@@ -34,7 +34,7 @@ test.each(["", ":", "@", "x", "1:2:3", "10:5", "~", "1-2", "@:", "1e3", "5s"])(
   },
 );
 
-const facts: CheckFacts = {
+const probed: ProbeResult = {
   subject: "default/jobs",
   metrics: [
     { name: "ready", value: 120, unit: "" },
@@ -47,7 +47,7 @@ const names = ["ready", "age"];
 
 test("the worst threshold decides; the line has all numbers", () => {
   const flags = { warning: ["100", "age=60"], critical: ["1000", "age=@61:70"] };
-  const result = judge("queue", facts, thresholdsOf(flags, names));
+  const result = judge("queue", probed, thresholdsOf(flags, names));
   expect(checkLine(result)).toBe(
     "LOCKD QUEUE CRITICAL - default/jobs: age 61.235s is inside 61:70; ready 120 is outside 100; " +
       "120 ready | ready=120;100;1000;0 age=61.235s;60;@61:70;0\n",
@@ -64,12 +64,12 @@ test("the worst threshold decides; the line has all numbers", () => {
 
 test("without thresholds the status is OK; findings count like thresholds", () => {
   const none = thresholdsOf({}, names);
-  expect(checkLine(judge("queue", facts, none))).toBe(
+  expect(checkLine(judge("queue", probed, none))).toBe(
     "LOCKD QUEUE OK - default/jobs: 120 ready | ready=120;;;0 age=61.235s;;;0\n",
   );
   const finding = { status: "WARNING", text: "a|b\nc" } as const;
-  const told = checkLine(judge("queue", { ...facts, findings: [finding] }, none));
-  expect(told).toMatch(/^LOCKD QUEUE WARNING - default\/jobs: a b c; 120 ready \| /);
+  const texts = checkLine(judge("queue", { ...probed, findings: [finding] }, none));
+  expect(texts).toMatch(/^LOCKD QUEUE WARNING - default\/jobs: a b c; 120 ready \| /);
 });
 
 test("thresholds of unknown metrics are refused; the last range of a metric counts", () => {

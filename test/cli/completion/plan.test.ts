@@ -1,6 +1,6 @@
 /** What is offered at the cursor, and how it is quoted. */
 import { expect, test } from "vitest";
-import { planCompletion } from "../../../src/cli/completion/candidates.ts";
+import { completionAt } from "../../../src/cli/completion/candidates.ts";
 import { isOfferable, readLine, writtenRest } from "../../../src/cli/completion/command-line.ts";
 import type { Outline } from "../../../src/cli/program.ts";
 
@@ -47,7 +47,7 @@ const outline: Outline = {
 
 function plan(line: string) {
   const words = line.split(" ");
-  const planned = planCompletion(words.slice(0, -1), words.at(-1) ?? "", outline);
+  const planned = completionAt(words.slice(0, -1), words.at(-1) ?? "", outline);
   if (planned.kind === "words") return planned.candidates.map(({ word }) => word).join(" ");
   if (planned.kind === "files") return "files";
   return `${planned.source} ${planned.lead}${planned.prefix}`.trim();

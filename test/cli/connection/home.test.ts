@@ -5,7 +5,7 @@ import path from "node:path";
 import { afterAll, expect, onTestFinished, test } from "vitest";
 import { loadConfig } from "../../../src/cli/connection/config-file.ts";
 import {
-  doubtAboutHome,
+  homeStoreWarning,
   expandHome,
   expandStoreUrl,
   homeDirectory,
@@ -50,14 +50,14 @@ test("a config file that links to nothing is not passed over", async () => {
 
 test("a second store under sudo, or in a missing home, is named", () => {
   const [own, alice] = [path.join(top, "root"), path.join(top, "alice")];
-  expect(doubtAboutHome({ HOME: own })).toContain("does not exist");
+  expect(homeStoreWarning({ HOME: own })).toContain("does not exist");
   mkdirSync(own);
   const sudo = { HOME: own, SUDO_UID: "1000", SUDO_USER: "alice", SUDO_HOME: alice };
-  expect(doubtAboutHome({ HOME: own })).toBeUndefined();
-  expect(doubtAboutHome(sudo)).toContain("do not exclude those of alice");
+  expect(homeStoreWarning({ HOME: own })).toBeUndefined();
+  expect(homeStoreWarning(sudo)).toContain("do not exclude those of alice");
   mkdirSync(path.join(own, ".lockd", "store"), { recursive: true });
-  expect(doubtAboutHome(sudo)).toBeUndefined();
+  expect(homeStoreWarning(sudo)).toBeUndefined();
   mkdirSync(path.join(alice, ".lockd", "store"), { recursive: true });
-  expect(doubtAboutHome(sudo)).toContain("do not exclude those of alice");
-  expect(doubtAboutHome({ ...sudo, HOME: alice })).toBeUndefined();
+  expect(homeStoreWarning(sudo)).toContain("do not exclude those of alice");
+  expect(homeStoreWarning({ ...sudo, HOME: alice })).toBeUndefined();
 });

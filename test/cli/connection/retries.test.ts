@@ -163,7 +163,7 @@ test("a second of pauses is explained once, but not beside JSON", () => {
   const saidAfter = (pausesMs: readonly number[], json = false) => {
     vi.mocked(note).mockClear();
     const typed = new Set(json ? ["json"] : []);
-    const input = { flags: {}, typed, env: {}, insists: "always" } as const;
+    const input = { flags: {}, typed, env: {}, retryMode: "always" } as const;
     const { insistence } = retryOptions(input, { path: undefined, values: {} });
     for (const pauseMs of pausesMs) insistence?.onRetry?.(new Error("away"), 1, pauseMs);
     return vi.mocked(note).mock.calls.flat();

@@ -4,9 +4,9 @@ import { createServer } from "node:net";
 import { beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
 import { configFindings } from "../../../src/cli/doctor/config-findings.ts";
-import { credentialFindings, type Setup } from "../../../src/cli/doctor/credential-findings.ts";
+import { credentialFindings, type CredentialSetup } from "../../../src/cli/doctor/credential-findings.ts";
 import { encryptionFindings } from "../../../src/cli/doctor/encryption-findings.ts";
-import { failureFinding } from "../../../src/cli/doctor/server-findings.ts";
+import { errorFinding } from "../../../src/cli/doctor/server-findings.ts";
 import { storeFindings } from "../../../src/cli/doctor/store-findings.ts";
 import { readSettings } from "../../../src/cli/serve/settings.ts";
 import { encodeKeyNote, newKeyNote } from "../../../src/storage/encryption/encryption-metadata.ts";
@@ -23,7 +23,7 @@ beforeEach(async () => {
 
 const dayMs = 24 * 3_600_000;
 
-function findings(values: Record<string, string> = {}, more: Partial<Setup> = {}) {
+function findings(values: Record<string, string> = {}, more: Partial<CredentialSetup> = {}) {
   const { env } = process;
   const settings = readSettings({ flags: {}, env, config: { path: undefined, values } });
   const usual = { directory: at(""), settings, named: [], env, nowMs: Date.now() };
@@ -126,7 +126,7 @@ test("lines of the denylist that revoke nothing are named", () => {
 });
 
 test("a server that refuses the bundle is told from one that is down", () => {
-  const of = (code: Parameters<typeof failure>[0]) => failureFinding("s", failure(code, "no"));
+  const of = (code: Parameters<typeof failure>[0]) => errorFinding("s", failure(code, "no"));
   expect(of("namespace_forbidden").level).toBe("ok");
   expect(of("tls_fatal")).toMatchObject({ level: "fail", fix: expect.stringContaining("auth") });
   expect(of("transport").fix).toContain("start it");
@@ -166,8 +166,8 @@ describe("a store", () => {
     await open(withKey());
     const owner = createServer((socket) => socket.destroy()).listen(at("store/lockd.sock"));
     onTestFinished(() => void owner.close());
-    const keyless = await storeFindings(url(), { defaultBundle: at("none.pem") });
-    expect(keyless.filter(({ name }) => /key|encryption|verify/.test(name))).toMatchObject([
+    const missingKeyName = await storeFindings(url(), { defaultBundle: at("none.pem") });
+    expect(missingKeyName.filter(({ name }) => /key|encryption|verify/.test(name))).toMatchObject([
       { level: "warn", text: expect.stringContaining("not checked without its key") },
     ]);
     await issue("ca", "--out", at("other.pem"));

@@ -6,7 +6,7 @@ import path from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { Overview } from "../../../src/api/observation.ts";
 import { configFindings } from "../../../src/cli/doctor/config-findings.ts";
-import { diagnosisOf, diagnosisText, fine, warned } from "../../../src/cli/doctor/finding.ts";
+import { diagnosisOf, diagnosisText, okFinding, warnFinding } from "../../../src/cli/doctor/finding.ts";
 import {
   clockFinding,
   nodeFinding,
@@ -41,7 +41,7 @@ test("a configuration directory that cannot be listed is a finding, not a crash"
 });
 
 test("text from a server cannot move the terminal's cursor", () => {
-  const text = diagnosisText(diagnosisOf([fine("server", "v1\u001b[2J\nok")]));
+  const text = diagnosisText(diagnosisOf([okFinding("server", "v1\u001b[2J\nok")]));
   expect(text).not.toContain("\u001b");
   expect(text.split("\n")).toHaveLength(3);
 });
@@ -188,11 +188,11 @@ describe("servers", () => {
     nowUnixMs: 10_000,
     trouble: [],
   } as unknown as Overview;
-  const levels = (change: Partial<Overview>, sentAtMs = 9_995, answeredAtMs = 10_005) =>
+  const levels = (change: Partial<Overview>, sentAtMs = 9_995, receivedAtMs = 10_005) =>
     sampleFindings("s", "1.0.0", {
       overview: { ...overview, ...change },
       sentAtMs,
-      answeredAtMs,
+      receivedAtMs,
     }).map(({ name, level }) => `${name} ${level}`);
 
   test("clock offset, version, latency and draining are checked", () => {
@@ -214,7 +214,7 @@ describe("servers", () => {
 });
 
 test("the text has a line per finding, its fix below it, and a count", () => {
-  const text = diagnosisText(diagnosisOf([fine("a", "good"), warned("bcd", "bad", "do it")]));
+  const text = diagnosisText(diagnosisOf([okFinding("a", "good"), warnFinding("bcd", "bad", "do it")]));
   expect(text).toBe(
     "ok    a    good\nwarn  bcd  bad\n           fix: do it\n0 failures, 1 warning\n",
   );

@@ -1,12 +1,12 @@
 /** What `lockd doctor` says about the owner of a shared log, and about standbys. */
 import { expect, test } from "vitest";
 import type { HaStatus } from "../../../src/api/observation.ts";
-import { failed, fine } from "../../../src/cli/doctor/finding.ts";
+import { failed, okFinding } from "../../../src/cli/doctor/finding.ts";
 import { ownerFindings } from "../../../src/cli/doctor/log-findings.ts";
 import { roleFinding } from "../../../src/cli/doctor/server-findings.ts";
 
 test("an owner fails only if it lives and none of its endpoints answers", async () => {
-  const ask = async (at: string) => [at === "up" ? fine("server", at) : failed("server", at, "")];
+  const ask = async (at: string) => [at === "up" ? okFinding("server", at) : failed("server", at, "")];
   const levels = async (endpoints: readonly string[], alive = true) => {
     const log = { frame: 2, checkpoint: 2, owner: { node: "a", endpoints, alive } };
     return (await ownerFindings(log, ask)).map(({ level }) => level).join(" ");

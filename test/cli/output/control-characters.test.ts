@@ -8,7 +8,7 @@ import { exportLine } from "../../../src/cli/output/eval-output.ts";
 import { failureReport } from "../../../src/cli/output/failure-report.ts";
 import {
   collectOut,
-  memberLines,
+  fieldLines,
   note,
   writeOut,
   writeResult,
@@ -55,7 +55,7 @@ test("streamed JSON may be cut anywhere, and keeps bytes that are not UTF-8", as
 test("a result keeps its lines as text, and its value as JSON", async () => {
   const value = { owner: hostile, attributes: { [hostile]: hostile } };
   const printed = (json: boolean) =>
-    collectOut(() => writeResult({ json }, value, memberLines(value)));
+    collectOut(() => writeResult({ json }, value, fieldLines(value)));
   expectLines(await printed(false), 2);
   expectLines(await printed(true), 6);
   expect(JSON.parse(await printed(true))).toEqual(value);

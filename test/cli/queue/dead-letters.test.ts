@@ -9,12 +9,12 @@ import { disabledQueues } from "../../support/disabled-queues.ts";
 
 const address = { namespace: "default", queue: "jobs" };
 
-/** A queue of `count` dead letters with numeric ids; `asked` records the calls. */
+/** A queue of `count` dead letters with numeric ids; `requests` records the calls. */
 function deadQueue(count: number, beforeCall: (calls: number) => void = () => {}) {
-  const asked: DeadLetterSelection[] = [];
+  const requests: DeadLetterSelection[] = [];
   const redrive: Queues["redrive"] = async (request) => {
-    beforeCall(asked.length);
-    asked.push(request);
+    beforeCall(requests.length);
+    requests.push(request);
     const { limit = 1_000, cursor = "0" } = request;
     if (request.all !== true) return { changed: 1, damaged: [], more: false };
     // No letter ever leaves: each fails again at once.
@@ -27,7 +27,7 @@ function deadQueue(count: number, beforeCall: (calls: number) => void = () => {}
       cursor: more ? String(end) : undefined,
     };
   };
-  return { asked, queues: { ...disabledQueues, redrive } };
+  return { requests, queues: { ...disabledQueues, redrive } };
 }
 
 function work(over: Partial<LetterWork> = {}): LetterWork {
@@ -46,9 +46,9 @@ async function reported(queues: Queues, over: Partial<LetterWork> = {}) {
 
 describe("all dead letters of a queue", () => {
   test("are visited once, in batches, even if all of them fail again", async () => {
-    const { queues, asked } = deadQueue(250);
+    const { queues, requests } = deadQueue(250);
     expect(await changeLetters(queues, work())).toBe(250);
-    expect(asked.map(({ cursor, limit }) => [cursor, limit])).toEqual([
+    expect(requests.map(({ cursor, limit }) => [cursor, limit])).toEqual([
       [undefined, 100],
       ["100", 100],
       ["200", 100],
@@ -64,7 +64,7 @@ describe("all dead letters of a queue", () => {
 
   test("a signal stops the work after the current batch, and the count is exact", async () => {
     const stop = new AbortController();
-    const { queues, asked } = deadQueue(1_000, (calls) => {
+    const { queues, requests } = deadQueue(1_000, (calls) => {
       if (calls === 2) stop.abort(new Interrupted("SIGINT"));
     });
     const { exitCode, text, json } = await reported(queues, { stop: stop.signal });
@@ -72,7 +72,7 @@ describe("all dead letters of a queue", () => {
     expect(text).toMatch(/^lockd: interrupted: ended by SIGINT\n/);
     expect(text).toMatch(/\nredriven=300; the same command goes on with the rest\n$/);
     expect(json).toMatchObject({ error: "interrupted", redriven: 300, exit_code: 130 });
-    expect(asked).toHaveLength(3);
+    expect(requests).toHaveLength(3);
   });
 
   test("unreadable letters are skipped, and named after all others are done", async () => {
@@ -113,13 +113,13 @@ describe("all dead letters of a queue", () => {
   });
 
   test("a failure to count the total for the progress bar is ignored", async () => {
-    const { queues, asked } = deadQueue(150);
+    const { queues, requests } = deadQueue(150);
     const list = (): never => {
       throw failure("not_found", "there is no /v1/x/queue/list here");
     };
     const counting = { ...queues, list: async () => list() };
     expect(await changeLetters(counting, work({ progress: "json" }))).toBe(150);
-    expect(asked).toHaveLength(2);
+    expect(requests).toHaveLength(2);
   });
 
   test("a failure before any change is thrown unwrapped", async () => {

@@ -5,7 +5,7 @@ import { failure } from "../../../src/api/errors.ts";
 import type { EnqueueRequest } from "../../../src/api/queues.ts";
 import { type InputLine, inputLines } from "../../../src/cli/input/input-text.ts";
 import { bulkEnqueue, parseMessageLine } from "../../../src/cli/queue/bulk-enqueue.ts";
-import { attributesInput, enqueueTerms } from "../../../src/cli/queue/enqueue-input.ts";
+import { attributesInput, enqueueOptionsOf } from "../../../src/cli/queue/enqueue-input.ts";
 import { deliveryInput, namedQueue, queueInput } from "../../../src/cli/queue/queue-input.ts";
 import { fc } from "../../support/seeded-fc.ts";
 
@@ -67,10 +67,10 @@ describe("message options", () => {
   });
 
   test("durations are rounded up; deliveries are limited by default", () => {
-    expect(enqueueTerms({ delay: "1500ms", ttl: "1m" })).toMatchObject({
+    expect(enqueueOptionsOf({ delay: "1500ms", ttl: "1m" })).toMatchObject({
       ...{ delaySeconds: 2, ttlSeconds: 60, maxDeliveries: 100, maxAttempts: undefined },
     });
-    expect(enqueueTerms({ "max-deliveries": "0" }).maxDeliveries).toBe(0);
+    expect(enqueueOptionsOf({ "max-deliveries": "0" }).maxDeliveries).toBe(0);
   });
 });
 
@@ -81,9 +81,9 @@ describe("a JSONL line", () => {
 
   test("a text is the payload, other JSON is written as JSON", () => {
     const text = read({ payload: "hello" });
-    expect([textOf(text.payload), text.terms.payloadContentType]).toEqual(["hello", undefined]);
+    expect([textOf(text.payload), text.messageOptions.payloadContentType]).toEqual(["hello", undefined]);
     const json = read({ payload: { id: 1 } });
-    expect([textOf(json.payload), json.terms.payloadContentType]).toEqual([
+    expect([textOf(json.payload), json.messageOptions.payloadContentType]).toEqual([
       ...['{"id":1}', "application/json"],
     ]);
     expect(textOf(read({ payload_base64: "AAH/" }).payload)).toBe(
@@ -93,15 +93,15 @@ describe("a JSONL line", () => {
   });
 
   test("its fields override the flags, which supply the defaults", () => {
-    const { terms } = read({ delay: "1m", ttl: 5, priority: -3, attributes: { a: null } });
-    expect(terms).toMatchObject({ delaySeconds: 60, ttlSeconds: 5, priority: -3 });
-    expect(terms.attributes).toEqual({ a: null });
-    expect(read({}).terms.ttlSeconds).toBe(9);
+    const { messageOptions } = read({ delay: "1m", ttl: 5, priority: -3, attributes: { a: null } });
+    expect(messageOptions).toMatchObject({ delaySeconds: 60, ttlSeconds: 5, priority: -3 });
+    expect(messageOptions.attributes).toEqual({ a: null });
+    expect(read({}).messageOptions.ttlSeconds).toBe(9);
   });
 
   test("it joins the transaction named by the flags", () => {
-    const { terms } = parseMessageLine("{}", { txnId: "dc50flng8vtes4sb7b0g" });
-    expect(terms.txnId).toBe("dc50flng8vtes4sb7b0g");
+    const { messageOptions } = parseMessageLine("{}", { txnId: "dc50flng8vtes4sb7b0g" });
+    expect(messageOptions.txnId).toBe("dc50flng8vtes4sb7b0g");
   });
 
   test.each([

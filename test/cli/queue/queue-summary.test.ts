@@ -18,14 +18,14 @@ test("a line for each queue that lost some", () => {
 });
 
 test("a server that rejects checkPayloads is asked without it, page after page", async () => {
-  const asked: QueueListRequest[] = [];
+  const requests: QueueListRequest[] = [];
   const list = async (request: QueueListRequest) => {
-    asked.push(request);
+    requests.push(request);
     if (request.checkPayloads) throw failure("invalid_body", "unknown field");
     const isFirst = request.cursor === undefined;
     return { queues: [summary(isFirst ? "a" : "b")], cursor: isFirst ? "next" : undefined };
   };
   const found = await checkedQueues({ list }, { namespace: "n" });
   expect(found.map(({ queue }) => queue)).toEqual(["a", "b"]);
-  expect(asked).toHaveLength(3);
+  expect(requests).toHaveLength(3);
 });

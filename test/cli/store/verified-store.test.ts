@@ -4,9 +4,9 @@ import { checkTransactions } from "../../../src/client/admin/verify-store.ts";
 
 /** A transaction list of `pages` pages, each with `damagedEach` damaged records. */
 function listOf(pages: number, damagedEach: number) {
-  let asked = 0;
+  let requests = 0;
   const list = async ({ cursor = "0" }: { readonly cursor?: string | undefined } = {}) => {
-    asked += 1;
+    requests += 1;
     const next = Number(cursor) + 1;
     const damaged = Array.from({ length: damagedEach }, (_, at) => ({
       txnId: `${cursor}-${at}`,
@@ -14,20 +14,20 @@ function listOf(pages: number, damagedEach: number) {
     }));
     return { transactions: [], damaged, cursor: next < pages ? String(next) : undefined };
   };
-  return { list, asked: () => asked };
+  return { list, requests: () => requests };
 }
 
 test("passes when all transactions fit within the page limit", async () => {
-  const { list, asked } = listOf(100, 0);
+  const { list, requests } = listOf(100, 0);
   expect(await checkTransactions({ list })).toEqual({ name: "StoredTransactions", ok: true });
-  expect(asked()).toBe(100);
+  expect(requests()).toBe(100);
 });
 
 test("fails when there are more transactions than it reads", async () => {
-  const { list, asked } = listOf(101, 0);
+  const { list, requests } = listOf(101, 0);
   const error = "there are more than 100000; the rest was not read";
   expect(await checkTransactions({ list })).toMatchObject({ ok: false, error });
-  expect(asked()).toBe(100);
+  expect(requests()).toBe(100);
 });
 
 test("the first damaged transactions are named, the rest counted", async () => {

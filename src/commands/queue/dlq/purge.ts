@@ -1,7 +1,7 @@
 import { Flags } from "../../../cli/flags.ts";
-import { LettersCommand } from "../../../cli/queue/dead-letters.ts";
+import { DeadLettersCommand } from "../../../cli/queue/dead-letters.ts";
 
-export default class QueueDlqPurge extends LettersCommand {
+export default class QueueDlqPurge extends DeadLettersCommand {
   static override summary = "Delete dead letters for good";
   static override usage = "queue dlq purge QUEUE [MESSAGE...] [FLAGS]";
   static override description =
@@ -13,7 +13,7 @@ export default class QueueDlqPurge extends LettersCommand {
     "lockd queue dlq purge jobs --all",
   ];
   static override flags = {
-    ...LettersCommand.flags,
+    ...DeadLettersCommand.flags,
     yes: Flags.boolean({ char: "y", description: "do not ask" }),
   };
   protected override readonly kind = "purge";

@@ -1,6 +1,6 @@
-import { LettersCommand } from "../../../cli/queue/dead-letters.ts";
+import { DeadLettersCommand } from "../../../cli/queue/dead-letters.ts";
 
-export default class QueueDlqRedrive extends LettersCommand {
+export default class QueueDlqRedrive extends DeadLettersCommand {
   static override summary = "Put dead letters back into their queue, with fresh counters";
   static override usage = "queue dlq redrive QUEUE [MESSAGE...] [FLAGS]";
   static override description = "Name the messages, or --all of the queue.";
