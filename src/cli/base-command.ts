@@ -234,8 +234,8 @@ export abstract class BaseCommand {
 
   /** One id for all requests of a command, to find them in the server's log. */
   protected get correlationId(): string | undefined {
-    const given = process.env.LOCKD_CLIENT_CORRELATION_ID?.trim() ?? "";
-    return /^[\x20-\x7e]{1,128}$/.test(given) ? given : undefined;
+    const provided = process.env.LOCKD_CLIENT_CORRELATION_ID?.trim() ?? "";
+    return /^[\x20-\x7e]{1,128}$/.test(provided) ? provided : undefined;
   }
 
   /** Call options for a command that a signal may kill at once. */

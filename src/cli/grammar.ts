@@ -52,10 +52,10 @@ const freeText: ReadonlySet<string> = new Set(["data", "reason"]);
 export function normalizeArgv(words: readonly string[], grammar: Grammar): string[] {
   const own = ownWords(words);
   const tokens = withLists(tokensOf(own, grammar.flags), grammar);
-  const given = tokens.filter(({ name }) => name === undefined).map(({ value }) => String(value));
+  const provided = tokens.filter(({ name }) => name === undefined).map(({ value }) => String(value));
   // With `enqueue -q jobs ""` the first argument is the payload.
   const isFlagged = (name: string) => name === "queue" && tokens.some((one) => one.name === name);
-  const all = [...given, ...words.slice(own.length + 1)];
+  const all = [...provided, ...words.slice(own.length + 1)];
   for (const [at, name] of Object.keys(grammar.args).entries()) {
     if (all[at]?.trim() !== "" || mayBeEmpty.test(name) || isFlagged(name)) continue;
     throw isEmpty(`the ${name}`);
@@ -75,7 +75,7 @@ export function normalizeArgv(words: readonly string[], grammar: Grammar): strin
     }
     return `--${name}=${value}`;
   });
-  return [...given, ...flags, ...words.slice(own.length)];
+  return [...provided, ...flags, ...words.slice(own.length)];
 }
 
 function isEmpty(what: string): UsageError {
@@ -92,12 +92,12 @@ function isRepeatable(flag: Interfaces.FlagInput[string] | undefined): boolean {
  */
 function withLists(tokens: readonly Token[], { args }: Grammar): Token[] {
   const [first, arg] = Object.entries(args)[0] ?? [];
-  const isGiven = tokens.some((one) => (one.name ? one.name === first : !one.follows));
+  const isProvided = tokens.some((one) => (one.name ? one.name === first : !one.follows));
   const isNeeded = arg?.required === true || first === "key" || first === "queue";
   const isArgument = (word: string, follows: string): boolean => {
     if (follows.startsWith("attr")) return !word.includes("=");
-    if (first === "txn") return !isGiven && /^[0-9a-v]{20}$/.test(word);
-    return !isGiven && (isNeeded || arg?.options?.includes(word) === true);
+    if (first === "txn") return !isProvided && /^[0-9a-v]{20}$/.test(word);
+    return !isProvided && (isNeeded || arg?.options?.includes(word) === true);
   };
   return tokens.map(({ follows, ...token }) =>
     follows === undefined || isArgument(String(token.value), follows)

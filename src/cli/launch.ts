@@ -25,9 +25,9 @@ import { exactWords } from "./run/given-bytes.ts";
 import { keepIgnoring } from "./run/signals.ts";
 
 /** Runs one command line; the exit code is left in `process.exitCode`. Never rejects. */
-export async function launch(given: readonly string[], root: string): Promise<void> {
+export async function launch(provided: readonly string[], root: string): Promise<void> {
   keepIgnoring();
-  const words = exactWords(given);
+  const words = exactWords(provided);
   hideSecrets(words);
   leavePipesBlocking();
   quietOnClosedPipe();

@@ -64,14 +64,14 @@ export function queryInput(flags: Given<typeof queryFlags>, selectors: readonly 
   if (flags["all-islands"] === true && single !== undefined) {
     throw new UsageError(`--all-islands and --${single} cannot be combined`);
   }
-  const given = firstGiven(flags.limit);
-  if (flags.all === true && given !== undefined) {
+  const provided = firstGiven(flags.limit);
+  if (flags.all === true && provided !== undefined) {
     throw new UsageError("--all and --limit cannot be combined");
   }
   // Files get all rows by default: users take them for complete, and nobody reads the notes of a
   // nightly job.
   const isSaved = flags.directory !== undefined || (flags.file ?? "-") !== "-";
-  const limit = parseWhole(given ?? "0", "--limit", 0);
+  const limit = parseWhole(provided ?? "0", "--limit", 0);
   const rowsMax = limit || (isSaved || flags.all ? Number.POSITIVE_INFINITY : rowsDefault);
   const request: QueryRequest = {
     namespace: firstGiven(flags.namespace),

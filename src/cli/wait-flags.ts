@@ -23,15 +23,15 @@ const neverWords = new Set(["nowait", "no-wait"]);
  */
 export function waitMsOf(flags: WaitFlags, byDefault: string): number {
   const { wait, block, "no-wait": noWait } = flags;
-  const given = Object.entries({ wait, block, "no-wait": noWait || undefined })
+  const provided = Object.entries({ wait, block, "no-wait": noWait || undefined })
     .filter(([, value]) => value !== undefined)
     .map(([name]) => `--${name}`);
-  if (given.length > 1) throw new UsageError(`give only one of ${given.join(" and ")}`);
+  if (provided.length > 1) throw new UsageError(`give only one of ${provided.join(" and ")}`);
   if (noWait) return 0;
   const word = (wait ?? block ?? byDefault).trim().toLowerCase();
   if (foreverWords.has(word)) return Number.POSITIVE_INFINITY;
   if (neverWords.has(word) || /^-\d/.test(word)) return 0;
-  const ms = parseDuration(/^\d+(\.\d+)?$/.test(word) ? `${word}s` : word, given[0] ?? "--wait");
+  const ms = parseDuration(/^\d+(\.\d+)?$/.test(word) ? `${word}s` : word, provided[0] ?? "--wait");
   return ms === 0 && block !== undefined ? Number.POSITIVE_INFINITY : ms;
 }
 

@@ -51,9 +51,9 @@ export default class Enqueue extends BaseCommand {
     const hasPayload = (flags.data ?? flags.file ?? flags.jsonl) !== undefined;
     const { queue, payload: typed } = enqueueArgsOf(flags.queue, args, hasPayload);
     const address = namedQueue(flags, queue, process.env);
-    const given = enqueueOptionsOf(flags);
-    await noteLongVisibility(this.input, given.visibilityTimeoutSeconds);
-    const txnId = given.txnId ?? ownTxnId(process.env);
+    const provided = enqueueOptionsOf(flags);
+    await noteLongVisibility(this.input, provided.visibilityTimeoutSeconds);
+    const txnId = provided.txnId ?? ownTxnId(process.env);
     const asJson = flags.json || flags.output === "json";
     const call = this.interruptibleCall();
     const isLongRunning = flags.jsonl !== undefined;
@@ -61,7 +61,7 @@ export default class Enqueue extends BaseCommand {
     const { queues } = connection.lockd;
     const joining = await joinTxn(connection, txnId, process.env, call);
     await noteIsland(txnId, joining, process.env);
-    const messageOptions = { ...given, txnId, txnLocal: joining.txnLocal };
+    const messageOptions = { ...provided, txnId, txnLocal: joining.txnLocal };
     if (flags.jsonl !== undefined) {
       if ((typed ?? flags.data ?? flags.file) !== undefined) {
         throw new UsageError("--jsonl holds the payloads; give no other");

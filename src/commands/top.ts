@@ -43,10 +43,10 @@ export default class Top extends BaseCommand {
       throw new UsageError(`--refresh ${flags.refresh} is below ${refreshMsMin}ms`);
     }
     const request = { namespaces: flags.namespace, filter: flags.filter, order: flags.order };
-    const given = flags.limit === undefined ? undefined : parseWhole(flags.limit, "--limit", 0);
+    const provided = flags.limit === undefined ? undefined : parseWhole(flags.limit, "--limit", 0);
     const isDrawn = process.stdout.isTTY && !flags.once && !flags.json;
     const fitting = () => (isDrawn ? Math.min(process.stdout.rows, overviewLeasesMax) : 0);
-    const limit = () => given ?? Math.max(20, fitting());
+    const limit = () => provided ?? Math.max(20, fitting());
     const call = this.interruptibleCall();
     const { lockd } = await this.connect();
     await topLoop({

@@ -33,9 +33,9 @@ export default class Watch extends BaseCommand {
   };
 
   protected override async run(): Promise<void> {
-    const { flags: given, args } = await this.parse(Watch);
-    const older = given["wait-timeout"] === undefined ? "for" : "wait-timeout";
-    const flags = { ...given, [older]: waitAs(`--${older}`, given[older], given) };
+    const { flags: provided, args } = await this.parse(Watch);
+    const older = provided["wait-timeout"] === undefined ? "for" : "wait-timeout";
+    const flags = { ...provided, [older]: waitAs(`--${older}`, provided[older], provided) };
     const { key, prefix, messages, txn, all } = flags;
     const queue = watchedQueue(flags, [args.key, key, prefix, messages, txn, all], process.env);
     if (queue !== undefined) {

@@ -67,15 +67,15 @@ export type TrustEntry = { readonly path: string } & (
 );
 
 /** Deletes every file with this certificate, so that no copy keeps it trusted. */
-export async function removeByFingerprint(directory: string, given: string): Promise<string[]> {
-  const wanted = given
+export async function removeByFingerprint(directory: string, provided: string): Promise<string[]> {
+  const wanted = provided
     .trim()
     .toLowerCase()
     .replace(/^sha256:/, "")
     .replaceAll(":", "");
   if (!/^[0-9a-f]{16,64}$/.test(wanted)) {
     throw new UsageError(
-      `--fingerprint "${given}" must be the 16 hex digits of lockd tc trust list`,
+      `--fingerprint "${provided}" must be the 16 hex digits of lockd tc trust list`,
     );
   }
   const isWanted = ({ raw }: X509Certificate): boolean => hash("sha256", raw).startsWith(wanted);
@@ -88,10 +88,10 @@ export async function removeByFingerprint(directory: string, given: string): Pro
 }
 
 /** Takes a name or a path, but deletes nothing outside the directory. */
-export async function removeByFile(directory: string, given: string): Promise<string[]> {
-  const meant = [path.resolve(directory, given), path.resolve(given)];
+export async function removeByFile(directory: string, provided: string): Promise<string[]> {
+  const meant = [path.resolve(directory, provided), path.resolve(provided)];
   const found = readTrustDirectory(directory).filter(({ file }) => meant.includes(file));
-  return await remove(found, `${directory} has no file ${given}`);
+  return await remove(found, `${directory} has no file ${provided}`);
 }
 
 async function remove(found: readonly { file: string }[], ifNone: string): Promise<string[]> {

@@ -15,9 +15,9 @@ export const wildcard = "ALL";
 /** By namespace, or by {@link wildcard}. */
 export type Claims = ReadonlyMap<string, Perm>;
 
-export function claimsFrom(given: Iterable<readonly [namespace: string, perm: Perm]>): Claims {
+export function claimsFrom(provided: Iterable<readonly [namespace: string, perm: Perm]>): Claims {
   const claims = new Map<string, Perm>();
-  for (const [namespace, perm] of given) {
+  for (const [namespace, perm] of provided) {
     const known = claims.get(namespace) ?? perm;
     claims.set(namespace, perms.indexOf(known) > perms.indexOf(perm) ? known : perm);
   }
@@ -34,8 +34,8 @@ function claimIn(uri: string): (readonly [string, Perm])[] {
   if (parts === null) return [];
   const [, path = "", query = ""] = parts;
   const name = (orUndefined(() => decodeURIComponent(path)) ?? "").replace(/^\/+|\/+$/g, "");
-  const [given = "rw", ...more] = new URLSearchParams(query).getAll("perm");
-  const perm = perms.find((one) => one === given.trim().toLowerCase());
+  const [provided = "rw", ...more] = new URLSearchParams(query).getAll("perm");
+  const perm = perms.find((one) => one === provided.trim().toLowerCase());
   if (isClaimable(name) && perm !== undefined && more.length === 0) {
     return [[name === wildcard ? name : name.toLowerCase(), perm]];
   }

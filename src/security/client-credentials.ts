@@ -61,8 +61,8 @@ export function loadBundle(pathOrPem: string | Uint8Array): Credentials {
 }
 
 /** Text of several lines is never taken for a path: an error would print it, key and all. */
-function isPath(given: unknown): given is string {
-  return typeof given === "string" && !/\n|-----/.test(given) && given.length < 1_024;
+function isPath(provided: unknown): provided is string {
+  return typeof provided === "string" && !/\n|-----/.test(provided) && provided.length < 1_024;
 }
 
 /** The bundle that the options of the library name, not yet read. @throws LockdConfigError */

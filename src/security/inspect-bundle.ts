@@ -202,8 +202,8 @@ export function renewalCommand({ leaf, source }: ClientBundle): string {
     "--ca-in": existsSync(caFile) ? caFile : "",
     "--out": source,
   };
-  const given = Object.entries(flags).filter(([, value]) => value !== "");
-  const words = ["lockd", "auth", "new", kind.replace("-", ""), ...given.flat(), "--force"];
+  const provided = Object.entries(flags).filter(([, value]) => value !== "");
+  const words = ["lockd", "auth", "new", kind.replace("-", ""), ...provided.flat(), "--force"];
   return words.map(shellWord).join(" ");
 }
 

@@ -27,10 +27,10 @@ type DirectoryLock = <T>(directory: string, change: () => Promise<T>) => Promise
 
 /** Parses the serials of a command line, skipping a leading `client`. @throws UsageError */
 export function serialsOf(words: readonly string[]): string[] {
-  const given = words.slice(words[0] === "client" ? 1 : 0);
+  const provided = words.slice(words[0] === "client" ? 1 : 0);
   const where = "lockd auth inspect client shows serials";
-  if (given.length === 0) throw new UsageError(`SERIAL is missing; ${where}`);
-  return given.map((word) => {
+  if (provided.length === 0) throw new UsageError(`SERIAL is missing; ${where}`);
+  return provided.map((word) => {
     const serial = pastedSerial(word);
     if (serial === undefined) throw new UsageError(`"${word}" is no serial in hex; ${where}`);
     return serial;
@@ -52,13 +52,13 @@ export function shortSerialNotes(serials: readonly string[], directory: string):
     const serial = orUndefined(() => serialOf(mainCertificate(readBlocks(file, "client"), file)));
     return serial === undefined ? [] : [{ file, serial }];
   });
-  return short.flatMap((given) => {
-    if (known.some(({ serial }) => serial === given)) return [];
+  return short.flatMap((provided) => {
+    if (known.some(({ serial }) => serial === provided)) return [];
     const meant = known
-      .filter(({ serial }) => serial.startsWith(given))
+      .filter(({ serial }) => serial.startsWith(provided))
       .map(({ file, serial }) => `; to revoke ${file}, run: lockd auth revoke ${serial}`);
     const why = `lockd's serials have ${ownSerialDigits} digits, and only a whole one counts`;
-    const doubt = `${given} matches no bundle in ${directory} and may revoke nobody`;
+    const doubt = `${provided} matches no bundle in ${directory} and may revoke nobody`;
     return `${doubt}: ${why}${meant.join("")}`;
   });
 }

@@ -8,10 +8,10 @@ import { loadConfig } from "../connection/config-file.ts";
 import { readSettings, type SettingName, type SettingValues } from "../serve/settings.ts";
 
 /** The path that a flag names, else `name` in the config directory. @throws UsageError */
-export function placeOf(given: string | undefined, name: string, env: NodeJS.ProcessEnv): string {
-  if (given === undefined) return path.join(configDirectory(env), name);
-  if (given.trim() === "") throw new UsageError(`the path in place of ${name} is empty`);
-  return path.resolve(expandHome(given.trim(), env));
+export function placeOf(provided: string | undefined, name: string, env: NodeJS.ProcessEnv): string {
+  if (provided === undefined) return path.join(configDirectory(env), name);
+  if (provided.trim() === "") throw new UsageError(`the path in place of ${name} is empty`);
+  return path.resolve(expandHome(provided.trim(), env));
 }
 
 /** The paths that a server would use if it were started here without flags. @throws UsageError */
@@ -30,8 +30,8 @@ export function placesIn(settings: SettingValues, env: NodeJS.ProcessEnv) {
     return text === "" ? undefined : expandPath(text, env);
   };
   return {
-    bundle: (given?: string) => placeOf(given ?? set("bundle"), "server.pem", env),
-    trustDirectory: (given?: string) => placeOf(given ?? set("tc-trust-dir"), "tc-trust.d", env),
+    bundle: (provided?: string) => placeOf(provided ?? set("bundle"), "server.pem", env),
+    trustDirectory: (provided?: string) => placeOf(provided ?? set("tc-trust-dir"), "tc-trust.d", env),
     self: () => settings.self.text.trim() || undefined,
     denylist: () => set("denylist-path"),
   };

@@ -51,7 +51,7 @@ function namedFiles(flags: InspectFlags): string[] {
 /** The files of `--in`, else those of the config directory and the configured server bundle. */
 function filesToCheck(wanted: BundleFamily | undefined, flags: InspectFlags, paths: ServerPaths) {
   if (namedFiles(flags).length > 0) {
-    const files = namedFiles(flags).map((given) => placeOf(given, "a bundle", process.env));
+    const files = namedFiles(flags).map((provided) => placeOf(provided, "a bundle", process.env));
     return files.map((file) => ({ file, family: wanted ?? familyOf(file) }));
   }
   return (wanted === undefined ? bundleFamilies : [wanted]).flatMap((family) => {
@@ -117,9 +117,9 @@ export async function verifyBundles(wanted: BundleFamily | undefined, flags: Ins
  * What the server admits; undefined on a client's machine, which has no server bundle. Client
  * bundles are then checked by themselves.
  */
-function admissionFor(given: string | undefined, paths: ServerPaths) {
-  const file = paths.bundle(given);
-  if (given !== undefined || existsSync(file)) return admissionOf(file, paths);
+function admissionFor(provided: string | undefined, paths: ServerPaths) {
+  const file = paths.bundle(provided);
+  if (provided !== undefined || existsSync(file)) return admissionOf(file, paths);
   note(plainText(`note: without ${file} or --server-in, revocation is not checked`));
   return undefined;
 }

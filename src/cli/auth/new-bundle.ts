@@ -67,16 +67,16 @@ export function certificateOptionsOf(
 }
 
 /** The items of a flag that may be repeated and may hold commas. */
-function itemsOf(given: readonly string[], flag: string): string[] {
-  const filled = listItems(given);
+function itemsOf(provided: readonly string[], flag: string): string[] {
+  const filled = listItems(provided);
   // Most likely an unset shell variable; the default would not be what was meant.
-  if (given.length > 0 && filled.length === 0) throw new UsageError(`${flag} is empty`);
+  if (provided.length > 0 && filled.length === 0) throw new UsageError(`${flag} is empty`);
   return filled;
 }
 
 /** Host names in ASCII, then IP addresses; `*` if none is given. @throws UsageError */
-export function hostsOf(given: readonly string[] = []): string[] {
-  const hosts = [...new Set(itemsOf(given, "--hosts").map(hostOf))];
+export function hostsOf(provided: readonly string[] = []): string[] {
+  const hosts = [...new Set(itemsOf(provided, "--hosts").map(hostOf))];
   return hosts.length === 0 ? ["*"] : hosts.sort((one, other) => isIP(one) - isIP(other));
 }
 
@@ -101,23 +101,23 @@ export interface ClaimFlags {
 
 /** `default=rw` if none is given. @throws UsageError */
 export function claimsOf(flags: ClaimFlags): Claims {
-  const given = givenClaims(flags);
-  return claimsFrom(given.length === 0 ? [["default", "rw"]] : given);
+  const provided = providedClaims(flags);
+  return claimsFrom(provided.length === 0 ? [["default", "rw"]] : provided);
 }
 
 /** Warns where `NAME=r` and `NAME=w` are both requested: claims do not add up, so one is lost. */
 export function lostRightNotes(flags: ClaimFlags): string[] {
-  const given = givenClaims(flags);
-  return [...claimsFrom(given)].flatMap(([name, perm]) => {
+  const provided = providedClaims(flags);
+  return [...claimsFrom(provided)].flatMap(([name, perm]) => {
     // A weaker entry beside `ALL=rw` is meant as an exception.
     const opposite = { r: "w", w: "r", rw: undefined }[perm];
-    if (!given.some((one) => [name, wildcard].includes(one[0]) && one[1] === opposite)) return [];
+    if (!provided.some((one) => [name, wildcard].includes(one[0]) && one[1] === opposite)) return [];
     const lost = `it cannot ${perm === "r" ? "write" : "read"} in ${name}`;
     return [`${lost}, where only ${name}=${perm} counts; to allow both, give -n ${name}=rw`];
   });
 }
 
-function givenClaims(flags: ClaimFlags): (readonly [string, Perm])[] {
+function providedClaims(flags: ClaimFlags): (readonly [string, Perm])[] {
   const reads = flags["read-all"] || flags["rw-all"];
   const writes = flags["write-all"] || flags["rw-all"];
   const forAll = perms.find((perm) => perm === `${reads ? "r" : ""}${writes ? "w" : ""}`);
@@ -126,10 +126,10 @@ function givenClaims(flags: ClaimFlags): (readonly [string, Perm])[] {
 }
 
 function claimOf(text: string): readonly [string, Perm] {
-  const [name = "", given = "rw", ...more] = text
+  const [name = "", provided = "rw", ...more] = text
     .split("=")
     .map((part) => part.trim().toLowerCase());
-  const perm = perms.find((one) => one === given);
+  const perm = perms.find((one) => one === provided);
   if (isClaimable(name) && perm !== undefined && more.length === 0) {
     return [name === wildcard.toLowerCase() ? wildcard : name, perm];
   }

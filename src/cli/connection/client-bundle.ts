@@ -38,8 +38,8 @@ export function findClientBundle(
   config: LoadedConfig,
   mode: Mode,
 ): FoundBundle {
-  const { credentials: given } = input;
-  if (given !== undefined) return { credentials: given, source: "given", problems: [] };
+  const { credentials: provided } = input;
+  if (provided !== undefined) return { credentials: provided, source: "given", problems: [] };
   const roles: readonly ClientRole[] = input.takesTcBundle === true ? ["tc", "sdk"] : ["sdk"];
   const named = namedBundle(input, config, mode);
   if (named === undefined) return discoverBundle(knownConfigDirectory(input.env), roles);
@@ -106,7 +106,7 @@ export function namedBundle(input: ConnectInput, config: LoadedConfig, mode: Mod
   const { flags, env, takesTcBundle } = input;
   const { context } = config;
   // A shell has expanded the variables already; a `$` that is left belongs to the name.
-  const given = (text: string | undefined, source: string) => {
+  const provided = (text: string | undefined, source: string) => {
     const file = firstGiven(text);
     return file === undefined ? undefined : { file: path.resolve(expandHome(file, env)), source };
   };
@@ -114,16 +114,16 @@ export function namedBundle(input: ConnectInput, config: LoadedConfig, mode: Mod
   const island = mode.kind === "server" ? mode.island : undefined;
   const ofIsland = (key: string) =>
     island === undefined ? undefined : configured(`islands.${island}.${key}`);
-  const ofContext = given(context?.settings.bundle, `context ${context?.name}`);
+  const ofContext = provided(context?.settings.bundle, `context ${context?.name}`);
   // A bundle that an earlier `acquire` or an enclosing `run` exported is for that server only.
   const isOfOtherServer = overridesExportedServer(input, config, mode) && isExported(env, config);
   return (
-    given(flags.bundle, "--bundle") ??
+    provided(flags.bundle, "--bundle") ??
     (mode.source === `${context?.source} ${context?.name}` ? ofContext : undefined) ??
     (takesTcBundle === true ? ofIsland("tc-bundle") : undefined) ??
     ofIsland("bundle") ??
     (context?.typed === true ? ofContext : undefined) ??
-    (isOfOtherServer ? undefined : given(env[variable], variable)) ??
+    (isOfOtherServer ? undefined : provided(env[variable], variable)) ??
     ofContext ??
     configured("bundle")
   );

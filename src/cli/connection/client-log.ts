@@ -18,12 +18,12 @@ export function clientLog(
   { flags, env }: ConnectInput,
   config: LoadedConfig,
 ): ClientLog | undefined {
-  const given = firstGiven(flags["log-level"], clientValue(config, "log_level"));
-  const wanted = flags.verbose === true ? "trace" : parseLogLevel(given ?? "none");
+  const provided = firstGiven(flags["log-level"], clientValue(config, "log_level"));
+  const wanted = flags.verbose === true ? "trace" : parseLogLevel(provided ?? "none");
   if (wanted === "none") return undefined;
   const output = firstGiven(flags["log-output"], clientValue(config, "log_output"));
   const write = writerTo(output ?? "stderr", env);
-  const mark = given === undefined ? "" : " app=lockd sys=client.cli";
+  const mark = provided === undefined ? "" : " app=lockd sys=client.cli";
   return (level, text) => {
     if (logLevels.indexOf(level) <= logLevels.indexOf(wanted)) write(text + mark);
   };

@@ -58,8 +58,8 @@ async function withTrustDirectory(input: ConnectInput, flags: ClusterServerFlags
  * Where a `tc` command connects: `--endpoint`, else as other commands do, else to the server that
  * the settings of this machine describe. @throws UsageError
  */
-export async function clusterInput(given: ConnectInput, flags: ClusterServerFlags): Promise<ConnectInput> {
-  const input = forOperator(await withTrustDirectory(given, flags));
+export async function clusterInput(provided: ConnectInput, flags: ClusterServerFlags): Promise<ConnectInput> {
+  const input = forOperator(await withTrustDirectory(provided, flags));
   const texts = (flags.endpoint ?? []).flatMap((text) => text.split(","));
   const endpoints = texts.map((text) => endpointInput(text, "--endpoint"));
   if (endpoints.length > 1 && input.flags["disable-mtls"] === true) {
@@ -74,11 +74,11 @@ export async function clusterInput(given: ConnectInput, flags: ClusterServerFlag
 }
 
 /** As {@link clusterInput}, but presents the server bundle of this machine. */
-export async function serverInput(given: ConnectInput, flags: ClusterServerFlags): Promise<ConnectInput> {
-  if (given.typed.has("bundle")) {
+export async function serverInput(provided: ConnectInput, flags: ClusterServerFlags): Promise<ConnectInput> {
+  if (provided.typed.has("bundle")) {
     throw new UsageError("this command speaks for a server; name its bundle with --server-bundle");
   }
-  const input = await clusterInput(given, flags);
+  const input = await clusterInput(provided, flags);
   if (input.flags["disable-mtls"] === true) return input;
   const file = (await loadServerPaths(input.flags, input.env)).bundle(flags["server-bundle"]);
   return { ...input, credentials: credentialsIn(readBundleFile(file, "server"), file) };
@@ -89,11 +89,11 @@ export async function serverInput(given: ConnectInput, flags: ClusterServerFlags
  * name here, else with the one in use. The caller closes it.
  */
 export async function connectPeer(
-  given: ConnectInput,
+  provided: ConnectInput,
   own: Connection,
   endpoint: string,
 ): Promise<Connection> {
-  const input = forOperator(given.present === undefined ? await withTrustDirectory(given, {}) : given);
+  const input = forOperator(provided.present === undefined ? await withTrustDirectory(provided, {}) : provided);
   const island = islandAt(await islandsByName(input), endpoint);
   if (island !== undefined) {
     const named = await connect(islandInput(input, island));

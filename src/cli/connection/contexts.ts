@@ -77,10 +77,10 @@ function parseContexts(value: unknown): ContextFile {
   const parsed = new Map<string, Context>();
   for (const [name, entry] of Object.entries(asObject(contexts ?? {}, "contexts"))) {
     const settings: Partial<Record<ContextSetting, string>> = {};
-    const given = asObject(entry, `context "${name}"`);
+    const provided = asObject(entry, `context "${name}"`);
     for (const setting of contextSettings) {
       // Written by hand, a value may be a number, a boolean or a list.
-      const text = String(given[setting] ?? "");
+      const text = String(provided[setting] ?? "");
       if (text !== "") settings[setting] = text;
     }
     parsed.set(name, settings);
@@ -175,7 +175,7 @@ export function activeContext(
     [env.LOCKD_CONTEXT?.trim(), "LOCKD_CONTEXT"],
     [file.current, "current context"],
   ] as const;
-  const [name, source] = choices.find(([given]) => given !== undefined && given !== "") ?? [];
+  const [name, source] = choices.find(([provided]) => provided !== undefined && provided !== "") ?? [];
   if (name === undefined || source === undefined) return undefined;
   return { name, source, typed: source === "--context", settings: knownContext(file, name) };
 }

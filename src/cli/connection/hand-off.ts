@@ -30,11 +30,11 @@ export function overridesExportedServer(
 }
 
 /** Adds `LOCKD_CLIENT_ADDED`, which lists those of the variables that this environment lacks. */
-export function variablesToExport(given: Variables, env: Env): Variables {
+export function variablesToExport(provided: Variables, env: Env): Variables {
   // Make the config directory absolute, so that its bundles are still found after a `cd`.
   const { LOCKD_CONFIG_DIR: directory = "" } = env;
   const isRelative = /^[^~]/.test(directory) && !path.isAbsolute(directory);
-  const variables = isRelative ? { ...given, LOCKD_CONFIG_DIR: path.resolve(directory) } : given;
+  const variables = isRelative ? { ...provided, LOCKD_CONFIG_DIR: path.resolve(directory) } : provided;
   const added = Object.keys(variables).filter((name) => firstGiven(env[name]) === undefined);
   if (added.length === 0) return variables;
   return { ...variables, [addedVariable]: [...addedNames(env), ...added].join(",") };
@@ -72,13 +72,13 @@ export const queuePlaceNames: readonly string[] = [
 export function keptPlaceLines(subject: Subject, id: string, input: ConnectInput, mode: Mode) {
   if (!namesPlace(input)) return "";
   const variables = variablesOf(subject);
-  const given = mode.variables ?? {};
+  const provided = mode.variables ?? {};
   const target = {
     [targetIdVariable(subject)]: id,
     [variables.server]: mode.kind === "server" ? mode.endpoints : undefined,
     [variables.store]: mode.kind === "inline" ? withoutToken(mode.storeUrl) : undefined,
-    [variables.bundle]: given.LOCKD_CLIENT_BUNDLE ?? given.LOCKD_BUNDLE,
-    [variables["disable-mtls"]]: given.LOCKD_CLIENT_DISABLE_MTLS,
+    [variables.bundle]: provided.LOCKD_CLIENT_BUNDLE ?? provided.LOCKD_BUNDLE,
+    [variables["disable-mtls"]]: provided.LOCKD_CLIENT_DISABLE_MTLS,
   };
   const lines = Object.entries(target).flatMap(([name, value]) => {
     if (value !== undefined) return `${exportLine(name, value)}\n`;
@@ -103,7 +103,7 @@ function withExportedTarget(subject: Subject, id: string | undefined, input: Con
   const targets = ["server", "store", "island", "context", "inline", "config"];
   if (targets.some((one) => typed.has(one))) return input;
   const variables = Object.entries(variablesOf(subject));
-  const given = variables.flatMap(([flag, name]): [string, unknown][] => {
+  const provided = variables.flatMap(([flag, name]): [string, unknown][] => {
     const value = env[name];
     if (!value || typed.has(flag)) return [];
     if (flag === "store") return Object.entries({ store: value, inline: true });
@@ -111,7 +111,7 @@ function withExportedTarget(subject: Subject, id: string | undefined, input: Con
   });
   return {
     ...input,
-    flags: { ...input.flags, ...Object.fromEntries(given) },
-    typed: new Set([...typed, ...given.map(([flag]) => flag)]),
+    flags: { ...input.flags, ...Object.fromEntries(provided) },
+    typed: new Set([...typed, ...provided.map(([flag]) => flag)]),
   };
 }

@@ -25,8 +25,8 @@ export async function inlineKeys(
   config: LoadedConfig,
 ): Promise<InlineKeys> {
   const { store, bundle: ofContext } = config.context?.settings ?? {};
-  const given = firstGiven(flags.bundle, store === undefined ? undefined : ofContext);
-  const file = given === undefined ? undefined : path.resolve(expandHome(given, env));
+  const provided = firstGiven(flags.bundle, store === undefined ? undefined : ofContext);
+  const file = provided === undefined ? undefined : path.resolve(expandHome(provided, env));
   const bundle = file !== undefined && (await isServerBundle(file)) ? file : undefined;
   const disabled = flags["disable-storage-encryption"];
   const encryption = commandEncryption({ bundle, disabled, env, config });

@@ -69,8 +69,8 @@ export const targetFlags = ["server", "island", "context", "store", "inline"] as
 export function islandInput(input: ConnectInput, island: NamedIsland): ConnectInput {
   const { name, flag, hasBundle } = island;
   const replaced: readonly string[] = hasBundle ? [...targetFlags, "bundle"] : targetFlags;
-  const flags = Object.entries(input.flags).filter(([given]) => !replaced.includes(given));
-  const typed = [...input.typed].filter((given) => !replaced.includes(given));
+  const flags = Object.entries(input.flags).filter(([provided]) => !replaced.includes(provided));
+  const typed = [...input.typed].filter((provided) => !replaced.includes(provided));
   return {
     ...input,
     credentials: undefined,

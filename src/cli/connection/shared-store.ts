@@ -19,9 +19,9 @@ interface SharedStore {
 export function sharedStore(
   input: ConnectInput,
   config: LoadedConfig,
-  given: { readonly mode: Mode; readonly client: string | undefined },
+  provided: { readonly mode: Mode; readonly client: string | undefined },
 ): SharedStore {
-  const { mode, client } = given;
+  const { mode, client } = provided;
   // A server bundle only supplies the storage key here, and is never presented to a server.
   const asClient = { ...input, flags: { ...input.flags, bundle: client } };
   const options: SharedStore["options"] = {

@@ -49,8 +49,8 @@ export function lifetimeSeconds(text: string | undefined, what: string): number 
  * Unix milliseconds of an ISO 8601 date. Without a zone it is local time, which is said on stderr.
  * @throws UsageError for other forms, where day and month may be either way round
  */
-function parseDate(given: string, what: string): number {
-  const text = given.trim();
+function parseDate(provided: string, what: string): number {
+  const text = provided.trim();
   const [, day, time = "00:00", seconds = "", zone] = dateForm.exec(text) ?? [];
   const wallMs = Date.parse(`${day}T${time}${seconds}Z`);
   const [, sign, hours = "0", minutes = "0"] = /([+-])(\d\d):?(\d\d)?/.exec(zone ?? "") ?? [];

@@ -12,13 +12,13 @@ const aliasesMax = 10_000;
 
 /** Parses a state or a config file. @throws UsageError */
 export async function parseYaml(
-  given: string,
+  provided: string,
   name: string,
   { intAsBigInt = false } = {},
 ): Promise<{ yaml: typeof import("yaml"); document: Document.Parsed }> {
   const yaml = await import("yaml");
   // The parser takes a lone CR for text, so that a first comment would swallow the whole file.
-  const text = given.replace(/\r(?!\n)/g, "\n");
+  const text = provided.replace(/\r(?!\n)/g, "\n");
   const document = yaml.parseDocument(text, { intAsBigInt });
   const problem = document.errors[0];
   // No-break spaces, as pasted from a web page, look like indentation but become part of a name or

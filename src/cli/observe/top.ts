@@ -264,9 +264,9 @@ function table<Row>(columns: readonly Column<Row>[], rows: readonly Row[], room:
   // Shrink only text columns, from the right: a truncated number would mislead.
   for (let at = columns.length - 1; at >= 0; at -= 1) {
     const { right, widthMin = right ? Infinity : textWidthMin } = columns[at] ?? {};
-    const given = Math.max(0, Math.min(over, (widths[at] ?? 0) - widthMin));
-    widths[at] = (widths[at] ?? 0) - given;
-    over -= given;
+    const provided = Math.max(0, Math.min(over, (widths[at] ?? 0) - widthMin));
+    widths[at] = (widths[at] ?? 0) - provided;
+    over -= provided;
   }
   const spare = Math.max(...columns.map((column) => column.spare ?? 0));
   if (over > 0 && spare > 0) {

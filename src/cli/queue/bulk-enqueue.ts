@@ -147,12 +147,12 @@ function lineFields(text: string): Fields {
   return value;
 }
 
-function payloadOf(payload: unknown, given: unknown): Uint8Array {
-  if (given !== undefined) {
+function payloadOf(payload: unknown, provided: unknown): Uint8Array {
+  if (provided !== undefined) {
     if (payload !== undefined) {
       throw new UsageError("payload and payload_base64 exclude each other");
     }
-    const base64 = textOf(given, "payload_base64");
+    const base64 = textOf(provided, "payload_base64");
     if (!/^[A-Za-z0-9+/]*={0,2}$/.test(base64)) {
       throw new UsageError("payload_base64 is not base64");
     }

@@ -127,15 +127,15 @@ export function deliveryInput(
   env: Env,
   argument?: string,
 ): AckRequest {
-  const given = (flag: keyof typeof flags, variable: string): string | undefined =>
+  const provided = (flag: keyof typeof flags, variable: string): string | undefined =>
     firstGiven(flags[flag], env[`LOCKD_QUEUE_${variable}`]);
   const required = (flag: keyof typeof flags, variable: string): string => {
-    const value = given(flag, variable);
+    const value = provided(flag, variable);
     if (value !== undefined) return value;
     const first = 'take a message first with eval "$(lockd dequeue QUEUE)"';
     throw new UsageError(`--${flag} is required (or set LOCKD_QUEUE_${variable}): ${first}`);
   };
-  const stateLeaseId = given("state-lease", "STATE_LEASE");
+  const stateLeaseId = provided("state-lease", "STATE_LEASE");
   const token = (flag: "fencing-token" | "state-fencing-token", variable: string): number =>
     parseWhole(required(flag, variable), `--${flag}`, 1);
   return {
@@ -145,11 +145,11 @@ export function deliveryInput(
     leaseId: required("lease", "LEASE"),
     metaEtag: required("meta-etag", "META_ETAG"),
     fencingToken: token("fencing-token", "FENCING_TOKEN"),
-    txnId: given("txn-id", "TXN_ID"),
+    txnId: provided("txn-id", "TXN_ID"),
     stateLeaseId,
     stateFencingToken:
       stateLeaseId === undefined ? undefined : token("state-fencing-token", "STATE_FENCING_TOKEN"),
-    stateEtag: stateLeaseId === undefined ? undefined : given("state-etag", "STATE_ETAG"),
+    stateEtag: stateLeaseId === undefined ? undefined : provided("state-etag", "STATE_ETAG"),
   };
 }
 

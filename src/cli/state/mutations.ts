@@ -39,16 +39,16 @@ export async function readMutations(
 
 /** Each word may hold several expressions. @throws LqlSyntaxError, UsageError */
 export function mutationWords(words: readonly string[], files: "refuse" | "allow"): MutationInput {
-  const given = words.filter((word) => word.trim() !== "");
-  if (given.length === 0) {
+  const provided = words.filter((word) => word.trim() !== "");
+  if (provided.length === 0) {
     throw new UsageError("no mutation given; write for example '/count++'");
   }
-  const [first = ""] = given;
+  const [first = ""] = provided;
   if (keyLike.test(first)) {
     const hint = "a key is named with -k, the file of lockd edit with -f";
     throw new UsageError(`"${first}" is not a mutation such as '/count++'; ${hint}`);
   }
-  const inputs = given.map((word) => mutationInput(word, files));
+  const inputs = provided.map((word) => mutationInput(word, files));
   return {
     expressions: inputs.flatMap(({ expressions }) => expressions),
     mutations: inputs.flatMap(({ mutations }) => mutations),

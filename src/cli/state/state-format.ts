@@ -41,11 +41,11 @@ export async function formatState(
  * @throws UsageError with the position of a syntax error
  */
 export async function compactInput(
-  given: Uint8Array,
+  provided: Uint8Array,
   type: "json" | "yaml",
   name: string,
 ): Promise<Uint8Array> {
-  const text = fileText(given, name);
+  const text = fileText(provided, name);
   if (text.trim() === "") throw emptyInput(name);
   if (type === "yaml") return Buffer.from(await yamlToJson(text, name));
   const { compactJson, JsonSyntaxError } = await import("../../lql/json/compact.ts");

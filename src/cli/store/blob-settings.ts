@@ -11,18 +11,18 @@ import { readers, readSettings, type SettingName, type SettingValues } from "../
 /** The vendors' own variables are left to the adapters, which get `env`. @throws UsageError */
 export function blobSettingsOf(settings: SettingValues, env: NodeJS.ProcessEnv): BlobSettings {
   const { text } = readers(settings);
-  const given = (name: SettingName): string | undefined => text(name) || undefined;
+  const provided = (name: SettingName): string | undefined => text(name) || undefined;
   const size = (name: SettingName): number => parseSize(text(name), name);
   size("s3-max-part-size");
   return {
     env,
     s3Sse: encryptionByS3(text("s3-sse")),
-    s3KmsKeyId: given("s3-kms-key-id"),
-    awsRegion: given("aws-region"),
-    awsKmsKeyId: given("aws-kms-key-id"),
-    azureKey: given("azure-key"),
-    azureEndpoint: given("azure-endpoint"),
-    azureSasToken: given("azure-sas-token"),
+    s3KmsKeyId: provided("s3-kms-key-id"),
+    awsRegion: provided("aws-region"),
+    awsKmsKeyId: provided("aws-kms-key-id"),
+    azureKey: provided("azure-key"),
+    azureEndpoint: provided("azure-endpoint"),
+    azureSasToken: provided("azure-sas-token"),
     azureSasTokenFile: tokenFileOf(settings, env),
     bufferBytesMax: size("s3-encrypt-buffer-budget"),
     retry: retryOf(settings),

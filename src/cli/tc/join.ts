@@ -29,13 +29,13 @@ export interface Announcement {
 
 /** @throws UsageError */
 export async function announcement(
-  given: ConnectInput,
+  provided: ConnectInput,
   flags: Given<typeof announceFlags>,
 ): Promise<Announcement> {
-  const text = flags.self ?? (await loadServerPaths(given.flags, given.env)).self();
+  const text = flags.self ?? (await loadServerPaths(provided.flags, provided.env)).self();
   if (text === undefined) throw new UsageError("--self is required: the URL of the joining server");
   const self = endpointInput(text, "--self");
-  const input = await serverInput(given, flags);
+  const input = await serverInput(provided, flags);
   if (input.flags["disable-mtls"] === true && input.flags.server !== self) {
     throw new UsageError("joining another server needs mutual TLS; leave out --disable-mtls");
   }

@@ -23,11 +23,11 @@ export default class TcTrustRemove extends BaseCommand {
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(TcTrustRemove);
     const { removeByFile, removeByFingerprint } = await import("../../../security/change-trust.ts");
-    const given = flags.fingerprint ?? flags.file;
-    if (given === undefined) throw new UsageError("--fingerprint or --file is required");
+    const provided = flags.fingerprint ?? flags.file;
+    if (provided === undefined) throw new UsageError("--fingerprint or --file is required");
     const directory = (await loadServerPaths(flags, process.env)).trustDirectory(flags["trust-dir"]);
     const remove = flags.file === undefined ? removeByFingerprint : removeByFile;
-    const removed = await remove(directory, given);
+    const removed = await remove(directory, provided);
     const lines = removed.map((file) => `removed ${plainText(file)}\n`);
     await writeResult(flags, { removed }, lines.join(""));
     note("note: a running server reads the trust directory again on SIGHUP");
