@@ -88,7 +88,7 @@ export const globalFlags = inGlobalGroup({
   }),
   retries: Flags.string({
     env: "LOCKD_CLIENT_RETRIES",
-    description: "retries when a server is away or fails; default 5",
+    description: "retries when a server is down or fails; default 5",
   }),
   "endpoint-shuffle": Flags.boolean({
     env: "LOCKD_CLIENT_ENDPOINT_SHUFFLE",
@@ -101,11 +101,11 @@ export const globalFlags = inGlobalGroup({
   }),
   verbose: Flags.boolean({
     char: "v",
-    description: "say which store or server is used, and why",
+    description: "show which store or server is used, and why",
   }),
   "log-level": Flags.string({
     env: "LOCKD_CLIENT_LOG_LEVEL",
-    description: "debug is like --verbose, warn tells of retries; default none",
+    description: "debug is like --verbose, warn logs retries; default none",
     parse: async (text) => text && parseLogLevel(text),
     hidden: true,
   }),

@@ -18,11 +18,12 @@ import { saveBackup } from "../client/admin/backup-files.ts";
 export default class Backup extends BaseCommand {
   static override summary = "Copy a store into one file while it is used";
   static override description =
-    "The copy shows one moment: no half of a transaction, nothing acknowledged is missing. It is " +
-    "read back and checked, and the file is there whole or not at all. A server that owns the " +
-    "store makes it; others go on working. The backup of an encrypted store is encrypted with " +
-    "the same storage key. A store that does not exist is an error. An empty backup gets a " +
-    "warning, and so do transactions over islands that a restore would split.";
+    "The copy is a consistent snapshot: it has every acknowledged write and no partial " +
+    "transaction. It is read back and verified, and the file appears only when complete. If a " +
+    "server owns the store, that server makes the copy while it keeps serving. The backup of an " +
+    "encrypted store is encrypted with the same storage key. A store that does not exist is an " +
+    "error. An empty backup gets a warning, and so do distributed transactions that a restore " +
+    "would split.";
   static override examples = [
     "lockd backup /backups/lockd.backup",
     "lockd backup orders.backup -n orders -s http://lockd:9341",

@@ -12,19 +12,19 @@ export default class Bench extends BaseCommand {
     "clients as --clients, and in the same run a baseline: raw synced writes in the store's " +
     "directory or bucket, or a bare HTTP server on this machine. Works in a namespace of its own " +
     "and removes its states and messages, also after Ctrl-C; one bench at a time. It is a load, " +
-    "and a cloud bills each request: for a server on another machine say --yes.";
+    "and a cloud bills each request: a server on another machine needs --yes.";
   static override examples = [
     "lockd bench",
     "lockd bench -s http://127.0.0.1:9341 --clients 64 --seconds 5",
     "lockd bench --store disk:///var/lib/lockd --only lease --only update --json",
   ];
   static override flags = {
-    seconds: Flags.string({ default: "2", description: "time of each measure, at most 60" }),
+    seconds: Flags.string({ default: "2", description: "time of each measurement, at most 60" }),
     clients: Flags.string({ default: "8", description: "concurrent clients, at most 256" }),
     only: Flags.string({
       multiple: true,
       options: [...measureNames],
-      description: "only this measure; repeatable",
+      description: "only this measurement; repeatable",
     }),
     namespace: Flags.string({
       char: "n",

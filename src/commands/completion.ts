@@ -7,7 +7,8 @@ export default class Completion extends BaseCommand {
   static override summary = "Print the shell script that completes commands, flags and names";
   static override description =
     "Names of keys, queues, namespaces, transactions, attachments and contexts come from the " +
-    "server or store that the command would use; what does not answer in 150 ms is left out.\n" +
+    "server or store that the command would use; they are left out if that takes more than 150 " +
+    "ms.\n" +
     "bash and zsh: put the eval line into ~/.bashrc or ~/.zshrc (after compinit).";
   static override examples = [
     'eval "$(lockd completion bash)"',

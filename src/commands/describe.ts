@@ -10,7 +10,7 @@ export default class Describe extends BaseCommand {
   static override summary = "Show what is known of a key, without a lease";
   static override description =
     "Needs no lease, waits for nobody and changes nothing. Exit code 3: there is no such key. " +
-    "lockd status tells more, for people.";
+    "lockd status shows more, in readable form.";
   static override examples = ["lockd describe orders", "lockd describe -k a -o text"];
   static override args = keyArgs;
   static override flags = {

@@ -11,8 +11,8 @@ export default class Doctor extends BaseCommand {
   static override description =
     "Versions, config file, permissions, bundles (expiry within 30 days, rights, revocation), " +
     "the store (with verify store, encryption and its keys, file system, space, speed of a " +
-    "synced write, socket; of a shared log also who owns it and whether that server answers) or " +
-    "the servers that commands would use (answer, version, clock, owner or standby and how far " +
+    "synced write, socket; of a shared log also who owns it and whether that server responds) or " +
+    "the servers that commands would use (latency, version, clock, owner or standby and how far " +
     "behind), open files, leftovers of killed workers, the clock. Changes nothing: its probes " +
     "are removed again. Exit code 1 when something fails; with --strict also for warnings.";
   static override examples = [

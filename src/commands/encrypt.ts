@@ -20,7 +20,7 @@ export default class Encrypt extends BaseCommand {
     "LOCKD_BUNDLE, the config file, or <config-dir>/server.pem) and erases what is left of old " +
     "data. Stop the store's server first; nobody can use the store during a conversion. It may " +
     "be interrupted and run again. In a bucket or a shared directory, old data can be erased " +
-    "only an hour later, by a second run. Whoever loses the key loses the store.";
+    "only an hour later, by a second run. Without the key, the store cannot be read.";
   static override examples = [
     "lockd encrypt --store disk:///var/lib/lockd --bundle /etc/lockd/server.pem",
     "lockd encrypt --config /etc/lockd/config.yaml --json",

@@ -8,13 +8,13 @@ import { printState, type StateType, stateTypes } from "../cli/state/state-forma
 export default class Get extends BaseCommand {
   static override summary = "Read the state of a key";
   static override description =
-    "With the key's lease at hand: what its holder sees, staged changes included. Otherwise " +
-    "what was committed last. An empty state prints null; with --require it is exit code 3.";
+    "With the key's lease: what its holder sees, staged changes included. Otherwise what was " +
+    "committed last. An empty state prints null; with --require it is exit code 3.";
   static override examples = ["lockd get orders", "lockd get -o state.yaml"];
   static override args = keyArgs;
   static override flags = {
     ...leaseFlags,
-    public: Flags.boolean({ description: "the committed state, even with a lease at hand" }),
+    public: Flags.boolean({ description: "the committed state, even with a lease" }),
     output: Flags.string({ char: "o", description: "file to write, - for stdout", default: "-" }),
     type: Flags.string({
       options: [...stateTypes],

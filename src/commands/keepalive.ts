@@ -11,7 +11,7 @@ import { isoTime } from "../platform/text.ts";
 import { parseTimeLimit, parseTtlSeconds } from "../platform/values.ts";
 
 export default class KeepAlive extends BaseCommand {
-  static override summary = "Move the end of a lease";
+  static override summary = "Renew a lease";
   static override description =
     "The lease then ends --ttl from now. Exit code 6: the lease is lost; stop what it guarded.";
   static override examples = ["lockd keepalive --ttl 1m", "lockd keepalive --ttl 30s --every 10s"];

@@ -18,11 +18,11 @@ import { plainText } from "../platform/text.ts";
 export default class Restore extends BaseCommand {
   static override summary = "Fill an empty store from a backup";
   static override description =
-    "Leases are over, transactions that were not committed are rolled back, and fencing tokens " +
-    "go on far above all that were handed out since. Nobody can use the store before it is " +
-    "whole; a restore that was interrupted can be run again. An encrypted backup needs the " +
-    "server bundle or ca.pem with its storage key, and makes an encrypted store. " +
-    "Transactions that other islands may still commit are named in a warning.";
+    "All leases end, uncommitted transactions are rolled back, and fencing tokens continue far " +
+    "above any that were issued since the backup. Nobody can use the store until the restore is " +
+    "complete; a restore that was interrupted can be run again. An encrypted backup needs the " +
+    "server bundle or ca.pem with its storage key, and makes an encrypted store. Transactions " +
+    "that other islands may still commit are named in a warning.";
   static override examples = [
     "lockd restore lockd.backup --store disk:///var/lib/lockd",
     "lockd restore lockd.backup -s http://lockd:9341",

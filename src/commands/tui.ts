@@ -8,7 +8,7 @@ export default class Tui extends BaseCommand {
   static override summary = "See what is stuck, and watch keys, queues and transactions";
   static override description =
     "Reads only, unless --write is given; press ? for the keys. Several servers stand side by " +
-    "side with --each or --all-islands. --once prints one frame and needs no terminal.";
+    "side with --each or --all-islands. --once prints one screen and needs no terminal.";
   static override examples = [
     "lockd tui",
     "lockd tui -s http://a:9341,http://b:9341 --each",
@@ -18,7 +18,7 @@ export default class Tui extends BaseCommand {
     ...dashboardFlags,
     each: Flags.boolean({ description: "watch every endpoint of --server by itself" }),
     "all-islands": Flags.boolean({ description: "watch every island of the config file" }),
-    once: Flags.boolean({ description: "print one frame and end; needs no terminal" }),
+    once: Flags.boolean({ description: "print one screen and exit; needs no terminal" }),
     output: Flags.string({
       char: "o",
       options: ["text", "json"],

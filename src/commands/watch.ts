@@ -14,9 +14,9 @@ import { waitAs, waitFlags } from "../cli/wait-flags.ts";
 export default class Watch extends BaseCommand {
   static override summary = "Show what happens: leases, commits, queues, transactions";
   static override description =
-    "One line an event, one JSON object a line with --json. Connects again by itself. With a key " +
-    "or --prefix no commit is lost, whatever breaks; versions in between may be left out. -q " +
-    "tells in JSON whether a queue has a message, and --messages what happens to each.";
+    "One line an event, one JSON object a line with --json. Reconnects by itself. With a key or " +
+    "--prefix no commit is lost, whatever breaks; versions in between may be left out. -q shows " +
+    "in JSON whether a queue has a message, and --messages what happens to each.";
   static override hiddenAliases = ["queue:watch", "q:watch"];
   static override examples = [
     "lockd watch orders",

@@ -69,7 +69,7 @@ async function readConfig(
     return await loadConfig(flags.config, env);
   } catch (error) {
     findings.push(
-      failed("config", reasonOf(error), "mend it, or make a new one: lockd config gen"),
+      failed("config", reasonOf(error), "fix it, or make a new one: lockd config gen"),
     );
     return undefined;
   }

@@ -44,7 +44,7 @@ async function contentFindings(target: CheckedStore, checkServer: CheckServer): 
     ({ name }) => opens || !/^(Crypto|StoredTransactions)/.test(name),
   );
   const state =
-    log.frame === 0 ? "is empty; the first command founds it" : `is at frame ${log.frame}`;
+    log.frame === 0 ? "is empty; the first command creates it" : `is at frame ${log.frame}`;
   return [
     okFinding("store", `the shared log ${report.store} ${state}`),
     ...(hint === undefined ? [] : [okFinding("store", `note: ${hint}`)]),

@@ -22,7 +22,7 @@ export const enqueueFlags = {
   }),
   delay: Flags.string({ description: "deliver it later: a duration such as 30d, or a date" }),
   visibility: Flags.string({ description: "visibility timeout, unless the consumer sets one" }),
-  ttl: Flags.string({ description: "how long it is kept, or a date; default for ever" }),
+  ttl: Flags.string({ description: "time until it expires, or a date; default for ever" }),
   "max-attempts": Flags.string({ description: "failures until it is a dead letter; default 5" }),
   "max-deliveries": Flags.string({
     description: "the same for deliveries; 0: no limit; default 100",

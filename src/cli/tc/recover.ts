@@ -38,7 +38,7 @@ export function recoverQuestion({ status, names }: ClusterView): string {
   const lost = status.islands.filter(({ reachable }) => !reachable);
   const who = lost.map(({ backendHash }) => names.label(backendHash)).join(", ");
   return plainText(
-    `This founds the voters anew${who === "" ? "" : `, and gives up ${who}`}. What only the lost ` +
+    `This bootstraps new voters${who === "" ? "" : `, and gives up ${who}`}. What only the lost ` +
       "voters knew is lost, and they must never be served again as they are. Go on?",
   );
 }

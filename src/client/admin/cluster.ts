@@ -133,7 +133,7 @@ export async function joinCluster(own: Lockd, other: Lockd, options: JoinOptions
     if (hasJoined && (isMutual || isLate)) return { status, island };
     if (!isLate) throw notYet;
     const why = await whyNotJoined(status, ours, options);
-    throw failure("tc_not_joined", `${self} is announced, but has not come over: ${why}`);
+    throw failure("tc_not_joined", `${self} is announced, but has not joined: ${why}`);
   };
   const policy: RetryPolicy = (error) => (error === notYet ? retryAfter(pollMs) : giveUp(error));
   return await retry(poll, { clock, signal, policy });

@@ -11,8 +11,8 @@ import {
 export default class AttachmentsGet extends BaseCommand {
   static override summary = "Download an attachment";
   static override description =
-    "Streams it to a file or stdout and checks its length and SHA-256. A file is there whole or " +
-    "not at all; a broken download is exit code 8.";
+    "Streams it to a file or stdout and checks its length and SHA-256. A file appears only when " +
+    "complete; a broken download is exit code 8.";
   static override examples = [
     "lockd attachments get orders --name report.pdf -o report.pdf",
     "lockd attachments get --name rows.csv | head",

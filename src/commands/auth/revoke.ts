@@ -7,7 +7,7 @@ import { asLines } from "../../cli/output/plain-text.ts";
 import { plainText } from "../../platform/text.ts";
 
 export default class AuthRevoke extends BaseCommand {
-  static override summary = "Shut certificates out, by their serials";
+  static override summary = "Revoke certificates by their serials";
   static override description =
     "Adds the serials to the denylist in the server bundle, and in every server*.pem beside it. " +
     "A running server applies it on SIGHUP, and closes those clients' connections. Servers " +

@@ -4,19 +4,19 @@ import { Flags, keyFlags } from "../../cli/flags.ts";
 import { firstGiven } from "../../platform/values.ts";
 
 export default class CheckServer extends CheckCommand {
-  static override summary = "Probe for monitoring: does lockd answer, and how fast";
+  static override summary = "Probe for monitoring: does lockd respond, and how fast";
   static override description =
     "One line with performance data; exit code 0 OK, 1 WARNING, 2 CRITICAL, 3 UNKNOWN. Metrics: " +
-    "latency (milliseconds), held, waiters. What does not answer within --timeout (5s) is " +
-    "CRITICAL, a server that shuts down a WARNING. --write takes and gives back a lease of the " +
-    "key lockd-check/HOSTNAME, so that a full or read-only store is found too.";
+    "latency (milliseconds), held, waiters. No response within --timeout (5s) is CRITICAL, a " +
+    "draining server a WARNING. --write acquires and releases the key lockd-check/HOSTNAME, so " +
+    "that a full or read-only store is found too.";
   static override examples = [
     "lockd check server -s http://127.0.0.1:9341 --warning 100 --critical 1000",
     "lockd check server --write --warning waiters=100 --json",
   ];
   static override flags = {
     namespace: keyFlags.namespace,
-    write: Flags.boolean({ description: "take and give back a lease" }),
+    write: Flags.boolean({ description: "acquire and release a lease" }),
     ...thresholdFlags,
   };
   protected override readonly unreachable: CheckStatus = "CRITICAL";

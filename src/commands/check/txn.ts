@@ -5,7 +5,7 @@ export default class CheckTxn extends CheckCommand {
   static override description =
     "One line with performance data; exit code 0 OK, 1 WARNING, 2 CRITICAL, 3 UNKNOWN. Metrics: " +
     "in-doubt (pending beyond its deadline, or decided and not applied everywhere), pending, " +
-    "pending-age (seconds, of the oldest). Unless said otherwise any in doubt is a WARNING; a " +
+    "pending-age (seconds, of the oldest). By default any transaction in doubt is a WARNING; a " +
     "damaged one is always CRITICAL.";
   static override examples = [
     "lockd check txn",

@@ -9,7 +9,7 @@ export default class ContextList extends BaseCommand {
   static override summary = "List the contexts; * marks the one in effect";
   static override description =
     "A context is a named set of connection settings: a server, an island or a store, a " +
-    "namespace, limits. They are kept in <config-dir>/contexts.json, readable by you only.";
+    "namespace, limits. They are stored in <config-dir>/contexts.json, readable by you only.";
   static override hiddenAliases = ["context:ls"];
   static override examples = ["lockd context list", "lockd context list --json"];
 

@@ -5,9 +5,9 @@ import { writeResult } from "../../cli/output/output.ts";
 import { asLines } from "../../cli/output/plain-text.ts";
 
 export default class ContextRemove extends BaseCommand {
-  static override summary = "Forget a context";
+  static override summary = "Remove a context";
   static override description =
-    "Only its settings are forgotten; what is kept at the server or in the store stays.";
+    "Removes only the saved settings, and no data on the server or in the store.";
   static override hiddenAliases = ["context:rm"];
   static override examples = [
     "lockd context remove production",

@@ -9,8 +9,8 @@ import { asLines } from "../../cli/output/plain-text.ts";
 export default class ContextUse extends BaseCommand {
   static override summary = "Choose the context that commands use from now on";
   static override description =
-    "Flags, LOCKD_CLIENT_* variables, --context and LOCKD_CONTEXT go before it; the config file " +
-    "comes after it. --none: no context any more.";
+    "Flags, LOCKD_CLIENT_* variables, --context and LOCKD_CONTEXT override it, and it overrides " +
+    "the config file. --none: use no context.";
   static override usage = "context use NAME | context use --none";
   static override examples = ["lockd context use production", "lockd context use --none"];
   static override args = { name: optionalArg("name of the context") };

@@ -11,7 +11,7 @@ export default class IndexRebuild extends BaseCommand {
   static override summary = "Rebuild the index of a namespace";
   static override description =
     "Works on the store itself (--store, LOCKD_STORE or the config file), not through a server. " +
-    "Queries use the old index until the new one is complete; safe to break off and to repeat.";
+    "Queries use the old index until the new one is complete; safe to interrupt and to repeat.";
   static override examples = [
     "lockd index rebuild -n orders --store disk:///var/lib/lockd",
     "lockd index rebuild --all",

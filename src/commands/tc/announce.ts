@@ -3,10 +3,10 @@ import { writeEndpoints } from "../../cli/tc/cluster-output.ts";
 import { announceFlags, announcement } from "../../cli/tc/join.ts";
 
 export default class TcAnnounce extends BaseCommand {
-  static override summary = "Tell a server of another one, and print the members";
+  static override summary = "Announce a server to another one, and print the members";
   static override description =
-    "The first step of lockd tc join, without its checks and its wait. The server bundle says " +
-    "who is announced.";
+    "The first step of lockd tc join, without its checks and its wait. The server bundle " +
+    "identifies the announced server.";
   static override examples = [
     "lockd tc announce --self https://us.example:9341 --endpoint https://eu.example:9341",
     "lockd tc announce --island eu --server-bundle us.pem --json",

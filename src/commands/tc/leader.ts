@@ -10,7 +10,7 @@ import { explainUnavailable } from "../../client/admin/cluster.ts";
 import { isoTime } from "../../platform/text.ts";
 
 export default class TcLeader extends BaseCommand {
-  static override summary = "Show which server coordinates transactions over islands";
+  static override summary = "Show which server coordinates distributed transactions";
   static override description =
     "Prints its id, endpoint and term, and when its lease ends unless it is renewed. Needs a TC " +
     "client bundle. Exit code 8: there is no leader at the moment.";

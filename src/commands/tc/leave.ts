@@ -8,7 +8,7 @@ import { explainUnavailable, statusOf } from "../../client/admin/cluster.ts";
 import { plainText } from "../../platform/text.ts";
 
 export default class TcLeave extends BaseCommand {
-  static override summary = "Take a server out of the members";
+  static override summary = "Remove a server from the members of its cluster";
   static override description =
     "Send it to the server that leaves, with that server's own bundle. It no longer leads or " +
     "elects, and stays out until lockd tc join or a restart. Its island and the voters stay as " +

@@ -10,10 +10,10 @@ import { plainText } from "../../platform/text.ts";
 export default class TcList extends ClusterCommand {
   static override summary = "Show members, leader, islands and voters, and what needs attention";
   static override description =
-    "As one server has last seen them. A voter takes part in deciding transactions over " +
-    "islands; a member only follows. LAG counts the votes and outcomes that are yet to be sent " +
-    "there. Old transactions that an island holds undecided keep all from forgetting outcomes. " +
-    "Islands go by their names in the config file or the contexts.";
+    "Shows one server's latest view. A voter takes part in deciding distributed transactions; a " +
+    "member only applies their outcomes. LAG counts the votes and outcomes that are yet to be " +
+    "sent there. While an island has old undecided transactions, no voter can delete outcomes. " +
+    "Islands are shown by their names from the config file or the contexts.";
   static override hiddenAliases = ["tc:ls"];
   static override examples = [
     "lockd tc list --endpoint https://eu.example:9341",

@@ -11,12 +11,13 @@ import { choicesInput, chooseOutcomes, doubtLine, recoverQuestion } from "../../
 const ids = (description: string) => Flags.string({ description, multiple: true, helpValue: "ID" });
 
 export default class TcRecover extends LeaderCommand {
-  static override summary = "Found the voters anew, when a majority of them is lost for good";
+  static override summary = "Bootstrap new voters after a majority is lost for good";
   static override description =
-    "The last resort: islands that do not answer are given up, so never use it while they are " +
-    "only cut off. What a store that is left has accepted holds. For each transaction of which " +
-    "none knows, a terminal is asked, unless a flag answers. Exit code 4, with nothing changed: " +
-    "a majority still answers, or the transactions that are printed need an outcome.";
+    "The last resort: islands that do not respond are removed, so never use it during a mere " +
+    "network partition. Outcomes that a surviving store has accepted still hold. For each " +
+    "transaction that no survivor knows, you are prompted unless a flag chooses its outcome. " +
+    "Exit code 4, with nothing changed: a majority still responds, or the printed transactions " +
+    "need an outcome.";
   static override examples = [
     "lockd tc recover --island eu",
     "lockd tc recover --yes --commit d3kq0ls2v1g0005fn5g0 --rest rollback",

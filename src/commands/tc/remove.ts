@@ -5,17 +5,17 @@ import { writeConfig } from "../../cli/tc/cluster-output.ts";
 import { plainText } from "../../platform/text.ts";
 
 export default class TcRemove extends LeaderCommand {
-  static override summary = "Give up an island that will not come back";
+  static override summary = "Remove an island that will not come back";
   static override description =
-    "The others stop keeping outcomes for it, so what it holds undecided may stay so. Stop its " +
-    "servers first; if lockd tc vote has named it, name the voters without it. Takes a majority " +
-    "of the voters. Also removes an external resource manager. Any server may be asked.";
+    "The others stop retaining outcomes for it, so its transactions may remain in doubt. Stop " +
+    "its servers first; if lockd tc vote has named it, name the voters without it. Needs a " +
+    "majority of the voters. Also removes an external resource manager. Any server may be asked.";
   static override examples = [
     "lockd tc remove ap --island eu",
     "lockd tc remove 3f9c0a1b --yes --endpoint https://eu.example:9341",
   ];
   static override args = {
-    member: requiredArg("the island: name, context, endpoint, or backend hash or its beginning"),
+    member: requiredArg("the island: name, context, endpoint, or backend hash or a prefix of it"),
   };
   static override flags = { yes: yesFlag, ...leaderFlags };
 
@@ -25,7 +25,7 @@ export default class TcRemove extends LeaderCommand {
     const view = await this.view(flags, { withRegistry: true });
     const backendHash = await view.names.hashOf(args.member, this.input);
     const label = plainText(view.names.label(backendHash));
-    await confirm(`Give up ${label} for good? It will be told no more outcomes.`, flags.yes);
+    await confirm(`Give up ${label} for good? It will learn no more outcomes.`, flags.yes);
     const call = this.interruptibleCall();
     const { config } = await atLeader(view, { waitMs, ...call }, ({ islands }) =>
       islands.remove({ backendHash }, call),

@@ -8,10 +8,10 @@ export default class TcVote extends LeaderCommand {
   static override summary = "Name the voters: an odd number of islands and witnesses";
   static override usage = "tc vote MEMBER... [FLAGS]";
   static override description =
-    "A majority of them decides every transaction over islands. An island is given by name, " +
-    "context, endpoint, or backend hash or its beginning. A witness is a store without a server, " +
-    "given by its URL; every server must reach it with its own credentials. From then on no " +
-    "voter is added by itself. Any server of the cluster may be asked.";
+    "A majority of them decides every distributed transaction. An island is given by name, " +
+    "context, endpoint, or backend hash or a prefix of it. A witness is a store without a " +
+    "server, given by its URL; every server must reach it with its own credentials. From then on " +
+    "no voter is added automatically. Any server of the cluster may be asked.";
   static override examples = [
     "lockd tc vote eu us aws://my-bucket/witness --island eu",
     "lockd tc vote 3f9c0a1b 77d2e4f0 https://ap.example:9341 --endpoint https://eu.example:9341",

@@ -7,7 +7,7 @@ import { firstGiven } from "../../../platform/values.ts";
 export default class NamespaceSetQuery extends BaseCommand {
   static override summary = "Choose how a namespace is searched";
   static override description =
-    "What is not named stays as it is. Holds on every node within 250 ms.";
+    "Settings that are not named are unchanged. Takes effect on every server within 250 ms.";
   static override hiddenAliases = ["ns:set:query"];
   static override examples = [
     "lockd namespace set query -n orders --preferred index --fallback scan",
