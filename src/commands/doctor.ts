@@ -27,7 +27,7 @@ export default class Doctor extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(Doctor);
-    const { diagnose } = await import("../cli/doctor/examine.ts");
+    const { diagnose } = await import("../cli/doctor/diagnose.ts");
     const limits = { timeout: flags.timeout ?? timeoutDefault, retries: flags.retries ?? "-1" };
     const input = { ...this.input, flags: { ...flags, ...limits } };
     const diagnosis = await diagnose(input, this.context.version);

@@ -21,7 +21,7 @@ import {
   parseRange,
   type Range,
   type Thresholds,
-} from "./judge.ts";
+} from "./verdict.ts";
 
 /** A probe must finish before the monitoring system times it out (usually after 10 s). */
 const timeoutDefault = "5s";

@@ -1,4 +1,4 @@
-import { inFlag, inspectBundles, kindArgs } from "../../cli/auth/examine-bundles.ts";
+import { inFlag, inspectBundles, kindArgs } from "../../cli/auth/inspect-bundles.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { outputIn } from "../../cli/flags.ts";
 import type { BundleFamily } from "../../security/bundle-file.ts";

@@ -1,5 +1,5 @@
 import { CheckCommand, type Probe, thresholdFlags } from "../../cli/check/check-command.ts";
-import type { CheckStatus } from "../../cli/check/judge.ts";
+import type { CheckStatus } from "../../cli/check/verdict.ts";
 import { Flags, keyFlags } from "../../cli/flags.ts";
 import { firstGiven } from "../../platform/values.ts";
 

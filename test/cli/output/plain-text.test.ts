@@ -1,7 +1,7 @@
 /** Untrusted text, such as a key's owner, cannot control the terminal or add lines. */
 import { expect, test } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
-import { checkLine } from "../../../src/cli/check/judge.ts";
+import { checkLine } from "../../../src/cli/check/verdict.ts";
 import { statusText } from "../../../src/cli/lease/lease-output.ts";
 import { failureReport } from "../../../src/cli/output/failure-report.ts";
 import { asLines, columns } from "../../../src/cli/output/plain-text.ts";

@@ -1,7 +1,7 @@
 /** Limits of a benchmark, and its load generator. */
 import { expect, test } from "vitest";
-import { benchOptionsOf, isOnThisMachine, requireYesForRemote } from "../../../src/cli/bench.ts";
-import { loadOf, runLoad } from "../../../src/client/admin/bench.ts";
+import { benchOptionsOf, isOnThisMachine, requireYesForRemote } from "../../src/cli/bench.ts";
+import { loadOf, runLoad } from "../../src/client/admin/bench.ts";
 
 test.each([
   ["unix:///run/lockd.sock", true],

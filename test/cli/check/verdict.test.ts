@@ -8,7 +8,7 @@ import {
   isAlert,
   judge,
   parseRange,
-} from "../../../src/cli/check/judge.ts";
+} from "../../../src/cli/check/verdict.ts";
 
 test.each([
   ["10", [-1, 10.1], [0, 10]],
