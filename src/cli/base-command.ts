@@ -7,7 +7,7 @@ import { type Connection, connect } from "./connection/connect.ts";
 import { useContextNamespace } from "./connection/contexts.ts";
 import type { ConnectInput } from "./connection/mode.ts";
 import { globalFlags } from "./flags.ts";
-import { parseFailure, normalizeArgv } from "./grammar.ts";
+import { normalizeArgv, parseFailure } from "./grammar.ts";
 import {
   failEvaluation,
   failEvaluationOnSignals,
@@ -149,7 +149,11 @@ export abstract class BaseCommand {
       refuseBytes(startsProgram ? ownWords(this.argv) : this.argv);
       const { baseFlags, flags, args } = this.constructor as typeof BaseCommand;
       const hasSettings = "listen-proto" in flags;
-      this.argv = normalizeArgv(this.argv, { flags: { ...baseFlags, ...flags }, args, hasSettings });
+      this.argv = normalizeArgv(this.argv, {
+        flags: { ...baseFlags, ...flags },
+        args,
+        hasSettings,
+      });
       isForShell = isEvaluated(this.context.id, this.argv);
       if (isForShell) failEvaluationOnSignals();
       useContextNamespace(this.argv, process.env);
@@ -202,7 +206,13 @@ export abstract class BaseCommand {
     if (!own.includes("--json")) warnOfEmpty(own, defined);
     const { id } = this.context;
     const retryMode = retryModeOf(id, typed);
-    this.input = { flags, typed, env: process.env, isLongRunning: longRunningCommands.has(id), retryMode };
+    this.input = {
+      flags,
+      typed,
+      env: process.env,
+      isLongRunning: longRunningCommands.has(id),
+      retryMode,
+    };
     return { ...parsed, flags } as unknown as Interfaces.ParserOutput<F, B, A> & { argv: string[] };
   }
 

@@ -2,12 +2,12 @@
 import { isIPv4 } from "node:net";
 import { UsageError } from "../api/usage-error.ts";
 import {
+  type Baseline,
   type BenchOptions,
   type Load,
   type Measure,
   measureNames,
   runBench,
-  type Baseline,
 } from "../client/admin/bench.ts";
 import { parseWhole } from "../platform/values.ts";
 import type { LogOptions } from "../storage/lasting-store.ts";

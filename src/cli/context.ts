@@ -103,7 +103,9 @@ const variables = [
 /** Warns when variables of this shell, such as those `acquire` exports, override the context. */
 export function noteContextOverrides(context: string, env: NodeJS.ProcessEnv): void {
   const provided = (name: string): string | undefined => firstGiven(env[name]);
-  const set = variables.filter((name) => provided(name) !== undefined && provided(name) !== context);
+  const set = variables.filter(
+    (name) => provided(name) !== undefined && provided(name) !== context,
+  );
   if (set.length === 0) return;
   const goes = set.length === 1 ? "is set in this shell and goes" : "are set in this shell and go";
   note(`${set.join(", ")} ${goes} before the context; unset ${set.join(" ")} to use it`);

@@ -52,7 +52,9 @@ const freeText: ReadonlySet<string> = new Set(["data", "reason"]);
 export function normalizeArgv(words: readonly string[], grammar: Grammar): string[] {
   const own = ownWords(words);
   const tokens = withLists(tokensOf(own, grammar.flags), grammar);
-  const provided = tokens.filter(({ name }) => name === undefined).map(({ value }) => String(value));
+  const provided = tokens
+    .filter(({ name }) => name === undefined)
+    .map(({ value }) => String(value));
   // With `enqueue -q jobs ""` the first argument is the payload.
   const isFlagged = (name: string) => name === "queue" && tokens.some((one) => one.name === name);
   const all = [...provided, ...words.slice(own.length + 1)];

@@ -1,5 +1,11 @@
 import { BaseCommand } from "../cli/base-command.ts";
-import { benchJson, benchmark, benchOptionsOf, benchText, requireYesForRemote } from "../cli/bench.ts";
+import {
+  benchJson,
+  benchmark,
+  benchOptionsOf,
+  benchText,
+  requireYesForRemote,
+} from "../cli/bench.ts";
 import { clientConfig, selectMode } from "../cli/connection/mode.ts";
 import { Flags } from "../cli/flags.ts";
 import { writeResult } from "../cli/output/output.ts";

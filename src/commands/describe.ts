@@ -4,7 +4,7 @@ import { keyCalls } from "../api/operations/keys.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { allIslandsFlag, keyArgs, keyFlags, outputIn } from "../cli/flags.ts";
 import { keyInput } from "../cli/lease/lease-input.ts";
-import { formOf, fieldLines, writeResult } from "../cli/output/output.ts";
+import { fieldLines, formOf, writeResult } from "../cli/output/output.ts";
 
 export default class Describe extends BaseCommand {
   static override summary = "Show what is known of a key, without a lease";

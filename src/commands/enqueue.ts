@@ -6,12 +6,12 @@ import { noteLongVisibility } from "../cli/lease/lease-notes.ts";
 import { writeResult } from "../cli/output/output.ts";
 import {
   bulkFlags,
+  enqueueArgsOf,
   enqueueFlags,
   enqueueJson,
   enqueueOptionsOf,
   enqueueText,
   payloadInput,
-  enqueueArgsOf,
 } from "../cli/queue/enqueue-input.ts";
 import { namedQueue, namedQueueFlags } from "../cli/queue/queue-input.ts";
 import { noteIsland, ownTxnId } from "../cli/run/own-transaction.ts";

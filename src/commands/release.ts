@@ -5,8 +5,8 @@ import { releaseLines } from "../cli/lease/lease-output.ts";
 import {
   changesLostError,
   leaseToForce,
-  releaseLease,
   previewRelease,
+  releaseLease,
   releasePreviewText,
 } from "../cli/lease/release.ts";
 import { formOf, writeOut, writeResult } from "../cli/output/output.ts";

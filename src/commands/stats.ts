@@ -3,7 +3,7 @@ import { queueCalls } from "../api/operations/queues.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { withQueueTarget } from "../cli/connection/hand-off.ts";
 import { allIslandsFlag, outputIn } from "../cli/flags.ts";
-import { formOf, fieldLines, writeResult } from "../cli/output/output.ts";
+import { fieldLines, formOf, writeResult } from "../cli/output/output.ts";
 import { queueArgs, queueFlags, queueInput } from "../cli/queue/queue-input.ts";
 
 export default class Stats extends BaseCommand {

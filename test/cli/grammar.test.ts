@@ -78,7 +78,7 @@ describe("every command", () => {
     }
   });
 
-  test("refuses an empty key, queue, place or file", () => {
+  test("refuses an empty key, queue, target or file", () => {
     const names = ["key", "queue", "server", "store", "context", "island", "file"];
     for (const grammar of all) {
       for (const name of names.filter((one) => one in grammar.flags)) {

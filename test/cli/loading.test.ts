@@ -135,7 +135,7 @@ test.each([
   expect(made).toEqual(parts);
 });
 
-test("one frame without a terminal loads neither Ink nor React", () => {
+test("tui --once loads neither Ink nor React", () => {
   const files = loadedBy(["tui", "--once"]);
   expect(files.some((file) => file.includes("src/tui/once"))).toBe(true);
   expect(among(files, [screen])).toEqual([]);

@@ -39,7 +39,7 @@ test.each([
   ["2030-10-27 02:30", "comes twice in Europe/Berlin"],
 ])("%s is refused", (text, why) => expect(() => msUntil(text, "--delay", nowMs)).toThrow(why));
 
-test("a date that is over is no delay, and no lifetime", () => {
+test("a past date gives no delay, and is refused as a lifetime", () => {
   expect(delaySeconds("2020-01-01T00:00Z", "--delay")).toBe(0);
   expect(() => lifetimeSeconds("2020-01-01T00:00Z", "--ttl")).toThrow("in the past");
 });

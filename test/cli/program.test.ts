@@ -19,15 +19,15 @@ test("the built outline matches the manifest", () => {
 });
 
 test("without a build the manifest is used, and a broken outline is an error", () => {
-  const place = mkdtempSync(path.join(tmpdir(), "lockd-program-"));
+  const folder = mkdtempSync(path.join(tmpdir(), "lockd-program-"));
   try {
-    copyFileSync(path.join(root, "oclif.manifest.json"), path.join(place, "oclif.manifest.json"));
-    expect(readProgram(place)).toEqual({ ...readProgram(root), root: place });
-    mkdirSync(path.join(place, "dist"));
-    writeFileSync(path.join(place, outlineFile), "{");
-    expect(() => readProgram(place)).toThrow(SyntaxError);
+    copyFileSync(path.join(root, "oclif.manifest.json"), path.join(folder, "oclif.manifest.json"));
+    expect(readProgram(folder)).toEqual({ ...readProgram(root), root: folder });
+    mkdirSync(path.join(folder, "dist"));
+    writeFileSync(path.join(folder, outlineFile), "{");
+    expect(() => readProgram(folder)).toThrow(SyntaxError);
   } finally {
-    rmSync(place, { recursive: true, force: true });
+    rmSync(folder, { recursive: true, force: true });
   }
 });
 

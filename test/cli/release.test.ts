@@ -9,8 +9,8 @@ test("without a token in the status, the lease id says whether it is held", asyn
   const { engine } = testEngine();
   const lease = addressOf(await engine.acquire({ key: "k", owner: "w" }));
   const lockd = new ProbedLockd(engine);
-  lockd.status = async (asked) => ({
-    ...(await engine.status(asked)),
+  lockd.status = async (request) => ({
+    ...(await engine.status(request)),
     fencingToken: 0,
     txnId: undefined,
   });

@@ -48,7 +48,7 @@ test.each([
   expect(normalSerial(text)).toBe(serial);
 });
 
-test("usages are told apart", async () => {
+test("usages are distinguished", async () => {
   const { certificate } = await ca.client();
   expect(mayBeUsedFor(certificate, "clientAuth")).toBe(true);
   expect(mayBeUsedFor(certificate, "serverAuth")).toBe(false);

@@ -8,14 +8,21 @@ import { loadConfig } from "../connection/config-file.ts";
 import { readSettings, type SettingName, type SettingValues } from "../serve/settings.ts";
 
 /** The path that a flag names, else `name` in the config directory. @throws UsageError */
-export function placeOf(provided: string | undefined, name: string, env: NodeJS.ProcessEnv): string {
+export function placeOf(
+  provided: string | undefined,
+  name: string,
+  env: NodeJS.ProcessEnv,
+): string {
   if (provided === undefined) return path.join(configDirectory(env), name);
   if (provided.trim() === "") throw new UsageError(`the path in place of ${name} is empty`);
   return path.resolve(expandHome(provided.trim(), env));
 }
 
 /** The paths that a server would use if it were started here without flags. @throws UsageError */
-export async function loadServerPaths(flags: { config?: string | undefined }, env: NodeJS.ProcessEnv) {
+export async function loadServerPaths(
+  flags: { config?: string | undefined },
+  env: NodeJS.ProcessEnv,
+) {
   const config = await loadConfig(flags.config, env);
   return placesIn(readSettings({ flags: {}, env, config }), env);
 }
@@ -31,7 +38,8 @@ export function placesIn(settings: SettingValues, env: NodeJS.ProcessEnv) {
   };
   return {
     bundle: (provided?: string) => placeOf(provided ?? set("bundle"), "server.pem", env),
-    trustDirectory: (provided?: string) => placeOf(provided ?? set("tc-trust-dir"), "tc-trust.d", env),
+    trustDirectory: (provided?: string) =>
+      placeOf(provided ?? set("tc-trust-dir"), "tc-trust.d", env),
     self: () => settings.self.text.trim() || undefined,
     denylist: () => set("denylist-path"),
   };

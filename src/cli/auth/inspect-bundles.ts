@@ -23,7 +23,7 @@ import {
 import { Flags, optionalArg } from "../flags.ts";
 import { type FormFlags, note, writeResult } from "../output/output.ts";
 import { asLines, columns, paragraphs } from "../output/plain-text.ts";
-import { placeOf, type ServerPaths, loadServerPaths } from "./bundle-places.ts";
+import { loadServerPaths, placeOf, type ServerPaths } from "./bundle-places.ts";
 
 export const kindArgs = { kind: optionalArg("default: all", { options: [...bundleFamilies] }) };
 

@@ -111,7 +111,8 @@ export function lostRightNotes(flags: ClaimFlags): string[] {
   return [...claimsFrom(provided)].flatMap(([name, perm]) => {
     // A weaker entry beside `ALL=rw` is meant as an exception.
     const opposite = { r: "w", w: "r", rw: undefined }[perm];
-    if (!provided.some((one) => [name, wildcard].includes(one[0]) && one[1] === opposite)) return [];
+    if (!provided.some((one) => [name, wildcard].includes(one[0]) && one[1] === opposite))
+      return [];
     const lost = `it cannot ${perm === "r" ? "write" : "read"} in ${name}`;
     return [`${lost}, where only ${name}=${perm} counts; to allow both, give -n ${name}=rw`];
   });

@@ -11,13 +11,13 @@ import { parseFailure } from "../grammar.ts";
 import { failureReport } from "../output/failure-report.ts";
 import { jsonText, writeOut } from "../output/output.ts";
 import {
-  type ProbeResult,
   type CheckResult,
   type CheckStatus,
   checkExit,
   checkJson,
   checkLine,
   judge,
+  type ProbeResult,
   parseRange,
   type Range,
   type Thresholds,

@@ -12,7 +12,7 @@ import { listedQueues } from "../../client/queue/bulk-calls.ts";
 import { spanText } from "../../platform/text.ts";
 import { heldForMs } from "../lease/lease-output.ts";
 import { counted } from "../queue/queue-output.ts";
-import type { ProbeResult, CheckFinding, Metric } from "./verdict.ts";
+import type { CheckFinding, Metric, ProbeResult } from "./verdict.ts";
 
 const metric = (name: string, value: number, unit: Metric["unit"] = "") => ({ name, value, unit });
 

@@ -89,7 +89,8 @@ export function completionAt(
   if (found === undefined || command === undefined) {
     // No complete command yet: offer a flag's value, a global flag or the next command word.
     const { waiting, ...typed } = readTyped(leading, globals);
-    if (waiting !== undefined) return completeValue(waiting, current, "", { ...typed, command: "" });
+    if (waiting !== undefined)
+      return completeValue(waiting, current, "", { ...typed, command: "" });
     if (current.startsWith("-")) return completeFlag(globals, new Map(), current);
     return matching(nextWords(spelled, outline), current);
   }

@@ -173,8 +173,8 @@ export function isTcBundle({ uris }: Credentials): boolean {
  * `directory`. A bundle of another CA would be meant for another island.
  */
 export function tcBundleFor(client: Credentials, directory?: string): Credentials | undefined {
-  for (const place of [path.dirname(client.source), ...(directory ? [directory] : [])]) {
-    const found = (orUndefined(() => bundleFilesIn(place, "tc-client")) ?? [])
+  for (const folder of [path.dirname(client.source), ...(directory ? [directory] : [])]) {
+    const found = (orUndefined(() => bundleFilesIn(folder, "tc-client")) ?? [])
       .flatMap((file) => orUndefined(() => readCredentials(file)) ?? [])
       .filter((one) => isTcBundle(one) && one.tls.ca.some((ca) => client.tls.ca.includes(ca)));
     if (found.length === 1) return found[0];

@@ -42,7 +42,10 @@ function forOperator(input: ConnectInput): ConnectInput {
 }
 
 /** Also trusts the CAs of the other islands, as a server on this machine does. */
-async function withTrustDirectory(input: ConnectInput, flags: ClusterServerFlags): Promise<ConnectInput> {
+async function withTrustDirectory(
+  input: ConnectInput,
+  flags: ClusterServerFlags,
+): Promise<ConnectInput> {
   const paths = await loadServerPaths(input.flags, input.env);
   const present = (found: Credentials) => {
     const files = readTrustDirectory(paths.trustDirectory(flags["trust-dir"]));
@@ -58,7 +61,10 @@ async function withTrustDirectory(input: ConnectInput, flags: ClusterServerFlags
  * Where a `tc` command connects: `--endpoint`, else as other commands do, else to the server that
  * the settings of this machine describe. @throws UsageError
  */
-export async function clusterInput(provided: ConnectInput, flags: ClusterServerFlags): Promise<ConnectInput> {
+export async function clusterInput(
+  provided: ConnectInput,
+  flags: ClusterServerFlags,
+): Promise<ConnectInput> {
   const input = forOperator(await withTrustDirectory(provided, flags));
   const texts = (flags.endpoint ?? []).flatMap((text) => text.split(","));
   const endpoints = texts.map((text) => endpointInput(text, "--endpoint"));
@@ -74,7 +80,10 @@ export async function clusterInput(provided: ConnectInput, flags: ClusterServerF
 }
 
 /** As {@link clusterInput}, but presents the server bundle of this machine. */
-export async function serverInput(provided: ConnectInput, flags: ClusterServerFlags): Promise<ConnectInput> {
+export async function serverInput(
+  provided: ConnectInput,
+  flags: ClusterServerFlags,
+): Promise<ConnectInput> {
   if (provided.typed.has("bundle")) {
     throw new UsageError("this command speaks for a server; name its bundle with --server-bundle");
   }
@@ -93,7 +102,9 @@ export async function connectPeer(
   own: Connection,
   endpoint: string,
 ): Promise<Connection> {
-  const input = forOperator(provided.present === undefined ? await withTrustDirectory(provided, {}) : provided);
+  const input = forOperator(
+    provided.present === undefined ? await withTrustDirectory(provided, {}) : provided,
+  );
   const island = islandAt(await islandsByName(input), endpoint);
   if (island !== undefined) {
     const named = await connect(islandInput(input, island));

@@ -18,10 +18,10 @@ import {
   type Mode,
   maxTtlSecondsOf,
   ownStoreUrl,
-  type TargetKind,
   selectMode,
+  type TargetKind,
 } from "./mode.ts";
-import { transportOptions, openServer, retriesOf, routeTo, timeLimits } from "./server-options.ts";
+import { openServer, retriesOf, routeTo, timeLimits, transportOptions } from "./server-options.ts";
 
 export interface Connection {
   readonly lockd: Lockd;
@@ -139,7 +139,10 @@ async function openInline(
     clientValue(config, "island"),
   );
   const inlineMarker = hasServer === undefined ? {} : { [inlineVariable]: "1" };
-  const variables = variablesToExport({ ...keys.variables, ...shared?.variables, ...inlineMarker }, input.env);
+  const variables = variablesToExport(
+    { ...keys.variables, ...shared?.variables, ...inlineMarker },
+    input.env,
+  );
   const mayFailOver = shared !== undefined;
   return { lockd, mode: { ...mode, variables }, mayFailOver, worksInline: () => inline };
 }
@@ -183,7 +186,11 @@ function islands(config: LoadedConfig): readonly ConnectionTarget[] {
   return allIslandNames(config).map((name) => ["island", name]);
 }
 
-function endpoints(input: ConnectInput, config: LoadedConfig, each: boolean): readonly ConnectionTarget[] {
+function endpoints(
+  input: ConnectInput,
+  config: LoadedConfig,
+  each: boolean,
+): readonly ConnectionTarget[] {
   const mode = selectMode(input, config);
   if (mode.kind === "inline") return [["store", mode.storeUrl]];
   const parts = each ? listItems([mode.endpoints]) : [mode.endpoints];

@@ -175,7 +175,8 @@ export function activeContext(
     [env.LOCKD_CONTEXT?.trim(), "LOCKD_CONTEXT"],
     [file.current, "current context"],
   ] as const;
-  const [name, source] = choices.find(([provided]) => provided !== undefined && provided !== "") ?? [];
+  const [name, source] =
+    choices.find(([provided]) => provided !== undefined && provided !== "") ?? [];
   if (name === undefined || source === undefined) return undefined;
   return { name, source, typed: source === "--context", settings: knownContext(file, name) };
 }

@@ -34,7 +34,9 @@ export function variablesToExport(provided: Variables, env: Env): Variables {
   // Make the config directory absolute, so that its bundles are still found after a `cd`.
   const { LOCKD_CONFIG_DIR: directory = "" } = env;
   const isRelative = /^[^~]/.test(directory) && !path.isAbsolute(directory);
-  const variables = isRelative ? { ...provided, LOCKD_CONFIG_DIR: path.resolve(directory) } : provided;
+  const variables = isRelative
+    ? { ...provided, LOCKD_CONFIG_DIR: path.resolve(directory) }
+    : provided;
   const added = Object.keys(variables).filter((name) => firstGiven(env[name]) === undefined);
   if (added.length === 0) return variables;
   return { ...variables, [addedVariable]: [...addedNames(env), ...added].join(",") };
@@ -97,7 +99,11 @@ export function atTxnPlace(input: ConnectInput, txnId: string | undefined): Conn
   return withExportedTarget("BEGUN", txnId, input);
 }
 
-function withExportedTarget(subject: Subject, id: string | undefined, input: ConnectInput): ConnectInput {
+function withExportedTarget(
+  subject: Subject,
+  id: string | undefined,
+  input: ConnectInput,
+): ConnectInput {
   const { env, typed } = input;
   if (id === undefined || id !== env[targetIdVariable(subject)]) return input;
   const targets = ["server", "store", "island", "context", "inline", "config"];

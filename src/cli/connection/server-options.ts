@@ -56,7 +56,8 @@ function isMtlsDisabled(
   const { flags, typed, env } = input;
   const { island } = mode;
   const isOfOtherServer =
-    overridesExportedServer(input, config, mode) && addedNames(env).includes("LOCKD_CLIENT_DISABLE_MTLS");
+    overridesExportedServer(input, config, mode) &&
+    addedNames(env).includes("LOCKD_CLIENT_DISABLE_MTLS");
   if (typed.has("disable-mtls")) return flags["disable-mtls"] === true;
   if (flags["disable-mtls"] === true && !isOfOtherServer) return true;
   // An explicit `false` in the environment wins over the file.
@@ -86,7 +87,11 @@ export function timeLimits(flags: ConnectFlags, config: LoadedConfig) {
  * tenth to the time of a short command, so callers say whether they want one.
  * @throws UsageError
  */
-export function transportOptions({ env }: ConnectInput, config: LoadedConfig, wantsWebSocket: boolean) {
+export function transportOptions(
+  { env }: ConnectInput,
+  config: LoadedConfig,
+  wantsWebSocket: boolean,
+) {
   const setting = firstGiven(env.LOCKD_CLIENT_WIRE, clientValue(config, "wire")) ?? "auto";
   if (setting !== "auto" && setting !== "never") {
     const what = "LOCKD_CLIENT_WIRE or client.wire";
@@ -130,7 +135,8 @@ export function retriesOf({ flags }: ConnectInput, config: LoadedConfig): number
 export function retryOptions(input: ConnectInput, config: LoadedConfig): HttpLockdOptions {
   const failureRetries = retriesOf(input, config);
   const isAsked = failureRetries !== undefined;
-  const retriesAll = input.retryMode === "always" || (input.retryMode === "if-configured" && isAsked);
+  const retriesAll =
+    input.retryMode === "always" || (input.retryMode === "if-configured" && isAsked);
   let pausedMs = 0;
   const onRetry = (error: unknown, retry: number, pauseMs: number): void => {
     const reason = plainText(withoutSecrets(reasonOf(error)));

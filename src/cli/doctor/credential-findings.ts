@@ -111,7 +111,11 @@ function denylistFindings(paths: ServerPaths): Finding[] {
   return [warnFinding("denylist", text, "write one serial a line, in hex; # begins a comment")];
 }
 
-function bundleFindings(file: string, admission: Admission | undefined, setup: CredentialSetup): Finding[] {
+function bundleFindings(
+  file: string,
+  admission: Admission | undefined,
+  setup: CredentialSetup,
+): Finding[] {
   const { nowMs, directory } = setup;
   const family = familyOf(file);
   const own = bundleProblems(file, family, { nowMs });

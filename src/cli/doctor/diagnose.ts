@@ -4,8 +4,8 @@ import { existsSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { reasonOf, UsageError } from "../../api/usage-error.ts";
 import {
-  homeStoreWarning,
   expandStoreUrl,
+  homeStoreWarning,
   knownConfigDirectory,
 } from "../../platform/home-directory.ts";
 import { shellWord } from "../../platform/text.ts";
@@ -68,9 +68,7 @@ async function readConfig(
   try {
     return await loadConfig(flags.config, env);
   } catch (error) {
-    findings.push(
-      failed("config", reasonOf(error), "fix it, or make a new one: lockd config gen"),
-    );
+    findings.push(failed("config", reasonOf(error), "fix it, or make a new one: lockd config gen"));
     return undefined;
   }
 }
@@ -154,7 +152,9 @@ async function ownerFindings(storeUrl: string, version: string): Promise<Finding
   if (found === undefined) return [];
   if (found.via === undefined) {
     const text = `${found.socketPath} is too long for a socket, so commands find no server there`;
-    return [warnFinding("socket", text, "name the store by a shorter path, such as a symbolic link")];
+    return [
+      warnFinding("socket", text, "name the store by a shorter path, such as a symbolic link"),
+    ];
   }
   const { socketPath, listens } = found;
   if (!listens) {

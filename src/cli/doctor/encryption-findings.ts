@@ -45,7 +45,9 @@ export async function encryptionFindings(
   const lacksKeys = search !== undefined && !search.keys;
   // Client machines of a shared log that a server owns are not meant to have the key.
   if (lacksKeys && shared.isServed === true) {
-    return [okFinding(missingKeyName, `${label} is encrypted; calls through its server need no key here`)];
+    return [
+      okFinding(missingKeyName, `${label} is encrypted; calls through its server need no key here`),
+    ];
   }
   if (lacksKeys && (await storeSocket(url))?.listens) {
     const text = `${label} is served, but not checked without its key: ${search.report}`;

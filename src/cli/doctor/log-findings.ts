@@ -18,7 +18,10 @@ import {
 /** Gives the findings about the server at an endpoint. */
 type CheckServer = (endpoint: string) => Promise<Finding[]>;
 
-export async function logFindings(target: CheckedStore, checkServer: CheckServer): Promise<Finding[]> {
+export async function logFindings(
+  target: CheckedStore,
+  checkServer: CheckServer,
+): Promise<Finding[]> {
   const url = (await import("../../storage/store-url.ts")).parseStoreUrl(target.store);
   if (url.kind !== "disk") return contentFindings(target, checkServer);
   if (statOf(url.directory) === undefined) return [await missingDirectoryFinding(url.directory)];
@@ -59,7 +62,10 @@ async function contentFindings(target: CheckedStore, checkServer: CheckServer): 
  * Checks the log's owner. One reachable endpoint is enough, because a server also publishes
  * endpoints that only its own machine can reach.
  */
-export async function ownerFindings({ owner }: LogFacts, checkServer: CheckServer): Promise<Finding[]> {
+export async function ownerFindings(
+  { owner }: LogFacts,
+  checkServer: CheckServer,
+): Promise<Finding[]> {
   const name = "owner";
   if (owner === undefined) return [okFinding(name, "no server; commands write the log themselves")];
   const { node, endpoints, alive } = owner;
@@ -73,7 +79,8 @@ export async function ownerFindings({ owner }: LogFacts, checkServer: CheckServe
   }
   const results = await Promise.all(endpoints.map(checkServer));
   const reached = results.find(([first]) => first?.level !== "fail");
-  if (reached !== undefined) return [okFinding(name, `${node}; commands go through it`), ...reached];
+  if (reached !== undefined)
+    return [okFinding(name, `${node}; commands go through it`), ...reached];
   const refusal = results.flat().find(isRefusalFinding);
   if (refusal !== undefined)
     return [okFinding(name, `${node}; commands have to go through it`), refusal];

@@ -43,7 +43,9 @@ export function openFilesFinding(limits: string | undefined): Finding[] {
     return [okFinding("open files", `${soft} at most`)];
   }
   const text = `only ${soft} at most: a server needs one for each connection`;
-  return [warnFinding("open files", text, "ulimit -n 65536, or LimitNOFILE=65536 in the systemd unit")];
+  return [
+    warnFinding("open files", text, "ulimit -n 65536, or LimitNOFILE=65536 in the systemd unit"),
+  ];
 }
 
 export function readLimits(): string | undefined {
@@ -63,7 +65,11 @@ export function leftoverFinding(): Finding {
 export const nodeVersionMin = "22.19.0";
 
 export async function versionFindings(version: string): Promise<Finding[]> {
-  return [okFinding("lockd", `version ${version}`), nodeFinding(process.versions.node), await sqlite()];
+  return [
+    okFinding("lockd", `version ${version}`),
+    nodeFinding(process.versions.node),
+    await sqlite(),
+  ];
 }
 
 export function nodeFinding(version: string): Finding {

@@ -75,5 +75,7 @@ export async function permissionFindings(directory: string, found: Stats): Promi
     findings.push(failed(what, text, `chmod ${isForGroup ? 660 : 600} ${shellWord(file)}`));
   }
   const shared = isForGroup ? `, shared by group ${found.gid}` : "";
-  return findings.length > 0 ? findings : [okFinding(what, `${directory}, ${modeText(found)}${shared}`)];
+  return findings.length > 0
+    ? findings
+    : [okFinding(what, `${directory}, ${modeText(found)}${shared}`)];
 }

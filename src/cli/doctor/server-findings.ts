@@ -83,7 +83,9 @@ export function islandFindings(label: string, status: IslandsStatus): Finding[] 
   );
   const works =
     status.selfEndpoint !== undefined && problems.every(({ level }) => level !== "fail");
-  return works ? [okFinding("islands", `${label}: ${islandsSummary(status)}`), ...problems] : problems;
+  return works
+    ? [okFinding("islands", `${label}: ${islandsSummary(status)}`), ...problems]
+    : problems;
 }
 
 /** Returns no findings for the owner of a local directory, which is the usual case. */

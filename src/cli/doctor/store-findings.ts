@@ -151,7 +151,9 @@ export function checkFindings(storeUrl: string, checks: readonly StoreCheck[]): 
     const isNew = error !== undefined && !error.startsWith("not tried, ");
     return isNew ? [failed(what, `${name}: ${error}`, fix)] : [];
   });
-  const passed = checks.every(({ ok }) => ok) ? [okFinding(what, `${checks.length} checks passed`)] : [];
+  const passed = checks.every(({ ok }) => ok)
+    ? [okFinding(what, `${checks.length} checks passed`)]
+    : [];
   return [...passed, ...problems];
 }
 

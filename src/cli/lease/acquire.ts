@@ -101,7 +101,11 @@ async function joinedId(flags: TxnFlags, env: NodeJS.ProcessEnv, lockd: Lockd) {
  * True if the lease joined, on an island, a transaction that the environment does not describe. It
  * may be local or distributed, so the shell's next commands must not declare it local.
  */
-export async function mayBeDistributed(lockd: Lockd, txn: Joining, call: LockdCall): Promise<boolean> {
+export async function mayBeDistributed(
+  lockd: Lockd,
+  txn: Joining,
+  call: LockdCall,
+): Promise<boolean> {
   if (txn.txnLocal !== undefined) return false;
   const status = await lockd.islands.status({}, call).catch((error: unknown) => {
     // Older servers do not have this call.

@@ -78,10 +78,17 @@ async function waitText(
   return `a slot of ${found[0]?.namespace}/${key}, held by ${holdersText(owners, slots)}`;
 }
 
-export function shortLeaseText(what: string, grantedSeconds: number, requestedSeconds: number): string {
-  const [granted, requested] = [grantedSeconds, requestedSeconds].map((one) => spanText(one * 1_000));
+export function shortLeaseText(
+  what: string,
+  grantedSeconds: number,
+  requestedSeconds: number,
+): string {
+  const [granted, requested] = [grantedSeconds, requestedSeconds].map((one) =>
+    spanText(one * 1_000),
+  );
   const advice = "set LOCKD_MAX_TTL, for the server if there is one";
-  return `the lease of ${what} lasts about ${granted}, not ${requested}; to raise the limit, ${advice}`;
+  const lasts = `the lease of ${what} lasts about ${granted}, not ${requested}`;
+  return `${lasts}; to raise the limit, ${advice}`;
 }
 
 const clock = { wallMs: () => Date.now(), monotonicMs: () => performance.now() };

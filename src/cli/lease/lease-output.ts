@@ -41,7 +41,7 @@ interface TxnKind {
   /** Set in a distributed transaction. */
   readonly clusterId?: string | undefined;
   /** It is unknown whether the transaction is local or distributed. */
-  readonly isKindUnknown: boolean;
+  readonly isEither: boolean;
   readonly mode: Mode;
   /** The island's name, if `mode` does not have it. */
   readonly name: string | undefined;
@@ -52,9 +52,9 @@ interface TxnKind {
  * that they stay usable.
  */
 export function kindLines(lease: AcquireResult, kind: TxnKind, env: NodeJS.ProcessEnv): string {
-  const { clusterId, isKindUnknown, mode, name } = kind;
+  const { clusterId, isEither, mode, name } = kind;
   if (clusterId === undefined) {
-    const either = isKindUnknown ? [exportLine(txnIslandsVariable, eitherKind)] : [];
+    const either = isEither ? [exportLine(txnIslandsVariable, eitherKind)] : [];
     return asLines([...islandNames(env).map(unsetLine), ...either]);
   }
   const entry = leaseEntry(lease, mode, name);

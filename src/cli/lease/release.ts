@@ -116,12 +116,16 @@ export async function leaseToForce(
 ) {
   // Ignore the shell's variables: they must not decide whose lease is ended.
   const provided = typedKey(flags, argument);
-  if (provided === undefined) throw new UsageError("--force needs the key: lockd release KEY --force");
+  if (provided === undefined)
+    throw new UsageError("--force needs the key: lockd release KEY --force");
   if ((flags.lease ?? flags["fencing-token"] ?? flags["txn-id"]) !== undefined) {
     throw new UsageError("--force ends whichever lease the key has; to end one, use --rollback");
   }
   if (flags.output === "env") throw new UsageError("--force has no variables to unset");
-  const status = await lockd.status({ key: provided, namespace: firstGiven(flags.namespace) }, call);
+  const status = await lockd.status(
+    { key: provided, namespace: firstGiven(flags.namespace) },
+    call,
+  );
   const name = plainText(`${status.namespace}/${status.key}`);
   if (!status.held) {
     note(`nobody holds ${name}`);

@@ -23,7 +23,9 @@ export async function addSamples(lockd: Lockd, namespace: string): Promise<void>
   await lockd.acquire({ ...options, key: "orders/1042", owner: "billing-2", ttlSeconds: 600 });
   await lockd.acquire({ ...options, key: "deploy", owner: "ci-runner-9" });
   // Waits until the key is released or the server ends.
-  lockd.acquire({ ...options, key: "deploy", owner: "anna@laptop", blockSeconds: 0 }).catch(() => {});
+  lockd
+    .acquire({ ...options, key: "deploy", owner: "anna@laptop", blockSeconds: 0 })
+    .catch(() => {});
 
   const mail = { namespace, queue: "mail", payloadContentType: "application/json" };
   await lockd.queues.enqueue(

@@ -64,8 +64,7 @@ export function fieldLines(value: object): string {
   const lines = Object.entries(value)
     .filter(([, field]) => field !== undefined)
     .map(
-      ([name, field]) =>
-        `${name}: ${typeof field === "object" ? JSON.stringify(field) : field}`,
+      ([name, field]) => `${name}: ${typeof field === "object" ? JSON.stringify(field) : field}`,
     );
   return asLines(lines);
 }

@@ -120,9 +120,16 @@ export async function changeLetters(queues: Queues, work: LetterWork): Promise<n
       progress.reach(count);
     }
   } catch (cause) {
-    const isOutcomeUnknown = call.signal.aborted || (cause instanceof LockdError && cause.outcomeUnknown);
+    const isOutcomeUnknown =
+      call.signal.aborted || (cause instanceof LockdError && cause.outcomeUnknown);
     if (count === 0 && !isOutcomeUnknown && !stop.aborted) throw cause;
-    throw new PartialFailure({ ...done, cause, count, isOutcomeUnknown, isResumable: chosen === undefined });
+    throw new PartialFailure({
+      ...done,
+      cause,
+      count,
+      isOutcomeUnknown,
+      isResumable: chosen === undefined,
+    });
   } finally {
     progress.stop();
   }

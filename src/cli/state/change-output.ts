@@ -4,7 +4,7 @@ import { failure } from "../../api/errors.ts";
 import type { CasConditions, LeaseAddress, UpdateResult } from "../../api/keys.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { exportLine } from "../output/eval-output.ts";
-import { type FormFlags, formOf, fieldLines, writeResult } from "../output/output.ts";
+import { type FormFlags, fieldLines, formOf, writeResult } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
 
 export interface Change {

@@ -25,7 +25,10 @@ type StoreTargetFlags = Parameters<typeof serverStore>[0] & {
 };
 
 /** The store that the server's settings name. @throws UsageError when no store is set */
-export async function serverStoreTarget(flags: StoreTargetFlags, env: NodeJS.ProcessEnv): Promise<StoreTarget> {
+export async function serverStoreTarget(
+  flags: StoreTargetFlags,
+  env: NodeJS.ProcessEnv,
+): Promise<StoreTarget> {
   const store = await serverStore(flags, env);
   const config = await loadConfig(flags.config, env);
   const { bundle, "disable-storage-encryption": disabled } = flags;

@@ -12,7 +12,11 @@ import {
 import { SystemClock } from "../../platform/clock.ts";
 import { plainText } from "../../platform/text.ts";
 import { BaseCommand } from "../base-command.ts";
-import { clusterInput, connectPeer, type ClusterServerFlags } from "../connection/cluster-servers.ts";
+import {
+  type ClusterServerFlags,
+  clusterInput,
+  connectPeer,
+} from "../connection/cluster-servers.ts";
 import type { Connection } from "../connection/connect.ts";
 import { IslandNames } from "../connection/island-names.ts";
 import { type ConnectInput, inputAt } from "../connection/mode.ts";
@@ -51,7 +55,10 @@ export interface ClusterView {
 }
 
 export abstract class ClusterCommand extends BaseCommand {
-  protected async view(flags: ClusterServerFlags, { withRegistry = false } = {}): Promise<ClusterView> {
+  protected async view(
+    flags: ClusterServerFlags,
+    { withRegistry = false } = {},
+  ): Promise<ClusterView> {
     const input = await clusterInput(this.input, flags);
     let connection = await this.connect(input);
     let status = await statusOf(connection.lockd);
@@ -65,7 +72,7 @@ export abstract class ClusterCommand extends BaseCommand {
     const { lockd, mode } = connection;
     const { backends = [] } = withRegistry ? await lockd.cluster.registry({}) : {};
     const queried = mode.kind === "server" ? mode.endpoints : undefined;
-    const names = await IslandNames.of(input, { status, queried, others: backends });
+    const names = await IslandNames.of(input, { status, asked: queried, others: backends });
     return { input, connection, status, names };
   }
 }

@@ -62,7 +62,15 @@ export function clusterText(status: IslandsStatus, names: IslandNames, nowMs: nu
   const islands = status.islands.map((island) => {
     const { backendHash: hash, endpoint = "-", role, lag } = island;
     const label = names.label(hash) + (hash === status.backendHash ? " (asked)" : "");
-    return [label, role, reachableText(island), String(lag), heldBack(island), shortHash(hash), endpoint];
+    return [
+      label,
+      role,
+      reachableText(island),
+      String(lag),
+      heldBack(island),
+      shortHash(hash),
+      endpoint,
+    ];
   });
   const witnesses = status.witnesses.map((one) => {
     return ["(witness)", one.role, reachableText(one), "-", "-", "-", one.store];

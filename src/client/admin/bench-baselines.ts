@@ -8,7 +8,7 @@ import path from "node:path";
 import { Worker } from "node:worker_threads";
 import type { LogOptions } from "../../storage/lasting-store.ts";
 import type { LogUrl } from "../../storage/store-url.ts";
-import { loadOf, runLoad, type Baseline } from "./bench.ts";
+import { type Baseline, loadOf, runLoad } from "./bench.ts";
 
 /** About the size of a lease record. */
 const recordBytes = 512;
@@ -123,7 +123,12 @@ async function bareHttpBaseline(options: EchoOptions): Promise<Baseline> {
   try {
     const [address] = (await once(echo, "message")) as [string | { port: number }];
     const target = typeof address === "string" ? { socketPath } : { port: address.port };
-    const result = await runLoad({ clients, ms, signal, once: () => roundTrip({ ...target, agent }) });
+    const result = await runLoad({
+      clients,
+      ms,
+      signal,
+      once: () => roundTrip({ ...target, agent }),
+    });
     return { name: "bare HTTP", load: result };
   } finally {
     agent.destroy();

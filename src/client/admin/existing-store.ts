@@ -29,6 +29,7 @@ export async function requireStore(store: string, log: LogOptions | undefined): 
 }
 
 function canSearch(directory: string): boolean {
-  const statDatabase = () => statSync(path.join(directory, "lockd.db"), { throwIfNoEntry: false }) ?? true;
+  const statDatabase = () =>
+    statSync(path.join(directory, "lockd.db"), { throwIfNoEntry: false }) ?? true;
   return orUndefined(statDatabase) !== undefined;
 }

@@ -1,5 +1,5 @@
 import path from "node:path";
-import { placeOf, loadServerPaths } from "../../cli/auth/bundle-places.ts";
+import { loadServerPaths, placeOf } from "../../cli/auth/bundle-places.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags, optionalArg, outputIn, serverBundleFlag } from "../../cli/flags.ts";
 import { note, writeResult } from "../../cli/output/output.ts";

@@ -1,4 +1,4 @@
-import { placeOf, loadServerPaths } from "../../cli/auth/bundle-places.ts";
+import { loadServerPaths, placeOf } from "../../cli/auth/bundle-places.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags, outputIn } from "../../cli/flags.ts";
 import { writeResult } from "../../cli/output/output.ts";

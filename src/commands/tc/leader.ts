@@ -4,7 +4,7 @@ import { writeFields } from "../../api/operations/fields.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { clusterInput } from "../../cli/connection/cluster-servers.ts";
 import { allIslandsFlag } from "../../cli/flags.ts";
-import { formOf, fieldLines, writeResult } from "../../cli/output/output.ts";
+import { fieldLines, formOf, writeResult } from "../../cli/output/output.ts";
 import { clusterFlags } from "../../cli/tc/cluster-command.ts";
 import { explainUnavailable } from "../../client/admin/cluster.ts";
 import { isoTime } from "../../platform/text.ts";

@@ -37,7 +37,11 @@ export default class VerifyStore extends BaseCommand {
     const config = await loadConfig(flags.config, env);
     const settings = readSettings({ flags: typedSettings(flags), env, config });
     const shared = target.log && { leaseMs: haPlan(settings).leaseMs };
-    const report = await verifyStoreAndTransactions({ ...target, ...shared, signal: this.interruptible() });
+    const report = await verifyStoreAndTransactions({
+      ...target,
+      ...shared,
+      signal: this.interruptible(),
+    });
     await writeResult(flags, report, verifyText(report));
     if (!report.passed) process.exitCode = 11;
   }

@@ -2,11 +2,11 @@
 import { expect, test } from "vitest";
 import { thresholdsOf } from "../../../src/cli/check/check-command.ts";
 import {
-  type ProbeResult,
   checkJson,
   checkLine,
   isAlert,
   judge,
+  type ProbeResult,
   parseRange,
 } from "../../../src/cli/check/verdict.ts";
 

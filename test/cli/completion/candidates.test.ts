@@ -45,12 +45,12 @@ const outline: Outline = {
   },
 };
 
-function plan(line: string) {
+function offered(line: string) {
   const words = line.split(" ");
-  const planned = completionAt(words.slice(0, -1), words.at(-1) ?? "", outline);
-  if (planned.kind === "words") return planned.candidates.map(({ word }) => word).join(" ");
-  if (planned.kind === "files") return "files";
-  return `${planned.source} ${planned.lead}${planned.prefix}`.trim();
+  const completion = completionAt(words.slice(0, -1), words.at(-1) ?? "", outline);
+  if (completion.kind === "words") return completion.candidates.map(({ word }) => word).join(" ");
+  if (completion.kind === "files") return "files";
+  return `${completion.source} ${completion.lead}${completion.prefix}`.trim();
 }
 
 test.each([
@@ -84,7 +84,7 @@ test.each([
   ["queue dlq show mail 01", "letter 01"],
   ["attachments get k --name re", "attachment re"],
   ["context use pro", "context pro"],
-])("lockd %s", (line, expected) => expect(plan(line)).toBe(expected));
+])("lockd %s", (line, expected) => expect(offered(line)).toBe(expected));
 
 const breaks = " \t\n\"'@><=;|&(:";
 

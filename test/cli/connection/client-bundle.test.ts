@@ -129,7 +129,7 @@ test("without mutual TLS no bundle is looked at", async () => {
   expect(proxied.mode.variables).toMatchObject({ LOCKD_CLIENT_DISABLE_MTLS: "1" });
 });
 
-test("the bundle is handed on by its absolute path; release takes back only ours", async () => {
+test("the bundle is exported by its absolute path; release unsets only our own", async () => {
   put({ "a$b.pem": user });
   const relative = path.relative(".", at("a$b.pem"));
   const ours = (await connected({ ...host, bundle: relative })).mode.variables ?? {};

@@ -5,10 +5,10 @@ import path from "node:path";
 import { afterAll, expect, onTestFinished, test } from "vitest";
 import { loadConfig } from "../../../src/cli/connection/config-file.ts";
 import {
-  homeStoreWarning,
   expandHome,
   expandStoreUrl,
   homeDirectory,
+  homeStoreWarning,
   passwdHome,
 } from "../../../src/platform/home-directory.ts";
 import { expandPath } from "../../../src/security/bundle-file.ts";
@@ -32,7 +32,7 @@ test("$HOME is expanded like ~, and other words are refused", () => {
   expect(() => expandHome("$STATE/x", env)).toThrow("no shell has expanded $STATE");
 });
 
-test("what is there already is not left for another place", () => {
+test("an existing store stays in use", () => {
   expect(path.resolve(expandHome(`~${top}`, { HOME: "/" }))).toBe(top);
   expect(expandPath(`~${top}`, { HOME: "/" })).toBe(top);
   expect(expandStoreUrl(`disk://~${top}?shared=0`, { HOME: "/" })).toBe(`disk:///${top}?shared=0`);

@@ -110,7 +110,7 @@ test.concurrent.for([`mutate ${lease} /n++`, `queue:dlq:redrive jobs ${id}`])(
   },
 );
 
-test("enqueue, extend, nack and ack end well when a proxy loses their first answer", async () => {
+test("enqueue, extend, nack and ack end well when a proxy loses their first response", async () => {
   const server = await startRealServer({});
   onTestFinished(() => server.stop());
   const proxy = await MockProxy.before(server.url);

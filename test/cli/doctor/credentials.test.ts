@@ -4,7 +4,10 @@ import { createServer } from "node:net";
 import { beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
 import { configFindings } from "../../../src/cli/doctor/config-findings.ts";
-import { credentialFindings, type CredentialSetup } from "../../../src/cli/doctor/credential-findings.ts";
+import {
+  type CredentialSetup,
+  credentialFindings,
+} from "../../../src/cli/doctor/credential-findings.ts";
 import { encryptionFindings } from "../../../src/cli/doctor/encryption-findings.ts";
 import { errorFinding } from "../../../src/cli/doctor/server-findings.ts";
 import { storeFindings } from "../../../src/cli/doctor/store-findings.ts";
@@ -31,7 +34,7 @@ function findings(values: Record<string, string> = {}, more: Partial<CredentialS
 }
 
 /** The findings that have a fix, each as one line. */
-function trouble(...given: Parameters<typeof findings>): string[] {
+function problems(...given: Parameters<typeof findings>): string[] {
   const found = findings(...given).filter(({ fix }) => fix !== undefined);
   return found.map(({ level, text, fix }) =>
     `${level} ${text} | ${fix}`.replaceAll(`${at("")}/`, ""),
@@ -49,7 +52,7 @@ test("good bundles get one line each, and an exported CA may be public", async (
 
 test("every certificate is warned of 30 days before it expires, and fails after", async () => {
   await issue("client", "--out", at("worker.pem"));
-  const inDays = (days: number) => trouble({}, { nowMs: Date.now() + days * dayMs });
+  const inDays = (days: number) => problems({}, { nowMs: Date.now() + days * dayMs });
   expect(inDays(334)).toEqual([]);
   const names = ["server", "client", "tc-client", "worker"];
   const each = (pattern: string) =>
@@ -64,7 +67,7 @@ test("every certificate is warned of 30 days before it expires, and fails after"
 test("rights that are too wide are pointed out", async () => {
   await issue("client", "--force", "--rw-all");
   rewrite("server.pem", (blocks) => [...blocks, ...blocksOf("ca.pem").slice(1, 2)]);
-  expect(trouble()).toEqual(
+  expect(problems()).toEqual(
     like(/^warn server.pem: .*private key of the CA/, /^ok client.pem .*ALL=rw/),
   );
 });
@@ -75,7 +78,7 @@ test("bundles that settings name are checked, with their modes and their directo
   renameSync(at("server.pem"), at("etc/locks.pem"));
   chmodSync(at("etc/locks.pem"), 0o644);
   const values = { bundle: at("etc/locks.pem"), "denylist-path": at("denied") };
-  expect(trouble(values, { named: [at("gone.pem")] })).toEqual(
+  expect(problems(values, { named: [at("gone.pem")] })).toEqual(
     like(
       /chmod 600 etc\/locks.pem$/,
       /chmod go-w etc$/,
@@ -89,7 +92,7 @@ test("clients that are damaged, revoked or of another CA are named", async () =>
   await run("auth:revoke", (await inspect("client.pem")).serial);
   writeFileSync(at("client02.pem"), (await (await TestCa.make()).client()).pem);
   rewrite("tc-client.pem", (blocks) => blocks.slice(0, 2));
-  expect(trouble()).toEqual(
+  expect(problems()).toEqual(
     like(
       /^warn client.pem: .* revoked/,
       /^warn client02.pem: .*another CA/,
@@ -101,18 +104,18 @@ test("clients that are damaged, revoked or of another CA are named", async () =>
 test("a trusted CA that is about to expire is named", async () => {
   await issue("ca", "--out", at("../eu.pem"), "--valid-for", "24h");
   await run("tc:trust:add", "--ca", at("../eu.pem"));
-  expect(trouble()).toEqual(like(/^warn tc-trust.d\/ca-.* expires within 1 day,/));
+  expect(problems()).toEqual(like(/^warn tc-trust.d\/ca-.* expires within 1 day,/));
 });
 
 test("a rotation that has not reached the server bundle is named", async () => {
   await issue("ca", "--rotate-storage-key");
-  expect(trouble()).toEqual(like(/^warn server.pem still encrypts .* lockd auth new server/));
+  expect(problems()).toEqual(like(/^warn server.pem still encrypts .* lockd auth new server/));
 });
 
 test("a ca.pem that lacks a key of the server bundle is named until it is replaced", async () => {
   await issue("ca", "--out", at("next.pem"));
   const { storage_key: id } = await issue("server", "--force", "--ca-in", at("next.pem"));
-  const ofKeys = () => trouble().filter((line) => line.includes("storage key"));
+  const ofKeys = () => problems().filter((line) => line.includes("storage key"));
   expect(ofKeys()).toEqual(like(new RegExp(`^warn ca.pem lacks the storage key ${id}`)));
   renameSync(at("next.pem"), at("ca.pem"));
   expect(ofKeys()).toEqual([]);
@@ -120,12 +123,12 @@ test("a ca.pem that lacks a key of the server bundle is named until it is replac
 
 test("lines of the denylist that revoke nothing are named", () => {
   writeFileSync(at("denied"), "# lost\na1O\nb2\ngarbage\n");
-  expect(trouble({ "denylist-path": at("denied") })).toEqual(
+  expect(problems({ "denylist-path": at("denied") })).toEqual(
     like(/^warn denied: line 2 \(and 1 more\) is not a serial/),
   );
 });
 
-test("a server that refuses the bundle is told from one that is down", () => {
+test("a server that refuses the bundle is distinguished from one that is down", () => {
   const of = (code: Parameters<typeof failure>[0]) => errorFinding("s", failure(code, "no"));
   expect(of("namespace_forbidden").level).toBe("ok");
   expect(of("tls_fatal")).toMatchObject({ level: "fail", fix: expect.stringContaining("auth") });

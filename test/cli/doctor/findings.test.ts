@@ -6,7 +6,12 @@ import path from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { Overview } from "../../../src/api/observation.ts";
 import { configFindings } from "../../../src/cli/doctor/config-findings.ts";
-import { diagnosisOf, diagnosisText, okFinding, warnFinding } from "../../../src/cli/doctor/finding.ts";
+import {
+  diagnosisOf,
+  diagnosisText,
+  okFinding,
+  warnFinding,
+} from "../../../src/cli/doctor/finding.ts";
 import {
   clockFinding,
   nodeFinding,
@@ -126,8 +131,8 @@ describe("the store directory", () => {
       ["fail", `chmod 600 ${store}/lockd.sock`],
     ]);
     chmodSync(store, 0o700);
-    const mended = await storeFindings(`disk://${store}`);
-    expect(mended.find(({ name }) => name === "permissions")?.level).toBe("ok");
+    const fixed = await storeFindings(`disk://${store}`);
+    expect(fixed.find(({ name }) => name === "permissions")?.level).toBe("ok");
   });
 
   test("a missing store is not created", async () => {
@@ -214,7 +219,9 @@ describe("servers", () => {
 });
 
 test("the text has a line per finding, its fix below it, and a count", () => {
-  const text = diagnosisText(diagnosisOf([okFinding("a", "good"), warnFinding("bcd", "bad", "do it")]));
+  const text = diagnosisText(
+    diagnosisOf([okFinding("a", "good"), warnFinding("bcd", "bad", "do it")]),
+  );
   expect(text).toBe(
     "ok    a    good\nwarn  bcd  bad\n           fix: do it\n0 failures, 1 warning\n",
   );

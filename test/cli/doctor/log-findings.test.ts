@@ -5,8 +5,10 @@ import { failed, okFinding } from "../../../src/cli/doctor/finding.ts";
 import { ownerFindings } from "../../../src/cli/doctor/log-findings.ts";
 import { roleFinding } from "../../../src/cli/doctor/server-findings.ts";
 
-test("an owner fails only if it lives and none of its endpoints answers", async () => {
-  const ask = async (at: string) => [at === "up" ? okFinding("server", at) : failed("server", at, "")];
+test("an owner fails only if it is alive and none of its endpoints responds", async () => {
+  const ask = async (at: string) => [
+    at === "up" ? okFinding("server", at) : failed("server", at, ""),
+  ];
   const levels = async (endpoints: readonly string[], alive = true) => {
     const log = { frame: 2, checkpoint: 2, owner: { node: "a", endpoints, alive } };
     return (await ownerFindings(log, ask)).map(({ level }) => level).join(" ");
@@ -17,7 +19,7 @@ test("an owner fails only if it lives and none of its endpoints answers", async 
   expect(await levels([])).toBe("warn");
 });
 
-test("a standby is fine while it reads along behind an owner", () => {
+test("a standby is fine while it follows an owner's log", () => {
   const standby = { mode: "failover", active: false, owner: "a", frame: 7, behindMs: 900 };
   const found = (change: Partial<HaStatus>) =>
     roleFinding("b", { ...standby, ...change } as HaStatus);

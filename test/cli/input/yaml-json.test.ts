@@ -29,7 +29,7 @@ test("numbers in spellings that JSON lacks keep their digits", async () => {
   expect(await json("%YAML 1.1\n---\n010")).toBe("8");
 });
 
-test("a member named << is no merge; CR ends a line; hard spaces inside text stay", async () => {
+test("a field named << is no merge; CR ends a line; hard spaces inside text stay", async () => {
   expect(await json(await yaml('{"<<":{"a":1}}'))).toBe('{"<<":{"a":1}}');
   expect(await json("# note\ra: 5\u00a0kg\rb: |\r  \u00a0c:\u00a0d\r")).toBe(
     '{"a":"5\u00a0kg","b":"\u00a0c:\u00a0d\\n"}',
@@ -46,7 +46,7 @@ describe("aliases", () => {
     );
   });
 
-  test("are merged by <<, and the map's own members win", async () => {
+  test("are merged by <<, and the map's own fields win", async () => {
     const base = "a: &a {x: 1, y: 1}\nb: &b {y: 2, z: 2}\n";
     expect(await json(`${base}c:\n  <<: *a\n  x: 3\nd:\n  <<: [*a, *b]\n`)).toBe(
       '{"a":{"x":1,"y":1},"b":{"y":2,"z":2},"c":{"x":3,"y":1},"d":{"x":1,"y":1,"z":2}}',

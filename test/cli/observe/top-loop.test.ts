@@ -2,18 +2,18 @@
 import { expect, test } from "vitest";
 import { tableScreen } from "../../../src/cli/observe/top.ts";
 
-/** The text of a frame without its escape sequences. */
-const seen = (frame: string): string => frame.replaceAll(/\u001b\[(\?7[lh]|[HJK])/g, "");
+/** The text of a screen without its escape sequences. */
+const visibleText = (screen: string): string => screen.replaceAll(/\u001b\[(\?7[lh]|[HJK])/g, "");
 
 test("every line is cleared to its end, and so is the screen below", () => {
-  const frame = tableScreen("one\ntwo\n", 24);
-  expect(frame).toBe("\u001b[H\u001b[?7lone\u001b[K\ntwo\u001b[K\n\u001b[J\u001b[?7h");
+  const screen = tableScreen("one\ntwo\n", 24);
+  expect(screen).toBe("\u001b[H\u001b[?7lone\u001b[K\ntwo\u001b[K\n\u001b[J\u001b[?7h");
 });
 
 test("lines that do not fit are counted, and the last row is left to the cursor", () => {
-  expect(seen(tableScreen("1\n2\n3\n4\n", 5))).toBe("1\n2\n3\n4\n");
-  expect(seen(tableScreen("1\n2\n3\n4\n5\n", 5))).toBe(
+  expect(visibleText(tableScreen("1\n2\n3\n4\n", 5))).toBe("1\n2\n3\n4\n");
+  expect(visibleText(tableScreen("1\n2\n3\n4\n5\n", 5))).toBe(
     "1\n2\n3\n... 2 more lines in a taller window\n",
   );
-  expect(seen(tableScreen("1\n2\n", 1))).toBe("... 2 more lines in a taller window\n");
+  expect(visibleText(tableScreen("1\n2\n", 1))).toBe("... 2 more lines in a taller window\n");
 });

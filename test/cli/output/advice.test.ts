@@ -19,12 +19,12 @@ async function holding(...claims: Parameters<TestCa["client"]>): Promise<string[
   return ["-s", server.url];
 }
 
-test("who lacks a right to all namespaces is told the flags that grant it", async () => {
+test("a client without rights on all namespaces is shown the flags that grant them", async () => {
   const { code, stderr } = await run("txn:list", ...(await holding()));
   expect([code, stderr]).toEqual([7, expect.stringMatching(/next: .*--read-all/)]);
 });
 
-test("a bundle that is not there is not to be inspected; a damaged one is", async () => {
+test("inspecting is advised for a damaged bundle, not for a missing one", async () => {
   const next = async () => (await run("status", "k", "-s", server.url, "-b", at("b.pem"))).stderr;
   expect(await next()).toContain("next: check the path");
   writeFileSync(at("b.pem"), "junk");

@@ -16,13 +16,13 @@ import path from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { replaceFile } from "../../../src/platform/replace-file.ts";
 
-let place: string;
+let folder: string;
 beforeEach(() => {
-  place = mkdtempSync(path.join(tmpdir(), "lockd-replace-"));
+  folder = mkdtempSync(path.join(tmpdir(), "lockd-replace-"));
 });
-afterEach(() => rmSync(place, { recursive: true, force: true }));
+afterEach(() => rmSync(folder, { recursive: true, force: true }));
 
-const at = (name: string): string => path.join(place, name);
+const at = (name: string): string => path.join(folder, name);
 
 test("a new file is for its owner alone, an old one keeps its mode", async () => {
   await replaceFile(at("new"), "one");
@@ -42,7 +42,7 @@ test("content that fails midway leaves the old file", async () => {
   })();
   await expect(replaceFile(at("file"), broken)).rejects.toThrow("the line broke");
   expect(readFileSync(at("file"), "utf8")).toBe("old");
-  expect(readdirSync(place)).toEqual(["file"]);
+  expect(readdirSync(folder)).toEqual(["file"]);
 });
 
 test("a link stays a link: the file it names is replaced", async () => {
@@ -60,7 +60,7 @@ test("a device is written directly, not replaced by a file", async () => {
   symlinkSync("/dev/null", at("null"));
   await replaceFile(at("null"), "nothing");
   expect(lstatSync(at("null")).isSymbolicLink()).toBe(true);
-  expect(readdirSync(place)).toEqual(["null"]);
+  expect(readdirSync(folder)).toEqual(["null"]);
 });
 
 test.each([
@@ -74,5 +74,5 @@ test.each([
     code: "file_unwritable",
     detail: `${at(name)} cannot be written: ${reason}`,
   });
-  expect(readdirSync(place).sort()).toEqual(["folder", "plain"]);
+  expect(readdirSync(folder).sort()).toEqual(["folder", "plain"]);
 });

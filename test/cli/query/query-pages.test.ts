@@ -32,7 +32,7 @@ test.each([Number.POSITIVE_INFINITY, 1_001])("%d rows at most span pages", async
   expect(ofRows.end?.cursor === undefined).toBe(wanted.length === keys.length);
 });
 
-test("the end of a query tells of damaged documents", async () => {
+test("the end of a query reports damaged documents", async () => {
   const namespace = "damaged";
   await save(namespace, "a", {});
   expect((await queries.keys({ namespace })).metadata.query_documents_unreadable).toBeUndefined();

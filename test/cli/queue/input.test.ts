@@ -81,7 +81,10 @@ describe("a JSONL line", () => {
 
   test("a text is the payload, other JSON is written as JSON", () => {
     const text = read({ payload: "hello" });
-    expect([textOf(text.payload), text.messageOptions.payloadContentType]).toEqual(["hello", undefined]);
+    expect([textOf(text.payload), text.messageOptions.payloadContentType]).toEqual([
+      "hello",
+      undefined,
+    ]);
     const json = read({ payload: { id: 1 } });
     expect([textOf(json.payload), json.messageOptions.payloadContentType]).toEqual([
       ...['{"id":1}', "application/json"],

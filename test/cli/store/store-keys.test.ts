@@ -29,7 +29,7 @@ test("with only ca.pem, a restore names the missing step and makes no store", as
   expect((await storeEncryption(url("new")))?.keyIds).toEqual([id]);
 });
 
-test("a bundle that is older than the key is told how to get it from ca.pem", async () => {
+test("for a bundle older than the key, the error says how to get it from ca.pem", async () => {
   copyFileSync(at("server.pem"), at("stale.pem"));
   await issue("ca", "--rotate-storage-key");
   await issue("server", "--force");

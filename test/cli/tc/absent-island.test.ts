@@ -17,7 +17,7 @@ test("a decision that has not reached it is not sent again", async () => {
   expect(send).toHaveBeenCalledTimes(2);
 });
 
-test("naming one that was never seen is no mistake of usage", async () => {
+test("naming one that was never seen is not a usage error", async () => {
   const directory = mkdtempSync(`${tmpdir()}/lockd-absent-`);
   onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
   const config = `client: { islands: { us: { server: "unix://${directory}/us.sock" } } }`;

@@ -1,4 +1,4 @@
-import { placeOf, loadServerPaths } from "../../../cli/auth/bundle-places.ts";
+import { loadServerPaths, placeOf } from "../../../cli/auth/bundle-places.ts";
 import { BaseCommand } from "../../../cli/base-command.ts";
 import { Flags, trustFlags } from "../../../cli/flags.ts";
 import { note, writeResult } from "../../../cli/output/output.ts";
@@ -26,7 +26,9 @@ export default class TcTrustAdd extends BaseCommand {
     const { flags } = await this.parse(TcTrustAdd);
     const { addTrust, anchorsIn } = await import("../../../security/change-trust.ts");
     const { makeDirectory } = await import("../../../storage/make-directory.ts");
-    const directory = (await loadServerPaths(flags, process.env)).trustDirectory(flags["trust-dir"]);
+    const directory = (await loadServerPaths(flags, process.env)).trustDirectory(
+      flags["trust-dir"],
+    );
     const entries = [];
     for (const ca of anchorsIn(placeOf(flags.ca, "a CA", process.env), "ca")) {
       entries.push(await addTrust(directory, ca, makeDirectory));

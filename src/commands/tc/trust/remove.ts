@@ -25,7 +25,9 @@ export default class TcTrustRemove extends BaseCommand {
     const { removeByFile, removeByFingerprint } = await import("../../../security/change-trust.ts");
     const provided = flags.fingerprint ?? flags.file;
     if (provided === undefined) throw new UsageError("--fingerprint or --file is required");
-    const directory = (await loadServerPaths(flags, process.env)).trustDirectory(flags["trust-dir"]);
+    const directory = (await loadServerPaths(flags, process.env)).trustDirectory(
+      flags["trust-dir"],
+    );
     const remove = flags.file === undefined ? removeByFingerprint : removeByFile;
     const removed = await remove(directory, provided);
     const lines = removed.map((file) => `removed ${plainText(file)}\n`);
