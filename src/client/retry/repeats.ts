@@ -1,24 +1,17 @@
-/** What a client needs to repeat a call, whether it goes to a server or to a store. */
-import { LockdApiError } from "../../api/errors.ts";
+/** Idempotency keys and dedupe keys that the client adds, so that a request becomes repeatable. */
 import type { AcquireRequest } from "../../api/lockd.ts";
 import type { EnqueueRequest } from "../../api/queues.ts";
 
-/** True if the server has given up the store, or is about to. */
-export function isLeaving(failure: unknown): boolean {
-  if (!(failure instanceof LockdApiError)) return false;
-  return failure.code === "node_passive" || failure.code === "shutdown_draining";
-}
-
 /**
- * A key by which a server knows a repeated request, for callers that name none. It is used where a
- * successor may get the request after the first server has carried it out. Unguessable, so it
- * proves that a repeated request comes from the same caller.
+ * A key by which a server recognises a repeated request, for callers that name none. It is used
+ * where a successor may get the request after the first server has carried it out. Unguessable, so
+ * it proves that a repeated request comes from the same caller.
  */
 export function mintRepeatKey(): string {
   return process.getBuiltinModule("node:crypto").randomUUID();
 }
 
-/** So that a repeated acquire does not wait for its own lease, as one that names a key would. */
+/** Adds an idempotency key: without one, a repeated acquire would wait for its own lease. */
 export function withIdempotencyKey(request: AcquireRequest): AcquireRequest {
   if (request.idempotencyKey !== undefined || !request.key?.trim()) return request;
   return { ...request, idempotencyKey: mintRepeatKey() };

@@ -66,6 +66,8 @@ export class StreamEnded extends Error {
 export interface StreamRetryOptions extends RetryOptions {
   /** The stream should never end, so its end goes to the policy too, as `StreamEnded`. */
   readonly endless?: boolean;
+  /** True if an error that ends the retries should end the stream instead of being thrown. */
+  readonly endsQuietly?: (error: unknown) => boolean;
 }
 
 /**
@@ -74,12 +76,12 @@ export interface StreamRetryOptions extends RetryOptions {
  * current stream.
  */
 export async function* retryStream<Item>(
-  open: () => AsyncIterable<Item>,
+  open: () => AsyncIterable<Item> | Promise<AsyncIterable<Item>>,
   options: StreamRetryOptions,
 ): AsyncGenerator<Item> {
   let items: AsyncIterator<Item> | undefined;
   const readNext = async (): Promise<IteratorResult<Item>> => {
-    const current = items ?? open()[Symbol.asyncIterator]();
+    const current = items ?? (await open())[Symbol.asyncIterator]();
     items = undefined;
     const next = await current.next();
     if (next.done !== true) items = current;
@@ -92,6 +94,8 @@ export async function* retryStream<Item>(
       if (next.done === true) return;
       yield next.value;
     }
+  } catch (error) {
+    if (options.endsQuietly?.(error) !== true) throw error;
   } finally {
     await items?.return?.();
   }

@@ -13,11 +13,11 @@ import { errorEntry } from "../../../src/api/error-registry.ts";
 import { Connections } from "../../../src/client/transports/http/connections.ts";
 import type { Endpoint } from "../../../src/client/transports/http/endpoints.ts";
 import type {
-  AnswerHandler,
   OutgoingRequest,
+  ResponseHandler,
 } from "../../../src/client/transports/http/exchange.ts";
-import { FrameExchange } from "../../../src/client/transports/websocket/frame-exchange.ts";
-import type { WebSocketLink } from "../../../src/client/transports/websocket/websocket-link.ts";
+import { WebSocketCall } from "../../../src/client/transports/websocket/websocket-call.ts";
+import type { WebSocketTransport } from "../../../src/client/transports/websocket/websocket-transport.ts";
 import type { ClientClock } from "../../../src/platform/client-ports.ts";
 
 export interface Reply {
@@ -81,18 +81,18 @@ export class ScriptedNetwork {
 
   /** Replaces the connections of all clients. @returns a function that puts them back */
   install(hasWebSocket: () => boolean): () => void {
-    const { to, wireTo } = Connections.prototype;
+    const { to, webSocketTo } = Connections.prototype;
     Connections.prototype.to = async (endpoint) => ({
       dispatch: (request, handler) => void this.#overHttp(nameOf(endpoint), request, handler),
       close: async () => {},
       destroy: async () => {},
     });
-    Connections.prototype.wireTo = (endpoint) =>
+    Connections.prototype.webSocketTo = (endpoint) =>
       hasWebSocket() ? this.#webSocketTo(nameOf(endpoint)) : undefined;
-    return () => Object.assign(Connections.prototype, { to, wireTo });
+    return () => Object.assign(Connections.prototype, { to, webSocketTo });
   }
 
-  async #overHttp(server: string, request: OutgoingRequest, handler: AnswerHandler) {
+  async #overHttp(server: string, request: OutgoingRequest, handler: ResponseHandler) {
     const name = /\w+(?=\?|$)/.exec(request.path)?.[0].replace("readyz", "probe") ?? "";
     const fail = (code: string) =>
       handler.onResponseError(controller, Object.assign(new Error(code), { code }));
@@ -141,12 +141,12 @@ export class ScriptedNetwork {
   }
 
   /** A connection that is open from the start. `down`: it ends before the call has begun. */
-  #webSocketTo(server: string): WebSocketLink {
-    const line = { isDraining: false, cancel() {}, widen() {} };
-    const call: NonNullable<WebSocketLink["ready"]>["call"] = (frame, limits) => {
-      const [name] = JSON.parse(`[${frame.text}]`);
-      const reply = this.replyTo(server, `websocket ${name}${detailsOf(frame.text, [])}`);
-      const exchange = new FrameExchange(1, frame, limits, line);
+  #webSocketTo(server: string): WebSocketTransport {
+    const channel = { isDraining: false, cancel() {}, grantCredit() {} };
+    const call: NonNullable<WebSocketTransport["ready"]>["call"] = (packet, limits) => {
+      const [name] = JSON.parse(`[${packet.text}]`);
+      const reply = this.replyTo(server, `websocket ${name}${detailsOf(packet.text, [])}`);
+      const exchange = new WebSocketCall(1, packet, limits, channel);
       void this.#delay(reply).then(() => {
         const { kind } = reply;
         const error = kind === "use_http" ? { error: kind } : errorOf(reply);
@@ -156,7 +156,7 @@ export class ScriptedNetwork {
       });
       return exchange.outcome.promise;
     };
-    return { isAnnounced: true, ready: { call } } as WebSocketLink;
+    return { isAnnounced: true, ready: { call } } as WebSocketTransport;
   }
 
   /** Leases last ten minutes, so that no renewal falls into a transcript. */

@@ -8,21 +8,16 @@ import { ownerPath } from "../../../api/owner-path.ts";
 import { closedError } from "../../../api/transport-call.ts";
 import { webSocketPath } from "../../../api/websocket/protocol.ts";
 import { pause, untilAborted } from "../../../platform/pause.ts";
-import { WebSocketLink } from "../websocket/websocket-link.ts";
+import type { AttemptLimits, TransportFault } from "../attempt.ts";
+import { WebSocketTransport } from "../websocket/websocket-transport.ts";
 import { addressOf, type Endpoint } from "./endpoints.ts";
-import type { ExchangeFault, ExchangeLimits, RequestDispatcher } from "./exchange.ts";
+import type { RequestDispatcher } from "./exchange.ts";
 import type { ResolvedHttpOptions } from "./http-options.ts";
 import type { MutualTls } from "./mutual-tls.ts";
 import { type TlsRefusal, tlsRefusal } from "./tls-refusal.ts";
 
 /** Connect timeout; after it the next endpoint is tried. */
 const connectTimeoutMsMax = 10_000;
-
-/**
- * Both behave alike. `undici` needs half the CPU per request, which suits programs; `node` saves a
- * command, which makes only one or two requests, a quarter of its startup time.
- */
-export type HttpLibrary = "undici" | "node";
 
 /** An idle connection is closed after this time, or after the server's keep-alive hint. */
 const idleMsDefault = 4_000;
@@ -40,7 +35,7 @@ export class Connections {
   readonly #secureContext: SecureContext | undefined;
   readonly #opened = new Map<string, Promise<RequestDispatcher>>();
   readonly #tls = new Map<string, MutualTls>();
-  readonly #links = new Map<Endpoint, WebSocketLink>();
+  readonly #webSockets = new Map<Endpoint, WebSocketTransport>();
   /** The connections that undici is still making; to destroy its pool does not end them. */
   readonly #connecting = new Set<Socket>();
   /** Ends the probes. */
@@ -75,11 +70,11 @@ export class Connections {
   }
 
   /** The wire to an endpoint; undefined if this client uses only HTTP. */
-  wireTo(endpoint: Endpoint): WebSocketLink | undefined {
-    let link = this.#links.get(endpoint);
+  webSocketTo(endpoint: Endpoint): WebSocketTransport | undefined {
+    let webSocket = this.#webSockets.get(endpoint);
     const { wire, clock } = this.#options;
-    if (link !== undefined || wire === "never") return link;
-    link = new WebSocketLink({
+    if (webSocket !== undefined || wire === "never") return webSocket;
+    webSocket = new WebSocketTransport({
       clock,
       isExpected: wire === "first",
       host: new URL(endpoint.origin).host,
@@ -94,16 +89,16 @@ export class Connections {
         return this.#statedRefusal(failure) ?? (await tls?.diagnose());
       },
     });
-    this.#links.set(endpoint, link);
-    return link;
+    this.#webSockets.set(endpoint, webSocket);
+    return webSocket;
   }
 
   /** The fault with a `TlsRefusal` as its cause, if that is what lies behind it. */
-  async explained(
+  async explain(
     endpoint: Endpoint,
-    fault: ExchangeFault,
-    { clock, signal, limitMs = Infinity }: Pick<ExchangeLimits, "clock" | "signal" | "limitMs">,
-  ): Promise<ExchangeFault> {
+    fault: TransportFault,
+    { clock, signal, limitMs = Infinity }: Pick<AttemptLimits, "clock" | "signal" | "limitMs">,
+  ): Promise<TransportFault> {
     const tls = this.#tls.get(endpoint.url);
     const stated = this.#statedRefusal(fault.cause);
     // A handshake that failed has carried no request.
@@ -118,7 +113,7 @@ export class Connections {
 
   /** Lets running requests finish and closes everything. */
   async drain(): Promise<void> {
-    await Promise.all([...this.#links.values()].map((link) => link.close()));
+    await Promise.all([...this.#webSockets.values()].map((webSocket) => webSocket.close()));
     // The calls that the wire has not taken go on over HTTP.
     await new Promise((resolve) => setImmediate(resolve));
     if (this.#isDestroyed) return;
@@ -127,7 +122,7 @@ export class Connections {
 
   async destroy(): Promise<void> {
     this.#isDestroyed = true;
-    for (const link of this.#links.values()) link.destroy();
+    for (const webSocket of this.#webSockets.values()) webSocket.destroy();
     await Promise.all([...this.#opened.values()].map(async (opened) => (await opened).destroy()));
     for (const socket of this.#connecting) socket.destroy(closedError());
     this.#destroyed.abort();

@@ -58,7 +58,7 @@ export class HttpDeliveries implements DeliveryStream {
 
   async #read(): Promise<Delivery | undefined> {
     const pair = await this.#reader.next();
-    return pair && { ...deliveryFacts(pair.meta), payload: pair.payload };
+    return pair && { ...deliveryInfoOf(pair.meta), payload: pair.payload };
   }
 
   async #close(): Promise<void> {
@@ -72,7 +72,7 @@ export class HttpDeliveries implements DeliveryStream {
 
   #arrived(): UnreadDelivery[] {
     try {
-      return this.#reader.arrived().map(deliveryFacts);
+      return this.#reader.arrived().map(deliveryInfoOf);
     } catch {
       // Malformed data: those leases are left to expire.
       return [];
@@ -81,7 +81,7 @@ export class HttpDeliveries implements DeliveryStream {
 }
 
 /** The metadata of a delivery; its payload follows. */
-export function deliveryFacts(meta: Uint8Array): UnreadDelivery {
+export function deliveryInfoOf(meta: Uint8Array): UnreadDelivery {
   const { message } = jsonObject(meta) as { readonly message?: Readonly<Record<string, unknown>> };
   if (message === undefined) {
     throw new LockdProtocolError("protocol", "a delivery's metadata have no message");

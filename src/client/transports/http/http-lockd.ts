@@ -22,33 +22,36 @@ import { clusterCalls } from "../../../api/operations/cluster.ts";
 import { rowsOf } from "../../../api/operations/fields.ts";
 import { islandCalls } from "../../../api/operations/islands.ts";
 import { keyCalls, mutateCounters } from "../../../api/operations/keys.ts";
-import { carried } from "../../../api/operations/operation.ts";
+import { haStatus } from "../../../api/operations/observation.ts";
+import { carried, type Operation } from "../../../api/operations/operation.ts";
 import { carriedTransactions } from "../../../api/operations/transactions.ts";
+import { renewalPath } from "../../../api/owner-path.ts";
 import type { Queries } from "../../../api/queries.ts";
 import type { Transactions } from "../../../api/transactions.ts";
 import type { TransportCall } from "../../../api/transport-call.ts";
 import { isRepeatableMutate } from "../../../lql/mutation/repeatable.ts";
 import { withIdempotencyKey } from "../../retry/repeats.ts";
-import type { HttpAnswer } from "./exchange.ts";
+import { headerDecimal, headerText, type RawResponse, type ResponseHeaders } from "../attempt.ts";
+import { readiness } from "./endpoint-sender.ts";
 import { httpObservation } from "./http-observation.ts";
 import type { HttpLockdOptions } from "./http-options.ts";
 import { httpQueries } from "./http-queries.ts";
 import { type HttpQueues, httpQueues } from "./http-queues.ts";
-import { HttpTransport, haProbe, renewalProbe } from "./http-transport.ts";
 import { OutgoingBody } from "./outgoing-body.ts";
-import { collectedStateBytesMax, jsonAnswerBytesMax } from "./outgoing-call.ts";
-import {
-  type AnswerHeaders,
-  headerDecimal,
-  headerText,
-  readAnswer,
-  readMembers,
-  smallBody,
-} from "./read-response.ts";
-import { acquireWaiting } from "./retry.ts";
+import { collectedStateBytesMax, jsonResponseBytesMax } from "./outgoing-call.ts";
+import { readMembers, readResponse, smallBody } from "./read-response.ts";
+import { RemoteCaller } from "./remote-caller.ts";
 
 /** A lease that is found again later than this after its acquire began is renewed. */
 const freshMsMax = 1_000;
+
+const haProbe: Operation<object, HaStatus> = {
+  ...readiness,
+  path: "/readyz?verbose=1",
+  answer: haStatus,
+};
+
+const renewalProbe: Operation<object, HaStatus> = { ...haProbe, path: renewalPath };
 
 /**
  * lockd over HTTP. An acquire whose wait times out rejects with code `waiting`.
@@ -64,57 +67,52 @@ export class HttpLockd implements Lockd {
   readonly observation: Observation;
   readonly queries: Queries;
   readonly backups: Backups;
-  readonly #carrier: HttpTransport;
+  readonly #caller: RemoteCaller;
 
   /** Makes no request. @throws LockdConfigError */
   constructor(options: HttpLockdOptions) {
-    this.#carrier = new HttpTransport(options);
-    this.observation = httpObservation(this.#carrier);
-    this.queues = httpQueues(this.#carrier);
-    this.attachments = httpAttachments(this.#carrier);
-    this.queries = httpQueries(this.#carrier);
-    this.backups = httpBackups(this.#carrier);
-    this.transactions = carriedTransactions(this.#carrier.carry);
-    this.cluster = carried(clusterCalls, this.#carrier.carry);
-    this.islands = carried(islandCalls, this.#carrier.carry);
+    this.#caller = new RemoteCaller(options);
+    this.observation = httpObservation(this.#caller);
+    this.queues = httpQueues(this.#caller);
+    this.attachments = httpAttachments(this.#caller);
+    this.queries = httpQueries(this.#caller);
+    this.backups = httpBackups(this.#caller);
+    this.transactions = carriedTransactions(this.#caller.sendCall);
+    this.cluster = carried(clusterCalls, this.#caller.sendCall);
+    this.islands = carried(islandCalls, this.#caller.sendCall);
   }
 
-  readonly acquire: Lockd["acquire"] = async (given, call: TransportCall = {}) => {
-    const { options, closing, longPolls } = this.#carrier;
-    const request = options.isStoresOwn ? given : withIdempotencyKey(given);
-    const { blockSeconds, idempotencyKey } = request;
+  readonly acquire: Lockd["acquire"] = async (provided, call: TransportCall = {}) => {
+    const { clock, isStoreOwner, httpTimeoutMs } = this.#caller.options;
+    const request = isStoreOwner ? provided : withIdempotencyKey(provided);
+    const { blockSeconds = 0, idempotencyKey } = request;
     // A blank key is sent too, so that the server rejects it instead of running without one.
     const headers = idempotencyKey?.trim() === "" ? ["x-idempotency-key", ""] : [];
-    const progress = this.#carrier.begin(call, blockSeconds === -1 ? undefined : closing);
-    const backoff = { ...options.backoff, ...call.backoff };
     let isGivenUp = false;
     // A repeated request may get the same lease, and a release would decide a transaction.
     const unwanted = (grant: Record<string, unknown>): void => {
-      const mayBeRepeated = given.idempotencyKey || (idempotencyKey && !isGivenUp);
+      const mayBeRepeated = provided.idempotencyKey || (idempotencyKey && !isGivenUp);
       if (!mayBeRepeated && !request.txnId) this.#giveBack(grant);
     };
-    const began = options.clock.monotonicMs();
-    const attempt = (seconds = 0) =>
-      this.#carrier.send(
-        keyCalls.acquire,
-        { ...request, blockSeconds: seconds },
-        {
-          progress,
-          headers,
-          unwanted,
-          waits: seconds >= 0,
-          read: acquireResult,
-          tryLimitMs: acquireLimitMs(seconds, options.httpTimeoutMs),
-          collectBytesMax: jsonAnswerBytesMax + collectedStateBytesMax,
-        },
-      );
+    const withWait = (seconds = 0) => ({ ...request, blockSeconds: seconds });
+    const seconds = blockSeconds === Infinity ? 0 : blockSeconds;
+    const startedMs = clock.monotonicMs();
+    const acquiring = this.#caller.prepare(keyCalls.acquire, withWait(Math.floor(seconds)), {
+      scope: this.#caller.begin(call, seconds !== -1),
+      longPoll: seconds < 0 ? undefined : { waitsFor: "lease", seconds },
+      withWait,
+      headers,
+      unwanted,
+      read: acquireResult,
+      // Below -1 the server chooses how long it waits.
+      attemptLimitMs: seconds < -1 ? undefined : httpTimeoutMs,
+      collectBytesMax: jsonResponseBytesMax + collectedStateBytesMax,
+    });
     try {
-      const lease = await acquireWaiting(options, backoff, { progress, blockSeconds }, (seconds) =>
-        longPolls.wait({ progress, seconds, waitsFor: "lease" }, attempt),
-      );
-      const isFound = lease.replayed === true && progress.lostAnswers > 0;
-      if (!isFound || options.clock.monotonicMs() - began < freshMsMax) return lease;
-      // It has been running since its answer was lost, and callers count its time from now.
+      const lease = await acquiring.run();
+      const isFoundAgain = lease.replayed === true && acquiring.history.lostResponses > 0;
+      if (!isFoundAgain || clock.monotonicMs() - startedMs < freshMsMax) return lease;
+      // The lease has been running since its response was lost, but callers count from now.
       const { ttlSeconds, exact } = request;
       return { ...lease, ...(await this.keepAlive({ ...lease, ttlSeconds, exact }, call)) };
     } catch (error) {
@@ -130,107 +128,105 @@ export class HttpLockd implements Lockd {
   }
 
   readonly keepAlive: Lockd["keepAlive"] = (request, call) =>
-    this.#carrier.call(keyCalls.keepAlive, request, call, {
-      tryLimitMs: this.#carrier.options.keepAliveTimeoutMs,
+    this.#caller.call(keyCalls.keepAlive, request, call, {
+      attemptLimitMs: this.#caller.options.keepAliveTimeoutMs,
     });
 
   readonly release: Lockd["release"] = (request, call) =>
-    this.#carrier.call(keyCalls.release, request, call, {
-      read: (answer) => {
-        const result = readAnswer(keyCalls.release.answer, answer);
+    this.#caller.call(keyCalls.release, request, call, {
+      read: (response) => {
+        const result = readResponse(keyCalls.release.answer, response);
         if (result.released) return result;
         throw new LockdProtocolError("protocol", "the server answered released: false");
       },
     });
 
   readonly get: Lockd["get"] = (request, call) =>
-    this.#carrier.call(keyCalls.get, request, call, {
+    this.#caller.call(keyCalls.get, request, call, {
       read: stateResult,
       collectBytesMax: collectedStateBytesMax,
       mayStream: true,
     });
 
   /** Repeated after a lost answer when the body can be read again (bytes, `ReplayableBody`). */
-  readonly update: Lockd["update"] = (request, state, call) => {
-    const body = new OutgoingBody(state);
-    return this.#carrier.call(keyCalls.update, request, call, {
-      body,
-      repeatable: body.replayable,
-    });
-  };
+  readonly update: Lockd["update"] = (request, state, call) =>
+    this.#caller.call(keyCalls.update, request, call, { body: new OutgoingBody(state) });
 
   /** Repeated after a lost answer only when it cannot apply twice. */
   readonly mutate: Lockd["mutate"] = (request, call) =>
-    this.#carrier.call(keyCalls.mutate, request, call, {
+    this.#caller.call(keyCalls.mutate, request, call, {
       repeatable: isRepeatableMutate(request),
-      read: (answer) => ({
-        ...readAnswer(keyCalls.mutate.answer, answer, request),
-        counters: countersIn(answer.headers),
+      read: (response) => ({
+        ...readResponse(keyCalls.mutate.answer, response, request),
+        counters: countersIn(response.headers),
       }),
     });
 
   readonly remove: Lockd["remove"] = (request, call) =>
-    this.#carrier.call(keyCalls.remove, request, call);
+    this.#caller.call(keyCalls.remove, request, call);
 
   readonly updateMetadata: Lockd["updateMetadata"] = (request, call) =>
-    this.#carrier.call(keyCalls.updateMetadata, request, call);
+    this.#caller.call(keyCalls.updateMetadata, request, call);
 
   readonly describe: Lockd["describe"] = (request, call) =>
-    this.#carrier.call(keyCalls.describe, request, call);
+    this.#caller.call(keyCalls.describe, request, call);
 
   /** Falls back to describe if the server has no status endpoint. */
   readonly status: Lockd["status"] = async (request, call) => {
-    const progress = this.#carrier.begin(call);
+    const scope = this.#caller.begin(call);
     try {
-      return await this.#carrier.call(keyCalls.status, request, call, { progress });
+      return await this.#caller.call(keyCalls.status, request, call, { scope });
     } catch (error) {
       const unknownPath = error instanceof LockdApiError && error.status === 404;
       if (!unknownPath) throw error;
     }
-    const description = await this.#carrier.call(keyCalls.describe, request, call, { progress });
-    return statusOfDescription(description, this.#carrier.options.clock.wallMs());
+    const description = await this.#caller.call(keyCalls.describe, request, call, { scope });
+    return statusOfDescription(description, this.#caller.options.clock.wallMs());
   };
 
   /** Resolves if a lockd that takes calls answers in time. @throws as any call */
   ready(call: TransportCall): Promise<void> {
-    return this.#carrier.ready(call);
+    const read = ({ body }: RawResponse): void => {
+      if (body instanceof Uint8Array && body.byteLength === 0) return;
+      throw new LockdProtocolError("protocol", "something other than lockd answers there");
+    };
+    return this.#caller.call(readiness, {}, call, { read });
   }
 
   /** Like `ready`, with the number of a frame that the owner of a shared log has just written. */
   renewedFrame(call: TransportCall): Promise<number | undefined> {
-    const read = (answer: HttpAnswer): number | undefined =>
-      smallBody(answer).byteLength === 0 ? undefined : readAnswer(haProbe.answer, answer).frame;
-    return this.#carrier.call(renewalProbe, {}, call, { read });
+    const read = (response: RawResponse): number | undefined =>
+      smallBody(response).byteLength === 0
+        ? undefined
+        : readResponse(haProbe.answer, response).frame;
+    return this.#caller.call(renewalProbe, {}, call, { read });
   }
 
   /** Who owns the server's store; a standby answers too. @throws as any call */
   haStatus(call?: TransportCall): Promise<HaStatus> {
-    return this.#carrier.call(haProbe, {}, call);
+    return this.#caller.call(haProbe, {}, call);
   }
 
   /** Ends waiting acquires, gives other calls `closeTimeoutMs` to finish, then aborts them. */
   close(): Promise<void> {
-    return this.#carrier.close();
+    return this.#caller.close();
   }
 }
 
-/** The timeout of an acquire is its wait plus the ordinary request timeout. */
-function acquireLimitMs(blockSeconds: number, httpTimeoutMs: number): number | undefined {
-  if (blockSeconds === -1) return httpTimeoutMs;
-  return blockSeconds <= 0 ? undefined : Math.ceil(blockSeconds) * 1_000 + httpTimeoutMs;
-}
-
 /** Parses a grant, splitting off the state if the server appended it to the JSON. */
-function acquireResult(answer: HttpAnswer): AcquireResult {
-  const bytes = smallBody(answer);
-  const returned = headerText(answer.headers, "x-lockd-returned-state");
+function acquireResult(response: RawResponse): AcquireResult {
+  const bytes = smallBody(response);
+  const returned = headerText(response.headers, "x-lockd-returned-state");
   const exists = returned !== undefined && returned !== "none";
-  const size = exists ? (headerDecimal(answer.headers, "x-lockd-returned-state") ?? 0) : 0;
+  const size = exists ? (headerDecimal(response.headers, "x-lockd-returned-state") ?? 0) : 0;
   if (size > bytes.byteLength) {
     throw new LockdProtocolError("protocol", "the returned state is longer than the answer");
   }
   const end = bytes.byteLength - size;
-  const lease = readAnswer(keyCalls.acquire.answer, { ...answer, body: bytes.subarray(0, end) });
+  const lease = readResponse(keyCalls.acquire.answer, {
+    ...response,
+    body: bytes.subarray(0, end),
+  });
   if (returned === undefined) return { ...lease, state: undefined };
   const { fencingToken } = lease;
   const [version, etag] = exists ? [lease.version, lease.stateEtag ?? ""] : [0, ""];
@@ -238,7 +234,7 @@ function acquireResult(answer: HttpAnswer): AcquireResult {
   return { ...lease, state: { exists, version, etag, size, body, fencingToken } };
 }
 
-function stateResult({ status, headers, body }: HttpAnswer): StateResult {
+function stateResult({ status, headers, body }: RawResponse): StateResult {
   const fencingToken = headerDecimal(headers, "x-fencing-token");
   if (status === 204) {
     const nothing = new Uint8Array(0);
@@ -254,7 +250,7 @@ function stateResult({ status, headers, body }: HttpAnswer): StateResult {
   return { exists: true, version, etag, size, body, fencingToken };
 }
 
-function countersIn(headers: AnswerHeaders): MutateCounters {
+function countersIn(headers: ResponseHeaders): MutateCounters {
   const counters = rowsOf(mutateCounters).map(({ name, wire }) => {
     return [name, headerDecimal(headers, `x-lockd-mutate-${wire.replaceAll("_", "-")}`) ?? 0];
   });
@@ -279,26 +275,24 @@ function statusOfDescription(description: DescribeResult, wallMs: number): Statu
 }
 
 /** Attachments over HTTP; bodies are streamed both ways and never kept. */
-function httpAttachments(carrier: HttpTransport): Attachments {
+function httpAttachments(caller: RemoteCaller): Attachments {
   const { attach, retrieve } = attachmentCalls;
   return {
-    ...carried(attachmentCalls, carrier.carry),
+    ...carried(attachmentCalls, caller.sendCall),
     /** Fails over to another endpoint only if the body can still be sent from its start. */
-    attach: async (request, content, call) => {
-      const body = new OutgoingBody(content);
-      return await carrier.call(attach, request, call, { body, repeatable: body.replayable });
-    },
+    attach: async (request, content, call) =>
+      await caller.call(attach, request, call, { body: new OutgoingBody(content) }),
     retrieve: (request, call) =>
-      carrier.call(retrieve, request, call, {
+      caller.call(retrieve, request, call, {
         mayStream: true,
         collectBytesMax: collectedStateBytesMax,
-        read: (answer) => retrieved(answer, request),
+        read: (response) => retrieved(response, request),
       }),
   };
 }
 
 function retrieved(
-  { headers, body }: HttpAnswer,
+  { headers, body }: RawResponse,
   request: RetrieveAttachmentRequest,
 ): RetrievedAttachment {
   const collected = body instanceof Uint8Array ? body.byteLength : undefined;
@@ -318,11 +312,11 @@ function retrieved(
   return { attachment, body };
 }
 
-function httpBackups(carrier: HttpTransport): Backups {
+function httpBackups(caller: RemoteCaller): Backups {
   return {
     save: async (request, call) =>
-      await carrier.send(backupCalls.save, request, {
-        progress: carrier.begin(call, carrier.closing),
+      await caller.send(backupCalls.save, request, {
+        scope: caller.begin(call, true),
         mayStream: "always",
         read: ({ body }) => {
           if (!(body instanceof Uint8Array)) return body;
@@ -331,6 +325,6 @@ function httpBackups(carrier: HttpTransport): Backups {
       }),
     /** Never retried: a restore whose response was lost may have begun. */
     restore: async (request, backup, call) =>
-      await carrier.call(backupCalls.restore, request, call, { body: new OutgoingBody(backup) }),
+      await caller.call(backupCalls.restore, request, call, { body: new OutgoingBody(backup) }),
   };
 }

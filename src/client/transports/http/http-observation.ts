@@ -9,10 +9,10 @@ import {
 import { observationCalls } from "../../../api/operations/observation.ts";
 import { carried } from "../../../api/operations/operation.ts";
 import type { ClientClock } from "../../../platform/client-ports.ts";
-import type { FrameStream } from "../websocket/frame-stream.ts";
+import type { PacketStream } from "../websocket/packet-stream.ts";
 import { EventDecoder } from "./event-decoder.ts";
-import type { HttpTransport } from "./http-transport.ts";
 import { type Json, jsonObject, readMembers } from "./read-response.ts";
+import type { RemoteCaller } from "./remote-caller.ts";
 
 /** A change stream that is silent for this long, keepalives included, counts as broken. */
 const changeSilenceMsMax = 60_000;
@@ -21,29 +21,30 @@ const changeSilenceMsMax = 60_000;
  * Servers without the monitoring endpoints answer `not_found`. A request for all namespaces, which
  * few certificates allow, asks for those that ours may read.
  */
-export function httpObservation(carrier: HttpTransport): Observation {
-  const readable = carrier.options.credentials?.readable;
+export function httpObservation(caller: RemoteCaller): Observation {
+  const readable = caller.options.credentials?.readable;
   return {
-    ...carried(observationCalls, carrier.carry),
+    ...carried(observationCalls, caller.sendCall),
     overview: (request, call) => {
-      const asked = request.namespaces;
-      const namespaces = asked?.length ? asked : (readable ?? asked);
-      return carrier.call(observationCalls.overview, { ...request, namespaces }, call);
+      const requested = request.namespaces;
+      const namespaces = requested?.length ? requested : (readable ?? requested);
+      return caller.call(observationCalls.overview, { ...request, namespaces }, call);
     },
-    changes: async (asked, call) => {
+    changes: async (requested, call) => {
       // A stream covers one namespace or all; a key, prefix or queue is in the default one.
-      const isOpen = (asked.namespace ?? asked.key ?? asked.prefix ?? asked.queue) === undefined;
+      const isOpen =
+        (requested.namespace ?? requested.key ?? requested.prefix ?? requested.queue) === undefined;
       const request =
-        isOpen && readable?.length === 1 ? { ...asked, namespace: readable[0] } : asked;
+        isOpen && readable?.length === 1 ? { ...requested, namespace: readable[0] } : requested;
       const signal = call?.signal;
-      return await carrier.send(observationCalls.changes, request, {
-        progress: carrier.begin(call, carrier.closing),
+      return await caller.send(observationCalls.changes, request, {
+        scope: caller.begin(call, true),
         mayStream: true,
         read: ({ body }) =>
-          changeStream(eventsIn(body, carrier.options.clock), signal, async () => {
+          changeStream(eventsIn(body, caller.options.clock), signal, async () => {
             if (!(body instanceof Uint8Array)) await body.close();
           }),
-        framed: (items: FrameStream) => changeStream(items, signal, async () => items.close()),
+        readPacket: (items: PacketStream) => changeStream(items, signal, async () => items.close()),
       });
     },
   };

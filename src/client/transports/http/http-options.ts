@@ -12,7 +12,6 @@ import {
   resolveCommonOptions,
   timeLimit,
 } from "../../common-options.ts";
-import type { HttpLibrary } from "./connections.ts";
 import { type Endpoint, parseEndpoints, socketEndpoint } from "./endpoints.ts";
 
 /** Timeout of one attempt of an ordinary request when there is only one endpoint. */
@@ -21,6 +20,12 @@ const httpTimeoutMsDefault = 15_000;
 /** The same with several endpoints: the next one may answer sooner than a slow one. */
 const httpTimeoutMsSeveral = 3_000;
 
+/**
+ * Both behave alike. `undici` needs half the CPU per request, which suits programs; `node` saves a
+ * command, which makes only one or two requests, a quarter of its startup time.
+ */
+export type HttpLibrary = "undici" | "node";
+
 /** The one server process that calls are meant for: the owner that a shared log names. */
 export interface NamedOwner {
   readonly writer: string;
@@ -28,8 +33,8 @@ export interface NamedOwner {
   readonly isReplaced: () => Promise<boolean>;
 }
 
-/** Asks for the retries of `insist.ts`. */
-interface Insistence {
+/** Selects the retry rule for commands, which outlasts the restart of a server. */
+interface CommandRetries {
   /** A person chose `failureRetries`: timeouts are retried too, and a waiting acquire counts. */
   readonly isAsked: boolean;
   readonly onRetry?: ((error: unknown, retry: number, pauseMs: number) => void) | undefined;
@@ -51,7 +56,8 @@ export interface HttpLockdOptions extends CommonOptions, ServerOptions {
   readonly onDraining?: ((endpoint: string) => void) | undefined;
   /** Any other server at the endpoint, and this one once it is passive, counts as unreachable. */
   readonly owner?: NamedOwner | undefined;
-  readonly insistence?: Insistence | undefined;
+  /** Set by the command line. */
+  readonly insistence?: CommandRetries | undefined;
 }
 
 /** The options, validated and with defaults applied. */
@@ -63,7 +69,7 @@ export interface ResolvedHttpOptions
     Pick<HttpLockdOptions, "onDraining" | "traceContext" | "credentials" | "owner" | "insistence"> {
   readonly endpoints: readonly Endpoint[];
   /** The server was found through its store; after a failure the caller asks the store again. */
-  readonly isStoresOwn: boolean;
+  readonly isStoreOwner: boolean;
 }
 
 /** @throws LockdConfigError for values that make no sense */
@@ -84,7 +90,7 @@ export function resolveHttpOptions(options: HttpLockdOptions): ResolvedHttpOptio
   return {
     ...common,
     endpoints,
-    isStoresOwn: options.socketPath !== undefined || options.owner !== undefined,
+    isStoreOwner: options.socketPath !== undefined || options.owner !== undefined,
     credentials: options.credentials,
     bundleAdvice: options.bundleAdvice ?? "a server with mutual TLS needs bundlePath or bundlePem",
     shuffle: options.shuffle ?? true,

@@ -10,39 +10,32 @@ import type {
   QueryEnd,
   QueryKeys,
 } from "../../../api/queries.ts";
-import type { HttpAnswer } from "./exchange.ts";
-import type { HttpTransport } from "./http-transport.ts";
-import {
-  type AnswerHeaders,
-  headerDecimal,
-  headerText,
-  jsonObject,
-  readMembers,
-  smallBody,
-} from "./read-response.ts";
-import { AnswerStream } from "./response-stream.ts";
+import { headerDecimal, headerText, type RawResponse, type ResponseHeaders } from "../attempt.ts";
+import { jsonObject, readMembers, smallBody } from "./read-response.ts";
+import type { RemoteCaller } from "./remote-caller.ts";
+import { ResponseStream } from "./response-stream.ts";
 import { RowReader } from "./row-reader.ts";
 
-export function httpQueries(carrier: HttpTransport): Queries {
+export function httpQueries(caller: RemoteCaller): Queries {
   const keys: Queries["keys"] = async (request, call) => {
     const asked = { ...request, returnMode: request.returnMode ?? "keys" };
-    return await carrier.call(queryCalls.keys, asked, call, { read: keysResult });
+    return await caller.call(queryCalls.keys, asked, call, { read: keysResult });
   };
   const documents: Queries["documents"] = async (request, call) => {
     const asked = { ...request, returnMode: request.returnMode ?? "documents" };
     const sameKeys = () => keys({ ...request, returnMode: "keys" }, call);
-    return await carrier.call(queryCalls.keys, asked, call, {
+    return await caller.call(queryCalls.keys, asked, call, {
       mayStream: "always",
       // Proxies drop trailers, and may pass a page that broke off for a whole one.
       headers: [queryEndHeader, "line"],
-      read: (answer) => new HttpDocuments(answer, request.namespace ?? "", sameKeys),
+      read: (response) => new HttpDocuments(response, request.namespace ?? "", sameKeys),
     });
   };
-  return { ...carried(queryCalls, carrier.carry), keys, documents };
+  return { ...carried(queryCalls, caller.sendCall), keys, documents };
 }
 
 /** Checks the return mode, by its header or else the content type. @throws LockdProtocolError */
-function checkMode(headers: AnswerHeaders, asked: "keys" | "documents"): void {
+function checkMode(headers: ResponseHeaders, asked: "keys" | "documents"): void {
   const mode = headerText(headers, "x-lockd-query-return")?.trim().toLowerCase();
   const type = headerText(headers, "content-type") ?? "";
   const isNamed = mode === "keys" || mode === "documents";
@@ -52,10 +45,10 @@ function checkMode(headers: AnswerHeaders, asked: "keys" | "documents"): void {
   throw new LockdProtocolError("protocol", message);
 }
 
-function keysResult(answer: HttpAnswer): QueryKeys {
-  checkMode(answer.headers, "keys");
-  const json = jsonObject(smallBody(answer));
-  const end = queryEnd(answer.headers);
+function keysResult(response: RawResponse): QueryKeys {
+  checkMode(response.headers, "keys");
+  const json = jsonObject(smallBody(response));
+  const end = queryEnd(response.headers);
   const { cursor, indexSeq, metadata, ...found } = readMembers(queryCalls.keys.answer, json);
   return {
     ...found,
@@ -66,7 +59,7 @@ function keysResult(answer: HttpAnswer): QueryKeys {
 }
 
 /** Reads the end of a page from the headers (keys) or the trailers (documents) of a response. */
-function queryEnd(fields: AnswerHeaders): QueryEnd {
+function queryEnd(fields: ResponseHeaders): QueryEnd {
   const cursor = headerText(fields, "x-lockd-query-cursor")?.trim() || undefined;
   const indexSeq = headerDecimal(fields, "x-lockd-query-index-seq") || undefined;
   const metadata = headerText(fields, "x-lockd-query-metadata");
@@ -98,7 +91,7 @@ class HttpDocuments implements QueryDocuments {
   #closed = false;
 
   /** `namespace` is the one asked for; `keys` asks for the keys of the same page. */
-  constructor({ headers, body }: HttpAnswer, namespace: string, keys: () => Promise<QueryKeys>) {
+  constructor({ headers, body }: RawResponse, namespace: string, keys: () => Promise<QueryKeys>) {
     this.namespace = namespace;
     this.#body = body;
     this.#keys = keys;
@@ -137,7 +130,7 @@ class HttpDocuments implements QueryDocuments {
    * @throws LockdProtocolError if the page has changed meanwhile
    */
   async #trailedEnd(lastKey: string | undefined): Promise<QueryEnd> {
-    const trailers = (this.#body instanceof AnswerStream && this.#body.trailers) || {};
+    const trailers = (this.#body instanceof ResponseStream && this.#body.trailers) || {};
     const isLost = !this.#isEndComing && Object.keys(trailers).length === 0;
     if (!isLost || lastKey === undefined) return queryEnd(trailers);
     const { keys, cursor, indexSeq, metadata } = await this.#keys();

@@ -16,160 +16,157 @@ import type {
   QueueWatchEvent,
 } from "../../../api/queues.ts";
 import type { TransportCall } from "../../../api/transport-call.ts";
+import { anySignal } from "../../call-options.ts";
+import { isRepeatable, mayResend } from "../../retry/may-resend.ts";
 import { mintRepeatKey, repeatMsMax, withRepeatKey } from "../../retry/repeats.ts";
-import type { FrameStream } from "../websocket/frame-stream.ts";
+import { giveUp, type RetryPolicy, retry, retryAtOnce } from "../../retry/retry.ts";
+import type { LongPollInfo } from "../../retry/server-call.ts";
+import type { RawResponse } from "../attempt.ts";
+import type { PacketStream } from "../websocket/packet-stream.ts";
 import {
   deliveryIn,
-  serversReason,
+  serverErrorCodeOf,
   WebSocketDeliveries,
-  withStateMember,
+  withStateField,
 } from "../websocket/websocket-deliveries.ts";
-import { deliveryFacts, HttpDeliveries, type UnreadDelivery } from "./deliveries.ts";
+import { deliveryInfoOf, HttpDeliveries, type UnreadDelivery } from "./deliveries.ts";
+import type { CallScope } from "./endpoint-sender.ts";
 import { EventDecoder } from "./event-decoder.ts";
-import type { HttpAnswer } from "./exchange.ts";
-import type { HttpTransport } from "./http-transport.ts";
-import type { Wait } from "./long-polls.ts";
-import { type Envelope, OutgoingBody } from "./outgoing-body.ts";
+import { type BodyWrapper, OutgoingBody } from "./outgoing-body.ts";
 import { allPairs, collectedPayloadBytesMax, onlyPair, PairReader } from "./pair-reader.ts";
-import { type Json, jsonObject, readAnswer, readMembers, smallBody } from "./read-response.ts";
-import type { CallProgress } from "./retry.ts";
+import { type Json, jsonObject, readMembers, readResponse, smallBody } from "./read-response.ts";
+import type { SendOptions } from "./remote-call.ts";
+import type { RemoteCaller } from "./remote-caller.ts";
 
 /** Milliseconds for giving back deliveries that were prefetched and not read. */
 const giveBackMsMax = 5_000;
 
 export type HttpQueues = Queues & StreamedCalls;
 
-export function httpQueues(carrier: HttpTransport): HttpQueues {
+export function httpQueues(caller: RemoteCaller): HttpQueues {
   const plain = carried(queueCalls, (operation, request, call) => {
     // Commands know nothing of a lease but its id, so the server must recognize a repetition.
-    const isKeyed = operation.changes && carrier.options.insistence !== undefined;
+    const isKeyed = operation.changes && caller.options.insistence !== undefined;
     const details = isKeyed ? { headers: ["x-idempotency-key", mintRepeatKey()] } : {};
-    return carrier.call(operation, request, call, details);
+    return caller.call(operation, request, call, details);
   });
-  return Object.assign(new StreamedCalls(carrier, plain), plain);
+  return Object.assign(new StreamedCalls(caller, plain), plain);
 }
 
 /** The calls that send or receive payloads or events. */
 class StreamedCalls {
-  readonly #carrier: HttpTransport;
+  readonly #caller: RemoteCaller;
   readonly #plain: Pick<Queues, "nack" | "list">;
   /** Whether the servers support dedupe keys; undefined until a response shows it. */
   #dedupes: boolean | undefined;
 
-  constructor(carrier: HttpTransport, plain: Pick<Queues, "nack" | "list">) {
-    this.#carrier = carrier;
+  constructor(caller: RemoteCaller, plain: Pick<Queues, "nack" | "list">) {
+    this.#caller = caller;
     this.#plain = plain;
   }
 
   /** Retried after a lost response only with a dedupe key, and only if the server supports it. */
   async enqueue(
-    given: EnqueueRequest,
+    provided: EnqueueRequest,
     payload: BodyIn,
     call: TransportCall = {},
   ): Promise<EnqueueResult> {
-    const progress = this.#carrier.begin(call);
-    const { clock, endpoints, insistence, isStoresOwn, failureRetries } = this.#carrier.options;
+    const scope = this.#caller.begin(call);
+    const { clock, endpoints, insistence, isStoreOwner, failureRetries } = this.#caller.options;
     const mayFailOver = endpoints.length > 1 && isReplayable(payload);
-    const insists = insistence !== undefined && !isStoresOwn && failureRetries !== 0;
-    const { repeatKey = mayFailOver || insists ? mintRepeatKey() : undefined } = call;
-    const request = withRepeatKey(given, this.#dedupes === false ? undefined : repeatKey);
-    if (insists && request !== given) progress.repeatsEndMs = clock.monotonicMs() + repeatMsMax;
-    const { enqueue } = queueCalls;
-    // A repetition that finds its own first attempt is no duplicate to the caller.
-    const own = (result: EnqueueResult): EnqueueResult =>
-      result.duplicate && request !== given ? { ...result, duplicate: false } : result;
-    const read = (answer: HttpAnswer): EnqueueResult => {
-      // Servers that support dedupe keys always send `duplicate`; old ones never do.
-      if (request.dedupeKey !== undefined) {
-        this.#dedupes = "duplicate" in jsonObject(smallBody(answer));
-      }
-      return own(staged(request, readAnswer(enqueue.answer, answer)));
-    };
-    const framed = (result: EnqueueResult): EnqueueResult => {
-      this.#dedupes = true;
-      return own(result);
-    };
-    const envelope = () => enqueueForm(request);
+    const retriesAsCommand = insistence !== undefined && !isStoreOwner && failureRetries !== 0;
+    const { repeatKey = mayFailOver || retriesAsCommand ? mintRepeatKey() : undefined } = call;
+    const request = withRepeatKey(provided, this.#dedupes === false ? undefined : repeatKey);
+    const isKeyOurs = request !== provided;
+    const repeatableUntilMs =
+      retriesAsCommand && isKeyOurs ? clock.monotonicMs() + repeatMsMax : undefined;
     const body = new OutgoingBody(payload);
-    const send = (repeatable: boolean): Promise<EnqueueResult> => {
-      const details = {
-        body,
-        envelope,
+    const options = { ...this.#enqueueFormat(request, isKeyOurs), body, scope, repeatableUntilMs };
+    const prepare = (repeatable: boolean, earlier?: SendOptions<unknown>["earlier"]) =>
+      this.#caller.prepare(queueCalls.enqueue, request, {
+        ...options,
         repeatable,
         persistent: repeatable,
-        progress,
-        read,
-        framed,
-      };
-      return this.#carrier.send(enqueue, request, details);
-    };
-    const mayRepeat = enqueue.repeatable?.(request) === true;
-    if (mayRepeat && body.replayable && this.#dedupes === true) return await send(true);
-    try {
-      return await send(false);
-    } catch (error) {
-      const lost = progress.outcomeUnknown || (error instanceof LockdError && error.outcomeUnknown);
-      // A short stream has been kept.
+        earlier,
+      });
+    const hasKey = isRepeatable(queueCalls.enqueue, request);
+    const isProven = hasKey && body.replayable && this.#dedupes === true;
+    let current = prepare(isProven);
+    if (isProven || !hasKey) return await current.run();
+    // The key makes the request repeatable only if the servers honour it. That is found out when
+    // it matters: after a lost response.
+    const policy: RetryPolicy = async (error, failures) => {
+      const { outcomeUnknown, takeoverEndsMs } = current.history;
+      const isLost = outcomeUnknown || (error instanceof LockdError && error.outcomeUnknown);
       const isAtHand = body.replayable || body.whole !== undefined;
-      if (!lost || !mayRepeat || !isAtHand || !(await this.#findDedupes())) throw error;
-      if (clock.monotonicMs() >= (progress.repeatsEndMs ?? Infinity)) throw error;
-    }
-    return await send(true);
+      if (failures > 1 || !isLost || !isAtHand) return giveUp(error);
+      const repeatable =
+        (await this.#supportsDedupe()) && clock.monotonicMs() < (repeatableUntilMs ?? Infinity);
+      if (!mayResend({ repeatable, body: body.state }, "unknown")) return giveUp(error);
+      current = prepare(true, { outcomeUnknown: true, takeoverEndsMs });
+      return retryAtOnce;
+    };
+    return await retry(() => current.run(), { clock, policy });
+  }
+
+  /** How an enqueue is written, and how its response is read. */
+  #enqueueFormat(request: EnqueueRequest, isKeyOurs: boolean) {
+    // A retry that finds its own first attempt is no duplicate to the caller.
+    const forCaller = (result: EnqueueResult): EnqueueResult =>
+      result.duplicate && isKeyOurs ? { ...result, duplicate: false } : result;
+    return {
+      wrapper: () => enqueueForm(request),
+      read: (response: RawResponse): EnqueueResult => {
+        // Servers that support dedupe keys always send `duplicate`; old ones never do.
+        if (request.dedupeKey !== undefined) {
+          this.#dedupes = "duplicate" in jsonObject(smallBody(response));
+        }
+        return forCaller(requireStaged(request, readResponse(queueCalls.enqueue.answer, response)));
+      },
+      readPacket: (result: EnqueueResult): EnqueueResult => {
+        this.#dedupes = true;
+        return forCaller(result);
+      },
+    };
   }
 
   readonly dequeue: Queues["dequeue"] = async (request, call) => {
     const { dequeue, dequeueWithState } = queueCalls;
     const operation = request.withState === true ? dequeueWithState : dequeue;
-    // Closing the client aborts a waiting call; one that does not wait may finish.
-    const closing = dequeue.waits?.(request) === true ? this.#carrier.closing : undefined;
-    const progress = this.#carrier.begin(call, closing);
-    const taken = await this.#awaitMessages(request, { progress }, (asked, waits) =>
-      this.#carrier.send<Taking, PairReader | Delivery[]>(operation, asked, {
-        ...pairsAnswer,
-        progress,
-        waits,
-        framed: (page: { readonly deliveries: Delivery[] }) => page.deliveries.map(withStateMember),
+    const taken = await this.#caller.send<TakeRequest, PairReader | Delivery[]>(
+      operation,
+      request,
+      {
+        ...pairsResponse,
+        ...longPollOf(request),
+        scope: this.#caller.begin(call, dequeue.waits?.(request)),
+        readPacket: (page: { readonly deliveries: Delivery[] }) =>
+          page.deliveries.map(withStateField),
         // A nack would roll back the caller's transaction.
         unwanted: (page) => request.txnId || this.#deferUnwanted(page.deliveries),
-      }),
+      },
     );
     if (!(taken instanceof PairReader)) return taken;
     const isSingle = (request.pageSize ?? 1) <= 1 || request.withState === true;
     const pairs = isSingle ? [await onlyPair(taken)] : await allPairs(taken);
     return pairs.flatMap((pair) =>
-      pair === undefined ? [] : [{ ...deliveryFacts(pair.meta), payload: pair.payload }],
+      pair === undefined ? [] : [{ ...deliveryInfoOf(pair.meta), payload: pair.payload }],
     );
   };
-
-  #awaitMessages<T>(
-    request: DequeueRequest,
-    wait: Pick<Wait, "progress" | "isSequel">,
-    attempt: (request: DequeueRequest, waits: boolean) => Promise<T>,
-  ): Promise<T> {
-    const waitsFor = request.txnId ? "transaction" : "messages";
-    const terms = { ...wait, seconds: request.waitSeconds, waitsFor } as const;
-    return this.#carrier.longPolls.wait(terms, (seconds) => {
-      if (seconds === request.waitSeconds) return attempt(request, (seconds ?? 0) >= 0);
-      const waitSeconds = request.exact ? (seconds ?? 0) : Math.ceil(seconds ?? 0);
-      return attempt({ ...request, waitSeconds }, waitSeconds >= 0);
-    });
-  }
 
   readonly subscribe: Queues["subscribe"] = async (request, call) => {
-    const progress = this.#carrier.begin(call, this.#carrier.closing);
-    const open = (asked: DequeueRequest, wait: Pick<Wait, "progress" | "isSequel">) =>
-      this.#awaitMessages(asked, wait, (one) => this.#subscribe(one, wait.progress, false));
-    const first = await open(request, { progress });
+    const scope = this.#caller.begin(call, true);
+    const first = await this.#subscribe(request, scope, {});
     if (request.txnId || (request.waitSeconds ?? 0) < 0) return first;
-    return this.#carrier.longPolls.unbroken(first, progress, (next) =>
-      open({ ...request, waitSeconds: 0 }, { progress: next, isSequel: true }),
+    return this.#caller.resumeAfterCuts(first, scope, (next) =>
+      this.#subscribe({ ...request, waitSeconds: 0 }, next, { isReopened: true }),
     );
   };
 
-  async #subscribe(
+  #subscribe(
     request: DequeueRequest,
-    progress: CallProgress,
-    onlyByHttp: boolean,
+    scope: CallScope,
+    { onlyByHttp = false, isReopened = false },
   ): Promise<DeliveryStream> {
     const { subscribe, subscribeWithState } = queueCalls;
     const operation = request.withState === true ? subscribeWithState : subscribe;
@@ -177,52 +174,46 @@ class StreamedCalls {
     const overHttp = (closed: AbortSignal): Promise<DeliveryStream> => {
       // Only the first message of a subscription is awaited for a limited time.
       const waitSeconds = Math.min(request.waitSeconds ?? 0, 0);
-      const signal = AbortSignal.any([closed, progress.signal ?? closed]);
-      const next = { ...progress, signal };
-      return this.#awaitMessages({ ...request, waitSeconds }, { progress: next }, (asked) =>
-        this.#subscribe(asked, next, true),
-      );
+      const next = { ...scope, signal: anySignal(scope.signal, closed) };
+      return this.#subscribe({ ...request, waitSeconds }, next, { onlyByHttp: true });
     };
-    const { clock } = this.#carrier.options;
-    const deliveries = await this.#carrier.send<Taking, DeliveryStream>(operation, request, {
-      ...streamedAnswer,
-      progress,
+    const { clock } = this.#caller.options;
+    return this.#caller.send<TakeRequest, DeliveryStream>(operation, request, {
+      ...streamedResponse,
+      ...longPollOf(request, isReopened),
+      scope,
       onlyByHttp,
-      waits: (request.waitSeconds ?? 0) >= 0,
       unwanted: (delivery) => request.txnId || this.#deferUnwanted([delivery]),
-      // So nothing is leased for a consumer that has not got to the messages before.
+      // The server then leases no more messages than the consumer has asked to prefetch.
       window: Math.max(1, request.pageSize ?? 1),
-      read: (answer) => new HttpDeliveries(new PairReader(answer), giveBack),
-      framed: (frames: FrameStream) =>
-        new WebSocketDeliveries(frames, { clock, giveBack, overHttp }),
+      read: (response) => new HttpDeliveries(new PairReader(response), giveBack),
+      readPacket: (packets: PacketStream) =>
+        new WebSocketDeliveries(packets, { clock, giveBack, overHttp }),
+      awaitFirst: (stream) => (stream instanceof HttpDeliveries ? stream.awaitFirst() : undefined),
     });
-    if (deliveries instanceof HttpDeliveries) await deliveries.awaitFirst();
-    return deliveries;
   }
 
   /** Ends when the server ends it. */
   readonly watch: Queues["watch"] = async (request, call) => {
-    const { longPolls, closing } = this.#carrier;
     const seen = { state: "" };
-    const open = (progress: CallProgress, waits: boolean) =>
-      this.#carrier.send(queueCalls.watch, request, {
-        ...streamedAnswer,
+    const open = (scope: CallScope, longPoll?: LongPollInfo) =>
+      this.#caller.send(queueCalls.watch, request, {
+        ...streamedResponse,
         headers: ["accept", "text/event-stream"],
-        progress,
-        waits,
-        read: (answer) => watchEvents(eventsIn(answer), seen),
-        framed: (frames: FrameStream) => watchEvents(frames, seen),
+        scope,
+        longPoll,
+        read: (response) => watchEvents(eventsIn(response), seen),
+        readPacket: (packets: PacketStream) => watchEvents(packets, seen),
       });
-    const first = this.#carrier.begin(call, closing);
-    return longPolls.unbroken(await open(first, false), first, (progress) => {
-      const wait = { progress, seconds: 0, waitsFor: "messages", isSequel: true } as const;
-      return longPolls.wait(wait, () => open(progress, true));
-    });
+    const scope = this.#caller.begin(call, true);
+    return this.#caller.resumeAfterCuts(await open(scope), scope, (next) =>
+      open(next, { waitsFor: "messages", seconds: 0, isReopened: true }),
+    );
   };
 
   readonly deadLetter: Queues["deadLetter"] = async (request, call) => {
     const { deadLetter } = queueCalls;
-    const pair = await onlyPair(await this.#carrier.call(deadLetter, request, call, pairsAnswer));
+    const pair = await onlyPair(await this.#caller.call(deadLetter, request, call, pairsResponse));
     const { letter } = (pair === undefined ? {} : jsonObject(pair.meta)) as { letter?: object };
     if (pair === undefined || letter === undefined) {
       throw new LockdProtocolError("protocol", "the answer holds no dead letter");
@@ -250,7 +241,7 @@ class StreamedCalls {
   }
 
   /** Probes for dedupe support: servers that can list queues also support dedupe keys. */
-  async #findDedupes(): Promise<boolean> {
+  async #supportsDedupe(): Promise<boolean> {
     if (this.#dedupes !== undefined) return this.#dedupes;
     try {
       await this.#plain.list({ limit: 1 });
@@ -264,12 +255,32 @@ class StreamedCalls {
 }
 
 /** Options for calls whose response is streamed. */
-const streamedAnswer = { collectBytesMax: collectedPayloadBytesMax, mayStream: true };
+const streamedResponse = { collectBytesMax: collectedPayloadBytesMax, mayStream: true };
 
 /** For calls whose response is pairs of metadata and payload. */
-const pairsAnswer = { ...streamedAnswer, read: (answer: HttpAnswer) => new PairReader(answer) };
+const pairsResponse = {
+  ...streamedResponse,
+  read: (response: RawResponse) => new PairReader(response),
+};
 
-type Taking = Omit<DequeueRequest, "withState">;
+type TakeRequest = Omit<DequeueRequest, "withState">;
+
+/** The options that make a request for messages a long poll, unless it does not wait. */
+function longPollOf(
+  request: DequeueRequest,
+  isReopened = false,
+): Pick<SendOptions<unknown>, "longPoll" | "withWait"> {
+  const { waitSeconds, txnId, exact } = request;
+  if (!((waitSeconds ?? 0) >= 0)) return {};
+  const waitsFor = txnId ? "messages-in-transaction" : "messages";
+  return {
+    longPoll: { waitsFor, seconds: waitSeconds, isReopened },
+    withWait: (seconds) =>
+      seconds === waitSeconds
+        ? request
+        : { ...request, waitSeconds: exact ? (seconds ?? 0) : Math.ceil(seconds ?? 0) },
+  };
+}
 
 /** Each connection begins with the current state; `seen` has the last one of those before it. */
 async function* watchEvents(
@@ -286,11 +297,11 @@ async function* watchEvents(
     }
   } catch (error) {
     // After a failure of the server a watch just ends, on the wire as over HTTP.
-    if (serversReason(error) === undefined) throw error;
+    if (serverErrorCodeOf(error) === undefined) throw error;
   }
 }
 
-async function* eventsIn({ body }: HttpAnswer): AsyncGenerator<Json> {
+async function* eventsIn({ body }: RawResponse): AsyncGenerator<Json> {
   const decoder = new EventDecoder();
   for await (const chunk of chunksOf(body)) {
     for (const { name, data } of decoder.push(chunk)) {
@@ -300,7 +311,7 @@ async function* eventsIn({ body }: HttpAnswer): AsyncGenerator<Json> {
 }
 
 /** Fails if an old server ignored the transaction id and enqueued the message at once. */
-function staged({ txnId }: EnqueueRequest, result: EnqueueResult): EnqueueResult {
+function requireStaged({ txnId }: EnqueueRequest, result: EnqueueResult): EnqueueResult {
   if ((txnId ?? "") === "" || result.txnId !== undefined) return result;
   const { namespace, queue, messageId } = result;
   throw new LockdProtocolError(
@@ -313,7 +324,7 @@ function staged({ txnId }: EnqueueRequest, result: EnqueueResult): EnqueueResult
 const boundaryRandomBytes = 20;
 
 /** The multipart form around the payload of an enqueue; the request is its first part. */
-function enqueueForm(request: EnqueueRequest): Envelope {
+function enqueueForm(request: EnqueueRequest): BodyWrapper {
   const { randomBytes } = process.getBuiltinModule("node:crypto");
   const boundary = randomBytes(boundaryRandomBytes).toString("hex");
   const fields = queueCalls.enqueue.request;

@@ -21,7 +21,7 @@ const acceptedAfterMs = 500;
 /** Silence after which TCP starts to check that the server is still there. */
 const tcpKeepAliveMs = 60_000;
 
-export interface MutualTlsParts {
+export interface MutualTlsDependencies {
   readonly endpoint: Endpoint;
   readonly credentials: Credentials;
   /** Made from the credentials, once for all endpoints. */
@@ -35,23 +35,23 @@ export interface MutualTlsParts {
 export class MutualTls {
   /** For `tls.connect`, and for the libraries that call it. */
   readonly options: ConnectionOptions;
-  readonly #parts: MutualTlsParts;
+  readonly #dependencies: MutualTlsDependencies;
   /** Shared by all calls whose connections broke while it runs. Never rejects. */
   #diagnosis: Promise<TlsRefusal | undefined> | undefined;
   #wasAccepted = false;
   #lastRefusedMs = -Infinity;
   #pause: { readonly refusal: TlsRefusal; readonly untilMs: number } | undefined;
 
-  constructor(parts: MutualTlsParts) {
-    this.#parts = parts;
+  constructor(dependencies: MutualTlsDependencies) {
+    this.#dependencies = dependencies;
     this.options = {
-      secureContext: parts.secureContext,
+      secureContext: dependencies.secureContext,
       ALPNProtocols: ["http/1.1"],
       // Whatever NODE_TLS_REJECT_UNAUTHORIZED says.
       rejectUnauthorized: true,
       // The CA vouches for its servers under any name.
       checkServerIdentity: (_host, { raw }) =>
-        parts.credentials.wantsServerRole === true ? lackOfRole(raw) : undefined,
+        dependencies.credentials.wantsServerRole === true ? lackOfRole(raw) : undefined,
     };
   }
 
@@ -62,7 +62,7 @@ export class MutualTls {
 
   /** Why a new connection would be refused, as far as that is known without making one. */
   knownRefusal(): TlsRefusal | undefined {
-    const { credentials, clock } = this.#parts;
+    const { credentials, clock } = this.#dependencies;
     if (clock.monotonicMs() < (this.#pause?.untilMs ?? -Infinity)) return this.#pause?.refusal;
     return outOfDate(credentials, clock.wallMs());
   }
@@ -89,12 +89,12 @@ export class MutualTls {
     const refusal = this.knownRefusal();
     if (refusal !== undefined) throw refusal;
     const { connect } = process.getBuiltinModule("node:tls");
-    return this.watch(connect({ ...addressOf(this.#parts.endpoint), ...this.options }));
+    return this.watch(connect({ ...addressOf(this.#dependencies.endpoint), ...this.options }));
   }
 
   /** After a connection broke: the refusal that is behind it, if any. */
   diagnose(): Promise<TlsRefusal | undefined> {
-    const { credentials } = this.#parts;
+    const { credentials } = this.#dependencies;
     this.#diagnosis ??= this.#hangUpRefusal()
       .catch((error: unknown) => tlsRefusal(error, credentials))
       .finally(() => {
@@ -110,14 +110,14 @@ export class MutualTls {
   async #hangUpRefusal(): Promise<TlsRefusal | undefined> {
     if (!(await this.#isProbeHungUp())) return undefined;
     if (this.#wasAccepted && !(await this.#isProbeHungUp())) return undefined;
-    const refusal = closedOnUs(this.#parts.credentials);
-    this.#pause = { refusal, untilMs: this.#parts.clock.monotonicMs() + refusedMs };
+    const refusal = closedOnUs(this.#dependencies.credentials);
+    this.#pause = { refusal, untilMs: this.#dependencies.clock.monotonicMs() + refusedMs };
     return refusal;
   }
 
   /** True if the server closes a new connection right after its handshake. @throws TlsRefusal */
   async #isProbeHungUp(): Promise<boolean> {
-    const { endpoint, credentials, connectTimeoutMs, closed } = this.#parts;
+    const { endpoint, credentials, connectTimeoutMs, closed } = this.#dependencies;
     if (closed.aborted) return false;
     const socket = this.connect();
     const { promise, resolve, reject } = Promise.withResolvers<boolean>();
@@ -145,7 +145,7 @@ export class MutualTls {
 
   /** Counts the error of a connection if it is a refusal. */
   #noteFailure(error: Error): void {
-    const { credentials, clock } = this.#parts;
+    const { credentials, clock } = this.#dependencies;
     const refusal = tlsRefusal(error, credentials);
     if (refusal === undefined) return;
     const nowMs = clock.monotonicMs();

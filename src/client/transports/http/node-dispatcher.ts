@@ -2,19 +2,16 @@
  * Requests over Node's own HTTP client. It needs twice the CPU per request of the undici pool in
  * `connections.ts`, but loads in a tenth of the time, which suits short-lived commands.
  */
+
 import { type ClientRequest, Agent as HttpAgent, type IncomingMessage, request } from "node:http";
 import type { Socket } from "node:net";
 import { pipeline } from "node:stream";
 import type { TLSSocket } from "node:tls";
+import type { ResponseHeaders } from "../attempt.ts";
 import type { Endpoint } from "./endpoints.ts";
-import type {
-  AnswerController,
-  AnswerHandler,
-  OutgoingRequest,
-  RequestDispatcher,
-} from "./exchange.ts";
+import type { OutgoingRequest, RequestDispatcher, ResponseHandler } from "./exchange.ts";
 import type { MutualTls } from "./mutual-tls.ts";
-import type { AnswerHeaders } from "./read-response.ts";
+import type { ResponseController } from "./response-stream.ts";
 
 export interface NodeDispatcherOptions {
   readonly endpoint: Endpoint;
@@ -58,7 +55,7 @@ export class NodeDispatcher implements RequestDispatcher {
     return new NodeDispatcher(options, agent);
   }
 
-  dispatch(outgoing: OutgoingRequest, handler: AnswerHandler): void {
+  dispatch(outgoing: OutgoingRequest, handler: ResponseHandler): void {
     const { endpoint, connectTimeoutMs } = this.#options;
     const { protocol, hostname, port, host } = this.#origin;
     const { method, path, body } = outgoing;
@@ -113,20 +110,20 @@ function headersOf({ headers, body, method }: OutgoingRequest, host: string): st
 }
 
 /** One request from its connection to the end of its answer. */
-class RunningRequest implements AnswerController {
+class RunningRequest implements ResponseController {
   readonly #request: ClientRequest;
-  readonly #handler: AnswerHandler;
-  #answer: IncomingMessage | undefined;
+  readonly #handler: ResponseHandler;
+  #response: IncomingMessage | undefined;
   #connecting: NodeJS.Timeout | undefined;
   /** Is not read until connected, so that it can still go to another endpoint. */
   #body: OutgoingRequest["body"] = null;
   #settled = false;
 
-  constructor(sent: ClientRequest, handler: AnswerHandler) {
+  constructor(sent: ClientRequest, handler: ResponseHandler) {
     this.#request = sent;
     this.#handler = handler;
     sent.on("error", (cause) => this.#fail(cause));
-    sent.on("response", (answer) => this.#answered(answer));
+    sent.on("response", (response) => this.#onResponse(response));
     sent.on("close", () => this.#fail(new Error("the connection was closed")));
   }
 
@@ -136,11 +133,11 @@ class RunningRequest implements AnswerController {
   }
 
   pause(): void {
-    this.#answer?.pause();
+    this.#response?.pause();
   }
 
   resume(): void {
-    this.#answer?.resume();
+    this.#response?.resume();
   }
 
   abort(reason: Error): void {
@@ -171,15 +168,15 @@ class RunningRequest implements AnswerController {
     else pipeline(this.#body, this.#request, () => {});
   }
 
-  #answered(answer: IncomingMessage): void {
-    this.#answer = answer;
-    answer.on("data", (chunk: Buffer) => this.#handler.onResponseData(this, chunk));
-    answer.on("end", () => this.#complete(answer.trailersDistinct));
-    answer.on("error", (cause) => this.#fail(cause));
-    this.#handler.onResponseStart(this, answer.statusCode ?? 0, answer.headersDistinct);
+  #onResponse(response: IncomingMessage): void {
+    this.#response = response;
+    response.on("data", (chunk: Buffer) => this.#handler.onResponseData(this, chunk));
+    response.on("end", () => this.#complete(response.trailersDistinct));
+    response.on("error", (cause) => this.#fail(cause));
+    this.#handler.onResponseStart(this, response.statusCode ?? 0, response.headersDistinct);
   }
 
-  #complete(trailers: AnswerHeaders): void {
+  #complete(trailers: ResponseHeaders): void {
     if (this.#settled) return;
     this.#settled = true;
     this.#handler.onResponseEnd(this, trailers);

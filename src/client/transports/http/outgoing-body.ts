@@ -1,11 +1,12 @@
 import { isReplayable } from "../../../api/bodies.ts";
 import type { BodyIn } from "../../../api/lockd.ts";
+import type { BodyState } from "../../retry/may-resend.ts";
 
-/** A stream of at most this size is kept, in case its server turns out not to take it. */
-const keptBytesMax = 256 * 1024;
+/** A stream of at most this size is copied, in case its server refuses the request. */
+const copiedBytesMax = 256 * 1024;
 
 /** The bytes that HTTP sends around a body, and the type of the whole. */
-export interface Envelope {
+export interface BodyWrapper {
   readonly contentType: string;
   readonly head: Uint8Array;
   readonly tail: Uint8Array;
@@ -20,9 +21,9 @@ export class OutgoingBody {
   /** The error thrown by the caller's stream; it is not a transport failure. */
   failure: { readonly cause: unknown } | undefined;
   readonly #source: BodyIn;
-  #touched = false;
+  #isOpened = false;
   /** All of a short stream that was read to its end. */
-  #kept: Uint8Array | undefined;
+  #copy: Uint8Array | undefined;
 
   constructor(source: BodyIn) {
     this.#source = source;
@@ -30,40 +31,43 @@ export class OutgoingBody {
     if (isReplayable(source)) this.size = "size" in source ? source.size : source.byteLength;
   }
 
-  /** True when it can be sent once more. */
-  get sendable(): boolean {
-    return this.replayable || !this.#touched || this.#kept !== undefined;
+  get state(): BodyState {
+    if (this.replayable) return "replayable";
+    return !this.#isOpened || this.#copy !== undefined ? "intact" : "consumed";
   }
 
   /** Its bytes, if they are in memory. */
   get whole(): Uint8Array | undefined {
-    return this.#source instanceof Uint8Array ? this.#source : this.#kept;
+    return this.#source instanceof Uint8Array ? this.#source : this.#copy;
   }
 
-  open(around?: Envelope): Uint8Array | AsyncIterable<Uint8Array> {
-    const source = this.#kept ?? this.#source;
-    if (!(source instanceof Uint8Array)) return this.#watch(source, around);
-    return around === undefined ? source : Buffer.concat([around.head, source, around.tail]);
+  open(wrapper?: BodyWrapper): Uint8Array | AsyncIterable<Uint8Array> {
+    const source = this.#copy ?? this.#source;
+    if (!(source instanceof Uint8Array)) return this.#watch(source, wrapper);
+    return wrapper === undefined ? source : Buffer.concat([wrapper.head, source, wrapper.tail]);
   }
 
-  async *#watch(source: AsyncIterable<Uint8Array>, around?: Envelope): AsyncGenerator<Uint8Array> {
-    this.#touched = true;
-    if (around !== undefined) yield around.head;
+  async *#watch(
+    source: AsyncIterable<Uint8Array>,
+    wrapper?: BodyWrapper,
+  ): AsyncGenerator<Uint8Array> {
+    this.#isOpened = true;
+    if (wrapper !== undefined) yield wrapper.head;
     try {
       let chunks: Uint8Array[] | undefined = this.replayable ? undefined : [];
       let size = 0;
       for await (const chunk of source) {
         size += chunk.byteLength;
-        if (size > keptBytesMax) chunks = undefined;
+        if (size > copiedBytesMax) chunks = undefined;
         // The source may reuse its buffer.
         chunks?.push(Buffer.from(chunk));
         yield chunk;
       }
-      this.#kept = chunks && Buffer.concat(chunks);
+      this.#copy = chunks && Buffer.concat(chunks);
     } catch (cause) {
       this.failure = { cause };
       throw cause;
     }
-    if (around !== undefined) yield around.tail;
+    if (wrapper !== undefined) yield wrapper.tail;
   }
 }

@@ -17,13 +17,13 @@ import {
   frameLengthMax,
   windowDefault,
 } from "../../../api/websocket/protocol.ts";
-import type { FrameOutcome, OutgoingFrame } from "../websocket/frame-exchange.ts";
-import type { ExchangeLimits, OutgoingRequest } from "./exchange.ts";
-import type { Envelope, OutgoingBody } from "./outgoing-body.ts";
+import { isRepeatable } from "../../retry/may-resend.ts";
+import type { OutgoingPacket } from "../websocket/websocket-call.ts";
+import type { HttpLimits, OutgoingRequest } from "./exchange.ts";
+import type { BodyWrapper, OutgoingBody } from "./outgoing-body.ts";
 
 /** Additions to, and overrides of, the operation table for one call. */
-export interface CallDetails
-  extends Partial<Pick<ExchangeLimits, "collectBytesMax" | "mayStream">> {
+export interface CallDetails extends Partial<Pick<HttpLimits, "collectBytesMax" | "mayStream">> {
   /** Added to the headers of the request. */
   readonly headers?: string[];
   /** Bytes in place of the request's JSON; in a frame, beside it. */
@@ -31,29 +31,24 @@ export interface CallDetails
   /** The type of `body`, if the table does not give it. */
   readonly contentType?: string;
   /** Called only if `body` goes by HTTP. */
-  readonly envelope?: () => Envelope;
+  readonly wrapper?: () => BodyWrapper;
   readonly onlyByHttp?: boolean;
   readonly repeatable?: boolean;
   /** Retry after all endpoints have failed; default: as in the operation table. */
   readonly persistent?: boolean;
-  readonly tryLimitMs?: number | undefined;
+  readonly attemptLimitMs?: number | undefined;
   /** Items of a stream on the wire that may come ahead of their reader. */
   readonly window?: number | undefined;
-  readonly unwanted?: OutgoingFrame["unwanted"];
-}
-
-/** A try over the wire that has brought no result. */
-interface FirstTry {
-  readonly startedAt: number;
-  readonly limitMs: number | undefined;
-  readonly outcome: FrameOutcome;
+  readonly unwanted?: OutgoingPacket["unwanted"];
+  /** For a long poll: the request for one poll that waits this long. */
+  readonly withWait?: (seconds: number | undefined) => object;
 }
 
 /** States up to this size are read whole; longer ones are streamed. */
 export const collectedStateBytesMax = 64 * 1024;
 
 /** Default limit of a JSON response; ordinary ones are far below it. */
-export const jsonAnswerBytesMax = 1024 * 1024;
+export const jsonResponseBytesMax = 1024 * 1024;
 
 const jsonType = "application/json";
 
@@ -75,15 +70,13 @@ export class OutgoingCall {
   /** True when it can change something, so that a lost answer leaves the outcome unknown. */
   readonly changes: boolean;
   /** Milliseconds for one try; undefined for no limit. */
-  readonly tryLimitMs: number | undefined;
+  readonly attemptLimitMs: number | undefined;
   readonly collectBytesMax: number;
-  readonly mayStream: ExchangeLimits["mayStream"];
+  readonly mayStream: HttpLimits["mayStream"];
   /** Undefined if only HTTP carries this kind of call. */
   readonly form: FrameForm | undefined;
   /** Headers of the trace that it belongs to: a flat list of names and values. */
   trace: readonly string[] = [];
-  /** Made before the retries began; they take it in place of their first one. */
-  firstTry: FirstTry | undefined;
   readonly #entry: Entry;
   #request: Json;
   readonly #details: CallDetails;
@@ -95,11 +88,11 @@ export class OutgoingCall {
     this.#details = details;
     this.operation = entry.verb ?? entry.name;
     this.body = details.body;
-    this.repeatable = details.repeatable ?? entry.repeatable?.(this.#request) ?? true;
+    this.repeatable = details.repeatable ?? isRepeatable(entry, this.#request, details.body);
     this.persistent = details.persistent ?? entry.persistent ?? false;
     this.changes = entry.changes;
-    this.tryLimitMs = "tryLimitMs" in details ? details.tryLimitMs : limitMs;
-    this.collectBytesMax = details.collectBytesMax ?? entry.answerBytesMax ?? jsonAnswerBytesMax;
+    this.attemptLimitMs = "attemptLimitMs" in details ? details.attemptLimitMs : limitMs;
+    this.collectBytesMax = details.collectBytesMax ?? entry.answerBytesMax ?? jsonResponseBytesMax;
     this.mayStream = details.mayStream ?? false;
     this.form = details.onlyByHttp === true ? undefined : frameFormOf(entry);
   }
@@ -107,6 +100,11 @@ export class OutgoingCall {
   /** False for a change that also commits, which may be refused after it was staged. */
   get onlyStages(): boolean {
     return this.#entry.stages === true && this.#request.release === undefined;
+  }
+
+  /** Sets the wait for the next poll of a long poll. */
+  setWait(seconds: number | undefined): void {
+    this.#request = (this.#details.withWait?.(seconds) ?? this.#request) as Json;
   }
 
   /** Takes what was waited already off a limited wait for messages. */
@@ -120,17 +118,17 @@ export class OutgoingCall {
   /** Begins to read the body. `prefix` stands before the path. @throws LockdConfigError */
   asHttp(prefix: string, correlationId: string | undefined): OutgoingRequest {
     const { method = "POST", path, sends = jsonType } = this.#entry;
-    const around = this.#details.envelope?.();
-    const { contentType = around?.contentType ?? sends, headers: more = [] } = this.#details;
+    const wrapper = this.#details.wrapper?.();
+    const { contentType = wrapper?.contentType ?? sends, headers: more = [] } = this.#details;
     const { whole, exact } = splitExact(this.#entry.request, this.#request);
     const { headers, query, json } = spread(this.#entry, whole);
     if (exact !== undefined) headers.push(exactHeader, exact);
-    const body = this.body?.open(around) ?? (json && Buffer.from(printJson(json))) ?? null;
+    const body = this.body?.open(wrapper) ?? (json && Buffer.from(printJson(json))) ?? null;
     if (body !== null) {
       if (contentType === jsonType) headers.unshift("content-type", jsonType);
       else headers.push("content-type", contentType);
       const size = this.body === undefined ? (body as Uint8Array).length : this.body.size;
-      const added = around === undefined ? 0 : around.head.length + around.tail.length;
+      const added = wrapper === undefined ? 0 : wrapper.head.length + wrapper.tail.length;
       if (size !== undefined) headers.push("content-length", String(size + added));
     }
     headers.push(...more);
@@ -140,7 +138,7 @@ export class OutgoingCall {
   }
 
   /** Undefined if a frame cannot hold it. @throws LockdConfigError */
-  asFrame(correlationId: string | undefined): OutgoingFrame | undefined {
+  asPacket(correlationId: string | undefined): OutgoingPacket | undefined {
     const { form, body, trace } = this;
     const bytes = body?.whole;
     const { whole, exact } = splitExact(this.#entry.request, this.#request);

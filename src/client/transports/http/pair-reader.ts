@@ -12,9 +12,8 @@ import {
   parseHeaderValue,
   TruncatedMultipart,
 } from "../../../platform/multipart/part-headers.ts";
-import type { HttpAnswer } from "./exchange.ts";
-import { headerText } from "./read-response.ts";
-import { AnswerStream, PartStream } from "./response-stream.ts";
+import { headerText, type RawResponse } from "../attempt.ts";
+import { PartStream, ResponseStream } from "./response-stream.ts";
 
 /** Bytes of a delivery's metadata; servers bound them far below. */
 const deliveryMetaBytesMax = 1024 * 1024;
@@ -29,7 +28,7 @@ export interface Pair {
 }
 
 /** A multipart reader that converts parse errors to the client's error classes. */
-class AnswerParts extends MultipartReader {
+class ResponseMultipartReader extends MultipartReader {
   override async next(): Promise<MultipartEvent> {
     try {
       return await super.next();
@@ -50,12 +49,12 @@ class AnswerParts extends MultipartReader {
 export class PairReader {
   readonly #body: BodyOut;
   readonly #decoder: MultipartDecoder;
-  readonly #parts: AnswerParts;
+  readonly #parts: ResponseMultipartReader;
   /** The payload that was handed out as a stream and not read to its end yet. */
   #open: PartStream | undefined;
 
   /** @throws LockdProtocolError if the response is not multipart */
-  constructor({ headers, body }: HttpAnswer) {
+  constructor({ headers, body }: RawResponse) {
     this.#body = body;
     const type = parseHeaderValue(headerText(headers, "content-type") ?? "");
     const boundary = type?.parameters.get("boundary") ?? "";
@@ -63,7 +62,7 @@ export class PairReader {
       throw new LockdProtocolError("protocol", "the answer's content type is not multipart");
     }
     this.#decoder = new MultipartDecoder(boundary, { counted: true });
-    this.#parts = new AnswerParts(chunksOf(body), this.#decoder);
+    this.#parts = new ResponseMultipartReader(chunksOf(body), this.#decoder);
   }
 
   /**
@@ -101,7 +100,7 @@ export class PairReader {
 
   /** Metadata of the pairs that are buffered but unread. */
   arrived(): Uint8Array[] {
-    if (!(this.#body instanceof AnswerStream)) return [];
+    if (!(this.#body instanceof ResponseStream)) return [];
     const metas: Buffer[] = [];
     let meta: Buffer[] | undefined;
     const take = (): void => {
@@ -126,7 +125,7 @@ export async function allPairs(reader: PairReader): Promise<Pair[]> {
   const pairs: Pair[] = [];
   try {
     for (let pair = await reader.next(); pair !== undefined; pair = await reader.next()) {
-      pairs.push({ meta: pair.meta, payload: await kept(pair.payload) });
+      pairs.push({ meta: pair.meta, payload: await spooled(pair.payload) });
     }
   } catch (error) {
     for (const { payload } of pairs) if (!(payload instanceof Uint8Array)) await payload.close();
@@ -137,7 +136,7 @@ export async function allPairs(reader: PairReader): Promise<Pair[]> {
   return pairs;
 }
 
-async function kept(payload: BodyOut): Promise<BodyOut> {
+async function spooled(payload: BodyOut): Promise<BodyOut> {
   if (payload instanceof Uint8Array) return payload;
   const { body, dispose } = await keepBody(payload, batchPayloadBytesMax);
   if (body instanceof Uint8Array) return body;

@@ -1,10 +1,9 @@
 /** Answers that a proxy gives in lockd's place, or has changed on their way. */
-import { LockdApiError } from "../../../api/errors.ts";
-import { type AnswerHeaders, headerText } from "./read-response.ts";
+import { headerText, type ResponseHeaders } from "../attempt.ts";
 
 interface Head {
   readonly status: number;
-  readonly headers: AnswerHeaders;
+  readonly headers: ResponseHeaders;
 }
 
 const cannotLogIn = "it wants a login, which lockd's clients do not have";
@@ -24,7 +23,7 @@ const meanings: Readonly<Record<number, string>> = {
 };
 
 /** One line on an answer that is not lockd's: who gave it, and what to do about it. */
-export function describeForeign({ status, headers }: Head, body: string): string {
+export function describeProxyResponse({ status, headers }: Head, body: string): string {
   const name = headerText(headers, "server");
   const who = name === undefined ? "a proxy or web server" : `a proxy (${shortened(name)})`;
   const title = /<(?:title|h1)[^>]*>([^<]+)/i.exec(body)?.[1] ?? body.replaceAll(/<[^<>]*>/g, " ");
@@ -43,7 +42,7 @@ function shortened(text: string): string {
 }
 
 /** Why a successful answer must not be read; undefined if it may. */
-export function unreadable(head: Head, body: unknown): string | undefined {
+export function reasonNotToRead(head: Head, body: unknown): string | undefined {
   const { headers } = head;
   const coding = headerText(headers, "content-encoding")?.trim().toLowerCase();
   if (coding && coding !== "identity") {
@@ -52,16 +51,5 @@ export function unreadable(head: Head, body: unknown): string | undefined {
   // An attachment may be a web page too, but lockd's answers all have a correlation id.
   if (headers["x-correlation-id"] !== undefined) return undefined;
   if (!/^text\/html/i.test(headerText(headers, "content-type") ?? "")) return undefined;
-  return describeForeign(head, body instanceof Buffer ? body.toString("utf8", 0, 4_096) : "");
-}
-
-/**
- * True if a proxy says that it got no answer from lockd. As after a broken connection, the request
- * may have been carried out.
- */
-export function isGatewayFailure(
-  error: unknown,
-): error is LockdApiError & { code: `http_${number}` } {
-  if (!(error instanceof LockdApiError) || !error.code.startsWith("http_")) return false;
-  return error.status >= 500 && error.status !== 501;
+  return describeProxyResponse(head, body instanceof Buffer ? body.toString("utf8", 0, 4_096) : "");
 }

@@ -7,34 +7,13 @@ import { bytesOf, type FrameBytes, isFrameBytes } from "../../../api/websocket/f
 import type { FrameForm } from "../../../api/websocket/frame-forms.ts";
 import { callersMembers } from "../../../api/websocket/protocol.ts";
 import { utf8Text } from "../../../platform/bytes/utf8-text.ts";
-import { FrameStream } from "../websocket/frame-stream.ts";
-import type { HttpAnswer } from "./exchange.ts";
-
-/** Headers of an answer, names in lower case. */
-export type AnswerHeaders = Readonly<Record<string, string | readonly string[] | undefined>>;
-
-/** A header's first value. */
-export function headerText(headers: AnswerHeaders, name: string): string | undefined {
-  const value = headers[name];
-  return typeof value === "string" ? value : value?.[0];
-}
-
-/** A header that must be a decimal integer when it is there. @throws LockdProtocolError */
-export function headerDecimal(headers: AnswerHeaders, name: string): number | undefined {
-  const text = headerText(headers, name);
-  if (text === undefined) return undefined;
-  const value = /^\d{1,19}$/.test(text) ? Number(text) : Number.NaN;
-  if (Number.isSafeInteger(value)) return value;
-  throw new LockdProtocolError(
-    "protocol",
-    `the answer's header ${name} is not an integer this client can hold: "${text.slice(0, 40)}"`,
-  );
-}
+import { headerDecimal, headerText, type RawResponse, type ResponseHeaders } from "../attempt.ts";
+import { PacketStream } from "../websocket/packet-stream.ts";
 
 export type Json = Readonly<Record<string, unknown>>;
 
 /** The body of a response that must not be a stream. @throws LockdProtocolError */
-export function smallBody({ body }: HttpAnswer): Uint8Array {
+export function smallBody({ body }: RawResponse): Uint8Array {
   if (body instanceof Uint8Array) return body;
   throw new LockdProtocolError("protocol", "the answer is a stream where a document was expected");
 }
@@ -52,34 +31,34 @@ export function jsonObject(bytes: Uint8Array): Json {
 }
 
 /** The result in a frame; of a stream, its items. @throws LockdProtocolError */
-export function readFrame({ answer, streams }: FrameForm, frame: unknown): unknown {
-  if (frame instanceof FrameStream) return frame;
+export function readPacket({ answer, streams }: FrameForm, frame: unknown): unknown {
+  if (frame instanceof PacketStream) return frame;
   if (isJsonObject(frame) && !streams) return readMembers(answer, frame);
   throw new LockdProtocolError("protocol", "the answer is not a JSON object");
 }
 
 /** Parses body and headers; a missing numeric header defaults to the request's value. */
-export function readAnswer<Answer>(
+export function readResponse<Answer>(
   fields: Fields<Answer>,
-  answer: HttpAnswer,
+  response: RawResponse,
   request: unknown = {},
 ): Answer {
-  const value = readMembers(fields, jsonObject(smallBody(answer))) as Record<string, unknown>;
+  const value = readMembers(fields, jsonObject(smallBody(response))) as Record<string, unknown>;
   for (const { name, header, field } of rowsOf(fields)) {
     if (header === undefined) continue;
-    const said = inHeader(answer.headers, header, field, (request as Json)[name]);
+    const said = inHeader(response.headers, header, field, (request as Json)[name]);
     if (said !== undefined || !field.optional) value[name] = said;
   }
   if ("correlationId" in fields) {
     // Fall back to the header if the body has no correlation id.
-    const header = acceptedCorrelationId(headerText(answer.headers, "x-correlation-id"));
+    const header = acceptedCorrelationId(headerText(response.headers, "x-correlation-id"));
     value.correlationId ||= header ?? "";
   }
   return value as Answer;
 }
 
 function inHeader(
-  headers: AnswerHeaders,
+  headers: ResponseHeaders,
   header: string,
   { kind, words, absent }: Field<unknown>,
   sent: unknown,

@@ -2,15 +2,15 @@ import { acceptedCorrelationId } from "../../../api/correlation-id.ts";
 import { apiErrorOf, type LockdApiError, type LockdErrorDetails } from "../../../api/errors.ts";
 import { isJsonObject } from "../../../api/json-text.ts";
 import { utf8Text } from "../../../platform/bytes/utf8-text.ts";
-import { describeForeign } from "./proxy-response.ts";
-import { type AnswerHeaders, headerText } from "./read-response.ts";
+import { headerText, type RawResponse, type ResponseHeaders } from "../attempt.ts";
+import { describeProxyResponse } from "./proxy-response.ts";
 
 /** Bytes of a non-JSON error answer kept for the caller. */
 const errorBodyBytesMax = 64 * 1024;
 
-interface FailedAnswer {
+interface ErrorResponse {
   readonly status: number;
-  readonly headers: AnswerHeaders;
+  readonly headers: ResponseHeaders;
   readonly body: Uint8Array;
 }
 
@@ -29,19 +29,21 @@ function errorEnvelope(body: Uint8Array): Readonly<Record<string, unknown>> | un
 }
 
 /** True if the node is passive: a 503 with an empty body or with the code `node_passive`. */
-export function isPassiveAnswer(answer: FailedAnswer): boolean {
-  if (answer.status !== 503) return false;
-  return answer.body.byteLength === 0 || errorEnvelope(answer.body)?.error === "node_passive";
+function isPassiveResponse(response: ErrorResponse): boolean {
+  if (response.status !== 503) return false;
+  return response.body.byteLength === 0 || errorEnvelope(response.body)?.error === "node_passive";
 }
 
-export function errorOfAnswer(answer: FailedAnswer, details: LockdErrorDetails): LockdApiError {
-  const { status, headers, body: bytes } = answer;
+export function errorOfResponse(raw: RawResponse, details: LockdErrorDetails): LockdApiError {
+  const { status, headers } = raw;
+  const bytes = raw.body instanceof Uint8Array ? raw.body : new Uint8Array(0);
+  const response = { status, headers, body: bytes };
   const envelope = errorEnvelope(bytes);
-  const answeredId = acceptedCorrelationId(headerText(headers, "x-correlation-id"));
+  const responseId = acceptedCorrelationId(headerText(headers, "x-correlation-id"));
   const common = {
     ...details,
     status,
-    correlationId: answeredId ?? details.correlationId,
+    correlationId: responseId ?? details.correlationId,
     qrfState: headerText(headers, "x-lockd-qrf-state")?.toLowerCase(),
     retryAfterMs: retryAfterOf(headers, envelope?.retry_after_seconds),
   };
@@ -50,9 +52,9 @@ export function errorOfAnswer(answer: FailedAnswer, details: LockdErrorDetails):
     const isText = headerText(headers, "content-encoding") === undefined;
     const body = isText ? utf8Text(bytes.subarray(0, errorBodyBytesMax)) : "";
     const doubt = details.outcomeUnknown ? "; the request may have been carried out" : "";
-    const [code, detail] = isPassiveAnswer(answer)
+    const [code, detail] = isPassiveResponse(response)
       ? ["node_passive", "the answer has no body"]
-      : [`http_${status}`, describeForeign(answer, body) + doubt];
+      : [`http_${status}`, describeProxyResponse(response, body) + doubt];
     return apiErrorOf(code, detail, { ...common, body });
   }
   return apiErrorOf(text(envelope.error) ?? "", text(envelope.detail) ?? "", {
@@ -63,7 +65,7 @@ export function errorOfAnswer(answer: FailedAnswer, details: LockdErrorDetails):
   });
 }
 
-function retryAfterOf(headers: AnswerHeaders, inBody: unknown): number | undefined {
+function retryAfterOf(headers: ResponseHeaders, inBody: unknown): number | undefined {
   const inHeader = parseRetryAfter(headerText(headers, "retry-after"));
   if (inHeader !== undefined) return inHeader;
   if (typeof inBody !== "number" || !Number.isFinite(inBody)) return undefined;

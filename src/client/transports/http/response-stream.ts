@@ -1,16 +1,23 @@
 import type { BodyOutStream } from "../../../api/lockd.ts";
-import type { AnswerController } from "./exchange.ts";
-import type { AnswerHeaders } from "./read-response.ts";
+import type { ResponseHeaders } from "../attempt.ts";
 
 /** Bytes buffered for a slow reader before the connection is paused. */
 const streamBufferBytesMax = 128 * 1024;
 
+/** Pauses, resumes or aborts a running request. */
+export interface ResponseController {
+  pause(): void;
+  resume(): void;
+  /** Cuts the connection; the handler gets `reason` as its error. */
+  abort(reason: Error): void;
+}
+
 /**
- * A long answer body as it arrives. Holds at most {@link streamBufferBytesMax} (and one chunk)
+ * A long response body as it arrives. Holds at most {@link streamBufferBytesMax} (and one chunk)
  * before it pauses the connection; closing early cuts the connection.
  */
-export class AnswerStream implements BodyOutStream {
-  readonly #source: AnswerController;
+export class ResponseStream implements BodyOutStream {
+  readonly #source: ResponseController;
   readonly #finished: () => void;
   readonly #chunks: Uint8Array[] = [];
   #bytes = 0;
@@ -19,10 +26,10 @@ export class AnswerStream implements BodyOutStream {
   #wake: (() => void) | undefined;
   #taken = false;
   /** Headers that came after the body; undefined until it arrived whole. */
-  trailers: AnswerHeaders | undefined;
+  trailers: ResponseHeaders | undefined;
 
   /** `finished` is called once when nothing more will come. */
-  constructor(source: AnswerController, finished: () => void) {
+  constructor(source: ResponseController, finished: () => void) {
     this.#source = source;
     this.#finished = finished;
   }
@@ -44,7 +51,7 @@ export class AnswerStream implements BodyOutStream {
     return this.#chunks.splice(0);
   }
 
-  complete(trailers: AnswerHeaders = {}): void {
+  complete(trailers: ResponseHeaders = {}): void {
     this.trailers = trailers;
     this.#settle("complete");
   }
@@ -71,7 +78,7 @@ export class AnswerStream implements BodyOutStream {
       for (;;) {
         const chunk = this.#chunks.shift();
         if (chunk !== undefined) {
-          this.#took(chunk.byteLength);
+          this.#onChunkRead(chunk.byteLength);
           yield chunk;
         } else if (this.#end === "complete") {
           return;
@@ -88,7 +95,7 @@ export class AnswerStream implements BodyOutStream {
     }
   }
 
-  #took(bytes: number): void {
+  #onChunkRead(bytes: number): void {
     this.#bytes -= bytes;
     if (this.#paused && this.#bytes < streamBufferBytesMax / 2) {
       this.#paused = false;

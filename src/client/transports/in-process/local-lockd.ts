@@ -5,6 +5,7 @@ import type { Islands } from "../../../api/islands.ts";
 import type { Lockd } from "../../../api/lockd.ts";
 import type { Observation } from "../../../api/observation.ts";
 import { attachmentCalls } from "../../../api/operations/attachments.ts";
+import { backupCalls } from "../../../api/operations/backups.ts";
 import { clusterCalls } from "../../../api/operations/cluster.ts";
 import { islandCalls } from "../../../api/operations/islands.ts";
 import { keyCalls } from "../../../api/operations/keys.ts";
@@ -16,9 +17,9 @@ import type { DocumentRow, Queries, QueryDocuments } from "../../../api/queries.
 import type { Queues } from "../../../api/queues.ts";
 import type { Transactions } from "../../../api/transactions.ts";
 import { withIdempotencyKey } from "../../retry/repeats.ts";
-import { InProcessTransport } from "./in-process-transport.ts";
 import type { LocalLockdOptions } from "./local-options.ts";
 import { localQueues } from "./local-queues.ts";
+import { StoreCaller } from "./store-caller.ts";
 
 /**
  * One store: through the server that owns it, or in this process.
@@ -41,114 +42,118 @@ export class LocalLockd implements Lockd {
   declare readonly updateMetadata: Lockd["updateMetadata"];
   declare readonly describe: Lockd["describe"];
   declare readonly status: Lockd["status"];
-  readonly #carrier: InProcessTransport;
+  readonly #caller: StoreCaller;
 
   /** Opens nothing yet; a wrong URL shows with the first call. */
   constructor(options: LocalLockdOptions) {
-    const carrier = new InProcessTransport(options);
-    this.#carrier = carrier;
-    Object.assign(this, carried(keyCalls, carrier.carry));
-    this.queues = localQueues(carrier);
-    this.attachments = localAttachments(carrier);
-    this.transactions = carriedTransactions(carrier.carry);
-    this.cluster = carried(clusterCalls, carrier.carry);
-    this.islands = carried(islandCalls, carrier.carry);
-    this.observation = localObservation(carrier);
-    this.queries = localQueries(carrier);
-    this.backups = localBackups(carrier);
+    const caller = new StoreCaller(options);
+    this.#caller = caller;
+    Object.assign(this, carried(keyCalls, caller.sendCall));
+    this.queues = localQueues(caller);
+    this.attachments = localAttachments(caller);
+    this.transactions = carriedTransactions(caller.sendCall);
+    this.cluster = carried(clusterCalls, caller.sendCall);
+    this.islands = carried(islandCalls, caller.sendCall);
+    this.observation = localObservation(caller);
+    this.queries = localQueries(caller);
+    this.backups = localBackups(caller);
   }
 
   /** Opens what the first call would need. @throws invalid_store, store_unusable */
   open(): Promise<void> {
-    return this.#carrier.open();
+    return this.#caller.open();
   }
 
-  readonly acquire: Lockd["acquire"] = async (request, call) => {
-    const keyed = (await this.#carrier.isLog()) ? withIdempotencyKey(request) : request;
-    return await this.#carrier.start(call, {
-      operation: "acquire",
-      changes: true,
-      repeatable: () => true,
-      ...(request.blockSeconds === -1
-        ? {}
-        : { waits: { seconds: request.blockSeconds, exact: request.exact } }),
-      run: (lockd, limited, blockSeconds = request.blockSeconds) =>
-        lockd.acquire({ ...keyed, blockSeconds }, limited),
-    });
+  readonly acquire: Lockd["acquire"] = async (provided, call) => {
+    const request = (await this.#caller.isLog()) ? withIdempotencyKey(provided) : provided;
+    const { blockSeconds: seconds, exact } = request;
+    const waits = seconds === -1 ? undefined : { seconds, exact };
+    return await this.#caller.callWith(
+      keyCalls.acquire,
+      request,
+      { call, waits },
+      (lockd, limited, blockSeconds = seconds) =>
+        lockd.acquire({ ...request, blockSeconds }, limited),
+    );
   };
 
   readonly get: Lockd["get"] = (request, call) =>
-    this.#carrier.read("get", call, (lockd, limited) => lockd.get(request, limited));
+    this.#caller.call(keyCalls.get, request, call, (lockd, limited) => lockd.get(request, limited));
 
-  readonly update: Lockd["update"] = (request, body, call) =>
-    this.#carrier.upload({ operation: "update", body }, call, (lockd, sent, limited) =>
-      lockd.update(request, sent, limited),
+  readonly update: Lockd["update"] = (request, content, call) =>
+    this.#caller.upload(keyCalls.update, request, { content, call }, (lockd, body, limited) =>
+      lockd.update(request, body, limited),
     );
 
   readonly mutate: Lockd["mutate"] = async (request, call) => {
     const { isRepeatableMutate } = await import("../../../lql/mutation/repeatable.ts");
-    return await this.#carrier.start(call, {
-      operation: "mutate",
-      changes: true,
-      repeatable: (outcomeUnknown) => !outcomeUnknown || isRepeatableMutate(request),
-      run: (lockd, limited) => lockd.mutate(request, limited),
-    });
+    const options = { call, isRepeatable: () => isRepeatableMutate(request) };
+    return await this.#caller.callWith(keyCalls.mutate, request, options, (lockd, limited) =>
+      lockd.mutate(request, limited),
+    );
   };
 
   close(): Promise<void> {
-    return this.#carrier.close();
+    return this.#caller.close();
   }
 }
 
-function localAttachments(carrier: InProcessTransport): Attachments {
+function localAttachments(caller: StoreCaller): Attachments {
   return {
-    ...carried(attachmentCalls, carrier.carry),
-    attach: (request, body, call) =>
-      carrier.upload({ operation: "attach", body }, call, (lockd, sent, limited) =>
-        lockd.attachments.attach(request, sent, limited),
+    ...carried(attachmentCalls, caller.sendCall),
+    attach: (request, content, call) =>
+      caller.upload(attachmentCalls.attach, request, { content, call }, (lockd, body, limited) =>
+        lockd.attachments.attach(request, body, limited),
       ),
     retrieve: (request, call) =>
-      carrier.read("retrieve attachment", call, ({ attachments }, limited) =>
+      caller.call(attachmentCalls.retrieve, request, call, ({ attachments }, limited) =>
         attachments.retrieve(request, limited),
       ),
   };
 }
 
-function localBackups(carrier: InProcessTransport): Backups {
+function localBackups(caller: StoreCaller): Backups {
   return {
     save: (request, call) =>
-      carrier.read("backup", call, ({ backups }, limited) => backups.save(request, limited)),
-    restore: (request, body, call) =>
-      carrier.upload({ operation: "restore", body, isOnce: true }, call, (lockd, sent, limited) =>
-        lockd.backups.restore(request, sent, limited),
+      caller.call(backupCalls.save, request, call, ({ backups }, limited) =>
+        backups.save(request, limited),
+      ),
+    restore: (request, content, call) =>
+      caller.upload(backupCalls.restore, request, { content, call }, (lockd, body, limited) =>
+        lockd.backups.restore(request, body, limited),
       ),
   };
 }
 
-function localObservation(carrier: InProcessTransport): Observation {
+function localObservation(caller: StoreCaller): Observation {
   return {
-    ...carried(observationCalls, carrier.carry),
+    ...carried(observationCalls, caller.sendCall),
     /** Ends when a server takes the store over or leaves it; call again to continue. */
     async changes(request, call) {
-      const stream = await carrier.read("changes", call, ({ observation }, limited) =>
-        observation.changes(request, limited),
+      const stream = await caller.call(
+        observationCalls.changes,
+        request,
+        call,
+        ({ observation }, limited) => observation.changes(request, limited),
       );
-      const events = carrier.untilMoved(stream);
+      const events = caller.untilRouteChanges(stream);
       return { close: () => stream.close(), [Symbol.asyncIterator]: () => events };
     },
   };
 }
 
-function localQueries(carrier: InProcessTransport): Queries {
+function localQueries(caller: StoreCaller): Queries {
   return {
-    ...carried(queryCalls, carrier.carry),
+    ...carried(queryCalls, caller.sendCall),
     keys: (request, call) =>
-      carrier.read("query", call, ({ queries }, limited) => queries.keys(request, limited)),
+      caller.call(queryCalls.keys, request, call, ({ queries }, limited) =>
+        queries.keys(request, limited),
+      ),
     async documents(request, call) {
-      const documents = await carrier.read("query", call, ({ queries }, limited) =>
+      const documents = await caller.call(queryCalls.keys, request, call, ({ queries }, limited) =>
         queries.documents(request, limited),
       );
-      const rows = awakeRows(carrier, documents);
+      const rows = awakeRows(caller, documents);
       return {
         namespace: documents.namespace,
         get end() {
@@ -163,7 +168,7 @@ function localQueries(carrier: InProcessTransport): Queries {
 
 /** Keeps the process alive while a row is being read. */
 async function* awakeRows(
-  { inline }: InProcessTransport,
+  { inline }: StoreCaller,
   documents: QueryDocuments,
 ): AsyncGenerator<DocumentRow> {
   const rows = documents[Symbol.asyncIterator]();

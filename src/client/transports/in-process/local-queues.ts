@@ -7,45 +7,57 @@ import type { Delivery, DeliveryStream, DequeueRequest, Queues } from "../../../
 import type { TransportCall } from "../../../api/transport-call.ts";
 import { anySignal } from "../../call-options.ts";
 import { mintRepeatKey, withRepeatKey } from "../../retry/repeats.ts";
-import type { InProcessTransport } from "./in-process-transport.ts";
+import {
+  giveUp,
+  type RetryPolicy,
+  retryAtOnce,
+  retryStream,
+  StreamEnded,
+} from "../../retry/retry.ts";
+import type { StoreCaller } from "./store-caller.ts";
 
 /** The queues of one store on this machine: through its owner, or in this process. */
-export function localQueues(carrier: InProcessTransport): Queues {
+export function localQueues(caller: StoreCaller): Queues {
   return {
-    ...carried(queueCalls, carrier.carry),
-    /** Not repeated after a lost answer unless a dedupe key makes that harmless. */
-    async enqueue(request, payload, given: TransportCall = {}) {
-      const isKeyless = given.repeatKey === undefined && isReplayable(payload);
-      const repeatKey = isKeyless && (await carrier.isLog()) ? mintRepeatKey() : given.repeatKey;
-      const call = { ...given, repeatKey };
+    ...carried(queueCalls, caller.sendCall),
+    /** Not repeated after a lost response unless a dedupe key makes that harmless. */
+    async enqueue(request, payload, provided: TransportCall = {}) {
+      const isKeyless = provided.repeatKey === undefined && isReplayable(payload);
+      const repeatKey = isKeyless && (await caller.isLog()) ? mintRepeatKey() : provided.repeatKey;
+      const call = { ...provided, repeatKey };
       const keyed = withRepeatKey(request, repeatKey);
-      const sent = { operation: "enqueue", body: payload, isOnce: keyed.dedupeKey === undefined };
-      let lost = false;
-      return await carrier.upload(sent, call, async ({ queues }, body, limited) => {
-        try {
-          // The generated key is sent only after a lost answer; an inline call is not repeated.
-          return await queues.enqueue(lost ? keyed : request, body, limited);
-        } catch (error) {
-          lost ||= error instanceof LockdError && error.outcomeUnknown;
-          throw error;
-        }
-      });
+      const options = { content: payload, call };
+      let isResponseLost = false;
+      return await caller.upload(
+        queueCalls.enqueue,
+        keyed,
+        options,
+        async ({ queues }, body, limited) => {
+          try {
+            // The generated key is sent only after a lost response; an inline call is not repeated.
+            return await queues.enqueue(isResponseLost ? keyed : request, body, limited);
+          } catch (error) {
+            isResponseLost ||= error instanceof LockdError && error.outcomeUnknown;
+            throw error;
+          }
+        },
+      );
     },
 
-    dequeue: (request, call) => take(carrier, "dequeue", request, call),
+    dequeue: (request, call) => take(caller, "dequeue", request, call),
 
-    subscribe: (request, call) => subscribe(carrier, request, call ?? {}),
+    subscribe: (request, call) => subscribe(caller, request, call ?? {}),
 
     /** Ends when a server takes the store over or leaves it; call again to continue. */
     async watch(request, call) {
-      const events = await carrier.read("watch", call, ({ queues }, limited) =>
+      const events = await caller.call(queueCalls.watch, request, call, ({ queues }, limited) =>
         queues.watch(request, limited),
       );
-      return { [Symbol.asyncIterator]: () => carrier.untilMoved(events) };
+      return { [Symbol.asyncIterator]: () => caller.untilRouteChanges(events) };
     },
 
     deadLetter: (request, call) =>
-      carrier.read("dead letter", call, ({ queues }, limited) =>
+      caller.call({ name: "dead letter", changes: false }, request, call, ({ queues }, limited) =>
         queues.deadLetter(request, limited),
       ),
   };
@@ -53,53 +65,56 @@ export function localQueues(carrier: InProcessTransport): Queues {
 
 /** A subscription that continues when a server takes the store over or leaves it. */
 async function subscribe(
-  carrier: InProcessTransport,
+  caller: StoreCaller,
   request: DequeueRequest,
-  given: LockdCall,
+  provided: LockdCall,
 ): Promise<DeliveryStream> {
   const closed = new AbortController();
-  const call = { ...given, signal: anySignal(given.signal, closed.signal) };
+  const call = { ...provided, signal: anySignal(provided.signal, closed.signal) };
   const open = (waitSeconds: number | undefined): Promise<DeliveryStream> =>
-    take(carrier, "subscribe", { ...request, waitSeconds }, call);
+    take(caller, "subscribe", { ...request, waitSeconds }, call);
   let stream = await open(request.waitSeconds);
-  const deliveries = async function* (): AsyncGenerator<Delivery> {
-    for (;;) {
-      yield* carrier.untilMoved(stream);
-      if (request.waitSeconds === -1 || call.signal.aborted) return;
-      try {
-        stream = await open(0);
-      } catch (error) {
-        if (closed.signal.aborted) return;
-        throw error;
-      }
-    }
+  let hasEnded = false;
+  const current = async (): Promise<AsyncIterable<Delivery>> => {
+    if (hasEnded) stream = await open(0);
+    hasEnded = false;
+    return caller.untilRouteChanges(stream);
   };
+  // The stream ends when the route changes. `open` waits for the new one, so no pause is needed.
+  const policy: RetryPolicy = (error) => {
+    if (!(error instanceof StreamEnded)) return giveUp(error);
+    hasEnded = true;
+    return request.waitSeconds === -1 || call.signal.aborted ? giveUp(error) : retryAtOnce;
+  };
+  const endsQuietly = (error: unknown) =>
+    error instanceof StreamEnded || (hasEnded && closed.signal.aborted);
+  const { clock } = caller;
   return {
     close: async () => {
       await stream.close();
       closed.abort(new Error("the subscription was closed"));
     },
-    [Symbol.asyncIterator]: deliveries,
+    [Symbol.asyncIterator]: () =>
+      retryStream(current, { clock, policy, endless: true, endsQuietly }),
   };
 }
 
 /** A call that takes messages; a retry waits only for the rest of the original time. */
 function take<Operation extends "dequeue" | "subscribe">(
-  carrier: InProcessTransport,
+  caller: StoreCaller,
   operation: Operation,
   request: DequeueRequest,
   call: LockdCall | undefined,
 ): ReturnType<Queues[Operation]> {
-  const { repeatable, waits } = queueCalls[operation];
-  const taking = carrier.start(call, {
-    operation,
-    changes: true,
-    repeatable: (outcomeUnknown) => !outcomeUnknown || repeatable?.(request) !== false,
-    ...(waits?.(request) === true
-      ? { waits: { seconds: request.waitSeconds, exact: request.exact } }
-      : {}),
-    run: async ({ queues }, limited, waitSeconds = request.waitSeconds) =>
+  const entry = queueCalls[operation];
+  const { waitSeconds: seconds, exact } = request;
+  const waits = entry.waits?.(request) === true ? { seconds, exact } : undefined;
+  const taking = caller.callWith(
+    entry,
+    request,
+    { call, waits },
+    async ({ queues }, limited, waitSeconds = seconds) =>
       await queues[operation]({ ...request, waitSeconds }, limited),
-  });
+  );
   return taking as ReturnType<Queues[Operation]>;
 }

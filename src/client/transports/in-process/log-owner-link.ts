@@ -84,14 +84,14 @@ export class LogOwnerLink implements OwnerLink {
     return this.#approach?.reached?.lockd;
   }
 
-  failed(error: unknown, at: HttpLockd): OwnerFailure | undefined {
+  onOwnerFailure(error: unknown, at: HttpLockd): OwnerFailure | undefined {
     if (!(error instanceof LockdTransportError || error instanceof LockdTimeoutError)) return;
     if (at !== this.lockd) return "moved";
     this.#begin(this.#approach?.owner);
-    return "broken";
+    return "connection-broken";
   }
 
-  refused(error: LockdError, elapsedMs: number): number | LockdError {
+  onStoreRefusal(error: LockdError, elapsedMs: number): number | LockdError {
     const lacksKey = error instanceof LockdApiError && error.code === "store_encrypted";
     if (lacksKey) return this.#withoutKey(error, elapsedMs);
     const owned = storeFailureIn(error);

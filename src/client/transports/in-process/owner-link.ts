@@ -8,9 +8,9 @@ export type OwnerOptions = Omit<HttpLockdOptions, "endpoints" | "socketPath" | "
 /**
  * What to do about a call that failed at the owner.
  * - `moved`: route it anew at once; the owner may be gone.
- * - `broken`: the same, but after a pause and only a few times.
+ * - `connection-broken`: the same, but after a pause and only a few times.
  */
-export type OwnerFailure = "moved" | "broken";
+export type OwnerFailure = "moved" | "connection-broken";
 
 /** The way to the server that owns a store, if there is one. It makes no retries of its own. */
 export interface OwnerLink {
@@ -19,11 +19,11 @@ export interface OwnerLink {
   /** Set while it is being found out who owns the store; calls wait for it. */
   readonly search?: Promise<void> | undefined;
   /** Undefined if the error has nothing to do with the way to the owner. */
-  failed(error: unknown, at: HttpLockd): OwnerFailure | undefined;
+  onOwnerFailure(error: unknown, at: HttpLockd): OwnerFailure | undefined;
   /**
    * The store refused a call of this process, `elapsedMs` after that began.
    * @returns the pause before it is routed anew, or the error for the caller
    */
-  refused(error: LockdError, elapsedMs: number): number | LockdError;
+  onStoreRefusal(error: LockdError, elapsedMs: number): number | LockdError;
   close(): Promise<void>;
 }

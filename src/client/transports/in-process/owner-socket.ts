@@ -77,15 +77,15 @@ export class OwnerSocket implements OwnerLink {
   }
 
   /** When nobody listens, this socket file is ignored from then on. */
-  failed(error: unknown): OwnerFailure | undefined {
+  onOwnerFailure(error: unknown): OwnerFailure | undefined {
     if (!(error instanceof LockdTransportError) || error.fatal) return undefined;
-    if (!isUnreachable(error.cause)) return "broken";
+    if (!isUnreachable(error.cause)) return "connection-broken";
     this.#dead = this.#identity();
     this.#onDied();
     return "moved";
   }
 
-  refused(error: LockdError, elapsedMs: number): number | LockdError {
+  onStoreRefusal(error: LockdError, elapsedMs: number): number | LockdError {
     if (!(error instanceof LockdApiError) || error.code !== "store_owned") return error;
     // A new socket is closed to other users for a moment.
     this.#dead = undefined;

@@ -1,4 +1,5 @@
 /** One WebSocket to a server, and the calls that are open on it. */
+
 import type { Socket } from "node:net";
 import { type ClientOptions, WebSocket } from "ws";
 import { isJsonObject } from "../../../api/json-text.ts";
@@ -12,13 +13,13 @@ import {
 } from "../../../api/websocket/protocol.ts";
 import { BusyMap } from "../../../platform/bytes/busy-map.ts";
 import type { ClientClock } from "../../../platform/client-ports.ts";
-import type { CallLimits } from "../http/call-limits.ts";
+import type { AttemptLimits } from "../attempt.ts";
 import {
-  FrameExchange,
-  type FrameLine,
-  type FrameOutcome,
-  type OutgoingFrame,
-} from "./frame-exchange.ts";
+  type CallChannel,
+  type OutgoingPacket,
+  WebSocketCall,
+  type WebSocketOutcome,
+} from "./websocket-call.ts";
 
 /** How often a connection is checked for silence. Proxies cut an idle one after a minute. */
 const pingMs = 10_000;
@@ -30,18 +31,18 @@ const silentChecksMax = { busy: 3, idle: 5 };
  * Answers that are handed out in one turn of the event loop. The calls that follow from them leave
  * before the next ones are looked at, so client and server work at the same time, not in turns.
  */
-const framesPerTurn = 32;
+const packetsPerTick = 32;
 
 /** With more bytes than this still to be sent, an urgent call is quicker over HTTP. */
 const backlogBytesMax = 256 * 1024;
 
 /** Above the longest JSON answer. */
-const answerBytesMax = 64 * 1024 * 1024;
+const messageBytesMax = 64 * 1024 * 1024;
 
 /** `unneeded`: by our wish; `retired`: by the server's; `lost`: refused, cut or silent. */
-export type Ending = "unneeded" | "retired" | "lost";
+export type CloseReason = "unneeded" | "retired" | "lost";
 
-export interface ConnectionParts {
+export interface ConnectionDependencies {
   readonly socket: Socket;
   /** The `Host` header and the path of the upgrade. */
   readonly host: string;
@@ -49,45 +50,45 @@ export interface ConnectionParts {
   readonly clock: ClientClock;
 }
 
-export class WebSocketConnection implements FrameLine {
+export class WebSocketConnection implements CallChannel {
   isDraining = false;
   /** Resolves when the server has greeted, or with the reason why the connection ended before. */
-  readonly greeted: Promise<Error | undefined>;
-  readonly ended: Promise<Ending>;
-  readonly #parts: ConnectionParts;
+  readonly opened: Promise<Error | undefined>;
+  readonly ended: Promise<CloseReason>;
+  readonly #dependencies: ConnectionDependencies;
   readonly #webSocket: WebSocket;
   readonly #outbox = new Outbox((message) => this.#webSocket.send(message));
   /** Until their last frame, which a cancelled call gets too. */
-  readonly #open = new BusyMap<number, FrameExchange>();
+  readonly #open = new BusyMap<number, WebSocketCall>();
   readonly #cancelled = new Set<number>();
-  readonly #greeting = Promise.withResolvers<Error | undefined>();
-  readonly #end = Promise.withResolvers<Ending>();
+  readonly #opening = Promise.withResolvers<Error | undefined>();
+  readonly #end = Promise.withResolvers<CloseReason>();
   #arrived: WebSocketMessage[] = [];
   #lastId = 0;
   /** The last call that was sent before the server was last heard. */
-  #heardAfterId = 0;
+  #confirmedId = 0;
   #callsMax = 0;
-  #closing: Ending | undefined;
+  #closing: CloseReason | undefined;
   /** A call was given up, and nothing has come since it was sent: the line may be dead. */
-  #isDoubted = false;
+  #isSuspect = false;
   #silentChecks = 0;
   #check: { cancel(): void };
   #cause: Error | undefined;
 
-  constructor(parts: ConnectionParts) {
-    const { socket, host, path, clock } = parts;
-    this.#parts = parts;
-    this.greeted = this.#greeting.promise;
+  constructor(dependencies: ConnectionDependencies) {
+    const { socket, host, path, clock } = dependencies;
+    this.#dependencies = dependencies;
+    this.opened = this.#opening.promise;
     this.ended = this.#end.promise;
     // The socket is ours, and encrypted where it has to be, so the address only names the path.
     this.#webSocket = new WebSocket(`ws://lockd${path}`, webSocketProtocol, {
       createConnection: () => socket,
       headers: { host },
       perMessageDeflate: false,
-      maxPayload: answerBytesMax,
+      maxPayload: messageBytesMax,
     } as ClientOptions)
       .on("message", (data: Buffer) => this.#read(data.toString()))
-      .on("pong", () => this.#heard())
+      .on("pong", () => this.#onActivity())
       .on("error", (error) => {
         this.#cause ??= error;
       })
@@ -99,40 +100,40 @@ export class WebSocketConnection implements FrameLine {
   /** False where HTTP is the better way for the next call. */
   get takesCalls(): boolean {
     if (this.#webSocket.readyState !== WebSocket.OPEN) return false;
-    return this.#open.size < this.#callsMax && !this.#closing && !this.#isDoubted;
+    return this.#open.size < this.#callsMax && !this.#closing && !this.#isSuspect;
   }
 
   /** Resolves as `exchange` does. Only while it `takesCalls`. */
-  call(frame: OutgoingFrame, limits: CallLimits): Promise<FrameOutcome> {
+  call(packet: OutgoingPacket, limits: AttemptLimits): Promise<WebSocketOutcome> {
     if (limits.signal?.aborted === true) return Promise.reject(limits.signal.reason);
-    if (frame.isUrgent && this.#webSocket.bufferedAmount > backlogBytesMax) {
+    if (packet.isUrgent && this.#webSocket.bufferedAmount > backlogBytesMax) {
       return Promise.resolve(undefined);
     }
     if (this.#open.size === 0) this.#silentChecks = 0;
     this.#lastId += 1;
-    const exchange = new FrameExchange(this.#lastId, frame, limits, this);
+    const exchange = new WebSocketCall(this.#lastId, packet, limits, this);
     this.#open.set(exchange.id, exchange);
-    this.#outbox.add(`[${exchange.id},${frame.text}]`);
-    this.#parts.socket.ref();
+    this.#outbox.add(`[${exchange.id},${packet.text}]`);
+    this.#dependencies.socket.ref();
     return exchange.outcome.promise;
   }
 
-  cancel({ id }: FrameExchange): void {
+  cancel({ id }: WebSocketCall): void {
     if (this.#open.get(id) === undefined || this.#cancelled.has(id)) return;
     this.#cancelled.add(id);
-    this.#isDoubted ||= id > this.#heardAfterId;
+    this.#isSuspect ||= id > this.#confirmedId;
     this.#outbox.add(`[${id}]`);
-    this.#settle();
+    this.#releaseIfIdle();
   }
 
-  widen({ id }: FrameExchange, count: number): void {
+  grantCredit({ id }: WebSocketCall, count: number): void {
     this.#outbox.add(`[${id},${count}]`);
   }
 
   /** Takes no more calls, and ends once nobody waits for an answer. */
   close(): void {
     this.#closing ??= "unneeded";
-    this.#settle();
+    this.#releaseIfIdle();
   }
 
   destroy(cause: Error): void {
@@ -141,56 +142,56 @@ export class WebSocketConnection implements FrameLine {
   }
 
   #read(text: string): void {
-    this.#heard();
-    const frames = messagesIn(text);
-    if (frames === undefined)
+    this.#onActivity();
+    const packets = messagesIn(text);
+    if (packets === undefined)
       this.destroy(new Error("the server sent something other than frames"));
     const isWorking = this.#arrived.length > 0;
-    this.#arrived = this.#arrived.concat(frames ?? []);
-    if (!isWorking) this.#handOut(framesPerTurn);
+    this.#arrived = this.#arrived.concat(packets ?? []);
+    if (!isWorking) this.#dispatch(packetsPerTick);
   }
 
-  #handOut(count: number): void {
-    const frames = this.#arrived.splice(0, count);
-    if (this.#arrived.length > 0) setImmediate(() => this.#handOut(framesPerTurn));
-    for (const frame of frames) {
-      const [id, notice] = frame;
-      if (id === 0 && isJsonObject(notice)) this.#note(notice);
-      else if (this.#open.get(id)?.take(frame) === true) {
+  #dispatch(count: number): void {
+    const packets = this.#arrived.splice(0, count);
+    if (this.#arrived.length > 0) setImmediate(() => this.#dispatch(packetsPerTick));
+    for (const packet of packets) {
+      const [id, notice] = packet;
+      if (id === 0 && isJsonObject(notice)) this.#onNotice(notice);
+      else if (this.#open.get(id)?.take(packet) === true) {
         this.#open.delete(id);
         this.#cancelled.delete(id);
       }
     }
-    this.#settle();
+    this.#releaseIfIdle();
   }
 
-  #note({ calls_max, draining, closing }: Notice): void {
+  #onNotice({ calls_max, draining, closing }: Notice): void {
     this.#callsMax = calls_max ?? this.#callsMax;
     this.isDraining ||= draining === true;
     if (closing === true) this.#closing = "retired";
-    this.#greeting.resolve(undefined);
+    this.#opening.resolve(undefined);
   }
 
-  #heard(): void {
-    this.#heardAfterId = this.#lastId;
-    this.#isDoubted = false;
+  #onActivity(): void {
+    this.#confirmedId = this.#lastId;
+    this.#isSuspect = false;
     this.#silentChecks = 0;
   }
 
   /** A connection on which nobody waits does not keep the process alive. */
-  #settle(): void {
+  #releaseIfIdle(): void {
     if (this.#open.size > this.#cancelled.size) return;
-    if (this.#closing === undefined) this.#parts.socket.unref();
+    if (this.#closing === undefined) this.#dependencies.socket.unref();
     else {
       // The server ends what is still open when it sees the connection go.
-      this.#parts.socket.ref();
+      this.#dependencies.socket.ref();
       this.#webSocket.terminate();
     }
   }
 
   #checkSilence(): void {
     this.#silentChecks += 1;
-    this.#check = this.#parts.clock.schedule(pingMs, () => this.#checkSilence());
+    this.#check = this.#dependencies.clock.schedule(pingMs, () => this.#checkSilence());
     if (this.#open.size === 0 && this.#callsMax > 0) {
       if (this.#silentChecks >= silentChecksMax.idle) this.close();
     } else if (this.#silentChecks > silentChecksMax.busy) {
@@ -199,15 +200,15 @@ export class WebSocketConnection implements FrameLine {
   }
 
   #closed(isInOrder: boolean): void {
-    this.#handOut(Infinity);
+    this.#dispatch(Infinity);
     this.#check.cancel();
-    this.#parts.socket.destroy();
+    this.#dependencies.socket.destroy();
     const cause = this.#cause ?? new Error("the connection was closed");
     this.#end.resolve(this.#closing ?? "lost");
     for (const exchange of [...this.#open.values()]) {
       this.#open.delete(exchange.id);
       exchange.lose(cause, !isInOrder);
     }
-    this.#greeting.resolve(cause);
+    this.#opening.resolve(cause);
   }
 }

@@ -5,12 +5,12 @@ import type { ClientClock } from "../../../platform/client-ports.ts";
 import { withinGrace } from "../../../platform/pause.ts";
 import type { GiveBack } from "../http/deliveries.ts";
 import { readMembers } from "../http/read-response.ts";
-import type { FrameStream } from "./frame-stream.ts";
+import type { PacketStream } from "./packet-stream.ts";
 
 /** How long closing waits for the deliveries that the server sent before it heard of that. */
 const lastDeliveriesMsMax = 1_000;
 
-interface WirePorts {
+interface DeliveriesDependencies {
   readonly clock: ClientClock;
   readonly giveBack: GiveBack;
   /** Opens the same subscription over HTTP. */
@@ -22,15 +22,15 @@ interface WirePorts {
  * they come over HTTP. Closing returns the unread ones to the queue.
  */
 export class WebSocketDeliveries implements DeliveryStream {
-  readonly #frames: FrameStream;
-  readonly #ports: WirePorts;
+  readonly #packets: PacketStream;
+  readonly #dependencies: DeliveriesDependencies;
   readonly #closing = new AbortController();
   #overHttp: Promise<DeliveryStream> | undefined;
   #closed: Promise<void> | undefined;
 
-  constructor(frames: FrameStream, ports: WirePorts) {
-    this.#frames = frames;
-    this.#ports = ports;
+  constructor(packets: PacketStream, dependencies: DeliveriesDependencies) {
+    this.#packets = packets;
+    this.#dependencies = dependencies;
   }
 
   close(): Promise<void> {
@@ -40,9 +40,9 @@ export class WebSocketDeliveries implements DeliveryStream {
 
   async *[Symbol.asyncIterator](): AsyncGenerator<Delivery> {
     try {
-      for await (const item of this.#frames) yield deliveryIn(item);
+      for await (const item of this.#packets) yield deliveryIn(item);
     } catch (error) {
-      const code = serversReason(error);
+      const code = serverErrorCodeOf(error);
       // After any other failure of the server, the stream just ends, as it does over HTTP.
       if (code === "use_http") yield* this.#rest();
       else if (code === undefined && this.#closed === undefined) throw error;
@@ -54,7 +54,7 @@ export class WebSocketDeliveries implements DeliveryStream {
   async *#rest(): AsyncGenerator<Delivery> {
     if (this.#closed !== undefined) return;
     try {
-      this.#overHttp = this.#ports.overHttp(this.#closing.signal);
+      this.#overHttp = this.#dependencies.overHttp(this.#closing.signal);
       yield* await this.#overHttp;
     } catch (error) {
       // An empty queue or a drain would have ended the first subscription without an error.
@@ -63,27 +63,27 @@ export class WebSocketDeliveries implements DeliveryStream {
   }
 
   async #close(): Promise<void> {
-    const { clock, giveBack } = this.#ports;
-    this.#frames.close();
+    const { clock, giveBack } = this.#dependencies;
+    this.#packets.close();
     // An open stream must give back its own unread messages before the signal cuts it.
     const overHttp = this.#overHttp?.then((stream) => stream.close()).catch(() => {});
-    await withinGrace(clock, this.#frames.ended, AbortSignal.abort(), lastDeliveriesMsMax);
+    await withinGrace(clock, this.#packets.ended, AbortSignal.abort(), lastDeliveriesMsMax);
     this.#closing.abort();
-    await Promise.all([overHttp, giveBack(this.#frames.unread().map(deliveryIn))]);
+    await Promise.all([overHttp, giveBack(this.#packets.unread().map(deliveryIn))]);
   }
 }
 
 /** A frame leaves out the state of a message that was delivered without it. */
-export function withStateMember(delivery: Delivery): Delivery {
+export function withStateField(delivery: Delivery): Delivery {
   return "state" in delivery ? delivery : Object.assign(delivery, { state: undefined });
 }
 
 export function deliveryIn(item: Readonly<Record<string, unknown>>): Delivery {
-  return withStateMember(readMembers(framedDelivery, item));
+  return withStateField(readMembers(framedDelivery, item));
 }
 
 /** The code of the error with which the server has ended a stream. */
-export function serversReason(error: unknown): unknown {
+export function serverErrorCodeOf(error: unknown): unknown {
   if (!(error instanceof LockdTransportError)) return undefined;
   return (error.cause as { readonly error?: unknown } | undefined)?.error;
 }

@@ -1,7 +1,9 @@
 import { onTestFinished } from "vitest";
-import type { HttpLibrary } from "../../../../src/client/transports/http/connections.ts";
 import { HttpLockd } from "../../../../src/client/transports/http/http-lockd.ts";
-import type { HttpLockdOptions } from "../../../../src/client/transports/http/http-options.ts";
+import type {
+  HttpLibrary,
+  HttpLockdOptions,
+} from "../../../../src/client/transports/http/http-options.ts";
 import { type Script, ScriptedServer } from "../../../support/scripted-server.ts";
 
 let httpLibrary: HttpLibrary = "undici";

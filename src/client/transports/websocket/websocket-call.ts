@@ -1,24 +1,30 @@
 /** One try of a call over the wire, from its frame to its last answer. */
+
 import { LockdTransportError } from "../../../api/errors.ts";
 import { isJsonObject } from "../../../api/json-text.ts";
 import type { WebSocketMessage } from "../../../api/websocket/protocol.ts";
-import { type CallLimits, type Interruptible, LimitWatch } from "../http/call-limits.ts";
-import type { Answer, ExchangeFault } from "../http/exchange.ts";
-import { FrameStream } from "./frame-stream.ts";
+import {
+  type AttemptLimits,
+  type Interruptible,
+  LimitWatch,
+  type RawResponse,
+  type TransportFault,
+} from "../attempt.ts";
+import { PacketStream } from "./packet-stream.ts";
 
 /** Undefined: nothing was done, and the call is to be made over HTTP. */
-export type FrameOutcome = Answer | ExchangeFault | undefined;
+export type WebSocketOutcome = RawResponse | TransportFault | undefined;
 
 /** The connection, as one of its calls sees it. */
-export interface FrameLine {
+export interface CallChannel {
   readonly isDraining: boolean;
-  cancel(exchange: FrameExchange): void;
+  cancel(exchange: WebSocketCall): void;
   /** Tells the server that there is room for `count` more items. */
-  widen(exchange: FrameExchange, count: number): void;
+  grantCredit(exchange: WebSocketCall, count: number): void;
 }
 
 /** A call as a frame, all but its id. */
-export interface OutgoingFrame {
+export interface OutgoingPacket {
   /** The JSON text of name, arguments and context, joined by commas. */
   readonly text: string;
   readonly changes: boolean;
@@ -34,23 +40,23 @@ const noBody = new Uint8Array(0);
 const noHeaders = {};
 const whileDraining = { "shutdown-imminent": "true" };
 
-export class FrameExchange implements Interruptible {
+export class WebSocketCall implements Interruptible {
   readonly id: number;
-  readonly outcome = Promise.withResolvers<FrameOutcome>();
-  readonly #line: FrameLine;
+  readonly outcome = Promise.withResolvers<WebSocketOutcome>();
+  readonly #channel: CallChannel;
   readonly #changes: boolean;
   readonly #window: number | undefined;
   readonly #watch: LimitWatch;
-  readonly #unwanted: OutgoingFrame["unwanted"];
-  #stream: FrameStream | undefined;
+  readonly #unwanted: OutgoingPacket["unwanted"];
+  #stream: PacketStream | undefined;
   #isGivenUp = false;
 
-  constructor(id: number, frame: OutgoingFrame, limits: CallLimits, line: FrameLine) {
+  constructor(id: number, packet: OutgoingPacket, limits: AttemptLimits, channel: CallChannel) {
     this.id = id;
-    this.#line = line;
-    this.#changes = frame.changes;
-    this.#window = frame.window;
-    this.#unwanted = frame.unwanted;
+    this.#channel = channel;
+    this.#changes = packet.changes;
+    this.#window = packet.window;
+    this.#unwanted = packet.unwanted;
     this.#watch = new LimitWatch(limits, this);
   }
 
@@ -64,18 +70,18 @@ export class FrameExchange implements Interruptible {
     }
     if (isLast) {
       this.#watch.release();
-      if (this.#stream !== undefined) this.#stream.end(error && brokenOff(error));
-      else if (isJsonObject(error)) this.outcome.resolve(this.#refusal(error));
-      else this.outcome.resolve(this.#answer(value ?? null));
+      if (this.#stream !== undefined) this.#stream.end(error && truncatedError(error));
+      else if (isJsonObject(error)) this.outcome.resolve(this.#errorResponse(error));
+      else this.outcome.resolve(this.#response(value ?? null));
       return true;
     }
     if (this.#stream === undefined) {
-      this.#stream = new FrameStream(window, {
-        widen: (count) => this.#line.widen(this, count),
-        cancel: () => this.#line.cancel(this),
+      this.#stream = new PacketStream(window, {
+        grantCredit: (count) => this.#channel.grantCredit(this, count),
+        cancel: () => this.#channel.cancel(this),
       });
       this.#watch.streaming();
-      this.outcome.resolve(this.#answer(this.#stream));
+      this.outcome.resolve(this.#response(this.#stream));
     }
     if (isJsonObject(value)) this.#stream.push(value);
     return false;
@@ -84,13 +90,13 @@ export class FrameExchange implements Interruptible {
   /** The connection has ended; `begun` is false if the server says that it never began the call. */
   lose(cause: Error, begun: boolean): void {
     this.#watch.release();
-    this.#stream?.end(brokenOff(cause));
+    this.#stream?.end(truncatedError(cause));
     const fault = { kind: "fault", sent: true, reason: "connection", cause } as const;
     // A proxy may cut the wire and let HTTP through; reading again does no harm.
     this.outcome.resolve(begun && this.#changes ? fault : undefined);
   }
 
-  cut(reason: ExchangeFault["reason"], cause: Error): void {
+  cut(reason: TransportFault["reason"], cause: Error): void {
     this.outcome.resolve({ kind: "fault", sent: true, reason, cause });
     this.giveUp(new LockdTransportError("truncated", cause.message));
     this.#stream?.end();
@@ -101,22 +107,27 @@ export class FrameExchange implements Interruptible {
     this.#watch.release();
     this.outcome.reject(reason);
     this.#stream?.fail(reason);
-    this.#line.cancel(this);
+    this.#channel.cancel(this);
   }
 
-  #answer(frame: unknown): Answer {
-    const headers = this.#line.isDraining ? whileDraining : noHeaders;
-    return { status: 200, headers, body: noBody, frame };
+  #response(packet: unknown): RawResponse {
+    const headers = this.#channel.isDraining ? whileDraining : noHeaders;
+    return { status: 200, headers, body: noBody, packet };
   }
 
   /** As HTTP would have said it, so that one piece of code reads all errors. */
-  #refusal({ status, correlation_id, qrf_state, ...body }: Record<string, unknown>): FrameOutcome {
+  #errorResponse({
+    status,
+    correlation_id,
+    qrf_state,
+    ...body
+  }: Record<string, unknown>): WebSocketOutcome {
     if (body.error === "use_http") return undefined;
     const text = (value: unknown) => (typeof value === "string" ? value : undefined);
     return {
       status: typeof status === "number" && status >= 400 ? status : 500,
       headers: {
-        ...(this.#line.isDraining && whileDraining),
+        ...(this.#channel.isDraining && whileDraining),
         "x-correlation-id": text(correlation_id),
         "x-lockd-qrf-state": text(qrf_state),
       },
@@ -125,6 +136,6 @@ export class FrameExchange implements Interruptible {
   }
 }
 
-function brokenOff(cause: unknown): Error {
+function truncatedError(cause: unknown): Error {
   return new LockdTransportError("truncated", "the answer broke off before its end", { cause });
 }

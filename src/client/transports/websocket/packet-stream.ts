@@ -2,13 +2,13 @@
 
 type Item = Readonly<Record<string, unknown>>;
 
-interface StreamPorts {
-  widen(count: number): void;
+interface StreamControl {
+  grantCredit(count: number): void;
   cancel(): void;
 }
 
-export class FrameStream implements AsyncIterable<Item> {
-  readonly #ports: StreamPorts;
+export class PacketStream implements AsyncIterable<Item> {
+  readonly #control: StreamControl;
   /** Room is reported in halves of the window, so that the server seldom has to stop. */
   readonly #step: number;
   readonly #items: Item[] = [];
@@ -18,8 +18,8 @@ export class FrameStream implements AsyncIterable<Item> {
   #end: { readonly failure: unknown } | undefined;
   #wake: (() => void) | undefined;
 
-  constructor(window: number, ports: StreamPorts) {
-    this.#ports = ports;
+  constructor(window: number, control: StreamControl) {
+    this.#control = control;
     this.#step = Math.ceil(window / 2);
   }
 
@@ -44,7 +44,7 @@ export class FrameStream implements AsyncIterable<Item> {
 
   /** Ends the reading and tells the server. Idempotent. */
   close(): void {
-    if (this.#end === undefined) this.#ports.cancel();
+    if (this.#end === undefined) this.#control.cancel();
     this.fail(undefined);
   }
 
@@ -77,7 +77,7 @@ export class FrameStream implements AsyncIterable<Item> {
   #took(): void {
     this.#taken += 1;
     if (this.#taken < this.#step || this.#end !== undefined) return;
-    this.#ports.widen(this.#taken);
+    this.#control.grantCredit(this.#taken);
     this.#taken = 0;
   }
 }

@@ -1,17 +1,22 @@
 /** The wire to one endpoint: when it is opened, and when HTTP is used without trying. */
+
 import type { Socket } from "node:net";
 import type { ClientClock } from "../../../platform/client-ports.ts";
 import { pause } from "../../../platform/pause.ts";
-import type { CallLimits } from "../http/call-limits.ts";
-import type { Ending, WebSocketConnection } from "./websocket-connection.ts";
+import type { AttemptLimits } from "../attempt.ts";
+import type { CloseReason, WebSocketConnection } from "./websocket-connection.ts";
 
 /** How long calls wait for a connection that is opening, at most; then they go by HTTP. */
 const openingMsMax = 1_000;
 
 /** How long HTTP is used after a connection has ended. */
-const restMs: Readonly<Record<Ending, number>> = { unneeded: 0, retired: 5_000, lost: 30_000 };
+const cooldownMs: Readonly<Record<CloseReason, number>> = {
+  unneeded: 0,
+  retired: 5_000,
+  lost: 30_000,
+};
 
-interface LinkParts {
+interface WebSocketDependencies {
   readonly clock: ClientClock;
   readonly isExpected: boolean;
   readonly host: string;
@@ -28,21 +33,21 @@ interface Opening {
   refusal?: Error | undefined;
 }
 
-export class WebSocketLink {
+export class WebSocketTransport {
   /** True once the server is known, or expected, to have the wire. */
   isAnnounced: boolean;
-  readonly #parts: LinkParts;
+  readonly #dependencies: WebSocketDependencies;
   #connection: WebSocketConnection | undefined;
   /** While a connection is being opened. */
   #opening: Opening | undefined;
   /** From the first step of a connection to its end. */
-  #life: Promise<void> | undefined;
-  #restsUntilMs = -Infinity;
+  #lifetime: Promise<void> | undefined;
+  #cooldownEndsMs = -Infinity;
   #isClosed = false;
 
-  constructor(parts: LinkParts) {
-    this.#parts = parts;
-    this.isAnnounced = parts.isExpected;
+  constructor(dependencies: WebSocketDependencies) {
+    this.#dependencies = dependencies;
+    this.isAnnounced = dependencies.isExpected;
   }
 
   /** The connection, if it takes a call now. */
@@ -54,10 +59,10 @@ export class WebSocketLink {
    * Opens a connection where one is worth trying, and waits a short time for it.
    * @returns a refusal by TLS, which HTTP need not repeat
    */
-  async open(isStream: boolean, limits: CallLimits): Promise<Error | undefined> {
-    const nowMs = this.#parts.clock.monotonicMs();
-    const isWorth = (this.isAnnounced || isStream) && nowMs >= this.#restsUntilMs;
-    if (isWorth && !this.#isClosed) this.#life ??= this.#live(nowMs);
+  async open(isStream: boolean, limits: AttemptLimits): Promise<Error | undefined> {
+    const nowMs = this.#dependencies.clock.monotonicMs();
+    const isWorthTrying = (this.isAnnounced || isStream) && nowMs >= this.#cooldownEndsMs;
+    if (isWorthTrying && !this.#isClosed) this.#lifetime ??= this.#run(nowMs);
     const opening = this.#opening;
     if (opening !== undefined) await this.#waitFor(opening, limits);
     return opening?.refusal;
@@ -69,7 +74,7 @@ export class WebSocketLink {
     if (this.#opening !== undefined) await this.#waitFor(this.#opening, {});
     this.#isClosed = true;
     this.#connection?.close();
-    await this.#life;
+    await this.#lifetime;
   }
 
   destroy(): void {
@@ -77,8 +82,8 @@ export class WebSocketLink {
     this.#connection?.destroy(new Error("the client was closed"));
   }
 
-  async #waitFor({ over, untilMs }: Opening, limits: Partial<CallLimits>): Promise<void> {
-    const { clock } = this.#parts;
+  async #waitFor({ over, untilMs }: Opening, limits: Partial<AttemptLimits>): Promise<void> {
+    const { clock } = this.#dependencies;
     const { signal, limitMs = Infinity } = limits;
     const waitMs = Math.min(untilMs - clock.monotonicMs(), limitMs / 4);
     if (waitMs <= 0) return;
@@ -86,30 +91,30 @@ export class WebSocketLink {
     await pause(clock, waitMs, either).catch(() => {});
   }
 
-  async #live(nowMs: number): Promise<void> {
+  async #run(nowMs: number): Promise<void> {
     const over = new AbortController();
     const opening: Opening = { over: over.signal, untilMs: nowMs + openingMsMax };
     this.#opening = opening;
     const failure = await this.#connect().catch((error: Error) => error);
-    opening.refusal = failure && (await this.#parts.refusalIn(failure));
+    opening.refusal = failure && (await this.#dependencies.refusalIn(failure));
     this.#opening = undefined;
     over.abort();
-    const ending = (await this.#connection?.ended) ?? "lost";
+    const reason = (await this.#connection?.ended) ?? "lost";
     this.#connection = undefined;
-    this.#life = undefined;
-    this.#restsUntilMs = this.#parts.clock.monotonicMs() + restMs[ending];
+    this.#lifetime = undefined;
+    this.#cooldownEndsMs = this.#dependencies.clock.monotonicMs() + cooldownMs[reason];
   }
 
-  /** Resolves as the connection's `greeted`. */
+  /** Resolves as the connection's `opened`. */
   async #connect(): Promise<Error | undefined> {
-    const { WebSocketConnection: WebSocketConnection } = await import("./websocket-connection.ts");
-    const connect = await this.#parts.connector();
+    const { WebSocketConnection } = await import("./websocket-connection.ts");
+    const connect = await this.#dependencies.connector();
     // `ws` gets the socket while it connects: Node.js drops one with unread bytes.
     const socket = connect();
-    this.#connection = new WebSocketConnection({ ...this.#parts, socket });
+    this.#connection = new WebSocketConnection({ ...this.#dependencies, socket });
     // Callers who wait for it keep the process alive themselves.
     socket.unref();
     if (this.#isClosed) this.#connection.close();
-    return await this.#connection.greeted;
+    return await this.#connection.opened;
   }
 }

@@ -1,0 +1,175 @@
+import type { Operation } from "../../../api/operations/operation.ts";
+import type { TransportCall } from "../../../api/transport-call.ts";
+import { webSocketHeader, webSocketProtocol } from "../../../api/websocket/protocol.ts";
+import {
+  type AttemptResult,
+  headerText,
+  limitsLeft,
+  type RawResponse,
+  unsentFault,
+} from "../attempt.ts";
+import type { WebSocketOutcome } from "../websocket/websocket-call.ts";
+import type { WebSocketTransport } from "../websocket/websocket-transport.ts";
+import { endpointStatusOf, notTheOwner, refusalIn } from "./attempt-failure.ts";
+import { Connections } from "./connections.ts";
+import { EndpointHealth } from "./endpoint-health.ts";
+import type { Endpoint } from "./endpoints.ts";
+import { exchange, type HttpLimits } from "./exchange.ts";
+import type { ResolvedHttpOptions } from "./http-options.ts";
+import { OutgoingCall } from "./outgoing-call.ts";
+import { plainHttpRefusal } from "./tls-refusal.ts";
+
+/** Asks a server whether it serves calls. */
+export const readiness: Operation<object, object> = {
+  name: "probe",
+  path: "/readyz?serving=1",
+  method: "GET",
+  access: () => [],
+  changes: false,
+  request: {},
+  answer: {},
+};
+
+/** The caller's options for a call, validated. They hold for all its requests. */
+export interface CallScope {
+  readonly call: TransportCall;
+  /** Aborts with the caller's signal and, if the call may wait for long, when the client closes. */
+  readonly signal: AbortSignal | undefined;
+  /** Monotonic end of the caller's timeout. */
+  readonly deadlineMs: number | undefined;
+}
+
+/**
+ * Makes single attempts at endpoints, each over the WebSocket if that takes it and otherwise by
+ * HTTP, and records what they show about the endpoint's health.
+ */
+export class EndpointSender {
+  readonly connections: Connections;
+  readonly health: EndpointHealth;
+  readonly #options: ResolvedHttpOptions;
+  readonly #closing: AbortSignal;
+
+  /** `closing` ends the background probes. @throws LockdConfigError */
+  constructor(options: ResolvedHttpOptions, closing: AbortSignal) {
+    this.#options = options;
+    this.#closing = closing;
+    this.connections = new Connections(options);
+    this.health = new EndpointHealth({
+      clock: options.clock,
+      probe: (url, limitMs) => this.#isServing(url, limitMs),
+      isReplaced: (silent) => options.owner?.isReplaced() ?? this.#isOtherServing(silent),
+    });
+  }
+
+  /** @throws the reason of an abort, LockdConfigError, LockdProtocolError */
+  async send(
+    url: string,
+    outgoing: OutgoingCall,
+    scope: CallScope,
+    limitMs: number | undefined,
+  ): Promise<AttemptResult> {
+    const { clock, owner, endpoints } = this.#options;
+    const { signal, deadlineMs, call } = scope;
+    const endpoint = endpoints.find((one) => one.url === url) as Endpoint;
+    const { collectBytesMax, mayStream } = outgoing;
+    const mayBeReplaced = endpoints.length > 1 || owner !== undefined;
+    const watch =
+      mayBeReplaced && outgoing.operation !== readiness.name
+        ? (cut: (cause: Error) => void) => this.health.during(url, cut)
+        : undefined;
+    const limitCoversStream = deadlineMs !== undefined;
+    let limits = { clock, signal, limitMs, collectBytesMax, mayStream, limitCoversStream, watch };
+    const webSocket = this.connections.webSocketTo(endpoint);
+    let result: WebSocketOutcome;
+    if (webSocket !== undefined && outgoing.form !== undefined) {
+      const startedMs = clock.monotonicMs();
+      result = await overWebSocket(webSocket, outgoing, limits, call);
+      if (result === undefined) {
+        // A consumer may have waited long for a message that is too large for the WebSocket.
+        outgoing.shortenWait(clock.monotonicMs() - startedMs);
+        limits = limitsLeft(limits, startedMs);
+      }
+    }
+    result ??= await this.#overHttp(endpoint, outgoing, limits, call);
+    if ("kind" in result) {
+      const leftMs = deadlineMs === undefined ? limitMs : deadlineMs - clock.monotonicMs();
+      result = await this.connections.explain(endpoint, result, { ...limits, limitMs: leftMs });
+    } else result = this.#accept(url, result, call);
+    result = (owner && notTheOwner(result, owner)) ?? result;
+    this.health.record(url, endpointStatusOf(result));
+    return result;
+  }
+
+  /** Probes an endpoint. @returns what speaks against sending a call there, if anything */
+  async refusalOf(
+    url: string,
+    { signal }: CallScope,
+    limitMs = Infinity,
+  ): Promise<AttemptResult | undefined> {
+    const probeLimitMs = Math.min(limitMs, this.#options.httpTimeoutMs);
+    return refusalIn(await this.#probe(url, probeLimitMs, signal));
+  }
+
+  async #overHttp(
+    endpoint: Endpoint,
+    outgoing: OutgoingCall,
+    limits: HttpLimits,
+    { correlationId }: TransportCall,
+  ): Promise<AttemptResult> {
+    const webSocket = this.connections.webSocketTo(endpoint);
+    const dispatcher = await this.connections.to(endpoint);
+    const request = outgoing.asHttp(this.connections.prefixAt(endpoint), correlationId);
+    if (webSocket?.isAnnounced === false) request.headers.push(webSocketHeader, webSocketProtocol);
+    const result = await exchange(dispatcher, request, limits);
+    const isAnnounced = "headers" in result && webSocketHeader in result.headers;
+    if (isAnnounced && webSocket !== undefined) webSocket.isAnnounced = true;
+    return result;
+  }
+
+  /** Notifies the caller's hooks of a response, unless that only says that the port needs TLS. */
+  #accept(url: string, response: RawResponse, call: TransportCall): AttemptResult {
+    const { status, headers, body } = response;
+    const refusal = status === 400 && body instanceof Uint8Array && plainHttpRefusal(url, body);
+    if (refusal) return unsentFault(refusal);
+    const draining = headerText(headers, "shutdown-imminent");
+    if (draining && /^\s*(1|true|yes|on)\s*$/i.test(draining)) this.#options.onDraining?.(url);
+    call.onEndpoint?.(url);
+    return response;
+  }
+
+  async #isOtherServing(silent: string): Promise<boolean> {
+    const others = this.#options.endpoints.filter(({ url }) => url !== silent);
+    return (await Promise.all(others.map(({ url }) => this.#isServing(url)))).includes(true);
+  }
+
+  /** A probe in the background, which no call waits for. */
+  async #isServing(url: string, limitMs = this.#options.httpTimeoutMs): Promise<boolean> {
+    if (this.#closing.aborted) return false;
+    const result = await this.#probe(url, limitMs, this.#closing).catch(() => undefined);
+    return result !== undefined && "status" in result && result.status === 200;
+  }
+
+  #probe(url: string, limitMs: number, signal: AbortSignal | undefined): Promise<AttemptResult> {
+    const scope = { signal, deadlineMs: undefined, call: {} };
+    return this.send(url, new OutgoingCall(readiness, {}, {}), scope, limitMs);
+  }
+}
+
+/** Not async, so that a call on an open connection costs no extra promise. */
+function overWebSocket(
+  webSocket: WebSocketTransport,
+  outgoing: OutgoingCall,
+  limits: HttpLimits,
+  { correlationId }: TransportCall,
+): Promise<WebSocketOutcome> | undefined {
+  const send = (left: HttpLimits) => {
+    const connection = webSocket.ready;
+    const packet = connection && outgoing.asPacket(correlationId);
+    return packet && connection?.call(packet, left);
+  };
+  if (webSocket.ready !== undefined) return send(limits);
+  const startedMs = limits.clock.monotonicMs();
+  return webSocket
+    .open(outgoing.form?.streams === true, limits)
+    .then((refusal) => (refusal ? unsentFault(refusal) : send(limitsLeft(limits, startedMs))));
+}

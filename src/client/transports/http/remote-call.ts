@@ -1,0 +1,179 @@
+import { LockdError, LockdProtocolError } from "../../../api/errors.ts";
+import { traceHeaders } from "../../../platform/trace-context.ts";
+import { AttemptFailed } from "../../retry/failures.ts";
+import { giveUp, type RetryDecision, retry } from "../../retry/retry.ts";
+import {
+  type CallHistory,
+  type CurrentState,
+  emptyHistory,
+  type LongPollInfo,
+  type RetrySettings,
+  type ServerCallInfo,
+} from "../../retry/server-call.ts";
+import { afterFailure, nextAttempt } from "../../retry/server-policy.ts";
+import type { RawResponse } from "../attempt.ts";
+import { failureOf, noTimeLeft } from "./attempt-failure.ts";
+import type { CallScope, EndpointSender } from "./endpoint-sender.ts";
+import type { ResolvedHttpOptions } from "./http-options.ts";
+import type { CallDetails, OutgoingCall } from "./outgoing-call.ts";
+import { reasonNotToRead } from "./proxy-response.ts";
+import { readPacket } from "./read-response.ts";
+
+/** How to send one call, and how to read its response. */
+export interface SendOptions<Result> extends CallDetails {
+  readonly scope: CallScope;
+  readonly read: (response: RawResponse) => Result;
+  /** Converts the result of a packet, or its `PacketStream`; default: that is the result. */
+  readonly readPacket?: (result: never) => Result;
+  /** For a stream: waits for its first item, as part of the attempt. */
+  readonly awaitFirst?: (result: Result) => Promise<void> | undefined;
+  readonly longPoll?: LongPollInfo | undefined;
+  /** See `ServerCallInfo`. */
+  readonly repeatableUntilMs?: number | undefined;
+  /** What an earlier call with the same request has shown. */
+  readonly earlier?: Pick<CallHistory, "outcomeUnknown" | "takeoverEndsMs"> | undefined;
+}
+
+/** What all calls of a client share. */
+export interface RemoteCallDependencies {
+  readonly options: ResolvedHttpOptions;
+  readonly settings: RetrySettings;
+  readonly sender: EndpointSender;
+  readonly closing: AbortSignal;
+  /** What calls have learned about a proxy's timeout; see `CurrentState`. */
+  pollSecondsMax: number;
+}
+
+/**
+ * One call to servers, from its first attempt to its result. It decides nothing: `server-policy.ts`
+ * says where each attempt goes and what follows a failure, and `retry` carries that out.
+ */
+export class RemoteCall<Result> {
+  history: Readonly<CallHistory>;
+  readonly #shared: RemoteCallDependencies;
+  readonly #outgoing: OutgoingCall;
+  readonly #options: SendOptions<Result>;
+  readonly #info: ServerCallInfo;
+
+  constructor(
+    shared: RemoteCallDependencies,
+    outgoing: OutgoingCall,
+    options: SendOptions<Result>,
+  ) {
+    const { scope, earlier } = options;
+    this.#shared = shared;
+    this.#outgoing = outgoing;
+    this.#options = options;
+    this.history = earlier === undefined ? emptyHistory : { ...emptyHistory, ...earlier };
+    this.#info = {
+      settings: shared.settings,
+      changes: outgoing.changes,
+      repeatable: outgoing.repeatable,
+      persistent: outgoing.persistent,
+      onlyStages: outgoing.onlyStages,
+      repeatableUntilMs: options.repeatableUntilMs,
+      longPoll: options.longPoll,
+      startedMs: shared.options.clock.monotonicMs(),
+      deadlineMs: scope.deadlineMs,
+      attemptLimitMs: outgoing.attemptLimitMs,
+      preferEndpoint: scope.call.preferEndpoint,
+      backoff: scope.call.backoff,
+    };
+  }
+
+  run(): Promise<Result> {
+    const context = this.#shared.options.traceContext?.();
+    if (context === undefined) return this.#runAttempts();
+    return Promise.resolve(context).then((found) => {
+      this.#outgoing.trace = traceHeaders(found);
+      return this.#runAttempts();
+    });
+  }
+
+  #runAttempts(): Promise<Result> {
+    return retry(() => this.#attempt(), {
+      clock: this.#shared.options.clock,
+      signal: this.#options.scope.signal,
+      policy: (error) => this.#decide(error),
+    });
+  }
+
+  /** @throws AttemptFailed if the policy is to decide; any other error ends the call */
+  async #attempt(): Promise<Result> {
+    const { sender } = this.#shared;
+    const { scope, awaitFirst } = this.#options;
+    const outgoing = this.#outgoing;
+    const next = nextAttempt(this.#info, this.history, this.#currentState());
+    if (next.kind === "too-late") {
+      throw next.error ?? noTimeLeft(outgoing, scope.call, this.history.outcomeUnknown);
+    }
+    const { history, endpoint, limitMs } = next;
+    if (history.poll !== this.history.poll) outgoing.setWait(history.poll?.seconds);
+    this.history = history;
+    const refusal = next.probesFirst ? await sender.refusalOf(endpoint, scope, limitMs) : undefined;
+    const response = refusal ?? (await sender.send(endpoint, outgoing, scope, limitMs));
+    if ("kind" in response && outgoing.body?.failure) throw outgoing.body.failure.cause;
+    if ("kind" in response || response.status >= 300) {
+      throw new AttemptFailed(failureOf(response, endpoint, outgoing, scope.call));
+    }
+    const result = this.#read(response, endpoint);
+    if (awaitFirst !== undefined) await awaitFirst(result)?.catch(throwAsBrokenStream);
+    return result;
+  }
+
+  #decide(error: unknown): RetryDecision {
+    if (!(error instanceof AttemptFailed)) return giveUp(error);
+    const [shared, before] = [this.#shared, this.history];
+    const result = afterFailure(this.#info, before, error.failure, this.#currentState());
+    const { history, decision, retriedError } = result;
+    this.history = history;
+    for (const endpoint of result.skipped) shared.sender.health.probeAgain(endpoint);
+    if (history.lostResponses > before.lostResponses) this.#options.scope.call.onLostAnswer?.();
+    if (history.pollSecondsMax !== before.pollSecondsMax) {
+      shared.pollSecondsMax = history.pollSecondsMax ?? shared.pollSecondsMax;
+    }
+    if (retriedError !== undefined && decision.kind === "retry") {
+      shared.options.insistence?.onRetry?.(retriedError, history.retries, decision.pauseMs ?? 0);
+    }
+    return decision;
+  }
+
+  #currentState(): CurrentState {
+    const { options, closing, pollSecondsMax, sender } = this.#shared;
+    return {
+      nowMs: options.clock.monotonicMs(),
+      body: this.#outgoing.body?.state ?? "replayable",
+      isClosing: closing.aborted,
+      pollSecondsMax,
+      random: options.random,
+      health: sender.health,
+    };
+  }
+
+  /** @throws LockdProtocolError, also for a proxy's login page and the like */
+  #read(response: RawResponse, endpoint: string): Result {
+    const { form, operation, changes } = this.#outgoing;
+    const options = this.#options;
+    try {
+      if (response.packet !== undefined && form !== undefined) {
+        const result = readPacket(form, response.packet);
+        return options.readPacket ? options.readPacket(result as never) : (result as Result);
+      }
+      const reason = reasonNotToRead(response, response.body);
+      if (reason !== undefined) throw new LockdProtocolError("protocol", reason);
+      return options.read(response);
+    } catch (error) {
+      if (!(error instanceof LockdProtocolError)) throw error;
+      if (!(response.body instanceof Uint8Array)) void response.body.close();
+      const { correlationId } = options.scope.call;
+      // The server may have carried out the request; only its response is unreadable.
+      const details = { operation, endpoint, correlationId, outcomeUnknown: changes };
+      throw new LockdProtocolError("protocol", error.message, details);
+    }
+  }
+}
+
+function throwAsBrokenStream(error: unknown): never {
+  if (!(error instanceof LockdError)) throw error;
+  throw new AttemptFailed({ kind: "broken-stream", effect: "unknown", toError: () => error });
+}

@@ -1,0 +1,166 @@
+import { callerCorrelationId } from "../../../api/correlation-id.ts";
+import { LockdConfigError, LockdTransportError } from "../../../api/errors.ts";
+import type { Carry, Operation } from "../../../api/operations/operation.ts";
+import { closedError, type TransportCall } from "../../../api/transport-call.ts";
+import { pause } from "../../../platform/pause.ts";
+import { anySignal } from "../../call-options.ts";
+import { pollGapMsMin } from "../../retry/long-polls.ts";
+import { giveUp, type RetryPolicy, retryAfter, retryStream } from "../../retry/retry.ts";
+import type { RetrySettings } from "../../retry/server-call.ts";
+import { type CallScope, EndpointSender } from "./endpoint-sender.ts";
+import {
+  type HttpLockdOptions,
+  type ResolvedHttpOptions,
+  resolveHttpOptions,
+} from "./http-options.ts";
+import { OutgoingCall } from "./outgoing-call.ts";
+import { readResponse } from "./read-response.ts";
+import { RemoteCall, type RemoteCallDependencies, type SendOptions } from "./remote-call.ts";
+
+type AnyResponseOperation<Request> = Operation<Request, never> | Operation<Request, unknown>;
+
+interface ItemStream<Item> extends AsyncIterable<Item> {
+  close?(): Promise<void>;
+}
+
+/** Makes the calls of the operation table at a set of servers, and ends them when it is closed. */
+export class RemoteCaller {
+  readonly options: ResolvedHttpOptions;
+  readonly #shared: RemoteCallDependencies;
+  readonly #closing = new AbortController();
+  #closed: Promise<void> | undefined;
+
+  /** Makes no request. @throws LockdConfigError */
+  constructor(provided: HttpLockdOptions) {
+    const options = resolveHttpOptions(provided);
+    const closing = this.#closing.signal;
+    const sender = new EndpointSender(options, closing);
+    const settings = retrySettingsOf(options);
+    this.options = options;
+    this.#shared = { options, settings, sender, closing, pollSecondsMax: Infinity };
+  }
+
+  /** Ends waiting calls, gives the others `closeTimeoutMs` to finish, then aborts them. */
+  close(): Promise<void> {
+    this.#closed ??= this.#shutDown();
+    return this.#closed;
+  }
+
+  async #shutDown(): Promise<void> {
+    const { clock, closeTimeoutMs } = this.options;
+    const { connections } = this.#shared.sender;
+    this.#closing.abort(closedError());
+    const idle = new AbortController();
+    const drained = connections.drain().then(() => idle.abort());
+    await pause(clock, closeTimeoutMs, idle.signal).catch(() => {});
+    await connections.destroy();
+    await drained;
+  }
+
+  /**
+   * Validates the options of a call, and starts its timeout. A call that `waits` is aborted when
+   * the client closes. @throws LockdConfigError
+   */
+  begin(call: TransportCall = {}, waits = false): CallScope {
+    if (this.#closed !== undefined) throw closedError();
+    const correlationId = callerCorrelationId(call.correlationId);
+    const { signal, timeoutMs } = call;
+    if (timeoutMs !== undefined && !(timeoutMs > 0)) {
+      throw new LockdConfigError("invalid_option", "timeoutMs must be more than 0 milliseconds");
+    }
+    const { clock } = this.options;
+    return {
+      call: correlationId === call.correlationId ? call : { ...call, correlationId },
+      signal: waits ? anySignal(signal, this.#closing.signal) : signal,
+      deadlineMs: timeoutMs === undefined ? undefined : clock.monotonicMs() + timeoutMs,
+    };
+  }
+
+  /** Makes any call of the table that is JSON both ways. */
+  readonly sendCall: Carry = (operation, request, call) => this.call(operation, request, call);
+
+  /** `begin` and `send` in one. The response is read as JSON unless `options` has a `read`. */
+  async call<Request, Response, Result = Response>(
+    operation: Operation<Request, Response>,
+    request: Request,
+    call: TransportCall | undefined,
+    options: Partial<SendOptions<Result>> = {},
+  ): Promise<Result> {
+    return await this.send(operation, request, {
+      scope: this.begin(call),
+      read: (response) => readResponse(operation.answer, response, request) as unknown as Result,
+      ...options,
+    });
+  }
+
+  send<Request, Result>(
+    operation: AnyResponseOperation<Request>,
+    request: Request,
+    options: SendOptions<Result>,
+  ): Promise<Result> {
+    return this.prepare(operation, request, options).run();
+  }
+
+  /** For callers that need the history of a call after its end. Sends nothing yet. */
+  prepare<Request, Result>(
+    operation: AnyResponseOperation<Request>,
+    request: Request,
+    options: SendOptions<Result>,
+  ): RemoteCall<Result> {
+    const limitMs = operation.unlimited ? undefined : this.options.httpTimeoutMs;
+    const outgoing = new OutgoingCall(operation, request, options, limitMs);
+    return new RemoteCall(this.#shared, outgoing, options);
+  }
+
+  /** The items of `first` and, whenever a connection is cut, those of the stream from `reopen`. */
+  resumeAfterCuts<Item>(
+    first: ItemStream<Item>,
+    scope: CallScope,
+    reopen: (scope: CallScope) => Promise<ItemStream<Item>>,
+  ): Required<ItemStream<Item>> {
+    const { clock, isStoreOwner } = this.options;
+    const closing = new AbortController();
+    const signal = anySignal(scope.signal, closing.signal);
+    let current = Promise.resolve(first);
+    /** Set from a cut until the next stream is open. */
+    let cut: unknown;
+    let isClosed = false;
+    const open = async (): Promise<ItemStream<Item>> => {
+      if (cut !== undefined) current = reopen({ ...scope, signal });
+      const stream = await current;
+      cut = undefined;
+      return stream;
+    };
+    const policy: RetryPolicy = (error) => {
+      const isLost = error instanceof LockdTransportError && !error.fatal;
+      // `reopen` has used up its retries. If no server is left, the cut is what the reader gets.
+      if (cut !== undefined) return giveUp(isLost ? cut : error);
+      const isCut = error instanceof LockdTransportError && error.code === "truncated";
+      const isLate = clock.monotonicMs() >= (scope.deadlineMs ?? Infinity);
+      if (!isCut || isLate || isClosed || isStoreOwner) return giveUp(error);
+      cut = error;
+      return retryAfter(pollGapMsMin);
+    };
+    const close = async (): Promise<void> => {
+      isClosed = true;
+      // An open stream must give back its unread messages before the signal cuts it.
+      if (cut !== undefined) closing.abort();
+      await (await current.catch(() => undefined))?.close?.();
+    };
+    const options = { clock, signal, policy, endsQuietly: () => isClosed };
+    return { close, [Symbol.asyncIterator]: () => retryStream(open, options) };
+  }
+}
+
+function retrySettingsOf(options: ResolvedHttpOptions): RetrySettings {
+  const { endpoints, shuffle, failureRetries, backoff, owner, insistence } = options;
+  return {
+    endpoints: endpoints.map(({ url }) => url),
+    shuffle,
+    failureRetries,
+    backoff,
+    hasSuccessor: endpoints.length > 1 || owner !== undefined,
+    mayBeProxied: !options.isStoreOwner,
+    command: insistence && (insistence.isAsked ? "explicit" : "default"),
+  };
+}
