@@ -1,8 +1,7 @@
 /** `client.acquireForUpdate`: runs a handler under a lease, and again after transient failures. */
 
-import { LeaseLostError, LockdApiError, LockdError, LockdTransportError } from "../api/errors.ts";
+import { LeaseLostError, LockdError, LockdTransportError } from "../api/errors.ts";
 import { closedError } from "../api/transport-call.ts";
-import { pause } from "../platform/pause.ts";
 import { acquireLease } from "./acquire.ts";
 import { anySignal, callOptions, isTransient, limitedSignal } from "./call-options.ts";
 import type { ClientBase } from "./client-base.ts";
@@ -10,8 +9,17 @@ import { type HeldLease, isOutcomeUnknown, isOwnConflict } from "./held-lease.ts
 import { Snapshot } from "./once-body.ts";
 import { asUnknown } from "./outcome.ts";
 import { releaseLease, wasCommitted } from "./release.ts";
-import { AcquirePauses } from "./retry/backoff.ts";
+import { backoffPauseMs } from "./retry/backoff.ts";
 import { CallLimit } from "./retry/call-limit.ts";
+import { AttemptFailed, hintMsOf, isPassive } from "./retry/failures.ts";
+import {
+  giveUp,
+  isExhausted,
+  type RetryDecision,
+  type RetryPolicy,
+  retry,
+  retryAfter,
+} from "./retry/retry.ts";
 import { Session, SessionWithState } from "./session.ts";
 import { StateCalls } from "./state-calls.ts";
 import type { AcquireRequest, Call, CallOptions, StateSnapshot, UpdateContext } from "./types.ts";
@@ -21,7 +29,7 @@ export type Outcome<T> =
   | { readonly kind: "done"; readonly value: T }
   | { readonly kind: "failed"; readonly error: unknown; readonly again: boolean };
 
-interface Started {
+interface LeaseWithState {
   readonly lease: HeldLease;
   readonly state: StateSnapshot;
 }
@@ -30,18 +38,16 @@ export async function acquireForUpdate<T>(
   client: ClientBase,
   request: AcquireRequest,
   handler: (context: UpdateContext) => Promise<T>,
-  given: Call<{ retryHandler?: boolean | undefined }> | undefined,
+  provided: Call<{ retryHandler?: boolean | undefined }> | undefined,
 ): Promise<T> {
-  const { retryHandler = true, timeoutMs, ...rest } = callOptions(given);
+  const { retryHandler = true, timeoutMs, ...rest } = callOptions(provided);
   // The limit of the whole call ends the handler, too.
   const limit = limitedSignal(client.options.clock, { ...rest, timeoutMs }, "acquireForUpdate");
   const call = { ...rest, signal: limit.signal };
-  const attempts = new Attempts(client, request, call);
   try {
-    for (;;) {
-      const { lease, state } = await attempts.start();
+    return await new LeaseAttempts(client, request, call).run(async ({ lease, state }, attempt) => {
       const session = client.adopt(new Session(lease, "handler"));
-      const context = new HandlerContext(session, state, attempts.count, call.signal);
+      const context = new HandlerContext(session, state, attempt, call.signal);
       const outcome = await runUnder(session, call.signal, async () => {
         try {
           return await handler(context);
@@ -54,8 +60,8 @@ export async function acquireForUpdate<T>(
       // A second run might apply the change twice.
       if (lease.commitUnknown && lease.dirty) throw asUnknown(error);
       if (again && lease.keeper?.starved === true) throw tooBusy(lease, error);
-      if (!again || !retryHandler || !(await attempts.next(error))) throw error;
-    }
+      throw again && retryHandler ? new AttemptFailed(error) : error;
+    });
   } finally {
     limit.done();
   }
@@ -66,7 +72,7 @@ class HandlerContext extends StateCalls implements UpdateContext {
   readonly state: StateSnapshot;
   readonly attempt: number;
   readonly keepAlive: UpdateContext["keepAlive"];
-  readonly #callers: AbortSignal | undefined;
+  readonly #callerSignal: AbortSignal | undefined;
   #signal: AbortSignal | undefined;
 
   constructor(session: Session, state: StateSnapshot, attempt: number, signal?: AbortSignal) {
@@ -75,12 +81,12 @@ class HandlerContext extends StateCalls implements UpdateContext {
     this.state = state;
     this.attempt = attempt;
     this.keepAlive = (o) => session.keepAlive(o);
-    this.#callers = signal;
+    this.#callerSignal = signal;
   }
 
   /** Made on demand: a signal is costly, and short handlers do not look at it. */
   get signal(): AbortSignal {
-    this.#signal ??= anySignal(this.#callers, this.session.signal);
+    this.#signal ??= anySignal(this.#callerSignal, this.session.signal);
     return this.#signal;
   }
 }
@@ -89,9 +95,10 @@ class HandlerContext extends StateCalls implements UpdateContext {
 export async function startForUpdate(
   client: ClientBase,
   request: AcquireRequest,
-  given: Call | undefined,
+  provided: Call | undefined,
 ): Promise<SessionWithState> {
-  const { lease, state } = await new Attempts(client, request, callOptions(given)).start();
+  const attempts = new LeaseAttempts(client, request, callOptions(provided));
+  const { lease, state } = await attempts.run(async (acquired) => acquired);
   const session = client.adopt(new SessionWithState(lease, state));
   session.startKeepAlive();
   return session;
@@ -158,13 +165,16 @@ async function rollBack(session: Session): Promise<boolean> {
 /** Repeats a rollback that reached no server, or the acquire would wait out that lease. */
 async function rollBackDuring(acquiring: Promise<unknown>, lease: HeldLease): Promise<void> {
   const { clock, backoff, random, closeTimeoutMs: timeoutMs } = lease.options;
-  const [pauses, settled] = [new AcquirePauses(backoff, random), new AbortController()];
+  const settled = new AbortController();
   acquiring.finally(() => settled.abort()).catch(() => {});
   const request = { ...lease.address(), rollback: true };
   const call = lease.carrierCall({ timeoutMs, signal: settled.signal });
-  while (await lease.lockd.release(request, call).then(() => false, isTransient)) {
-    await pause(clock, pauses.next(undefined), settled.signal);
-  }
+  await retry(() => lease.lockd.release(request, call), {
+    clock,
+    signal: settled.signal,
+    policy: (error, failures) =>
+      isTransient(error) ? retryAfter(backoffPauseMs(backoff, failures, random)) : giveUp(error),
+  });
 }
 
 /**
@@ -175,28 +185,27 @@ async function rollBackDuring(acquiring: Promise<unknown>, lease: HeldLease): Pr
 async function commit<T>(session: Session, value: T, signal?: AbortSignal): Promise<Outcome<T>> {
   const { lease } = session;
   const { clock, closeTimeoutMs, failureRetries, backoff, random } = lease.options;
-  const pauses = new AcquirePauses(backoff, random);
-  for (let repeat = 0; ; repeat += 1) {
-    try {
-      await session.release();
-      return { kind: "done", value };
-    } catch (error) {
-      const isPassive = error instanceof LockdApiError && error.code === "node_passive";
-      const isUnknown = isOutcomeUnknown(error) && lease.dirty;
-      const mayRepeat = (failureRetries < 0 || repeat < failureRetries) && signal?.aborted !== true;
-      if (mayRepeat && (isPassive || (isUnknown && isTransient(error)))) {
-        // Repeat the commit, not the handler: committing twice is the same as once.
-        await pause(clock, pauses.next(isPassive ? error.retryAfterMs : undefined), undefined);
-        continue;
-      }
-      const hasEnded = error instanceof LeaseLostError || (await rollBack(session));
-      const limit = new CallLimit(clock, { timeoutMs: closeTimeoutMs });
-      const committed = isUnknown && (await wasCommitted(lease, limit).catch(() => undefined));
-      lease.end();
-      if (committed === true) return { kind: "done", value };
-      if (isUnknown) lease.commitUnknown = committed === undefined || !hasEnded;
-      return { kind: "failed", error, again: !isPassive && isWorthRerun(error) };
-    }
+  const isUnknown = (error: unknown): boolean => isOutcomeUnknown(error) && lease.dirty;
+  // Repeats the commit, not the handler: committing twice is the same as once.
+  const policy: RetryPolicy = (error, failures) => {
+    const isWorthwhile = isPassive(error) || (isUnknown(error) && isTransient(error));
+    const isOver = isExhausted(failures, failureRetries) || signal?.aborted === true;
+    if (!isWorthwhile || isOver) return giveUp(error);
+    const hintMs = isPassive(error) ? hintMsOf(error) : undefined;
+    return retryAfter(backoffPauseMs(backoff, failures, random, hintMs));
+  };
+  try {
+    await retry(() => session.release(), { clock, policy });
+    return { kind: "done", value };
+  } catch (error) {
+    const isInDoubt = isUnknown(error);
+    const hasEnded = error instanceof LeaseLostError || (await rollBack(session));
+    const limit = new CallLimit(clock, { timeoutMs: closeTimeoutMs });
+    const committed = isInDoubt && (await wasCommitted(lease, limit).catch(() => undefined));
+    lease.end();
+    if (committed === true) return { kind: "done", value };
+    if (isInDoubt) lease.commitUnknown = committed === undefined || !hasEnded;
+    return { kind: "failed", error, again: !isPassive(error) && isWorthRerun(error) };
   }
 }
 
@@ -221,36 +230,43 @@ function isTransientStart(error: unknown): boolean {
 }
 
 /** The attempts of one call: each acquires the lease anew, after a pause. */
-class Attempts {
-  count = 1;
+class LeaseAttempts {
   readonly #client: ClientBase;
   readonly #request: AcquireRequest;
   readonly #call: CallOptions;
-  readonly #pauses: AcquirePauses;
   #previous: HeldLease | undefined;
 
   constructor(client: ClientBase, request: AcquireRequest, call: CallOptions) {
-    const { backoff, random } = client.options;
     this.#client = client;
     this.#request = request;
     this.#call = call;
-    this.#pauses = new AcquirePauses({ ...backoff, ...request.backoff }, random);
   }
 
-  /** Acquires the lease and reads its state, retrying transient failures. */
-  async start(): Promise<Started> {
-    for (;;) {
-      try {
-        return await this.#startOnce();
-      } catch (error) {
-        const again = this.#call.signal?.aborted !== true && isTransientStart(error);
-        if (!again || !(await this.next(error))) throw error;
-      }
-    }
+  /** Runs `work` with a new lease. It asks for another attempt by throwing `AttemptFailed`. */
+  run<T>(work: (acquired: LeaseWithState, attempt: number) => Promise<T>): Promise<T> {
+    const { signal } = this.#call;
+    const attempt = async (number: number): Promise<T> => {
+      const acquired = await this.#acquire().catch((error: unknown) => {
+        const isWorthRetry = signal?.aborted !== true && isTransientStart(error);
+        throw isWorthRetry ? new AttemptFailed(error) : error;
+      });
+      return await work(acquired, number);
+    };
+    const policy: RetryPolicy = (error, failures) => this.#decide(error, failures);
+    return retry(attempt, { clock: this.#client.options.clock, signal, policy });
+  }
+
+  #decide(thrown: unknown, failures: number): RetryDecision {
+    if (!(thrown instanceof AttemptFailed)) return giveUp(thrown);
+    const { backoff, random, failureRetries } = this.#client.options;
+    const chosen = this.#request.backoff;
+    const error: unknown = thrown.failure;
+    if (isExhausted(failures, chosen?.failureRetries ?? failureRetries)) return giveUp(error);
+    return retryAfter(backoffPauseMs({ ...backoff, ...chosen }, failures, random, hintMsOf(error)));
   }
 
   /** Acquire and first read, within forUpdateTimeoutMs. A failed read releases the lease. */
-  async #startOnce(): Promise<Started> {
+  async #acquire(): Promise<LeaseWithState> {
     const { clock, forUpdateTimeoutMs, closeTimeoutMs } = this.#client.options;
     const { timeoutMs = forUpdateTimeoutMs } = this.#call;
     const limit = new CallLimit(clock, { ...this.#call, timeoutMs });
@@ -269,16 +285,5 @@ class Attempts {
       await releaseLease(lease, call, { rollback: true }).catch(() => lease.abandon());
       throw error;
     }
-  }
-
-  /** Waits before the next attempt; false when the retries are used up. */
-  async next(error: unknown): Promise<boolean> {
-    const { clock, failureRetries } = this.#client.options;
-    const retries = this.#request.backoff?.failureRetries ?? failureRetries;
-    if (retries >= 0 && this.count > retries) return false;
-    this.count += 1;
-    const hintMs = error instanceof LockdApiError ? error.retryAfterMs : undefined;
-    await pause(clock, this.#pauses.next(hintMs), this.#call.signal);
-    return true;
   }
 }

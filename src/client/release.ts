@@ -7,17 +7,17 @@ import {
   LockdTransportError,
 } from "../api/errors.ts";
 import type { TransportCall } from "../api/transport-call.ts";
-import { pause } from "../platform/pause.ts";
 import { isTransient } from "./call-options.ts";
 import { type HeldLease, isOutcomeUnknown } from "./held-lease.ts";
 import { asUnknown, mayHaveTakenEffect, statedOutcome } from "./outcome.ts";
 import { CallLimit } from "./retry/call-limit.ts";
+import { giveUp, type RetryPolicy, retry, retryAfter } from "./retry/retry.ts";
 
 /** Retries of a release whose answer was lost, and the first pause, which doubles each time. */
 export const lostReleaseRetries = 3;
 const lostReleasePauseMs = 50;
 
-interface ReleaseTry {
+interface ReleaseAttempt {
   readonly limit: CallLimit;
   readonly rollback: boolean;
   /** True when an earlier try had an unknown outcome. */
@@ -35,25 +35,26 @@ export async function releaseLease(
 ): Promise<void> {
   const { clock } = lease.options;
   const limit = new CallLimit(clock, call);
-  for (let retry = 0; ; retry += 1) {
-    const isRepeated = triedBefore || retry > 0;
-    try {
-      return await releaseOnce(lease, { limit, rollback, triedBefore: isRepeated });
-    } catch (cause) {
-      // A retry that gets no verdict leaves the earlier try as uncertain as it was.
-      const error = isRepeated && isTransient(cause) ? stillUnknown(lease, cause) : cause;
-      const isLost = error instanceof LockdTransportError && error.outcomeUnknown && !error.fatal;
-      const pauseMs = lostReleasePauseMs * 2 ** retry;
-      if (!isLost || retry === lostReleaseRetries || !limit.outlasts(pauseMs)) throw error;
-      // Releasing is idempotent, and a retry spares others the wait for the lease to expire.
-      await pause(clock, pauseMs, call.signal);
-    }
-  }
+  const isRepeated = (attempt: number): boolean => triedBefore || attempt > 1;
+  // Releasing is idempotent, and a retry spares others the wait for the lease to expire.
+  const policy: RetryPolicy = (cause, failures) => {
+    // A retry that fails too leaves the outcome of the earlier attempt unknown.
+    const error =
+      isRepeated(failures) && isTransient(cause) ? stillUnknownError(lease, cause) : cause;
+    const isLost = error instanceof LockdTransportError && error.outcomeUnknown && !error.fatal;
+    const pauseMs = lostReleasePauseMs * 2 ** (failures - 1);
+    const isOver = failures > lostReleaseRetries || !limit.outlasts(pauseMs);
+    return isLost && !isOver ? retryAfter(pauseMs) : giveUp(error);
+  };
+  await retry(
+    (attempt) => releaseOnce(lease, { limit, rollback, triedBefore: isRepeated(attempt) }),
+    { clock, signal: call.signal, policy },
+  );
 }
 
 async function releaseOnce(
   lease: HeldLease,
-  { limit, rollback, triedBefore }: ReleaseTry,
+  { limit, rollback, triedBefore }: ReleaseAttempt,
 ): Promise<void> {
   let isLost: boolean | undefined;
   try {
@@ -67,22 +68,22 @@ async function releaseOnce(
       const committed = isHarmless || (isInDoubt && (await wasCommitted(lease, limit, true)));
       lease.end();
       if (committed === true) return;
-      throw committed === false ? stagedLost(lease, error) : maybeLost(lease, error);
+      throw committed === false ? stagedLostError(lease, error) : maybeLostError(lease, error);
     }
     if (rollback) throw error;
     // The transaction is committed, although one of its islands has not followed yet.
     if (statedOutcome(error) !== "commit") throw isInDoubt ? asUnknown(error) : error;
   }
   lease.end();
-  const isGone = isLost === true || (!rollback && (await ranOut(lease, limit)));
-  if (isGone) throw stagedLost(lease, undefined);
+  const isGone = isLost === true || (!rollback && (await hasExpiredUncommitted(lease, limit)));
+  if (isGone) throw stagedLostError(lease, undefined);
 }
 
 /**
  * Older servers report success for the release of an expired lease, although its staged changes are
  * gone. So if the lease may have expired, check what was committed.
  */
-async function ranOut(lease: HeldLease, limit: CallLimit): Promise<boolean> {
+async function hasExpiredUncommitted(lease: HeldLease, limit: CallLimit): Promise<boolean> {
   const { hold, staged, dirty, facts, options } = lease;
   if (!dirty || facts.joined || staged === undefined) return false;
   if (hold === undefined || options.clock.monotonicMs() < hold.sureUntil) return false;
@@ -128,19 +129,19 @@ async function isInCommittedState(
   return [...attached.values()].every(({ id, sha256 }) => found.get(id) === sha256);
 }
 
-function stillUnknown({ facts }: HeldLease, cause: unknown): unknown {
+function stillUnknownError({ facts }: HeldLease, cause: unknown): unknown {
   if (isOutcomeUnknown(cause)) return cause;
   const details = { operation: "release", outcomeUnknown: true, cause };
   return new LockdTransportError("transport", `"${facts.key}" may have been released`, details);
 }
 
-function maybeLost({ facts }: HeldLease, cause: LockdApiError): LeaseLostError {
+function maybeLostError({ facts }: HeldLease, cause: LockdApiError): LeaseLostError {
   const detail = `the lease of "${facts.key}" is gone; an earlier release may have committed`;
   const details = { operation: "release", staged: true, outcomeUnknown: true, cause };
   return new LeaseLostError("lease_required", detail, details);
 }
 
-function stagedLost({ facts }: HeldLease, cause: LockdApiError | undefined): LeaseLostError {
+function stagedLostError({ facts }: HeldLease, cause: LockdApiError | undefined): LeaseLostError {
   const gone = `the lease of "${facts.key}" was gone before the release`;
   const details = { operation: "release", staged: true, cause };
   return new LeaseLostError("lease_required", `${gone}; its staged changes are lost`, details);

@@ -3,10 +3,10 @@ import { LockdApiError } from "../../api/errors.ts";
 import type { ChangeEvent, ChangesRequest, Observation } from "../../api/observation.ts";
 import { closedError } from "../../api/transport-call.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
-import { pause } from "../../platform/pause.ts";
 import { anySignal, callOptions, isTransient } from "../call-options.ts";
 import type { ClientBase } from "../client-base.ts";
 import { doublingPauses } from "../retry/backoff.ts";
+import { giveUp, type RetryPolicy, retryAfter, retryStream, StreamEnded } from "../retry/retry.ts";
 import type { ObservationApi } from "./observation-types.ts";
 
 /** Milliseconds before a stream of changes is opened again. */
@@ -29,43 +29,46 @@ interface FollowOptions {
  * version of a key twice. With a key or a prefix, no commit is lost however often it breaks.
  * Rejects when the first stream cannot be opened, or on an error that is not transient.
  */
-export async function* followChanges(
+export function followChanges(
   observation: Observation,
   request: ChangesRequest,
   options: FollowOptions,
 ): AsyncGenerator<ChangeEvent> {
   const { signal, clock, correlationId, onInterruption } = options;
-  const isNews = newsFilter();
-  let after = request.after;
-  let opened = false;
-  for (let failures = 0; !signal.aborted; failures += 1) {
-    let interruption: unknown;
+  const isNew = duplicateFilter();
+  let { after } = request;
+  let wasOpen = false;
+  /** Interruptions since a stream was last ready. */
+  let interruptions = 0;
+  async function* followOnce(): AsyncGenerator<ChangeEvent> {
+    signal.throwIfAborted();
+    const stream = await observation.changes({ ...request, after }, { signal, correlationId });
+    wasOpen = true;
     try {
-      const stream = await observation.changes({ ...request, after }, { signal, correlationId });
-      opened = true;
-      try {
-        for await (const event of stream) {
-          after = event.id;
-          if (event.kind === "ready") failures = 0;
-          if (isNews(event)) yield event;
-        }
-      } finally {
-        await stream.close();
+      for await (const event of stream) {
+        after = event.id;
+        if (event.kind === "ready") interruptions = 0;
+        if (isNew(event)) yield event;
       }
-    } catch (error) {
-      if (signal.aborted) return;
-      const isRetryable = error instanceof LockdApiError && errorEntry(error.code)?.retryable;
-      if (!opened || !(isRetryable || isTransient(error))) throw error;
-      interruption = error;
+    } finally {
+      await stream.close();
     }
-    if (signal.aborted) return;
-    onInterruption?.(interruption);
-    await pause(clock, followPauseMs(failures + 1), signal).catch(() => {});
   }
+  const policy: RetryPolicy = (error) => {
+    const hasEnded = error instanceof StreamEnded;
+    const isRetryable = error instanceof LockdApiError && errorEntry(error.code)?.retryable;
+    const isWorthwhile = wasOpen && (hasEnded || isRetryable || isTransient(error));
+    if (signal.aborted || !isWorthwhile) return giveUp(error);
+    onInterruption?.(hasEnded ? undefined : error);
+    interruptions += 1;
+    return retryAfter(followPauseMs(interruptions));
+  };
+  const endsQuietly = () => signal.aborted;
+  return retryStream(followOnce, { clock, signal, policy, endless: true, endsQuietly });
 }
 
 /** Filters out versions that were already reported before a reconnect. */
-function newsFilter(): (event: ChangeEvent) => boolean {
+function duplicateFilter(): (event: ChangeEvent) => boolean {
   const versions = new Map<string, number>();
   return ({ kind, namespace, key, version }) => {
     const isVersion = kind === "state_committed" || kind === "state_removed";

@@ -1,11 +1,11 @@
 import { LockdApiError, LockdConfigError } from "../../api/errors.ts";
 import { normalizeQueue } from "../../api/names.ts";
-import type { DeliveryStream, DequeueRequest } from "../../api/queues.ts";
+import type { DequeueRequest } from "../../api/queues.ts";
 import { closedError } from "../../api/transport-call.ts";
-import { pause } from "../../platform/pause.ts";
 import { anySignal, isStreamLost, secondsOf } from "../call-options.ts";
 import type { ClientBase } from "../client-base.ts";
 import { checkedNamespace } from "../client-options.ts";
+import { giveUp, type RetryPolicy, retryAfter, retryStream, StreamEnded } from "../retry/retry.ts";
 import type { CallOptions } from "../types.ts";
 import { Consumer, idlePauseMs } from "./consumer.ts";
 import { loopExtender } from "./extending-thread.ts";
@@ -17,7 +17,7 @@ import type { QueueMessage, SubscribeOptions } from "./queue-types.ts";
 const subscribePauseMs = 1;
 
 /** The same after its server has gone. */
-const movingPauseMs = 100;
+const failoverPauseMs = 100;
 
 export interface SubscriptionTerms {
   readonly request: DequeueRequest;
@@ -54,35 +54,38 @@ export function subscriptionTerms(
  * `cas_mismatch`, and at the next server if there are several. Leaving the loop gives back
  * prefetched messages.
  */
-export async function* messages(
+export function messages(
   client: ClientBase,
   { request, call, onCloseDelayMs }: SubscriptionTerms,
 ): AsyncGenerator<Message> {
   const waits = (request.waitSeconds ?? 0) >= 0;
-  const movesOn = waits && client.options.mayFailOver;
-  for (let delivered = false; ; delivered = false) {
-    const asking = client.notingCall(call);
-    let stream: DeliveryStream | undefined;
-    let pauseMs = movingPauseMs;
+  const failsOver = waits && client.options.mayFailOver;
+  let hasDelivered = false;
+  async function* subscribeOnce(): AsyncGenerator<Message> {
+    hasDelivered = false;
+    const subscribing = client.notingCall(call);
+    const stream = await client.lockd.queues.subscribe(request, subscribing);
     try {
-      stream = await client.lockd.queues.subscribe(request, asking);
       for await (const delivery of stream) {
-        delivered = true;
-        const parts = { delivery, endpoint: asking.endpoint, onCloseDelayMs };
+        hasDelivered = true;
+        const parts = { delivery, endpoint: subscribing.endpoint, onCloseDelayMs };
         yield receivedMessage(client, parts, request);
       }
       call.signal?.throwIfAborted();
-      if (!movesOn) return;
-    } catch (error) {
-      const code = error instanceof LockdApiError ? error.code : "";
-      if (code === "waiting" || code === "cas_mismatch") {
-        pauseMs = waits || delivered ? subscribePauseMs : idlePauseMs;
-      } else if (!movesOn || !isStreamLost(error)) throw error;
     } finally {
-      await stream?.close();
+      await stream.close();
     }
-    await pause(client.options.clock, pauseMs, call.signal);
   }
+  const policy: RetryPolicy = (error) => {
+    const code = error instanceof LockdApiError ? error.code : "";
+    if (code === "waiting" || code === "cas_mismatch") {
+      return retryAfter(waits || hasDelivered ? subscribePauseMs : idlePauseMs);
+    }
+    const isServerGone = error instanceof StreamEnded || isStreamLost(error);
+    return failsOver && isServerGone ? retryAfter(failoverPauseMs) : giveUp(error);
+  };
+  const { clock } = client.options;
+  return retryStream(subscribeOnce, { clock, signal: call.signal, policy, endless: failsOver });
 }
 
 /**
@@ -131,7 +134,7 @@ export async function handleAll(
   stopped.throwIfAborted();
 }
 
-type Handled =
+type HandlerResult =
   | { readonly kind: "done" }
   | { readonly kind: "failed"; readonly error: unknown }
   /** Its lease was lost, or its consumer stopped: no fault of the message. */
@@ -147,7 +150,7 @@ export async function handleMessage(
   message: Message,
   stopped: AbortSignal,
   run: (signal: () => AbortSignal) => Promise<void>,
-): Promise<Handled> {
+): Promise<HandlerResult> {
   let lost: { readonly error: unknown } | undefined;
   let abort: AbortController | undefined;
   let either: AbortSignal | undefined;
@@ -172,7 +175,7 @@ export async function handleMessage(
     const effect = "a handler that keeps the event loop busy for too long loses its message";
     client.warnOnce("consumer.thread_missing", { reason: "lockd was bundled", effect });
   }
-  let outcome: Handled = { kind: "done" };
+  let outcome: HandlerResult = { kind: "done" };
   try {
     await run(signal);
   } catch (error) {

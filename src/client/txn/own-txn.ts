@@ -15,13 +15,14 @@ import { encodeXid } from "../../platform/xid.ts";
 import { isTransient } from "../call-options.ts";
 import { asUnknown, mayHaveTakenEffect, statedOutcome } from "../outcome.ts";
 import { updatePauseMs } from "../retry/backoff.ts";
+import { giveUp, type RetryPolicy, retry, retryAfter } from "../retry/retry.ts";
 import type { ClusterMember } from "./one-cluster.ts";
 
 /** Milliseconds for a commit over islands, which may have to wait for a new leader. */
 export const islandsCommitMsMax = 90_000;
 
 /** Milliseconds without an answer after which the other islands are asked too. */
-const askOthersMs = 2_000;
+const headStartMs = 2_000;
 
 export interface SureDecision {
   readonly transactions: Transactions;
@@ -41,22 +42,41 @@ export async function decideSurely(decision: SureDecision): Promise<TxnState> {
   const { transactions, clock, request, call } = decision;
   const endMs = clock.monotonicMs() + decision.msMax;
   let isInDoubt = false;
-  for (let retry = 1; ; retry += 1) {
-    const leftMs = endMs - clock.monotonicMs();
+  const attempt = async (): Promise<TxnState> => {
+    const timeoutMs = Math.max(1, endMs - clock.monotonicMs());
     try {
-      const limited = { ...call, signal: undefined, timeoutMs: Math.max(1, leftMs) };
-      const { state } = await transactions.decide(request, limited);
-      if (state !== "pending") return state;
+      const { state } = await transactions.decide(request, {
+        ...call,
+        signal: undefined,
+        timeoutMs,
+      });
+      return requireOutcome(state);
     } catch (error) {
       const stated = statedOutcome(error);
-      if (stated !== undefined) return stated;
-      if (!mayPass(error)) throw isInDoubt ? asUnknown(error) : error;
-      isInDoubt ||= mayHaveTakenEffect(error);
-      const pauseMs = updatePauseMs(retry);
-      if (clock.monotonicMs() + pauseMs >= endMs) throw outcomeUnknownError(request, error);
-      await pause(clock, pauseMs, undefined);
+      if (stated === undefined) throw error;
+      return stated;
     }
-  }
+  };
+  const policy: RetryPolicy = (error, failures) => {
+    if (!(error instanceof StillPending || mayPass(error))) {
+      return giveUp(isInDoubt ? asUnknown(error) : error);
+    }
+    isInDoubt ||= mayHaveTakenEffect(error);
+    const pauseMs = updatePauseMs(failures);
+    const isInTime = clock.monotonicMs() + pauseMs < endMs;
+    return isInTime ? retryAfter(pauseMs) : giveUp(outcomeUnknownError(request, error));
+  };
+  return await retry(attempt, { clock, policy });
+}
+
+/** The server has responded to a decision without an outcome. */
+class StillPending extends Error {
+  override readonly name = "StillPending";
+}
+
+function requireOutcome(state: TxnState): Outcome {
+  if (state === "pending") throw new StillPending("the transaction is still pending");
+  return state;
 }
 
 /** What one island holds of a transaction. */
@@ -83,19 +103,19 @@ export interface IslandsDecision extends Pick<SureDecision, "clock" | "call" | "
 export async function decideOverIslands(decision: IslandsDecision): Promise<Outcome> {
   const { clock, parts, txnId, state } = decision;
   const [over, first] = [new AbortController(), new AbortController()];
-  const asking: Asking = { ...decision, signal: over.signal, failures: [], first };
+  const running: RunningDecision = { ...decision, signal: over.signal, failures: [], first };
   const timer = clock.schedule(decision.msMax, () => over.abort());
-  const turn = pause(clock, askOthersMs, AbortSignal.any([over.signal, first.signal]));
-  const othersTurn = turn.catch(() => {});
+  const headStartOver = AbortSignal.any([over.signal, first.signal]);
+  const headStart = pause(clock, headStartMs, headStartOver).catch(() => {});
   try {
     return await Promise.any(
       parts.map(async (part, index) => {
-        if (index > 0) await othersTurn;
-        return await askIsland(part, asking);
+        if (index > 0) await headStart;
+        return await decideAtIsland(part, running);
       }),
     );
   } catch {
-    const { failures } = asking;
+    const { failures } = running;
     if (!over.signal.aborted && failures.every(isRefusal)) throw failures[0];
     throw outcomeUnknownError({ txnId, state }, failures.at(-1));
   } finally {
@@ -104,7 +124,7 @@ export async function decideOverIslands(decision: IslandsDecision): Promise<Outc
   }
 }
 
-interface Asking extends IslandsDecision {
+interface RunningDecision extends IslandsDecision {
   /** Aborts when the time is up, or another island has answered. */
   readonly signal: AbortSignal;
   /** Aborted by the first failure. */
@@ -112,8 +132,11 @@ interface Asking extends IslandsDecision {
   readonly failures: unknown[];
 }
 
-async function askIsland({ transactions, member }: IslandPart, asking: Asking): Promise<Outcome> {
-  const { txnId, state, parts, clock, call, signal, msMax } = asking;
+async function decideAtIsland(
+  { transactions, member }: IslandPart,
+  running: RunningDecision,
+): Promise<Outcome> {
+  const { txnId, state, parts, clock, call, signal, msMax } = running;
   // A new leader knows of no participant that the request does not name.
   const participants = parts.flatMap(({ participants, member: { backendHash } }) =>
     participants.map(({ namespace, key }) => ({ namespace, key, backendHash })),
@@ -121,21 +144,20 @@ async function askIsland({ transactions, member }: IslandPart, asking: Asking): 
   // The cluster's id keeps a store that was emptied or replaced meanwhile from answering alone.
   const request = { txnId, participants, txnLocal: false, clusterId: member.clusterId };
   const limited = { ...call, signal, timeoutMs: msMax };
-  const ask = async (wanted: Outcome): Promise<TxnState> =>
+  const decide = async (wanted: Outcome): Promise<TxnState> =>
     (await transactions.decide({ ...request, state: wanted }, limited)).state;
-  for (let retry = 1; ; retry += 1) {
+  const attempt = async (): Promise<Outcome> => {
     signal.throwIfAborted();
-    try {
-      const outcome = await ask(state).catch((error: unknown) => confirmedOutcome(error, ask));
-      if (outcome !== "pending") return outcome;
-    } catch (error) {
-      signal.throwIfAborted();
-      asking.failures.push(error);
-      asking.first.abort();
-      if (!mayPass(error)) throw error;
-    }
-    await pause(clock, updatePauseMs(retry), signal);
-  }
+    return requireOutcome(await decide(state).catch((error) => confirmedOutcome(error, decide)));
+  };
+  const policy: RetryPolicy = (error, failures) => {
+    if (signal.aborted) return giveUp(signal.reason);
+    if (error instanceof StillPending) return retryAfter(updatePauseMs(failures));
+    running.failures.push(error);
+    running.first.abort();
+    return mayPass(error) ? retryAfter(updatePauseMs(failures)) : giveUp(error);
+  };
+  return await retry(attempt, { clock, signal, policy });
 }
 
 /**
@@ -145,12 +167,12 @@ async function askIsland({ transactions, member }: IslandPart, asking: Asking): 
  */
 async function confirmedOutcome(
   error: unknown,
-  ask: (wanted: Outcome) => Promise<TxnState>,
+  decide: (wanted: Outcome) => Promise<TxnState>,
 ): Promise<TxnState> {
   const stated = statedOutcome(error);
   if (stated === undefined) throw error;
   if (!isConflict(error)) return stated;
-  return await ask(stated).catch((second: unknown) => {
+  return await decide(stated).catch((second: unknown) => {
     if (isRefusal(second) || isConflict(second)) throw error;
     // A participant that cannot follow yet does not change the outcome.
     const isOfParticipant = second instanceof LockdApiError && second.code === lostMessageCode;
