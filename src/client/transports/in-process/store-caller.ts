@@ -178,9 +178,7 @@ export class StoreCaller {
 
   /** Makes any JSON call of the operation table. */
   readonly sendCall: Carry = (operation, request, call) =>
-    this.callWith(operation, request, { call, isRepeatable: () => true }, (lockd, limited) =>
-      operation.run(lockd, request, limited),
-    );
+    this.call(operation, request, call, (lockd, limited) => operation.run(lockd, request, limited));
 
   call<Request, T>(
     operation: StoreOperation<Request>,
