@@ -4,8 +4,10 @@
  *
  * node bench/txn.ts [seconds] [transactions to recover]
  */
+
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
+import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { AcquireResult, LeaseAddress } from "../src/api/keys.ts";
 import type { Key, Namespace } from "../src/api/names.ts";
@@ -14,13 +16,13 @@ import { type KeyRecord, recordName } from "../src/engine/keys/key-record.ts";
 import { decodeRecord, encodeRecord } from "../src/engine/keys/record-codec.ts";
 import type { Store } from "../src/engine/ports/store.ts";
 import { silentTelemetry } from "../src/engine/ports/telemetry.ts";
+import { floorToSecond } from "../src/engine/time/seconds.ts";
 import { encodeTxn } from "../src/engine/transactions/txn-codec.ts";
 import { type TxnRecord, txnName } from "../src/engine/transactions/txn-record.ts";
 import { SystemClock } from "../src/platform/clock.ts";
 import { systemRandom } from "../src/platform/random.ts";
 import { MemoryStore } from "../src/storage/memory/memory-store.ts";
 import { openStore } from "../src/storage/open.ts";
-import path from "node:path";
 
 const seconds = Number(process.argv[2] ?? 4);
 const recovered = Number(process.argv[3] ?? 100_000);
@@ -120,7 +122,7 @@ async function stagedKey(): Promise<KeyRecord> {
 async function leaveBehind(directory: string): Promise<void> {
   const store = await openStore(`disk://${directory}`, { gear: "exclusive" });
   const pattern = await stagedKey();
-  const nowUnix = Math.floor(Date.now() / 1000);
+  const nowMs = floorToSecond(Date.now());
   const { lease, staged } = pattern;
   if (lease === undefined || staged === undefined) throw new Error("nothing staged");
   const put = (name: string, bytes: Uint8Array) => ({
@@ -135,13 +137,13 @@ async function leaveBehind(directory: string): Promise<void> {
       participants: keys.map((key) => ({
         ...{ backendHash: "", namespace: "default", key, applied: false },
       })),
-      expiresAtUnix: isPending ? nowUnix - 10 : nowUnix + 86_400,
-      ...{ createdAtUnix: nowUnix - 60, updatedAtUnix: nowUnix - 60 },
-      decidedAtMs: isPending ? 0 : nowUnix * 1000,
+      expiresAtMs: isPending ? nowMs - 10_000 : nowMs + 86_400_000,
+      ...{ createdAtMs: nowMs - 60_000, updatedAtMs: nowMs - 60_000 },
+      decidedAtMs: isPending ? 0 : nowMs,
     };
     const key = {
       ...pattern,
-      lease: { ...lease, txnId, expiresAtUnix: nowUnix - 10 },
+      lease: { ...lease, txnId, expiresAtMs: nowMs - 10_000 },
       staged: { ...staged, txnId },
     };
     return [

@@ -32,7 +32,7 @@ import { keyPhases } from "./keys/sweep-keys.ts";
 import { EngineObservation } from "./observe/engine-observation.ts";
 import { KnownLeases } from "./observe/known-leases.ts";
 import { storedNamespaces } from "./observe/stored-names.ts";
-import type { EngineOptions } from "./options.ts";
+import { type EngineOptions, resolveOptions } from "./options.ts";
 import type { Monotonic } from "./ports/clock.ts";
 import type { Publish } from "./ports/engine-ports.ts";
 import type { Meter } from "./ports/metrics.ts";
@@ -64,7 +64,7 @@ class Lazy<Part> {
 }
 
 export class Engine implements api.ServedLockd {
-  readonly #options: EngineOptions;
+  readonly #options: ReturnType<typeof resolveOptions>;
   readonly #deps;
   readonly #startedAt: Monotonic;
   readonly #watch: { close(): void } | undefined;
@@ -79,7 +79,7 @@ export class Engine implements api.ServedLockd {
   readonly #leased = new Lazy(() => new LeasedTxns());
   readonly #leases = new Lazy((): KnownLeases => {
     return new KnownLeases(this.#options, (name, record) => {
-      const isRunning = (record.lease?.expiresAtUnix ?? 0) > this.#deps.keys.nowUnix();
+      const isRunning = (record.lease?.expiresAtMs ?? 0) > this.#deps.keys.nowMs();
       if (isRunning) this.#leased.get().note(name, undefined, record);
     });
   });
@@ -109,7 +109,7 @@ export class Engine implements api.ServedLockd {
 
   constructor(options: EngineOptions) {
     const { store, clock } = options;
-    this.#options = options;
+    this.#options = resolveOptions(options);
     this.#startedAt = clock.monotonicMs();
     this.#deps = this.#dependencies();
     this.#watch = store.watch?.(() => {
@@ -118,9 +118,9 @@ export class Engine implements api.ServedLockd {
       this.#observation.made?.storeChanged();
     });
     if (!store.capabilities.exclusive) return;
-    const faces = [this.#attachments, this.#backups, this.#observation, this.#queries];
+    const services = [this.#attachments, this.#backups, this.#observation, this.#queries];
     const helpers = [this.#garbage, this.#index, this.#waitQueues, this.#sweeper, this.#writer];
-    for (const part of [...faces, ...helpers]) part.get();
+    for (const part of [...services, ...helpers]) part.get();
     // Resolves the transactions that the previous owner left undecided.
     this.transactions.recovery.start();
   }
@@ -284,9 +284,9 @@ export class Engine implements api.ServedLockd {
   }
 
   liveLeases(): number {
-    const nowUnix = this.#deps.keys.nowUnix();
-    const ofQueues = this.#queues.made?.liveLeases(nowUnix) ?? 0;
-    return (this.#leases.made?.countOwn(nowUnix) ?? 0) + ofQueues;
+    const nowMs = this.#deps.keys.nowMs();
+    const ofQueues = this.#queues.made?.liveLeases(nowMs) ?? 0;
+    return (this.#leases.made?.countOwn(nowMs) ?? 0) + ofQueues;
   }
 
   /** Sweeps within `budget`, resuming where the last call stopped; one call at a time. */
@@ -330,7 +330,7 @@ export class Engine implements api.ServedLockd {
     const shortened =
       wasHeld !== undefined &&
       after.lease !== undefined &&
-      after.lease.expiresAtUnix < wasHeld.expiresAtUnix;
+      after.lease.expiresAtMs < wasHeld.expiresAtMs;
     if (freed || shortened) this.#waitQueues.made?.wake(name);
   }
 

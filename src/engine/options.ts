@@ -6,7 +6,7 @@ import type { IslandOptions } from "./ports/peers.ts";
 import type { WaitBoard } from "./ports/wait-board.ts";
 import type { NamespaceIndex } from "./query/candidates.ts";
 import type { QueueSettings } from "./queues/live-queue.ts";
-import type { TxnSettings } from "./transactions/dependencies.ts";
+import type { TxnOptions } from "./transactions/dependencies.ts";
 
 /** The engine's configuration and ports; defaults are resolved by the caller. */
 export interface EngineOptions extends EnginePorts {
@@ -16,11 +16,12 @@ export interface EngineOptions extends EnginePorts {
   readonly jsonBytesMax: number;
   /** For uploads that name no limit of their own; 0 for none, default 1 TiB. */
   readonly attachmentBytesMax?: number | undefined;
+  /** Whole seconds, like the next two, as in the flags. */
   readonly defaultTtlSeconds: number;
   readonly maxTtlSeconds: number;
   readonly acquireBlockSeconds: number;
   /** Overrides of the default transaction settings. */
-  readonly transactions?: Partial<TxnSettings> | undefined;
+  readonly transactions?: TxnOptions | undefined;
   /** Set by a server with `--self`, which then awaits `Engine.startIsland`. */
   readonly island?: IslandOptions | undefined;
   /** Version of the program, for overviews. */
@@ -40,4 +41,15 @@ export interface EngineOptions extends EnginePorts {
   readonly restore?: RestoreStore | undefined;
   /** Query engine of unconfigured namespaces; defaults to the index if there is one. */
   readonly queryEngineDefault?: "index" | "scan" | undefined;
+}
+
+/** The options as the engine's parts use them: with their durations in milliseconds. */
+export function resolveOptions(options: EngineOptions) {
+  const { defaultTtlSeconds, maxTtlSeconds, acquireBlockSeconds, ...others } = options;
+  return {
+    ...others,
+    defaultTtlMs: defaultTtlSeconds * 1000,
+    maxTtlMs: maxTtlSeconds * 1000,
+    acquireWaitMs: acquireBlockSeconds * 1000,
+  };
 }

@@ -48,12 +48,12 @@ export interface Cleaned {
   readonly garbage: readonly string[];
 }
 
-/** A pure transition of a record at `nowUnix` seconds; a key that is new has `absentRecord`. */
-export type Transition<Result> = (record: KeyRecord, nowUnix: number) => Decision<Result>;
+/** A pure transition of a record at the time `nowMs`; a key that is new has `absentRecord`. */
+export type Transition<Result> = (record: KeyRecord, nowMs: number) => Decision<Result>;
 
 export type ViewTransition<Result> = (
   record: KeyRecord,
-  nowUnix: number,
+  nowMs: number,
   view: View,
 ) => Decision<Result>;
 
@@ -84,7 +84,7 @@ export interface ChangeExtras {
    * Writes at the end of the same batch, computed from a view that includes its earlier writes.
    * They are left out if the key's lease has ended, or if the batch would become too large.
    */
-  readonly sequel?: ((plan: View) => readonly Write[]) | undefined;
+  readonly sequel?: ((batch: View) => readonly Write[]) | undefined;
   /** "never" skips the in-doubt check. Only the simulator sets it, to seed a bug. */
   readonly asks?: "never" | undefined;
 }

@@ -1,4 +1,5 @@
 /** The pure transitions of one key, as transcripts (test/transcripts/lease). */
+
 import { createHash } from "node:crypto";
 import path from "node:path";
 import { LockdApiError } from "../../src/api/errors.ts";
@@ -9,10 +10,11 @@ import {
   type StoredState,
 } from "../../src/engine/keys/key-record.ts";
 import { grantLease } from "../../src/engine/keys/leases/grant.ts";
-import { holderView, type LeaseClaim } from "../../src/engine/keys/leases/lease-rules.ts";
+import { holderView, type LeaseClaim, leaseEnd } from "../../src/engine/keys/leases/lease-rules.ts";
 import { keepLeaseAlive, releaseLease } from "../../src/engine/keys/leases/release.ts";
 import { decodeRecord, encodeRecord } from "../../src/engine/keys/record-codec.ts";
 import { stageMetadata, stageRemoval, stageState } from "../../src/engine/keys/state/stage.ts";
+import { ttlInSeconds } from "../../src/engine/time/seconds.ts";
 import type { Decision } from "../../src/engine/transition.ts";
 import { describeTranscripts, type Interpreter, parseCommand } from "../support/transcript.ts";
 
@@ -47,7 +49,7 @@ function shownRecord(record: KeyRecord | undefined): string {
   parts.push(
     lease === undefined
       ? "free"
-      : `held by ${lease.owner} (${lease.id}) until ${lease.expiresAtUnix}`,
+      : `held by ${lease.owner} (${lease.id}) until ${lease.expiresAtMs / 1000}`,
   );
   if (staged !== undefined) {
     const what = staged.removed ? "removal" : shownState(staged.state);
@@ -57,7 +59,7 @@ function shownRecord(record: KeyRecord | undefined): string {
   return `  record ${parts.join(" ")}`;
 }
 
-function shownAnswer(answer: unknown): string {
+function shownResult(answer: unknown): string {
   return JSON.stringify(answer, (name, value: unknown) =>
     ["record", "lease", "view", "etag"].includes(name) && typeof value === "object"
       ? undefined
@@ -66,7 +68,7 @@ function shownAnswer(answer: unknown): string {
 }
 
 /** Keeps one record, and passes it through its stored form between all steps. */
-function newStory(): Interpreter {
+function newInterpreter(): Interpreter {
   let record = absentRecord;
   let leases = 0;
   function carryOut(decision: Decision<unknown>): string[] {
@@ -78,7 +80,7 @@ function newStory(): Interpreter {
         error instanceof LockdApiError ? ` (current version ${error.currentVersion})` : "";
       lines.push(`  refused ${error.code}${seen}`);
     } else {
-      lines.push(`  ${decision.kind} ${shownAnswer(decision.answer)}`);
+      lines.push(`  ${decision.kind} ${shownResult(decision.answer)}`);
     }
     if (next !== undefined) record = decodeRecord("k", encodeRecord(next, `w${leases}`)).record;
     lines.push(shownRecord(record));
@@ -89,7 +91,8 @@ function newStory(): Interpreter {
   }
   return (command) => {
     const { verb, args } = parseCommand(command);
-    const now = Number(args.get("t"));
+    const nowMs = Number(args.get("t")) * 1000;
+    const end = leaseEnd(nowMs, ttlInSeconds(Number(args.get("ttl") ?? 30) * 1000));
     const cas = {
       ifVersion: args.has("if-version") ? Number(args.get("if-version")) : undefined,
       ifStateEtag: args.get("if-etag"),
@@ -111,42 +114,40 @@ function newStory(): Interpreter {
               namespace,
               key,
               owner: args.get("owner") ?? "w",
-              expiresAtUnix: now + Number(args.get("ttl") ?? 30),
+              ...end,
               ifNotExists: args.has("create-only"),
               leaseId: `L${leases}`,
               txnId: args.get("txn") ?? `T${leases}`,
               explicit: args.has("txn"),
               tokenFloor: 0,
             },
-            now,
+            nowMs,
           ),
         );
       case "keepalive":
-        return carryOut(
-          keepLeaseAlive(record, claim, { expiresAtUnix: now + Number(args.get("ttl")) }, now),
-        );
+        return carryOut(keepLeaseAlive(record, claim, end, nowMs));
       case "release":
         return carryOut(
           releaseLease(
             record,
             { claim, rollback: args.has("rollback"), isJoined: args.has("joined") },
-            now,
+            nowMs,
           ),
         );
       case "update": {
         const queryHidden = args.has("hidden") ? args.get("hidden") === "true" : undefined;
         const release = args.has("and-release");
         const state = stored(args.get("state") ?? "{}");
-        return carryOut(stageState(record, { claim, cas, state, queryHidden, release }, now));
+        return carryOut(stageState(record, { claim, cas, state, queryHidden, release }, nowMs));
       }
       case "remove":
-        return carryOut(stageRemoval(record, claim, cas, now));
+        return carryOut(stageRemoval(record, claim, cas, nowMs));
       case "metadata":
         return carryOut(
           stageMetadata(
             record,
             { claim, ifVersion: cas.ifVersion, queryHidden: args.get("hidden") === "true" },
-            now,
+            nowMs,
           ),
         );
       case "view": {
@@ -159,4 +160,4 @@ function newStory(): Interpreter {
   };
 }
 
-describeTranscripts(path.join(import.meta.dirname, "../transcripts/lease"), newStory);
+describeTranscripts(path.join(import.meta.dirname, "../transcripts/lease"), newInterpreter);

@@ -1,9 +1,8 @@
 /** Calls of the simulated clients, and their outcomes reduced to what the checkers need. */
 
 import { LockdError } from "../../src/api/errors.ts";
-import type { CasConditions, StateResult } from "../../src/api/keys.ts";
+import type { CasConditions, KeepAliveResult, StateResult } from "../../src/api/keys.ts";
 import type { Lockd } from "../../src/api/lockd.ts";
-import type { LeaseEnd } from "../../src/engine/keys/leases/lease-rules.ts";
 import { type Answer, type LeaseRef, sha256, wholeBody } from "./answer.ts";
 import { type FileCall, fileAnswer } from "./file-calls.ts";
 import { CallerGone } from "./links.ts";
@@ -142,7 +141,10 @@ export function lasting(ttlSeconds: number) {
   return { ttlSeconds, exact: !Number.isInteger(ttlSeconds) };
 }
 
-function endOf({ expiresAtUnix, expiresAtMs = expiresAtUnix * 1000 }: LeaseEnd) {
+function endOf({
+  expiresAtUnix,
+  expiresAtMs = expiresAtUnix * 1000,
+}: Pick<KeepAliveResult, "expiresAtUnix" | "expiresAtMs">) {
   return { expiresAtUnix, expiresAtMs };
 }
 

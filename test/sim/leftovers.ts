@@ -30,7 +30,7 @@ export function* leftoversIn(
   for (const { name, bytes } of objects) {
     if (name.startsWith(txnPrefix)) yield `${name}: a transaction is never finished`;
     if (name.startsWith(markerPrefix)) {
-      const overdue = nowUnix - decodeMarker(name, bytes).expiresAtUnix;
+      const overdue = nowUnix - decodeMarker(name, bytes).expiresAtMs / 1000;
       if (overdue >= 0) yield `${name}, by ${overdue} s: a decision is remembered for too long`;
     }
     if (name.startsWith(recordPrefix)) {

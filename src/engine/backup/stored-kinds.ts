@@ -28,6 +28,7 @@ import {
 import { messageCodec } from "../queues/message-codec.ts";
 import { requeued } from "../queues/transitions.ts";
 import type { Codec } from "../records/record-kind.ts";
+import { ceilToSecond } from "../time/seconds.ts";
 import { txnSettings } from "../transactions/dependencies.ts";
 import {
   decodeTxn,
@@ -62,8 +63,9 @@ function later(ms: number, { ageMs }: RestoreOptions): number {
   return ms >= instantMsMax ? ms : Math.min(Math.max(1, ms + ageMs), instantMsMax);
 }
 
-function laterUnix(seconds: number, { ageMs }: RestoreOptions): number {
-  return seconds + Math.ceil(ageMs / 1000);
+/** Like `later`, for a deadline that is stored in seconds. */
+function laterInSeconds(ms: number, { ageMs }: RestoreOptions): number {
+  return ceilToSecond(ms) + ceilToSecond(ageMs);
 }
 
 function restoredKey(record: KeyRecord, options: RestoreOptions): KeyRecord {
@@ -72,10 +74,10 @@ function restoredKey(record: KeyRecord, options: RestoreOptions): KeyRecord {
   const txnId = staged?.txnId ?? lease?.txnId ?? "";
   const free = { ...record, fencingToken, binding: undefined };
   if (lease === undefined || !options.committing.has(txnId)) {
-    return rolledBack(free, record.updatedAtUnix).record;
+    return rolledBack(free, record.updatedAtMs).record;
   }
-  const expiresAtUnix = laterUnix(lease.expiresAtUnix, options);
-  return { ...free, lease: { ...lease, fencingToken, expiresAtUnix } };
+  const expiresAtMs = laterInSeconds(lease.expiresAtMs, options);
+  return { ...free, lease: { ...lease, fencingToken, expiresAtMs } };
 }
 
 /** Undefined for a message staged by a transaction that will never commit. */
@@ -92,9 +94,9 @@ function restoredMessage(message: Message, options: RestoreOptions): Message | u
   };
   if (lease === undefined) return next;
   if (!options.committing.has(lease.txnId)) return requeued(next, options.nowMs);
-  const expiresAtUnix = laterUnix(lease.expiresAtUnix, options);
-  const notVisibleUntilMs = Math.min(expiresAtUnix * 1000, instantMsMax);
-  return { ...next, notVisibleUntilMs, lease: { ...lease, fencingToken, expiresAtUnix } };
+  const endsMs = laterInSeconds(message.notVisibleUntilMs, options);
+  const notVisibleUntilMs = Math.min(endsMs, instantMsMax);
+  return { ...next, notVisibleUntilMs, lease: { ...lease, fencingToken } };
 }
 
 function restoredDedupeKey(key: DedupeRecord, options: RestoreOptions): DedupeRecord {
@@ -113,21 +115,21 @@ function restoredTxn(record: TxnRecord, options: RestoreOptions): TxnRecord | De
     return {
       ...own,
       decidedAtMs: later(record.decidedAtMs, options),
-      expiresAtUnix: laterUnix(record.expiresAtUnix, options),
+      expiresAtMs: laterInSeconds(record.expiresAtMs, options),
     };
   }
-  const { retentionSeconds } = txnSettings();
-  const nowUnix = Math.floor(options.nowMs / 1000);
+  const { retentionMs } = txnSettings();
+  const { nowMs } = options;
   // A marker lists all its participants as applied, which is not known of those on other islands.
   const participants = own.participants.filter((one) => one.applied || one.backendHash === "");
-  const decided = { ...own, participants, state: "rollback" as const, decidedAtMs: options.nowMs };
-  return markerOf({ ...decided, expiresAtUnix: 0 }, { nowUnix, retentionSeconds });
+  const decided = { ...own, participants, state: "rollback" as const, decidedAtMs: nowMs };
+  return markerOf({ ...decided, expiresAtMs: 0 }, { nowMs, retentionMs });
 }
 
 function restoredMarker(marker: DecisionMarker, options: RestoreOptions): DecisionMarker {
   return {
     ...inNewStore(marker, options),
-    expiresAtUnix: laterUnix(marker.expiresAtUnix, options),
+    expiresAtMs: laterInSeconds(marker.expiresAtMs, options),
   };
 }
 
@@ -219,7 +221,7 @@ export const storedKinds: readonly StoredKind[] = [
     restored: ({ name, bytes }, options, writeId) =>
       unlessMalformed(name, () => {
         const next = restoredTxn(decodeTxn(name, bytes), options);
-        if ("updatedAtUnix" in next) return { name, bytes: encodeTxn(next, writeId), bodies: [] };
+        if ("updatedAtMs" in next) return { name, bytes: encodeTxn(next, writeId), bodies: [] };
         return { name: markerName(next.txnId), bytes: encodeMarker(next, writeId), bodies: [] };
       }),
   },

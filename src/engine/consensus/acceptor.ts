@@ -310,12 +310,12 @@ export class UnlearnedVotes {
   }
 
   /** By transaction id: the state that this island has accepted, and when it first voted. */
-  overdue(): ReadonlyMap<string, { readonly state: api.Outcome; readonly votedAtUnix: number }> {
+  overdue(): ReadonlyMap<string, { readonly state: api.Outcome; readonly votedAtMs: number }> {
     const offsetMs = this.#clock.wallMs() - this.#clock.monotonicMs();
     const late = [...this.#votes].filter(([txnId]) => this.isOverdue(txnId));
     return new Map(
       late.map(([txnId, { state, at }]) => {
-        return [txnId, { state, votedAtUnix: Math.floor((at + offsetMs) / 1000) }];
+        return [txnId, { state, votedAtMs: at + offsetMs }];
       }),
     );
   }

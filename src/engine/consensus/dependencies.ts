@@ -11,7 +11,7 @@ export interface IslandServices extends IslandOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly backendHash: string;
-  readonly retentionSeconds: number;
+  readonly retentionMs: number;
   readonly acceptor: Acceptor;
   /** Aborted when the engine closes. */
   readonly ended: AbortSignal;

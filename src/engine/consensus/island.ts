@@ -40,7 +40,7 @@ interface Dependencies {
   readonly telemetry: Telemetry;
   readonly meter: Pick<Meter, "observe">;
   readonly backendHash: string;
-  readonly retentionSeconds: number;
+  readonly retentionMs: number;
   readonly votes: VoteRecords;
   readonly transactions: IslandTransactions;
 }
@@ -64,7 +64,7 @@ export class Island implements api.Islands {
   #open = 0;
 
   constructor(deps: Dependencies, options: IslandOptions) {
-    const { clock, random, telemetry, meter, backendHash, retentionSeconds, transactions } = deps;
+    const { clock, random, telemetry, meter, backendHash, retentionMs, transactions } = deps;
     this.options = options;
     this.backendHash = backendHash;
     this.clock = clock;
@@ -81,7 +81,7 @@ export class Island implements api.Islands {
     });
     const services: IslandServices = {
       ...options,
-      ...{ clock, random, backendHash, retentionSeconds },
+      ...{ clock, random, backendHash, retentionMs },
       acceptor: this.acceptor,
       ended: this.#ending.signal,
       acceptorState: () => this.#acceptorState ?? notStarted(),

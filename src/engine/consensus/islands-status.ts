@@ -1,12 +1,14 @@
 /** Builds the status of the cluster (`lockd tc list`) from this server's last polls. */
+
 import type * as api from "../../api/islands.ts";
+import { toSeconds } from "../time/seconds.ts";
 import type { IslandServices } from "./dependencies.ts";
 import type { Directory, PeerStatus } from "./directory.ts";
 import type { Proposer } from "./proposer.ts";
 import { isAlone } from "./voters.ts";
 
 interface Dependencies
-  extends Pick<IslandServices, "node" | "backendHash" | "acceptorState" | "retentionSeconds"> {
+  extends Pick<IslandServices, "node" | "backendHash" | "acceptorState" | "retentionMs"> {
   readonly directory: Directory;
   readonly proposer: Pick<Proposer, "lagOf">;
 }
@@ -43,7 +45,7 @@ export function islandsStatus(deps: Dependencies): api.IslandsStatus {
     leaderExpiresAtMs: leader?.expiresAtMs,
     members: node.liveMembers(),
     awaited: directory.awaited,
-    retentionSeconds: deps.retentionSeconds,
+    retentionSeconds: toSeconds(deps.retentionMs),
     islands,
     witnesses,
   };

@@ -4,8 +4,10 @@
  * undecided, and a majority of the voters has accepted the watermark. The clock only proposes the
  * watermark; safety does not depend on it.
  */
+
 import { failure } from "../../api/errors.ts";
 import type { VoterConfig } from "../../api/islands.ts";
+import { toSeconds, toSecondsUp } from "../time/seconds.ts";
 import { raiseWatermarks } from "./acceptor-state.ts";
 import type { IslandServices } from "./dependencies.ts";
 import type { Directory } from "./directory.ts";
@@ -13,10 +15,7 @@ import type { Proposer } from "./proposer.ts";
 import { nameOf } from "./voters.ts";
 
 export interface WatermarkDependencies
-  extends Pick<
-    IslandServices,
-    "clock" | "retentionSeconds" | "node" | "acceptor" | "acceptorState"
-  > {
+  extends Pick<IslandServices, "clock" | "retentionMs" | "node" | "acceptor" | "acceptorState"> {
   readonly directory: Directory;
   readonly proposer: Pick<Proposer, "acceptWatermark">;
 }
@@ -24,12 +23,12 @@ export interface WatermarkDependencies
 /** Seconds by which a proposed watermark lags, so that islands with slower clocks accept it. */
 const skewSecondsMax = 60;
 
-/** The latest watermark that this island accepts, in Unix seconds. */
+/** The latest watermark that this island accepts. Watermarks count Unix seconds, as xids do. */
 export function latestWatermark({
   clock,
-  retentionSeconds,
-}: Pick<IslandServices, "clock" | "retentionSeconds">): number {
-  return Math.floor(clock.wallMs() / 1000) - retentionSeconds;
+  retentionMs,
+}: Pick<IslandServices, "clock" | "retentionMs">): number {
+  return toSeconds(clock.wallMs() - retentionMs);
 }
 
 /**
@@ -42,7 +41,7 @@ export async function advanceWatermark(
   atLeast = 0,
 ): Promise<void> {
   const { directory, proposer } = deps;
-  const skew = Math.min(skewSecondsMax, Math.ceil(deps.retentionSeconds / 10));
+  const skew = Math.min(skewSecondsMax, toSecondsUp(deps.retentionMs / 10));
   const watermark = Math.max(atLeast, latestWatermark(deps) - skew);
   if (watermark <= deps.acceptorState().votesFrom) return;
   // A registered backend that is not an island is an external resource manager.

@@ -5,6 +5,7 @@
 
 import { parseDecimal, parseEtag, parseQueryHidden } from "../../api/decimals.ts";
 import { failure } from "../../api/errors.ts";
+import { msOfSeconds } from "../../api/exact-seconds.ts";
 import type * as api from "../../api/lockd.ts";
 import {
   isQueueStateKey,
@@ -17,6 +18,7 @@ import {
 import type { Caller } from "../../api/operations/operation.ts";
 import type { Mutation } from "../../lql/mutation/mutation.ts";
 import { ownerLengthMax } from "../limits.ts";
+import { requestedTtl, type Ttl } from "../time/seconds.ts";
 import type { CasClaim, LeaseClaim, TtlLimits } from "./leases/lease-rules.ts";
 
 export interface CheckedKey {
@@ -226,7 +228,11 @@ export function saysShared({ txnLocal }: { readonly txnLocal?: boolean | undefin
 }
 
 /** Absent or not positive: the default; above the maximum: clamped. */
-export function ttlSecondsOf(raw: number | undefined, limits: TtlLimits): number {
-  const requested = raw === undefined || raw <= 0 ? limits.defaultTtlSeconds : raw;
-  return Math.min(requested, limits.maxTtlSeconds);
+export function checkTtl(
+  { ttlSeconds, exact }: Pick<api.KeepAliveRequest, "ttlSeconds" | "exact">,
+  limits: TtlLimits,
+): Ttl {
+  const isDefault = ttlSeconds === undefined || ttlSeconds <= 0;
+  const ms = isDefault ? limits.defaultTtlMs : msOfSeconds(ttlSeconds);
+  return requestedTtl(Math.min(ms, limits.maxTtlMs), exact);
 }

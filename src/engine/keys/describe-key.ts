@@ -1,10 +1,12 @@
 /** The calls `describe` and `status`, which report on a key without its lease. */
+
 import type { DescribeResult, KeyAddress, KeyMetadata, StatusResult } from "../../api/lockd.ts";
 import type { EnginePorts } from "../ports/engine-ports.ts";
+import { toSeconds } from "../time/seconds.ts";
 import { requireKey } from "./checked-requests.ts";
 import { absentRecord, recordName } from "./key-record.ts";
 import type { KeyRepository } from "./key-repository.ts";
-import { heldUntilUnix, isUndecided, leaseEndMs, runningLease } from "./leases/lease-rules.ts";
+import { isUndecided, runningLease } from "./leases/lease-rules.ts";
 import type { WaitersByKey, WaitQueues } from "./leases/wait-queues.ts";
 
 export interface DescribeDependencies extends Pick<EnginePorts, "clock"> {
@@ -48,10 +50,10 @@ export async function keyStatus(
   return {
     ...description,
     held: running !== undefined,
-    acquiredAtUnix: running?.acquiredAtUnix,
+    acquiredAtUnix: running && toSeconds(running.acquiredAtMs),
     fencingToken: record.fencingToken,
     txnId: running?.txnId,
-    remainingMs: running && Math.max(0, leaseEndMs(running) - clock.wallMs()),
+    remainingMs: running && Math.max(0, running.expiresAtMs - clock.wallMs()),
     waiters: waitersByKey && queue.length,
     ...(waiting.length > 0 && { waiting }),
     staged: record.staged !== undefined && running !== undefined,
@@ -66,20 +68,20 @@ async function readDescription(
   const { namespace, key } = requireKey(request, defaultNamespace);
   const name = recordName(namespace, key);
   const record = (await keys.read(name)) ?? absentRecord;
-  const nowUnix = keys.nowUnix();
+  const nowMs = keys.nowMs();
   // An expired lease still holds its key while other islands may have committed its transaction.
-  const isInDoubt = record.lease?.shared === true && isUndecided(name, record, nowUnix);
-  const running = isInDoubt ? record.lease : runningLease(record, nowUnix);
+  const isInDoubt = record.lease?.shared === true && isUndecided(name, record, nowMs);
+  const running = isInDoubt ? record.lease : runningLease(record, nowMs);
   const { lease, staged } = record;
   const description: DescribeResult = {
     namespace,
     key: request.key ?? key,
     owner: lease?.owner,
     leaseId: lease?.id,
-    expiresAtUnix: lease && heldUntilUnix(lease),
+    expiresAtUnix: lease && toSeconds(lease.expiresAtMs),
     version: record.version,
     stateEtag: record.state?.etag,
-    updatedAtUnix: record.updatedAtUnix === 0 ? undefined : record.updatedAtUnix,
+    updatedAtUnix: record.updatedAtMs === 0 ? undefined : toSeconds(record.updatedAtMs),
     // Show the staged value, unless its lease has expired.
     metadata: metadataOf((running && staged?.queryHidden) ?? record.queryHidden),
   };

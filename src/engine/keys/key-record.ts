@@ -2,9 +2,11 @@
  * The key record: the only thing of a key that has to change atomically. Plain immutable data;
  * every transition makes a new one.
  */
+
 import type { AttachmentInfo } from "../../api/attachments.ts";
 import type { Key, Namespace } from "../../api/names.ts";
 import { byBytes } from "../../platform/bytes/byte-order.ts";
+import type { PrecisionMs } from "../time/seconds.ts";
 
 /** Where the bytes of a state are: inside the record, or an object of their own. */
 type StateLocation =
@@ -30,11 +32,12 @@ export interface Lease {
   /** True if that transaction is a distributed one. */
   readonly shared?: true;
   readonly fencingToken: number;
-  readonly acquiredAtUnix: number;
+  /** On a whole second, as it is stored. */
+  readonly acquiredAtMs: number;
   /** Equality with now counts as expired. */
-  readonly expiresAtUnix: number;
-  /** The exact end, within the second before `expiresAtUnix`; read it with `leaseEndMs`. */
-  readonly expiresAtMs?: number | undefined;
+  readonly expiresAtMs: number;
+  /** The precision with which `expiresAtMs` was set, and with which it is stored. */
+  readonly precisionMs: PrecisionMs;
 }
 
 /** Uncommitted changes of exactly one transaction. */
@@ -64,8 +67,8 @@ export interface AcquireBinding {
   readonly keyHash: string;
   readonly requestHash: string;
   readonly leaseId: string;
-  /** The end of the idempotency window. */
-  readonly untilUnix: number;
+  /** The end of the idempotency window, on a whole second. */
+  readonly untilMs: number;
 }
 
 export interface KeyRecord {
@@ -73,7 +76,8 @@ export interface KeyRecord {
   readonly version: number;
   /** Last token handed out; 0 before the first lease. Never decreases, whatever happens. */
   readonly fencingToken: number;
-  readonly updatedAtUnix: number;
+  /** On a whole second, as it is stored. */
+  readonly updatedAtMs: number;
   readonly state: StoredState | undefined;
   readonly queryHidden: boolean | undefined;
   /** The committed attachments, sorted by name. */
@@ -93,7 +97,7 @@ export const noAttachments: readonly AttachmentEntry[] = [];
 export const absentRecord: KeyRecord = {
   version: 0,
   fencingToken: 0,
-  updatedAtUnix: 0,
+  updatedAtMs: 0,
   state: undefined,
   queryHidden: undefined,
   attachments: noAttachments,
@@ -144,6 +148,7 @@ export function stateObjectName(namespace: string, key: string, unique: string):
 
 export const stateObjectPrefix = "b/";
 
+/** Responses show the `AttachmentInfo` as it is stored, so its timestamps are in seconds. */
 export interface AttachmentEntry extends AttachmentInfo {
   /** Lower-case hex SHA-256 of the payload. */
   readonly sha256: string;

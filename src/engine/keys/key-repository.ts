@@ -22,7 +22,7 @@ import type {
 } from "../transition.ts";
 import { absentRecord, type KeyRecord, referencedObjects } from "./key-record.ts";
 import type { TtlLimits } from "./leases/lease-rules.ts";
-import { committedOf, endedExactly, isUndecided, redateFutureLease } from "./leases/lease-rules.ts";
+import { committedOf, isUndecided, redateFutureLease } from "./leases/lease-rules.ts";
 import { keyCodec } from "./record-codec.ts";
 
 /**
@@ -51,7 +51,7 @@ const cachedBytesMax = 32 * 1024 * 1024;
 /** Attempts to resolve an {@link InDoubt} lease before its key acts as held. */
 const resolveAttemptsMax = 4;
 
-type RepositoryDependencies = RecordPorts & Pick<TtlLimits, "maxTtlSeconds">;
+type RepositoryDependencies = RecordPorts & Pick<TtlLimits, "maxTtlMs">;
 
 export class KeyRepository {
   readonly records: Records;
@@ -65,9 +65,9 @@ export class KeyRepository {
     this.records = new Records(ports);
   }
 
-  /** Whole seconds, floor: the time all stored instants are compared with. */
-  nowUnix(): number {
-    return Math.floor(this.#ports.clock.wallMs() / 1000);
+  /** The time by the store's clock, with which all stored times are compared. */
+  nowMs(): number {
+    return this.#ports.clock.wallMs();
   }
 
   ref(name: string): Ref<KeyRecord> {
@@ -79,8 +79,7 @@ export class KeyRepository {
    * from the store. Waits for the record's lock only if the record has to be loaded.
    */
   async read(name: string): Promise<KeyRecord | undefined> {
-    const redated = this.#redate(await this.records.known(this.ref(name)), this.nowUnix());
-    return redated && endedExactly(redated, this.#ports.clock.wallMs());
+    return this.#redate(await this.records.known(this.ref(name)), this.nowMs());
   }
 
   /**
@@ -88,7 +87,7 @@ export class KeyRepository {
    * transition refuses or has to write, for example to clear an expired lease. @throws as transact
    */
   async look<Result>(name: string, decide: Transition<Result>): Promise<Result> {
-    const decision = decide((await this.read(name)) ?? absentRecord, this.nowUnix());
+    const decision = decide((await this.read(name)) ?? absentRecord, this.nowMs());
     return decision.kind === "keep" ? decision.answer : this.transact(name, decide);
   }
 
@@ -122,17 +121,16 @@ export class KeyRepository {
     decide: ViewTransition<Result>,
     { object, asks, also, sequel }: ChangeExtras = {},
   ): Decision<Result> {
-    const nowUnix = Math.floor(view.nowMs / 1000);
-    const redated = this.#redate(view.look(this.ref(name)), nowUnix);
-    const record = redated && endedExactly(redated, view.nowMs);
+    const { nowMs } = view;
+    const record = this.#redate(view.look(this.ref(name)), nowMs);
     const isSeen = object === undefined || !view.isOvertaken || isReferenced(record, object);
     // Another writer may have replaced and deleted the object since.
     if (!isSeen) throw failure("cas_mismatch", `${name}: ${object} may be gone`);
-    if (asks !== "never" && isUndecided(name, record, nowUnix)) throw new InDoubt(name, record);
-    const decision = decide(record ?? absentRecord, nowUnix, view);
+    if (asks !== "never" && isUndecided(name, record, nowMs)) throw new InDoubt(name, record);
+    const decision = decide(record ?? absentRecord, nowMs, view);
     if (decision.kind === "keep") {
       const stored = this.#keys.peek(name)?.value;
-      if (record === undefined || redated === stored) return decision;
+      if (record === undefined || record === stored) return decision;
       // The lease was re-dated: persist that, so that it is done once and all processes agree.
       const writes = [this.put(name, stored, { record, garbage: [] })];
       return { kind: "write", answer: decision.answer, writes };
@@ -143,15 +141,15 @@ export class KeyRepository {
     if (also !== undefined) writes.push(...also(view, decision.next));
     const hasSequel = sequel !== undefined && decision.next.lease !== undefined;
     if (!hasSequel) return { kind: "write", answer: decision.answer, writes };
-    const plan = new BatchBuilder(view);
-    plan.add(writes);
-    plan.add(sequel(plan));
-    return { kind: "write", answer: decision.answer, writes: plan.writes };
+    const batch = new BatchBuilder(view);
+    batch.add(writes);
+    batch.add(sequel(batch));
+    return { kind: "write", answer: decision.answer, writes: batch.writes };
   }
 
-  #redate(record: KeyRecord | undefined, nowUnix: number): KeyRecord | undefined {
-    const { maxTtlSeconds } = this.#ports;
-    return record && redateFutureLease(record, nowUnix, maxTtlSeconds);
+  #redate(record: KeyRecord | undefined, nowMs: number): KeyRecord | undefined {
+    const { maxTtlMs } = this.#ports;
+    return record && redateFutureLease(record, nowMs, maxTtlMs);
   }
 
   /** The write of a key's next record; the observer is notified once it is durable. */
@@ -182,6 +180,6 @@ function isReferenced(record: KeyRecord | undefined, object: string): boolean {
 /** A retried call may replace its own earlier attempt's object with itself: that is not garbage. */
 function unreferenced(objects: readonly string[], next: KeyRecord): readonly string[] {
   if (objects.length === 0) return objects;
-  const kept = new Set(referencedObjects(next));
-  return objects.filter((object) => !kept.has(object));
+  const referenced = new Set(referencedObjects(next));
+  return objects.filter((object) => !referenced.has(object));
 }

@@ -9,6 +9,7 @@ import { strict as assert } from "node:assert";
 import { StoreFailure } from "../ports/store.ts";
 import { newRecord, opened, sealed } from "../records/frame.ts";
 import type { Codec } from "../records/record-kind.ts";
+import { ceilToSecond, toSeconds, toSecondsUp } from "../time/seconds.ts";
 import {
   type AttachmentEntry,
   type KeyRecord,
@@ -18,7 +19,7 @@ import {
   type StagedChanges,
   type StoredState,
 } from "./key-record.ts";
-import { keepLeaseTime, leaseEndMs } from "./leases/lease-rules.ts";
+import { shiftLeaseTimes } from "./leases/lease-rules.ts";
 
 const headerAt = 12;
 const frame = { letter: "K", noun: "record", bytesMin: headerAt };
@@ -26,6 +27,7 @@ const frame = { letter: "K", noun: "record", bytesMin: headerAt };
 /** [etag, size, object name or 0 when inline] */
 type StateHeader = [string, number, string | 0];
 
+/** Times are in Unix seconds. */
 interface Header extends AttachmentHeader {
   /** write id */
   w: string;
@@ -59,16 +61,18 @@ function inlineBytes(state: StoredState | undefined): Uint8Array | undefined {
 function headerText(record: KeyRecord, writeId: string): string {
   const { state, attachments, lease, staged, lastCommit, binding, lostLeases } = record;
   let text =
-    `{"w":"${writeId}",` + `"n":[${record.version},${record.fencingToken},${record.updatedAtUnix}]`;
+    `{"w":"${writeId}",` +
+    `"n":[${record.version},${record.fencingToken},${toSeconds(record.updatedAtMs)}]`;
   if (state !== undefined) text += `,"s":${stateText(state)}`;
   if (record.queryHidden !== undefined) text += `,"h":${record.queryHidden}`;
   if (lease !== undefined) {
     text +=
       `,"l":["${lease.id}",${JSON.stringify(lease.owner)},"${lease.txnId}",` +
       `${lease.explicit ? 1 : 0},${lease.fencingToken},` +
-      `${lease.acquiredAtUnix},${lease.expiresAtUnix}${lease.shared ? ",1" : ""}]`;
-    if (lease.expiresAtMs !== undefined) {
-      text += `,"m":${lease.expiresAtUnix * 1000 - leaseEndMs(lease)}`;
+      `${toSeconds(lease.acquiredAtMs)},${toSecondsUp(lease.expiresAtMs)}` +
+      `${lease.shared ? ",1" : ""}]`;
+    if (lease.precisionMs === 1) {
+      text += `,"m":${ceilToSecond(lease.expiresAtMs) - lease.expiresAtMs}`;
     }
   }
   if (staged !== undefined) {
@@ -82,8 +86,8 @@ function headerText(record: KeyRecord, writeId: string): string {
     text += `,"c":["${leaseId}",${version},"${etag}",${bytes}]`;
   }
   if (binding !== undefined) {
-    const { keyHash, requestHash, leaseId, untilUnix } = binding;
-    text += `,"i":["${keyHash}","${requestHash}","${leaseId}",${untilUnix}]`;
+    const { keyHash, requestHash, leaseId, untilMs } = binding;
+    text += `,"i":["${keyHash}","${requestHash}","${leaseId}",${toSeconds(untilMs)}]`;
   }
   if (lostLeases !== undefined) text += `,"d":${JSON.stringify(lostLeases)}`;
   text += attachmentText(attachments, staged?.attachments);
@@ -135,7 +139,7 @@ export const keyCodec: Codec<KeyRecord> = {
     const { record: value, writeId } = decodeRecord(name, bytes);
     return { value, writeId };
   },
-  keepTime: keepLeaseTime,
+  shiftTimes: shiftLeaseTimes,
 };
 
 /** The beginning of a header as {@link headerText} writes it, with an inline state. */
@@ -188,14 +192,14 @@ function recordOf(header: Header, inline: Buffer): KeyRecord {
   return {
     version: header.n[0],
     fencingToken: header.n[1],
-    updatedAtUnix: header.n[2],
+    updatedAtMs: header.n[2] * 1000,
     state,
     queryHidden: header.h,
     attachments: committedAttachments(header),
     lease: l && leaseOf(l, header.m),
     staged: stagedOf(header, inline, stagedAt),
     lastCommit: c && { leaseId: c[0], version: c[1], etag: c[2], bytes: c[3] },
-    binding: i && { keyHash: i[0], requestHash: i[1], leaseId: i[2], untilUnix: i[3] },
+    binding: i && { keyHash: i[0], requestHash: i[1], leaseId: i[2], untilMs: i[3] * 1000 },
     ...(header.d === undefined ? {} : { lostLeases: header.d }),
   };
 }
@@ -216,9 +220,9 @@ function leaseOf(fields: NonNullable<Header["l"]>, earlierMs: number | undefined
     txnId,
     explicit: explicit === 1,
     fencingToken,
-    acquiredAtUnix,
-    expiresAtUnix,
-    ...(earlierMs === undefined ? {} : { expiresAtMs: expiresAtUnix * 1000 - earlierMs }),
+    acquiredAtMs: acquiredAtUnix * 1000,
+    expiresAtMs: expiresAtUnix * 1000 - (earlierMs ?? 0),
+    precisionMs: earlierMs === undefined ? 1000 : 1,
     ...(fields[7] === 1 ? { shared: true } : {}),
   };
 }

@@ -27,9 +27,7 @@ import type { TtlLimits } from "./leases/lease-rules.ts";
 import { cleanedIfExpired } from "./leases/lease-rules.ts";
 import { decodeRecord } from "./record-codec.ts";
 
-interface KeySweepDependencies
-  extends Pick<EnginePorts, "store">,
-    Pick<TtlLimits, "maxTtlSeconds"> {
+interface KeySweepDependencies extends Pick<EnginePorts, "store">, Pick<TtlLimits, "maxTtlMs"> {
   readonly keys: KeyRepository;
 }
 
@@ -41,19 +39,19 @@ export const sweepSafetyMarginMs = 5 * 60_000;
 
 /** `alsoRecord` is called with the name of every key record, to sweep what depends on it. */
 export function keyPhases(
-  { store, maxTtlSeconds, keys }: KeySweepDependencies,
+  { store, maxTtlMs, keys }: KeySweepDependencies,
   meter: Meter,
   orphans: Orphans,
   alsoRecord: (name: string) => Promise<void>,
 ): readonly SweepPhase[] {
-  const orphanAgeMs = Math.max(orphanAgeMsMin, maxTtlSeconds * 1000 + sweepSafetyMarginMs);
+  const orphanAgeMs = Math.max(orphanAgeMsMin, maxTtlMs + sweepSafetyMarginMs);
 
   /** True when an expired lease was cleared. */
   async function clear(record: KeyRecord, name: string): Promise<boolean> {
-    if (cleanedIfExpired(record, keys.nowUnix()) === undefined) return false;
+    if (cleanedIfExpired(record, keys.nowMs()) === undefined) return false;
     return keys
-      .transact(name, (current, nowUnix) => {
-        const cleaned = cleanedIfExpired(current, nowUnix);
+      .transact(name, (current, nowMs) => {
+        const cleaned = cleanedIfExpired(current, nowMs);
         return cleaned === undefined ? keep(false) : write(cleaned.record, true, cleaned.garbage);
       })
       .catch((error: unknown) => {

@@ -173,7 +173,7 @@ export class EngineObservation implements api.Observation {
   async #reportExpired(): Promise<void> {
     const { clock, store } = this.#deps;
     const nowMs = clock.wallMs();
-    const expired = await this.#engine.known.takeExpired(Math.floor(nowMs / 1000));
+    const expired = await this.#engine.known.takeExpired(nowMs);
     if (!store.capabilities.exclusive) return;
     for (const { name, lease } of expired) {
       this.#ring?.publish(leaseChange(subjectOf(name, nowMs), "lease_expired", lease));

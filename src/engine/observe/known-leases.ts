@@ -2,10 +2,12 @@
  * All held keys, for overviews and change streams. The sole writer of a store keeps them in memory,
  * after loading those held before it started; on a shared store each visit scans the records.
  */
+
 import { BusyMap } from "../../platform/bytes/busy-map.ts";
 import { type KeyRecord, type Lease, recordPrefix } from "../keys/key-record.ts";
 import { pause, within } from "../ports/clock.ts";
 import type { EnginePorts } from "../ports/engine-ports.ts";
+import { ceilToSecond } from "../time/seconds.ts";
 import { walkRecords } from "./change-filter.ts";
 
 /** Held keys visited before yielding to the event loop; about a millisecond. */
@@ -23,12 +25,15 @@ const everything = { name: recordPrefix, isPrefix: true };
 export interface HeldKey {
   readonly name: string;
   readonly lease: Lease;
-  /** Copied from the lease, so that a pass over all keys need not load each lease. */
-  readonly expiresAtUnix: number;
+  /**
+   * The lease's end, rounded up to a second like the overview's cursor. It is copied so that a pass
+   * over all keys need not load each lease.
+   */
+  readonly expiresAtMs: number;
   readonly version: number;
   readonly staged: boolean;
   /** TTL of the last grant or renewal; undefined if the record does not reveal it. */
-  readonly ttlSeconds: number | undefined;
+  readonly ttlMs: number | undefined;
   /** Granted or renewed through this object, so that a drain waits for it. */
   readonly own: boolean;
 }
@@ -73,9 +78,9 @@ export class KnownLeases {
   }
 
   /** Counts the unexpired leases that this process granted or renewed. */
-  countOwn(nowUnix: number): number {
+  countOwn(nowMs: number): number {
     let count = 0;
-    for (const key of this.#held.values()) if (key.own && key.expiresAtUnix > nowUnix) count += 1;
+    for (const key of this.#held.values()) if (key.own && key.expiresAtMs > nowMs) count += 1;
     return count;
   }
 
@@ -92,10 +97,10 @@ export class KnownLeases {
   }
 
   /** Removes and returns the expired leases. */
-  async takeExpired(nowUnix: number): Promise<readonly HeldKey[]> {
+  async takeExpired(nowMs: number): Promise<readonly HeldKey[]> {
     const expired: HeldKey[] = [];
     await this.#forEach((key) => {
-      if (key.expiresAtUnix > nowUnix || this.#held.get(key.name) !== key) return;
+      if (key.expiresAtMs > nowMs || this.#held.get(key.name) !== key) return;
       this.#held.delete(key.name);
       expired.push(key);
     });
@@ -154,14 +159,14 @@ export class KnownLeases {
   }
 
   async #visitStore(offer: (key: HeldKey) => void): Promise<boolean> {
-    let looked = 0;
+    let scanned = 0;
     for await (const page of walkRecords(this.#ports, everything)) {
       for (const { name, record } of page) {
         const key = heldKey(name, record, false);
         if (key !== undefined) offer(key);
       }
-      looked += page.length;
-      if (looked >= overviewScanRecordsMax) return false;
+      scanned += page.length;
+      if (scanned >= overviewScanRecordsMax) return false;
     }
     return true;
   }
@@ -180,16 +185,17 @@ function heldKey(
   own: boolean,
   known?: HeldKey,
 ): HeldKey | undefined {
-  const { lease, version, updatedAtUnix } = record;
+  const { lease, version, updatedAtMs } = record;
   if (lease === undefined) return undefined;
   const staged = record.staged !== undefined;
-  const isSame = known?.lease.id === lease.id && known.expiresAtUnix === lease.expiresAtUnix;
-  let ttlSeconds: number | undefined;
+  const expiresAtMs = ceilToSecond(lease.expiresAtMs);
+  const isSame = known?.lease.id === lease.id && known.expiresAtMs === expiresAtMs;
+  let ttlMs: number | undefined;
   // A write that does not move the expiry says nothing about the TTL.
-  if (isSame) ttlSeconds = known.ttlSeconds;
-  // On first sight of a record with staged changes, `updatedAtUnix` is not the grant's time.
+  if (isSame) ttlMs = known.ttlMs;
+  // On first sight of a record with staged changes, `updatedAtMs` is not the grant's time.
   else if (known !== undefined || !staged) {
-    ttlSeconds = Math.max(0, lease.expiresAtUnix - updatedAtUnix);
+    ttlMs = Math.max(0, expiresAtMs - updatedAtMs);
   }
-  return { name, lease, expiresAtUnix: lease.expiresAtUnix, version, staged, ttlSeconds, own };
+  return { name, lease, expiresAtMs, version, staged, ttlMs, own };
 }

@@ -2,6 +2,7 @@
  * A status overview of bounded size. If a section fails, the response lists it under `trouble` (a
  * released field name), and the other sections are valid.
  */
+
 import { failure, LockdError } from "../../api/errors.ts";
 import type { IslandsStatus } from "../../api/islands.ts";
 import type { LockdCall } from "../../api/lockd.ts";
@@ -19,10 +20,10 @@ import type { Transactions } from "../../api/transactions.ts";
 import type { DescribeDependencies } from "../keys/describe-key.ts";
 import { keyStatus } from "../keys/describe-key.ts";
 import { recordName } from "../keys/key-record.ts";
-import { heldUntilUnix, leaseEndMs } from "../keys/leases/lease-rules.ts";
 import type { WaitersByKey } from "../keys/leases/wait-queues.ts";
 import type { Monotonic } from "../ports/clock.ts";
 import type { EnginePorts } from "../ports/engine-ports.ts";
+import { toSeconds } from "../time/seconds.ts";
 import type { HeldKey, KnownLeases } from "./known-leases.ts";
 import { subjectOf } from "./record-changes.ts";
 
@@ -64,7 +65,7 @@ export async function makeOverview(
     normalizeNamespace(raw, defaultNamespace),
   );
   const window = checkWindow(request, namespaces);
-  const selection = new LeaseWindow(window, Math.floor(clock.wallMs() / 1000));
+  const selection = new LeaseWindow(window, clock.wallMs());
   const trouble: OverviewTrouble[] = [];
   /** An expected failure leaves its part out; anything else is a bug and is rethrown. */
   const without =
@@ -133,7 +134,7 @@ function leaseRow(
   held: HeldKey,
   waitersByKey?: WaitersByKey,
 ): OverviewLease {
-  const { name, lease, version, staged, ttlSeconds } = held;
+  const { name, lease, version, staged, ttlMs } = held;
 
   const { namespace, key } = subjectOf(name, 0);
   return {
@@ -143,10 +144,10 @@ function leaseRow(
     leaseId: lease.id,
     txnId: lease.txnId,
     fencingToken: lease.fencingToken,
-    acquiredAtUnix: lease.acquiredAtUnix,
-    expiresAtUnix: heldUntilUnix(lease),
-    ttlMs: ttlSeconds === undefined ? undefined : ttlSeconds * 1000,
-    remainingMs: Math.max(0, leaseEndMs(lease) - clock.wallMs()),
+    acquiredAtUnix: toSeconds(lease.acquiredAtMs),
+    expiresAtUnix: toSeconds(lease.expiresAtMs),
+    ttlMs,
+    remainingMs: Math.max(0, lease.expiresAtMs - clock.wallMs()),
     waiters: waitersByKey && (waitersByKey.get(name)?.length ?? 0),
     version,
     staged,
@@ -225,7 +226,7 @@ type WindowRequest = ReturnType<typeof checkWindow>;
 
 interface SortKey {
   /** 0 when ordering by name. */
-  readonly expiresAtUnix: number;
+  readonly expiresAtMs: number;
   readonly name: string;
 }
 
@@ -235,28 +236,28 @@ class LeaseWindow {
   keysMatching = 0;
   staged = 0;
   readonly #request: WindowRequest;
-  readonly #nowUnix: number;
+  readonly #nowMs: number;
   readonly #after: SortKey | undefined;
   /** Sorted; one more than the limit, to know whether there are more. */
   readonly #page: { readonly sortKey: SortKey; readonly key: HeldKey }[] = [];
 
-  constructor(request: WindowRequest, nowUnix: number) {
+  constructor(request: WindowRequest, nowMs: number) {
     this.#request = request;
-    this.#nowUnix = nowUnix;
+    this.#nowMs = nowMs;
     this.#after = request.after === undefined ? undefined : sortKeyOfCursor(request);
   }
 
   offer(key: HeldKey): void {
-    const { name, lease, expiresAtUnix } = key;
+    const { name, lease, expiresAtMs } = key;
     const { prefixes, filter, order, limit } = this.#request;
-    if (expiresAtUnix <= this.#nowUnix) return;
+    if (expiresAtMs <= this.#nowMs) return;
     if (!isWithin(prefixes, name)) return;
     this.keysHeld += 1;
     if (key.staged) this.staged += 1;
     if (filter !== "" && !name.includes(filter, 2) && !lease.owner.toLowerCase().includes(filter))
       return;
     this.keysMatching += 1;
-    const sortKey = { expiresAtUnix: order === "expiry" ? expiresAtUnix : 0, name };
+    const sortKey = { expiresAtMs: order === "expiry" ? expiresAtMs : 0, name };
     if (this.#after !== undefined && compare(sortKey, this.#after) <= 0) return;
     const last = this.#page.at(-1);
     if (last !== undefined && this.#page.length > limit && compare(sortKey, last.sortKey) > 0)
@@ -272,20 +273,20 @@ class LeaseWindow {
     const shown = this.#page.slice(0, limit);
     const last = shown.at(-1);
     const more = this.#page.length > limit && last !== undefined;
-    const { name = "", expiresAtUnix = 0 } = last?.sortKey ?? {};
-    const cursor = order === "expiry" ? `${expiresAtUnix}:${name}` : name;
+    const { name = "", expiresAtMs = 0 } = last?.sortKey ?? {};
+    const cursor = order === "expiry" ? `${toSeconds(expiresAtMs)}:${name}` : name;
     return { keys: shown.map(({ key }) => key), cursor: more ? cursor : undefined };
   }
 }
 
 function sortKeyOfCursor({ after = "", order }: WindowRequest): SortKey {
-  if (order === "name") return { expiresAtUnix: 0, name: after };
+  if (order === "name") return { expiresAtMs: 0, name: after };
   const colon = after.indexOf(":");
-  return { expiresAtUnix: Number(after.slice(0, colon)), name: after.slice(colon + 1) };
+  return { expiresAtMs: Number(after.slice(0, colon)) * 1000, name: after.slice(colon + 1) };
 }
 
 function compare(a: SortKey, b: SortKey): number {
-  if (a.expiresAtUnix !== b.expiresAtUnix) return a.expiresAtUnix - b.expiresAtUnix;
+  if (a.expiresAtMs !== b.expiresAtMs) return a.expiresAtMs - b.expiresAtMs;
   if (a.name === b.name) return 0;
   return a.name < b.name ? -1 : 1;
 }

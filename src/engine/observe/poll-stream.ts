@@ -4,7 +4,6 @@
  */
 import { failure } from "../../api/errors.ts";
 import type { ChangeEvent } from "../../api/observation.ts";
-import { leaseEndMs } from "../keys/leases/lease-rules.ts";
 import { pause } from "../ports/clock.ts";
 import type { ChangeDraft } from "../ports/engine-ports.ts";
 import type { Store } from "../ports/store.ts";
@@ -104,7 +103,7 @@ export class PollStream {
     const before = this.#seen.get(name) ?? absentSnapshot;
     const subject = subjectOf(name, nowMs);
     const { lease } = found;
-    const isOver = lease !== undefined && leaseEndMs(lease) <= nowMs;
+    const isOver = lease !== undefined && lease.expiresAtMs <= nowMs;
     const now = isOver ? { ...found, lease: undefined } : found;
     this.#remember(name, now);
     if (!this.#begun) {

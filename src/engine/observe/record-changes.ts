@@ -1,9 +1,10 @@
 /** Derives change events from two versions of a key's record. Pure. */
+
 import type { ChangeKind } from "../../api/observation.ts";
 import type { KeyRecord, Lease } from "../keys/key-record.ts";
 import { leaseEventFields } from "../keys/key-record.ts";
-import { heldUntilUnix, leaseEndMs } from "../keys/leases/lease-rules.ts";
 import type { ChangeDraft } from "../ports/engine-ports.ts";
+import { ceilToSecond, toSeconds } from "../time/seconds.ts";
 
 /** The fields that events are derived from; small enough to keep for many keys. */
 export interface KeySnapshot {
@@ -51,12 +52,13 @@ export function recordChanges(
   const { lease } = after;
   const isSame = before.lease?.id === lease?.id;
   if (before.lease !== undefined && !isSame) {
-    const ranOut = leaseEndMs(before.lease) <= subject.atUnixMs;
+    const ranOut = before.lease.expiresAtMs <= subject.atUnixMs;
     changes.push(leaseChange(subject, ranOut ? "lease_expired" : "lease_released", before.lease));
   }
   if (lease === undefined) return changes;
   if (!isSame) changes.push(leaseChange(subject, "lease_granted", lease));
-  else if (lease.expiresAtUnix !== before.lease?.expiresAtUnix) {
+  else if (ceilToSecond(lease.expiresAtMs) !== ceilToSecond(before.lease?.expiresAtMs ?? 0)) {
+    // Events count seconds, so a renewal that ends within the same second is not reported.
     changes.push(leaseChange(subject, "lease_renewed", lease));
   }
   return changes;
@@ -78,7 +80,12 @@ export function stateChange(
 }
 
 export function leaseChange(subject: ChangeSubject, kind: ChangeKind, lease: Lease): ChangeDraft {
-  return { kind, ...subject, ...leaseEventFields(lease), expiresAtUnix: heldUntilUnix(lease) };
+  return {
+    kind,
+    ...subject,
+    ...leaseEventFields(lease),
+    expiresAtUnix: toSeconds(lease.expiresAtMs),
+  };
 }
 
 /** The event for a transaction whose decision became durable. */

@@ -285,17 +285,17 @@ export class ScanScheduler {
   newPacer(identity?: string): Pacer {
     return new Pacer(
       this.#clock,
-      (place) => this.#nextSlice(identity, place),
+      (position) => this.#nextSlice(identity, position),
       this.#waiting.size > 0,
     );
   }
 
   /** Resolves when the caller gets its next slice. */
-  #nextSlice(identity: string | undefined, place: SlicePosition): Promise<void> {
+  #nextSlice(identity: string | undefined, position: SlicePosition): Promise<void> {
     return new Promise((resolve) => {
       const queue = this.#waiting.get(identity) ?? [];
       this.#waiting.set(identity, queue);
-      if (place === "first") queue.unshift(resolve);
+      if (position === "first") queue.unshift(resolve);
       else queue.push(resolve);
       this.#arm();
     });
@@ -319,11 +319,11 @@ export class ScanScheduler {
 /** Tracks one query's time slice. */
 class Pacer {
   readonly #clock: Clock;
-  readonly #nextSlice: (place: SlicePosition) => Promise<void>;
+  readonly #nextSlice: (position: SlicePosition) => Promise<void>;
   #sliceBegan: Monotonic | undefined;
   #isNew = true;
 
-  constructor(clock: Clock, nextSlice: (place: SlicePosition) => Promise<void>, waits: boolean) {
+  constructor(clock: Clock, nextSlice: (position: SlicePosition) => Promise<void>, waits: boolean) {
     this.#clock = clock;
     this.#nextSlice = nextSlice;
     this.#sliceBegan = waits ? undefined : clock.monotonicMs();
@@ -340,9 +340,9 @@ class Pacer {
    */
   async restIfDue(): Promise<void> {
     if (!this.isDue(this.#clock.monotonicMs())) return;
-    const place = this.#isNew ? "first" : "last";
+    const position = this.#isNew ? "first" : "last";
     this.#isNew = false;
-    await this.#nextSlice(place);
+    await this.#nextSlice(position);
     this.#sliceBegan = this.#clock.monotonicMs();
   }
 }

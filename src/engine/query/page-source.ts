@@ -67,7 +67,7 @@ export class IndexSource implements PageSource {
   /** Records to read next: at first the query's limit plus one, to see whether more follow. */
   #count: number;
 
-  /** `asked.limit`: rows of the query's page. */
+  /** `request.limit`: rows of the query's page. */
   constructor(
     index: NamespaceIndex,
     store: Store,

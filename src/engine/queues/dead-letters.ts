@@ -5,6 +5,7 @@
  * A dead letter is the last record of its message under another name. Its payload and its state
  * stay where they are.
  */
+
 import { failure } from "../../api/errors.ts";
 import type * as api from "../../api/queues.ts";
 import type { EnginePorts } from "../ports/engine-ports.ts";
@@ -13,6 +14,7 @@ import { also, type Decision, remove, type View, type Write } from "../records/d
 import type { Discard } from "../records/garbage.ts";
 import { writeOrDiscard } from "../records/garbage.ts";
 import { callStore, unlessDamaged } from "../store-failure.ts";
+import { toSeconds } from "../time/seconds.ts";
 import type { MessageIds } from "./message.ts";
 import {
   deadLetterPrefix,
@@ -246,8 +248,8 @@ function describeLetter({ at, message }: Letter): api.DeadLetter {
     attempts: message.attempts,
     failureAttempts: message.failureAttempts,
     maxAttempts: message.maxAttempts,
-    enqueuedAtUnix: Math.floor(message.enqueuedAtMs / 1000),
-    diedAtUnix: Math.floor((message.diedAtMs ?? 0) / 1000),
+    enqueuedAtUnix: toSeconds(message.enqueuedAtMs),
+    diedAtUnix: toSeconds(message.diedAtMs ?? 0),
     attributes: message.attributes ?? {},
     payloadContentType: message.payload.contentType,
     payloadBytes: message.payload.size,

@@ -21,10 +21,10 @@ import {
   type HeldByOther,
 } from "../keys/leases/grant.ts";
 import type { TtlLimits } from "../keys/leases/lease-rules.ts";
-import { leaseEndMs } from "../keys/leases/lease-rules.ts";
 import type { EnginePorts } from "../ports/engine-ports.ts";
 import { also, type Decision, type View, type Write } from "../records/decision.ts";
 import { openUnlessLost } from "../store-failure.ts";
+import { toSeconds } from "../time/seconds.ts";
 import type { Transition } from "../transition.ts";
 import { candidateRetryMs } from "./live-queue.ts";
 import { describeMessage, isLeaseOver, type MessageLocator, stateLeaseEnd } from "./message.ts";
@@ -36,13 +36,13 @@ import type { CheckedDequeue } from "./requests.ts";
 import {
   type DeliveryOptions,
   deliver,
-  exactVisibility,
   keep,
   type Lookups,
   type MissingLookup,
   type NewDelivery,
   type Obstacle,
   retire,
+  visibilityFields,
 } from "./transitions.ts";
 
 export interface RemovalDependencies extends Pick<EnginePorts, "store" | "clock" | "telemetry"> {
@@ -76,8 +76,8 @@ export async function deliverTo(
   request: CheckedDequeue,
   at: MessageLocator,
 ): Promise<Delivery | Obstacle> {
-  const { random, clock, defaultTtlSeconds, maxTtlSeconds } = deps;
-  const { owner, txnId = deps.mintTxnId(), visibilitySeconds, exact } = request;
+  const { random, clock, defaultTtlMs, maxTtlMs } = deps;
+  const { owner, txnId = deps.mintTxnId(), visibility } = request;
   const { txnBound, shared, caller } = request;
   const explicit = request.txnId !== undefined;
   let state: DeliveryOptions["state"];
@@ -89,12 +89,11 @@ export async function deliverTo(
   const options = {
     lease,
     state,
-    visibilitySeconds,
-    exact,
+    visibility,
     txnBound,
     shared,
-    defaultTtlSeconds,
-    maxTtlSeconds,
+    defaultTtlMs,
+    maxTtlMs,
   };
   const lookups: Lookups = { txnId };
   let delivery: Delivery | undefined;
@@ -245,7 +244,7 @@ function leaseMessage(
     if (granted.kind === "refuse") return granted;
     const { lease: stateLease } = granted.answer;
     if (granted.kind !== "write" || granted.answer.kind === "held") {
-      return { kind: "keep", answer: { kind: "held", untilMs: leaseEndMs(stateLease) } };
+      return { kind: "keep", answer: { kind: "held", untilMs: stateLease.expiresAtMs } };
     }
     answer = { ...answer, stateLease };
     places.push({ namespace, key: stateKeyOf(at) });
@@ -255,9 +254,9 @@ function leaseMessage(
     // A distributed transaction may commit elsewhere at any moment, and this island cannot see what
     // it has enqueued there. So the transaction must be resolved before the message is redelivered.
     const sends = options.txnBound || shared ? { sends: true as const } : {};
-    const { txnId, expiresAtUnix } = lease;
-    const joined = { places, expiresAtUnix, shared, caller, ...sends };
-    otherWrites.push(...joining.joined(view, txnId, joined));
+    const expiresAtMs = answer.message.notVisibleUntilMs;
+    const joined = { places, expiresAtMs, shared, caller, ...sends };
+    otherWrites.push(...joining.joined(view, lease.txnId, joined));
   }
   return also({ ...alone, answer }, otherWrites);
 }
@@ -272,8 +271,8 @@ function leaseState(
   const options = { owner, txnId, explicit, shared, leaseId, tokenFloor };
   const end = stateLeaseEnd(message);
   const request = { ...options, ...end, namespace: at.namespace, key, ifNotExists: false };
-  return (record, nowUnix) => {
-    const granted = grantLease(record, request, nowUnix);
+  return (record, nowMs) => {
+    const granted = grantLease(record, request, nowMs);
     if (granted.kind !== "write") return granted;
     const queryHidden = granted.next.queryHidden ?? true;
     return { ...granted, next: { ...granted.next, queryHidden } };
@@ -284,19 +283,18 @@ function deliveryOf(
   at: MessageLocator,
   { message, lease, etag, stateLease }: NewDelivery,
   { payload: opened }: Lookups,
-  { visibilitySeconds, exact }: CheckedDequeue,
+  { visibility }: CheckedDequeue,
 ): Delivery {
   const { payload } = message;
   const body = typeof opened === "object" ? opened.body : new Uint8Array(0);
-  const endUnix = Math.floor(message.notVisibleUntilMs / 1000);
+  const endUnix = toSeconds(message.notVisibleUntilMs);
   return {
     ...at,
     attempts: message.attempts,
     maxAttempts: message.maxAttempts,
     failureAttempts: message.failureAttempts,
     notVisibleUntilUnix: endUnix,
-    visibilityTimeoutSeconds: message.visibilitySeconds,
-    ...exactVisibility(message, visibilitySeconds, exact),
+    ...visibilityFields(message, visibility),
     attributes: message.attributes ?? {},
     payloadContentType: payload.contentType,
     payloadBytes: payload.size,

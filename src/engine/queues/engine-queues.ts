@@ -148,8 +148,8 @@ export class EngineQueues implements api.ServedQueues {
     return { total: directory.consumers, queues: directory.waiting() };
   }
 
-  liveLeases(nowUnix: number): number {
-    return this.#deps.directory.liveLeases(nowUnix);
+  liveLeases(nowMs: number): number {
+    return this.#deps.directory.liveLeases(nowMs);
   }
 
   /** Stops background work and waits for it to end. */

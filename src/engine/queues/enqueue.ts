@@ -15,6 +15,7 @@ import type { Decide } from "../records/decision.ts";
 import type { Discard } from "../records/garbage.ts";
 import { writeOrDiscard } from "../records/garbage.ts";
 import { callStore } from "../store-failure.ts";
+import { floorToSecond, toSeconds } from "../time/seconds.ts";
 import { type DedupeRecord, dedupeRecordOf } from "./groups-and-dedupe.ts";
 import type { MessageIds } from "./message.ts";
 import {
@@ -36,7 +37,7 @@ import { type CheckedEnqueue, checkEnqueue, correlationOf } from "./requests.ts"
 
 export interface EnqueueDependencies
   extends Pick<EnginePorts, "store" | "clock" | "random">,
-    Pick<TtlLimits, "defaultTtlSeconds"> {
+    Pick<TtlLimits, "defaultTtlMs"> {
   readonly defaultNamespace: string;
   readonly records: QueueRecords;
   readonly ids: MessageIds;
@@ -96,8 +97,8 @@ export async function enqueue(
     attempts: 0,
     maxAttempts: of.maxAttempts,
     failureAttempts: 0,
-    notVisibleUntilUnix: Math.floor(of.notVisibleUntilMs / 1000),
-    visibilityTimeoutSeconds: of.visibilitySeconds ?? deps.defaultTtlSeconds,
+    notVisibleUntilUnix: toSeconds(of.notVisibleUntilMs),
+    visibilityTimeoutSeconds: of.visibilitySeconds ?? toSeconds(deps.defaultTtlMs),
     payloadBytes: of.payloadBytes,
     correlationId: of.correlationId,
     duplicate: isDuplicate,
@@ -168,7 +169,7 @@ function messageOf(
     maxAttempts: request.maxAttempts,
     maxDeliveries: request.maxDeliveries,
     priority: request.priority,
-    defaultVisibilitySeconds: request.defaultVisibilitySeconds,
+    defaultVisibilityMs: request.defaultVisibilityMs,
     expiresAtMs: undefined,
     dedupe: dedupe && { key: dedupe.key, untilMs: instantMsMax },
     group: request.group,
@@ -177,7 +178,7 @@ function messageOf(
     fencingToken: 0,
     // Older servers on the same store ignore `staged`; this hides the message from them too.
     notVisibleUntilMs: instantMsMax,
-    visibilitySeconds: 0,
+    visibilityMs: 0,
     staged: { txnId: txnId ?? "", delayMs, ttlMs, dedupeWindowMs: dedupe?.windowMs ?? 0 },
   };
   return txnId === undefined ? { ...makeVisible(staged, nowMs), committedBy: undefined } : staged;
@@ -230,9 +231,9 @@ async function stage(
   const { joining } = transactions();
   const staged: Decide<EnqueueOutcome> = (view) => {
     // A staged message has no lease, so it keeps its transaction open for the default lease TTL.
-    const expiresAtUnix = Math.floor(view.nowMs / 1000) + deps.defaultTtlSeconds;
+    const expiresAtMs = floorToSecond(view.nowMs) + deps.defaultTtlMs;
     const places = [{ namespace: at.namespace, key: messageKeyOf(at), staged: true } as const];
-    const options = { places, expiresAtUnix, shared, caller, sends: true } as const;
+    const options = { places, expiresAtMs, shared, caller, sends: true } as const;
     joining.admit(view, txnId, caller);
     const enlisted = joining.joined(view, txnId, options);
     const writes = [records.created(view, at, message), ...enlisted];

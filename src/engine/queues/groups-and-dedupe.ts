@@ -7,9 +7,11 @@
  *
  * A dedupe key's record names the message that holds the key until its window ends.
  */
+
 import { hash } from "../../platform/bytes/checksums.ts";
 import { openedJson, sealedJson } from "../records/frame.ts";
 import type { Codec } from "../records/record-kind.ts";
+import { toSeconds } from "../time/seconds.ts";
 import {
   dedupePrefix,
   groupPrefix,
@@ -39,6 +41,7 @@ export interface DedupeRecord
   readonly writeId: string;
   readonly messageId: string;
   readonly untilMs: number;
+  /** Only repeated in responses, so it is stored in the protocol's unit. */
   readonly visibilitySeconds: number | undefined;
   readonly payloadBytes: number;
   /** When the key was taken, by the writer's clock; absent in older records. */
@@ -50,7 +53,7 @@ export function dedupeRecordOf(
   message: Message,
   enteredMs: number,
 ): DedupeRecord {
-  const { staged, enqueuedAtMs, notVisibleUntilMs } = message;
+  const { staged, enqueuedAtMs, notVisibleUntilMs, defaultVisibilityMs } = message;
   return {
     writeId: "",
     enteredMs,
@@ -59,7 +62,7 @@ export function dedupeRecordOf(
     maxAttempts: message.maxAttempts,
     // For a staged message, assume an immediate commit.
     notVisibleUntilMs: staged === undefined ? notVisibleUntilMs : enqueuedAtMs + staged.delayMs,
-    visibilitySeconds: message.defaultVisibilitySeconds,
+    visibilitySeconds: defaultVisibilityMs && toSeconds(defaultVisibilityMs),
     payloadBytes: message.payload.size,
     correlationId: message.correlationId,
   };
@@ -125,8 +128,8 @@ export const groupCodec = queueRecordCodec<GroupRecord>();
 
 export const dedupeCodec: Codec<DedupeRecord> = {
   ...queueRecordCodec<DedupeRecord>(),
-  keepTime: (key, kept) => ({
+  shiftTimes: (key, shift) => ({
     ...key,
-    untilMs: kept({ writtenMs: enteredMsOf(key), endsMs: key.untilMs }).endsMs,
+    untilMs: shift({ writtenMs: enteredMsOf(key), endsMs: key.untilMs }).endsMs,
   }),
 };

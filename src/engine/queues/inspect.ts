@@ -5,6 +5,7 @@
  * the queue. Otherwise the scan stopped once it had enough to deliver, and records are read just to
  * count them, up to a limit; the result says when that limit was hit.
  */
+
 import { beginningOfBody } from "../../api/bodies.ts";
 import { failure } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
@@ -16,6 +17,7 @@ import { present } from "../keys/checked-requests.ts";
 import type { EnginePorts } from "../ports/engine-ports.ts";
 import { listLimitMax, type NamePage, type PageOptions, type Store } from "../ports/store.ts";
 import { callStore, openUnlessLost, unlessDamaged } from "../store-failure.ts";
+import { toSeconds } from "../time/seconds.ts";
 import type { LiveQueue } from "./live-queue.ts";
 import {
   deadLetterPrefix,
@@ -73,8 +75,8 @@ export async function queueStats(
       hasActiveWatcher: queue.isComplete || store.capabilities.watch,
       available: head !== undefined,
       headMessageId: head?.messageId,
-      headEnqueuedAtUnix: head && Math.floor(head.enqueuedAtMs / 1000),
-      headNotVisibleUntilUnix: head && Math.floor(head.notVisibleUntilMs / 1000),
+      headEnqueuedAtUnix: head && toSeconds(head.enqueuedAtMs),
+      headNotVisibleUntilUnix: head && toSeconds(head.notVisibleUntilMs),
       headAgeSeconds: (head && ageOf(head, clock.wallMs())) || undefined,
       correlationId: correlationOf(call.correlationId, () => random.uuid()),
     };
@@ -115,7 +117,7 @@ async function* changesOf(
           ...target,
           available: head !== undefined,
           headMessageId: head,
-          changedAtUnix: Math.floor(deps.clock.wallMs() / 1000),
+          changedAtUnix: toSeconds(deps.clock.wallMs()),
           correlationId,
         };
         continue;
@@ -234,7 +236,7 @@ async function headOf(
 }
 
 function ageOf({ enqueuedAtMs }: Message, nowMs: number): number {
-  return Math.max(0, Math.floor((nowMs - enqueuedAtMs) / 1000));
+  return Math.max(0, toSeconds(nowMs - enqueuedAtMs));
 }
 
 /** Counts for one call. All queues share one scan budget, but each gets at least one page. */
@@ -361,8 +363,8 @@ function describeQueued(
     messageId,
     state: isHeld ? "in_flight" : message.notVisibleUntilMs > nowMs ? "delayed" : "ready",
     owner: isHeld ? message.lease?.owner : undefined,
-    enqueuedAtUnix: Math.floor(message.enqueuedAtMs / 1000),
-    notVisibleUntilUnix: Math.floor(message.notVisibleUntilMs / 1000),
+    enqueuedAtUnix: toSeconds(message.enqueuedAtMs),
+    notVisibleUntilUnix: toSeconds(message.notVisibleUntilMs),
     attempts: message.attempts,
     failureAttempts: message.failureAttempts,
     maxAttempts: message.maxAttempts,

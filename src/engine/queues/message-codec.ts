@@ -9,19 +9,22 @@
  * The fields that the ready set needs are at fixed offsets, so that a million records can be
  * indexed without parsing their JSON.
  */
+
 import { JsonText, parseJson, printJson } from "../../api/json-text.ts";
 import { StoreFailure } from "../ports/store.ts";
 import { newRecord, opened, sealed } from "../records/frame.ts";
 import type { Codec } from "../records/record-kind.ts";
+import { toSeconds, toSecondsUp } from "../time/seconds.ts";
 import {
   isExhausted,
-  keepMessageTime,
+  leaseEndMsMax,
   type Message,
   type MessageLease,
   type Payload,
   type ScheduleInfo,
   type StagedEnqueue,
   type StoredMessage,
+  shiftMessageTimes,
 } from "./message.ts";
 
 const dueAt = 12;
@@ -36,7 +39,10 @@ const exhaustedFlag = 2;
 const groupFlag = 4;
 const stagedFlag = 8;
 
-/** One-letter names and tuples keep records small: a store may hold millions. */
+/**
+ * One-letter names and tuples keep records small: a store may hold millions. Times whose names do
+ * not end in `Ms` are in seconds.
+ */
 interface Header {
   /** write id */
   w: string;
@@ -46,6 +52,7 @@ interface Header {
   c: [attempts: number, failureAttempts: number, fencingToken: number, visibility: number];
   /** 0: the payload is in the record. */
   p: [size: number, contentType: string, object: string | 0];
+  /** `expires` repeats "not visible until", rounded up; only older servers read it. */
   l?: [id: string, owner: string, txn: string, explicit: 0 | 1, token: number, expires: number];
   /** attributes */
   a?: Record<string, unknown>;
@@ -71,15 +78,15 @@ function headerText(message: Message, etag: string): string {
   let text =
     `{"w":"${etag}","i":${JSON.stringify(message.correlationId)},` +
     `"n":[${message.enqueuedAtMs},${message.maxAttempts},${message.maxDeliveries},` +
-    `${message.defaultVisibilitySeconds ?? 0}],` +
+    `${toSeconds(message.defaultVisibilityMs ?? 0)}],` +
     `"c":[${message.attempts},${message.failureAttempts},${message.fencingToken},` +
-    `${message.visibilitySeconds}],` +
+    `${toSeconds(message.visibilityMs)}],` +
     `"p":[${payload.size},${JSON.stringify(payload.contentType)},` +
     `${payload.place.kind === "object" ? JSON.stringify(payload.place.name) : 0}]`;
   if (lease !== undefined) {
     text +=
       `,"l":["${lease.id}",${JSON.stringify(lease.owner)},"${lease.txnId}",` +
-      `${lease.explicit ? 1 : 0},${lease.fencingToken},${lease.expiresAtUnix}]`;
+      `${lease.explicit ? 1 : 0},${lease.fencingToken},${toSecondsUp(message.notVisibleUntilMs)}]`;
   }
   return `${text}${rareText(message)}}`;
 }
@@ -181,7 +188,7 @@ export function decodeMessage(name: string, stored: Uint8Array): StoredMessage {
     maxAttempts,
     maxDeliveries,
     priority: bytes.readInt8(priorityAt),
-    defaultVisibilitySeconds: defaultVisibility === 0 ? undefined : defaultVisibility,
+    defaultVisibilityMs: defaultVisibility === 0 ? undefined : visibilityMsOf(defaultVisibility),
     expiresAtMs: expires === 0 ? undefined : expires,
     dedupe: header.k === undefined ? undefined : { key: header.k[0], untilMs: header.k[1] },
     group: header.g?.[0],
@@ -190,7 +197,7 @@ export function decodeMessage(name: string, stored: Uint8Array): StoredMessage {
     failureAttempts,
     fencingToken,
     notVisibleUntilMs: bytes.readDoubleLE(dueAt),
-    visibilitySeconds,
+    visibilityMs: visibilityMsOf(visibilitySeconds),
     lastError: lastErrorIn(header.e),
     lease: header.l === undefined ? undefined : leaseOf(header.l),
     stateEtag: header.s,
@@ -208,8 +215,13 @@ export const messageCodec: Codec<StoredMessage> = {
     const value = decodeMessage(name, bytes);
     return { value, writeId: value.etag };
   },
-  keepTime: ({ message, etag }, kept) => ({ message: keepMessageTime(message, kept), etag }),
+  shiftTimes: ({ message, etag }, shift) => ({ message: shiftMessageTimes(message, shift), etag }),
 };
+
+/** A stored length may be any number of seconds, even one whose milliseconds overflow. */
+function visibilityMsOf(seconds: number): number {
+  return Math.min(seconds * 1000, leaseEndMsMax);
+}
 
 function lastErrorIn(field: Header["e"]): unknown {
   return field instanceof JsonText ? new JsonText(field.text.slice(1, -1)) : field?.[0];
@@ -223,8 +235,8 @@ function payloadOf([size, contentType, object]: Header["p"], inline: Buffer): Pa
 }
 
 function leaseOf(fields: NonNullable<Header["l"]>): MessageLease {
-  const [id, owner, txnId, explicit, fencingToken, expiresAtUnix] = fields;
-  return { id, owner, txnId, explicit: explicit === 1, fencingToken, expiresAtUnix };
+  const [id, owner, txnId, explicit, fencingToken] = fields;
+  return { id, owner, txnId, explicit: explicit === 1, fencingToken };
 }
 
 function stagedOf([txnId, delayMs, ttlMs, dedupeWindowMs]: NonNullable<

@@ -1,7 +1,9 @@
 /** Derives change events from two versions of a message's record. Pure. */
+
 import type { ChangeKind } from "../../api/observation.ts";
 import { leaseEventFields } from "../keys/key-record.ts";
 import type { ChangeDraft } from "../ports/engine-ports.ts";
+import { toSeconds } from "../time/seconds.ts";
 import type { Message, MessageLease, MessageLocator } from "./message.ts";
 
 /** A change of a message's record that became durable. */
@@ -30,7 +32,7 @@ export function messageChange(
   if (after?.lease !== undefined) {
     const { lease } = after;
     if (lease.id === held?.id) return undefined;
-    const expiresAtUnix = Math.floor(after.notVisibleUntilMs / 1000);
+    const expiresAtUnix = toSeconds(after.notVisibleUntilMs);
     return { ...messageEvent(at, "queue_delivered", nowMs, lease), expiresAtUnix };
   }
   let outcome = held === undefined ? "expired" : "ack";

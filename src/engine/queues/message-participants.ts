@@ -2,11 +2,13 @@
  * Messages and their states as transaction participants. A commit acks the messages delivered in
  * the transaction and makes those enqueued in it (`enqueue.ts`) visible.
  */
+
 import { failure } from "../../api/errors.ts";
 import type { Namespace } from "../../api/names.ts";
 import type { KeyRepository } from "../keys/key-repository.ts";
 import { rolledBack } from "../keys/leases/lease-rules.ts";
 import type { Decision, View } from "../records/decision.ts";
+import { toSeconds } from "../time/seconds.ts";
 import { keep as keepKey, write as writeKey } from "../transition.ts";
 import {
   describeMessage,
@@ -75,7 +77,7 @@ export class MessageParticipants {
     return {
       now: lease.txnId === txnId ? "leased" : "other transaction",
       owner: lease.owner,
-      leaseExpiresAtUnix: Math.floor(message.notVisibleUntilMs / 1000),
+      leaseExpiresAtUnix: toSeconds(message.notVisibleUntilMs),
       fencingToken: lease.fencingToken,
     };
   }
@@ -106,9 +108,9 @@ export class MessageParticipants {
     }
     if (state === "commit")
       return { kind: "write", writes: records.stateErasure(view, at), answer };
-    return keys.decide(view, name, (record, nowUnix) => {
+    return keys.decide(view, name, (record, nowMs) => {
       if (record.lease === undefined && record.staged === undefined) return keepKey(answer);
-      const ended = rolledBack(record, nowUnix);
+      const ended = rolledBack(record, nowMs);
       return writeKey(ended.record, answer, ended.garbage);
     });
   }

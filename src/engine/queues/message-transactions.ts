@@ -13,7 +13,7 @@ export interface ParticipantAddress {
 interface JoinRequest {
   readonly places: readonly ParticipantAddress[];
   /** The transaction stays open at least until then. */
-  readonly expiresAtUnix: number;
+  readonly expiresAtMs: number;
   /** If a delivery of the transaction expires, the transaction must roll back. */
   readonly sends?: true;
   /** Whether the call says that the transaction is a distributed one. */

@@ -7,13 +7,17 @@
 
 import type { Namespace } from "../../api/names.ts";
 import type { Lease } from "../keys/key-record.ts";
-import { exactEnd, type LeaseEnd } from "../keys/leases/lease-rules.ts";
+import type { LeaseEnd } from "../keys/leases/lease-rules.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Random } from "../ports/random.ts";
-import { type Kept, keptUnix } from "../time/kept-time.ts";
+import { type Shift, shiftInSeconds } from "../time/clock-steps.ts";
+import { ceilToSecond } from "../time/seconds.ts";
 
 /** Latest timestamp (ms) that queues work with; anything later means "never". */
 export const instantMsMax = Number.MAX_SAFE_INTEGER;
+
+/** The last whole second before `instantMsMax`: no delivery ends later, or lasts longer. */
+export const leaseEndMsMax = instantMsMax - (instantMsMax % 1000);
 
 /** A queue's name after trimming, lower-casing and checking. */
 export type QueueName = string & { readonly __brand: "queue" };
@@ -37,7 +41,7 @@ export interface Payload {
 }
 
 /** The lease of the current delivery; it expires at the message's `notVisibleUntilMs`. */
-export type MessageLease = Omit<Lease, "acquiredAtUnix">;
+export type MessageLease = Omit<Lease, "acquiredAtMs" | keyof LeaseEnd>;
 
 /**
  * Marks a message enqueued in an undecided transaction, which makes it invisible. Its delay, TTL
@@ -62,7 +66,8 @@ export interface Message {
   /** Deliveries at most; 0 = no limit. */
   readonly maxDeliveries: number;
   readonly priority: number;
-  readonly defaultVisibilitySeconds: number | undefined;
+  /** The length of a lease whose consumer names none; whole seconds. */
+  readonly defaultVisibilityMs: number | undefined;
   readonly expiresAtMs: number | undefined;
   /** The producer's dedupe key, and until when another message with it is a duplicate. */
   readonly dedupe: { readonly key: string; readonly untilMs: number } | undefined;
@@ -75,8 +80,8 @@ export interface Message {
   /** Last token handed out; 0 before the first delivery. */
   readonly fencingToken: number;
   readonly notVisibleUntilMs: number;
-  /** Length of the current or last lease; 0 before the first. */
-  readonly visibilitySeconds: number;
+  /** Length of the current or last lease, rounded up to whole seconds; 0 before the first. */
+  readonly visibilityMs: number;
   /** Any JSON value. */
   readonly lastError?: unknown;
   readonly lease?: MessageLease | undefined;
@@ -113,8 +118,8 @@ export function isLeaseOver(message: Message, nowMs: number): boolean {
 }
 
 /** The lease of a message's state ends with that of the message. */
-export function stateLeaseEnd({ notVisibleUntilMs: endMs }: Message): LeaseEnd {
-  return endMs % 1000 === 0 ? { expiresAtUnix: endMs / 1000 } : exactEnd(endMs);
+export function stateLeaseEnd({ notVisibleUntilMs: expiresAtMs }: Message): LeaseEnd {
+  return { expiresAtMs, precisionMs: expiresAtMs % 1000 === 0 ? 1000 : 1 };
 }
 
 /** True while a consumer holds the message. */
@@ -123,20 +128,19 @@ export function isLeased(message: Message, nowMs: number): boolean {
 }
 
 /** Adjusts the lease and the TTL after a clock change, so that their remaining time is kept. */
-export function keepMessageTime(message: Message, kept: Kept): Message {
-  const { lease, visibilitySeconds, expiresAtMs, enqueuedAtMs } = message;
+export function shiftMessageTimes(message: Message, shift: Shift): Message {
+  const { lease, visibilityMs, expiresAtMs, enqueuedAtMs } = message;
   const next: { -readonly [Name in keyof Message]: Message[Name] } = { ...message };
   if (expiresAtMs !== undefined) {
-    const term = kept({ writtenMs: enqueuedAtMs, endsMs: expiresAtMs });
-    next.expiresAtMs = term.endsMs;
+    const period = shift({ writtenMs: enqueuedAtMs, endsMs: expiresAtMs });
+    next.expiresAtMs = period.endsMs;
     // Shifted too, or the next read would count the clock change again.
-    next.enqueuedAtMs = term.writtenMs;
+    next.enqueuedAtMs = period.writtenMs;
   }
   if (lease !== undefined) {
-    const { expiresAtUnix } = lease;
-    const { endsUnix } = keptUnix(expiresAtUnix - visibilitySeconds, expiresAtUnix, kept);
-    next.lease = { ...lease, expiresAtUnix: endsUnix };
-    next.notVisibleUntilMs = endsUnix * 1000;
+    const endsMs = ceilToSecond(message.notVisibleUntilMs);
+    const period = shiftInSeconds({ writtenMs: endsMs - visibilityMs, endsMs }, shift);
+    next.notVisibleUntilMs = period.endsMs;
   }
   return next;
 }

@@ -19,7 +19,7 @@ export class QueueDirectory {
   readonly #ports: LiveQueuePorts;
   /** Least recently used first, so that the first idle one is the one to evict. */
   readonly #queues = new Map<string, LiveQueue>();
-  /** Lease expiry (Unix seconds) of this process's deliveries, by message id. */
+  /** When each of this process's deliveries expires, by message id. */
   readonly #held = new Map<string, number>();
   /** Consumers that wait for a message, over all queues. */
   readonly waits: Pool;
@@ -46,9 +46,9 @@ export class QueueDirectory {
   }
 
   /** How many of this process's deliveries are still leased. */
-  liveLeases(nowUnix: number): number {
-    for (const [messageId, expiresAtUnix] of this.#held) {
-      if (expiresAtUnix <= nowUnix) this.#held.delete(messageId);
+  liveLeases(nowMs: number): number {
+    for (const [messageId, expiresAtMs] of this.#held) {
+      if (expiresAtMs <= nowMs) this.#held.delete(messageId);
     }
     return this.#held.size;
   }
@@ -71,7 +71,7 @@ export class QueueDirectory {
   /** This process wrote a message; undefined: it is gone. */
   changed(at: MessageLocator, message: Message | undefined): void {
     if (message?.lease === undefined) this.#held.delete(at.messageId);
-    else this.#held.set(at.messageId, message.lease.expiresAtUnix);
+    else this.#held.set(at.messageId, message.notVisibleUntilMs);
     this.peek(at)?.changed(at.messageId, message);
   }
 

@@ -139,8 +139,8 @@ export class QueueRecords {
       (view) =>
         state === undefined
           ? []
-          : this.stateChange(view, at, (record, nowUnix) =>
-              withdrawGrant(record, state.leaseId, nowUnix),
+          : this.stateChange(view, at, (record, nowMs) =>
+              withdrawGrant(record, state.leaseId, nowMs),
             ),
     );
   }

@@ -2,6 +2,7 @@
  * Validates and normalises queue requests. Checks run in a fixed order, so that every transport
  * reports the same error first.
  */
+
 import { acceptedCorrelationId } from "../../api/correlation-id.ts";
 import { parseDecimal } from "../../api/decimals.ts";
 import { failure } from "../../api/errors.ts";
@@ -12,11 +13,13 @@ import { stateKeyOf } from "../../api/message-keys.ts";
 import { type Key, normalizeNamespace, normalizeQueue } from "../../api/names.ts";
 import type { Caller } from "../../api/operations/operation.ts";
 import type * as api from "../../api/queues.ts";
-import { checkOwner, chosenTxnId, saysShared, present } from "../keys/checked-requests.ts";
+import { checkOwner, chosenTxnId, present, saysShared } from "../keys/checked-requests.ts";
 import type { LeaseClaim } from "../keys/leases/lease-rules.ts";
+import { ceilToSecond, requestedTtl, type Ttl } from "../time/seconds.ts";
 import {
   instantMsMax,
   isMessageId,
+  leaseEndMsMax,
   type MessageLocator,
   type QueueId,
   type QueueName,
@@ -79,6 +82,13 @@ function durationMs(seconds: number): number {
   return Math.min(msOfSeconds(Math.max(0, seconds)), instantMsMax);
 }
 
+/** The requested length of a delivery's lease; undefined if there is none. @throws invalid_body */
+function visibilityOf(request: Exact, raw: number | undefined, what: string): Ttl | undefined {
+  const seconds = secondsOf(request, raw, what);
+  if (seconds <= 0) return undefined;
+  return requestedTtl(Math.min(msOfSeconds(seconds), leaseEndMsMax), request.exact);
+}
+
 export type CheckedDequeue = ReturnType<typeof checkDequeue>;
 
 /** @throws as checkQueue, missing_owner, invalid_txn, invalid_body */
@@ -100,14 +110,13 @@ export function checkDequeue(
     shared: saysShared(request),
     /** If the delivery is lost, its transaction must roll back. */
     txnBound: request.txnBound === true,
-    visibilitySeconds: secondsOf(
+    visibility: visibilityOf(
       request,
       request.visibilityTimeoutSeconds,
       "visibility_timeout_seconds",
     ),
     /** Undefined: wait forever; 0: do not wait. */
     waitMs: wait === 0 ? undefined : msOfSeconds(Math.max(0, wait)),
-    exact: request.exact === true,
     pageSize: Math.min(page <= 0 ? 1 : page, deliveryPageMax),
     withState: request.withState === true,
   };
@@ -202,9 +211,9 @@ export type CheckedExtend = ReturnType<typeof checkExtend>;
 
 export function checkExtend(request: api.ExtendRequest, defaultNamespace: string) {
   const settle = checkSettle(request, defaultNamespace, true);
-  const extendBySeconds = secondsOf(request, request.extendBySeconds, "extend_by_seconds");
+  const visibility = visibilityOf(request, request.extendBySeconds, "extend_by_seconds");
   requireKnown(settle.claim);
-  return { ...settle, extendBySeconds, exact: request.exact === true };
+  return { ...settle, visibility };
 }
 
 /**
@@ -234,7 +243,7 @@ export type CheckedEnqueue = ReturnType<typeof checkEnqueue>;
 export function checkEnqueue(request: api.EnqueueRequest, defaultNamespace: string) {
   const target = checkQueue(request, defaultNamespace);
   const ttl = secondsOf(request, request.ttlSeconds, "ttl_seconds");
-  const visibility = secondsOf(
+  const visibility = visibilityOf(
     request,
     request.visibilityTimeoutSeconds,
     "visibility_timeout_seconds",
@@ -249,7 +258,7 @@ export function checkEnqueue(request: api.EnqueueRequest, defaultNamespace: stri
     delayMs: durationMs(secondsOf(request, request.delaySeconds, "delay_seconds")),
     /** 0: lives until it is settled. */
     ttlMs: durationMs(ttl),
-    defaultVisibilitySeconds: visibility <= 0 ? undefined : Math.ceil(visibility),
+    defaultVisibilityMs: visibility && ceilToSecond(visibility.ms),
     maxAttempts: maxAttempts <= 0 ? maxAttemptsDefault : Math.min(maxAttempts, attemptsMax),
     maxDeliveries: Math.min(Math.max(0, maxDeliveries), attemptsMax),
     attributes: checkAttributes(request.attributes),

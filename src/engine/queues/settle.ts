@@ -2,6 +2,7 @@
  * Ack, nack and extend (`transitions.ts`), with their effects on the message's state and on the
  * transaction that the delivery belongs to.
  */
+
 import { failure } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import { messageKeyOf, stateKeyOf } from "../../api/message-keys.ts";
@@ -10,6 +11,7 @@ import { exists } from "../keys/key-record.ts";
 import { claimError, endingAt, type LeaseClaim } from "../keys/leases/lease-rules.ts";
 import { committed } from "../keys/leases/release.ts";
 import type { Write } from "../records/decision.ts";
+import { floorToSecond, toSeconds } from "../time/seconds.ts";
 import { keep, refuse, type Transition, write } from "../transition.ts";
 import type { RemovalDependencies } from "./deliver.ts";
 import { remove } from "./deliver.ts";
@@ -18,12 +20,18 @@ import {
   isExhausted,
   isPastTtl,
   type Message,
-  type MessageLease,
   type MessageLocator,
   stateLeaseEnd,
 } from "./message.ts";
 import { type CheckedSettle, checkAck, checkExtend, checkNack } from "./requests.ts";
-import { ack, exactVisibility, extend, nack, nackAfterRollback } from "./transitions.ts";
+import {
+  ack,
+  extend,
+  type HeldMessage,
+  nack,
+  nackAfterRollback,
+  visibilityFields,
+} from "./transitions.ts";
 
 interface SettleDependencies extends RemovalDependencies {
   readonly defaultNamespace: string;
@@ -38,11 +46,11 @@ export async function ackMessage(
   { caller }: LockdCall,
 ): Promise<api.AckResult> {
   const checked = checkAck(request, deps.defaultNamespace);
-  const { message, lease } = await deps.records.transact(checked.claim, (current, { nowMs }) =>
+  const held = await deps.records.transact(checked.claim, (current, { nowMs }) =>
     ack(current, checked, nowMs),
   );
-  if (lease.explicit) await decideTransaction(deps, { ...checked, caller }, lease, "commit");
-  return { acked: true, correlationId: message.correlationId };
+  if (held.lease.explicit) await decideTransaction(deps, { ...checked, caller }, held, "commit");
+  return { acked: true, correlationId: held.message.correlationId };
 }
 
 /** @throws as ackMessage */
@@ -61,7 +69,7 @@ export async function nackMessage(
   );
   let settled: Partial<typeof held> | undefined = held;
   if (held.lease.explicit) {
-    await decideTransaction(deps, { ...checked, caller }, held.lease, "rollback");
+    await decideTransaction(deps, { ...checked, caller }, held, "rollback");
     settled = await records.transact(claim, (current, view) =>
       nackAfterRollback(current, checked, view),
     );
@@ -90,20 +98,19 @@ export async function extendDelivery(
         ? nothing
         : records.stateChange(view, claim, extendState(claim, state, extended.message)),
   );
-  const { txnId, expiresAtUnix } = lease;
+  const expiresAtMs = message.notVisibleUntilMs;
   if (lease.explicit) {
     const places = [{ namespace: claim.namespace, key: messageKeyOf(claim) }];
     // The extension stands even if the transaction cannot be extended.
     await bestEffort(
       deps,
-      transactions().joining.enlist(txnId, { places, expiresAtUnix, renewal: true }),
+      transactions().joining.enlist(lease.txnId, { places, expiresAtMs, renewal: true }),
     );
   }
-  const endUnix = Math.floor(message.notVisibleUntilMs / 1000);
+  const endUnix = toSeconds(expiresAtMs);
   return {
     leaseExpiresAtUnix: endUnix,
-    visibilityTimeoutSeconds: message.visibilitySeconds,
-    ...exactVisibility(message, checked.extendBySeconds, checked.exact),
+    ...visibilityFields(message, checked.visibility),
     metaEtag: etag,
     stateLeaseExpiresAtUnix: state === undefined ? undefined : endUnix,
     correlationId: message.correlationId,
@@ -114,13 +121,13 @@ export async function extendDelivery(
 function decideTransaction(
   { transactions }: SettleDependencies,
   { claim, state, caller }: CheckedSettle & Pick<LockdCall, "caller">,
-  { txnId, expiresAtUnix }: MessageLease,
+  { lease: { txnId }, message: { notVisibleUntilMs: expiresAtMs } }: HeldMessage,
   outcome: "commit" | "rollback",
 ): Promise<void> {
   const { namespace } = claim;
   const places = [{ namespace, key: messageKeyOf(claim) }];
   if (state !== undefined) places.push({ namespace, key: stateKeyOf(claim) });
-  return transactions().settleDelivery(txnId, outcome, { places, expiresAtUnix, caller });
+  return transactions().settleDelivery(txnId, outcome, { places, expiresAtMs, caller });
 }
 
 /** Sets the expiry of the state's lease. Refuses as for any key, or with state_not_found. */
@@ -129,16 +136,16 @@ function extendState(
   claim: LeaseClaim,
   message: Message,
 ): Transition<undefined> {
-  return (current, nowUnix) => {
+  return (current, nowMs) => {
     if (!exists(current)) {
       const detail = `${describeMessage(at)} has no workflow state`;
       return refuse(failure("state_not_found", detail));
     }
-    const error = claimError(current, claim, nowUnix);
+    const error = claimError(current, claim, nowMs);
     if (error !== undefined) return refuse(error);
     if (current.lease === undefined) return keep(undefined);
     const lease = endingAt(current.lease, stateLeaseEnd(message));
-    return write({ ...current, lease, updatedAtUnix: nowUnix }, undefined);
+    return write({ ...current, lease, updatedAtMs: floorToSecond(nowMs) }, undefined);
   };
 }
 
@@ -147,9 +154,9 @@ function extendState(
  * missing, expired or another consumer's is left alone.
  */
 function keepState(claim: LeaseClaim): Transition<undefined> {
-  return (current, nowUnix) => {
-    if (claimError(current, claim, nowUnix) !== undefined) return keep(undefined);
-    const ended = committed(current, nowUnix);
+  return (current, nowMs) => {
+    if (claimError(current, claim, nowMs) !== undefined) return keep(undefined);
+    const ended = committed(current, nowMs);
     return write(ended.record, undefined, ended.garbage);
   };
 }

@@ -82,8 +82,8 @@ export class QueueSweeper {
     const { txnId } = message.staged ?? { txnId: "" };
     const name = nameOf(messagePrefix, at, at.messageId);
     const { joining } = this.#deps.transactions();
-    const place = { namespace: at.namespace, key: messageKeyOf(at) };
-    const membership = await joining.membership(txnId, place);
+    const address = { namespace: at.namespace, key: messageKeyOf(at) };
+    const membership = await joining.membership(txnId, address);
     if (membership.kind === "member" || membership.kind === "missed commit") {
       this.#orphans.forget(name);
       if (membership.kind === "member") return;

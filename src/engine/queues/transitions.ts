@@ -12,13 +12,19 @@
  */
 
 import { failure, type LockdApiError } from "../../api/errors.ts";
-import { msOfSeconds } from "../../api/exact-seconds.ts";
 import type { Lease } from "../keys/key-record.ts";
 import type { GrantRequest } from "../keys/leases/grant.ts";
 import type { TtlLimits } from "../keys/leases/lease-rules.ts";
-import { leaseEnd, leaseEndMs } from "../keys/leases/lease-rules.ts";
 import type { ObjectStream } from "../ports/store.ts";
 import type { View } from "../records/decision.ts";
+import {
+  cappedTtl,
+  ceilToSecond,
+  expiryOf,
+  type Ttl,
+  toSeconds,
+  ttlInSeconds,
+} from "../time/seconds.ts";
 import {
   describeMessage,
   instantMsMax,
@@ -26,6 +32,7 @@ import {
   isLeased,
   isLeaseOver,
   isPastTtl,
+  leaseEndMsMax,
   type Message,
   type MessageLease,
   type StoredMessage,
@@ -94,9 +101,8 @@ export interface DeliveryOptions extends TtlLimits {
   readonly txnBound: boolean;
   /** Whether the consumer declares its transaction distributed. */
   readonly shared?: boolean | undefined;
-  /** The requested lease length if > 0; else the message's or the server's default applies. */
-  readonly visibilitySeconds: number;
-  readonly exact?: boolean;
+  /** The requested lease length; without one, the message's or the server's default applies. */
+  readonly visibility: Ttl | undefined;
   /**
    * Set if the consumer wants the message's state: the ids for that lease, and the initial etag.
    */
@@ -121,25 +127,18 @@ export function deliver(
     if (lookups.payload === undefined) return keep({ kind: "missing", what: "payload", message });
     if (lookups.payload === "lost") return toDeadLetter(message, "payload_lost", nowMs);
   }
-  const choice = message.defaultVisibilitySeconds ?? options.defaultTtlSeconds;
-  const wanted = options.visibilitySeconds > 0 ? options.visibilitySeconds : choice;
-  const seconds = Math.min(wanted, options.maxTtlSeconds);
+  const defaultMs = message.defaultVisibilityMs ?? options.defaultTtlMs;
+  const ttl = cappedTtl(options.visibility ?? ttlInSeconds(defaultMs), options.maxTtlMs);
   const fencingToken = message.fencingToken + 1;
-  const notVisibleUntilMs = deliveryEndMs(
-    nowMs,
-    seconds,
-    options.exact && options.visibilitySeconds > 0,
-  );
-  const expiresAtUnix = Math.ceil(notVisibleUntilMs / 1000);
-  const lease: MessageLease = { ...options.lease, fencingToken, expiresAtUnix };
+  const lease: MessageLease = { ...options.lease, fencingToken };
   // Delivered under the txn id that enqueued it: the next commit is a new one, not a replay.
   const isOwnAgain = lease.explicit && message.committedBy === lease.txnId;
   const next: Message = {
     ...message,
     attempts: message.attempts + 1,
     fencingToken,
-    notVisibleUntilMs,
-    visibilitySeconds: Math.ceil(seconds),
+    notVisibleUntilMs: deliveryEndMs(nowMs, ttl),
+    visibilityMs: ceilToSecond(ttl.ms),
     lastError: undefined,
     lease,
     stateEtag: message.stateEtag ?? options.state?.etag,
@@ -191,17 +190,19 @@ function toDeadLetter(message: Message, reason: string, nowMs: number): MessageD
   return { kind: "dead letter", letter, answer: { kind: "gone" } };
 }
 
-/** Clamped to the latest timestamp that queues support. */
-function deliveryEndMs(nowMs: number, seconds: number, exact: boolean | undefined): number {
-  const endMs = leaseEndMs(leaseEnd(nowMs, seconds, exact));
-  return Math.min(endMs, Math.floor(instantMsMax / 1000) * 1000);
+function deliveryEndMs(nowMs: number, ttl: Ttl): number {
+  return Math.min(expiryOf(nowMs, ttl), leaseEndMsMax);
 }
 
-/** What the answer has in addition if the request named a lease time, and was exact. */
-export function exactVisibility(message: Message, askedSeconds: number, exact: boolean) {
-  if (!exact || askedSeconds <= 0) return {};
-  const visibilityMs = msOfSeconds(Math.min(askedSeconds, message.visibilitySeconds));
-  return { visibilityMs, leaseExpiresAtMs: message.notVisibleUntilMs };
+/**
+ * The length of a message's lease for the response to a dequeue or an extension. A request that
+ * named one to the millisecond also gets the length and the end in milliseconds.
+ */
+export function visibilityFields(message: Message, requested: Ttl | undefined) {
+  const visibilityTimeoutSeconds = toSeconds(message.visibilityMs);
+  if (requested?.precisionMs !== 1) return { visibilityTimeoutSeconds };
+  const visibilityMs = Math.min(requested.ms, message.visibilityMs);
+  return { visibilityTimeoutSeconds, visibilityMs, leaseExpiresAtMs: message.notVisibleUntilMs };
 }
 
 /**
@@ -259,15 +260,14 @@ function applyNack(
 /** Sets the lease to expire the given time from now, which may shorten it. */
 export function extend(
   current: StoredMessage | undefined,
-  { claim, metaEtag, extendBySeconds, exact }: CheckedExtend,
+  { claim, metaEtag, visibility }: CheckedExtend,
   view: View,
 ): MessageDecision<HeldMessage> {
-  const held = heldMessage(current, claim, view.nowMs, metaEtag);
-  // Not capped by `maxTtlSeconds`.
-  const seconds = extendBySeconds > 0 ? extendBySeconds : held.message.visibilitySeconds;
-  const notVisibleUntilMs = deliveryEndMs(view.nowMs, seconds, exact && extendBySeconds > 0);
-  const lease = { ...held.lease, expiresAtUnix: Math.ceil(notVisibleUntilMs / 1000) };
-  const next = { ...held.message, lease, visibilitySeconds: Math.ceil(seconds), notVisibleUntilMs };
+  const { message, lease } = heldMessage(current, claim, view.nowMs, metaEtag);
+  // Not capped by `maxTtlMs`.
+  const ttl = visibility ?? ttlInSeconds(message.visibilityMs);
+  const notVisibleUntilMs = deliveryEndMs(view.nowMs, ttl);
+  const next = { ...message, visibilityMs: ceilToSecond(ttl.ms), notVisibleUntilMs };
   return { kind: "put", next, answer: { message: next, lease, etag: view.writeId } };
 }
 

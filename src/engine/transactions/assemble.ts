@@ -1,7 +1,9 @@
 /** Constructs the layers of the transaction code, from the bottom up: apply, decide, route. */
+
 import type { Island } from "../consensus/island.ts";
 import { VoteRecords } from "../consensus/vote-records.ts";
 import type { KeyRepository } from "../keys/key-repository.ts";
+import type { TtlLimits } from "../keys/leases/lease-rules.ts";
 import type { EnginePorts, Publish } from "../ports/engine-ports.ts";
 import type { Meter } from "../ports/metrics.ts";
 import type { IslandOptions } from "../ports/peers.ts";
@@ -13,10 +15,9 @@ import { DecisionRecorder } from "./decide/decision-recorder.ts";
 import { LocalDecider } from "./decide/local-decider.ts";
 import { PaxosDecider } from "./decide/paxos-decider.ts";
 import {
-  type LeaseTtls,
   type MessageApplier,
+  type TxnOptions,
   type TxnServices,
-  type TxnSettings,
   txnSettings,
 } from "./dependencies.ts";
 import { Joining } from "./joining.ts";
@@ -29,14 +30,14 @@ import { TxnMeter } from "./txn-meter.ts";
 import type { Outcome } from "./txn-record.ts";
 import { type LeasedTxns, TxnScope } from "./txn-scope.ts";
 
-interface TxnOptions extends EnginePorts, LeaseTtls {
-  readonly transactions?: Partial<TxnSettings> | undefined;
+interface PortsAndOptions extends EnginePorts, TtlLimits {
+  readonly transactions?: TxnOptions | undefined;
   readonly island?: IslandOptions | undefined;
 }
 
 /** What the engine provides to its transactions. */
 export interface TxnDependencies {
-  readonly options: TxnOptions;
+  readonly options: PortsAndOptions;
   readonly keys: KeyRepository;
   readonly queues: () => { readonly participants: MessageApplier };
   /** Loads the leases that were granted before startup into `LeasedTxns`. @throws store errors */
@@ -90,11 +91,11 @@ export function assembleLayers(
 }
 
 function servicesOf({ options, keys, queues }: TxnDependencies, meter: Meter): TxnServices {
-  const { store, clock, telemetry, defaultTtlSeconds, maxTtlSeconds } = options;
+  const { store, clock, telemetry, defaultTtlMs, maxTtlMs } = options;
   return {
     store,
     clock,
-    settings: { ...txnSettings(options.transactions), defaultTtlSeconds, maxTtlSeconds },
+    settings: { ...txnSettings(options.transactions), defaultTtlMs, maxTtlMs },
     keys,
     messages: () => queues().participants,
     log: new TxnLog(store, keys),

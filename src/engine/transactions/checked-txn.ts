@@ -55,12 +55,12 @@ export function checkApply(state: Outcome, request: ApplyRequest): CheckedReques
 
 function checkCommonFields(request: DecideRequest) {
   const tcTerm = checkWholeNumber(request.tcTerm, "the term");
-  const expiresAtUnix = checkWholeNumber(request.expiresAtUnix, "the expiry");
+  const expiresAtMs = checkWholeNumber(request.expiresAtUnix, "the expiry") * 1000;
   const { participants: named = [] } = request;
   if (named.length > txnParticipantsMax) throw tooManyParticipants(checkTxnId(request.txnId));
   const participants = named.map(checkParticipant);
   const declaresDistributed = saysShared(request);
-  return { participants, expiresAtUnix, tcTerm, declaresDistributed, trigger: "client" } as const;
+  return { participants, expiresAtMs, tcTerm, declaresDistributed, trigger: "client" } as const;
 }
 
 /** A non-negative whole number; 0 when absent. */

@@ -2,8 +2,10 @@
  * The settings and the basic services of the transaction code. Nothing here routes, decides or
  * applies. Each class picks the fields that it uses.
  */
+
 import type { VoteRecords } from "../consensus/vote-records.ts";
 import type { KeyRepository } from "../keys/key-repository.ts";
+import type { TtlLimits } from "../keys/leases/lease-rules.ts";
 import { txnReplayIntervalMs } from "../limits.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Store } from "../ports/store.ts";
@@ -15,26 +17,27 @@ import type { DecidedOutcome, DecisionTimes, Participant } from "./txn-record.ts
 /** Seconds for which a finished transaction's outcome is remembered (`tc-decision-retention`). */
 const decisionRetentionSecondsDefault = 24 * 3600;
 
-export interface TxnSettings {
+/** The transaction settings of `EngineOptions`. */
+export interface TxnOptions {
   /** Identifies this island among others; empty while unknown. */
+  readonly backendHash?: string;
+  /** Whole seconds, as in the flag. */
+  readonly retentionSeconds?: number;
+  readonly replayIntervalMs?: number;
+}
+
+export interface TxnSettings {
   readonly backendHash: string;
-  readonly retentionSeconds: number;
+  readonly retentionMs: number;
   readonly replayIntervalMs: number;
 }
 
-export function txnSettings(overrides: Partial<TxnSettings> = {}): TxnSettings {
+export function txnSettings(options: TxnOptions = {}): TxnSettings {
   return {
-    backendHash: "",
-    retentionSeconds: decisionRetentionSecondsDefault,
-    replayIntervalMs: txnReplayIntervalMs,
-    ...overrides,
+    backendHash: options.backendHash ?? "",
+    retentionMs: (options.retentionSeconds ?? decisionRetentionSecondsDefault) * 1000,
+    replayIntervalMs: options.replayIntervalMs ?? txnReplayIntervalMs,
   };
-}
-
-/** The engine's TTLs of leases, which also bound how long a transaction stays open. */
-export interface LeaseTtls {
-  readonly defaultTtlSeconds: number;
-  readonly maxTtlSeconds: number;
 }
 
 /** A participant's current status, as `explain` shows it. */
@@ -60,7 +63,8 @@ export interface MessageApplier {
 export interface TxnServices {
   readonly store: Store;
   readonly clock: Clock;
-  readonly settings: TxnSettings & LeaseTtls;
+  /** The TTLs of leases also bound how long a transaction stays open. */
+  readonly settings: TxnSettings & TtlLimits;
   readonly keys: KeyRepository;
   readonly messages: () => MessageApplier;
   readonly log: TxnLog;
@@ -69,7 +73,6 @@ export interface TxnServices {
 }
 
 export function timesOf(services: Pick<TxnServices, "clock" | "settings">): DecisionTimes {
-  const { retentionSeconds, defaultTtlSeconds } = services.settings;
-  const nowMs = services.clock.wallMs();
-  return { nowUnix: Math.floor(nowMs / 1000), nowMs, retentionSeconds, defaultTtlSeconds };
+  const { retentionMs, defaultTtlMs } = services.settings;
+  return { nowMs: services.clock.wallMs(), retentionMs, defaultTtlMs };
 }

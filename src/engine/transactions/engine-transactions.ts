@@ -2,6 +2,7 @@
  * The transactions of one engine: the calls of the API, and the hooks for keys and queues. This
  * file validates requests and connects the layers; `route/router.ts` is where a commit begins.
  */
+
 import { failure, LockdApiError } from "../../api/errors.ts";
 import type { Islands } from "../../api/islands.ts";
 import type { LockdCall } from "../../api/lockd.ts";
@@ -21,6 +22,7 @@ import type { LeaseClaim } from "../keys/leases/lease-rules.ts";
 import type { Meter } from "../ports/metrics.ts";
 import type { LogFields } from "../ports/telemetry.ts";
 import type { View, Write } from "../records/decision.ts";
+import { ceilToSecond, floorToSecond, toSeconds } from "../time/seconds.ts";
 import { type ChangeExtras, keep, write } from "../transition.ts";
 import { stateOrThrow } from "./apply/outcome-applier.ts";
 import { assembleLayers, type TxnDependencies, type TxnLayers } from "./assemble.ts";
@@ -101,9 +103,10 @@ export class EngineTransactions implements api.Transactions {
     if (forwarded !== undefined) {
       const caller = onBehalfOf && call?.caller?.actingFor?.(onBehalfOf);
       const status = await distributed.decideForwarded({ ...checked, caller }, clusterId);
-      const { expiresAtUnix } = status;
+      const { expiresAtMs } = status;
       const state = stateOrThrow(status);
-      return expiresAtUnix === undefined ? { txnId, state } : { txnId, state, expiresAtUnix };
+      if (expiresAtMs === undefined) return { txnId, state };
+      return { txnId, state, expiresAtUnix: toSeconds(expiresAtMs) };
     }
     if (clusterId !== undefined) distributed.checkCluster(clusterId);
     try {
@@ -180,8 +183,8 @@ export class EngineTransactions implements api.Transactions {
    * the lease. @throws txn_pending, namespace_forbidden, errors from applying
    */
   release(claim: LeaseClaim, outcome: Outcome, lease: Lease, caller?: Caller): Promise<Outcome> {
-    const { expiresAtUnix, shared } = lease;
-    const deciding = { places: [claim], expiresAtUnix, shared: shared === true, caller };
+    const { expiresAtMs, shared } = lease;
+    const deciding = { places: [claim], expiresAtMs, shared: shared === true, caller };
     return this.#decideForLease(claim.txnId ?? "", outcome, deciding);
   }
 
@@ -210,8 +213,8 @@ export class EngineTransactions implements api.Transactions {
     const staged = await stage(commitWrites);
     if (staged.released) return staged;
     if (!isCommitted) {
-      const expiresAtUnix = (await keys.read(name))?.lease?.expiresAtUnix ?? 0;
-      const deciding = { places: [claim], expiresAtUnix, caller };
+      const expiresAtMs = (await keys.read(name))?.lease?.expiresAtMs ?? 0;
+      const deciding = { places: [claim], expiresAtMs, caller };
       await this.settleDelivery(claim.txnId ?? "", "commit", deciding);
     }
     return { ...staged, released: true };
@@ -294,15 +297,15 @@ export class EngineTransactions implements api.Transactions {
     try {
       // The first lease may have become known only after the acquire was checked.
       if (caller !== undefined) await this.#checkLeaseRights(txnId, caller);
-      await keys.transact(first, (record, nowUnix) => {
+      await keys.transact(first, (record, nowMs) => {
         if (record.lease?.txnId !== txnId || record.lease.explicit) return keep(undefined);
         const lease = { ...record.lease, explicit: true, ...(shared && { shared }) };
-        return write({ ...record, lease, updatedAtUnix: nowUnix }, undefined);
+        return write({ ...record, lease, updatedAtMs: floorToSecond(nowMs) }, undefined);
       });
       const { lease, staged } = (await keys.read(first)) ?? {};
       if (lease === undefined || staged === undefined) return;
-      const { expiresAtUnix } = lease;
-      const options = { places: [addressOf(first)], expiresAtUnix, shared: shared === true };
+      const { expiresAtMs } = lease;
+      const options = { places: [addressOf(first)], expiresAtMs, shared: shared === true };
       await this.joining.enlist(lease.txnId, options);
     } catch (error) {
       meter.log("warn", "txn.join.failed", { txn_id: txnId, error: String(error) });
@@ -312,11 +315,17 @@ export class EngineTransactions implements api.Transactions {
   async #decideForLease(
     txnId: string,
     outcome: Outcome,
-    { places, expiresAtUnix, shared, caller }: DecidingLease,
+    { places, expiresAtMs, shared, caller }: DecidingLease,
   ): Promise<Outcome> {
     const { settings, router } = this.#layers;
     const participants = places.map((address) => localParticipant(settings, address));
-    const request = { txnId, state: outcome, participants, expiresAtUnix, caller };
+    const request = {
+      txnId,
+      state: outcome,
+      participants,
+      expiresAtMs: ceilToSecond(expiresAtMs),
+      caller,
+    };
     const status = await router.decideForLease({ ...request, trigger: "client" }, shared);
     const state = stateOrThrow(status);
     if (state === "pending") throw pending(txnId);

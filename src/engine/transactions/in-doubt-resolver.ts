@@ -97,7 +97,7 @@ export class InDoubtResolver implements IslandTransactions {
     // Prefer the cache: this runs every few seconds, for as long as anything is in doubt.
     const cached = log.inMemory()?.filter(({ shared }) => shared === true);
     const records = cached ?? (await this.#readDistributed());
-    const inDoubt = records.filter((record) => isInDoubt(record, keys.nowUnix()));
+    const inDoubt = records.filter((record) => isInDoubt(record, keys.nowMs()));
     const overdue = unlearned.overdue();
     this.#inDoubtCount = new Set([...inDoubt.map(({ txnId }) => txnId), ...overdue.keys()]).size;
     // A former leader may have decided without notifying this island, which need not have voted.
@@ -131,7 +131,7 @@ export class InDoubtResolver implements IslandTransactions {
 
   #jobForRecord(record: TxnRecord, isNewTerm: boolean): Job | undefined {
     const { clock, settings, keys, recovery, paxos, enlister } = this.#deps;
-    const { txnId, participants, decidedAtMs, expiresAtUnix } = record;
+    const { txnId, participants, decidedAtMs, expiresAtMs } = record;
     const finish = async () => stateOrThrow(await recovery.finish(record, "replay"));
     if (isDecided(record)) {
       // A fresh outcome is still being applied by the call that decided it.
@@ -140,7 +140,7 @@ export class InDoubtResolver implements IslandTransactions {
       const waitsFor = [...new Set(remote.map(({ backendHash }) => backendHash))].join();
       return { txnId, waitsFor, run: finish };
     }
-    if (expiresAtUnix <= keys.nowUnix()) return { txnId, waitsFor: "leader", run: finish };
+    if (expiresAtMs <= keys.nowMs()) return { txnId, waitsFor: "leader", run: finish };
     if (!isNewTerm) return undefined;
     const run = async (): Promise<void> => {
       const state = await paxos.inquire(txnId);

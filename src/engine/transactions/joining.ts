@@ -2,11 +2,13 @@
  * How keys and messages join a transaction. A staged change and its entry in the transaction's
  * record are written in one write batch, so a concurrent decision cannot miss a participant.
  */
+
 import type { Caller } from "../../api/operations/operation.ts";
 import { type KeyRecord, recordName } from "../keys/key-record.ts";
 import type { LeaseClaim } from "../keys/leases/lease-rules.ts";
 import { put, type View, type Write } from "../records/decision.ts";
 import { unlessDamaged } from "../store-failure.ts";
+import { ceilToSecond } from "../time/seconds.ts";
 import type { ChangeExtras, ViewTransition } from "../transition.ts";
 import { decideTxn } from "./decide/decide-txn.ts";
 import type { PaxosDecider } from "./decide/paxos-decider.ts";
@@ -36,7 +38,7 @@ interface StagingExtras extends Pick<ChangeExtras, "object" | "sequel"> {
 export interface JoinOptions {
   readonly places: readonly ParticipantAddress[];
   /** The transaction stays open at least until then. */
-  readonly expiresAtUnix: number;
+  readonly expiresAtMs: number;
   /** Sets `TxnRecord.sends`: the participant is a staged message or a bound delivery. */
   readonly sends?: true;
   /** Whether the transaction may span islands, if the call or its lease says so. */
@@ -83,7 +85,7 @@ export class Joining {
     const { keys, log } = this.#deps;
     const also = (view: View, { lease, staged }: KeyRecord): readonly Write[] => {
       if (lease?.explicit !== true) return [];
-      const { txnId, expiresAtUnix } = lease;
+      const { txnId, expiresAtMs } = lease;
       const record = renewal === true ? view.look(log.ref(txnId)) : undefined;
       const isOpen = record !== undefined && !isDecided(record);
       if (renewal === true ? !isOpen : staged === undefined) return [];
@@ -94,7 +96,7 @@ export class Joining {
         : { namespace, key, staged: true };
       const places = staged === undefined ? [] : [address];
       const shared = renewal === true ? undefined : lease.shared === true;
-      return this.joined(view, txnId, { places, expiresAtUnix, shared, renewal, caller });
+      return this.joined(view, txnId, { places, expiresAtMs, shared, renewal, caller });
     };
     const name = recordName(claim.namespace, claim.key);
     return this.announcing(() => keys.transact(name, decide, { object, also, sequel }));
@@ -168,23 +170,23 @@ export class Joining {
     declared: boolean | undefined,
   ): { readonly openness: "open" | "overdue" | "over"; readonly shared: boolean } {
     const { log, scope, leased, votes } = this.#deps;
-    const nowUnix = Math.floor(view.nowMs / 1000);
+    const { nowMs } = view;
     const read = unlessDamaged(() => log.look(view, txnId));
     const known = "value" in read ? read.value : { record: undefined, marker: undefined };
     const { record, marker } = known;
     const isDistributed = (): boolean => scope.isDistributed(view, txnId, known, declared);
     if (record !== undefined && !isDecided(record)) {
       return {
-        openness: record.expiresAtUnix <= nowUnix ? "overdue" : "open",
+        openness: record.expiresAtMs <= nowMs ? "overdue" : "open",
         shared: isDistributed(),
       };
     }
     const hasEnded =
       "damage" in read ||
       record !== undefined ||
-      (marker !== undefined && marker.expiresAtUnix > nowUnix) ||
+      (marker !== undefined && marker.expiresAtMs > nowMs) ||
       (isDistributed() && scope.closedError(view, txnId) !== undefined);
-    if (!hasEnded || leased.expiresAtUnix(txnId) > nowUnix) {
+    if (!hasEnded || leased.expiresAtMs(txnId) > nowMs) {
       return { openness: "open", shared: isDistributed() };
     }
     // The new id is of the kind that the call names, or else of the old one's.
@@ -207,7 +209,7 @@ export class Joining {
     if (marker.state === "rollback") return { kind: "rolled back" };
     const isMissed = marker.participants.some((one) => !one.applied && isOwn(one));
     if (!isMissed) return { kind: "stranger" };
-    return { kind: "missed commit", decidedAtMs: marker.decidedAtUnix * 1000 };
+    return { kind: "missed commit", decidedAtMs: marker.decidedAtMs };
   }
 
   /**
@@ -229,7 +231,7 @@ export class Joining {
   joined(view: View, txnId: string, { places, ...options }: JoinOptions): readonly Write[] {
     const { log, meter, leased, scope, enlister } = this.#deps;
     const participants = places.map((address) => localParticipant(this.#deps.settings, address));
-    const expiresAtUnix = Math.max(options.expiresAtUnix, leased.expiresAtUnix(txnId));
+    const expiresAtMs = Math.max(ceilToSecond(options.expiresAtMs), leased.expiresAtMs(txnId));
     const known = log.look(view, txnId);
     const shared = scope.isDistributed(view, txnId, known, options.shared);
     const request = {
@@ -237,7 +239,7 @@ export class Joining {
       txnId,
       state: "pending",
       participants,
-      expiresAtUnix,
+      expiresAtMs,
       shared,
     } as const;
     const decision = decideTxn(known, request, timesOf(this.#deps));

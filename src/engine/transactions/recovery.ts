@@ -141,7 +141,7 @@ export class Recovery {
     return meter.time("replay", { txn_id: txnId }, label, async () => {
       const record = await log.find(txnId);
       if (record === undefined) return (await log.requireMarker(txnId)).state;
-      if (dueOutcome(record, keys.nowUnix()) === undefined) return record.state;
+      if (dueOutcome(record, keys.nowMs()) === undefined) return record.state;
       const startedMs = clock.monotonicMs();
       const { state, error } = await this.finish(record, "manual");
       const fields = { txn_id: txnId, state, duration_ms: clock.monotonicMs() - startedMs };
@@ -302,7 +302,7 @@ export class Recovery {
   /** True if it is due and needs no other island; `InDoubtResolver` takes care of the rest. */
   #isRecoverable(record: TxnRecord): boolean {
     const { keys, settings, hasResolver } = this.#deps;
-    if (dueOutcome(record, keys.nowUnix()) === undefined) return false;
+    if (dueOutcome(record, keys.nowMs()) === undefined) return false;
     if (record.shared !== true) return true;
     if (!isDecided(record)) return !hasResolver;
     const open = record.participants.filter(({ applied }) => !applied);
@@ -324,7 +324,7 @@ export class Recovery {
     const { meter, keys, finisher } = this.#deps;
     if (!isDecided(record)) meter.count("txn.sweep.pending_expired", [mode]);
     const status = await finish();
-    const isOverdue = isDecided(record) && record.expiresAtUnix <= keys.nowUnix();
+    const isOverdue = isDecided(record) && record.expiresAtMs <= keys.nowMs();
     if (status.error === undefined || !isOverdue) return status;
     await finisher.abandon(record, mode);
     // A manual replay reports the unreachable participants; automatic recovery is done with them.

@@ -1,7 +1,9 @@
 /** Encoding of transaction records and decision markers: compact JSON in the common envelope. */
+
 import { openedJson, sealedJson } from "../records/frame.ts";
 import type { Codec } from "../records/record-kind.ts";
-import { keptUnix } from "../time/kept-time.ts";
+import { shiftInSeconds } from "../time/clock-steps.ts";
+import { toSeconds } from "../time/seconds.ts";
 import type { DecisionMarker, Participant, TxnRecord } from "./txn-record.ts";
 
 const txnFrame = { letter: "T", noun: "transaction" };
@@ -29,16 +31,20 @@ interface Fields<State, Numbers> {
   x?: 1;
 }
 
-/** expires, term, created, updated; decided at (ms) once it is */
+/** expires, term, created, updated (Unix seconds); decided at (ms) once it is */
 type TxnNumbers = [number, number, number, number, number?];
 
-/** expires, term, created, decided */
+/** expires, term, created, decided (Unix seconds) */
 type MarkerNumbers = [number, number, number, number];
 
 export const txnCodec: Codec<TxnRecord> = {
   encode({ txnId, state, participants, decidedAtMs, sends, ...record }, writeId) {
-    const { expiresAtUnix, tcTerm, createdAtUnix, updatedAtUnix } = record;
-    const numbers: TxnNumbers = [expiresAtUnix, tcTerm, createdAtUnix, updatedAtUnix];
+    const numbers: TxnNumbers = [
+      toSeconds(record.expiresAtMs),
+      record.tcTerm,
+      toSeconds(record.createdAtMs),
+      toSeconds(record.updatedAtMs),
+    ];
     if (decidedAtMs !== 0) numbers.push(decidedAtMs);
     const fields: Fields<TxnRecord["state"], TxnNumbers> = {
       w: writeId,
@@ -61,10 +67,10 @@ export const txnCodec: Codec<TxnRecord> = {
       txnId,
       state,
       participants: p.map(participantOf),
-      expiresAtUnix,
+      expiresAtMs: expiresAtUnix * 1000,
       tcTerm,
-      createdAtUnix,
-      updatedAtUnix,
+      createdAtMs: createdAtUnix * 1000,
+      updatedAtMs: updatedAtUnix * 1000,
       // Older records have no decision time: use the last update, which has whole seconds.
       decidedAtMs: state === "pending" || decidedAtMs > 0 ? decidedAtMs : updatedAtUnix * 1000,
       ...(q === 1 ? { sends: true } : {}),
@@ -73,21 +79,22 @@ export const txnCodec: Codec<TxnRecord> = {
     return { value, writeId: fields.w };
   },
 
-  keepTime(record, kept) {
-    const { writtenUnix, endsUnix } = keptUnix(record.updatedAtUnix, record.expiresAtUnix, kept);
-    return { ...record, updatedAtUnix: writtenUnix, expiresAtUnix: endsUnix };
+  shiftTimes(record, shift) {
+    const period = { writtenMs: record.updatedAtMs, endsMs: record.expiresAtMs };
+    const { writtenMs, endsMs } = shiftInSeconds(period, shift);
+    return { ...record, updatedAtMs: writtenMs, expiresAtMs: endsMs };
   },
 };
 
 export const markerCodec: Codec<DecisionMarker> = {
   encode({ txnId, state, participants, ...marker }, writeId) {
-    const { expiresAtUnix, tcTerm, createdAtUnix, decidedAtUnix } = marker;
+    const { expiresAtMs, tcTerm, createdAtMs, decidedAtMs } = marker;
     const fields: Fields<DecisionMarker["state"], MarkerNumbers> = {
       w: writeId,
       i: txnId,
       s: state,
       p: participants.map(fieldsOf),
-      n: [expiresAtUnix, tcTerm, createdAtUnix, decidedAtUnix],
+      n: [toSeconds(expiresAtMs), tcTerm, toSeconds(createdAtMs), toSeconds(decidedAtMs)],
       ...(marker.shared === true ? { x: 1 } : {}),
     };
     return sealedJson(markerFrame, fields);
@@ -99,7 +106,12 @@ export const markerCodec: Codec<DecisionMarker> = {
       MarkerNumbers
     >;
     const [expiresAtUnix, tcTerm, createdAtUnix, decidedAtUnix] = n;
-    const numbers = { expiresAtUnix, tcTerm, createdAtUnix, decidedAtUnix };
+    const numbers = {
+      expiresAtMs: expiresAtUnix * 1000,
+      tcTerm,
+      createdAtMs: createdAtUnix * 1000,
+      decidedAtMs: decidedAtUnix * 1000,
+    };
     const shared = x === 1 ? { shared: true as const } : {};
     return {
       value: { txnId: i, state: s, participants: p.map(participantOf), ...numbers, ...shared },
@@ -107,10 +119,10 @@ export const markerCodec: Codec<DecisionMarker> = {
     };
   },
 
-  keepTime: (marker, kept) => ({
-    ...marker,
-    expiresAtUnix: keptUnix(marker.decidedAtUnix, marker.expiresAtUnix, kept).endsUnix,
-  }),
+  shiftTimes(marker, shift) {
+    const period = { writtenMs: marker.decidedAtMs, endsMs: marker.expiresAtMs };
+    return { ...marker, expiresAtMs: shiftInSeconds(period, shift).endsMs };
+  },
 };
 
 export const encodeTxn = txnCodec.encode;

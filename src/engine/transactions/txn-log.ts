@@ -88,7 +88,7 @@ export class TxnLog {
   /** Undefined once the marker has expired. @throws store errors */
   async findMarker(txnId: string): Promise<DecisionMarker | undefined> {
     const marker = await this.#keys.records.known(this.markerRef(txnId));
-    return marker && marker.expiresAtUnix > this.#keys.nowUnix() ? marker : undefined;
+    return marker && marker.expiresAtMs > this.#keys.nowMs() ? marker : undefined;
   }
 
   /** The outcome as this store has recorded it, in the record or the marker. */

@@ -4,8 +4,10 @@
  * The record is authoritative: once its decision is durable, every participant follows it. When all
  * have applied it, the record is replaced by a marker that remembers the outcome.
  */
+
 import { failure, type LockdApiError } from "../../api/errors.ts";
 import { byBytes } from "../../platform/bytes/byte-order.ts";
+import { floorToSecond } from "../time/seconds.ts";
 
 export type Outcome = "commit" | "rollback";
 
@@ -26,19 +28,20 @@ export interface Participant {
 /** Names a participant on this island: a key, or the key that stands for a message. */
 export type ParticipantAddress = Pick<Participant, "namespace" | "key" | "staged">;
 
+/** All times but `decidedAtMs` are on whole seconds, as they are stored. */
 export interface TxnRecord {
   readonly txnId: string;
   readonly state: TxnState;
   /** Sorted by hash, namespace and key; unique. */
   readonly participants: readonly Participant[];
   /** Pending: when it is rolled back. Decided: when attempts to apply it are abandoned. */
-  readonly expiresAtUnix: number;
+  readonly expiresAtMs: number;
   /** Highest term of any coordinator that wrote it; 0 if none did, as on a single island. */
   readonly tcTerm: number;
-  readonly createdAtUnix: number;
-  readonly updatedAtUnix: number;
+  readonly createdAtMs: number;
+  readonly updatedAtMs: number;
   /**
-   * Milliseconds; 0 while pending. Recorded with the decision and never changed, so that a message
+   * 0 while pending. Recorded with the decision and never changed, so that a message
    * is due at the same instant whenever, and however often, the decision is applied to it.
    */
   readonly decidedAtMs: number;
@@ -59,15 +62,15 @@ export interface DecidedRecord extends TxnRecord {
 /** What a participant needs to know in order to apply an outcome. */
 export type DecidedOutcome = Pick<DecidedRecord, "txnId" | "state" | "decidedAtMs" | "sends">;
 
-/** A decision all participants have applied, remembered for late callers. */
+/** A decision all participants have applied, remembered for late callers; in whole seconds. */
 export interface DecisionMarker {
   readonly txnId: string;
   readonly state: Outcome;
   readonly tcTerm: number;
-  readonly createdAtUnix: number;
-  readonly decidedAtUnix: number;
-  /** Seconds. From then on it counts as absent. */
-  readonly expiresAtUnix: number;
+  readonly createdAtMs: number;
+  readonly decidedAtMs: number;
+  /** From then on it counts as absent. */
+  readonly expiresAtMs: number;
   /** The first `markerParticipantsMax` participants, for `explain`. */
   readonly participants: readonly Participant[];
   readonly shared?: true;
@@ -81,10 +84,9 @@ export interface StoredTxn {
 
 /** The current time and the configured durations. */
 export interface DecisionTimes {
-  readonly nowUnix: number;
   readonly nowMs: number;
-  readonly retentionSeconds: number;
-  readonly defaultTtlSeconds: number;
+  readonly retentionMs: number;
+  readonly defaultTtlMs: number;
 }
 
 export function conflict(txnId: string, state: string): LockdApiError {
@@ -170,7 +172,7 @@ function byOrder(one: Participant, other: Participant): number {
 /** Participants that a marker lists. */
 const markerParticipantsMax = 64;
 
-type MarkerTimes = Pick<DecisionTimes, "nowUnix" | "retentionSeconds">;
+type MarkerTimes = Pick<DecisionTimes, "nowMs" | "retentionMs">;
 
 /** The marker of a decision that all participants have applied. */
 export function markerOf(record: DecidedRecord, times: MarkerTimes): DecisionMarker {
@@ -186,14 +188,14 @@ export function abandonedMarkerOf(record: DecidedRecord, times: MarkerTimes): De
 }
 
 function toMarker(record: DecidedRecord, times: MarkerTimes): DecisionMarker {
-  const { txnId, state, tcTerm, createdAtUnix, decidedAtMs, participants } = record;
+  const { txnId, state, tcTerm, createdAtMs, decidedAtMs, participants } = record;
   return {
     txnId,
     state,
     tcTerm,
-    createdAtUnix,
-    decidedAtUnix: Math.floor(decidedAtMs / 1000),
-    expiresAtUnix: Math.max(record.expiresAtUnix, times.nowUnix + times.retentionSeconds),
+    createdAtMs,
+    decidedAtMs: floorToSecond(decidedAtMs),
+    expiresAtMs: Math.max(record.expiresAtMs, floorToSecond(times.nowMs) + times.retentionMs),
     participants: participants.slice(0, markerParticipantsMax),
     ...(record.shared === true ? { shared: true } : {}),
   };

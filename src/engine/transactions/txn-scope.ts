@@ -1,4 +1,5 @@
 /** Whether a transaction is local or distributed, and whether a distributed one may be joined. */
+
 import { failure } from "../../api/errors.ts";
 import { BusyMap } from "../../platform/bytes/busy-map.ts";
 import type { Island } from "../consensus/island.ts";
@@ -6,6 +7,7 @@ import { isMintedBy, isOlder, mayBeMinted } from "../consensus/txn-ids.ts";
 import { isAlone, nameOf } from "../consensus/voters.ts";
 import { type KeyRecord, type Lease, namespaceOfRecord } from "../keys/key-record.ts";
 import type { View } from "../records/decision.ts";
+import { ceilToSecond } from "../time/seconds.ts";
 import type { TxnServices } from "./dependencies.ts";
 import { conflict, type StoredTxn } from "./txn-record.ts";
 import type { RequiredRight } from "./txn-rights.ts";
@@ -31,8 +33,7 @@ export class TxnScope {
   isDistributed(view: View, txnId: string, txn: StoredTxn, declared?: boolean): boolean {
     const { votes, leased } = this.#deps;
     const { record, marker } = txn;
-    const stored =
-      record ?? (marker && marker.expiresAtUnix * 1000 > view.nowMs ? marker : undefined);
+    const stored = record ?? (marker && marker.expiresAtMs > view.nowMs ? marker : undefined);
     const known = stored === undefined ? leased.isDistributed(txnId) : stored.shared === true;
     if (known !== undefined && (declared === undefined || declared === known)) return known;
     if (known === undefined && declared === false) return false;
@@ -128,10 +129,10 @@ export class LeasedTxns {
    * When the transaction's last lease expires; 0 if none is known. A transaction stays open that
    * long even if none of its leased keys is a participant yet.
    */
-  expiresAtUnix(txnId: string): number {
+  expiresAtMs(txnId: string): number {
     let last = 0;
-    for (const { lease } of this.#keys.get(txnId) ?? []) last = Math.max(last, lease.expiresAtUnix);
-    return last;
+    for (const { lease } of this.#keys.get(txnId) ?? []) last = Math.max(last, lease.expiresAtMs);
+    return ceilToSecond(last);
   }
 
   /**

@@ -190,7 +190,7 @@ describe("transactions", () => {
     const stored = store.objects.get(txnName(txnId));
     if (stored === undefined) throw new Error("no record");
     const record = decodeTxn(txnName(txnId), stored.bytes);
-    const decidedAtMs = record.createdAtUnix * 1_000;
+    const decidedAtMs = record.createdAtMs;
     const bytes = encodeTxn({ ...record, state: "commit", decidedAtMs }, "w");
     store.objects.set(txnName(txnId), { ...stored, bytes });
     const { engine: again } = await restored(await backupOf(engine), hourMs);

@@ -5,7 +5,11 @@ import type { ChangeEvent, ChangesRequest } from "../../../src/api/observation.t
 import { absentRecord, type KeyRecord, recordName } from "../../../src/engine/keys/key-record.ts";
 import { encodeRecord } from "../../../src/engine/keys/record-codec.ts";
 import { checkChanges } from "../../../src/engine/observe/change-filter.ts";
-import { subjectOf, recordChanges, snapshotOf } from "../../../src/engine/observe/record-changes.ts";
+import {
+  recordChanges,
+  snapshotOf,
+  subjectOf,
+} from "../../../src/engine/observe/record-changes.ts";
 import { ChangeRing, RingStream } from "../../../src/engine/observe/ring-stream.ts";
 import { SystemClock } from "../../../src/platform/clock.ts";
 import { MemoryStore } from "../../../src/storage/memory/memory-store.ts";
@@ -50,7 +54,7 @@ class World {
       size: 2,
       place: { kind: "inline" as const, bytes: Buffer.from("{}") },
     };
-    const after: KeyRecord = { ...before, version, state, updatedAtUnix: 1 };
+    const after: KeyRecord = { ...before, version, state, updatedAtMs: 1_000 };
     const bytes = encodeRecord(after, "0000000000000000000g");
     const { ring } = this;
     await this.store.apply([{ kind: "put", name, bytes, when: { kind: "any" } }]);

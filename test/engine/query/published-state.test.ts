@@ -38,7 +38,7 @@ const records: fc.Arbitrary<KeyRecord> = fc
   .map(({ version, state, queryHidden, stagedState, isStaged, isLeased }) => ({
     version,
     fencingToken: 3,
-    updatedAtUnix: 9,
+    updatedAtMs: 9_000,
     state,
     queryHidden,
     attachments: [],
@@ -49,8 +49,9 @@ const records: fc.Arbitrary<KeyRecord> = fc
           txnId: id,
           explicit: false,
           fencingToken: 3,
-          acquiredAtUnix: 1,
-          expiresAtUnix: 2,
+          acquiredAtMs: 1_000,
+          expiresAtMs: 2_000,
+          precisionMs: 1000 as const,
         }
       : undefined,
     staged: isStaged
@@ -92,7 +93,7 @@ test("a damaged record is named", () => {
   const record: KeyRecord = {
     version: 1,
     fencingToken: 1,
-    updatedAtUnix: 1,
+    updatedAtMs: 1_000,
     state: { etag, size: 2, place: { kind: "inline", bytes: Buffer.from("{}") } },
     queryHidden: undefined,
     attachments: [],

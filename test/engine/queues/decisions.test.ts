@@ -17,7 +17,7 @@ const base: Message = {
   maxAttempts: 5,
   maxDeliveries: 0,
   priority: 0,
-  defaultVisibilitySeconds: undefined,
+  defaultVisibilityMs: undefined,
   expiresAtMs: undefined,
   dedupe: undefined,
   group: undefined,
@@ -26,7 +26,7 @@ const base: Message = {
   failureAttempts: 0,
   fencingToken: 1,
   notVisibleUntilMs: nowMs + 10_000,
-  visibilitySeconds: 10,
+  visibilityMs: 10_000,
   lastError: undefined,
   lease: undefined,
   stateEtag: undefined,
@@ -36,11 +36,10 @@ const base: Message = {
 };
 
 function delivered(txnId: string, leftMs: number): Message {
-  const expiresAtUnix = (nowMs + leftMs) / 1000;
   return {
     ...base,
-    notVisibleUntilMs: expiresAtUnix * 1000,
-    lease: { id: "l", owner: "w", txnId, explicit: true, fencingToken: 1, expiresAtUnix },
+    notVisibleUntilMs: nowMs + leftMs,
+    lease: { id: "l", owner: "w", txnId, explicit: true, fencingToken: 1 },
   };
 }
 
@@ -101,7 +100,7 @@ describe("a transaction's decision", () => {
       failureAttempts: 0,
       lastError: { reason: "txn_rollback" },
       fencingToken: 1,
-      visibilitySeconds: 10,
+      visibilityMs: 10_000,
     });
   });
 });

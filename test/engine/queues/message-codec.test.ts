@@ -1,6 +1,7 @@
 /** A message decodes to exactly what was encoded, or decoding fails. */
 
 import { describe, expect, test } from "vitest";
+import { msOfSeconds } from "../../../src/api/exact-seconds.ts";
 import { isExhausted, type Message, scheduleOf } from "../../../src/engine/queues/message.ts";
 import {
   decodeMessage,
@@ -25,7 +26,9 @@ const messages: fc.Arbitrary<Message> = fc
     maxAttempts: fc.integer({ min: 1, max: 100 }),
     maxDeliveries: count,
     priority: fc.integer({ min: -100, max: 100 }),
-    defaultVisibilitySeconds: fc.option(fc.integer({ min: 1, max: 1000 }), { nil: undefined }),
+    defaultVisibilityMs: fc.option(fc.integer({ min: 1, max: 1000 }).map(msOfSeconds), {
+      nil: undefined,
+    }),
     expiresAtMs: fc.option(instant, { nil: undefined }),
     dedupe: fc.option(fc.record({ key: fc.string({ minLength: 1 }), untilMs: instant }), {
       nil: undefined,
@@ -35,7 +38,7 @@ const messages: fc.Arbitrary<Message> = fc
     failureAttempts: count,
     fencingToken: count,
     notVisibleUntilMs: instant,
-    visibilitySeconds: count,
+    visibilityMs: count.map(msOfSeconds),
     lastError: fc.option(fc.jsonValue(), { nil: undefined }),
     leased: fc.boolean(),
     owner: fc.string({ minLength: 1 }),
@@ -76,7 +79,6 @@ const messages: fc.Arbitrary<Message> = fc
             txnId: "00000000000000000030",
             explicit,
             fencingToken: rest.fencingToken,
-            expiresAtUnix: 1_700_000_000,
           }
         : undefined,
   }));

@@ -11,7 +11,7 @@ import type {
   TxnRecord,
 } from "../../../src/engine/transactions/txn-record.ts";
 
-const times = { nowUnix: 1_000, nowMs: 1_000_700, retentionSeconds: 100, defaultTtlSeconds: 30 };
+const times = { nowMs: 1_000_700, retentionMs: 100_000, defaultTtlMs: 30_000 };
 const txnId = "0000000000000000001g";
 
 function participant(key: string, backendHash = ""): Participant {
@@ -23,10 +23,10 @@ function record(fields: Partial<TxnRecord> = {}): TxnRecord {
     txnId,
     state: "pending",
     participants: [participant("a")],
-    expiresAtUnix: 1_020,
+    expiresAtMs: 1_020_000,
     tcTerm: 0,
-    createdAtUnix: 990,
-    updatedAtUnix: 990,
+    createdAtMs: 990_000,
+    updatedAtMs: 990_000,
     decidedAtMs: 0,
     ...fields,
   };
@@ -37,16 +37,16 @@ function marker(fields: Partial<DecisionMarker> = {}): DecisionMarker {
     txnId,
     state: "commit",
     tcTerm: 0,
-    createdAtUnix: 900,
-    decidedAtUnix: 950,
-    expiresAtUnix: 2_000,
+    createdAtMs: 900_000,
+    decidedAtMs: 950_000,
+    expiresAtMs: 2_000_000,
     participants: [],
     ...fields,
   };
 }
 
 function ask(fields: Partial<RecordUpdate> = {}): RecordUpdate {
-  return { txnId, state: "commit", participants: [], expiresAtUnix: 0, tcTerm: 0, ...fields };
+  return { txnId, state: "commit", participants: [], expiresAtMs: 0, tcTerm: 0, ...fields };
 }
 
 const nothing = { record: undefined, marker: undefined };
@@ -85,7 +85,7 @@ describe("a finished transaction with a marker", () => {
 
   test("is forgotten after the retention period", () => {
     const decision = decideTxn(
-      view(marker({ expiresAtUnix: 1_000 })),
+      view(marker({ expiresAtMs: 1_000_000 })),
       ask({ state: "rollback" }),
       times,
     );
@@ -103,7 +103,7 @@ describe("a finished transaction with a marker", () => {
     const late = { ...ask({ state: "pending" }), sends: true as const };
     const refused = decideTxn(view(marker()), late, times);
     expect(refused).toMatchObject({ kind: "refuse", error: { code: "txn_conflict" } });
-    const forgotten = decideTxn(view(marker({ expiresAtUnix: 1_000 })), late, times);
+    const forgotten = decideTxn(view(marker({ expiresAtMs: 1_000_000 })), late, times);
     expect(forgotten).toMatchObject({ kind: "recorded", record: { state: "pending" } });
     const begun = { record: record(), marker: marker() };
     expect(decideTxn(begun, late, times)).toMatchObject({ kind: "recorded" });
@@ -115,7 +115,7 @@ describe("creating and merging records", () => {
     expect(decideTxn(nothing, ask({ state: "pending" }), times)).toMatchObject({
       kind: "recorded",
       changed: true,
-      record: { state: "pending", expiresAtUnix: 1_030, createdAtUnix: 1_000 },
+      record: { state: "pending", expiresAtMs: 1_030_000, createdAtMs: 1_000_000 },
     });
   });
 
@@ -130,12 +130,12 @@ describe("creating and merging records", () => {
 
   test("the deadline only moves later, and an unchanged record is not written", () => {
     const view = { record: record(), marker: undefined };
-    const later = ask({ state: "pending", expiresAtUnix: 1_050 });
-    expect(decideTxn(view, later, times)).toMatchObject({ record: { expiresAtUnix: 1_050 } });
-    const earlier = ask({ state: "pending", expiresAtUnix: 1_010 });
+    const later = ask({ state: "pending", expiresAtMs: 1_050_000 });
+    expect(decideTxn(view, later, times)).toMatchObject({ record: { expiresAtMs: 1_050_000 } });
+    const earlier = ask({ state: "pending", expiresAtMs: 1_010_000 });
     expect(decideTxn(view, earlier, times)).toMatchObject({
       changed: false,
-      record: { expiresAtUnix: 1_020 },
+      record: { expiresAtMs: 1_020_000 },
     });
   });
 });
@@ -153,7 +153,7 @@ describe("a decision", () => {
   });
 
   test("a stored decision never changes", () => {
-    const decided = record({ state: "rollback", expiresAtUnix: 1_100 });
+    const decided = record({ state: "rollback", expiresAtMs: 1_100_000 });
     for (const state of ["commit", "pending"] as const) {
       const decision = decideTxn({ record: decided, marker: undefined }, ask({ state }), times);
       expect(decision).toEqual({ kind: "recorded", record: decided, changed: false });
@@ -167,11 +167,11 @@ describe("a decision", () => {
   });
 
   test("an expired transaction cannot commit; at the deadline it counts as expired", () => {
-    const view = { record: record({ expiresAtUnix: 1_000 }), marker: undefined };
+    const view = { record: record({ expiresAtMs: 1_000_000 }), marker: undefined };
     expect(decideTxn(view, ask(), times)).toMatchObject({
-      record: { state: "rollback", expiresAtUnix: 1_100 },
+      record: { state: "rollback", expiresAtMs: 1_100_000 },
     });
-    const extended = decideTxn(view, ask({ expiresAtUnix: 1_001 }), times);
+    const extended = decideTxn(view, ask({ expiresAtMs: 1_001_000 }), times);
     expect(extended).toMatchObject({ record: { state: "commit" } });
   });
 
@@ -195,19 +195,19 @@ describe("a decision", () => {
 
 describe("recovery decides nothing that is not due", () => {
   test("a pending transaction is left alone until its deadline, and then rolled back", () => {
-    expect(dueOutcome(record(), 1_019)).toBeUndefined();
-    expect(dueOutcome(record(), 1_020)).toBe("rollback");
+    expect(dueOutcome(record(), 1_019_000)).toBeUndefined();
+    expect(dueOutcome(record(), 1_020_000)).toBe("rollback");
   });
 
   test("a decided transaction keeps its outcome, before and after its deadline", () => {
-    expect(dueOutcome(record({ state: "commit" }), 1_019)).toBe("commit");
-    expect(dueOutcome(record({ state: "commit" }), 1_020)).toBe("commit");
+    expect(dueOutcome(record({ state: "commit" }), 1_019_000)).toBe("commit");
+    expect(dueOutcome(record({ state: "commit" }), 1_020_000)).toBe("commit");
   });
 });
 
 test("setting `sends` on an open transaction is a change that must be written", () => {
   const known = { record: record(), marker: undefined };
-  const again = ask({ state: "pending", participants: [participant("a")], expiresAtUnix: 1_010 });
+  const again = ask({ state: "pending", participants: [participant("a")], expiresAtMs: 1_010_000 });
   expect(decideTxn(known, again, times)).toMatchObject({ kind: "recorded", changed: false });
   expect(decideTxn(known, { ...again, sends: true }, times)).toMatchObject({
     kind: "recorded",

@@ -7,6 +7,7 @@
 import type { Namespace } from "../../../src/api/names.ts";
 import { messagePrefix, nameOf, type QueueName } from "../../../src/engine/queues/message.ts";
 import { decodeMessage } from "../../../src/engine/queues/message-codec.ts";
+import { ceilToSecond } from "../../../src/engine/time/seconds.ts";
 import { decodeMarker } from "../../../src/engine/transactions/txn-codec.ts";
 import { markerPrefix } from "../../../src/engine/transactions/txn-record.ts";
 import type { Scheduler } from "../scheduler.ts";
@@ -62,9 +63,9 @@ export class SettlementWatch {
     const name = nameOf(messagePrefix, { namespace, queue: ordersQueue as QueueName }, messageId);
     const stored = this.#truth.durable.get(name);
     if (stored === undefined) return;
-    const { lease } = decodeMessage(name, stored.bytes).message;
+    const { lease, notVisibleUntilMs } = decodeMessage(name, stored.bytes).message;
     if (lease?.txnId !== txnId) return;
-    if (lease.expiresAtUnix * 1000 <= epochMs + this.#scheduler.now) return;
+    if (ceilToSecond(notVisibleUntilMs) <= epochMs + this.#scheduler.now) return;
     this.#found(`${txnId} is committed and finished, and ${messageId} is still in its hands`);
   }
 }

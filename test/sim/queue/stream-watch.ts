@@ -3,8 +3,10 @@
  * must be free again, long before their leases expire. Only without store faults and crashes,
  * because giving a message back is a write that can fail.
  */
+
 import { messagePrefix } from "../../../src/engine/queues/message.ts";
 import { decodeMessage } from "../../../src/engine/queues/message-codec.ts";
+import { ceilToSecond } from "../../../src/engine/time/seconds.ts";
 import type { Scheduler } from "../scheduler.ts";
 import { epochMs } from "../sim-clock.ts";
 import type { StoreTruth } from "../store-truth.ts";
@@ -35,9 +37,10 @@ export class StreamWatch {
     if (!node.process.isAlive(life)) return;
     const nowMs = epochMs + this.#scheduler.now;
     for (const { name, bytes } of this.#truth.objects(messagePrefix)) {
-      const { lease } = decodeMessage(name, bytes).message;
+      const { lease, notVisibleUntilMs } = decodeMessage(name, bytes).message;
       if (lease?.owner !== owner || handed.has(lease.id)) continue;
-      if (lease.expiresAtUnix * 1000 > nowMs) this.#found(`${owner} is closed and keeps ${name}`);
+      if (ceilToSecond(notVisibleUntilMs) > nowMs)
+        this.#found(`${owner} is closed and keeps ${name}`);
     }
   }
 }

@@ -110,7 +110,7 @@ export class IndexedStore {
       ...absentRecord,
       version: this.#version,
       fencingToken: this.#version,
-      updatedAtUnix: this.#version,
+      updatedAtMs: this.#version * 1000,
       state: document === undefined ? undefined : { etag, size: bytes.length, place },
       queryHidden: options.hidden,
     };

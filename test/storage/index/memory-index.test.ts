@@ -24,7 +24,7 @@ function record(key: string, document?: object): NamedObject {
     ? { kind: "inline" as const, bytes }
     : { kind: "object" as const, name: key };
   const state = { etag: String(sequence).padStart(64, "0"), size: bytes.length, place };
-  const stored = { ...absentRecord, version: 1, fencingToken: 1, updatedAtUnix: 1, state };
+  const stored = { ...absentRecord, version: 1, fencingToken: 1, updatedAtMs: 1_000, state };
   const tag = String(sequence) as VersionTag;
   return { name: recordName("default", key), tag, bytes: encodeRecord(stored, "w") };
 }

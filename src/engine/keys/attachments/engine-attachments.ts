@@ -83,8 +83,8 @@ export class EngineAttachments implements api.Attachments {
     const { random, clock, keys, transactions } = this.#deps;
     const checked = checkAttach(request, this.#deps);
     const { claim } = checked;
-    const taken = await keys.look(nameOf(claim), (record, nowUnix) =>
-      admitUpload(record, checked, nowUnix),
+    const taken = await keys.look(nameOf(claim), (record, nowMs) =>
+      admitUpload(record, checked, nowMs),
     );
     if (taken !== undefined) return responseOf(taken, claim);
     const object = stateObjectName(claim.namespace, claim.key, random.xid());
@@ -93,9 +93,9 @@ export class EngineAttachments implements api.Attachments {
     const payload = await this.#storePayload(checked, object, body, signal);
     const upload = { ...checked, ...payload, object, freshId: random.uuid() };
     const storedAt = clock.monotonicMs();
-    const decide: Transition<StagedUpload> = (record, nowUnix) => {
+    const decide: Transition<StagedUpload> = (record, nowMs) => {
       if (clock.monotonicMs() - storedAt > payloadUnnamedMsMax) throw tooLate(checked.name);
-      return stageUpload(record, upload, nowUnix);
+      return stageUpload(record, upload, nowMs);
     };
     const staged = await writeOrDiscard(
       this.#deps,
@@ -165,7 +165,7 @@ export class EngineAttachments implements api.Attachments {
     const selector = checkSelector(request);
     const staged = await transactions().joining.transact(
       claim,
-      (record, nowUnix) => stageDeletion(record, claim, selector, nowUnix),
+      (record, nowMs) => stageDeletion(record, claim, selector, nowMs),
       { caller },
     );
     const { deleted, version } = staged;
@@ -180,7 +180,7 @@ export class EngineAttachments implements api.Attachments {
     const claim = checkWriteClaim(request, this.#deps.defaultNamespace);
     const staged = await transactions().joining.transact(
       claim,
-      (record, nowUnix) => stageClearing(record, claim, nowUnix),
+      (record, nowMs) => stageClearing(record, claim, nowMs),
       { caller },
     );
     return { ...staged, fencingToken: claim.fencingToken };
@@ -190,7 +190,7 @@ export class EngineAttachments implements api.Attachments {
     const { keys } = this.#deps;
     const { target, claim } = read;
     if (claim === undefined) return (await keys.read(nameOf(target)))?.attachments ?? [];
-    return keys.look(nameOf(target), (record, nowUnix) => findLeased(record, claim, nowUnix));
+    return keys.look(nameOf(target), (record, nowMs) => findLeased(record, claim, nowMs));
   }
 }
 

@@ -1,5 +1,7 @@
 /** Staging of uploads and deletions of attachments. Pure. */
+
 import { failure } from "../../../api/errors.ts";
+import { toSeconds } from "../../time/seconds.ts";
 import { type Decision, keep, refuse, write } from "../../transition.ts";
 import {
   type AttachmentEntry,
@@ -48,10 +50,10 @@ const nothingStaged: StagedAttachments = { cleared: false, deleted: [], upserts:
 export function admitUpload(
   record: KeyRecord,
   intent: UploadIntent,
-  nowUnix: number,
+  nowMs: number,
 ): Decision<StagedUpload | undefined> {
-  const error = stagingError(record, intent.claim, nowUnix);
-  if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowUnix));
+  const error = stagingError(record, intent.claim, nowMs);
+  if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowMs));
   const isNamed = ({ name }: AttachmentEntry): boolean => name === intent.name;
   const view = holderAttachments(record);
   const seen = view.find(isNamed);
@@ -73,9 +75,9 @@ export function admitUpload(
 export function stageUpload(
   record: KeyRecord,
   upload: StoredUpload,
-  nowUnix: number,
+  nowMs: number,
 ): Decision<StagedUpload> {
-  const admitted = admitUpload(record, upload, nowUnix);
+  const admitted = admitUpload(record, upload, nowMs);
   if (admitted.kind === "refuse") return admitted;
   const own = record.staged?.attachments?.upserts.find(({ object }) => object === upload.object);
   if (own !== undefined) {
@@ -90,8 +92,8 @@ export function stageUpload(
     size,
     sha256,
     contentType,
-    createdAtUnix: known?.createdAtUnix ?? nowUnix,
-    updatedAtUnix: nowUnix,
+    createdAtUnix: known?.createdAtUnix ?? toSeconds(nowMs),
+    updatedAtUnix: toSeconds(nowMs),
     object,
   };
   const before = record.staged?.attachments ?? nothingStaged;
@@ -102,7 +104,7 @@ export function stageUpload(
     deleted: before.deleted.filter((gone) => gone !== name),
     upserts: sortedByName([...others, entry]),
   };
-  const next = withStaged(record, upload.claim, { attachments }, nowUnix);
+  const next = withStaged(record, upload.claim, { attachments }, nowMs);
   const answer = { entry, version: next.staged.version, noop: false };
   return write(next, answer, payloadObjects(replaced));
 }
@@ -127,10 +129,10 @@ export function stageDeletion(
   record: KeyRecord,
   claim: LeaseClaim,
   selector: EntrySelector,
-  nowUnix: number,
+  nowMs: number,
 ): Decision<StagedDeletion> {
-  const error = stagingError(record, claim, nowUnix);
-  if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowUnix));
+  const error = stagingError(record, claim, nowMs);
+  if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowMs));
   const entry = holderAttachments(record).find((one) => isSelected(selector, one));
   if (entry === undefined) return keep({ deleted: 0, version: holderView(record).version });
   const before = record.staged?.attachments ?? nothingStaged;
@@ -141,7 +143,7 @@ export function stageDeletion(
     deleted: isCommitted && !before.cleared ? [...before.deleted, entry.name] : before.deleted,
     upserts: before.upserts.filter(({ name }) => name !== entry.name),
   };
-  const next = withStaged(record, claim, { attachments }, nowUnix);
+  const next = withStaged(record, claim, { attachments }, nowMs);
   return write(next, { deleted: 1, version: next.staged.version }, payloadObjects(dropped));
 }
 
@@ -152,17 +154,17 @@ export function stageDeletion(
 export function stageClearing(
   record: KeyRecord,
   claim: LeaseClaim,
-  nowUnix: number,
+  nowMs: number,
 ): Decision<StagedDeletion> {
-  const error = stagingError(record, claim, nowUnix);
-  if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowUnix));
+  const error = stagingError(record, claim, nowMs);
+  if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowMs));
   if (record.staged?.removed === true) {
     return keep({ deleted: 0, version: holderView(record).version });
   }
   const deleted = holderAttachments(record).length;
   const dropped = record.staged?.attachments?.upserts ?? [];
   const attachments = { ...nothingStaged, cleared: true };
-  const next = withStaged(record, claim, { attachments }, nowUnix);
+  const next = withStaged(record, claim, { attachments }, nowMs);
   return write(next, { deleted, version: next.staged.version }, payloadObjects(dropped));
 }
 
@@ -170,9 +172,9 @@ export function stageClearing(
 export function findLeased(
   record: KeyRecord,
   claim: LeaseClaim,
-  nowUnix: number,
+  nowMs: number,
 ): Decision<readonly AttachmentEntry[]> {
-  const error = stagingError(record, claim, nowUnix);
-  if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowUnix));
+  const error = stagingError(record, claim, nowMs);
+  if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowMs));
   return keep(holderAttachments(record));
 }

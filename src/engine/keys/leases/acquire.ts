@@ -1,4 +1,5 @@
 /** Acquire: try at once if the key has no waiters, otherwise join its wait queue. */
+
 import { acceptedCorrelationId } from "../../../api/correlation-id.ts";
 import { failure, type LockdError } from "../../../api/errors.ts";
 import { msOfSeconds } from "../../../api/exact-seconds.ts";
@@ -6,8 +7,9 @@ import type { AcquireRequest, AcquireResult, LockdCall } from "../../../api/lock
 import { acquiredKeyText, normalizeKey, normalizeNamespace } from "../../../api/names.ts";
 import type { TokenFloor } from "../../backup/restore-mark.ts";
 import type { EnginePorts } from "../../ports/engine-ports.ts";
+import { type Ttl, toSeconds, toSecondsUp } from "../../time/seconds.ts";
 import { keep } from "../../transition.ts";
-import { checkOwner, chosenTxnId, saysShared, ttlSecondsOf } from "../checked-requests.ts";
+import { checkOwner, checkTtl, chosenTxnId, saysShared } from "../checked-requests.ts";
 import { recordName } from "../key-record.ts";
 import type { KeyRepository } from "../key-repository.ts";
 import { InDoubt } from "../key-repository.ts";
@@ -16,12 +18,13 @@ import { inlineState } from "../state/read-state.ts";
 import { type Grant, grantLease, type HeldByOther, withdrawGrant } from "./grant.ts";
 import { bindingOf, derivedKey, earlierAttempt } from "./idempotency.ts";
 import type { TtlLimits } from "./lease-rules.ts";
-import { committedOf, heldUntilUnix, type LeaseEnd, leaseEnd, leaseEndMs } from "./lease-rules.ts";
+import { committedOf, type LeaseEnd, leaseEnd } from "./lease-rules.ts";
 import type { Waiter, WaitQueues } from "./wait-queues.ts";
 
 export interface AcquireDependencies extends Pick<EnginePorts, "clock" | "random">, TtlLimits {
   readonly defaultNamespace: string;
-  readonly acquireBlockSeconds: number;
+  /** How long a request waits that asks for the server's default. */
+  readonly acquireWaitMs: number;
   readonly keys: KeyRepository;
   readonly tokenFloor: TokenFloor;
   readonly waitQueues: () => WaitQueues;
@@ -58,8 +61,8 @@ export async function acquireLease(
     owner: lease.owner,
     leaseId: lease.id,
     txnId: lease.txnId,
-    expiresAtUnix: heldUntilUnix(lease),
-    ...(request.exact ? { expiresAtMs: leaseEndMs(lease) } : {}),
+    expiresAtUnix: toSeconds(lease.expiresAtMs),
+    ...(raw.exact === true ? { expiresAtMs: lease.expiresAtMs } : {}),
     version: record.version,
     stateEtag: record.state?.etag,
     fencingToken: lease.fencingToken,
@@ -91,8 +94,8 @@ function checkAcquire(deps: AcquireDependencies, raw: AcquireRequest, { caller }
   const owner =
     named.trim() === "" && caller !== undefined ? caller.identity : checkOwner(named, caller);
   const txnId = raw.txnId?.trim() ?? "";
-  const ttlSeconds = ttlSecondsOf(raw.ttlSeconds, deps);
-  const binding = bindingOf(raw, { namespace, owner, txnId, caller }, ttlSeconds);
+  const ttl = checkTtl(raw, deps);
+  const binding = bindingOf(raw, { namespace, owner, txnId, caller }, ttl.ms);
   const namedKey = raw.key === undefined ? "" : acquiredKeyText(raw.key, namespace);
   const isGenerated = namedKey === "" && (raw.key ?? "").trim() === "";
   const generated = binding === undefined ? deps.random.uuid : () => derivedKey(binding);
@@ -106,10 +109,9 @@ function checkAcquire(deps: AcquireDependencies, raw: AcquireRequest, { caller }
     keyText,
     name: recordName(namespace, key),
     owner,
-    ttlSeconds,
-    exact: raw.exact === true,
+    ttl,
     /** undefined: for ever; 0: do not wait. */
-    waitSeconds: waitSecondsOf(raw.blockSeconds ?? 0, deps),
+    waitMs: waitMsOf(raw.blockSeconds ?? 0, deps),
     ifNotExists: raw.ifNotExists ?? false,
     txnId: chosen ?? deps.mintTxnId(),
     explicit: chosen !== undefined,
@@ -131,19 +133,19 @@ async function replay(
   if (request.binding === undefined) return undefined;
   const record = await keys.read(request.name);
   if (record === undefined) return undefined;
-  const earlier = earlierAttempt(record, request.binding, keys.nowUnix());
+  const earlier = earlierAttempt(record, request.binding, keys.nowMs());
   if (earlier.kind === "conflict") throw failure("idempotency_conflict", earlier.detail);
   if (earlier.kind === "none") return undefined;
   return { kind: "granted", lease: earlier.lease, record, isReplay: true };
 }
 
-function waitSecondsOf(
+function waitMsOf(
   blockSeconds: number,
-  { acquireBlockSeconds }: AcquireDependencies,
+  { acquireWaitMs }: AcquireDependencies,
 ): number | undefined {
   if (blockSeconds === -1) return 0;
-  if (blockSeconds < -1) return acquireBlockSeconds;
-  return blockSeconds === 0 ? undefined : blockSeconds;
+  if (blockSeconds < -1) return acquireWaitMs;
+  return blockSeconds === 0 ? undefined : msOfSeconds(blockSeconds);
 }
 
 /** Tries to take the lease; retries if the grant expired while it was being written. */
@@ -152,44 +154,41 @@ async function attempt(
   request: CheckedAcquire,
 ): Promise<Grant | HeldByOther> {
   const { keys, transactions, tokenFloor } = deps;
-  const { name, txnId, explicit, ttlSeconds } = request;
+  const { name, txnId, explicit, ttl } = request;
   for (let count = 0; count < grantRetriesMax; count += 1) {
     const leaseId = deps.random.secretXid();
     const floor = tokenFloor.known ?? (await tokenFloor.read());
     const result = await keys
-      .transact<Grant | HeldByOther | { readonly kind: "overdue" }>(
-        name,
-        (record, nowUnix, view) => {
-          const { expiresAtUnix, expiresAtMs } = leaseEnd(view.nowMs, ttlSeconds, request.exact);
-          // Written out, since a spread with further fields is slow.
-          const grantRequest = {
-            namespace: request.namespace,
-            key: request.key,
-            owner: request.owner,
-            ifNotExists: request.ifNotExists,
-            binding: request.binding,
-            txnId,
-            explicit,
-            leaseId,
-            tokenFloor: floor,
-            expiresAtUnix,
-            expiresAtMs,
-          };
-          const granted = grantLease(record, grantRequest, nowUnix);
-          if (granted.kind !== "write" || !explicit) return granted;
-          const { joining } = transactions();
-          const { openness, shared } = joining.openness(view, txnId, request.saysShared);
-          // The transaction is past its deadline and must be rolled back first.
-          if (openness === "overdue") return keep({ kind: "overdue" });
-          if (openness === "open") joining.admit(view, txnId, request.caller);
-          // If the requested transaction has ended, the lease is granted under a new one.
-          const under = openness === "open" ? txnId : deps.random.secretXid();
-          return grantLease(record, { ...grantRequest, shared, txnId: under }, nowUnix);
-        },
-      )
+      .transact<Grant | HeldByOther | { readonly kind: "overdue" }>(name, (record, nowMs, view) => {
+        const { expiresAtMs, precisionMs } = leaseEnd(nowMs, ttl);
+        // Written out, since a spread with further fields is slow.
+        const grantRequest = {
+          namespace: request.namespace,
+          key: request.key,
+          owner: request.owner,
+          ifNotExists: request.ifNotExists,
+          binding: request.binding,
+          txnId,
+          explicit,
+          leaseId,
+          tokenFloor: floor,
+          expiresAtMs,
+          precisionMs,
+        };
+        const granted = grantLease(record, grantRequest, nowMs);
+        if (granted.kind !== "write" || !explicit) return granted;
+        const { joining } = transactions();
+        const { openness, shared } = joining.openness(view, txnId, request.saysShared);
+        // The transaction is past its deadline and must be rolled back first.
+        if (openness === "overdue") return keep({ kind: "overdue" });
+        if (openness === "open") joining.admit(view, txnId, request.caller);
+        // If the requested transaction has ended, the lease is granted under a new one.
+        const under = openness === "open" ? txnId : deps.random.secretXid();
+        return grantLease(record, { ...grantRequest, shared, txnId: under }, nowMs);
+      })
       .catch(heldInDoubt);
     if (result.kind === "overdue") await transactions().expire(txnId);
-    else if (result.kind === "held" || !isStale(deps, result.lease, ttlSeconds)) return result;
+    else if (result.kind === "held" || !isStale(deps, result.lease, ttl)) return result;
   }
   throw failure(
     "store_unavailable",
@@ -202,8 +201,8 @@ async function attempt(
  * True if a lease ended while it was being written, which means that the store has stalled. A lease
  * shorter than a second can do so on a healthy store, so it is judged as if it lasted a second.
  */
-function isStale({ clock }: AcquireDependencies, lease: LeaseEnd, ttlSeconds: number): boolean {
-  return leaseEndMs(lease) + Math.max(0, 1 - ttlSeconds) * 1000 <= clock.wallMs();
+function isStale({ clock }: AcquireDependencies, lease: LeaseEnd, ttl: Ttl): boolean {
+  return lease.expiresAtMs + Math.max(0, 1000 - ttl.ms) <= clock.wallMs();
 }
 
 async function wait(
@@ -212,7 +211,7 @@ async function wait(
   call: LockdCall,
   seen: HeldByOther,
 ): Promise<Grant> {
-  if (request.waitSeconds === 0) throw waitingError(deps, request, seen);
+  if (request.waitMs === 0) throw waitingError(deps, request, seen);
   const waitQueues = deps.waitQueues();
   const signal = call.waitSignal ?? call.signal;
   signal?.throwIfAborted();
@@ -250,9 +249,8 @@ async function wait(
     if (isTrying && request.binding !== undefined) return;
     leave(waitingError(deps, request, waitQueues.lastHeld(request.name) ?? seen));
   };
-  const { waitSeconds } = request;
-  const deadline =
-    waitSeconds === undefined ? undefined : deps.clock.schedule(msOfSeconds(waitSeconds), late);
+  const { waitMs } = request;
+  const deadline = waitMs === undefined ? undefined : deps.clock.schedule(waitMs, late);
   try {
     waitQueues.join(request.name, waiter, seen);
     return await promise;
@@ -270,8 +268,8 @@ async function withdraw(
 ): Promise<void> {
   // A caller with an idempotency key will retry to get this lease, or has done so already.
   if (request.binding !== undefined) return;
-  await keys.transact(request.name, (record, nowUnix) =>
-    withdrawGrant(record, granted.lease.id, nowUnix),
+  await keys.transact(request.name, (record, nowMs) =>
+    withdrawGrant(record, granted.lease.id, nowMs),
   );
 }
 
@@ -280,8 +278,8 @@ function waitingError(
   request: CheckedAcquire,
   held: HeldByOther,
 ): LockdError {
-  const leftMs = leaseEndMs(held.lease) - clock.wallMs();
-  const seconds = Math.max(1, Math.ceil(leftMs / 1000));
+  const leftMs = held.lease.expiresAtMs - clock.wallMs();
+  const seconds = Math.max(1, toSecondsUp(leftMs));
   const { shared, txnId } = held.lease;
   const howLong =
     shared === true && leftMs <= 0 && held.record.staged !== undefined

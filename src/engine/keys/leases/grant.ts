@@ -1,13 +1,15 @@
 /** Granting a lease. Pure. */
+
 import { failure } from "../../../api/errors.ts";
 import type { Key, Namespace } from "../../../api/names.ts";
+import { floorToSecond } from "../../time/seconds.ts";
 import { type Decision, keep, refuse, write } from "../../transition.ts";
 import { exists, type KeyRecord, type Lease } from "../key-record.ts";
 import { earlierAttempt, type RequestBinding } from "./idempotency.ts";
 import { cleanedIfExpired, committedOf, type LeaseEnd, runningLease } from "./lease-rules.ts";
 
-/** Seconds in which a repeated acquire with the same idempotency key gets the same lease. */
-const idempotencyWindowSeconds = 30;
+/** For how long a repeated acquire with the same idempotency key gets the same lease. */
+const idempotencyWindowMs = 30_000;
 
 export interface GrantRequest extends LeaseEnd {
   readonly namespace: Namespace;
@@ -46,9 +48,9 @@ export interface Grant {
 export function grantLease(
   record: KeyRecord,
   request: GrantRequest,
-  nowUnix: number,
+  nowMs: number,
 ): Decision<Grant | HeldByOther> {
-  const earlier = earlierAttempt(record, request.binding, nowUnix);
+  const earlier = earlierAttempt(record, request.binding, nowMs);
   if (earlier.kind === "granted") {
     return keep({ kind: "granted", lease: earlier.lease, record, isReplay: true });
   }
@@ -57,20 +59,21 @@ export function grantLease(
     const detail = `${request.namespace}/${request.key} exists`;
     return refuse(failure("already_exists", detail, committedOf(record)));
   }
-  const running = runningLease(record, nowUnix);
+  const running = runningLease(record, nowMs);
   if (running !== undefined) return keep({ kind: "held", lease: running, record });
-  const cleaned = cleanedIfExpired(record, nowUnix);
+  const cleaned = cleanedIfExpired(record, nowMs);
   const base = cleaned?.record ?? record;
   const fencingToken = (exists(record) ? base.fencingToken : request.tokenFloor) + 1;
+  const acquiredAtMs = floorToSecond(nowMs);
   const lease: Lease = {
     id: request.leaseId,
     owner: request.owner,
     txnId: request.txnId,
     explicit: request.explicit,
     fencingToken,
-    acquiredAtUnix: nowUnix,
-    expiresAtUnix: request.expiresAtUnix,
-    ...(request.expiresAtMs === undefined ? {} : { expiresAtMs: request.expiresAtMs }),
+    acquiredAtMs,
+    expiresAtMs: request.expiresAtMs,
+    precisionMs: request.precisionMs,
     ...(request.shared === true ? { shared: true } : {}),
   };
   const next: KeyRecord = {
@@ -78,14 +81,14 @@ export function grantLease(
     fencingToken,
     lease,
     staged: undefined,
-    updatedAtUnix: nowUnix,
+    updatedAtMs: acquiredAtMs,
     binding:
       request.binding === undefined
         ? undefined
         : {
             ...request.binding,
             leaseId: lease.id,
-            untilUnix: nowUnix + idempotencyWindowSeconds,
+            untilMs: acquiredAtMs + idempotencyWindowMs,
           },
   };
   const granted = { kind: "granted" as const, lease, record: next };
@@ -96,7 +99,7 @@ export function grantLease(
  * Withdraws a grant whose caller has gone: the lease ends, its token is not reused. Does nothing if
  * the key no longer has that lease.
  */
-export function withdrawGrant(record: KeyRecord, leaseId: string, nowUnix: number): Decision<void> {
+export function withdrawGrant(record: KeyRecord, leaseId: string, nowMs: number): Decision<void> {
   if (record.lease?.id !== leaseId) return keep(undefined);
-  return write({ ...record, lease: undefined, updatedAtUnix: nowUnix }, undefined);
+  return write({ ...record, lease: undefined, updatedAtMs: floorToSecond(nowMs) }, undefined);
 }

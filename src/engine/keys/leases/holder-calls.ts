@@ -1,13 +1,15 @@
 /** The calls by which a holder renews or ends its lease. Their rules are in `release.ts`. */
+
 import type * as api from "../../../api/lockd.ts";
 import type { Caller } from "../../../api/operations/operation.ts";
-import { checkKeepAlive, checkRelease, ttlSecondsOf } from "../checked-requests.ts";
+import { toSeconds } from "../../time/seconds.ts";
+import { checkKeepAlive, checkRelease, checkTtl } from "../checked-requests.ts";
 import type { KeyRecord } from "../key-record.ts";
 import { recordName } from "../key-record.ts";
 import type { KeyRepository } from "../key-repository.ts";
 import type { KeyTransactions } from "../key-transactions.ts";
 import type { LeaseClaim, TtlLimits } from "./lease-rules.ts";
-import { heldUntilUnix, leaseEnd } from "./lease-rules.ts";
+import { leaseEnd } from "./lease-rules.ts";
 import { keepLeaseAlive, releaseLease } from "./release.ts";
 
 interface HolderDependencies extends TtlLimits {
@@ -24,22 +26,21 @@ export async function keepAlive(
   { caller }: api.LockdCall,
 ): Promise<api.KeepAliveResult> {
   const claim = checkKeepAlive(request, deps.defaultNamespace);
-  const ttlSeconds = ttlSecondsOf(request.ttlSeconds, deps);
-  const kept = await deps.transactions().joining.transact(
+  const ttl = checkTtl(request, deps);
+  const renewed = await deps.transactions().joining.transact(
     claim,
-    (record, nowUnix, view) => {
+    (record, nowMs) => {
       requireWriter(caller, record, claim);
-      const end = leaseEnd(view.nowMs, ttlSeconds, request.exact);
-      return keepLeaseAlive(record, claim, end, nowUnix);
+      return keepLeaseAlive(record, claim, leaseEnd(nowMs, ttl), nowMs);
     },
     { renewal: true },
   );
   return {
-    expiresAtUnix: heldUntilUnix(kept.lease),
-    ...(request.exact === true ? { expiresAtMs: kept.lease.expiresAtMs } : {}),
-    fencingToken: kept.lease.fencingToken,
-    version: kept.view.version,
-    stateEtag: kept.view.removed || kept.view.etag === "" ? undefined : kept.view.etag,
+    expiresAtUnix: toSeconds(renewed.lease.expiresAtMs),
+    ...(request.exact === true ? { expiresAtMs: renewed.lease.expiresAtMs } : {}),
+    fencingToken: renewed.lease.fencingToken,
+    version: renewed.view.version,
+    stateEtag: renewed.view.removed || renewed.view.etag === "" ? undefined : renewed.view.etag,
   };
 }
 
@@ -52,9 +53,9 @@ export async function release(
   const { rollback = false, decide } = request;
   const isJoined = deps.isJoined(claim.txnId ?? "");
   const name = recordName(claim.namespace, claim.key);
-  const ended = await deps.keys.transact(name, (record, nowUnix) => {
+  const ended = await deps.keys.transact(name, (record, nowMs) => {
     requireWriter(caller, record, claim);
-    return releaseLease(record, { claim, rollback, decide, isJoined }, nowUnix);
+    return releaseLease(record, { claim, rollback, decide, isJoined }, nowMs);
   });
   if (ended.released) return ended;
   const outcome = rollback ? "rollback" : "commit";

@@ -31,7 +31,7 @@ export function bindingOf(
     readonly txnId: string;
     readonly caller?: Caller | undefined;
   },
-  ttlSeconds: number,
+  ttlMs: number,
 ): RequestBinding | undefined {
   const { idempotencyKey, key = "", ifNotExists = false } = raw;
   if (idempotencyKey === undefined) return undefined;
@@ -46,7 +46,8 @@ export function bindingOf(
   }
   return {
     keyHash: hashOf([idempotencyKey, checked.namespace, checked.owner]),
-    requestHash: hashOf([key.trim(), checked.txnId, ttlSeconds, ifNotExists]),
+    // The hash is stored, and other servers of the store compute it from the TTL in seconds.
+    requestHash: hashOf([key.trim(), checked.txnId, ttlMs / 1000, ifNotExists]),
   };
 }
 
@@ -72,13 +73,13 @@ type EarlierAttempt =
 export function earlierAttempt(
   record: KeyRecord,
   request: RequestBinding | undefined,
-  nowUnix: number,
+  nowMs: number,
 ): EarlierAttempt {
   const { binding, lease } = record;
   if (binding === undefined || request === undefined) return { kind: "none" };
-  if (binding.keyHash !== request.keyHash || nowUnix >= binding.untilUnix) return { kind: "none" };
+  if (binding.keyHash !== request.keyHash || nowMs >= binding.untilMs) return { kind: "none" };
   if (lease === undefined) return { kind: "conflict", detail: "lease already released" };
-  if (lease.id !== binding.leaseId || isExpired(lease, nowUnix)) return { kind: "none" };
+  if (lease.id !== binding.leaseId || isExpired(lease, nowMs)) return { kind: "none" };
   if (binding.requestHash === request.requestHash) return { kind: "granted", lease };
   return { kind: "conflict", detail: "the idempotency key was used for another request" };
 }

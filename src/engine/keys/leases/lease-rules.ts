@@ -2,10 +2,11 @@
  * Rules every lease-bound operation shares: expiry, validation, the holder's view and CAS. All
  * pure.
  */
+
 import { failure, type LockdApiError } from "../../../api/errors.ts";
-import { msOfSeconds } from "../../../api/exact-seconds.ts";
 import { isQueueStateKey, type Key, type Namespace } from "../../../api/names.ts";
-import { type Kept, keptUnix } from "../../time/kept-time.ts";
+import { type Shift, shiftInSeconds } from "../../time/clock-steps.ts";
+import { ceilToSecond, expiryOf, floorToSecond, type Ttl } from "../../time/seconds.ts";
 import type { Cleaned } from "../../transition.ts";
 import {
   type KeyRecord,
@@ -25,97 +26,67 @@ export interface LeaseClaim {
   readonly txnId: string | undefined;
 }
 
-/** The TTL of a request that names none, and the longest one. */
+/** The TTL of a request that names none, and the longest one; both are whole seconds. */
 export interface TtlLimits {
-  readonly defaultTtlSeconds: number;
-  readonly maxTtlSeconds: number;
+  readonly defaultTtlMs: number;
+  readonly maxTtlMs: number;
 }
 
-export type LeaseEnd = Pick<Lease, "expiresAtUnix" | "expiresAtMs">;
+export type LeaseEnd = Pick<Lease, "expiresAtMs" | "precisionMs">;
 
-/** When a lease of `seconds` from now expires: on the next whole second, unless `exact`. */
-export function leaseEnd(nowMs: number, seconds: number, exact = false): LeaseEnd {
-  if (!exact) return { expiresAtUnix: Math.ceil(nowMs / 1000) + seconds };
-  return exactEnd(Math.ceil(nowMs) + msOfSeconds(seconds));
+/** The end of a lease that is granted or renewed now. */
+export function leaseEnd(nowMs: number, ttl: Ttl): LeaseEnd {
+  return { expiresAtMs: expiryOf(nowMs, ttl), precisionMs: ttl.precisionMs };
 }
 
-/** The seconds are rounded up, so that a process that reads only them ends no lease early. */
-export function exactEnd(expiresAtMs: number): LeaseEnd {
-  return { expiresAtUnix: Math.ceil(expiresAtMs / 1000), expiresAtMs };
-}
-
-/** The exact end no longer counts once the lease was moved to another second. */
-export function leaseEndMs({ expiresAtUnix, expiresAtMs = 0 }: LeaseEnd): number {
-  return Math.ceil(expiresAtMs / 1000) === expiresAtUnix ? expiresAtMs : expiresAtUnix * 1000;
-}
-
-/** The end as answers give it: rounded down, so that nobody relies on a lease for too long. */
-export function heldUntilUnix(end: LeaseEnd): number {
-  return Math.floor(leaseEndMs(end) / 1000);
-}
-
-/** The lease with a new end, and nothing of the old one. */
-export function endingAt(lease: Lease, { expiresAtUnix, expiresAtMs }: LeaseEnd): Lease {
-  const isWhole = expiresAtMs === undefined && lease.expiresAtMs === undefined;
-  return isWhole ? { ...lease, expiresAtUnix } : { ...lease, expiresAtUnix, expiresAtMs };
-}
-
-/** All other rules count whole seconds: for them, a lease past its exact end ends in this one. */
-export function endedExactly(record: KeyRecord, nowMs: number): KeyRecord {
-  const { lease } = record;
-  if (lease?.expiresAtMs === undefined || nowMs < leaseEndMs(lease)) return record;
-  return { ...record, lease: endingAt(lease, { expiresAtUnix: heldUntilUnix(lease) }) };
+export function endingAt(lease: Lease, { expiresAtMs, precisionMs }: LeaseEnd): Lease {
+  return { ...lease, expiresAtMs, precisionMs };
 }
 
 /** Equality counts as expired. */
-export function isExpired(lease: Lease, nowUnix: number): boolean {
-  return lease.expiresAtUnix <= nowUnix;
+export function isExpired(lease: Lease, nowMs: number): boolean {
+  return lease.expiresAtMs <= nowMs;
 }
 
 /** Shifts the record's times after a clock step, so that the lease keeps its remaining time. */
-export function keepLeaseTime(record: KeyRecord, kept: Kept): KeyRecord {
-  const { lease, binding, updatedAtUnix } = record;
+export function shiftLeaseTimes(record: KeyRecord, shift: Shift): KeyRecord {
+  const { lease, binding, updatedAtMs } = record;
   if (lease === undefined) return record;
-  const { writtenUnix, endsUnix } = keptUnix(updatedAtUnix, lease.expiresAtUnix, kept);
-  if (writtenUnix === updatedAtUnix) return record;
-  const acquiredAtUnix = lease.acquiredAtUnix + writtenUnix - updatedAtUnix;
+  const shifted = (endsMs: number) => shiftInSeconds({ writtenMs: updatedAtMs, endsMs }, shift);
+  const { writtenMs, endsMs } = shifted(lease.expiresAtMs);
+  if (writtenMs === updatedAtMs) return record;
+  const acquiredAtMs = lease.acquiredAtMs + writtenMs - updatedAtMs;
   return {
     ...record,
-    updatedAtUnix: writtenUnix,
-    lease: endingAt({ ...lease, acquiredAtUnix }, { expiresAtUnix: endsUnix }),
-    binding: binding && {
-      ...binding,
-      untilUnix: keptUnix(updatedAtUnix, binding.untilUnix, kept).endsUnix,
-    },
+    updatedAtMs: writtenMs,
+    lease: { ...lease, acquiredAtMs, expiresAtMs: endsMs, precisionMs: 1000 },
+    binding: binding && { ...binding, untilMs: shifted(binding.untilMs).endsMs },
   };
 }
 
-/** Seconds by which the clocks of processes that share a store may differ. */
-const clocksApartSeconds = 2;
+/** How far the clocks of processes that share a store may differ. */
+const clockSkewMsMax = 2_000;
 
 /**
  * Re-dates a lease written by a clock far ahead of ours. How much of it has elapsed is unknown, so
- * it restarts now with its original duration, capped at `maxTtlSeconds`.
+ * it restarts now with its original duration, capped at `maxTtlMs`.
  */
-export function redateFutureLease(
-  record: KeyRecord,
-  nowUnix: number,
-  maxTtlSeconds: number,
-): KeyRecord {
+export function redateFutureLease(record: KeyRecord, nowMs: number, maxTtlMs: number): KeyRecord {
   const { lease } = record;
   if (lease === undefined) return record;
-  const writtenUnix = Math.max(record.updatedAtUnix, lease.acquiredAtUnix);
-  if (writtenUnix <= nowUnix + clocksApartSeconds) return record;
-  const leftSeconds = Math.max(0, Math.min(maxTtlSeconds, lease.expiresAtUnix - writtenUnix));
-  const acquiredAtUnix = Math.min(lease.acquiredAtUnix, nowUnix);
+  const writtenMs = Math.max(record.updatedAtMs, lease.acquiredAtMs);
+  if (writtenMs <= nowMs + clockSkewMsMax) return record;
+  const updatedAtMs = floorToSecond(nowMs);
+  const leftMs = Math.max(0, Math.min(maxTtlMs, ceilToSecond(lease.expiresAtMs) - writtenMs));
   // Part of this second is over. A lease of whole seconds has one to spare, an exact one has not.
-  const expiresAtUnix = nowUnix + leftSeconds + (lease.expiresAtMs === undefined ? 0 : 1);
-  const dated = endingAt({ ...lease, acquiredAtUnix }, { expiresAtUnix });
-  return { ...record, updatedAtUnix: nowUnix, lease: dated };
+  const expiresAtMs = updatedAtMs + leftMs + (lease.precisionMs === 1000 ? 0 : 1000);
+  const acquiredAtMs = Math.min(lease.acquiredAtMs, updatedAtMs);
+  const redated: Lease = { ...lease, acquiredAtMs, expiresAtMs, precisionMs: 1000 };
+  return { ...record, updatedAtMs, lease: redated };
 }
 
-export function runningLease(record: KeyRecord, nowUnix: number): Lease | undefined {
-  return record.lease !== undefined && !isExpired(record.lease, nowUnix) ? record.lease : undefined;
+export function runningLease(record: KeyRecord, nowMs: number): Lease | undefined {
+  return record.lease !== undefined && !isExpired(record.lease, nowMs) ? record.lease : undefined;
 }
 
 /**
@@ -125,38 +96,38 @@ export function runningLease(record: KeyRecord, nowUnix: number): Lease | undefi
 export function isUndecided(
   name: string,
   record: KeyRecord | undefined,
-  nowUnix: number,
+  nowMs: number,
 ): record is KeyRecord {
   if (record?.lease === undefined || !record.lease.explicit || record.staged === undefined) {
     return false;
   }
-  return isExpired(record.lease, nowUnix) && !isQueueStateKey(keyOfRecordName(name));
+  return isExpired(record.lease, nowMs) && !isQueueStateKey(keyOfRecordName(name));
 }
 
 /** Lost leases remembered per key: a slow holder may release after several others held it. */
 const lostLeasesMax = 4;
 
 /** Clears lease and staging; the way every lease ends without a commit. */
-export function rolledBack(record: KeyRecord, nowUnix: number): Cleaned {
+export function rolledBack(record: KeyRecord, nowMs: number): Cleaned {
   return {
-    record: { ...record, lease: undefined, staged: undefined, updatedAtUnix: nowUnix },
+    record: { ...record, lease: undefined, staged: undefined, updatedAtMs: floorToSecond(nowMs) },
     garbage: stagedObjects(record.staged),
   };
 }
 
 /** Like `rolledBack`, but records the loss so that the holder's release can report it. */
-export function discarded(record: KeyRecord, nowUnix: number): Cleaned {
+export function discarded(record: KeyRecord, nowMs: number): Cleaned {
   const { lease, staged, lostLeases = [] } = record;
-  const ended = rolledBack(record, nowUnix);
+  const ended = rolledBack(record, nowMs);
   if (lease === undefined || staged === undefined) return ended;
   const lost = [lease.id, ...lostLeases].slice(0, lostLeasesMax);
   return { ...ended, record: { ...ended.record, lostLeases: lost } };
 }
 
 /** The record without its expired lease, or undefined when there is nothing to clean. */
-export function cleanedIfExpired(record: KeyRecord, nowUnix: number): Cleaned | undefined {
-  if (record.lease === undefined || !isExpired(record.lease, nowUnix)) return undefined;
-  const { record: cleaned, garbage } = discarded(record, nowUnix);
+export function cleanedIfExpired(record: KeyRecord, nowMs: number): Cleaned | undefined {
+  if (record.lease === undefined || !isExpired(record.lease, nowMs)) return undefined;
+  const { record: cleaned, garbage } = discarded(record, nowMs);
   // Drop the idempotency binding: after an expiry a retry is a new acquire.
   return { record: { ...cleaned, binding: undefined }, garbage };
 }
@@ -165,14 +136,14 @@ export function cleanedIfExpired(record: KeyRecord, nowUnix: number): Cleaned | 
 export function claimError(
   record: KeyRecord,
   claim: LeaseClaim,
-  nowUnix: number,
+  nowMs: number,
 ): LockdApiError | undefined {
   const { lease } = record;
   const name = `${claim.namespace}/${claim.key}`;
   if (lease === undefined || lease.id !== claim.leaseId) {
     return refusal("lease_required", `${name} is not held under lease ${claim.leaseId}`, record);
   }
-  if (isExpired(lease, nowUnix)) {
+  if (isExpired(lease, nowMs)) {
     return refusal("lease_expired", `lease ${lease.id} of ${name} has expired`, record);
   }
   if (lease.fencingToken !== claim.fencingToken) {

@@ -1,6 +1,7 @@
 /** Commit, release and renewal of a lease. Pure. */
 
 import assert from "node:assert";
+import { floorToSecond } from "../../time/seconds.ts";
 import { type Cleaned, type Decision, keep, refuse, write } from "../../transition.ts";
 import {
   droppedObjects,
@@ -28,11 +29,11 @@ import {
  * The replaced state and attachments become garbage. A removal also drops all attachments,
  * including staged ones.
  */
-export function committed(record: KeyRecord, nowUnix: number): Cleaned {
+export function committed(record: KeyRecord, nowMs: number): Cleaned {
   const { staged, lease } = record;
   if (staged === undefined) {
     return {
-      record: { ...record, lease: undefined, updatedAtUnix: nowUnix },
+      record: { ...record, lease: undefined, updatedAtMs: floorToSecond(nowMs) },
       garbage: [],
     };
   }
@@ -54,7 +55,7 @@ export function committed(record: KeyRecord, nowUnix: number): Cleaned {
       attachments,
       lease: undefined,
       staged: undefined,
-      updatedAtUnix: nowUnix,
+      updatedAtMs: floorToSecond(nowMs),
       lastCommit,
     },
     garbage: [
@@ -88,15 +89,15 @@ export function releaseLease(
     /** The transaction is known to have other participants, whatever the lease says. */
     readonly isJoined: boolean;
   },
-  nowUnix: number,
+  nowMs: number,
 ): Decision<ReleaseStep> {
   const { claim } = request;
-  const cleaned = cleanedIfExpired(record, nowUnix);
+  const cleaned = cleanedIfExpired(record, nowMs);
   const { lostLeases } = cleaned?.record ?? record;
   const isLost = !request.rollback && lostLeases?.includes(claim.leaseId) === true;
   const gone: ReleaseStep = isLost ? { released: true, lost: true } : released;
   if (cleaned !== undefined) return write(cleaned.record, gone, cleaned.garbage);
-  if (claimError(record, claim, nowUnix) !== undefined) return keep(gone);
+  if (claimError(record, claim, nowMs) !== undefined) return keep(gone);
   const mismatch = txnError(record, claim) ?? stagedTxnError(record, claim);
   if (mismatch !== undefined) return refuse(mismatch);
   const { lease, staged } = record;
@@ -105,7 +106,7 @@ export function releaseLease(
   if (lease !== undefined && isJoint && decides) {
     return keep({ released: false, lease });
   }
-  const ended = request.rollback ? rolledBack(record, nowUnix) : committed(record, nowUnix);
+  const ended = request.rollback ? rolledBack(record, nowMs) : committed(record, nowMs);
   return write(ended.record, released, ended.garbage);
 }
 
@@ -114,11 +115,14 @@ export function keepLeaseAlive(
   record: KeyRecord,
   claim: LeaseClaim,
   end: LeaseEnd,
-  nowUnix: number,
+  nowMs: number,
 ): Decision<{ readonly lease: Lease; readonly view: HolderView }> {
-  const error = claimError(record, claim, nowUnix) ?? txnError(record, claim);
-  if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowUnix));
+  const error = claimError(record, claim, nowMs) ?? txnError(record, claim);
+  if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowMs));
   assert(record.lease !== undefined, "a claim holds only against a lease");
   const lease = endingAt(record.lease, end);
-  return write({ ...record, lease, updatedAtUnix: nowUnix }, { lease, view: holderView(record) });
+  return write(
+    { ...record, lease, updatedAtMs: floorToSecond(nowMs) },
+    { lease, view: holderView(record) },
+  );
 }

@@ -15,7 +15,6 @@ import type { ScheduledCall } from "../../ports/clock.ts";
 import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { type PostedWaiter, repostMs, type WaitBoard } from "../../ports/wait-board.ts";
 import type { Grant, HeldByOther } from "./grant.ts";
-import { leaseEndMs } from "./lease-rules.ts";
 
 /** Callers waiting for one key; beyond it acquire answers `overloaded` instead of queueing. */
 const waitersPerKeyMax = 10_000;
@@ -324,7 +323,7 @@ export class WaitQueues {
 
   #scheduleRetry(queue: WaitQueue): void {
     const { clock, random, store } = this.#deps;
-    const untilExpiryMs = leaseEndMs(queue.lastHeld.lease) - clock.wallMs();
+    const untilExpiryMs = queue.lastHeld.lease.expiresAtMs - clock.wallMs();
     // The wall clock and the timer may run at different rates, so check early rather than late, but
     // keep a minimum interval. A lease that stays overdue is in doubt, and is checked ever less
     // often.

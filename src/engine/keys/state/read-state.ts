@@ -67,16 +67,16 @@ async function find(
 ): Promise<VisibleState> {
   const name = recordName(target.namespace, target.key);
   if (claim !== undefined) {
-    return keys.look(name, (record, nowUnix) => findLeased(record, claim, nowUnix));
+    return keys.look(name, (record, nowMs) => findLeased(record, claim, nowMs));
   }
   const { state, version } = (await keys.read(name)) ?? absentRecord;
   return { state, version, staged: false };
 }
 
 /** The state as the lease holder sees it; clears an expired lease. */
-function findLeased(record: KeyRecord, claim: LeaseClaim, nowUnix: number): Decision<VisibleState> {
-  const error = claimError(record, claim, nowUnix);
-  if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowUnix));
+function findLeased(record: KeyRecord, claim: LeaseClaim, nowMs: number): Decision<VisibleState> {
+  const error = claimError(record, claim, nowMs);
+  if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowMs));
   const { state, version, stagedState: staged } = holderView(record);
   return keep({ state, version: staged ? version : record.version, staged });
 }

@@ -1,5 +1,7 @@
 /** Staging of state, removal and attributes. Pure. */
+
 import type { LockdApiError } from "../../../api/errors.ts";
+import { floorToSecond } from "../../time/seconds.ts";
 import { type Decision, keep, refuse, write } from "../../transition.ts";
 import {
   type KeyRecord,
@@ -46,7 +48,7 @@ export function withStaged(
   record: KeyRecord,
   { txnId = "" }: LeaseClaim,
   changes: Partial<StagedChanges>,
-  nowUnix: number,
+  nowMs: number,
 ): KeyRecord & { readonly staged: StagedChanges } {
   const fresh: StagedChanges = {
     txnId,
@@ -57,17 +59,17 @@ export function withStaged(
     attachments: undefined,
   };
   const staged = { ...(record.staged ?? fresh), ...changes };
-  return { ...record, staged, updatedAtUnix: nowUnix };
+  return { ...record, staged, updatedAtMs: floorToSecond(nowMs) };
 }
 
 /** Why the claim may not change the key; undefined when it may. */
 export function stagingError(
   record: KeyRecord,
   claim: LeaseClaim,
-  nowUnix: number,
+  nowMs: number,
 ): LockdApiError | undefined {
   return (
-    claimError(record, claim, nowUnix) ?? txnError(record, claim) ?? stagedTxnError(record, claim)
+    claimError(record, claim, nowMs) ?? txnError(record, claim) ?? stagedTxnError(record, claim)
   );
 }
 
@@ -75,17 +77,17 @@ export function stagingError(
 export function stageState(
   record: KeyRecord,
   request: StageStateRequest,
-  nowUnix: number,
+  nowMs: number,
 ): Decision<StagedState> {
   const { claim, state } = request;
   if (request.release) {
     const repeated = repeatedCommit(record, claim, state);
     if (repeated !== undefined) return keep(repeated);
   }
-  const error = stagingError(record, claim, nowUnix) ?? casError(record, claim, request.cas);
-  if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowUnix));
+  const error = stagingError(record, claim, nowMs) ?? casError(record, claim, request.cas);
+  if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowMs));
   const queryHidden = request.queryHidden ?? record.staged?.queryHidden;
-  const next = withStaged(record, claim, { state, removed: false, queryHidden }, nowUnix);
+  const next = withStaged(record, claim, { state, removed: false, queryHidden }, nowMs);
   // An explicit transaction is committed by its decision, not key by key.
   const release = request.release && record.lease?.explicit !== true;
   const answer: StagedState = {
@@ -98,7 +100,7 @@ export function stageState(
   };
   const replaced = stateObjects(record.staged?.state);
   if (!release) return write(next, answer, replaced);
-  const ended = committed(next, nowUnix);
+  const ended = committed(next, nowMs);
   return write(ended.record, answer, [...replaced, ...ended.garbage]);
 }
 
@@ -138,11 +140,11 @@ export function stageRemoval(
   record: KeyRecord,
   claim: LeaseClaim,
   cas: CasClaim,
-  nowUnix: number,
+  nowMs: number,
 ): Decision<{ readonly removed: boolean; readonly version: number }> {
   const error =
-    stagingError(record, claim, nowUnix) ?? casError(record, claim, { ...cas, isRemoval: true });
-  if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowUnix));
+    stagingError(record, claim, nowMs) ?? casError(record, claim, { ...cas, isRemoval: true });
+  if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowMs));
   const { staged } = record;
   const nothingStaged = staged === undefined || (staged.state === undefined && !staged.removed);
   if (nothingStaged && record.state === undefined) {
@@ -150,7 +152,7 @@ export function stageRemoval(
   }
   const version = (staged?.version ?? record.version) + 1;
   const changes = { version, state: undefined, removed: true, queryHidden: undefined };
-  const next = withStaged(record, claim, changes, nowUnix);
+  const next = withStaged(record, claim, changes, nowMs);
   return write(next, { removed: true, version }, stateObjects(staged?.state));
 }
 
@@ -162,17 +164,17 @@ export function stageMetadata(
     readonly ifVersion: number | undefined;
     readonly queryHidden: boolean;
   },
-  nowUnix: number,
+  nowMs: number,
 ): Decision<{ readonly version: number; readonly queryHidden: boolean }> {
   const { claim } = request;
   const cas: CasClaim = { ifVersion: request.ifVersion, ifStateEtag: undefined };
   const error =
-    claimError(record, claim, nowUnix) ??
+    claimError(record, claim, nowMs) ??
     txnError(record, claim) ??
     casError(record, claim, cas) ??
     stagedTxnError(record, claim);
-  if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowUnix));
+  if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowMs));
   const { queryHidden } = request;
-  const next = withStaged(record, claim, { queryHidden }, nowUnix);
+  const next = withStaged(record, claim, { queryHidden }, nowMs);
   return write(next, { version: next.staged.version, queryHidden });
 }

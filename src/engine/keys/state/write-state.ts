@@ -91,8 +91,8 @@ export class StateWriter {
           signal: signalFor(body, call),
         });
     const stage = { ...checked, state };
-    const staged = await this.#stage(stage, call, (record, nowUnix) =>
-      stageState(record, stage, nowUnix),
+    const staged = await this.#stage(stage, call, (record, nowMs) =>
+      stageState(record, stage, nowMs),
     );
     return responseOf(checked.claim, staged);
   }
@@ -125,7 +125,7 @@ export class StateWriter {
     const cas = checkCas(request);
     const staged = await this.#deps
       .transactions()
-      .joining.transact(claim, (record, nowUnix) => stageRemoval(record, claim, cas, nowUnix), {
+      .joining.transact(claim, (record, nowMs) => stageRemoval(record, claim, cas, nowMs), {
         caller,
       });
     return {
@@ -143,7 +143,7 @@ export class StateWriter {
     const { claim } = checked;
     const staged = await this.#deps
       .transactions()
-      .joining.transact(claim, (record, nowUnix) => stageMetadata(record, checked, nowUnix), {
+      .joining.transact(claim, (record, nowMs) => stageMetadata(record, checked, nowMs), {
         caller,
       });
     return {
@@ -189,7 +189,7 @@ export class StateWriter {
     const changed = failure("cas_mismatch", `${claim.namespace}/${claim.key} changed meanwhile`);
     const stage = { ...checked, state, seen, changed };
     try {
-      return await this.#stage(stage, call, (record, nowUnix) => stageOn(record, stage, nowUnix));
+      return await this.#stage(stage, call, (record, nowMs) => stageOn(record, stage, nowMs));
     } catch (error) {
       if (error === changed) return undefined;
       throw error;
@@ -268,9 +268,9 @@ export class StateWriter {
   /** Validates the lease and returns the holder's view; clears an expired lease. */
   #holderView(claim: LeaseClaim): Promise<HolderView> {
     const name = recordName(claim.namespace, claim.key);
-    return this.#deps.keys.look(name, (record, nowUnix) => {
-      const error = leaseError(record, claim, nowUnix);
-      if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowUnix));
+    return this.#deps.keys.look(name, (record, nowMs) => {
+      const error = leaseError(record, claim, nowMs);
+      if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowMs));
       return keep(holderView(record));
     });
   }
@@ -299,8 +299,8 @@ async function* readAhead(source: AsyncIterable<Uint8Array>): AsyncGenerator<Uin
   }
 }
 
-function leaseError(record: KeyRecord, claim: LeaseClaim, nowUnix: number) {
-  return claimError(record, claim, nowUnix) ?? txnError(record, claim);
+function leaseError(record: KeyRecord, claim: LeaseClaim, nowMs: number) {
+  return claimError(record, claim, nowMs) ?? txnError(record, claim);
 }
 
 interface StageOnRequest extends CheckedMutate {
@@ -315,14 +315,10 @@ interface StageOnRequest extends CheckedMutate {
  * view is a refusal rather than a result: after an attempt of unknown outcome the change may be our
  * own, and starting over would apply the mutation twice.
  */
-function stageOn(
-  record: KeyRecord,
-  request: StageOnRequest,
-  nowUnix: number,
-): Decision<StagedState> {
-  const held = leaseError(record, request.claim, nowUnix) === undefined;
+function stageOn(record: KeyRecord, request: StageOnRequest, nowMs: number): Decision<StagedState> {
+  const held = leaseError(record, request.claim, nowMs) === undefined;
   if (held && !isSameView(holderView(record), request.seen)) return refuse(request.changed);
-  return stageState(record, request, nowUnix);
+  return stageState(record, request, nowMs);
 }
 
 function isSameView(one: HolderView, other: HolderView): boolean {

@@ -1,15 +1,17 @@
 /** Sends an outcome to the participants on other islands, and waits until they have applied it. */
+
 import { failure, LockdApiError, type LockdError } from "../../../api/errors.ts";
 import type { VoterConfig } from "../../../api/islands.ts";
 import { txnCalls } from "../../../api/operations/transactions.ts";
 import { pause } from "../../ports/clock.ts";
 import { type FanOutSettings, fanOutDelayMs, type IslandOptions } from "../../ports/peers.ts";
+import { toSeconds } from "../../time/seconds.ts";
 import type { TxnServices } from "../dependencies.ts";
 import type { DecidedRecord, Participant } from "../txn-record.ts";
 
 export type FanOutOutcome = Pick<
   DecidedRecord,
-  "txnId" | "state" | "expiresAtUnix" | "tcTerm" | "shared"
+  "txnId" | "state" | "expiresAtMs" | "tcTerm" | "shared"
 >;
 
 export interface FanOutResult {
@@ -102,7 +104,7 @@ export class FanOut {
   /** Empty as soon as one of the island's endpoints confirms; otherwise each one's last failure. */
   async #sendToIsland(
     island: ClusterAccess,
-    { txnId, state, expiresAtUnix, tcTerm }: FanOutOutcome,
+    { txnId, state, expiresAtMs, tcTerm }: FanOutOutcome,
     participants: readonly Participant[],
   ): Promise<readonly SendFailure[]> {
     const { meter, clock } = this.#deps;
@@ -112,6 +114,7 @@ export class FanOut {
     const endpoints = new Set(island.directory.endpointsOf(hash));
     if (endpoints.size === 0) return [noEndpoint];
     const clusterId = island.config?.clusterId;
+    const expiresAtUnix = toSeconds(expiresAtMs);
     const request = { txnId, participants, expiresAtUnix, targetBackendHash: hash, clusterId };
     const call = { timeoutMs: settings.timeoutMs, signal: ended };
     const failures = new Map<string, SendFailure>();

@@ -9,6 +9,7 @@ import type { Monotonic } from "../../ports/clock.ts";
 import type { NamedObject } from "../../ports/store.ts";
 import type { Decision } from "../../records/decision.ts";
 import { deleteUnchanged, scanPages } from "../../store-failure.ts";
+import { toSeconds } from "../../time/seconds.ts";
 import { type TxnServices, timesOf } from "../dependencies.ts";
 import { decodeMarker } from "../txn-codec.ts";
 import { participantsText, type SweepMode } from "../txn-meter.ts";
@@ -65,16 +66,16 @@ export class Finisher {
       const record = view.look(log.ref(txnId));
       const times = timesOf(this.#deps);
       if (record === undefined || !isDecided(record)) return nothing;
-      const { state, expiresAtUnix } = record;
+      const { state, expiresAtMs } = record;
       const missing = record.participants.filter(({ applied }) => !applied);
-      if (missing.length === 0 || expiresAtUnix > times.nowUnix) return nothing;
+      if (missing.length === 0 || expiresAtMs > times.nowMs) return nothing;
       const done = (): void => {
         meter.count("txn.abandoned", [state]);
         meter.count("txn.sweep.cleanup_deleted", [mode]);
         meter.log("error", "txn.abandoned", {
           txn_id: txnId,
           state,
-          expires_at: expiresAtUnix,
+          expires_at: toSeconds(expiresAtMs),
           participants: participantsText(missing),
           participant_count: missing.length,
         });
@@ -176,7 +177,7 @@ export class ExpiredMarkers {
 
   #isExpired({ name, bytes }: NamedObject, mode: SweepMode): boolean {
     try {
-      return decodeMarker(name, bytes).expiresAtUnix <= this.#deps.keys.nowUnix();
+      return decodeMarker(name, bytes).expiresAtMs <= this.#deps.keys.nowMs();
     } catch (error) {
       this.#deps.meter.reportUnreadable(name, error, mode);
       return false;

@@ -23,7 +23,7 @@ export interface TxnStatus {
   /** What the caller is to be told, such as a participant that failed. `state` holds regardless. */
   readonly error?: unknown;
   /** In the leader's response to an island that enlists: the latest deadline on any island. */
-  readonly expiresAtUnix?: number | undefined;
+  readonly expiresAtMs?: number | undefined;
 }
 
 /** What deciding hands to applying. Its `error` takes precedence over errors from applying. */

@@ -63,10 +63,10 @@ export class ParticipantApplier {
     const batch = new BatchBuilder(view);
     const keys = participants.filter(isKey);
     const names = keys.map(({ namespace, key }) => recordName(namespace, key));
-    const nowUnix = Math.floor(view.nowMs / 1000);
+    const { nowMs } = view;
     const records = batch.lookAll(names.map((name) => repository.ref(name)));
     for (const [at, record] of records.entries()) {
-      const next = applyToKey(record, outcome, nowUnix);
+      const next = applyToKey(record, outcome, nowMs);
       if (next !== undefined) batch.add([repository.put(names[at] ?? "", record, next)]);
     }
     // Messages after keys: a consumer woken by a message must see the keys committed with it.
@@ -171,13 +171,13 @@ export class ParticipantApplier {
 function applyToKey(
   record: KeyRecord | undefined,
   { txnId, state }: DecidedOutcome,
-  nowUnix: number,
+  nowMs: number,
 ): Cleaned | undefined {
   if (record === undefined) return undefined;
   const { staged, lease } = record;
   const owner = staged === undefined ? lease?.txnId : staged.txnId;
   if (owner !== txnId) return undefined;
-  return state === "commit" ? committed(record, nowUnix) : discarded(record, nowUnix);
+  return state === "commit" ? committed(record, nowMs) : discarded(record, nowMs);
 }
 
 /** True for errors that a retry cannot fix but that splitting the participants may isolate. */

@@ -1,5 +1,7 @@
 /** Computes a transaction's next record from a request and its current record or marker. Pure. */
+
 import { failure, type LockdApiError } from "../../../api/errors.ts";
+import { floorToSecond } from "../../time/seconds.ts";
 import {
   conflict,
   type DecisionMarker,
@@ -21,8 +23,8 @@ export interface RecordUpdate {
   readonly txnId: string;
   readonly state: TxnState;
   readonly participants?: readonly Participant[];
-  /** 0 means that the request names no deadline. */
-  readonly expiresAtUnix?: number;
+  /** On a whole second; 0 means that the request names no deadline. */
+  readonly expiresAtMs?: number;
   readonly tcTerm?: number;
   /** Sets `TxnRecord.sends`: the participants are staged messages or bound deliveries. */
   readonly sends?: true;
@@ -48,8 +50,8 @@ export function decideTxn(
   times: DecisionTimes,
 ): TxnDecision {
   const { txnId, state, sends } = request;
-  const { nowUnix } = times;
-  const marker = stored !== undefined && stored.expiresAtUnix > nowUnix ? stored : undefined;
+  const { nowMs } = times;
+  const marker = stored !== undefined && stored.expiresAtMs > nowMs ? stored : undefined;
   if (record === undefined && marker !== undefined) {
     if (state !== "pending") return fromMarker(marker, request);
     // A rolled-back id cannot start a new transaction while its marker exists: a client unaware of
@@ -59,7 +61,7 @@ export function decideTxn(
       return { kind: "refuse", error: conflict(txnId, marker.state) };
     }
   }
-  const base = record ?? freshRecord(txnId, nowUnix);
+  const base = record ?? freshRecord(txnId, nowMs);
   const refused = termError(base, request);
   if (refused !== undefined) return { kind: "refuse", error: refused };
   // A stored decision never changes.
@@ -74,14 +76,14 @@ export function decideTxn(
  * What recovery is to apply: the record's outcome, or a rollback once its deadline has passed.
  * Undefined while the transaction is open.
  */
-export function dueOutcome(record: TxnRecord, nowUnix: number): Outcome | undefined {
+export function dueOutcome(record: TxnRecord, nowMs: number): Outcome | undefined {
   if (isDecided(record)) return record.state;
-  return record.expiresAtUnix <= nowUnix ? "rollback" : undefined;
+  return record.expiresAtMs <= nowMs ? "rollback" : undefined;
 }
 
 /** Responds from the marker of a finished transaction. */
 function fromMarker(marker: DecisionMarker, request: RecordUpdate): TxnDecision {
-  const { state, decidedAtUnix } = marker;
+  const { state, decidedAtMs } = marker;
   const refused = termError(marker, request);
   if (refused !== undefined) return { kind: "refuse", error: refused };
   const isSame = state === request.state;
@@ -89,18 +91,18 @@ function fromMarker(marker: DecisionMarker, request: RecordUpdate): TxnDecision 
     return { kind: "refuse", error: conflict(request.txnId, state) };
   }
   const again = isSame ? (request.participants ?? []) : [];
-  return { kind: "remembered", state, decidedAtMs: decidedAtUnix * 1000, again };
+  return { kind: "remembered", state, decidedAtMs, again };
 }
 
-function freshRecord(txnId: string, nowUnix: number): TxnRecord {
+function freshRecord(txnId: string, nowMs: number): TxnRecord {
   return {
     txnId,
     state: "pending",
     participants: [],
-    expiresAtUnix: 0,
+    expiresAtMs: 0,
     tcTerm: 0,
-    createdAtUnix: nowUnix,
-    updatedAtUnix: nowUnix,
+    createdAtMs: floorToSecond(nowMs),
+    updatedAtMs: floorToSecond(nowMs),
     decidedAtMs: 0,
   };
 }
@@ -138,7 +140,7 @@ function merge(
   request: RecordUpdate,
   times: DecisionTimes,
 ): TxnDecision {
-  const { nowUnix, retentionSeconds, defaultTtlSeconds } = times;
+  const { nowMs, retentionMs, defaultTtlMs } = times;
   const isDistributed = request.shared === true;
   const participants = mergedParticipants(base.participants, request.participants ?? []);
   // What the voters have decided must be recorded, even if the parts of all islands are too many.
@@ -146,21 +148,22 @@ function merge(
   if (!isVoted && participants.length > Math.max(txnParticipantsMax, base.participants.length)) {
     return { kind: "refuse", error: tooManyParticipants(base.txnId) };
   }
-  const latest = Math.max(base.expiresAtUnix, request.expiresAtUnix ?? 0);
-  const deadline = latest === 0 ? nowUnix + defaultTtlSeconds : latest;
+  const updatedAtMs = floorToSecond(nowMs);
+  const latest = Math.max(base.expiresAtMs, request.expiresAtMs ?? 0);
+  const deadline = latest === 0 ? updatedAtMs + defaultTtlMs : latest;
   const isLate =
-    !isDistributed && !isDecided(base) && request.state === "commit" && deadline <= nowUnix;
+    !isDistributed && !isDecided(base) && request.state === "commit" && deadline <= nowMs;
   const state = isLate ? "rollback" : request.state;
   const record: TxnRecord = {
     ...base,
     state,
     participants,
-    expiresAtUnix: state === "pending" ? deadline : Math.max(deadline, nowUnix + retentionSeconds),
+    expiresAtMs: state === "pending" ? deadline : Math.max(deadline, updatedAtMs + retentionMs),
     tcTerm: Math.max(base.tcTerm, request.tcTerm ?? 0),
-    updatedAtUnix: nowUnix,
+    updatedAtMs,
     ...(request.sends === true ? { sends: true as const } : {}),
     ...(isDistributed ? { shared: true as const } : {}),
-    decidedAtMs: state === "pending" || isDecided(base) ? base.decidedAtMs : times.nowMs,
+    decidedAtMs: state === "pending" || isDecided(base) ? base.decidedAtMs : nowMs,
   };
   // A late commit is stored as a rollback; with terms, the coordinator then reports a conflict.
   return { kind: "recorded", record, changed: isNew || differs(base, record) };
@@ -174,5 +177,5 @@ function differs(before: TxnRecord, after: TxnRecord): boolean {
   if (before.participants.some(({ staged }, at) => staged !== after.participants[at]?.staged)) {
     return true;
   }
-  return before.expiresAtUnix !== after.expiresAtUnix || before.sends !== after.sends;
+  return before.expiresAtMs !== after.expiresAtMs || before.sends !== after.sends;
 }

@@ -2,6 +2,7 @@
  * Makes a decision durable in this store. Nothing is applied earlier: the outcome is either written
  * before its effects, or, for most transactions, in one write batch with them.
  */
+
 import type { Caller } from "../../../api/operations/operation.ts";
 import {
   also,
@@ -10,6 +11,7 @@ import {
   type View,
   type Write,
 } from "../../records/decision.ts";
+import { toSeconds } from "../../time/seconds.ts";
 import type { DurableDecision, OutcomeApplier } from "../apply/outcome-applier.ts";
 import { type TxnServices, timesOf } from "../dependencies.ts";
 import { participantsText, type Trigger } from "../txn-meter.ts";
@@ -96,7 +98,7 @@ export class DecisionRecorder {
     if (next.kind === "refuse") return next;
     if (next.kind === "remembered") {
       const { state, decidedAtMs } = next;
-      const outcome = { txnId, state, decidedAtMs, tcTerm, expiresAtUnix: 0 };
+      const outcome = { txnId, state, decidedAtMs, tcTerm, expiresAtMs: 0 };
       const unapplied = {
         kind: "marker",
         outcome: shared === true ? { ...outcome, shared } : outcome,
@@ -194,7 +196,7 @@ export class DecisionRecorder {
   /** Counts a written record; an outcome is also logged and published. */
   #report(record: TxnRecord, startedAtMs: number): void {
     const { meter, clock, onDecided } = this.#deps;
-    const { txnId, state, participants, expiresAtUnix, tcTerm } = record;
+    const { txnId, state, participants, expiresAtMs, tcTerm } = record;
     meter.count("txn.decisions.recorded", [state]);
     if (!isDecided(record)) return;
     const ms = clock.monotonicMs() - startedAtMs;
@@ -204,7 +206,7 @@ export class DecisionRecorder {
       state,
       participants: participantsText(participants),
       participant_count: participants.length,
-      expires_at: expiresAtUnix,
+      expires_at: toSeconds(expiresAtMs),
       tc_term: tcTerm,
       duration_ms: ms,
     });

@@ -3,11 +3,13 @@
  * enlist, gets the outcome from the voters, and records it. An island that is alone in its cluster
  * is its own leader, also when no server runs it.
  */
+
 import { failure } from "../../../api/errors.ts";
 import { Acceptor } from "../../consensus/acceptor.ts";
 import { notAnIsland } from "../../consensus/errors.ts";
 import type { Island } from "../../consensus/island.ts";
 import { isAlone, nameOf } from "../../consensus/voters.ts";
+import { floorToSecond } from "../../time/seconds.ts";
 import type { DurableDecision } from "../apply/outcome-applier.ts";
 import type { TxnServices } from "../dependencies.ts";
 import { isLocal, mergedParticipants, type Outcome, type Participant } from "../txn-record.ts";
@@ -25,7 +27,7 @@ const enlistmentsMax = 100_000;
 /** What other islands have enlisted for one transaction. */
 interface Enlistment {
   readonly participants: readonly Participant[];
-  readonly expiresAtUnix: number;
+  readonly expiresAtMs: number;
   /** A deadline from an earlier term is not trusted: another leader may have extended it since. */
   readonly term: number;
 }
@@ -52,7 +54,7 @@ export class PaxosDecider {
     const { txnId } = request;
     await this.#check(request);
     const deadline = await this.deadline(request);
-    const isLate = deadline > 0 && deadline <= this.#deps.keys.nowUnix();
+    const isLate = deadline > 0 && deadline <= this.#deps.keys.nowMs();
     const proposal = isLate ? ({ ...request, state: "rollback" } as const) : request;
     const decision =
       (await this.#decideAsSoleVoter(proposal)) ?? (await this.#decideByMajority(proposal));
@@ -71,7 +73,7 @@ export class PaxosDecider {
   /** As `enlist`, for another island: unless it names participants here, nothing is written. */
   async enlistForwarded(request: DecisionRequest): Promise<DurableDecision> {
     const own = await this.#enlistRemote(request);
-    if (own.length === 0) return { state: "pending", expiresAtUnix: await this.deadline(request) };
+    if (own.length === 0) return { state: "pending", expiresAtMs: await this.deadline(request) };
     return this.#deps.recorder.recordPending({ ...request, participants: own });
   }
 
@@ -102,19 +104,19 @@ export class PaxosDecider {
   }
 
   /** The latest deadline that any island is known to have; 0 if none is known. */
-  async deadline({ txnId, expiresAtUnix = 0, tcTerm }: DecisionRequest): Promise<number> {
-    const own = (await this.#deps.log.findUndecidedDistributed(txnId))?.expiresAtUnix ?? 0;
+  async deadline({ txnId, expiresAtMs = 0, tcTerm }: DecisionRequest): Promise<number> {
+    const own = (await this.#deps.log.findUndecidedDistributed(txnId))?.expiresAtMs ?? 0;
     const remote = this.#enlistments.get(txnId);
-    const others = remote !== undefined && remote.term === tcTerm ? remote.expiresAtUnix : 0;
-    return Math.max(expiresAtUnix, own, others);
+    const others = remote !== undefined && remote.term === tcTerm ? remote.expiresAtMs : 0;
+    return Math.max(expiresAtMs, own, others);
   }
 
   /** Drops the enlistments of transactions that are long overdue. */
   pruneEnlistments(): void {
     const { keys, settings } = this.#deps;
-    const beforeUnix = keys.nowUnix() - settings.maxTtlSeconds;
-    for (const [txnId, { expiresAtUnix }] of this.#enlistments) {
-      if (expiresAtUnix < beforeUnix) this.#enlistments.delete(txnId);
+    const beforeMs = floorToSecond(keys.nowMs()) - settings.maxTtlMs;
+    for (const [txnId, { expiresAtMs }] of this.#enlistments) {
+      if (expiresAtMs < beforeMs) this.#enlistments.delete(txnId);
     }
   }
 
@@ -176,11 +178,11 @@ export class PaxosDecider {
     const remote = participants.filter((one) => !isLocal(settings, one));
     const before = this.#enlistments.get(txnId);
     if (remote.length > 0 && (before !== undefined || this.#enlistments.size < enlistmentsMax)) {
-      const until = request.expiresAtUnix || keys.nowUnix() + settings.defaultTtlSeconds;
+      const until = request.expiresAtMs || floorToSecond(keys.nowMs()) + settings.defaultTtlMs;
       const all = mergedParticipants(before?.participants ?? [], remote);
       if (all.length > txnParticipantsMax) throw tooManyParticipants(txnId);
-      const expiresAtUnix = Math.max(before?.expiresAtUnix ?? 0, until);
-      this.#enlistments.set(txnId, { participants: all, expiresAtUnix, term });
+      const expiresAtMs = Math.max(before?.expiresAtMs ?? 0, until);
+      this.#enlistments.set(txnId, { participants: all, expiresAtMs, term });
     }
     return participants.filter((one) => isLocal(settings, one));
   }

@@ -1,4 +1,5 @@
 /** Explains a distributed transaction, from the reports of all islands and voters. Pure. */
+
 import { failure } from "../../../api/errors.ts";
 import {
   type IslandProblem,
@@ -14,6 +15,7 @@ import type { IslandsStatus, Voter } from "../../../api/islands.ts";
 import type * as api from "../../../api/transactions.ts";
 import { compareBallots } from "../../consensus/ballots.ts";
 import { txnForgotten } from "../../consensus/errors.ts";
+import { toSeconds } from "../../time/seconds.ts";
 import { isSameParticipant, type Outcome } from "../txn-record.ts";
 import { counted, restoredText, time } from "./explain-txn.ts";
 import type { ClusterReport, IslandReport, VoterReport } from "./poll-cluster.ts";
@@ -21,7 +23,7 @@ import type { ClusterReport, IslandReport, VoterReport } from "./poll-cluster.ts
 export interface Inquiry extends ClusterReport {
   readonly txnId: string;
   readonly status: IslandsStatus;
-  readonly nowUnix: number;
+  readonly nowMs: number;
 }
 
 /** @throws txn_not_found if no island or voter that responds knows the transaction */
@@ -232,8 +234,8 @@ function problemOf(inquiry: Inquiry): IslandProblem | undefined {
 }
 
 function undecidedEnd(inquiry: Inquiry, deadline: number | undefined): Conclusion {
-  const { txnId, islands, nowUnix } = inquiry;
-  const isOverdue = deadline !== undefined && deadline <= nowUnix;
+  const { txnId, islands, nowMs } = inquiry;
+  const isOverdue = deadline !== undefined && deadline <= toSeconds(nowMs);
   const { waitsFor, story } = awaitedStep(inquiry, deadline);
   const early = islands
     .filter(({ found }) => found !== undefined && found.state !== "pending")
@@ -246,7 +248,7 @@ function undecidedEnd(inquiry: Inquiry, deadline: number | undefined): Conclusio
 }
 
 function awaitedStep(inquiry: Inquiry, deadline: number | undefined): Conclusion {
-  const { txnId, islands, voters, status, nowUnix } = inquiry;
+  const { txnId, islands, voters, status, nowMs } = inquiry;
   const problem = problemOf(inquiry);
   const isStarted = voters.some(({ found }) => found?.accepted !== undefined);
   const waitsFor = waitReasonOf(problem);
@@ -264,7 +266,7 @@ function awaitedStep(inquiry: Inquiry, deadline: number | undefined): Conclusion
     ];
     return { waitsFor, story };
   }
-  if (!isStarted && (deadline === undefined || deadline > nowUnix)) {
+  if (!isStarted && (deadline === undefined || deadline > toSeconds(nowMs))) {
     const client = "is not decided; it waits for its client to commit or roll back";
     const next =
       deadline === undefined ? [] : [`unless renewed, it is due for rollback at ${time(deadline)}`];

@@ -4,19 +4,29 @@ import type { TxnExplanation, TxnParticipantStory, TxnSummary } from "../../../a
 import type { RestoreMark } from "../../backup/restore-mark.ts";
 import { birthOf } from "../../consensus/txn-ids.ts";
 import type { KeyRecord } from "../../keys/key-record.ts";
-import { heldUntilUnix } from "../../keys/leases/lease-rules.ts";
+import { toSeconds } from "../../time/seconds.ts";
 import type { ParticipantStatus } from "../dependencies.ts";
 import { type DecisionMarker, isDecided, type Participant, type TxnRecord } from "../txn-record.ts";
 
 /** True if it needs attention: pending past its deadline, or decided but not fully applied. */
-export function isInDoubt(record: TxnRecord, nowUnix: number): boolean {
-  if (!isDecided(record)) return record.expiresAtUnix <= nowUnix;
+export function isInDoubt(record: TxnRecord, nowMs: number): boolean {
+  if (!isDecided(record)) return record.expiresAtMs <= nowMs;
   return record.participants.some(({ applied }) => !applied);
 }
 
-export function summaryOf(record: TxnRecord, nowUnix: number): TxnSummary {
-  const { decidedAtMs: _decided, sends: _sends, ...shown } = record;
-  return { ...shown, inDoubt: isInDoubt(record, nowUnix) };
+export function summaryOf(record: TxnRecord, nowMs: number): TxnSummary {
+  const { txnId, state, participants, tcTerm, shared } = record;
+  return {
+    txnId,
+    state,
+    participants,
+    expiresAtUnix: toSeconds(record.expiresAtMs),
+    tcTerm,
+    createdAtUnix: toSeconds(record.createdAtMs),
+    updatedAtUnix: toSeconds(record.updatedAtMs),
+    ...(shared && { shared }),
+    inDoubt: isInDoubt(record, nowMs),
+  };
 }
 
 export function keyStatusIn(txnId: string, record: KeyRecord | undefined): ParticipantStatus {
@@ -27,7 +37,7 @@ export function keyStatusIn(txnId: string, record: KeyRecord | undefined): Parti
   return {
     now: owner === txnId ? own : "other transaction",
     owner: lease?.owner,
-    leaseExpiresAtUnix: lease && heldUntilUnix(lease),
+    leaseExpiresAtUnix: lease && toSeconds(lease.expiresAtMs),
     fencingToken: own === "clean" ? undefined : fencingToken,
   };
 }
@@ -42,16 +52,16 @@ export function describeParticipant(
 export function explainRecord(
   record: TxnRecord,
   participants: readonly TxnParticipantStory[],
-  nowUnix: number,
+  nowMs: number,
 ): TxnExplanation {
-  const { txnId, state, createdAtUnix, expiresAtUnix, tcTerm } = record;
-  const decidedAtUnix = isDecided(record) ? Math.floor(record.decidedAtMs / 1000) : undefined;
+  const { txnId, state, createdAtUnix, expiresAtUnix, tcTerm } = summaryOf(record, nowMs);
+  const decidedAtUnix = isDecided(record) ? toSeconds(record.decidedAtMs) : undefined;
   const story = [
     `began at ${time(createdAtUnix)} and has ${counted(participants.length, "participant")}`,
   ];
   if (decidedAtUnix !== undefined) {
     story.push(`was decided at ${time(decidedAtUnix)}: ${state}`, ...missingText(participants));
-  } else if (expiresAtUnix <= nowUnix) {
+  } else if (record.expiresAtMs <= nowMs) {
     story.push(`is not decided; its time ran out at ${time(expiresAtUnix)}`);
     story.push("will be rolled back by the next recovery pass: `lockd txn replay` does it now");
   } else {
@@ -67,19 +77,24 @@ export function explainMarker(
   marker: DecisionMarker,
   participants: readonly TxnParticipantStory[],
 ): TxnExplanation {
+  const { txnId, state, tcTerm, shared } = marker;
+  const createdAtUnix = toSeconds(marker.createdAtMs);
+  const decidedAtUnix = toSeconds(marker.decidedAtMs);
+  const expiresAtUnix = toSeconds(marker.expiresAtMs);
   const missing = participants.filter(({ applied }) => !applied);
   const story = [
-    `began at ${time(marker.createdAtUnix)}`,
-    `was decided at ${time(marker.decidedAtUnix)}: ${marker.state}`,
+    `began at ${time(createdAtUnix)}`,
+    `was decided at ${time(decidedAtUnix)}: ${state}`,
     ...(missing.length === 0 ? ["every participant has applied it"] : []),
     // The marker of an abandoned outcome names the participants that it never reached.
     ...missing.map(
       ({ namespace, key }) =>
         `${namespace}/${key} never confirmed it before retries ended; check it by hand`,
     ),
-    `is remembered until ${time(marker.expiresAtUnix)}`,
+    `is remembered until ${time(expiresAtUnix)}`,
   ];
-  return { ...marker, record: "finished", participants, story };
+  const known = { txnId, state, participants, expiresAtUnix, tcTerm, createdAtUnix, decidedAtUnix };
+  return { ...known, ...(shared && { shared }), record: "finished", story };
 }
 
 /**
@@ -88,10 +103,10 @@ export function explainMarker(
  */
 export function afterRestore(txn: TxnExplanation, mark: RestoreMark | undefined): TxnExplanation {
   if (mark === undefined) return txn;
-  const restoredAtUnix = Math.floor(mark.restoredAtMs / 1000);
+  const restoredAtUnix = toSeconds(mark.restoredAtMs);
   const { txnId, decidedAtUnix = restoredAtUnix } = txn;
   if (birthOf(txnId) > restoredAtUnix || decidedAtUnix < restoredAtUnix) return txn;
-  const restoredFromUnix = Math.floor(mark.createdAtMs / 1000);
+  const restoredFromUnix = toSeconds(mark.createdAtMs);
   const story = [...txn.story, `this store ${restoredText(restoredFromUnix)}`];
   return { ...txn, restoredFromUnix, story };
 }

@@ -1,4 +1,5 @@
 /** Lists and explains transactions. Changes nothing. */
+
 import { failure } from "../../../api/errors.ts";
 import { islandProblems, voterName } from "../../../api/island-health.ts";
 import type { Islands, VoterConfig } from "../../../api/islands.ts";
@@ -13,6 +14,7 @@ import { isAlone } from "../../consensus/voters.ts";
 import { recordName } from "../../keys/key-record.ts";
 import { txnReplayRecordsMax } from "../../limits.ts";
 import { scanPages, unlessDamaged } from "../../store-failure.ts";
+import { toSeconds } from "../../time/seconds.ts";
 import type { ParticipantApplier } from "../apply/participant-applier.ts";
 import { checkList } from "../checked-txn.ts";
 import type { TxnServices } from "../dependencies.ts";
@@ -81,7 +83,7 @@ export class TxnViews {
     const ids = [...(unlearned?.keys() ?? [])].filter((txnId) => txnId > (after ?? ""));
     ids.sort().reverse();
     const voted = (txnId = ""): api.TxnSummary =>
-      voteOnlySummary(txnId, unlearned?.get(txnId)?.votedAtUnix ?? 0);
+      voteOnlySummary(txnId, unlearned?.get(txnId)?.votedAtMs ?? 0);
     const from = { limit: txnReplayRecordsMax, after: after && txnName(after) };
     for await (const page of scanPages(store, txnPrefix, from)) {
       for (const { name, bytes } of page) {
@@ -90,19 +92,20 @@ export class TxnViews {
         if (ids.at(-1) === txnId) ids.pop();
         const read = unlessDamaged(() => decodeTxn(name, bytes));
         if ("damage" in read) yield { txnId, detail: read.damage };
-        else yield this.#summary(read.value, unlearned?.get(txnId)?.votedAtUnix);
+        else yield this.#summary(read.value, unlearned?.get(txnId)?.votedAtMs);
       }
     }
     while (ids.length > 0) yield voted(ids.pop());
   }
 
-  #summary(record: TxnRecord, votedAtUnix: number | undefined): api.TxnSummary {
+  #summary(record: TxnRecord, votedAtMs: number | undefined): api.TxnSummary {
     const participants = record.participants.map(withoutStaged);
-    const summary = summaryOf({ ...record, participants }, this.#deps.keys.nowUnix());
-    if (record.shared !== true || !(summary.inDoubt || votedAtUnix !== undefined)) return summary;
-    const inDoubtSinceUnix = isDecided(record)
-      ? Math.floor(record.decidedAtMs / 1000)
-      : Math.min(record.expiresAtUnix, votedAtUnix ?? record.expiresAtUnix);
+    const summary = summaryOf({ ...record, participants }, this.#deps.keys.nowMs());
+    if (record.shared !== true || !(summary.inDoubt || votedAtMs !== undefined)) return summary;
+    const sinceMs = isDecided(record)
+      ? record.decidedAtMs
+      : Math.min(record.expiresAtMs, votedAtMs ?? record.expiresAtMs);
+    const inDoubtSinceUnix = toSeconds(sinceMs);
     return { ...summary, inDoubt: summary.inDoubt || !isDecided(record), inDoubtSinceUnix };
   }
 
@@ -136,7 +139,7 @@ export class TxnViews {
     const { config } = status;
     const served = this.#deps.served();
     // Every release asks about its lease's id, and local work must not wait for other islands.
-    const isLeasedHere = leased.expiresAtUnix(txnId) > 0 && leased.isDistributed(txnId) !== true;
+    const isLeasedHere = leased.expiresAtMs(txnId) > 0 && leased.isDistributed(txnId) !== true;
     const isLocalOne = own === undefined && (request.txnLocal === true || isLeasedHere);
     const pollsCluster = served && config && !isLocalOne;
     if ((config !== undefined && isAlone(config)) || (own === undefined && !pollsCluster)) {
@@ -150,7 +153,7 @@ export class TxnViews {
       status,
       islands,
       voters,
-      nowUnix: keys.nowUnix(),
+      nowMs: keys.nowMs(),
     });
     if (isAllowed(call?.caller, toCoordinate())) return explanation;
     // The details from other islands were fetched with the server's rights, which the caller lacks.
@@ -171,9 +174,9 @@ export class TxnViews {
       known.participants.map((one) => this.#describeParticipant(txnId, withoutStaged(one))),
     );
     const txn =
-      "decidedAtUnix" in known
-        ? explainMarker(known, participants)
-        : explainRecord(known, participants, keys.nowUnix());
+      "updatedAtMs" in known
+        ? explainRecord(known, participants, keys.nowMs())
+        : explainMarker(known, participants);
     if (known.shared !== true) return txn;
     return afterRestore(txn, await readRestoreMark(this.#deps.store));
   }
@@ -198,7 +201,8 @@ export class TxnViews {
 }
 
 /** A transaction of which this island holds nothing but its vote. */
-function voteOnlySummary(txnId: string, votedAtUnix: number): api.TxnSummary {
+function voteOnlySummary(txnId: string, votedAtMs: number): api.TxnSummary {
+  const votedAtUnix = toSeconds(votedAtMs);
   return {
     ...{ txnId, state: "pending", participants: [], tcTerm: 0, inDoubt: true, shared: true },
     createdAtUnix: birthOf(txnId),

@@ -156,7 +156,7 @@ export class DistributedRouter {
   /** Decides here if this server leads; otherwise forwards the request. */
   async #toLeader(request: DecisionRequest): Promise<DurableDecision> {
     const { paxos, log, recorder, settings } = this.#deps;
-    const { txnId, state: wanted, participants: named = [], expiresAtUnix = 0 } = request;
+    const { txnId, state: wanted, participants: named = [], expiresAtMs = 0 } = request;
     const island = this.#deps.island();
     const { term: tcTerm, leader } = island === undefined ? { term: 0 } : routeOf(island);
     if (island === undefined || leader === undefined) {
@@ -167,7 +167,7 @@ export class DistributedRouter {
     const { state, error } = await forward(island, leader, {
       ...request,
       participants: mergedParticipants(record?.participants ?? [], named),
-      expiresAtUnix: Math.max(record?.expiresAtUnix ?? 0, expiresAtUnix),
+      expiresAtMs: Math.max(record?.expiresAtMs ?? 0, expiresAtMs),
     });
     const participants = named.filter((one) => isLocal(settings, one));
     const own = { ...request, tcTerm, participants };
@@ -204,16 +204,16 @@ export class DistributedRouter {
     if (!hasOnlyStagedMessages) return false;
     const { term, leader } = routeOf(island);
     const request = { ...record, state: "pending", tcTerm: term, trigger } as const;
-    const { expiresAtUnix = 0 } =
+    const { expiresAtMs = 0 } =
       leader === undefined
-        ? { expiresAtUnix: await paxos.deadline(request) }
+        ? { expiresAtMs: await paxos.deadline(request) }
         : await forward(island, leader, request).catch((error: unknown) => {
             // The transaction is decided or too old. The rollback request that follows finds out.
             if (!isConflict(error)) throw error;
-            return { expiresAtUnix: 0 };
+            return { expiresAtMs: 0 };
           });
-    if (expiresAtUnix <= keys.nowUnix()) return false;
-    return (await recorder.recordPending({ ...request, expiresAtUnix })).state === "pending";
+    if (expiresAtMs <= keys.nowMs()) return false;
+    return (await recorder.recordPending({ ...request, expiresAtMs })).state === "pending";
   }
 
   #requireIsland(): LeaderAccess {

@@ -1,9 +1,11 @@
 /** Finds the leader, and makes an island's calls to it: forwarding a request, and enlisting. */
+
 import { LockdApiError } from "../../../api/errors.ts";
 import { txnCalls } from "../../../api/operations/transactions.ts";
 import { noLeader, notBootstrapped, notLeader } from "../../consensus/errors.ts";
 import type { Island } from "../../consensus/island.ts";
 import { isAlone } from "../../consensus/voters.ts";
+import { toSeconds } from "../../time/seconds.ts";
 import { fanOutMsMax } from "../apply/fan-out.ts";
 import type { TxnStatus } from "../apply/outcome-applier.ts";
 import type { DecisionRequest } from "../decide/decision-recorder.ts";
@@ -42,7 +44,7 @@ export async function forward(
   leader: string,
   request: Omit<DecisionRequest, "trigger">,
 ): Promise<TxnStatus> {
-  const { txnId, state, expiresAtUnix = 0, participants: named = [], caller } = request;
+  const { txnId, state, expiresAtMs = 0, participants: named = [], caller } = request;
   const { peers, fanOut } = island.options;
   // An empty hash means "this island", which the leader would take for its own.
   const participants = named.map(({ namespace, key, backendHash, staged }) => {
@@ -50,10 +52,14 @@ export async function forward(
   });
   const clusterId = island.config?.clusterId;
   const onBehalfOf = caller?.rights?.();
+  const expiresAtUnix = toSeconds(expiresAtMs);
   const sent = { txnId, state, participants, expiresAtUnix, clusterId, onBehalfOf, forwarded: "1" };
   const timeoutMs = fanOut.timeoutMs + (state === "pending" ? 0 : fanOutMsMax(fanOut));
   try {
-    return await peers.call(leader, txnCalls.decide, sent, { timeoutMs, signal: island.ended });
+    const call = { timeoutMs, signal: island.ended };
+    const response = await peers.call(leader, txnCalls.decide, sent, call);
+    const deadline = response.expiresAtUnix;
+    return { state: response.state, expiresAtMs: deadline && deadline * 1000 };
   } catch (error) {
     const isResponse = error instanceof LockdApiError && !leaderServerCodes.has(error.code);
     if (!isResponse) throw notLeader(leader, error);
@@ -66,13 +72,13 @@ export async function forward(
 const confirmationsMax = 100_000;
 
 /** This island's participants of a transaction, and the client that adds to them. */
-type EnlistRequest = Pick<TxnRecord, "txnId" | "participants" | "expiresAtUnix"> &
+type EnlistRequest = Pick<TxnRecord, "txnId" | "participants" | "expiresAtMs"> &
   Pick<DecisionRequest, "caller">;
 
 /** What the leader of one term has confirmed. */
 interface Confirmation {
   readonly term: number;
-  readonly expiresAtUnix: number;
+  readonly expiresAtMs: number;
   /** The values of `permissionOf` that the leader has allowed. */
   readonly permissions: Set<string>;
 }
@@ -130,27 +136,27 @@ export class Enlister {
   }
 
   /** Sends a later deadline to the leader in the background: a renewal never waits for that. */
-  extendLater({ txnId, participants, expiresAtUnix }: EnlistRequest): void {
+  extendLater({ txnId, participants, expiresAtMs }: EnlistRequest): void {
     const confirmed = this.#confirmations.get(txnId);
-    if (confirmed !== undefined && confirmed.expiresAtUnix >= expiresAtUnix) return;
-    this.enlist({ txnId, participants, expiresAtUnix }).catch((error: unknown) => {
+    if (confirmed !== undefined && confirmed.expiresAtMs >= expiresAtMs) return;
+    this.enlist({ txnId, participants, expiresAtMs }).catch((error: unknown) => {
       this.#deps.meter.log("warn", "txn.enlist.failed", { txn_id: txnId, error: String(error) });
     });
   }
 
   /** Does nothing on the leader itself. @throws as `forward`, namespace_forbidden */
   async enlist(request: EnlistRequest): Promise<void> {
-    const { txnId, participants, expiresAtUnix, caller } = request;
+    const { txnId, participants, expiresAtMs, caller } = request;
     const island = this.#deps.island();
     if (island === undefined) return;
     const { term, leader } = routeOf(island);
     if (leader === undefined) return;
-    await forward(island, leader, { txnId, participants, expiresAtUnix, caller, state: "pending" });
+    await forward(island, leader, { txnId, participants, expiresAtMs, caller, state: "pending" });
     if (this.#confirmations.size >= confirmationsMax) this.#confirmations.clear();
     const before = this.#confirmations.get(txnId);
     const permissions = before?.term === term ? before.permissions : new Set<string>();
     permissions.add(permissionOf(request));
-    this.#confirmations.set(txnId, { term, expiresAtUnix, permissions });
+    this.#confirmations.set(txnId, { term, expiresAtMs, permissions });
   }
 
   forget(txnId: string): void {

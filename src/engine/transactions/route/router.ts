@@ -209,7 +209,7 @@ export class TxnRouter {
       const stored = log.look(attempt.view, request.txnId);
       const { record } = stored;
       if (record === undefined) return { kind: "keep", answer: { state: request.state } };
-      const state = dueOutcome(record, keys.nowUnix());
+      const state = dueOutcome(record, keys.nowMs());
       if (state === undefined) return { kind: "keep", answer: { state: "pending" } };
       const { tcTerm, shared } = record;
       if (shared === true && !isDecided(record)) return { kind: "keep", answer: { wanted: state } };

@@ -2,29 +2,33 @@
  * Shifts stored deadlines after a clock step. Whatever is running keeps its remaining time: leases,
  * deliveries, TTLs, the retention of transaction outcomes. Only delays follow the new time.
  */
+
 import type { ClockStep } from "../ports/clock.ts";
+import { ceilToSecond } from "./seconds.ts";
 
 /** Tolerance for timestamps, which are stored in whole seconds. */
 const roundedMs = 1_000;
 
 /** A period with a deadline, in milliseconds of the store's clock. */
-export interface Term {
+export interface Period {
   /** When the deadline was written; may be rounded down by up to a second. */
   readonly writtenMs: number;
   readonly endsMs: number;
 }
 
 /** Translates a period to the current clock, undoing the steps since it was written. */
-export type Kept = (term: Term) => Term;
+export type Shift = (period: Period) => Period;
 
-/** Applies `kept` to times in whole seconds. */
-export function keptUnix(writtenUnix: number, endsUnix: number, kept: Kept) {
-  const { writtenMs, endsMs } = kept({ writtenMs: writtenUnix * 1000, endsMs: endsUnix * 1000 });
-  return { writtenUnix: Math.ceil(writtenMs / 1000), endsUnix: Math.ceil(endsMs / 1000) };
+/**
+ * Applies `shift` to a period that is stored in whole seconds; the result is rounded up to them.
+ */
+export function shiftInSeconds({ writtenMs, endsMs }: Period, shift: Shift): Period {
+  const shifted = shift({ writtenMs, endsMs: ceilToSecond(endsMs) });
+  return { writtenMs: ceilToSecond(shifted.writtenMs), endsMs: ceilToSecond(shifted.endsMs) };
 }
 
-export function keptTerm(term: Term, steps: readonly ClockStep[], nowMs: number): Term {
-  let { writtenMs, endsMs } = term;
+export function shiftPeriod(period: Period, steps: readonly ClockStep[], nowMs: number): Period {
+  let { writtenMs, endsMs } = period;
   for (const { atMs, byMs } of steps.slice(stepsBefore(writtenMs, steps, nowMs))) {
     const leftMs = endsMs - Math.max(atMs, writtenMs);
     writtenMs = atMs + byMs;
@@ -40,8 +44,8 @@ export function keptTerm(term: Term, steps: readonly ClockStep[], nowMs: number)
 function stepsBefore(writtenMs: number, steps: readonly ClockStep[], nowMs: number): number {
   let [found, leastMs] = [0, Number.POSITIVE_INFINITY];
   for (let count = steps.length; count >= 0; count -= 1) {
-    const begun = steps[count - 1];
-    if (begun !== undefined && writtenMs < begun.atMs + begun.byMs - roundedMs) continue;
+    const previous = steps[count - 1];
+    if (previous !== undefined && writtenMs < previous.atMs + previous.byMs - roundedMs) continue;
     const beyondMs = Math.max(0, writtenMs - (steps[count]?.atMs ?? nowMs) - roundedMs);
     if (beyondMs < leastMs) [found, leastMs] = [count, beyondMs];
   }
