@@ -55,9 +55,9 @@ test("the fast tier needs no service and no extra program", () => {
   expect(helpersOf("test/e2e/s3.test.ts").some(needsMore)).toBe(true);
 });
 
-test("the full tier adds seeds, storms and other versions, and the long one the soak", () => {
+test("the full tier adds seeds, chaos tests and other versions, and the long one the soak", () => {
   expect(commandsOf("test").join("\n")).toContain("test/sim/main.ts --tier fast");
-  for (const part of ["sim/main.ts --tier full", "storm/", "node-versions/"]) {
+  for (const part of ["sim/main.ts --tier full", "chaos/", "node-versions/"]) {
     expect(commandsOf("test:full").join("\n")).toContain(`test/${part}`);
   }
   expect(commandsOf("test:long").join("\n")).toContain("test/soak/");

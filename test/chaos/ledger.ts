@@ -1,13 +1,13 @@
 /** Tracks which commits are certain and which are unknown while the server is killed repeatedly. */
 
 interface KeyLedger {
-  /** Highest token ever answered. */
+  /** The highest fencing token that was granted. */
   token: number;
   /** Last acknowledged commit. */
   version: number;
   value: number;
-  /** Values whose commit was asked for and never answered. */
-  readonly open: Set<number>;
+  /** Values whose commit was sent and has no response. */
+  readonly unconfirmed: Set<number>;
 }
 
 export class Ledger {
@@ -18,7 +18,7 @@ export class Ledger {
   of(key: string): KeyLedger {
     const known = this.#keys.get(key);
     if (known !== undefined) return known;
-    const fresh: KeyLedger = { token: 0, version: 0, value: 0, open: new Set() };
+    const fresh: KeyLedger = { token: 0, version: 0, value: 0, unconfirmed: new Set() };
     this.#keys.set(key, fresh);
     return fresh;
   }
@@ -33,9 +33,9 @@ export class Ledger {
     ledger.token = token;
   }
 
-  /** About to ask for a commit. */
-  asked(key: string, value: number): void {
-    this.of(key).open.add(value);
+  /** Call this before the commit is sent. */
+  commitSent(key: string, value: number): void {
+    this.of(key).unconfirmed.add(value);
   }
 
   committed(key: string, value: number, version: number): void {
@@ -45,7 +45,7 @@ export class Ledger {
     }
     ledger.version = version;
     ledger.value = value;
-    ledger.open.clear();
+    ledger.unconfirmed.clear();
     this.acknowledged += 1;
   }
 
@@ -53,16 +53,16 @@ export class Ledger {
   check(key: string, found: { readonly version: number; readonly value: number }): void {
     const ledger = this.of(key);
     const acknowledged = found.value === ledger.value && found.version === ledger.version;
-    const unanswered = ledger.open.has(found.value) && found.version > ledger.version;
-    if (!acknowledged && !unanswered) {
+    const isUnconfirmed = ledger.unconfirmed.has(found.value) && found.version > ledger.version;
+    if (!acknowledged && !isUnconfirmed) {
       throw new Error(
         `${key}: found ${JSON.stringify(found)}, acknowledged value ${ledger.value} at version ` +
-          `${ledger.version}, unanswered ${[...ledger.open].join(", ")}`,
+          `${ledger.version}, unanswered ${[...ledger.unconfirmed].join(", ")}`,
       );
     }
-    if (unanswered) this.unknown += 1;
+    if (isUnconfirmed) this.unknown += 1;
     ledger.value = found.value;
     ledger.version = found.version;
-    ledger.open.clear();
+    ledger.unconfirmed.clear();
   }
 }

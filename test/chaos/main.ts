@@ -1,12 +1,12 @@
-/** Storms over real processes: `npm run chaos -- --cycles 100`. Needs `npm run build` before. */
+/** Runs the chaos tests: `npm run chaos -- --cycles 100`. Needs `npm run build` first. */
 import { parseArgs } from "node:util";
 import { setup as useOwnCaches } from "../support/caches.ts";
-import { counterStorm } from "./counter-storm.ts";
-import { islandStorm } from "./island-storm.ts";
-import { killStorm } from "./kill-storm.ts";
-import { logStorm } from "./log-storm.ts";
-import { queueStorm } from "./queue-storm.ts";
-import { transferStorm } from "./transfer-storm.ts";
+import { runCounterChaos } from "./counter-chaos.ts";
+import { runIslandChaos } from "./island-chaos.ts";
+import { runKillChaos } from "./kill-chaos.ts";
+import { runLogChaos } from "./log-chaos.ts";
+import { runQueueChaos } from "./queue-chaos.ts";
+import { runTransferChaos } from "./transfer-chaos.ts";
 
 const { values } = parseArgs({
   options: {
@@ -18,29 +18,29 @@ const { values } = parseArgs({
   },
 });
 useOwnCaches();
-const say = (text: string): void => console.log(`storm: ${text}`);
+const log = (text: string): void => console.log(`chaos: ${text}`);
 const cycles = Number(values.cycles);
 const all = {
-  kill: () => killStorm({ cycles, say }),
-  transfer: () => transferStorm({ cycles, say }),
-  queue: () => queueStorm({ cycles, say }),
+  kill: () => runKillChaos({ cycles, log }),
+  transfer: () => runTransferChaos({ cycles, log }),
+  queue: () => runQueueChaos({ cycles, log }),
   counter: () =>
-    counterStorm({ processes: Number(values.processes), rounds: Number(values.rounds) }),
-  log: () => logStorm({ rounds: Math.ceil(cycles / 10), seed: Number(values.seed), say }),
-  islands: () => islandStorm({ faults: Math.ceil(cycles / 5), seed: Number(values.seed), say }),
+    runCounterChaos({ processes: Number(values.processes), rounds: Number(values.rounds) }),
+  log: () => runLogChaos({ rounds: Math.ceil(cycles / 10), seed: Number(values.seed), log }),
+  islands: () => runIslandChaos({ faults: Math.ceil(cycles / 5), seed: Number(values.seed), log }),
 };
-const storms = Object.entries(all).flatMap(([name, storm]) =>
-  (values.only ?? name) === name ? [storm] : [],
+const selected = Object.entries(all).flatMap(([name, run]) =>
+  (values.only ?? name) === name ? [run] : [],
 );
-if (storms.length === 0) throw new Error(`--only takes one of ${Object.keys(all).join(", ")}`);
+if (selected.length === 0) throw new Error(`--only takes one of ${Object.keys(all).join(", ")}`);
 let failed = 0;
-for (const storm of storms) {
+for (const run of selected) {
   try {
-    say(await storm());
+    log(await run());
   } catch (error) {
     failed += 1;
-    say(`FAILED: ${error instanceof Error ? error.stack : String(error)}`);
+    log(`FAILED: ${error instanceof Error ? error.stack : String(error)}`);
   }
 }
-console.log(`storms: ${storms.length - failed} passed, ${failed} failed`);
+console.log(`chaos tests: ${selected.length - failed} passed, ${failed} failed`);
 process.exit(failed === 0 ? 0 : 1);

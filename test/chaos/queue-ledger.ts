@@ -1,25 +1,25 @@
 /** Tracks what producers and consumers know for certain while the server is killed repeatedly. */
 
 export class QueueLedger {
-  /** Messages whose enqueue was answered and whose ack was not asked for yet. */
+  /** Messages whose enqueue was confirmed and whose ack is not confirmed yet. */
   readonly #enqueued = new Map<string, string>();
-  /** Acks asked for and not answered: they may have taken effect. */
+  /** Acks that were sent and have no response: they may have taken effect. */
   readonly #ackUnknown = new Set<string>();
   readonly #acked = new Set<string>();
   /** Tokens are handed out once and only go up. */
   readonly #tokens = new Map<string, number>();
-  /** Payloads whose enqueue was not answered: the message may be there. */
-  readonly #unanswered = new Set<string>();
+  /** Payloads whose enqueue has no response: the message may exist. */
+  readonly #enqueueUnknown = new Set<string>();
   enqueues = 0;
   acks = 0;
   unknown = 0;
 
-  asked(payload: string): void {
-    this.#unanswered.add(payload);
+  enqueueSent(payload: string): void {
+    this.#enqueueUnknown.add(payload);
   }
 
   enqueued(messageId: string, payload: string): void {
-    this.#unanswered.delete(payload);
+    this.#enqueueUnknown.delete(payload);
     this.#enqueued.set(messageId, payload);
     this.enqueues += 1;
   }
@@ -35,17 +35,17 @@ export class QueueLedger {
     if (fencingToken <= token) throw new Error(`${messageId}: ${fencingToken} after ${token}`);
     this.#tokens.set(messageId, fencingToken);
     const known = this.#enqueued.get(messageId);
-    if (known === undefined) this.#foundUnanswered(messageId, payload);
+    if (known === undefined) this.#resolveUnknownEnqueue(messageId, payload);
     else if (known !== payload) throw new Error(`${messageId} came with another payload`);
   }
 
-  #foundUnanswered(messageId: string, payload: string): void {
-    if (!this.#unanswered.delete(payload)) throw new Error(`${messageId} was never enqueued`);
+  #resolveUnknownEnqueue(messageId: string, payload: string): void {
+    if (!this.#enqueueUnknown.delete(payload)) throw new Error(`${messageId} was never enqueued`);
     this.#enqueued.set(messageId, payload);
     this.unknown += 1;
   }
 
-  askedAck(messageId: string): void {
+  ackSent(messageId: string): void {
     this.#ackUnknown.add(messageId);
   }
 

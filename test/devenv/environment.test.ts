@@ -5,7 +5,7 @@ import { createServer } from "node:http";
 import path from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { parse } from "yaml";
-import { freePort } from "../chaos/storm-server.ts";
+import { freePort } from "../chaos/server-process.ts";
 import { Place } from "../e2e/lockd-process.ts";
 import { startCollector } from "../support/otlp-collector.ts";
 import { realBucket } from "../support/services.ts";

@@ -12,7 +12,7 @@ const rows = lines
 
 /** A test file, a group of conformance cases, a chaos test or a transcript, in backticks. */
 const citation =
-  /^`(test\/\S+(?:\.test\.tsx?|-cases\.ts|-storm\.ts)|test\/transcripts\/\S+\.txt)`$/;
+  /^`(test\/\S+(?:\.test\.tsx?|-cases\.ts|-chaos\.ts)|test\/transcripts\/\S+\.txt)`$/;
 
 /** The entries of a row's second column that are not an existing file of tests. */
 function invalidCitations(tests: string): string[] {

@@ -9,7 +9,7 @@ import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
 import { createClient } from "../../src/index.ts";
-import { freePort, untilServing } from "../chaos/storm-server.ts";
+import { freePort, untilServing } from "../chaos/server-process.ts";
 import { type Counts, Lanes } from "./lanes.ts";
 import type { Sample } from "./slope.ts";
 import {

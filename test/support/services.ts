@@ -7,7 +7,7 @@ import { randomUUID } from "node:crypto";
 import type { Socket } from "node:net";
 import path from "node:path";
 import type { TestContext } from "vitest";
-import { freePort } from "../chaos/storm-server.ts";
+import { freePort } from "../chaos/server-process.ts";
 
 type Service = "minio" | "azurite" | "ceph";
 

@@ -7,7 +7,7 @@ import { describe, expect, type TestContext, test } from "vitest";
 import { azureAccess } from "../../../src/storage/blobs/azure-access.ts";
 import type { BlobSettings } from "../../../src/storage/blobs/blob-settings.ts";
 import { type AzureUrl, parseStoreUrl } from "../../../src/storage/store-url.ts";
-import { freePort } from "../../chaos/storm-server.ts";
+import { freePort } from "../../chaos/server-process.ts";
 import { describeBlobs } from "../../conformance/blob-suite.ts";
 import { Place } from "../../e2e/lockd-process.ts";
 import { azureContainer } from "../../support/azure-container.ts";

@@ -16,14 +16,14 @@ import { until } from "../support/until.ts";
 const accounts = ["a", "b", "c", "d", "e", "f"];
 const clients = 4;
 
-/** Leases are shorter than some faults, so that lapsed ones meet commits. */
-const terms = { islands: true, ttlMs: 3_000, waitMs: 1_000 };
+/** Leases are shorter than some faults, so that some commits find their leases expired. */
+const txnOptions = { islands: true, ttlMs: 3_000, waitMs: 1_000 };
 const backoff = { baseMs: 20, maxMs: 100, jitterMs: 10, failureRetries: 0 };
 
-export interface IslandStorm {
+export interface IslandChaosOptions {
   readonly faults: number;
   readonly seed: number;
-  readonly say: (text: string) => void;
+  readonly log: (text: string) => void;
 }
 
 interface Account {
@@ -32,46 +32,50 @@ interface Account {
   readonly moves: readonly number[];
 }
 
-const opened: Account = { balance: 0, moves: [] };
+const emptyAccount: Account = { balance: 0, moves: [] };
 
 /** What the clients know. */
-interface Books {
+interface Transfers {
   moves: number;
   stopping: boolean;
-  readonly answered: Set<number>;
+  readonly confirmed: Set<number>;
   readonly unknown: Set<number>;
-  /** Those that also enqueue a receipt. */
+  /** True for the transfers that also enqueue a receipt. */
   readonly hasReceipt: (move: number) => boolean;
 }
 
 /** One client; only lockd's own failures are expected. */
-async function lane(islands: readonly Island[], books: Books, rng: Rng): Promise<void> {
-  while (!books.stopping) {
-    books.moves += 1;
-    const move = books.moves;
+async function runClient(
+  islands: readonly Island[],
+  transfers: Transfers,
+  rng: Rng,
+): Promise<void> {
+  while (!transfers.stopping) {
+    transfers.moves += 1;
+    const move = transfers.moves;
     let committing = false;
     try {
       await rng.pick(islands).client.transaction(async (tx) => {
         for (const [at, { client }] of islands.entries()) {
           const key = await tx.on(client).acquire({ key: rng.pick(accounts), backoff });
-          const { balance, moves } = await key.loadOr(opened);
+          const { balance, moves } = await key.loadOr(emptyAccount);
           await key.save({ balance: balance + (at === 0 ? -move : move), moves: [...moves, move] });
         }
         const receipts = tx.on(rng.pick(islands).client);
-        if (books.hasReceipt(move)) await receipts.enqueue("receipts", String(move));
+        if (transfers.hasReceipt(move)) await receipts.enqueue("receipts", String(move));
         committing = true;
-      }, terms);
-      books.answered.add(move);
+      }, txnOptions);
+      transfers.confirmed.add(move);
     } catch (error) {
       if (!(error instanceof LockdError)) throw error;
-      if (committing && error.outcomeUnknown) books.unknown.add(move);
+      if (committing && error.outcomeUnknown) transfers.unknown.add(move);
       await sleep(50);
     }
   }
 }
 
 /** Kills or freezes one server or both, for less or more time than an election takes. */
-async function strike(islands: readonly Island[], rng: Rng, isKill: boolean): Promise<void> {
+async function injectFault(islands: readonly Island[], rng: Rng, isKill: boolean): Promise<void> {
   const hit = rng.chance(0.15) ? islands : [rng.pick(islands)];
   if (isKill) await Promise.all(hit.map(({ server }) => server.close()));
   else for (const { server } of hit) server.send("SIGSTOP");
@@ -86,9 +90,9 @@ async function strike(islands: readonly Island[], rng: Rng, isKill: boolean): Pr
 async function audit({ name, operator: client }: Island) {
   const all: Account[] = [];
   for (const key of accounts) {
-    // Nobody holds the key for ever.
+    // This acquire also checks that no key stays locked.
     const lease = await client.acquire({ key, owner: "audit", ttlMs: 60_000, waitMs: 60_000 });
-    all.push(await lease.loadOr(opened));
+    all.push(await lease.loadOr(emptyAccount));
     await lease.release();
   }
   await until(async () => {
@@ -107,15 +111,15 @@ async function audit({ name, operator: client }: Island) {
   return { name, sum, moves: all.flatMap(({ moves }) => moves), receipts };
 }
 
-async function check(islands: readonly Island[], books: Books): Promise<void> {
+async function check(islands: readonly Island[], transfers: Transfers): Promise<void> {
   const found = await Promise.all(islands.map(audit));
   const total = found.reduce((all, { sum }) => all + sum, 0);
   if (total !== 0) throw new Error(`the total is ${total}`);
-  const happened = found[0]?.moves.filter((move) => books.unknown.has(move)) ?? [];
-  const expected = [...books.answered, ...new Set(happened)];
+  const happened = found[0]?.moves.filter((move) => transfers.unknown.has(move)) ?? [];
+  const expected = [...transfers.confirmed, ...new Set(happened)];
   for (const { name, moves } of found) assertSame(`the transfers at ${name}`, moves, expected);
   const receipts = found.flatMap(({ receipts }) => receipts);
-  assertSame("the receipts", receipts, expected.filter(books.hasReceipt));
+  assertSame("the receipts", receipts, expected.filter(transfers.hasReceipt));
 }
 
 function assertSame(what: string, found: readonly number[], expected: readonly number[]): void {
@@ -128,48 +132,50 @@ function assertSame(what: string, found: readonly number[], expected: readonly n
 }
 
 /** @throws when a total is wrong, a transfer is partial, missing or refused, or one never ends */
-export async function islandStorm({ faults, seed, say }: IslandStorm): Promise<string> {
-  const directory = mkdtempSync(path.join(tmpdir(), "lockd-island-storm-"));
+export async function runIslandChaos({ faults, seed, log }: IslandChaosOptions): Promise<string> {
+  const directory = mkdtempSync(path.join(tmpdir(), "lockd-island-chaos-"));
   const used: { close(): unknown }[] = [];
   const use: Use = (resource) => {
     used.unshift(resource);
     return resource;
   };
   const rng = new Rng(seed);
-  const [answered, unknown] = [new Set<number>(), new Set<number>()];
+  const [confirmed, unknown] = [new Set<number>(), new Set<number>()];
   const hasReceipt = (move: number): boolean => move % 4 === 0;
-  const books: Books = { moves: 0, stopping: false, answered, unknown, hasReceipt };
+  const transfers: Transfers = { moves: 0, stopping: false, confirmed, unknown, hasReceipt };
   try {
     const islands = await twoIslands(directory, use);
-    const lanes = Promise.all(
-      Array.from({ length: clients }, (_, at) => lane(islands, books, rng.fork(`lane ${at}`))),
+    const running = Promise.all(
+      Array.from({ length: clients }, (_, at) =>
+        runClient(islands, transfers, rng.fork(`lane ${at}`)),
+      ),
     );
-    /** Transfers go on after every fault. */
-    const recovered = async (): Promise<void> => {
-      const enough = answered.size + rng.between(clients + 1, 30);
-      const grows = untilAnswered("more transfers", async () => answered.size >= enough);
-      await Promise.race([lanes, grows]);
+    /** Transfers must continue after every fault. */
+    const waitForProgress = async (): Promise<void> => {
+      const enough = confirmed.size + rng.between(clients + 1, 30);
+      const grows = untilAnswered("more transfers", async () => confirmed.size >= enough);
+      await Promise.race([running, grows]);
     };
     for (let fault = 1; fault <= faults; fault += 1) {
-      await recovered();
-      await strike(islands, rng, fault % 3 !== 2);
-      if (fault % 10 === 0) say(`${fault} faults, ${answered.size} transfers over islands`);
+      await waitForProgress();
+      await injectFault(islands, rng, fault % 3 !== 2);
+      if (fault % 10 === 0) log(`${fault} faults, ${confirmed.size} transfers over islands`);
     }
-    await recovered();
-    books.stopping = true;
-    await lanes;
-    await check(islands, books);
+    await waitForProgress();
+    transfers.stopping = true;
+    await running;
+    await check(islands, transfers);
   } catch (error) {
-    say(`the stores of the islands are kept in ${directory}`);
+    log(`the stores of the islands are kept in ${directory}`);
     throw error;
   } finally {
-    books.stopping = true;
+    transfers.stopping = true;
     for (const resource of used) await resource.close();
   }
   rmSync(directory, { recursive: true });
-  const refused = books.moves - answered.size - unknown.size;
+  const refused = transfers.moves - confirmed.size - unknown.size;
   return (
-    `${faults} kills and freezes, ${answered.size} transfers between two islands all whole, ` +
+    `${faults} kills and freezes, ${confirmed.size} transfers between two islands all whole, ` +
     `${refused} given up, ${unknown.size} unknown`
   );
 }

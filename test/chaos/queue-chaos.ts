@@ -10,29 +10,35 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { LockdApiError, LockdError } from "../../src/api/errors.ts";
 import type { Delivery } from "../../src/api/queues.ts";
 import type { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
-import type { KillStorm } from "./kill-storm.ts";
+import type { KillChaosOptions } from "./kill-chaos.ts";
 import { QueueLedger } from "./queue-ledger.ts";
-import { clientOf, encrypting, freePort, startServer, untilServing } from "./storm-server.ts";
+import {
+  clientOf,
+  encryptionFlags,
+  freePort,
+  startServer,
+  untilServing,
+} from "./server-process.ts";
 
 const producers = 4;
 const consumers = 4;
 const subscribers = 2;
-const queue = "storm";
+const queue = "chaos";
 
 /** Lease length in seconds; short, so that messages leased at a kill are soon redelivered. */
 const visibilityTimeoutSeconds = 2;
 
-/** Bytes of every tenth payload: too long to be kept in the record. */
+/** Bytes of every tenth payload: too long to be stored inside the record. */
 const longPayloadBytes = 20_000;
 
 async function textOf(delivery: Delivery): Promise<string> {
   if (delivery.payload instanceof Uint8Array) return Buffer.from(delivery.payload).toString();
-  const parts: Uint8Array[] = [];
-  for await (const part of delivery.payload) parts.push(part);
-  return Buffer.concat(parts).toString();
+  const chunks: Uint8Array[] = [];
+  for await (const chunk of delivery.payload) chunks.push(chunk);
+  return Buffer.concat(chunks).toString();
 }
 
-class Storm {
+class QueueWorkload {
   readonly ledger = new QueueLedger();
   #count = 0;
 
@@ -41,7 +47,7 @@ class Storm {
       this.#count += 1;
       const text = `message ${this.#count} `;
       const payload = this.#count % 10 === 0 ? text.padEnd(longPayloadBytes, "x") : text;
-      this.ledger.asked(payload);
+      this.ledger.enqueueSent(payload);
       const { messageId } = await queues.enqueue({ queue }, Buffer.from(payload));
       this.ledger.enqueued(messageId, payload);
     }
@@ -49,7 +55,7 @@ class Storm {
 
   async consume({ queues }: HttpLockd): Promise<void> {
     for (let round = 0; ; round += 1) {
-      const request = { queue, owner: "storm", visibilityTimeoutSeconds, waitSeconds: 2 };
+      const request = { queue, owner: "chaos", visibilityTimeoutSeconds, waitSeconds: 2 };
       for (const delivery of await queues.dequeue({ ...request, pageSize: 1 + (round % 4) })) {
         await this.settle({ queues }, delivery);
       }
@@ -57,7 +63,7 @@ class Storm {
   }
 
   async subscribe({ queues }: HttpLockd): Promise<void> {
-    const request = { queue, owner: "storm", visibilityTimeoutSeconds, pageSize: 4 };
+    const request = { queue, owner: "chaos", visibilityTimeoutSeconds, pageSize: 4 };
     for await (const delivery of await queues.subscribe(request)) {
       await this.settle({ queues }, delivery);
     }
@@ -73,7 +79,7 @@ class Storm {
       await queues.nack({ ...delivery, intent: "defer" });
       return;
     }
-    this.ledger.askedAck(messageId);
+    this.ledger.ackSent(messageId);
     await queues.ack({ ...delivery });
     this.ledger.acked(messageId);
   }
@@ -101,48 +107,53 @@ class Storm {
 }
 
 /** Runs until the server is gone; only lockd's own failures are expected. */
-async function lane(work: (lockd: HttpLockd) => Promise<void>, lockd: HttpLockd): Promise<void> {
+async function runClient(
+  work: (lockd: HttpLockd) => Promise<void>,
+  lockd: HttpLockd,
+): Promise<void> {
   for (;;) {
     try {
       await work(lockd);
     } catch (error) {
       if (!(error instanceof LockdError)) throw error;
-      // An expired lease under load is normal; only a dead server ends the lane.
+      // An expired lease under load is normal; only a dead server stops the client.
       if (!(error instanceof LockdApiError)) return;
     }
   }
 }
 
 /** @throws when a message was lost, or came after its ack, or a token came twice */
-export async function queueStorm({ cycles, say }: KillStorm): Promise<string> {
-  const directory = mkdtempSync(path.join(tmpdir(), "lockd-queue-storm-"));
-  // One of the storms runs on an encrypted store.
-  const flags = await encrypting();
+export async function runQueueChaos({ cycles, log }: KillChaosOptions): Promise<string> {
+  const directory = mkdtempSync(path.join(tmpdir(), "lockd-queue-chaos-"));
+  // This is the one chaos test that runs on an encrypted store.
+  const flags = await encryptionFlags();
   const port = await freePort();
-  const storm = new Storm();
-  const { ledger } = storm;
+  const workload = new QueueWorkload();
+  const { ledger } = workload;
   for (let cycle = 0; cycle <= cycles; cycle += 1) {
     const server = startServer(directory, port, flags);
     const lockd = clientOf(port, cycle);
     await untilServing(lockd);
     if (cycle === cycles) {
-      await storm.drain(lockd);
+      await workload.drain(lockd);
       await lockd.close();
       server.kill("SIGTERM");
       await once(server, "exit");
       break;
     }
-    const lanes = [
-      ...Array.from({ length: producers }, () => lane((to) => storm.produce(to), lockd)),
-      ...Array.from({ length: consumers }, () => lane((to) => storm.consume(to), lockd)),
-      ...Array.from({ length: subscribers }, () => lane((to) => storm.subscribe(to), lockd)),
+    const clients = [
+      ...Array.from({ length: producers }, () => runClient((to) => workload.produce(to), lockd)),
+      ...Array.from({ length: consumers }, () => runClient((to) => workload.consume(to), lockd)),
+      ...Array.from({ length: subscribers }, () =>
+        runClient((to) => workload.subscribe(to), lockd),
+      ),
     ];
     await sleep(150 + Math.random() * 350);
     server.kill("SIGKILL");
     await once(server, "exit");
     await lockd.close();
-    await Promise.all(lanes);
-    if ((cycle + 1) % 10 === 0) say(`${cycle + 1} kills, ${ledger.enqueues} messages`);
+    await Promise.all(clients);
+    if ((cycle + 1) % 10 === 0) log(`${cycle + 1} kills, ${ledger.enqueues} messages`);
   }
   rmSync(directory, { recursive: true });
   return (

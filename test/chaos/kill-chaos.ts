@@ -2,21 +2,21 @@
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
+import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { LockdError } from "../../src/api/errors.ts";
 import type { AcquireResult } from "../../src/api/keys.ts";
 import type { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
 import { Ledger } from "./ledger.ts";
-import { clientOf, freePort, startServer, untilServing } from "./storm-server.ts";
-import path from "node:path";
+import { clientOf, freePort, startServer, untilServing } from "./server-process.ts";
 
 /** Clients with a key of their own, and clients that share one. */
-const ownLanes = 6;
-const sharedLanes = 4;
+const ownKeyClients = 6;
+const sharedKeyClients = 4;
 
-export interface KillStorm {
+export interface KillChaosOptions {
   readonly cycles: number;
-  readonly say: (text: string) => void;
+  readonly log: (text: string) => void;
 }
 
 function addressOf({ key, leaseId, txnId, fencingToken }: AcquireResult) {
@@ -24,19 +24,19 @@ function addressOf({ key, leaseId, txnId, fencingToken }: AcquireResult) {
 }
 
 /** One client: counts a key up until the server is gone. Only lockd's own failures are expected. */
-async function lane(lockd: HttpLockd, ledger: Ledger, key: string, nextValue: () => number) {
+async function runClient(lockd: HttpLockd, ledger: Ledger, key: string, nextValue: () => number) {
   try {
     for (;;) {
-      const lease = await lockd.acquire({ key, owner: "storm", ttlSeconds: 2, blockSeconds: 3 });
+      const lease = await lockd.acquire({ key, owner: "chaos", ttlSeconds: 2, blockSeconds: 3 });
       ledger.granted(key, lease.fencingToken);
       const value = nextValue();
       const fused = value % 3 === 0;
-      if (fused) ledger.asked(key, value);
+      if (fused) ledger.commitSent(key, value);
       const release = fused ? ("commit" as const) : undefined;
       const body = Buffer.from(JSON.stringify({ value }));
       const updated = await lockd.update({ ...addressOf(lease), release }, body);
       if (!fused) {
-        ledger.asked(key, value);
+        ledger.commitSent(key, value);
         await lockd.release(addressOf(lease));
       }
       ledger.committed(key, value, updated.newVersion);
@@ -56,8 +56,8 @@ async function checkAll(lockd: HttpLockd, ledger: Ledger): Promise<void> {
 }
 
 /** @throws when something acknowledged is missing, or a token or version came twice */
-export async function killStorm({ cycles, say }: KillStorm): Promise<string> {
-  const directory = mkdtempSync(path.join(tmpdir(), "lockd-storm-"));
+export async function runKillChaos({ cycles, log }: KillChaosOptions): Promise<string> {
+  const directory = mkdtempSync(path.join(tmpdir(), "lockd-chaos-"));
   const port = await freePort();
   const ledger = new Ledger();
   let value = 0;
@@ -73,15 +73,15 @@ export async function killStorm({ cycles, say }: KillStorm): Promise<string> {
       await lockd.close();
       break;
     }
-    const keys = Array.from({ length: ownLanes }, (_, n) => `own/${n}`);
-    keys.push(...Array.from({ length: sharedLanes }, () => "shared"));
-    const lanes = keys.map((key) => lane(lockd, ledger, key, nextValue));
+    const keys = Array.from({ length: ownKeyClients }, (_, n) => `own/${n}`);
+    keys.push(...Array.from({ length: sharedKeyClients }, () => "shared"));
+    const clients = keys.map((key) => runClient(lockd, ledger, key, nextValue));
     await sleep(150 + Math.random() * 350);
     server.kill("SIGKILL");
     await once(server, "exit");
     await lockd.close();
-    await Promise.all(lanes);
-    if ((cycle + 1) % 10 === 0) say(`${cycle + 1} kills, ${ledger.acknowledged} commits`);
+    await Promise.all(clients);
+    if ((cycle + 1) % 10 === 0) log(`${cycle + 1} kills, ${ledger.acknowledged} commits`);
   }
   rmSync(directory, { recursive: true });
   return (

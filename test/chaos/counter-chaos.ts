@@ -6,13 +6,13 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { openLockd } from "../../src/index.ts";
 
-export interface CounterStorm {
+export interface CounterChaosOptions {
   readonly processes: number;
   readonly rounds: number;
 }
 
 /** @throws when the counter is not exact */
-export async function counterStorm({ processes, rounds }: CounterStorm): Promise<string> {
+export async function runCounterChaos({ processes, rounds }: CounterChaosOptions): Promise<string> {
   const directory = mkdtempSync(path.join(tmpdir(), "lockd-counter-"));
   const worker = path.join(import.meta.dirname, "counter-worker.ts");
   const from = performance.now();

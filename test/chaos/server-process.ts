@@ -1,4 +1,4 @@
-/** A server process that storms start and kill. Needs `npm run build` before. */
+/** A server process that chaos tests start and kill. Needs `npm run build` first. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -21,12 +21,12 @@ export async function freePort(): Promise<number> {
 }
 
 /** The server's own config directory, so that the user's bundles and settings do not count. */
-const configDirectory = mkdtempSync(path.join(tmpdir(), "lockd-storm-config-"));
+const configDirectory = mkdtempSync(path.join(tmpdir(), "lockd-chaos-config-"));
 process.on("exit", () => rmSync(configDirectory, { recursive: true, force: true }));
 
 /** Flags that make a new store an encrypted one. */
-export async function encrypting(): Promise<string[]> {
-  const bundle = path.join(configDirectory, "storm.pem");
+export async function encryptionFlags(): Promise<string[]> {
+  const bundle = path.join(configDirectory, "server.pem");
   writeFileSync(bundle, (await (await TestCa.make()).server()).pem, { mode: 0o600 });
   return ["--bundle", bundle, "--disable-mtls"];
 }
@@ -43,7 +43,7 @@ export function startServer(directory: string, port: number, flags: string[] = [
   return child;
 }
 
-/** The cycles take turns: one over the wire, the next over HTTP. */
+/** Even cycles use WebSocket, odd cycles HTTP. */
 export function clientOf(port: number, cycle: number): HttpLockd {
   const wire = cycle % 2 === 0 ? "announced" : "never";
   return new HttpLockd({ endpoints: `http://127.0.0.1:${port}`, failureRetries: 0, wire });

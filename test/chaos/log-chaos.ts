@@ -1,8 +1,9 @@
 /**
  * Two servers and ten other processes on one bucket, while they are killed, paused and cut off.
- * Every acknowledged write must stay, and fencing tokens must only grow.
+ * Every acknowledged write must survive, and fencing tokens must only grow.
  *
- * The store's clock is ours, so hours can pass for a paused process without anybody waiting.
+ * The test controls the store's clock, so hours can pass for a paused process without anybody
+ * waiting.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -16,17 +17,17 @@ import { logTimes } from "../../src/storage/log/log-ports.ts";
 import { Rng } from "../sim/rng.ts";
 import { type S3Call, type S3Fault, S3Server } from "../support/s3-server.ts";
 import { until } from "../support/until.ts";
-import { CommandLane, type Lane, LibraryLane, WriteBook } from "./log-lanes.ts";
-import { freePort, program } from "./storm-server.ts";
+import { CommandWriter, LibraryWriter, WriteLedger, type Writer } from "./log-writers.ts";
+import { freePort, program } from "./server-process.ts";
 
-export interface LogStorm {
+export interface LogChaosOptions {
   /**
-   * How often each fault comes; from the second time on, lease times pass in real time. A single
-   * round is the short run, with half the writers and half the faults.
+   * How often each fault is injected; from the second round on, leases expire in real time. A
+   * single round is the short run, with half the writers and half the faults.
    */
   readonly rounds: number;
   readonly seed: number;
-  readonly say: (text: string) => void;
+  readonly log: (text: string) => void;
 }
 
 const serverNames = ["server-a", "server-b"];
@@ -47,23 +48,23 @@ async function end(child: ChildProcess | undefined, signal: NodeJS.Signals): Pro
 }
 
 class Cluster {
-  readonly book = new WriteBook();
+  readonly ledger = new WriteLedger();
   readonly servers = new Map<string, ChildProcess>();
-  readonly lanes: Lane[] = [];
-  /** Those whose requests to the store fail. */
+  readonly writers: Writer[] = [];
+  /** The names of the processes whose requests to the store fail. */
   readonly cutOff = new Set<string>();
   readonly s3: S3Server;
   readonly rng: Rng;
-  /** Holds up the creation of a frame. */
+  /** Delays the creation of a frame. */
   onFrame: ((call: S3Call) => Promise<void> | undefined) | undefined;
-  hurries = true;
-  readonly home = mkdtempSync(path.join(tmpdir(), "lockd-log-storm-"));
+  skipsTime = true;
+  readonly home = mkdtempSync(path.join(tmpdir(), "lockd-log-chaos-"));
   readonly #working: Promise<void>[] = [];
   /** Servers that are still checking the store, and would refuse it if its clock jumped. */
   readonly #checking = new Set<string>();
   #lastWriter = "";
   #isOver = false;
-  #orders = 0;
+  #requests = 0;
 
   constructor(s3: S3Server, seed: number) {
     this.s3 = s3;
@@ -91,18 +92,18 @@ class Cluster {
   envOf(name: string): NodeJS.ProcessEnv {
     const own = Object.entries(process.env).filter(([variable]) => !variable.startsWith("LOCKD_"));
     const home = path.join(this.home, name);
-    const places = { LOCKD_CONFIG_DIR: home, LOCKD_CACHE_DIR: path.join(home, "cache") };
-    return { ...Object.fromEntries(own), ...places, ...this.s3.envOf(name) };
+    const directories = { LOCKD_CONFIG_DIR: home, LOCKD_CACHE_DIR: path.join(home, "cache") };
+    return { ...Object.fromEntries(own), ...directories, ...this.s3.envOf(name) };
   }
 
-  startLanes({ programs, scripts }: { programs: number; scripts: number }): void {
+  startWriters({ programs, scripts }: { programs: number; scripts: number }): void {
     for (let at = 0; at < programs + scripts; at += 1) {
       const name = `${at < programs ? "library" : "command"}-${at}`;
-      const place = { name, url: this.s3.url(), env: this.envOf(name) };
-      const lane = at < programs ? new LibraryLane(place) : new CommandLane(place);
-      this.lanes.push(lane);
-      const crashed = (error: unknown): void => void this.book.violations.push(String(error));
-      this.#working.push(this.#work(lane).catch(crashed));
+      const options = { name, url: this.s3.url(), env: this.envOf(name) };
+      const writer = at < programs ? new LibraryWriter(options) : new CommandWriter(options);
+      this.writers.push(writer);
+      const crashed = (error: unknown): void => void this.ledger.violations.push(String(error));
+      this.#working.push(this.#work(writer).catch(crashed));
     }
   }
 
@@ -116,7 +117,7 @@ class Cluster {
         stdio: ["ignore", "inherit", "inherit"],
       });
       child.on("exit", (code) => {
-        if (code) this.book.violations.push(`${name} ended with ${code}`);
+        if (code) this.ledger.violations.push(`${name} ended with ${code}`);
       });
       this.servers.set(name, child);
       this.#checking.add(name);
@@ -124,12 +125,12 @@ class Cluster {
     await this.until(() => this.#checking.size === 0);
   }
 
-  /** Has both servers running, and returns the one that writes the log. */
+  /** Starts any server that is down, and returns the one that writes the log. */
   async owner(): Promise<{ readonly name: string; readonly child: ChildProcess }> {
     await this.startServers();
     this.#lastWriter = "";
     await this.until(() => this.servers.has(this.#lastWriter));
-    await this.progress();
+    await this.waitForProgress();
     return this.until(() => {
       const child = this.servers.get(this.#lastWriter);
       return isRunning(child) && { name: this.#lastWriter, child };
@@ -137,29 +138,29 @@ class Cluster {
   }
 
   /** Lets the lease of a silent owner run out, and waits until somebody else writes. */
-  async replaced(name: string): Promise<void> {
+  async waitForTakeover(name: string): Promise<void> {
     await this.until(() => {
       if (this.#lastWriter !== name) return true;
-      if (this.hurries) this.s3.agedMs += 200;
+      if (this.skipsTime) this.s3.agedMs += 200;
       return false;
     });
-    await this.progress();
+    await this.waitForProgress();
   }
 
-  async progress(): Promise<void> {
-    const enough = this.book.acknowledged + writesBetween;
-    await this.until(() => this.book.acknowledged >= enough);
+  async waitForProgress(): Promise<void> {
+    const enough = this.ledger.acknowledged + writesBetween;
+    await this.until(() => this.ledger.acknowledged >= enough);
   }
 
   /** @throws at the first violation */
-  async until<T>(look: () => T): Promise<Exclude<T, false>> {
-    const found = await until(() => this.book.violations.length > 0 || look());
-    this.judge();
+  async until<T>(condition: () => T): Promise<Exclude<T, false>> {
+    const found = await until(() => this.ledger.violations.length > 0 || condition());
+    this.throwViolations();
     return found as Exclude<T, false>;
   }
 
-  judge(): void {
-    if (this.book.violations.length > 0) throw new Error(this.book.violations.join("\n"));
+  throwViolations(): void {
+    if (this.ledger.violations.length > 0) throw new Error(this.ledger.violations.join("\n"));
   }
 
   async stop(): Promise<void> {
@@ -168,33 +169,37 @@ class Cluster {
     void Promise.all(this.#working).then(() => {
       isDone = true;
     });
-    // A lane may start its next command just as the last one is killed.
+    // A writer may start its next command just as the last one is killed.
     await until(async () => {
       const wasDone = isDone;
-      await Promise.all(this.lanes.map(({ child }) => end(child, "SIGKILL")));
+      await Promise.all(this.writers.map(({ child }) => end(child, "SIGKILL")));
       return wasDone;
     });
     await Promise.all([...this.servers.values()].map((child) => end(child, "SIGKILL")));
   }
 
-  async #work(lane: Lane): Promise<void> {
+  async #work(writer: Writer): Promise<void> {
     while (!this.#isOver) {
-      this.#orders += 1;
+      this.#requests += 1;
       // Keys change now and then, so that states stay small; they still outgrow a frame.
-      const group = this.rng.chance(0.3) ? `shared-${this.rng.below(2)}` : lane.name;
-      const key = `${group}/${Math.floor(this.#orders / 8000)}`;
-      const order = { key, field: `w${this.#orders}`, ttlMs: leaseMs };
-      await lane.write(order, this.book.listener(order));
+      const group = this.rng.chance(0.3) ? `shared-${this.rng.below(2)}` : writer.name;
+      const key = `${group}/${Math.floor(this.#requests / 8000)}`;
+      const request = { key, field: `w${this.#requests}`, ttlMs: leaseMs };
+      await writer.write(request, this.ledger.listener(request));
       await sleep(this.rng.between(5, 60));
     }
   }
 }
 
 /**
- * Pauses a process while its frame is on the way, until that number has been used by another and
- * cleaned up. Then the frame lands, and the store says "made".
+ * Pauses a process while its request to create a frame is in flight, until another writer has used
+ * that frame number and the frame has been cleaned up. Then the request arrives, and the store
+ * reports success.
  */
-async function oversleep(cluster: Cluster, childOf: (name: string) => ChildProcess | undefined) {
+async function pauseDuringAppend(
+  cluster: Cluster,
+  childOf: (name: string) => ChildProcess | undefined,
+) {
   const { s3 } = cluster;
   const landing = Promise.withResolvers<void>();
   const held = { name: "", key: "" };
@@ -205,14 +210,15 @@ async function oversleep(cluster: Cluster, childOf: (name: string) => ChildProce
     return landing.promise;
   };
   await cluster.until(() => held.key !== "");
-  await cluster.replaced(held.name);
+  await cluster.waitForTakeover(held.name);
   const number = numberOfName(prefix + framePrefix, held.key) ?? 0;
   const isLater = (key: string) => (numberOfName(prefix + checkpointPrefix, key) ?? 0) > number;
   await cluster.until(() => [...s3.objects.keys()].some(isLater));
   s3.agedMs += logTimes.keepMs + 60_000;
   await cluster.until(() => !s3.objects.has(held.key));
   landing.resolve();
-  // Lets the answer arrive first. Should it be late, the sleeper looks and finds its frame instead.
+  // Lets the response arrive first. If it is late, the resumed process reads its frame back
+  // instead.
   await sleep(10 * s3.latencyMs);
   childOf(held.name)?.kill("SIGCONT");
 }
@@ -222,27 +228,30 @@ type Faults = Readonly<Record<string, (cluster: Cluster) => Promise<void>>>;
 const mainFaults: Faults = {
   async "without a server, a program sleeps for an hour"(cluster) {
     await Promise.all([...cluster.servers.values()].map((child) => end(child, "SIGTERM")));
-    await cluster.progress();
-    const programs = cluster.lanes.filter((lane) => lane instanceof LibraryLane);
-    await oversleep(cluster, (name) => programs.find((lane) => lane.name === name)?.child);
+    await cluster.waitForProgress();
+    const programs = cluster.writers.filter((writer) => writer instanceof LibraryWriter);
+    await pauseDuringAppend(
+      cluster,
+      (name) => programs.find((writer) => writer.name === name)?.child,
+    );
   },
 
   async "the owner is killed"(cluster) {
     const { name, child } = await cluster.owner();
     await end(child, "SIGKILL");
-    await cluster.replaced(name);
+    await cluster.waitForTakeover(name);
   },
 
   async "the owner is cut off from the store"(cluster) {
     const { name } = await cluster.owner();
     cluster.cutOff.add(name);
-    await cluster.replaced(name);
+    await cluster.waitForTakeover(name);
     cluster.cutOff.clear();
   },
 
   async "the owner sleeps for an hour"(cluster) {
     await cluster.owner();
-    await oversleep(cluster, (name) => cluster.servers.get(name));
+    await pauseDuringAppend(cluster, (name) => cluster.servers.get(name));
   },
 };
 
@@ -250,7 +259,7 @@ const moreFaults: Faults = {
   async "the owner is paused beyond its lease"(cluster) {
     const { name, child } = await cluster.owner();
     child.kill("SIGSTOP");
-    await cluster.replaced(name);
+    await cluster.waitForTakeover(name);
     child.kill("SIGCONT");
   },
 
@@ -264,14 +273,14 @@ const moreFaults: Faults = {
   async "both servers are killed"(cluster) {
     const { name } = await cluster.owner();
     await Promise.all([...cluster.servers.values()].map((child) => end(child, "SIGKILL")));
-    await cluster.replaced(name);
+    await cluster.waitForTakeover(name);
   },
 
   async "without a server, writers are killed as they append"(cluster) {
     let kills = 0;
     cluster.onFrame = ({ accessKeyId }) => {
-      const lane = cluster.lanes.find(({ name }) => name === accessKeyId);
-      if (kills === 3 || !cluster.rng.chance(0.2) || !lane?.child?.kill("SIGKILL")) return;
+      const writer = cluster.writers.find(({ name }) => name === accessKeyId);
+      if (kills === 3 || !cluster.rng.chance(0.2) || !writer?.child?.kill("SIGKILL")) return;
       kills += 1;
       return sleep(cluster.rng.below(20));
     };
@@ -282,47 +291,47 @@ const moreFaults: Faults = {
 
 /** Reads every key with a new instance, which knows nothing but the bucket. */
 async function checkStore(cluster: Cluster): Promise<void> {
-  const { s3, book } = cluster;
+  const { s3, ledger } = cluster;
   s3.agedMs += 2 * leaseMs;
   Object.assign(process.env, cluster.envOf("reader"));
   const lockd = await openLockd({ store: s3.url() });
-  for (const key of book.keys.keys()) book.check(key, await lockd.loadOr(key, {}));
+  for (const key of ledger.keys.keys()) ledger.check(key, await lockd.loadOr(key, {}));
   await lockd.close();
 }
 
 /** @throws when a write is lost or doubled, a token does not grow, or a process crashes */
-export async function logStorm({ rounds, seed, say }: LogStorm): Promise<string> {
+export async function runLogChaos({ rounds, seed, log }: LogChaosOptions): Promise<string> {
   const s3 = await S3Server.start();
   const cluster = new Cluster(s3, seed);
   const isShort = rounds === 1;
   const faults = Object.entries(isShort ? mainFaults : { ...mainFaults, ...moreFaults });
   let step = "the start";
   try {
-    cluster.startLanes(isShort ? { programs: 4, scripts: 1 } : { programs: 7, scripts: 3 });
+    cluster.startWriters(isShort ? { programs: 4, scripts: 1 } : { programs: 7, scripts: 3 });
     for (let round = 1; round <= rounds; round += 1) {
-      cluster.hurries = round === 1;
+      cluster.skipsTime = round === 1;
       for (const [title, fault] of faults) {
         step = title;
         const fromMs = performance.now();
         await fault(cluster);
-        await cluster.progress();
+        await cluster.waitForProgress();
         const seconds = ((performance.now() - fromMs) / 1000).toFixed(1);
-        if (!isShort) say(`${title}: ${seconds} s, ${cluster.book.acknowledged} writes`);
+        if (!isShort) log(`${title}: ${seconds} s, ${cluster.ledger.acknowledged} writes`);
       }
     }
     step = "the last check";
     await cluster.stop();
     await checkStore(cluster);
-    cluster.judge();
+    cluster.throwViolations();
   } catch (error) {
-    const failures = JSON.stringify(Object.fromEntries(cluster.book.failures));
+    const failures = JSON.stringify(Object.fromEntries(cluster.ledger.failures));
     throw new Error(`seed ${seed}, ${step}: ${error}\nfailed calls: ${failures}`, { cause: error });
   } finally {
     await cluster.stop();
     await s3.stop();
     rmSync(cluster.home, { recursive: true, force: true });
   }
-  const { acknowledged, failures } = cluster.book;
+  const { acknowledged, failures } = cluster.ledger;
   const failed = [...failures].map(([code, count]) => `${count} ${code}`).join(", ");
   const count = rounds * faults.length;
   return `${count} faults on a shared log, ${acknowledged} writes all there; failed: ${failed}`;
