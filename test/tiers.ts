@@ -26,7 +26,7 @@ export const slowFiles = [
   "test/cli/serve/bootstrap.test.ts",
   "test/conformance/other-set-ups.test.ts",
   "test/conformance/stores.test.ts",
-  "test/conformance/http/wire.test.ts",
+  "test/conformance/http/raw-http.test.ts",
   "test/docs/json-forms.test.ts",
   "test/model/model.test.ts",
   "test/docs/programs.test.ts",

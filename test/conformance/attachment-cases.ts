@@ -1,30 +1,39 @@
 /** Attachments. */
 import { randomBytes } from "node:crypto";
 import type { AttachmentSelector, AttachRequest } from "../../src/api/attachments.ts";
-import type { BodyIn } from "../../src/api/lockd.ts";
 import type { LeaseAddress } from "../../src/api/keys.ts";
-import { addressOf, bytesOf, expect, freshKey, json, type Story, sha256, test } from "./lockd-suite.ts";
+import type { BodyIn } from "../../src/api/lockd.ts";
+import {
+  addressOf,
+  bytesOf,
+  expect,
+  freshKey,
+  json,
+  type LockdFixture,
+  sha256,
+  test,
+} from "./lockd-suite.ts";
 
-type Held = LeaseAddress & { key: string };
+type HeldKey = LeaseAddress & { key: string };
 
 const uuid = /^[0-9a-f]{8}-[0-9a-f]{4}-7[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$/;
 
 class Files {
-  readonly #story: Story;
+  readonly #fixture: LockdFixture;
 
-  constructor(story: Story) {
-    this.#story = story;
+  constructor(fixture: LockdFixture) {
+    this.#fixture = fixture;
   }
 
   get lockd() {
-    return this.#story.lockd;
+    return this.#fixture.lockd;
   }
 
-  async held(key = freshKey("files")): Promise<Held> {
-    return addressOf(await this.#story.acquire({ key }));
+  async held(key = freshKey("files")): Promise<HeldKey> {
+    return addressOf(await this.#fixture.acquire({ key }));
   }
 
-  put(lease: Held, name: string, body: BodyIn | string = name, more: AttachRequest = {}) {
+  put(lease: HeldKey, name: string, body: BodyIn | string = name, more: AttachRequest = {}) {
     const bytes = typeof body === "string" ? Buffer.from(body) : body;
     return this.lockd.attachments.attach({ ...lease, name, ...more }, bytes);
   }
@@ -55,21 +64,21 @@ class Files {
     return this.text({ key, public: true }, { name });
   }
 
-  remove(lease: Held, name: string) {
+  remove(lease: HeldKey, name: string) {
     return this.lockd.attachments.delete({ ...lease, name });
   }
 }
 
-export function uploadCases(story: Story): void {
-  const files = new Files(story);
+export function uploadCases(fixture: LockdFixture): void {
+  const files = new Files(fixture);
 
   test("published by release, with length, checksum and times", async () => {
     const lease = await files.held();
     const put = await files.put(lease, "p.bin", "thirteen byte");
     expect(put).toMatchObject({ noop: false, version: 1, fencingToken: 1 });
     expect(put.attachment.id).toMatch(uuid);
-    await story.lockd.release(lease);
-    const { attachment, body } = await story.lockd.attachments.retrieve({
+    await fixture.lockd.release(lease);
+    const { attachment, body } = await fixture.lockd.attachments.retrieve({
       key: lease.key,
       public: true,
       name: "p.bin",
@@ -82,7 +91,7 @@ export function uploadCases(story: Story): void {
       contentType: "application/octet-stream",
     });
     expect(attachment.createdAtUnix).toBeGreaterThan(1_600_000_000);
-    const described = await story.lockd.describe({ key: lease.key });
+    const described = await fixture.lockd.describe({ key: lease.key });
     expect(described).toMatchObject({ version: 1, stateEtag: undefined });
   });
 
@@ -93,7 +102,7 @@ export function uploadCases(story: Story): void {
     await files.put(lease, "draft");
     expect(await files.names(lease)).toEqual(["draft"]);
     expect(await files.publicNames(lease.key)).toEqual([]);
-    expect(await story.leasedText(lease)).toBeUndefined();
+    expect(await fixture.leasedText(lease)).toBeUndefined();
     const hidden = files.publicText(lease.key, "draft");
     await expect(hidden).rejects.toMatchObject({ code: "attachment_not_found", status: 404 });
     expect(await files.text(lease, { name: "draft" })).toBe("draft");
@@ -105,7 +114,7 @@ export function uploadCases(story: Story): void {
     const second = await files.put(lease, "f", "two!");
     expect(second.attachment).toMatchObject({ id: first.attachment.id, size: 4 });
     expect(second.attachment.createdAtUnix).toBe(first.attachment.createdAtUnix);
-    await story.lockd.release(lease);
+    await fixture.lockd.release(lease);
     const again = await files.held(lease.key);
     const kept = await files.put(again, "f", "three", { preventOverwrite: true });
     expect(kept).toMatchObject({ noop: true, version: 1, attachment: second.attachment });
@@ -114,7 +123,7 @@ export function uploadCases(story: Story): void {
     const third = await files.put(again, "f", "three");
     expect(third.attachment).toMatchObject({ id: first.attachment.id });
     expect(await files.publicText(lease.key, "f")).toBe("two!");
-    await story.lockd.release(again);
+    await fixture.lockd.release(again);
     expect(await files.publicText(lease.key, "f")).toBe("three");
   });
 
@@ -124,7 +133,7 @@ export function uploadCases(story: Story): void {
     await files.remove(lease, "f");
     const kept = await files.put(lease, "f", "other", { preventOverwrite: true });
     expect(kept).toMatchObject({ noop: true, version: 2 });
-    await story.lockd.release(lease);
+    await fixture.lockd.release(lease);
     expect(await files.publicNames(key)).toEqual([]);
   });
 
@@ -149,8 +158,8 @@ export function uploadCases(story: Story): void {
     const lease = await files.held();
     const put = await files.put(lease, "f", size % 2 === 0 ? chunks() : bytes);
     expect(put.attachment).toMatchObject({ size, sha256: sha256(bytes) });
-    await story.lockd.release(lease);
-    const read = await story.lockd.attachments.retrieve({
+    await fixture.lockd.release(lease);
+    const read = await fixture.lockd.attachments.retrieve({
       key: lease.key,
       public: true,
       name: "f",
@@ -181,15 +190,15 @@ export function uploadCases(story: Story): void {
       await work();
       yield randomBytes(70_000);
     }
-    const kept = during(() => story.lockd.keepAlive({ ...lease, ttlSeconds: 60 }));
+    const kept = during(() => fixture.lockd.keepAlive({ ...lease, ttlSeconds: 60 }));
     await expect(files.put(lease, "f", kept)).resolves.toMatchObject({ noop: false });
-    const ended = during(() => story.lockd.release(lease));
+    const ended = during(() => fixture.lockd.release(lease));
     const refused = files.put(lease, "g", ended);
     await expect(refused).rejects.toMatchObject({ code: "lease_required" });
     expect(await files.publicNames(lease.key)).toEqual(["f"]);
   });
 
-  test("names are any text and stay what they are", async () => {
+  test("a name may be any text, and is returned unchanged", async () => {
     const names = [
       "a b",
       "ä/ö",
@@ -203,7 +212,7 @@ export function uploadCases(story: Story): void {
     const lease = await files.held();
     for (const name of names) await files.put(lease, ` ${name} `, name);
     for (const name of names) {
-      const read = await story.lockd.attachments.retrieve({ ...lease, name });
+      const read = await fixture.lockd.attachments.retrieve({ ...lease, name });
       expect(read.attachment.name).toBe(name);
       expect((await bytesOf(read.body)).toString()).toBe(name);
     }
@@ -222,8 +231,8 @@ export function uploadCases(story: Story): void {
   });
 }
 
-export function attachmentCases(story: Story): void {
-  const files = new Files(story);
+export function attachmentCases(fixture: LockdFixture): void {
+  const files = new Files(fixture);
 
   test("deleting a missing attachment is a no-op; deleteAll removes every one", async ({
     expect,
@@ -232,18 +241,18 @@ export function attachmentCases(story: Story): void {
     await expect(files.remove(lease, "f")).resolves.toMatchObject({ deleted: false, version: 0 });
     await files.put(lease, "a");
     await files.put(lease, "b");
-    await story.lockd.release(lease);
+    await fixture.lockd.release(lease);
     const again = await files.held(lease.key);
-    const all = await story.lockd.attachments.deleteAll(again);
+    const all = await fixture.lockd.attachments.deleteAll(again);
     expect(all).toMatchObject({ deleted: 2, version: 2 });
     expect(await files.names(again)).toEqual([]);
     expect(await files.publicNames(lease.key)).toEqual(["a", "b"]);
-    await story.lockd.release(again);
+    await fixture.lockd.release(again);
     expect(await files.publicNames(lease.key)).toEqual([]);
     const third = await files.held(lease.key);
-    await expect(story.lockd.attachments.deleteAll(third)).resolves.toMatchObject({ deleted: 0 });
-    await story.lockd.release(third);
-    expect((await story.lockd.describe({ key: lease.key })).version).toBe(3);
+    await expect(fixture.lockd.attachments.deleteAll(third)).resolves.toMatchObject({ deleted: 0 });
+    await fixture.lockd.release(third);
+    expect((await fixture.lockd.describe({ key: lease.key })).version).toBe(3);
   });
 
   test("a delete removes both the staged and the committed attachment of a name", async ({
@@ -256,18 +265,18 @@ export function attachmentCases(story: Story): void {
     await expect(files.remove(lease, "f")).resolves.toMatchObject({ deleted: false, version: 2 });
     expect(await files.names(lease)).toEqual(["g"]);
     await files.put(lease, "f", "back");
-    await story.lockd.release(lease);
+    await fixture.lockd.release(lease);
     expect(await files.publicText(key, "f")).toBe("back");
   });
 
   test("an upload after deleteAll remains, under the old id", async () => {
     const key = await files.committed("f", "g");
-    const before = await story.lockd.attachments.list({ key, public: true });
+    const before = await fixture.lockd.attachments.list({ key, public: true });
     const lease = await files.held(key);
-    await story.lockd.attachments.deleteAll(lease);
+    await fixture.lockd.attachments.deleteAll(lease);
     const put = await files.put(lease, "g", "after");
     expect(put.attachment.id).toBe(before.attachments[1]?.id);
-    await story.lockd.release(lease);
+    await fixture.lockd.release(lease);
     expect(await files.publicNames(key)).toEqual(["g"]);
     expect(await files.publicText(key, "g")).toBe("after");
   });
@@ -277,17 +286,17 @@ export function attachmentCases(story: Story): void {
     const lease = await files.held(key);
     await files.put(lease, "f", "other");
     await files.put(lease, "g");
-    await story.lockd.release({ ...lease, rollback: true });
+    await fixture.lockd.release({ ...lease, rollback: true });
     expect(await files.publicNames(key)).toEqual(["f"]);
     expect(await files.publicText(key, "f")).toBe("f");
     const gone = files.publicText(key, "g");
     await expect(gone).rejects.toMatchObject({ code: "attachment_not_found" });
-    expect((await story.lockd.describe({ key })).version).toBe(1);
+    expect((await fixture.lockd.describe({ key })).version).toBe(1);
   });
 
   test("attachments are selected by id, by name, or by both if they agree", async ({ expect }) => {
     const key = await files.committed("f", "g");
-    const { attachments } = await story.lockd.attachments.list({ key, public: true });
+    const { attachments } = await fixture.lockd.attachments.list({ key, public: true });
     const [f, g] = attachments.map(({ id }) => id);
     const read = (selector: AttachmentSelector) => files.text({ key, public: true }, selector);
     expect(await read({ id: g })).toBe("g");
@@ -297,51 +306,51 @@ export function attachmentCases(story: Story): void {
     });
     await expect(read({})).rejects.toMatchObject({ code: "missing_attachment" });
     const lease = await files.held(key);
-    const both = await story.lockd.attachments.delete({ ...lease, id: f, name: "g" });
+    const both = await fixture.lockd.attachments.delete({ ...lease, id: f, name: "g" });
     expect(both.deleted).toBe(false);
-    expect((await story.lockd.attachments.delete({ ...lease, id: f })).deleted).toBe(true);
+    expect((await fixture.lockd.attachments.delete({ ...lease, id: f })).deleted).toBe(true);
   });
 
   test("removal takes the attachments along, staged ones too", async ({ expect }) => {
     const lease = await files.held();
-    await story.lockd.update(lease, json({ n: 1 }));
+    await fixture.lockd.update(lease, json({ n: 1 }));
     await files.put(lease, "f");
-    await story.lockd.release(lease);
+    await fixture.lockd.release(lease);
     const again = await files.held(lease.key);
     await files.put(again, "before");
-    await story.lockd.remove(again);
+    await fixture.lockd.remove(again);
     expect(await files.names(again)).toEqual([]);
     await expect(files.put(again, "after")).resolves.toMatchObject({ version: 3 });
     expect(await files.names(again)).toEqual([]);
-    const all = await story.lockd.attachments.deleteAll(again);
+    const all = await fixture.lockd.attachments.deleteAll(again);
     expect(all).toMatchObject({ deleted: 0, version: 3 });
     await expect(files.remove(again, "f")).resolves.toMatchObject({ deleted: false, version: 3 });
-    await story.lockd.release(again);
+    await fixture.lockd.release(again);
     expect(await files.publicNames(lease.key)).toEqual([]);
-    expect(await story.publicText(lease.key)).toBeUndefined();
+    expect(await fixture.publicText(lease.key)).toBeUndefined();
   });
 
   test("an update cancels a removal, and the attachments survive", async () => {
     const lease = await files.held();
-    await story.lockd.update(lease, json({ n: 1 }));
+    await fixture.lockd.update(lease, json({ n: 1 }));
     await files.put(lease, "f");
-    await story.lockd.release(lease);
+    await fixture.lockd.release(lease);
     const again = await files.held(lease.key);
     await files.put(again, "g");
-    await story.lockd.remove(again);
-    await story.lockd.update(again, json({ n: 2 }));
+    await fixture.lockd.remove(again);
+    await fixture.lockd.update(again, json({ n: 2 }));
     expect(await files.names(again)).toEqual(["f", "g"]);
-    await story.lockd.release(again);
+    await fixture.lockd.release(again);
     expect(await files.publicNames(lease.key)).toEqual(["f", "g"]);
   });
 
   test("while only attachments are staged the committed version is accepted", async () => {
     const key = freshKey();
-    await story.commit(key, { n: 1 });
+    await fixture.commit(key, { n: 1 });
     const lease = await files.held(key);
     await files.put(lease, "f");
-    expect(await story.leasedText(lease)).toBe('{"n":1}');
-    const updated = await story.lockd.update({ ...lease, ifVersion: 1 }, json({ n: 2 }));
+    expect(await fixture.leasedText(lease)).toBe('{"n":1}');
+    const updated = await fixture.lockd.update({ ...lease, ifVersion: 1 }, json({ n: 2 }));
     expect(updated.newVersion).toBe(2);
   });
 
@@ -349,10 +358,10 @@ export function attachmentCases(story: Story): void {
     const lease = await files.held();
     await files.put(lease, "f");
     const fused = { ...lease, release: "commit" as const };
-    const first = await story.lockd.update(fused, json({ n: 1 }));
+    const first = await fixture.lockd.update(fused, json({ n: 1 }));
     expect(first).toMatchObject({ released: true, newVersion: 1 });
     expect(await files.publicText(lease.key, "f")).toBe("f");
-    expect(await story.lockd.update(fused, json({ n: 1 }))).toEqual(first);
+    expect(await fixture.lockd.update(fused, json({ n: 1 }))).toEqual(first);
     expect(await files.publicNames(lease.key)).toEqual(["f"]);
   });
 
@@ -368,18 +377,18 @@ export function attachmentCases(story: Story): void {
     await code({ fencingToken: 7 }, "fencing_mismatch");
     await code({ txnId: "0000000000000000000g" }, "txn_mismatch");
     await code({ leaseId: "0000000000000000000g" }, "lease_required");
-    const unnamed = story.lockd.attachments.attach({ ...lease, name: " " }, Buffer.from("x"));
+    const unnamed = fixture.lockd.attachments.attach({ ...lease, name: " " }, Buffer.from("x"));
     await expect(unnamed).rejects.toMatchObject({ code: "missing_attachment" });
-    const list = (change: object) => story.lockd.attachments.list({ ...lease, ...change });
+    const list = (change: object) => fixture.lockd.attachments.list({ ...lease, ...change });
     await expect(list({ txnId: undefined })).rejects.toMatchObject({ code: "missing_txn" });
     await expect(list({ leaseId: undefined })).rejects.toMatchObject({ code: "missing_lease" });
     await expect(list({ key: undefined })).rejects.toMatchObject({ code: "missing_key" });
     const stale = list({ leaseId: "0000000000000000000g", public: true });
     await expect(stale).rejects.toMatchObject({ code: "lease_required" });
-    const neither = story.lockd.attachments.list({ key: lease.key });
+    const neither = fixture.lockd.attachments.list({ key: lease.key });
     await expect(neither).rejects.toMatchObject({ code: "missing_fencing_token" });
     expect(await files.publicNames(freshKey())).toEqual([]);
-    const listed = await story.lockd.attachments.list({ ...lease, key: ` ${lease.key} ` });
+    const listed = await fixture.lockd.attachments.list({ ...lease, key: ` ${lease.key} ` });
     expect(listed).toMatchObject({ namespace: "default", key: lease.key });
   });
 }

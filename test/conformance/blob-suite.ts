@@ -9,7 +9,7 @@ export type OpenBlobs = (context: TestContext) => Blobs | Promise<Blobs>;
 
 type Case = (blobs: Blobs) => Promise<void>;
 
-/** Stores may tell whole seconds only. */
+/** Stores may report times in whole seconds only. */
 const roundingMs = 1000;
 
 const bytes = (text: string): Buffer => Buffer.from(text);

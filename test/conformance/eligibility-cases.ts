@@ -1,9 +1,9 @@
 /** What a query must never show. */
-import { expect, json, type Story, test } from "./lockd-suite.ts";
-import { Shelf } from "./query-cases.ts";
+import { expect, json, type LockdFixture, test } from "./lockd-suite.ts";
+import { Dataset } from "./query-cases.ts";
 
-/** A queue with a message that has a published state, and the state of a dead one. */
-export async function keepsAtWork({ namespace, lockd }: Shelf): Promise<void> {
+/** Adds a queue whose message has a published state, and one whose message with a state is dead. */
+export async function addQueueStates({ namespace, lockd }: Dataset): Promise<void> {
   for (const [queue, maxAttempts] of [
     ["alive", 5],
     ["dead", 1],
@@ -31,62 +31,62 @@ export async function keepsAtWork({ namespace, lockd }: Shelf): Promise<void> {
   );
 }
 
-export function eligibilityCases(story: Story): void {
+export function eligibilityCases(fixture: LockdFixture): void {
   test("what is staged, rolled back or never published is not there", async () => {
-    const shelf = await Shelf.scanned(story);
-    await shelf.commit("doc", { s: "old" });
-    const lease = await shelf.lease("doc");
-    await shelf.lockd.update(lease, json({ s: "new" }));
-    expect([await shelf.keys("/s=old"), await shelf.keys("/s=new")]).toEqual([["doc"], []]);
-    await shelf.lockd.release(lease);
-    expect([await shelf.keys("/s=old"), await shelf.keys("/s=new")]).toEqual([[], ["doc"]]);
-    const undone = await shelf.lease("undone");
-    await shelf.lockd.update(undone, json({ s: "new" }));
-    await shelf.lockd.release({ ...undone, rollback: true });
-    await shelf.lease("only-leased");
-    expect(await shelf.keys()).toEqual(["doc"]);
+    const dataset = await Dataset.scanned(fixture);
+    await dataset.commit("doc", { s: "old" });
+    const lease = await dataset.lease("doc");
+    await dataset.lockd.update(lease, json({ s: "new" }));
+    expect([await dataset.keys("/s=old"), await dataset.keys("/s=new")]).toEqual([["doc"], []]);
+    await dataset.lockd.release(lease);
+    expect([await dataset.keys("/s=old"), await dataset.keys("/s=new")]).toEqual([[], ["doc"]]);
+    const undone = await dataset.lease("undone");
+    await dataset.lockd.update(undone, json({ s: "new" }));
+    await dataset.lockd.release({ ...undone, rollback: true });
+    await dataset.lease("only-leased");
+    expect(await dataset.keys()).toEqual(["doc"]);
   });
 
   test("a removed key is gone at once, and back when it is published again", async () => {
-    const shelf = await Shelf.scanned(story);
-    await shelf.commit("doc", { n: 1 });
-    await shelf.remove("doc");
-    expect([await shelf.keys(), (await shelf.rows()).rows]).toEqual([[], []]);
-    await shelf.commit("doc", { n: 2 });
-    expect(await shelf.keys("/n=2")).toEqual(["doc"]);
+    const dataset = await Dataset.scanned(fixture);
+    await dataset.commit("doc", { n: 1 });
+    await dataset.remove("doc");
+    expect([await dataset.keys(), (await dataset.rows()).rows]).toEqual([[], []]);
+    await dataset.commit("doc", { n: 2 });
+    expect(await dataset.keys("/n=2")).toEqual(["doc"]);
   });
 
   test("a hidden key is gone from queries only", async () => {
-    const shelf = await Shelf.scanned(story);
-    await shelf.commit("doc", { n: 1 });
-    await shelf.hide("doc", true);
-    expect(await shelf.keys()).toEqual([]);
-    const { namespace } = shelf;
-    expect((await shelf.lockd.get({ namespace, key: "doc", public: true })).exists).toBe(true);
-    await shelf.hide("doc", false);
-    expect(await shelf.keys()).toEqual(["doc"]);
+    const dataset = await Dataset.scanned(fixture);
+    await dataset.commit("doc", { n: 1 });
+    await dataset.hide("doc", true);
+    expect(await dataset.keys()).toEqual([]);
+    const { namespace } = dataset;
+    expect((await dataset.lockd.get({ namespace, key: "doc", public: true })).exists).toBe(true);
+    await dataset.hide("doc", false);
+    expect(await dataset.keys()).toEqual(["doc"]);
   });
 
   test("keys of queues and diagnostics are never shown", async () => {
-    const shelf = await Shelf.scanned(story);
+    const dataset = await Dataset.scanned(fixture);
     const internal = ["q/jobs/state/1", "q/jobs/msg/1", "lockd-diagnostics/x"];
     const ordinary = ["q/jobs", "q/jobs/states/1", "lockd-diagnostics"];
-    for (const key of [...internal, ...ordinary]) await shelf.commit(key, { n: 1 });
-    expect(await shelf.keys()).toEqual([...ordinary].sort());
-    expect(await shelf.keys("/n=1")).toEqual([...ordinary].sort());
+    for (const key of [...internal, ...ordinary]) await dataset.commit(key, { n: 1 });
+    expect(await dataset.keys()).toEqual([...ordinary].sort());
+    expect(await dataset.keys("/n=1")).toEqual([...ordinary].sort());
   });
 
   test("messages, their states and dead letters are never shown", async () => {
-    const shelf = await Shelf.scanned(story);
-    await shelf.commit("doc", { n: 1 });
-    await keepsAtWork(shelf);
-    expect([await shelf.keys(), await shelf.keys("/n=1")]).toEqual([["doc"], ["doc"]]);
-    expect((await shelf.rows()).rows.map(({ key }) => key)).toEqual(["doc"]);
+    const dataset = await Dataset.scanned(fixture);
+    await dataset.commit("doc", { n: 1 });
+    await addQueueStates(dataset);
+    expect([await dataset.keys(), await dataset.keys("/n=1")]).toEqual([["doc"], ["doc"]]);
+    expect((await dataset.rows()).rows.map(({ key }) => key)).toEqual(["doc"]);
   });
 
   test("a query never leaves its namespace", async () => {
-    const one = await Shelf.scanned(story);
-    const other = await Shelf.scanned(story);
+    const one = await Dataset.scanned(fixture);
+    const other = await Dataset.scanned(fixture);
     await one.commit("same", { in: "one" });
     await other.commit("same", { in: "other" });
     expect((await one.rows()).rows.map(({ doc }) => doc)).toEqual(['{"in":"one"}']);

@@ -1,11 +1,20 @@
 /** Acquire, keepalive, release and expiry. */
 import type { AcquireResult } from "../../src/api/keys.ts";
 import { until } from "../support/until.ts";
-import { addressOf, expect, freshKey, json, lasts, longAgo, type Story, test } from "./lockd-suite.ts";
+import {
+  addressOf,
+  expect,
+  freshKey,
+  json,
+  type LockdFixture,
+  lasts,
+  longAgo,
+  test,
+} from "./lockd-suite.ts";
 
-export function acquireCases(story: Story): void {
+export function acquireCases(fixture: LockdFixture): void {
   test("a new key gives version 0, token 1, xids and no etag", async () => {
-    const lease = await story.acquire();
+    const lease = await fixture.acquire();
     expect(lease).toMatchObject({ version: 0, fencingToken: 1, namespace: "default", owner: "w" });
     expect(lease.stateEtag).toBeUndefined();
     expect(lease.leaseId).toMatch(/^[0-9a-v]{19}[0g]$/);
@@ -14,90 +23,90 @@ export function acquireCases(story: Story): void {
   });
 
   test("without a key one is generated, a UUIDv7", async () => {
-    const lease = await story.acquire({ key: undefined });
+    const lease = await fixture.acquire({ key: undefined });
     expect(lease.key).toMatch(
       /^[0-9a-f]{8}-[0-9a-f]{4}-7[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$/,
     );
   });
 
   test("a held key refuses, also its own owner and transaction", async ({ expect }) => {
-    const held = await story.acquire({ owner: "holder" });
-    const refused = story.acquire({ key: held.key, txnId: held.txnId, owner: "holder" });
+    const held = await fixture.acquire({ owner: "holder" });
+    const refused = fixture.acquire({ key: held.key, txnId: held.txnId, owner: "holder" });
     await expect(refused).rejects.toMatchObject({ code: "waiting" });
     const error = await refused.catch((caught: { retryAfterMs: number }) => caught);
     expect((error as { retryAfterMs: number }).retryAfterMs).toBeGreaterThanOrEqual(1000);
   });
 
   test("a bounded wait ends after its time, not earlier", async ({ expect }) => {
-    const held = await story.acquire();
+    const held = await fixture.acquire();
     const from = performance.now();
-    const refused = story.acquire({ key: held.key, blockSeconds: 1 });
+    const refused = fixture.acquire({ key: held.key, blockSeconds: 1 });
     await expect(refused).rejects.toMatchObject({ code: "waiting" });
     expect(performance.now() - from).toBeGreaterThan(950);
   });
 
   test("a release serves one waiter with the next token", async () => {
-    let holder = await story.acquire();
+    let holder = await fixture.acquire();
     const { key } = holder;
     const served: AcquireResult[] = [];
     for (let n = 0; n < 3; n += 1) {
-      void story.acquire({ key, blockSeconds: 0 }).then((lease) => served.push(lease));
+      void fixture.acquire({ key, blockSeconds: 0 }).then((lease) => served.push(lease));
     }
-    await story.waiters(key, 3);
+    await fixture.waiters(key, 3);
     for (let token = 2; token <= 4; token += 1) {
-      await story.lockd.release(addressOf(holder));
+      await fixture.lockd.release(addressOf(holder));
       holder = await until(() => served[token - 2] ?? false);
-      await story.waiters(key, 4 - token);
+      await fixture.waiters(key, 4 - token);
       expect(served.map(({ fencingToken }) => fencingToken).at(-1)).toBe(token);
     }
-    await story.lockd.release(addressOf(holder));
+    await fixture.lockd.release(addressOf(holder));
     expect(served).toHaveLength(3);
   });
 
   test("expiry serves a waiter", async () => {
-    const held = await story.acquire();
-    const waiter = story.acquire({ key: held.key, blockSeconds: 0 });
-    await story.waiters(held.key, 1);
-    await story.lockd.keepAlive({ ...addressOf(held), ttlSeconds: 1 });
+    const held = await fixture.acquire();
+    const waiter = fixture.acquire({ key: held.key, blockSeconds: 0 });
+    await fixture.waiters(held.key, 1);
+    await fixture.lockd.keepAlive({ ...addressOf(held), ttlSeconds: 1 });
     expect((await waiter).fencingToken).toBe(2);
   });
 
   test("a waiter that went away is never granted", async ({ expect }) => {
-    const held = await story.acquire();
+    const held = await fixture.acquire();
     const leaving = new AbortController();
     const request = { key: held.key, owner: "gone", ttlSeconds: 600, blockSeconds: 0 };
-    const waiter = story.lockd.acquire(request, { signal: leaving.signal });
-    await story.waiters(held.key, 1);
+    const waiter = fixture.lockd.acquire(request, { signal: leaving.signal });
+    await fixture.waiters(held.key, 1);
     leaving.abort(new Error("went away"));
     await expect(waiter).rejects.toThrow("went away");
-    await story.waiters(held.key, 0);
+    await fixture.waiters(held.key, 0);
     // If waiters cannot be counted, this call queues behind the aborted waiter's last attempt.
-    await expect(story.acquire({ key: held.key })).rejects.toMatchObject({ code: "waiting" });
-    await story.lockd.release(addressOf(held));
-    await expect(story.acquire({ key: held.key })).resolves.toMatchObject({ fencingToken: 2 });
+    await expect(fixture.acquire({ key: held.key })).rejects.toMatchObject({ code: "waiting" });
+    await fixture.lockd.release(addressOf(held));
+    await expect(fixture.acquire({ key: held.key })).resolves.toMatchObject({ fencingToken: 2 });
   });
 
   test("the lease time has a default and a maximum", async () => {
     const from = Date.now();
-    const usual = await story.acquire({ ttlSeconds: 0 });
-    const longest = await story.acquire({ ttlSeconds: 999_999 });
+    const usual = await fixture.acquire({ ttlSeconds: 0 });
+    const longest = await fixture.acquire({ ttlSeconds: 999_999 });
     expect(lasts(30, usual.expiresAtUnix, from)).toBe(true);
     expect(lasts(1_800, longest.expiresAtUnix, from)).toBe(true);
   });
 
   test("create-only refuses a released key at once", async ({ expect }) => {
-    const held = await story.acquire();
-    await story.lockd.release(addressOf(held));
-    // With an unlimited wait, getting an answer at all proves that the call did not wait.
-    const refused = story.acquire({ key: held.key, ifNotExists: true, blockSeconds: 0 });
+    const held = await fixture.acquire();
+    await fixture.lockd.release(addressOf(held));
+    // With an unlimited wait, getting any response proves that the call did not wait.
+    const refused = fixture.acquire({ key: held.key, ifNotExists: true, blockSeconds: 0 });
     await expect(refused).rejects.toMatchObject({ code: "already_exists" });
   });
 
   test("of two racing creators one wins", async () => {
     const key = freshKey();
     const both = await Promise.allSettled([
-      story.acquire({ key, ifNotExists: true }),
-      story.acquire({ key, ifNotExists: true }),
+      fixture.acquire({ key, ifNotExists: true }),
+      fixture.acquire({ key, ifNotExists: true }),
     ]);
     expect(both.filter(({ status }) => status === "fulfilled")).toHaveLength(1);
     const loser = both.find(({ status }) => status === "rejected");
@@ -105,41 +114,43 @@ export function acquireCases(story: Story): void {
   });
 
   test("bad requests name their mistake", async ({ expect }) => {
-    await expect(story.acquire({ owner: " " })).rejects.toMatchObject({ code: "missing_owner" });
-    await expect(story.acquire({ txnId: "nope" })).rejects.toMatchObject({ code: "invalid_txn" });
+    await expect(fixture.acquire({ owner: " " })).rejects.toMatchObject({ code: "missing_owner" });
+    await expect(fixture.acquire({ txnId: "nope" })).rejects.toMatchObject({ code: "invalid_txn" });
     const wrongEnd = `${longAgo.slice(0, 19)}1`;
-    await expect(story.acquire({ txnId: wrongEnd })).rejects.toMatchObject({ code: "invalid_txn" });
-    const long = story.acquire({ owner: "x".repeat(2000) });
+    await expect(fixture.acquire({ txnId: wrongEnd })).rejects.toMatchObject({
+      code: "invalid_txn",
+    });
+    const long = fixture.acquire({ owner: "x".repeat(2000) });
     await expect(long).rejects.toMatchObject({ code: "invalid_body" });
   });
 
   test("a transaction id of the caller's is used", async ({ expect }) => {
-    const { txnId } = await story.acquire();
-    await expect(story.acquire({ txnId })).resolves.toMatchObject({ txnId });
+    const { txnId } = await fixture.acquire();
+    await expect(fixture.acquire({ txnId })).resolves.toMatchObject({ txnId });
   });
 
   test("names are checked and normalised", async ({ expect }) => {
-    const refused = story.acquire({ namespace: ".txns" });
+    const refused = fixture.acquire({ namespace: ".txns" });
     await expect(refused).rejects.toMatchObject({ code: "invalid_namespace" });
-    const accepted = await story.acquire({ namespace: "A_b.C" });
+    const accepted = await fixture.acquire({ namespace: "A_b.C" });
     expect(accepted.namespace).toBe("a_b.c");
     for (const key of ["a//b", "a/", "sp ace", "a/../b", "a/./b", "//a", "é", "x".repeat(129)]) {
-      await expect(story.acquire({ key })).rejects.toMatchObject({ code: "invalid_key" });
+      await expect(fixture.acquire({ key })).rejects.toMatchObject({ code: "invalid_key" });
     }
     for (const key of ["a..b/c", "x".repeat(128), "a/.../b"]) {
-      const lease = await story.acquire({ key });
-      await story.lockd.release(addressOf(lease));
+      const lease = await fixture.acquire({ key });
+      await fixture.lockd.release(addressOf(lease));
     }
   });
 
   test("keys ignore case, and a leading namespace is dropped", async () => {
     const key = freshKey("Orders");
-    const lease = await story.acquire({ key });
+    const lease = await fixture.acquire({ key });
     expect(lease.key).toBe(key);
-    const found = await story.lockd.describe({ key: key.toLowerCase() });
+    const found = await fixture.lockd.describe({ key: key.toLowerCase() });
     expect(found.leaseId).toBe(lease.leaseId);
     const other = freshKey();
-    expect((await story.acquire({ key: `default/${other}` })).key).toBe(other);
+    expect((await fixture.acquire({ key: `default/${other}` })).key).toBe(other);
   });
 
   test("a hundred callers of one key get the tokens 1 to 100, one at a time", async () => {
@@ -147,12 +158,12 @@ export function acquireCases(story: Story): void {
     let inside = 0;
     const tokens = await Promise.all(
       Array.from({ length: 100 }, async () => {
-        const lease = await story.acquire({ key, blockSeconds: 0 });
+        const lease = await fixture.acquire({ key, blockSeconds: 0 });
         inside += 1;
         expect(inside).toBe(1);
         await Promise.resolve();
         inside -= 1;
-        await story.lockd.release(addressOf(lease));
+        await fixture.lockd.release(addressOf(lease));
         return lease.fencingToken;
       }),
     );
@@ -160,18 +171,18 @@ export function acquireCases(story: Story): void {
   });
 }
 
-export function holdingCases(story: Story): void {
+export function holdingCases(fixture: LockdFixture): void {
   test("keepalive extends the lease", async () => {
-    const lease = addressOf(await story.acquire());
+    const lease = addressOf(await fixture.acquire());
     const from = Date.now();
-    const kept = await story.lockd.keepAlive({ ...lease, ttlSeconds: 60 });
-    expect(lasts(60, kept.expiresAtUnix, from)).toBe(true);
-    expect(kept.fencingToken).toBe(1);
+    const renewal = await fixture.lockd.keepAlive({ ...lease, ttlSeconds: 60 });
+    expect(lasts(60, renewal.expiresAtUnix, from)).toBe(true);
+    expect(renewal.fencingToken).toBe(1);
   });
 
   test("keepalive checks token, transaction and lease", async ({ expect }) => {
-    const lease = addressOf(await story.acquire());
-    const keep = (change: object) => story.lockd.keepAlive({ ...lease, ...change });
+    const lease = addressOf(await fixture.acquire());
+    const keep = (change: object) => fixture.lockd.keepAlive({ ...lease, ...change });
     await expect(keep({ fencingToken: undefined })).rejects.toMatchObject({
       code: "missing_fencing_token",
     });
@@ -186,43 +197,43 @@ export function holdingCases(story: Story): void {
     expect,
   }) => {
     const key = freshKey();
-    await story.commit(key, { n: 1 });
-    const lease = addressOf(await story.acquire({ key }));
-    await story.lockd.update(lease, json({ n: 2 }));
-    await story.expire(lease);
-    await expect(story.lockd.keepAlive(lease)).rejects.toMatchObject({ code: "lease_expired" });
-    await expect(story.lockd.keepAlive(lease)).rejects.toMatchObject({ code: "lease_required" });
+    await fixture.commit(key, { n: 1 });
+    const lease = addressOf(await fixture.acquire({ key }));
+    await fixture.lockd.update(lease, json({ n: 2 }));
+    await fixture.expire(lease);
+    await expect(fixture.lockd.keepAlive(lease)).rejects.toMatchObject({ code: "lease_expired" });
+    await expect(fixture.lockd.keepAlive(lease)).rejects.toMatchObject({ code: "lease_required" });
     const late = { released: true, lost: true };
-    await expect(story.lockd.release(lease)).resolves.toEqual(late);
-    const next = await story.acquire({ key });
-    expect(await story.leasedText(addressOf(next))).toBe('{"n":1}');
+    await expect(fixture.lockd.release(lease)).resolves.toEqual(late);
+    const next = await fixture.acquire({ key });
+    expect(await fixture.leasedText(addressOf(next))).toBe('{"n":1}');
   });
 
   test("the lease of a message's state cannot be renewed separately", async ({ expect }) => {
     const key = `q/${freshKey("x").replace("/", "-")}/state/${freshKey("y").replace("/", "-")}`;
-    const lease = addressOf(await story.acquire({ key }));
-    await expect(story.lockd.keepAlive(lease)).rejects.toMatchObject({
+    const lease = addressOf(await fixture.acquire({ key }));
+    await expect(fixture.lockd.keepAlive(lease)).rejects.toMatchObject({
       code: "queue_state_keepalive_unsupported",
     });
   });
 
   test("rollback discards", async () => {
     const key = freshKey();
-    await story.commit(key, { n: 1 });
-    const lease = addressOf(await story.acquire({ key }));
-    await story.lockd.update(lease, json({ n: 2 }));
-    await story.lockd.release({ ...lease, rollback: true });
-    expect(await story.publicText(key)).toBe('{"n":1}');
-    expect((await story.lockd.describe({ key })).version).toBe(1);
+    await fixture.commit(key, { n: 1 });
+    const lease = addressOf(await fixture.acquire({ key }));
+    await fixture.lockd.update(lease, json({ n: 2 }));
+    await fixture.lockd.release({ ...lease, rollback: true });
+    expect(await fixture.publicText(key)).toBe('{"n":1}');
+    expect((await fixture.lockd.describe({ key })).version).toBe(1);
   });
 
   test("release is idempotent, and a wrong token or transaction releases nothing", async ({
     expect,
   }) => {
-    const lease = addressOf(await story.acquire());
-    const release = (change: object) => story.lockd.release({ ...lease, ...change });
+    const lease = addressOf(await fixture.acquire());
+    const release = (change: object) => fixture.lockd.release({ ...lease, ...change });
     await expect(release({ fencingToken: 9 })).resolves.toEqual({ released: true });
-    await story.lockd.keepAlive(lease);
+    await fixture.lockd.keepAlive(lease);
     await expect(release({ txnId: longAgo })).rejects.toMatchObject({ code: "txn_mismatch" });
     await expect(release({ txnId: undefined })).rejects.toMatchObject({ code: "missing_txn" });
     await expect(release({})).resolves.toEqual({ released: true });
@@ -232,11 +243,11 @@ export function holdingCases(story: Story): void {
 
   test("describe and status tell who holds a key, without side effects", async () => {
     const key = freshKey();
-    const unknown = await story.lockd.describe({ key });
+    const unknown = await fixture.lockd.describe({ key });
     expect(unknown).toMatchObject({ version: 0, metadata: {} });
     expect(unknown.updatedAtUnix).toBeUndefined();
-    const lease = await story.acquire({ key, owner: "somebody" });
-    const status = await story.lockd.status({ key });
+    const lease = await fixture.acquire({ key, owner: "somebody" });
+    const status = await fixture.lockd.status({ key });
     expect(status).toMatchObject({
       held: true,
       owner: "somebody",
@@ -246,8 +257,8 @@ export function holdingCases(story: Story): void {
       staged: false,
     });
     expect(status.remainingMs).toBeGreaterThan(0);
-    await story.lockd.release(addressOf(lease));
-    const free = await story.lockd.status({ key });
+    await fixture.lockd.release(addressOf(lease));
+    const free = await fixture.lockd.status({ key });
     expect(free).toMatchObject({ held: false, fencingToken: 1 });
     expect(free.leaseId).toBeUndefined();
   });

@@ -1,5 +1,5 @@
 /**
- * The behavioural cases: one suite for every carrier and store. Each case uses its own keys, so
+ * The behavioural cases: one suite for every transport and store. Each case uses its own keys, so
  * they run concurrently.
  */
 import { createHash, randomBytes } from "node:crypto";
@@ -85,7 +85,8 @@ export async function inTime<T>(work: (ttlSeconds: number) => Promise<T>): Promi
   }
 }
 
-export class Story {
+/** The lockd under test, with shortcuts for the steps that many cases share. */
+export class LockdFixture {
   lockd!: Lockd;
   countsWaiters = true;
 
@@ -131,7 +132,7 @@ export class Story {
   }
 }
 
-type Cases = (story: Story) => void;
+type Cases = (fixture: LockdFixture) => void;
 
 /** Runs groups of cases against one set-up. */
 export function describeLockd(
@@ -141,17 +142,17 @@ export function describeLockd(
   { countsWaiters = true } = {},
 ): void {
   describe.concurrent(name, () => {
-    const story = new Story();
-    story.countsWaiters = countsWaiters;
+    const fixture = new LockdFixture();
+    fixture.countsWaiters = countsWaiters;
     let opened: OpenedLockd | undefined;
     beforeAll(async () => {
       opened = await open();
-      story.lockd = opened.lockd;
+      fixture.lockd = opened.lockd;
     });
     afterAll(async () => {
       await opened?.close();
     });
-    for (const cases of groups) cases(story);
+    for (const cases of groups) cases(fixture);
   });
 }
 

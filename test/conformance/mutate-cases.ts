@@ -1,25 +1,38 @@
 /** Mutate. */
 import { randomBytes } from "node:crypto";
 import type { LeaseAddress, MutateRequest } from "../../src/api/keys.ts";
-import { addressOf, expect, freshKey, json, longAgo, refusal, type Story, sha256, test } from "./lockd-suite.ts";
+import {
+  addressOf,
+  expect,
+  freshKey,
+  json,
+  type LockdFixture,
+  longAgo,
+  refusal,
+  sha256,
+  test,
+} from "./lockd-suite.ts";
 
 /** A lease whose holder sees `document`; none for undefined. */
-async function holding(story: Story, document?: string): Promise<LeaseAddress & { key: string }> {
-  const lease = addressOf(await story.acquire());
-  if (document !== undefined) await story.lockd.update(lease, json(document));
+async function holding(
+  fixture: LockdFixture,
+  document?: string,
+): Promise<LeaseAddress & { key: string }> {
+  const lease = addressOf(await fixture.acquire());
+  if (document !== undefined) await fixture.lockd.update(lease, json(document));
   return lease;
 }
 
-async function after(story: Story, document: string, mutations: string[]) {
-  const lease = await holding(story, document);
-  await story.lockd.mutate({ ...lease, mutations });
-  return await story.leasedText(lease);
+async function after(fixture: LockdFixture, document: string, mutations: string[]) {
+  const lease = await holding(fixture, document);
+  await fixture.lockd.mutate({ ...lease, mutations });
+  return await fixture.leasedText(lease);
 }
 
-export function mutateCases(story: Story): void {
+export function mutateCases(fixture: LockdFixture): void {
   test("staged for the holder, published by release", async () => {
-    const lease = await holding(story);
-    const result = await story.lockd.mutate({ ...lease, mutations: ["/a/b=1"] });
+    const lease = await holding(fixture);
+    const result = await fixture.lockd.mutate({ ...lease, mutations: ["/a/b=1"] });
     const text = '{"a":{"b":1}}';
     expect(result).toEqual({
       newVersion: 1,
@@ -38,10 +51,10 @@ export function mutateCases(story: Story): void {
         spillBytes: 0,
       },
     });
-    expect(await story.leasedText(lease)).toBe(text);
-    expect(await story.publicText(lease.key)).toBeUndefined();
-    await story.lockd.release(lease);
-    expect(await story.publicText(lease.key)).toBe(text);
+    expect(await fixture.leasedText(lease)).toBe(text);
+    expect(await fixture.publicText(lease.key)).toBeUndefined();
+    await fixture.lockd.release(lease);
+    expect(await fixture.publicText(lease.key)).toBe(text);
   });
 
   test.each([
@@ -57,7 +70,7 @@ export function mutateCases(story: Story): void {
     ['{"t":[1]}', ["/t/k=5"], '{"t":{"k":5}}'],
     ["{}", ["time:/t=2025-01-02T03:04:05+02:00"], '{"t":"2025-01-02T01:04:05Z"}'],
   ])("%s %j", async (document, mutations, changed) => {
-    expect(await after(story, document, mutations)).toBe(changed);
+    expect(await after(fixture, document, mutations)).toBe(changed);
   });
 
   test.each([
@@ -68,25 +81,27 @@ export function mutateCases(story: Story): void {
     ["nothing", [], "invalid_body"],
     ["only blanks", [" "], "invalid_body"],
   ])("%s is refused and changes nothing", async (_name, mutations, code) => {
-    const lease = await holding(story, '{"c":"x"}');
-    expect(await refusal(story.lockd.mutate({ ...lease, mutations }))).toBe(code);
-    expect(await story.leasedText(lease)).toBe('{"c":"x"}');
-    const fresh = await holding(story);
-    expect(await refusal(story.lockd.mutate({ ...fresh, mutations: ["/a"] }))).toMatch(/^invalid_/);
-    expect((await story.lockd.status({ key: fresh.key })).staged).toBe(false);
+    const lease = await holding(fixture, '{"c":"x"}');
+    expect(await refusal(fixture.lockd.mutate({ ...lease, mutations }))).toBe(code);
+    expect(await fixture.leasedText(lease)).toBe('{"c":"x"}');
+    const fresh = await holding(fixture);
+    expect(await refusal(fixture.lockd.mutate({ ...fresh, mutations: ["/a"] }))).toMatch(
+      /^invalid_/,
+    );
+    expect((await fixture.lockd.status({ key: fresh.key })).staged).toBe(false);
   });
 
   test.each(["[1,2]", "5", '"x"', "null"])("a non-object state %s fails", async (document) => {
-    const lease = await holding(story, document);
-    const refused = story.lockd.mutate({ ...lease, mutations: ["/a=1"] });
+    const lease = await holding(fixture, document);
+    const refused = fixture.lockd.mutate({ ...lease, mutations: ["/a=1"] });
     expect(await refusal(refused)).toBe("invalid_body");
-    expect(await story.leasedText(lease)).toBe(document);
+    expect(await fixture.leasedText(lease)).toBe(document);
   });
 
   test("NOW is the time of the request, one for all", async () => {
-    const lease = await holding(story);
-    await story.lockd.mutate({ ...lease, mutations: ["time:/t=NOW", "time:/u=now"] });
-    const { t, u } = JSON.parse((await story.leasedText(lease)) ?? "");
+    const lease = await holding(fixture);
+    await fixture.lockd.mutate({ ...lease, mutations: ["time:/t=NOW", "time:/u=now"] });
+    const { t, u } = JSON.parse((await fixture.leasedText(lease)) ?? "");
     expect(t).toBe(u);
     expect(t).toMatch(/^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d*[1-9])?Z$/);
     expect(Math.abs(Date.parse(t) - Date.now())).toBeLessThan(60_000);
@@ -94,19 +109,19 @@ export function mutateCases(story: Story): void {
 
   test("a mutation that changes nothing still makes a new version", async () => {
     const key = freshKey();
-    await story.commit(key, { a: 1 });
-    const lease = addressOf(await story.acquire({ key }));
-    const { newVersion } = await story.lockd.mutate({ ...lease, mutations: ["/.../x=1"] });
+    await fixture.commit(key, { a: 1 });
+    const lease = addressOf(await fixture.acquire({ key }));
+    const { newVersion } = await fixture.lockd.mutate({ ...lease, mutations: ["/.../x=1"] });
     expect(newVersion).toBe(2);
-    await story.lockd.release(lease);
-    expect(await story.lockd.get({ key, public: true })).toMatchObject({ version: 2 });
-    expect(await story.publicText(key)).toBe('{"a":1}');
+    await fixture.lockd.release(lease);
+    expect(await fixture.lockd.get({ key, public: true })).toMatchObject({ version: 2 });
+    expect(await fixture.publicText(key)).toBe('{"a":1}');
   });
 
   test("the lease is needed", async ({ expect }) => {
-    const lease = await holding(story);
+    const lease = await holding(fixture);
     const mutate = (change: Partial<MutateRequest>) =>
-      story.lockd.mutate({ ...lease, mutations: ["/a=1"], ...change });
+      fixture.lockd.mutate({ ...lease, mutations: ["/a=1"], ...change });
     const refused = async (change: Partial<MutateRequest>, code: string) => {
       await expect(mutate(change)).rejects.toMatchObject({ code });
     };
@@ -126,10 +141,10 @@ export function mutateCases(story: Story): void {
 
   test("conditions are checked after the evaluation", async ({ expect }) => {
     const key = freshKey();
-    await story.commit(key, { n: "x" });
-    const lease = addressOf(await story.acquire({ key }));
+    await fixture.commit(key, { n: "x" });
+    const lease = addressOf(await fixture.acquire({ key }));
     const mutate = (change: object) =>
-      story.lockd.mutate({ ...lease, mutations: ["/m=1"], ...change });
+      fixture.lockd.mutate({ ...lease, mutations: ["/m=1"], ...change });
     await expect(mutate({ ifStateEtag: "stale" })).rejects.toMatchObject({
       code: "etag_mismatch",
       currentEtag: sha256('{"n":"x"}'),
@@ -141,70 +156,70 @@ export function mutateCases(story: Story): void {
     await expect(mutate({ ifVersion: 7, mutations: ["/n++"] })).rejects.toMatchObject({
       code: "invalid_body",
     });
-    expect(await story.leasedText(lease)).toBe('{"n":"x"}');
+    expect(await fixture.leasedText(lease)).toBe('{"n":"x"}');
     await mutate({ ifVersion: 1, ifStateEtag: sha256('{"n":"x"}') });
-    expect(await story.leasedText(lease)).toBe('{"n":"x","m":1}');
+    expect(await fixture.leasedText(lease)).toBe('{"n":"x","m":1}');
   });
 
   test("the second sees the first, one commit publishes both", async () => {
-    const lease = await holding(story);
-    await story.lockd.mutate({ ...lease, mutations: ["/n=1"] });
-    const { newVersion } = await story.lockd.mutate({ ...lease, mutations: ["/n++"] });
+    const lease = await holding(fixture);
+    await fixture.lockd.mutate({ ...lease, mutations: ["/n=1"] });
+    const { newVersion } = await fixture.lockd.mutate({ ...lease, mutations: ["/n++"] });
     expect(newVersion).toBe(1);
-    await story.lockd.release(lease);
-    expect(await story.publicText(lease.key)).toBe('{"n":2}');
+    await fixture.lockd.release(lease);
+    expect(await fixture.publicText(lease.key)).toBe('{"n":2}');
   });
 }
 
-export function mutateRaceCases(story: Story): void {
+export function mutateRaceCases(fixture: LockdFixture): void {
   test("after a staged removal it begins with an empty object", async () => {
     const key = freshKey();
-    await story.commit(key, { old: 1 });
-    const lease = addressOf(await story.acquire({ key }));
-    await story.lockd.remove(lease);
-    await story.lockd.mutate({ ...lease, mutations: ["/a=1"] });
-    await story.lockd.release(lease);
-    expect(await story.publicText(key)).toBe('{"a":1}');
+    await fixture.commit(key, { old: 1 });
+    const lease = addressOf(await fixture.acquire({ key }));
+    await fixture.lockd.remove(lease);
+    await fixture.lockd.mutate({ ...lease, mutations: ["/a=1"] });
+    await fixture.lockd.release(lease);
+    expect(await fixture.publicText(key)).toBe('{"a":1}');
   });
 
   test("metadata goes with it, and a fused commit", async ({ expect }) => {
-    const lease = await holding(story);
+    const lease = await holding(fixture);
     const request = { ...lease, mutations: ["/a=1"], queryHidden: true };
-    const result = await story.lockd.mutate({ ...request, release: "commit" });
+    const result = await fixture.lockd.mutate({ ...request, release: "commit" });
     expect(result).toMatchObject({ released: true, metadata: { queryHidden: true } });
-    expect(await story.publicText(lease.key)).toBe('{"a":1}');
-    expect((await story.lockd.describe({ key: lease.key })).metadata).toEqual({
+    expect(await fixture.publicText(lease.key)).toBe('{"a":1}');
+    expect((await fixture.lockd.describe({ key: lease.key })).metadata).toEqual({
       queryHidden: true,
     });
-    expect((await story.lockd.status({ key: lease.key })).held).toBe(false);
-    await expect(story.lockd.mutate(request)).rejects.toMatchObject({ code: "lease_required" });
+    expect((await fixture.lockd.status({ key: lease.key })).held).toBe(false);
+    await expect(fixture.lockd.mutate(request)).rejects.toMatchObject({ code: "lease_required" });
   });
 
   test("concurrent increments under one lease all count", async () => {
-    const lease = await holding(story, '{"n":0}');
+    const lease = await holding(fixture, '{"n":0}');
     const steps = Array.from({ length: 60 }, () =>
-      story.lockd.mutate({ ...lease, mutations: ["/n++"] }),
+      fixture.lockd.mutate({ ...lease, mutations: ["/n++"] }),
     );
     await Promise.all(steps);
-    expect(await story.leasedText(lease)).toBe('{"n":60}');
+    expect(await fixture.leasedText(lease)).toBe('{"n":60}');
   });
 
   test("large states grow, shrink and keep their bytes", async ({ expect }) => {
     const note = randomBytes(90_000).toString("base64");
-    const lease = await holding(story, `{"n":1,"note":"${note}","list":[1.0,2e5]}`);
-    const { counters } = await story.lockd.mutate({ ...lease, mutations: ["/n++", "/new=x"] });
+    const lease = await holding(fixture, `{"n":1,"note":"${note}","list":[1.0,2e5]}`);
+    const { counters } = await fixture.lockd.mutate({ ...lease, mutations: ["/n++", "/new=x"] });
     expect(counters.bytesRead).toBe(note.length + 34);
-    expect(await story.leasedText(lease)).toBe(
+    expect(await fixture.leasedText(lease)).toBe(
       `{"n":2,"note":"${note}","list":[1.0,2e5],"new":"x"}`,
     );
-    await story.lockd.mutate({ ...lease, mutations: ["/list/1++", "/list/2/x=1"] });
-    expect(await story.leasedText(lease)).toBe(
+    await fixture.lockd.mutate({ ...lease, mutations: ["/list/1++", "/list/2/x=1"] });
+    expect(await fixture.leasedText(lease)).toBe(
       `{"n":2,"note":"${note}","list":{"2":{"x":1}},"new":"x"}`,
     );
-    const refused = story.lockd.mutate({ ...lease, mutations: ["/n++", "/note++"] });
+    const refused = fixture.lockd.mutate({ ...lease, mutations: ["/n++", "/note++"] });
     await expect(refused).rejects.toMatchObject({ code: "invalid_body" });
-    await story.lockd.mutate({ ...lease, mutations: ["rm:/note"] });
-    await story.lockd.release(lease);
-    expect(await story.publicText(lease.key)).toBe('{"n":2,"list":{"2":{"x":1}},"new":"x"}');
+    await fixture.lockd.mutate({ ...lease, mutations: ["rm:/note"] });
+    await fixture.lockd.release(lease);
+    expect(await fixture.publicText(lease.key)).toBe('{"n":2,"list":{"2":{"x":1}},"new":"x"}');
   });
 }

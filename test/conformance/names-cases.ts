@@ -1,14 +1,22 @@
-/** Names as completions ask for them, and queued messages: the same on every carrier and store. */
-import { addressOf, expect, freshKey, json, refusal, type Story, test } from "./lockd-suite.ts";
+/** The names that shell completion lists, and peeking at messages, on every transport and store. */
+import {
+  addressOf,
+  expect,
+  freshKey,
+  json,
+  type LockdFixture,
+  refusal,
+  test,
+} from "./lockd-suite.ts";
 
-export function namesCases(story: Story): void {
-  const names = async (request: Parameters<Story["lockd"]["observation"]["names"]>[0]) =>
-    await story.lockd.observation.names(request);
+export function namesCases(fixture: LockdFixture): void {
+  const names = async (request: Parameters<LockdFixture["lockd"]["observation"]["names"]>[0]) =>
+    await fixture.lockd.observation.names(request);
 
   test("names: keys with a prefix are listed in full while they fit the limit", async () => {
     const namespace = freshKey("ns").replace("/", "-");
     for (const key of ["jobs/1", "jobs/2/a", "jobs/2/b", "jobs", "other"]) {
-      await story.acquire({ namespace, key });
+      await fixture.acquire({ namespace, key });
     }
     const kind = "key";
     expect(await names({ kind, namespace, prefix: "jo" })).toEqual({
@@ -29,8 +37,8 @@ export function namesCases(story: Story): void {
 
   test("names: namespaces and queues, also those with dead letters only", async () => {
     const namespace = freshKey("ns").replace("/", "-");
-    await story.acquire({ namespace });
-    const { queues } = story.lockd;
+    await fixture.acquire({ namespace });
+    const { queues } = fixture.lockd;
     for (const queue of ["mail", "mails", "print"]) {
       await queues.enqueue({ namespace, queue, maxAttempts: 1 }, json("a"));
     }
@@ -48,7 +56,7 @@ export function namesCases(story: Story): void {
   });
 
   test("messages are shown with their state and payload, and are not delivered by it", async () => {
-    const { queues, observation } = story.lockd;
+    const { queues, observation } = fixture.lockd;
     const at = { namespace: freshKey("ns").replace("/", "-"), queue: "mail" };
     await queues.enqueue(at, json("taken"));
     await queues.dequeue({ ...at, owner: "w", waitSeconds: -1, visibilityTimeoutSeconds: 600 });
@@ -66,10 +74,10 @@ export function namesCases(story: Story): void {
   });
 
   test("names: transactions that are recorded", async () => {
-    const lease = await story.acquire();
-    await story.lockd.update(addressOf(lease), json({ a: 1 }));
+    const lease = await fixture.acquire();
+    await fixture.lockd.update(addressOf(lease), json({ a: 1 }));
     const { txnId } = lease;
-    await story.lockd.transactions.decide({ txnId, state: "pending" });
+    await fixture.lockd.transactions.decide({ txnId, state: "pending" });
     const found = await names({ kind: "txn", prefix: txnId.slice(0, 12), limit: 1_000 });
     expect(found.names).toContain(txnId);
   });

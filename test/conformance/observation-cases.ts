@@ -1,25 +1,33 @@
-/** Overview and change stream: the same on every carrier and store. */
+/** Overview and change stream: the same on every transport and store. */
 import type { ChangeEvent, ChangesRequest } from "../../src/api/observation.ts";
-import { addressOf, expect, freshKey, json, refusal, type Story, test } from "./lockd-suite.ts";
+import {
+  addressOf,
+  expect,
+  freshKey,
+  json,
+  type LockdFixture,
+  refusal,
+  test,
+} from "./lockd-suite.ts";
 
 /** Reads a stream in the background, so that a test can wait for what it wants to see. */
-export class Reader {
+export class ChangeReader {
   readonly events: ChangeEvent[] = [];
   readonly #abort = new AbortController();
   readonly #done: Promise<void>;
   #wake = Promise.withResolvers<void>();
 
-  constructor(story: Story, request: ChangesRequest) {
-    this.#done = this.#read(story, request);
+  constructor(fixture: LockdFixture, request: ChangesRequest) {
+    this.#done = this.#read(fixture, request);
   }
 
-  static async ready(story: Story, request: ChangesRequest): Promise<Reader> {
-    const reader = new Reader(story, request);
+  static async ready(fixture: LockdFixture, request: ChangesRequest): Promise<ChangeReader> {
+    const reader = new ChangeReader(fixture, request);
     await reader.until((events) => events.some(({ kind }) => kind === "ready"));
     return reader;
   }
 
-  async #read({ lockd }: Story, request: ChangesRequest): Promise<void> {
+  async #read({ lockd }: LockdFixture, request: ChangesRequest): Promise<void> {
     const stream = await lockd.observation.changes(request, { signal: this.#abort.signal });
     for await (const event of stream) {
       this.events.push(event);
@@ -53,11 +61,11 @@ const has =
   (events: readonly ChangeEvent[]): boolean =>
     events.filter((event) => event.kind === kind).length >= count;
 
-export function overviewCases(story: Story): void {
+export function overviewCases(fixture: LockdFixture): void {
   test("overview: a held key with all that is known of it", async () => {
-    const lease = await story.acquire({ owner: "Worker-7", ttlSeconds: 600 });
-    await story.lockd.update(addressOf(lease), json({ a: 1 }));
-    const overview = await story.lockd.observation.overview({ filter: lease.key });
+    const lease = await fixture.acquire({ owner: "Worker-7", ttlSeconds: 600 });
+    await fixture.lockd.update(addressOf(lease), json({ a: 1 }));
+    const overview = await fixture.lockd.observation.overview({ filter: lease.key });
     expect(overview.leases).toHaveLength(1);
     expect(overview.leases[0]).toMatchObject({
       namespace: "default",
@@ -73,12 +81,12 @@ export function overviewCases(story: Story): void {
     const row = overview.leases[0];
     // Once something is staged, only a process that saw the grant knows the TTL.
     expect([600_000, 601_000, undefined]).toContain(row?.ttlMs);
-    await story.lockd.keepAlive({ ...addressOf(lease), ttlSeconds: 900 });
-    const bare = await story.acquire({ ttlSeconds: 45 });
-    const others = await story.lockd.observation.overview({ filter: bare.key });
+    await fixture.lockd.keepAlive({ ...addressOf(lease), ttlSeconds: 900 });
+    const bare = await fixture.acquire({ ttlSeconds: 45 });
+    const others = await fixture.lockd.observation.overview({ filter: bare.key });
     // The expiry is rounded up to a whole second.
     expect([45_000, 46_000]).toContain(others.leases[0]?.ttlMs);
-    await story.lockd.release(addressOf(bare));
+    await fixture.lockd.release(addressOf(bare));
     expect(row?.remainingMs).toBeGreaterThan(500_000);
     expect(row?.remainingMs).toBeLessThanOrEqual(601_000);
     expect(overview.counts.keysMatching).toBe(1);
@@ -86,15 +94,15 @@ export function overviewCases(story: Story): void {
     expect(overview.complete).toBe(true);
     expect(overview.draining).toBe(false);
     expect(overview).toMatchObject({ tc: { mode: "local" }, qrfState: "disengaged", trouble: [] });
-    await story.lockd.release(addressOf(lease));
-    const after = await story.lockd.observation.overview({ filter: lease.key });
+    await fixture.lockd.release(addressOf(lease));
+    const after = await fixture.lockd.observation.overview({ filter: lease.key });
     expect(after.leases).toEqual([]);
   });
 
   test("overview: the filter also finds owners, whatever their case", async () => {
     const owner = `Owner-${freshKey("o").replace("/", "-")}`;
-    const lease = await story.acquire({ owner });
-    const { leases } = await story.lockd.observation.overview({ filter: owner.toUpperCase() });
+    const lease = await fixture.acquire({ owner });
+    const { leases } = await fixture.lockd.observation.overview({ filter: owner.toUpperCase() });
     expect(leases.map(({ key }) => key)).toEqual([lease.key]);
   });
 
@@ -108,7 +116,7 @@ export function overviewCases(story: Story): void {
       ["c", 600],
       ["e", 100],
     ] as const) {
-      await story.acquire({ namespace, key, ttlSeconds });
+      await fixture.acquire({ namespace, key, ttlSeconds });
       expected.push(key);
     }
     const read = async (order: string, limit: number): Promise<string[]> => {
@@ -116,7 +124,7 @@ export function overviewCases(story: Story): void {
       let after: string | undefined;
       do {
         const request = { namespaces: [namespace], order, limit, after };
-        const { leases, cursor, counts } = await story.lockd.observation.overview(request);
+        const { leases, cursor, counts } = await fixture.lockd.observation.overview(request);
         expect(leases.length).toBeLessThanOrEqual(limit);
         expect(counts.keysHeld).toBe(5);
         found.push(...leases.map(({ key }) => key));
@@ -138,18 +146,18 @@ export function overviewCases(story: Story): void {
     [{ after: "nonsense" }, "invalid_observation"],
     [{ namespaces: [".hidden"] }, "invalid_namespace"],
   ])("overview: %j is refused with %s", async (request, code) => {
-    expect(await refusal(story.lockd.observation.overview(request))).toBe(code);
+    expect(await refusal(fixture.lockd.observation.overview(request))).toBe(code);
   });
 }
 
-export function changeCases(story: Story): void {
+export function changeCases(fixture: LockdFixture): void {
   test("changes: the life of a lease and its commit", async () => {
     const key = freshKey();
-    const reader = await Reader.ready(story, { key });
-    const lease = await story.acquire({ key, owner: "me" });
+    const reader = await ChangeReader.ready(fixture, { key });
+    const lease = await fixture.acquire({ key, owner: "me" });
     await reader.until(has("lease_granted"));
-    await story.lockd.update(addressOf(lease), json({ a: 1 }));
-    await story.lockd.release(addressOf(lease));
+    await fixture.lockd.update(addressOf(lease), json({ a: 1 }));
+    await fixture.lockd.release(addressOf(lease));
     await reader.until(has("lease_released"));
     expect(reader.kinds).toEqual(["ready", "lease_granted", "state_committed", "lease_released"]);
     const { leaseId, txnId, fencingToken } = lease;
@@ -162,15 +170,15 @@ export function changeCases(story: Story): void {
 
   test("changes: renewals, removals, and nothing of other keys", async () => {
     const prefix = `${freshKey("p")}/`;
-    await story.commit(`${prefix}a`, { a: 1 });
-    const reader = await Reader.ready(story, { prefix });
-    await story.commit(freshKey("elsewhere"), { b: 1 });
-    const lease = await story.acquire({ key: `${prefix}a`, ttlSeconds: 30 });
+    await fixture.commit(`${prefix}a`, { a: 1 });
+    const reader = await ChangeReader.ready(fixture, { prefix });
+    await fixture.commit(freshKey("elsewhere"), { b: 1 });
+    const lease = await fixture.acquire({ key: `${prefix}a`, ttlSeconds: 30 });
     await reader.until(has("lease_granted"));
-    await story.lockd.keepAlive({ ...addressOf(lease), ttlSeconds: 500 });
+    await fixture.lockd.keepAlive({ ...addressOf(lease), ttlSeconds: 500 });
     await reader.until(has("lease_renewed"));
-    await story.lockd.remove(addressOf(lease));
-    await story.lockd.release(addressOf(lease));
+    await fixture.lockd.remove(addressOf(lease));
+    await fixture.lockd.release(addressOf(lease));
     await reader.until(has("lease_released"));
     expect(reader.kinds).toEqual([
       "ready",
@@ -186,15 +194,15 @@ export function changeCases(story: Story): void {
 
   test("changes: the expiry of an untouched lease is reported", async () => {
     const key = freshKey();
-    const reader = await Reader.ready(story, { key });
-    const lease = await story.acquire({ key });
+    const reader = await ChangeReader.ready(fixture, { key });
+    const lease = await fixture.acquire({ key });
     await reader.until(has("lease_granted"));
-    await story.lockd.keepAlive({ ...addressOf(lease), ttlSeconds: 1 });
+    await fixture.lockd.keepAlive({ ...addressOf(lease), ttlSeconds: 1 });
     await reader.until(has("lease_expired"));
     expect(reader.kinds).toEqual(["ready", "lease_granted", "lease_renewed", "lease_expired"]);
     expect(reader.events[3]).toMatchObject({ leaseId: lease.leaseId });
     // The write that clears the lease, or grants the key again, does not report it again.
-    await story.acquire({ key });
+    await fixture.acquire({ key });
     await reader.until(has("lease_granted", 2));
     expect(reader.kinds.filter((kind) => kind === "lease_expired")).toHaveLength(1);
     await reader.stop();
@@ -202,17 +210,17 @@ export function changeCases(story: Story): void {
 
   test("changes: from a version on, what is there already comes first", async () => {
     const prefix = `${freshKey("v")}/`;
-    await story.commit(`${prefix}once`, { n: 1 });
-    await story.commit(`${prefix}twice`, { n: 1 });
-    await story.commit(`${prefix}twice`, { n: 2 });
-    const reader = await Reader.ready(story, { prefix, fromVersion: 1 });
-    const told = reader.events.map(({ kind, key, version }) => ({ kind, key, version }));
-    expect(told).toEqual([
+    await fixture.commit(`${prefix}once`, { n: 1 });
+    await fixture.commit(`${prefix}twice`, { n: 1 });
+    await fixture.commit(`${prefix}twice`, { n: 2 });
+    const reader = await ChangeReader.ready(fixture, { prefix, fromVersion: 1 });
+    const reported = reader.events.map(({ kind, key, version }) => ({ kind, key, version }));
+    expect(reported).toEqual([
       { kind: "state_committed", key: `${prefix}twice`, version: 2 },
       { kind: "ready", key: undefined, version: undefined },
     ]);
     expect(reader.events[0]?.coalesced).toBe(true);
-    await story.commit(`${prefix}twice`, { n: 3 });
+    await fixture.commit(`${prefix}twice`, { n: 3 });
     await reader.until(has("state_committed", 2));
     const states = reader.events.filter(({ kind }) => kind === "state_committed");
     expect(states.map(({ version }) => version)).toEqual([2, 3]);
@@ -220,11 +228,11 @@ export function changeCases(story: Story): void {
   });
 
   test("changes: by transaction", async () => {
-    const first = await story.acquire();
-    const reader = await Reader.ready(story, { txnId: first.txnId });
-    await story.commit(freshKey(), { other: 1 });
-    await story.lockd.update(addressOf(first), json({ a: 1 }));
-    await story.lockd.release(addressOf(first));
+    const first = await fixture.acquire();
+    const reader = await ChangeReader.ready(fixture, { txnId: first.txnId });
+    await fixture.commit(freshKey(), { other: 1 });
+    await fixture.lockd.update(addressOf(first), json({ a: 1 }));
+    await fixture.lockd.release(addressOf(first));
     await reader.until(has("lease_released"));
     expect(new Set(reader.events.slice(1).map(({ txnId }) => txnId))).toEqual(
       new Set([first.txnId]),
@@ -234,9 +242,9 @@ export function changeCases(story: Story): void {
 
   test("changes: an unknown event id falls back to the committed state", async () => {
     const key = freshKey();
-    await story.commit(key, { n: 1 });
+    await fixture.commit(key, { n: 1 });
     const after = "00000000000000000000.7";
-    const reader = await Reader.ready(story, { key, after });
+    const reader = await ChangeReader.ready(fixture, { key, after });
     expect(reader.kinds.filter((kind) => kind !== "missed")).toEqual(["state_committed", "ready"]);
     await reader.stop();
   });
@@ -249,16 +257,16 @@ export function changeCases(story: Story): void {
     [{ key: "//" }, "invalid_key"],
     [{ prefix: "a b" }, "invalid_key"],
   ])("changes: %j is refused with %s", async (request, code) => {
-    expect(await refusal(story.lockd.observation.changes(request))).toBe(code);
+    expect(await refusal(fixture.lockd.observation.changes(request))).toBe(code);
   });
 }
 
 /** Only where one process sees all messages: on a server, or alone on its store. */
-export function queueChangeCases(story: Story): void {
+export function queueChangeCases(fixture: LockdFixture): void {
   test("changes: the life of a message", async () => {
     const queue = freshKey("q").replace("/", "-");
-    const reader = await Reader.ready(story, { queue });
-    const { queues } = story.lockd;
+    const reader = await ChangeReader.ready(fixture, { queue });
+    const { queues } = fixture.lockd;
     const { messageId } = await queues.enqueue({ queue, maxAttempts: 1 }, json("a"));
     const take = { queue, owner: "me", waitSeconds: 10 };
     const [first] = await queues.dequeue(take);
@@ -274,8 +282,8 @@ export function queueChangeCases(story: Story): void {
 
   test("changes: settled and dead messages", async () => {
     const queue = freshKey("q").replace("/", "-");
-    const reader = await Reader.ready(story, { queue });
-    const { queues } = story.lockd;
+    const reader = await ChangeReader.ready(fixture, { queue });
+    const { queues } = fixture.lockd;
     const take = { queue, owner: "me", waitSeconds: 10 };
     await queues.enqueue({ queue, maxAttempts: 1 }, json("a"));
     const [first] = await queues.dequeue(take);
@@ -288,20 +296,19 @@ export function queueChangeCases(story: Story): void {
     const [third] = await queues.dequeue(take);
     await queues.ack({ ...third });
     await reader.until(has("queue_settled", 3));
-    const told = reader.events.slice(1).map(({ kind, outcome }) => outcome ?? kind);
-    expect(told.filter((word) => word !== "queue_enqueued" && word !== "queue_delivered")).toEqual([
-      "defer",
-      "nack",
-      "queue_dead",
-      "ack",
-    ]);
+    const reported = reader.events.slice(1).map(({ kind, outcome }) => outcome ?? kind);
+    expect(
+      reported.filter((word) => word !== "queue_enqueued" && word !== "queue_delivered"),
+    ).toEqual(["defer", "nack", "queue_dead", "ack"]);
     await reader.stop();
   });
 
   test("overview: queues with what is in them", async () => {
     const namespace = freshKey("ns").replace("/", "-");
-    await story.lockd.queues.enqueue({ namespace, queue: "mail" }, json("a"));
-    const { queues, trouble } = await story.lockd.observation.overview({ namespaces: [namespace] });
+    await fixture.lockd.queues.enqueue({ namespace, queue: "mail" }, json("a"));
+    const { queues, trouble } = await fixture.lockd.observation.overview({
+      namespaces: [namespace],
+    });
     expect(trouble).toEqual([]);
     expect(queues).toMatchObject([{ namespace, queue: "mail", ready: 1, inFlight: 0, dead: 0 }]);
   });

@@ -4,10 +4,10 @@ import type { LeaseAddress } from "../../src/api/keys.ts";
 import type { Lockd } from "../../src/api/lockd.ts";
 import type { DocumentRow, QueryKeys, QueryRequest } from "../../src/api/queries.ts";
 import { parseSelector } from "../../src/lql/selector/parse-selector.ts";
-import { addressOf, bytesOf, expect, json, type Story, test } from "./lockd-suite.ts";
+import { addressOf, bytesOf, expect, json, type LockdFixture, test } from "./lockd-suite.ts";
 
-/** A namespace of a case's own, searched by scanning. */
-export class Shelf {
+/** The documents of one test case, in a namespace of their own that is searched by scanning. */
+export class Dataset {
   readonly namespace = `ns-${randomBytes(6).toString("hex")}`;
   readonly lockd: Lockd;
 
@@ -15,16 +15,16 @@ export class Shelf {
     this.lockd = lockd;
   }
 
-  static async scanned({ lockd }: Story): Promise<Shelf> {
-    const shelf = new Shelf(lockd);
-    await shelf.configure("scan", "none");
-    return shelf;
+  static async scanned({ lockd }: LockdFixture): Promise<Dataset> {
+    const dataset = new Dataset(lockd);
+    await dataset.configure("scan", "none");
+    return dataset;
   }
 
-  static async indexed({ lockd }: Story): Promise<Shelf> {
-    const shelf = new Shelf(lockd);
-    await shelf.configure("index", "none");
-    return shelf;
+  static async indexed({ lockd }: LockdFixture): Promise<Dataset> {
+    const dataset = new Dataset(lockd);
+    await dataset.configure("index", "none");
+    return dataset;
   }
 
   async configure(preferredEngine: string, fallbackEngine: string): Promise<void> {
@@ -86,35 +86,35 @@ export function numbered(count: number): string[] {
 
 const longText = "x".repeat(300_000);
 
-export function queryCases(story: Story): void {
+export function queryCases(fixture: LockdFixture): void {
   test("all published keys in order; no match is an empty list", async () => {
-    const shelf = await Shelf.scanned(story);
-    for (const key of ["b", "a/z", "a", "a-b", "a.b"]) await shelf.commit(key, { key });
-    const all = await shelf.query();
+    const dataset = await Dataset.scanned(fixture);
+    for (const key of ["b", "a/z", "a", "a-b", "a.b"]) await dataset.commit(key, { key });
+    const all = await dataset.query();
     expect(all.keys).toEqual(["a", "a-b", "a.b", "a/z", "b"]);
-    expect(all.namespace).toBe(shelf.namespace);
+    expect(all.namespace).toBe(dataset.namespace);
     expect(all.cursor).toBeUndefined();
     expect(all.metadata).toMatchObject({ engine: "scan", query_candidates_seen: "5" });
-    expect(await shelf.keys("/key=nowhere")).toEqual([]);
-    expect(await shelf.keys("/key=a")).toEqual(["a"]);
+    expect(await dataset.keys("/key=nowhere")).toEqual([]);
+    expect(await dataset.keys("/key=a")).toEqual(["a"]);
   });
 
   test("no match gives an empty stream of documents", async () => {
-    const shelf = await Shelf.scanned(story);
-    await shelf.commit("k", { n: 1 });
-    const { rows, end } = await shelf.rows("/n=2");
+    const dataset = await Dataset.scanned(fixture);
+    await dataset.commit("k", { n: 1 });
+    const { rows, end } = await dataset.rows("/n=2");
     expect(rows).toEqual([]);
     expect(end).toMatchObject({ cursor: undefined, metadata: { query_candidates_seen: "1" } });
   });
 
   test("whole documents with their versions, byte for byte", async () => {
-    const shelf = await Shelf.scanned(story);
+    const dataset = await Dataset.scanned(fixture);
     const exact = '{"n":1.10,"big":9007199254740993,"s":"\\u00e9}\\n","t":"é}"}';
-    await shelf.commit("exact", exact);
-    await shelf.commit("list", "[1,2]");
-    await shelf.commit("exact", exact);
-    const { rows } = await shelf.rows();
-    const { namespace } = shelf;
+    await dataset.commit("exact", exact);
+    await dataset.commit("list", "[1,2]");
+    await dataset.commit("exact", exact);
+    const { rows } = await dataset.rows();
+    const { namespace } = dataset;
     expect(rows).toEqual([
       { namespace, key: "exact", version: 2, doc: exact },
       { namespace, key: "list", version: 1, doc: "[1,2]" },
@@ -122,12 +122,12 @@ export function queryCases(story: Story): void {
   });
 
   test("long documents are matched and streamed like short ones", async () => {
-    const shelf = await Shelf.scanned(story);
+    const dataset = await Dataset.scanned(fixture);
     const long = JSON.stringify({ text: longText, n: 7, end: "}\n" });
-    for (const key of ["a", "b", "c"]) await shelf.commit(key, key === "b" ? { n: 7 } : long);
-    expect(await shelf.keys("/n=7")).toEqual(["a", "b", "c"]);
-    expect(await shelf.keys(`/n=7,/text!=""`)).toEqual(["a", "b", "c"]);
-    const { rows, end } = await shelf.rows("/n=7");
+    for (const key of ["a", "b", "c"]) await dataset.commit(key, key === "b" ? { n: 7 } : long);
+    expect(await dataset.keys("/n=7")).toEqual(["a", "b", "c"]);
+    expect(await dataset.keys(`/n=7,/text!=""`)).toEqual(["a", "b", "c"]);
+    const { rows, end } = await dataset.rows("/n=7");
     expect(rows.map(({ key, doc }) => [key, doc.length])).toEqual([
       ["a", long.length],
       ["b", 7],
@@ -138,65 +138,65 @@ export function queryCases(story: Story): void {
   });
 
   test("rows whose documents are not read are passed over", async () => {
-    const shelf = await Shelf.scanned(story);
+    const dataset = await Dataset.scanned(fixture);
     const long = JSON.stringify({ text: longText });
-    for (const key of ["a", "b", "c", "d"]) await shelf.commit(key, long);
-    const { namespace } = shelf;
-    const documents = await story.lockd.queries.documents({ namespace });
+    for (const key of ["a", "b", "c", "d"]) await dataset.commit(key, long);
+    const { namespace } = dataset;
+    const documents = await fixture.lockd.queries.documents({ namespace });
     const seen: string[] = [];
     for await (const row of documents) {
       seen.push(row.key);
       if (row.key === "b") expect((await bytesOf(row.doc)).toString() === long).toBe(true);
     }
     expect(seen).toEqual(["a", "b", "c", "d"]);
-    const left = await story.lockd.queries.documents({ namespace });
+    const left = await fixture.lockd.queries.documents({ namespace });
     for await (const row of left) if (row.key === "b") break;
     await left.close();
     expect(left.end).toBeUndefined();
   });
 
   test("pages of 100, 100 and 50, nothing twice, the last without a cursor", async () => {
-    const shelf = await Shelf.scanned(story);
+    const dataset = await Dataset.scanned(fixture);
     const all = numbered(250);
-    for (const key of all) await shelf.commit(key, { key });
+    for (const key of all) await dataset.commit(key, { key });
     const pages: (readonly string[])[] = [];
     let cursor: string | undefined;
     do {
-      const page = await shelf.query("", { limit: 100, cursor });
+      const page = await dataset.query("", { limit: 100, cursor });
       pages.push(page.keys);
       cursor = page.cursor;
     } while (cursor !== undefined);
     expect(pages.map((page) => page.length)).toEqual([100, 100, 50]);
     expect(pages.flat()).toEqual(all);
-    const exact = await shelf.query("", { limit: 250 });
+    const exact = await dataset.query("", { limit: 250 });
     expect([exact.keys.length, exact.cursor]).toEqual([250, undefined]);
-    const { rows, end } = await shelf.rows("", { limit: 100 });
-    const next = await shelf.rows("", { limit: 200, cursor: end?.cursor });
+    const { rows, end } = await dataset.rows("", { limit: 100 });
+    const next = await dataset.rows("", { limit: 200, cursor: end?.cursor });
     expect([...rows, ...next.rows].map(({ key }) => key)).toEqual(all);
     expect(next.end?.cursor).toBeUndefined();
-    expect((await shelf.keys("", { limit: 0 })).length).toBe(100);
-    expect((await shelf.keys("", { limit: -1 })).length).toBe(100);
-    expect((await shelf.keys("", { limit: 5000 })).length).toBe(250);
+    expect((await dataset.keys("", { limit: 0 })).length).toBe(100);
+    expect((await dataset.keys("", { limit: -1 })).length).toBe(100);
+    expect((await dataset.keys("", { limit: 5000 })).length).toBe(250);
   });
 
   test("a key that is hidden or never published does not make a page look unfinished", async () => {
-    const shelf = await Shelf.scanned(story);
-    for (const key of ["a", "b", "z"]) await shelf.commit(key, {});
-    await shelf.hide("z", true);
-    await shelf.lease("y");
-    expect(await shelf.query("", { limit: 2 })).toMatchObject({
+    const dataset = await Dataset.scanned(fixture);
+    for (const key of ["a", "b", "z"]) await dataset.commit(key, {});
+    await dataset.hide("z", true);
+    await dataset.lease("y");
+    expect(await dataset.query("", { limit: 2 })).toMatchObject({
       keys: ["a", "b"],
       cursor: undefined,
     });
   });
 
   test("a page that ends with the last match has no cursor, whatever else follows", async () => {
-    const shelf = await Shelf.scanned(story);
-    await endsWithLastMatch(shelf);
+    const dataset = await Dataset.scanned(fixture);
+    await endsWithLastMatch(dataset);
   });
 
   test("cursors that are damaged or from another engine are rejected", async ({ expect }) => {
-    const shelf = await Shelf.scanned(story);
+    const dataset = await Dataset.scanned(fixture);
     for (const cursor of [
       "garbage",
       "scanv1:",
@@ -205,14 +205,14 @@ export function queryCases(story: Story): void {
       "indexv1:YQ",
       `scanv1:${Buffer.from("../x").toString("base64url")}`,
     ]) {
-      await expect(shelf.query("", { cursor })).rejects.toMatchObject({ code: "invalid_cursor" });
+      await expect(dataset.query("", { cursor })).rejects.toMatchObject({ code: "invalid_cursor" });
     }
-    await expect(shelf.query("", { cursor: "scanv1:YQ" })).resolves.toMatchObject({ keys: [] });
+    await expect(dataset.query("", { cursor: "scanv1:YQ" })).resolves.toMatchObject({ keys: [] });
   });
 
   test("mistakes are reported in a fixed order", async ({ expect }) => {
-    const { namespace } = await Shelf.scanned(story);
-    const ask = (request: QueryRequest) => story.lockd.queries.keys({ namespace, ...request });
+    const { namespace } = await Dataset.scanned(fixture);
+    const ask = (request: QueryRequest) => fixture.lockd.queries.keys({ namespace, ...request });
     const wrong: QueryRequest = {
       selector: { eq: { field: "x" } },
       namespace: ".txns",
@@ -241,34 +241,34 @@ export function queryCases(story: Story): void {
       ["cursor", "invalid_cursor"],
     ] as const;
     let request = { ...wrong };
-    for (const [member, code] of order) {
+    for (const [field, code] of order) {
       await expect(ask(request)).rejects.toMatchObject({ code });
-      request = { ...request, [member]: right[member] };
+      request = { ...request, [field]: right[field] };
     }
     await expect(ask(request)).resolves.toMatchObject({ keys: [] });
   });
 
   test("engines that the namespace does not allow are rejected", async ({ expect }) => {
-    const shelf = await Shelf.scanned(story);
+    const dataset = await Dataset.scanned(fixture);
     const unavailable = { code: "query_engine_unavailable", status: 400 };
-    await expect(shelf.query("", { engine: "index" })).rejects.toMatchObject(unavailable);
-    await shelf.configure("index", "none");
-    await expect(shelf.query("", { engine: "scan" })).rejects.toMatchObject(unavailable);
-    const documents = story.lockd.queries.documents({
-      namespace: shelf.namespace,
+    await expect(dataset.query("", { engine: "index" })).rejects.toMatchObject(unavailable);
+    await dataset.configure("index", "none");
+    await expect(dataset.query("", { engine: "scan" })).rejects.toMatchObject(unavailable);
+    const documents = fixture.lockd.queries.documents({
+      namespace: dataset.namespace,
       engine: "scan",
     });
     await expect(documents).rejects.toMatchObject(unavailable);
-    await shelf.configure("index", "scan");
-    expect(await shelf.keys("", { engine: "scan" })).toEqual([]);
+    await dataset.configure("index", "scan");
+    expect(await dataset.keys("", { engine: "scan" })).toEqual([]);
   });
 }
 
-export function namespaceCases(story: Story): void {
+export function namespaceCases(fixture: LockdFixture): void {
   const fresh = (): string => `cfg-${randomBytes(6).toString("hex")}`;
 
   test("configuration with and without a condition", async ({ expect }) => {
-    const { queries } = story.lockd;
+    const { queries } = fixture.lockd;
     const namespace = fresh();
     const defaults = await queries.namespaceConfig({ namespace });
     expect(defaults).toMatchObject({ namespace, fallbackEngine: "none", etag: undefined });
@@ -291,7 +291,7 @@ export function namespaceCases(story: Story): void {
   });
 
   test("of two changes on one etag, one wins", async () => {
-    const { queries } = story.lockd;
+    const { queries } = fixture.lockd;
     const namespace = fresh();
     const { etag } = await queries.setNamespaceConfig({ namespace, query: {} });
     const change = (fallbackEngine: string) =>
@@ -301,7 +301,7 @@ export function namespaceCases(story: Story): void {
   });
 
   test("invalid configurations are rejected", async ({ expect }) => {
-    const { queries } = story.lockd;
+    const { queries } = fixture.lockd;
     const namespace = fresh();
     const invalid = { code: "invalid_namespace_request", status: 400 };
     for (const query of [undefined, { preferredEngine: "x" }, { fallbackEngine: "index" }]) {
@@ -314,18 +314,18 @@ export function namespaceCases(story: Story): void {
   });
 
   test("a change of the engine holds for the next query on this node", async ({ expect }) => {
-    const shelf = await Shelf.scanned(story);
-    await shelf.commit("k", {});
-    expect((await shelf.query()).metadata).toMatchObject({ engine: "scan" });
-    await shelf.configure("index", "none");
-    const refused = shelf.query("", { engine: "scan" });
+    const dataset = await Dataset.scanned(fixture);
+    await dataset.commit("k", {});
+    expect((await dataset.query()).metadata).toMatchObject({ engine: "scan" });
+    await dataset.configure("index", "none");
+    const refused = dataset.query("", { engine: "scan" });
     await expect(refused).rejects.toMatchObject({ code: "query_engine_unavailable" });
-    await shelf.configure("scan", "none");
-    expect((await shelf.query()).metadata).toMatchObject({ engine: "scan" });
+    await dataset.configure("scan", "none");
+    expect((await dataset.query()).metadata).toMatchObject({ engine: "scan" });
   });
 
   test("flush modes, and a store that may have no index", async ({ expect }) => {
-    const { queries } = story.lockd;
+    const { queries } = fixture.lockd;
     const namespace = fresh();
     const later = queries.flushIndex({ namespace, mode: "later" });
     await expect(later).rejects.toMatchObject({ code: "invalid_mode" });
@@ -335,17 +335,17 @@ export function namespaceCases(story: Story): void {
 }
 
 /** Matches with other documents between and after them; one is too large to be stored inline. */
-export async function endsWithLastMatch(shelf: Shelf): Promise<void> {
-  for (const key of ["a", "c"]) await shelf.commit(key, { wanted: true });
-  await shelf.commit("e", { wanted: true, long: "x".repeat(20_000) });
-  for (const key of ["b", "d", "f", "g"]) await shelf.commit(key, { wanted: false });
+export async function endsWithLastMatch(dataset: Dataset): Promise<void> {
+  for (const key of ["a", "c"]) await dataset.commit(key, { wanted: true });
+  await dataset.commit("e", { wanted: true, long: "x".repeat(20_000) });
+  for (const key of ["b", "d", "f", "g"]) await dataset.commit(key, { wanted: false });
   const keys = ["a", "c", "e"];
   for (const limit of [2, 3, 4]) {
     const [shown, isCut] = [keys.slice(0, limit), limit < keys.length];
-    const page = await shelf.query("/wanted=true", { limit, refresh: "wait_for" });
+    const page = await dataset.query("/wanted=true", { limit, refresh: "wait_for" });
     expect([page.keys, page.cursor !== undefined]).toEqual([shown, isCut]);
     expect(page.metadata).toMatchObject({ query_candidates_matched: String(shown.length) });
-    const { rows, end } = await shelf.rows("/wanted=true", { limit, refresh: "wait_for" });
+    const { rows, end } = await dataset.rows("/wanted=true", { limit, refresh: "wait_for" });
     expect([rows.map(({ key }) => key), end?.cursor !== undefined]).toEqual([shown, isCut]);
   }
 }

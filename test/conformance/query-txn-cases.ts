@@ -1,14 +1,14 @@
 /** Queries beside transactions. */
-import { addressOf, expect, json, type Story, test } from "./lockd-suite.ts";
-import { Shelf } from "./query-cases.ts";
+import { addressOf, expect, json, type LockdFixture, test } from "./lockd-suite.ts";
+import { Dataset } from "./query-cases.ts";
 
-export function queryTxnCases(story: Story): void {
+export function queryTxnCases(fixture: LockdFixture): void {
   test.each(["commit", "rollback"])(
     "a prepared transaction shows nothing, and whole or not at all after %s",
     async (end) => {
-      const shelf = await Shelf.scanned(story);
-      const { namespace, lockd } = shelf;
-      const unused = await shelf.lease("unused");
+      const dataset = await Dataset.scanned(fixture);
+      const { namespace, lockd } = dataset;
+      const unused = await dataset.lease("unused");
       await lockd.release(unused);
       const txnId = unused.txnId ?? "";
       for (const key of ["a", "b"]) {
@@ -16,9 +16,9 @@ export function queryTxnCases(story: Story): void {
         await lockd.update(addressOf(await lockd.acquire(request)), json({ n: 1 }));
       }
       const prepared = await lockd.transactions.decide({ txnId, state: "prepare" });
-      expect([prepared.state, await shelf.keys("/n=1")]).toEqual(["pending", []]);
+      expect([prepared.state, await dataset.keys("/n=1")]).toEqual(["pending", []]);
       await lockd.transactions.decide({ txnId, state: end });
-      expect(await shelf.keys("/n=1")).toEqual(end === "commit" ? ["a", "b"] : []);
+      expect(await dataset.keys("/n=1")).toEqual(end === "commit" ? ["a", "b"] : []);
     },
   );
 }

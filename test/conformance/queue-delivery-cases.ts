@@ -2,16 +2,16 @@
 
 import { LockdConfigError } from "../../src/api/errors.ts";
 import { until } from "../support/until.ts";
-import { expect, freshKey, type Story, test } from "./lockd-suite.ts";
-import { freshQueue, identityOf, QueueStory, textOf } from "./queue-story.ts";
+import { expect, freshKey, type LockdFixture, test } from "./lockd-suite.ts";
+import { freshQueue, identityOf, QueueFixture, textOf } from "./queue-story.ts";
 
 const uuid7 = /^[0-9a-f]{8}-[0-9a-f]{4}-7[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$/;
 
-export function enqueueCases(story: Story): void {
-  test("a message gets an id, its budget and its size", async () => {
-    const queue = new QueueStory(story);
-    const answer = await queue.put("payload", { visibilityTimeoutSeconds: undefined });
-    expect(answer).toMatchObject({
+export function enqueueCases(fixture: LockdFixture): void {
+  test("a message gets an id, its attempt limit and its size", async () => {
+    const queue = new QueueFixture(fixture);
+    const response = await queue.put("payload", { visibilityTimeoutSeconds: undefined });
+    expect(response).toMatchObject({
       namespace: "default",
       queue: queue.queue,
       attempts: 0,
@@ -21,12 +21,12 @@ export function enqueueCases(story: Story): void {
       visibilityTimeoutSeconds: 30,
       duplicate: false,
     });
-    expect(answer.messageId).toMatch(uuid7);
-    expect(answer.correlationId).not.toBe("");
+    expect(response.messageId).toMatch(uuid7);
+    expect(response.correlationId).not.toBe("");
   });
 
   test("names are normalised once, or refused", async ({ expect }) => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     await expect(queue.put("", { queue: " " })).rejects.toMatchObject({ code: "missing_queue" });
     for (const name of ["a/b", "..", ".", "q".repeat(129), "späti"]) {
       const refused = queue.put("", { queue: name });
@@ -34,8 +34,8 @@ export function enqueueCases(story: Story): void {
     }
     const reserved = queue.put("", { namespace: ".x" });
     await expect(reserved).rejects.toMatchObject({ code: "invalid_namespace" });
-    const answer = await queue.put("x", { queue: ` ${queue.queue.toUpperCase()} ` });
-    expect(answer.queue).toBe(queue.queue);
+    const response = await queue.put("x", { queue: ` ${queue.queue.toUpperCase()} ` });
+    expect(response.queue).toBe(queue.queue);
     expect((await queue.take()).queue).toBe(queue.queue);
     const longest = `l${freshQueue().repeat(20)}`.slice(0, 128);
     await queue.put("long", { queue: longest });
@@ -43,7 +43,7 @@ export function enqueueCases(story: Story): void {
   });
 
   test("an empty payload is valid", async () => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     await queue.put("");
     const delivery = await queue.take();
     expect(delivery.payloadBytes).toBe(0);
@@ -51,11 +51,11 @@ export function enqueueCases(story: Story): void {
   });
 
   test("the message keeps the correlation id of its enqueue", async () => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     const call = { correlationId: "abc" };
     const request = { queue: queue.queue };
-    const answer = await queue.queues.enqueue(request, Buffer.from("x"), call);
-    expect(answer.correlationId).toBe("abc");
+    const response = await queue.queues.enqueue(request, Buffer.from("x"), call);
+    expect(response.correlationId).toBe("abc");
     const delivery = await queue.take();
     expect(delivery.correlationId).toBe("abc");
     const other = { correlationId: "other" };
@@ -73,7 +73,7 @@ export function enqueueCases(story: Story): void {
   });
 
   test("ids rise in the order of the enqueues", async () => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     const ids: string[] = [];
     for (let at = 0; at < 20; at += 1) ids.push((await queue.put(String(at))).messageId);
     expect([...ids].sort()).toEqual(ids);
@@ -81,13 +81,13 @@ export function enqueueCases(story: Story): void {
   });
 
   test("a large payload streams in and out, and is gone with its message", async () => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     const bytes = Buffer.alloc(3_000_000, "large payload ");
     async function* chunks(): AsyncGenerator<Uint8Array> {
       for (let at = 0; at < bytes.length; at += 65_536) yield bytes.subarray(at, at + 65_536);
     }
-    const answer = await queue.queues.enqueue({ queue: queue.queue }, chunks());
-    expect(answer.payloadBytes).toBe(bytes.length);
+    const response = await queue.queues.enqueue({ queue: queue.queue }, chunks());
+    expect(response.payloadBytes).toBe(bytes.length);
     const delivery = await queue.take();
     expect((await textOf(delivery)) === bytes.toString()).toBe(true);
     await queue.ack(delivery);
@@ -95,7 +95,7 @@ export function enqueueCases(story: Story): void {
   });
 
   test("a payload that breaks off makes no message", async ({ expect }) => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     async function* broken(): AsyncGenerator<Uint8Array> {
       yield Buffer.alloc(20_000);
       throw new Error("connection lost");
@@ -105,7 +105,7 @@ export function enqueueCases(story: Story): void {
   });
 
   test("attributes, content type and bounds of options", async ({ expect }) => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     const attributes = { kind: "mail", tries: 3, deep: { list: [1, null, "ü"] } };
     await queue.put("x", { attributes, payloadContentType: "text/plain; charset=utf-8" });
     const delivery = await queue.take();
@@ -130,9 +130,9 @@ export function enqueueCases(story: Story): void {
   });
 }
 
-export function dequeueCases(story: Story): void {
-  test("an empty queue says waiting, at once or after the wait", async ({ expect }) => {
-    const queue = new QueueStory(story);
+export function dequeueCases(fixture: LockdFixture): void {
+  test("an empty queue returns waiting, at once or after the wait", async ({ expect }) => {
+    const queue = new QueueFixture(fixture);
     const atOnce = await queue.page().catch((error: unknown) => error);
     expect(atOnce).toMatchObject({ code: "waiting" });
     expect((atOnce as { retryAfterMs?: number }).retryAfterMs ?? 0).toBe(0);
@@ -143,7 +143,7 @@ export function dequeueCases(story: Story): void {
   });
 
   test("an enqueue wakes a waiting consumer", async () => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     const waiting = queue.take();
     await queue.consumers(1);
     const { messageId } = await queue.put("x");
@@ -151,7 +151,7 @@ export function dequeueCases(story: Story): void {
   });
 
   test("a consumer that aborts its wait gets nothing", async ({ expect }) => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     const leaving = new AbortController();
     const request = { queue: queue.queue, owner: "gone", waitSeconds: 0 };
     const waiting = queue.queues.dequeue(request, { signal: leaving.signal });
@@ -164,7 +164,7 @@ export function dequeueCases(story: Story): void {
   });
 
   test("a delivery has all its fields", async () => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     const { messageId } = await queue.put("x");
     const delivery = await queue.take();
     expect(delivery).toMatchObject({ messageId, attempts: 1, fencingToken: 1, maxAttempts: 5 });
@@ -176,7 +176,7 @@ export function dequeueCases(story: Story): void {
   });
 
   test("a page is in the order of the enqueues, and has at most 64", async () => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     for (const text of ["a", "b", "c"]) await queue.put(text);
     const two = await queue.page({ pageSize: 2 });
     expect(await Promise.all(two.map(textOf))).toEqual(["a", "b"]);
@@ -185,7 +185,7 @@ export function dequeueCases(story: Story): void {
   });
 
   test("visibility is the consumer's, else the message's, else the server's", async () => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     const lengthOf = async (own: number, asked: number): Promise<number> => {
       await queue.put("x", { visibilityTimeoutSeconds: own });
       const request = { visibilityTimeoutSeconds: asked };
@@ -198,7 +198,7 @@ export function dequeueCases(story: Story): void {
   });
 
   test("bad requests name their mistake, also on an empty queue", async ({ expect }) => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     const nobody = queue.page({ owner: " " });
     await expect(nobody).rejects.toMatchObject({ code: "missing_owner" });
     const badTxn = queue.page({ txnId: "nope", waitSeconds: 0 });
@@ -208,7 +208,7 @@ export function dequeueCases(story: Story): void {
   });
 
   test("of five consumers one gets the message", async () => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     const leaving = new AbortController();
     const request = { queue: queue.queue, owner: "w", waitSeconds: 0 };
     const consumers = Array.from({ length: 5 }, () =>
@@ -224,8 +224,8 @@ export function dequeueCases(story: Story): void {
     expect(ended.filter((status) => status === "fulfilled")).toHaveLength(1);
   });
 
-  test("a delay is kept, and ends for a consumer that waits", async () => {
-    const queue = new QueueStory(story);
+  test("a delayed message reaches a waiting consumer when its delay ends", async () => {
+    const queue = new QueueFixture(fixture);
     await queue.put("much later", { delaySeconds: 600 });
     await queue.expectEmpty();
     const from = Date.now();
@@ -234,8 +234,8 @@ export function dequeueCases(story: Story): void {
     expect(Date.now() - from).toBeGreaterThanOrEqual(1980);
   });
 
-  test("a lease that lapses brings the message back under a new one", async () => {
-    const queue = new QueueStory(story);
+  test("an expired delivery is redelivered under a new lease", async () => {
+    const queue = new QueueFixture(fixture);
     await queue.put("x");
     const first = await queue.take();
     await queue.expectEmpty();
@@ -247,13 +247,13 @@ export function dequeueCases(story: Story): void {
   });
 
   test("start_after has no effect", async () => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     await queue.put("x");
     expect(await textOf(await queue.take({ startAfter: "zzz" }))).toBe("x");
   });
 
   test("waiting consumers are served in the order in which they came", async () => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     const served: number[] = [];
     const consumers: Promise<unknown>[] = [];
     for (const n of [1, 2, 3]) {
@@ -269,16 +269,16 @@ export function dequeueCases(story: Story): void {
   });
 
   test("queues of two namespaces have nothing to do with each other", async () => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     await queue.put("there", { namespace: "elsewhere" });
     await queue.expectEmpty();
     expect(await textOf(await queue.take({ namespace: "Elsewhere" }))).toBe("there");
   });
 }
 
-export function observerCases(story: Story): void {
+export function observerCases(fixture: LockdFixture): void {
   test("stats show the head, count waiting consumers, and change nothing", async () => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     const address = { queue: queue.queue };
     const nothing = await queue.queues.stats(address);
     expect(nothing).toMatchObject({ available: false, headMessageId: undefined });
@@ -299,7 +299,7 @@ export function observerCases(story: Story): void {
   });
 
   test("a watch reports the current head and every change of it", async () => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     const ending = new AbortController();
     const events: { available: boolean; headMessageId: string | undefined }[] = [];
     const call = { signal: ending.signal };
@@ -325,7 +325,7 @@ export function observerCases(story: Story): void {
 
   test("a listing counts what is ready, delayed, in flight and dead", async () => {
     const namespace = freshKey().replace("/", "-");
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     const there = { namespace };
     await queue.put("dies", { ...there, maxAttempts: 1 });
     const dying = await queue.take(there);

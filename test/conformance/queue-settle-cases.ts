@@ -1,14 +1,14 @@
 /** Ack, nack, extend, dead letters and time to live. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { until } from "../support/until.ts";
-import { bytesOf, expect, inTime, lasts, longAgo, type Story, test } from "./lockd-suite.ts";
-import { identityOf, QueueStory, textOf } from "./queue-story.ts";
+import { bytesOf, expect, inTime, type LockdFixture, lasts, longAgo, test } from "./lockd-suite.ts";
+import { identityOf, QueueFixture, textOf } from "./queue-story.ts";
 
 const mismatch = { code: "queue_message_lease_mismatch" };
 
-export function settleCases(story: Story): void {
+export function settleCases(fixture: LockdFixture): void {
   test("an ack needs only the lease and removes the message once", async ({ expect }) => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     await queue.put("x");
     const delivery = await queue.take();
     const { txnId: _t, metaEtag: _m, ...little } = identityOf(delivery);
@@ -18,7 +18,7 @@ export function settleCases(story: Story): void {
   });
 
   test("only the holder can settle", async ({ expect }) => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     const { messageId } = await queue.put("x");
     const invented = { queue: queue.queue, messageId, leaseId: longAgo, fencingToken: 1 };
     const never = queue.queues.ack(invented);
@@ -42,7 +42,7 @@ export function settleCases(story: Story): void {
   });
 
   test("an old meta_etag is good enough for ack, not for nack and extend", async ({ expect }) => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     await queue.put("x");
     const identity = identityOf(await queue.take());
     await queue.queues.extend(identity);
@@ -53,7 +53,7 @@ export function settleCases(story: Story): void {
   });
 
   test("late calls get lease_expired, and a mismatch after redelivery", async ({ expect }) => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     await queue.put("x");
     const first = await queue.take();
     const late = identityOf(first);
@@ -71,7 +71,7 @@ export function settleCases(story: Story): void {
   });
 
   test("missing and malformed fields have their error codes", async ({ expect }) => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     await queue.put("x");
     const identity = identityOf(await queue.take());
     const noLease = { ...identity, leaseId: undefined };
@@ -87,12 +87,12 @@ export function settleCases(story: Story): void {
   });
 
   test("failures count, deferrals do not, and a nack is done once", async ({ expect }) => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     await queue.put("x");
     const first = identityOf(await queue.take());
-    const answer = await queue.queues.nack({ ...first, lastError: { message: "no" } });
-    expect(answer.requeued).toBe(true);
-    expect(answer.metaEtag).not.toBe(first.metaEtag);
+    const response = await queue.queues.nack({ ...first, lastError: { message: "no" } });
+    expect(response.requeued).toBe(true);
+    expect(response.metaEtag).not.toBe(first.metaEtag);
     await expect(queue.queues.nack(first)).rejects.toMatchObject(mismatch);
     const second = await queue.take();
     expect(second).toMatchObject({ attempts: 2, failureAttempts: 1 });
@@ -101,7 +101,7 @@ export function settleCases(story: Story): void {
   });
 
   test("a wrong intent leaves the message leased", async ({ expect }) => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     await queue.put("x");
     const delivery = await queue.take();
     const identity = identityOf(delivery);
@@ -114,7 +114,7 @@ export function settleCases(story: Story): void {
   });
 
   test("a nack may hide the message, which changes no visibility", async () => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     await queue.put("x");
     const first = await queue.take();
     const from = Date.now();
@@ -125,7 +125,7 @@ export function settleCases(story: Story): void {
   });
 
   test("extend counts from now, by the given time or the visibility timeout", async () => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     await queue.put("x", { visibilityTimeoutSeconds: 300 });
     const delivery = await queue.take();
     const from = Date.now();
@@ -142,11 +142,11 @@ export function settleCases(story: Story): void {
   });
 }
 
-export function deadLetterCases(story: Story): void {
+export function deadLetterCases(fixture: LockdFixture): void {
   test("a message out of attempts becomes a dead letter and blocks no other", async ({
     expect,
   }) => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     const { messageId } = await queue.put("poison", { maxAttempts: 2 });
     await queue.put("good");
     for (let at = 0; at < 2; at += 1) {
@@ -154,8 +154,8 @@ export function deadLetterCases(story: Story): void {
       expect(delivery.messageId).toBe(messageId);
       // Wait for the next millisecond, so that it is requeued behind the other message.
       await sleep(5);
-      const answer = await queue.queues.nack({ ...identityOf(delivery), lastError: { at } });
-      expect(answer.metaEtag).not.toBe("");
+      const response = await queue.queues.nack({ ...identityOf(delivery), lastError: { at } });
+      expect(response.metaEtag).not.toBe("");
       if (at === 0) await queue.ack(await queue.take());
     }
     await queue.expectEmpty();
@@ -170,8 +170,8 @@ export function deadLetterCases(story: Story): void {
     await expect(queue.queues.ack(settled)).rejects.toMatchObject({ code: "not_found" });
   });
 
-  test("neither deferrals nor lapsed leases spend the budget", async () => {
-    const queue = new QueueStory(story);
+  test("neither deferrals nor expired leases count as attempts", async () => {
+    const queue = new QueueFixture(fixture);
     await queue.put("x", { maxAttempts: 1 });
     for (let at = 0; at < 3; at += 1) {
       await queue.queues.nack({ ...identityOf(await queue.take()), intent: "defer" });
@@ -181,7 +181,7 @@ export function deadLetterCases(story: Story): void {
   });
 
   test("max deliveries ends a message whose consumers always die", async ({ expect }) => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     const { messageId } = await queue.put("x", { maxDeliveries: 2, visibilityTimeoutSeconds: 1 });
     await queue.take();
     await queue.take();
@@ -195,7 +195,7 @@ export function deadLetterCases(story: Story): void {
   });
 
   test("a redriven message starts afresh; a purged one is gone", async ({ expect }) => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     const payload = "large ".repeat(5_000);
     const { messageId } = await queue.put(payload, { maxAttempts: 1 });
     const first = await queue.take();
@@ -218,7 +218,7 @@ export function deadLetterCases(story: Story): void {
   });
 
   test("dead letters come in pages", async () => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     const ids: string[] = [];
     for (let at = 0; at < 3; at += 1) {
       ids.push((await queue.put("x", { maxAttempts: 1 })).messageId);
@@ -245,9 +245,9 @@ export function deadLetterCases(story: Story): void {
   test("time to live ends a message, except in the hands of a consumer", async () => {
     const { unread, acked, nacked, toAck, toNack, ttlSeconds } = await inTime(
       async (ttlSeconds) => {
-        const unread = new QueueStory(story);
-        const acked = new QueueStory(story);
-        const nacked = new QueueStory(story);
+        const unread = new QueueFixture(fixture);
+        const acked = new QueueFixture(fixture);
+        const nacked = new QueueFixture(fixture);
         await Promise.all([unread, acked, nacked].map((queue) => queue.put("x", { ttlSeconds })));
         const now = { waitSeconds: -1 };
         const [toAck, toNack] = await Promise.all([acked.take(now), nacked.take(now)]);

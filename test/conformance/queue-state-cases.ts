@@ -1,13 +1,13 @@
-/** Subscriptions, the state of a message, groups, keys, priority. */
+/** Subscriptions, the state of a message, message groups, dedupe keys and priority. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Delivery } from "../../src/api/queues.ts";
 import { until } from "../support/until.ts";
-import { expect, json, type Story, test } from "./lockd-suite.ts";
-import { identityOf, QueueStory, textOf } from "./queue-story.ts";
+import { expect, json, type LockdFixture, test } from "./lockd-suite.ts";
+import { identityOf, QueueFixture, textOf } from "./queue-story.ts";
 
-export function subscribeCases(story: Story): void {
+export function subscribeCases(fixture: LockdFixture): void {
   test("an empty queue refuses a subscription after its wait", async ({ expect }) => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     const request = { queue: queue.queue, owner: "s", waitSeconds: 1 };
     await expect(queue.queues.subscribe(request)).rejects.toMatchObject({ code: "waiting" });
     const atOnce = queue.queues.subscribe({ ...request, waitSeconds: -1 });
@@ -15,7 +15,7 @@ export function subscribeCases(story: Story): void {
   });
 
   test("a subscription that does not wait gets the ready messages and ends", async () => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     for (const text of ["a", "b", "c"]) await queue.put(text);
     const request = { queue: queue.queue, owner: "s", waitSeconds: -1 };
     const texts: string[] = [];
@@ -27,7 +27,7 @@ export function subscribeCases(story: Story): void {
   });
 
   test("a subscription ends without waiting for its deliveries to be settled", async () => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     await queue.put("only");
     const request = { queue: queue.queue, owner: "s", waitSeconds: -1 };
     const texts: string[] = [];
@@ -39,7 +39,7 @@ export function subscribeCases(story: Story): void {
   });
 
   test("a bounded wait bounds only the first message", async () => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     await queue.put("first");
     const request = { queue: queue.queue, owner: "s", waitSeconds: 3, pageSize: 2 };
     const stream = await queue.queues.subscribe(request);
@@ -54,7 +54,7 @@ export function subscribeCases(story: Story): void {
   });
 
   test("the window opens with ack, nack and the end of a lease", async () => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     const ids: string[] = [];
     for (const visibilityTimeoutSeconds of [600, 600, 2, 600]) {
       ids.push((await queue.put("x", { visibilityTimeoutSeconds })).messageId);
@@ -82,7 +82,7 @@ export function subscribeCases(story: Story): void {
   });
 
   test("unread messages of a closed stream are ready again at once", async () => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     await queue.put("x");
     const request = { queue: queue.queue, owner: "s", waitSeconds: 0 };
     const unread = await queue.queues.subscribe(request);
@@ -122,14 +122,14 @@ function stateAddress({ namespace, queue, messageId, state }: Delivery): {
   return { namespace, key: `q/${queue}/state/${messageId}`, leaseId, txnId, fencingToken };
 }
 
-export function stateCases(story: Story): void {
+export function stateCases(fixture: LockdFixture): void {
   const update = (delivery: Delivery, value: unknown): Promise<unknown> =>
-    story.lockd.update(stateAddress(delivery), json(value));
+    fixture.lockd.update(stateAddress(delivery), json(value));
   const read = (delivery: Delivery): Promise<string | undefined> =>
-    story.leasedText(stateAddress(delivery));
+    fixture.leasedText(stateAddress(delivery));
 
   test("the state comes with its lease and goes with the message", async ({ expect }) => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     await queue.put("x");
     const delivery = await queue.take({ withState: true });
     expect(delivery.state?.txnId).toBe(delivery.txnId);
@@ -140,14 +140,14 @@ export function stateCases(story: Story): void {
     expect(await read(delivery)).toBe('{"step":1}');
     await queue.queues.ack({ ...identityOf(delivery), stateEtag: delivery.state?.etag });
     const { key } = stateAddress(delivery);
-    expect(await story.publicText(key)).toBeUndefined();
-    await expect(story.lockd.describe({ key })).resolves.toMatchObject({ version: 0 });
-    const late = story.lockd.update(stateAddress(delivery), json({ step: 2 }));
+    expect(await fixture.publicText(key)).toBeUndefined();
+    await expect(fixture.lockd.describe({ key })).resolves.toMatchObject({ version: 0 });
+    const late = fixture.lockd.update(stateAddress(delivery), json({ step: 2 }));
     await expect(late).rejects.toMatchObject({ code: "lease_required" });
   });
 
   test("a nack keeps the work so far for the next delivery", async () => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     await queue.put("x");
     const first = await queue.take({ withState: true });
     await update(first, { step: 1 });
@@ -156,12 +156,12 @@ export function stateCases(story: Story): void {
     expect(await read(second)).toBe('{"step":1}');
     expect(second.state?.etag).toBe(first.state?.etag);
     expect(second.state?.fencingToken).toBeGreaterThan(first.state?.fencingToken ?? 0);
-    const hidden = await story.lockd.describe({ key: stateAddress(second).key });
+    const hidden = await fixture.lockd.describe({ key: stateAddress(second).key });
     expect(hidden.metadata.queryHidden).toBe(true);
   });
 
   test("an expired lease loses the staged state", async () => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     await queue.put("x");
     const first = await queue.take({ withState: true });
     await update(first, { step: 1 });
@@ -171,12 +171,12 @@ export function stateCases(story: Story): void {
   });
 
   test("the state is kept alive by extend alone, checks before writes", async ({ expect }) => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     await queue.put("x");
     const delivery = await queue.take({ withState: true });
-    const kept = story.lockd.keepAlive(stateAddress(delivery));
+    const renewal = fixture.lockd.keepAlive(stateAddress(delivery));
     const unsupported = { code: "queue_state_keepalive_unsupported" };
-    await expect(kept).rejects.toMatchObject(unsupported);
+    await expect(renewal).rejects.toMatchObject(unsupported);
     const identity = identityOf(delivery);
     const wrong = queue.queues.extend({ ...identity, stateFencingToken: 9 });
     await expect(wrong).rejects.toMatchObject({ code: "fencing_mismatch" });
@@ -192,7 +192,7 @@ export function stateCases(story: Story): void {
   });
 
   test("an ack with another state_etag changes nothing", async ({ expect }) => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     await queue.put("x");
     const delivery = await queue.take({ withState: true });
     await update(delivery, { step: 1 });
@@ -203,7 +203,7 @@ export function stateCases(story: Story): void {
   });
 
   test("explicit transactions: an ack commits, a nack rolls back what was staged", async () => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     await queue.put("x");
     const txnId = "0123456789abcdefghi0";
     const first = await queue.take({ withState: true, txnId });
@@ -219,9 +219,9 @@ export function stateCases(story: Story): void {
   });
 }
 
-export function extensionCases(story: Story): void {
+export function extensionCases(fixture: LockdFixture): void {
   test("priority: higher first among what is due, then first come", async () => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     await queue.put("low", { priority: -1 });
     await queue.put("usual 1");
     await queue.put("high", { priority: 7 });
@@ -231,8 +231,8 @@ export function extensionCases(story: Story): void {
     expect(texts).toEqual(["high", "usual 1", "usual 2", "low"]);
   });
 
-  test("a group is delivered one at a time, also after a lapsed lease", async () => {
-    const queue = new QueueStory(story);
+  test("a group is delivered one at a time, also after an expired lease", async () => {
+    const queue = new QueueFixture(fixture);
     for (const text of ["a1", "a2", "a3"]) await queue.put(text, { group: "a" });
     await queue.put("b1", { group: "b" });
     const first = await queue.page({ pageSize: 10 });
@@ -245,7 +245,7 @@ export function extensionCases(story: Story): void {
   });
 
   test("a delayed nack holds up its group, an ack lets the next one go", async () => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     for (const text of ["1", "2"]) await queue.put(text, { group: "g" });
     const first = await queue.take();
     await queue.queues.nack({ ...identityOf(first), delaySeconds: 1 });
@@ -256,7 +256,7 @@ export function extensionCases(story: Story): void {
   });
 
   test("a dead letter lets its group go on, and comes back at its end", async () => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     for (const text of ["1", "2", "3"]) await queue.put(text, { group: "g", maxAttempts: 1 });
     await queue.queues.nack(identityOf(await queue.take()));
     expect(await textOf(await queue.take({ visibilityTimeoutSeconds: 1 }))).toBe("2");
@@ -271,7 +271,7 @@ export function extensionCases(story: Story): void {
   });
 
   test("many producers of one group: every message, one at a time", async () => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     const texts = Array.from({ length: 12 }, (_, at) => String(at));
     await Promise.all(texts.map((text) => queue.put(text, { group: "g" })));
     const seen: string[] = [];
@@ -285,7 +285,7 @@ export function extensionCases(story: Story): void {
   });
 
   test("a dedupe key stands for one message within its window", async () => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     const key = { dedupeKey: "order/17", dedupeWindowSeconds: 600 };
     const first = await queue.put("once", key);
     const second = await queue.put("twice", key);
@@ -303,14 +303,14 @@ export function extensionCases(story: Story): void {
   });
 
   test("of racing producers with one key one makes the message", async () => {
-    const queue = new QueueStory(story);
-    const answers = await Promise.all(
+    const queue = new QueueFixture(fixture);
+    const responses = await Promise.all(
       Array.from({ length: 8 }, (_, at) =>
         queue.put(String(at), { dedupeKey: "k", group: at % 2 === 0 ? "g" : undefined }),
       ),
     );
-    expect(answers.filter((answer) => !answer.duplicate)).toHaveLength(1);
-    expect(new Set(answers.map((answer) => answer.messageId)).size).toBe(1);
+    expect(responses.filter((answer) => !answer.duplicate)).toHaveLength(1);
+    expect(new Set(responses.map((answer) => answer.messageId)).size).toBe(1);
     await queue.ack(await queue.take());
     await queue.expectEmpty();
   });

@@ -1,4 +1,4 @@
-/** What the cases of queues have in common. */
+/** Helpers for the test cases of queues. */
 import { randomBytes } from "node:crypto";
 import type {
   AckRequest,
@@ -8,7 +8,7 @@ import type {
   EnqueueResult,
 } from "../../src/api/queues.ts";
 import { until } from "../support/until.ts";
-import { bytesOf, expect, refusal, type Story } from "./lockd-suite.ts";
+import { bytesOf, expect, type LockdFixture, refusal } from "./lockd-suite.ts";
 
 export function freshQueue(): string {
   return `q-${randomBytes(6).toString("hex")}`;
@@ -35,17 +35,17 @@ export async function textOf(delivery: Delivery): Promise<string> {
   return (await bytesOf(delivery.payload)).toString();
 }
 
-/** One queue of its own, and the verbs as the cases use them. */
-export class QueueStory {
+/** A new queue for one test case, with helpers for the calls on it. */
+export class QueueFixture {
   readonly queue = freshQueue();
-  readonly #story: Story;
+  readonly #fixture: LockdFixture;
 
-  constructor(story: Story) {
-    this.#story = story;
+  constructor(fixture: LockdFixture) {
+    this.#fixture = fixture;
   }
 
-  get queues(): Story["lockd"]["queues"] {
-    return this.#story.lockd.queues;
+  get queues(): LockdFixture["lockd"]["queues"] {
+    return this.#fixture.lockd.queues;
   }
 
   /** Enqueues a message; its leases are long unless a case says otherwise. */

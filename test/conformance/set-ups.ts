@@ -67,10 +67,13 @@ function engineOver(store: Store, index?: (store: Store) => NamespaceIndex): Ope
   );
 }
 
-function engineOnDisk(gear: AccessMode, { indexed = false } = {}): Open {
+function engineOnDisk(accessMode: AccessMode, { indexed = false } = {}): Open {
   return inDirectory(async (directory) => {
     const url = `disk://${directory}`;
-    return engineOver(await openStore(url, { gear }), indexed ? indexAt(url) : undefined);
+    return engineOver(
+      await openStore(url, { gear: accessMode }),
+      indexed ? indexAt(url) : undefined,
+    );
   });
 }
 
@@ -119,8 +122,8 @@ export const setUps: Readonly<Record<string, SetUp>> = {
     suites: general,
     open: inDirectory((directory) => closing(new LocalLockd({ store: `disk://${directory}` }))),
   },
-  "inline on disk://, shared gear": { suites: ["queues"], open: engineOnDisk("shared") },
-  "inline on disk://, exclusive gear": { suites: general, open: engineOnDisk("exclusive") },
+  "inline on disk://, shared mode": { suites: ["queues"], open: engineOnDisk("shared") },
+  "inline on disk://, exclusive mode": { suites: general, open: engineOnDisk("exclusive") },
   "inline on a shared log": {
     tier: "fast",
     suites: general,
@@ -147,12 +150,12 @@ export const setUps: Readonly<Record<string, SetUp>> = {
       return closing(new LocalLockd({ store: `disk://${directory}` }), server);
     }),
   },
-  "inline on disk:// with its index, exclusive gear": {
+  "inline on disk:// with its index, exclusive mode": {
     tier: "fast",
     suites: indexed,
     open: engineOnDisk("exclusive", { indexed: true }),
   },
-  "inline on disk:// with its index, shared gear": {
+  "inline on disk:// with its index, shared mode": {
     suites: indexed,
     open: engineOnDisk("shared", { indexed: true }),
   },

@@ -73,7 +73,7 @@ export function snapshotCases(current: () => Store): void {
     expect((await store.listStreams(prefix, { limit: 10 })).names).toEqual([]);
   });
 
-  test("no snapshot has half of a plan, whatever is written meanwhile", async () => {
+  test("no snapshot has half of a write batch, whatever is written meanwhile", async () => {
     const [store, prefix] = [current(), fresh()];
     const accounts = ["a", "b", "c"].map((name) => `${prefix}/${name}`);
     let isOver = false;
@@ -86,7 +86,7 @@ export function snapshotCases(current: () => Store): void {
     await store.apply(accounts.map((name) => put(name, "first")));
     const writing = write();
     const seen = new Set<string>();
-    for (let look = 0; look < 20; look += 1) {
+    for (let attempt = 0; attempt < 20; attempt += 1) {
       const snapshot = await store.snapshot();
       const texts = new Set(Object.values(await textsIn(snapshot, `${prefix}/`)));
       expect(texts.size).toBe(1);

@@ -1,39 +1,50 @@
-/** Messages enqueued inside transactions, on every carrier and store. */
+/** Messages enqueued inside transactions, on every transport and store. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { EnqueueResult, QueueWatchEvent } from "../../src/api/queues.ts";
 import { systemRandom } from "../../src/platform/random.ts";
 import { until } from "../support/until.ts";
-import { addressOf, expect, freshKey, json, longAgo, type Story, test } from "./lockd-suite.ts";
-import { identityOf, QueueStory, textOf } from "./queue-story.ts";
+import {
+  addressOf,
+  expect,
+  freshKey,
+  json,
+  type LockdFixture,
+  longAgo,
+  test,
+} from "./lockd-suite.ts";
+import { identityOf, QueueFixture, textOf } from "./queue-story.ts";
 
 const random = systemRandom();
 
 /** A transaction and what its client does with it. */
 class Txn {
   readonly txnId = random.xid();
-  readonly #story: Story;
+  readonly #fixture: LockdFixture;
 
-  constructor(story: Story) {
-    this.#story = story;
+  constructor(fixture: LockdFixture) {
+    this.#fixture = fixture;
   }
 
-  send(queue: QueueStory, text: string, request: object = {}): Promise<EnqueueResult> {
+  send(queue: QueueFixture, text: string, request: object = {}): Promise<EnqueueResult> {
     return queue.put(text, { ...request, txnId: this.txnId });
   }
 
   async end(state: "commit" | "rollback"): Promise<void> {
     const { txnId } = this;
-    expect(await this.#story.lockd.transactions.decide({ txnId, state })).toEqual({ txnId, state });
+    expect(await this.#fixture.lockd.transactions.decide({ txnId, state })).toEqual({
+      txnId,
+      state,
+    });
   }
 
   async standings(): Promise<readonly string[]> {
-    const { participants } = await this.#story.lockd.transactions.explain({ txnId: this.txnId });
+    const { participants } = await this.#fixture.lockd.transactions.explain({ txnId: this.txnId });
     return participants.map(({ now }) => now);
   }
 }
 
 /** Everything that is ready, in the order of its delivery; each is settled. */
-async function drained(queue: QueueStory): Promise<readonly string[]> {
+async function drained(queue: QueueFixture): Promise<readonly string[]> {
   const texts: string[] = [];
   for (;;) {
     const [delivery] = await queue.page().catch(() => []);
@@ -43,13 +54,13 @@ async function drained(queue: QueueStory): Promise<readonly string[]> {
   }
 }
 
-export function stagedMessageCases(story: Story): void {
+export function stagedMessageCases(fixture: LockdFixture): void {
   test("a staged message is nowhere until the commit, and gone after a rollback", async ({
     expect,
   }) => {
     for (const state of ["commit", "rollback"] as const) {
-      const queue = new QueueStory(story);
-      const txn = new Txn(story);
+      const queue = new QueueFixture(fixture);
+      const txn = new Txn(fixture);
       const sent = await txn.send(queue, "hello", { attributes: { a: 1 } });
       expect(sent).toMatchObject({ txnId: txn.txnId, duplicate: false, payloadBytes: 5 });
       expect(await drained(queue)).toEqual([]);
@@ -79,8 +90,8 @@ export function stagedMessageCases(story: Story): void {
 
   test("an enqueue after the commit is refused, and leaves nothing", async ({ expect }) => {
     for (const state of ["commit", "rollback"] as const) {
-      const queue = new QueueStory(story);
-      const txn = new Txn(story);
+      const queue = new QueueFixture(fixture);
+      const txn = new Txn(fixture);
       await txn.send(queue, "in time");
       await txn.end(state);
       for (const text of ["late", "l".repeat(100_000)]) {
@@ -94,8 +105,8 @@ export function stagedMessageCases(story: Story): void {
 
   test("two queues and no lease: both messages or none", async () => {
     for (const state of ["commit", "rollback"] as const) {
-      const [one, other] = [new QueueStory(story), new QueueStory(story)];
-      const txn = new Txn(story);
+      const [one, other] = [new QueueFixture(fixture), new QueueFixture(fixture)];
+      const txn = new Txn(fixture);
       await txn.send(one, "one");
       await txn.send(other, "other");
       expect(await txn.standings()).toEqual(["staged", "staged"]);
@@ -107,36 +118,36 @@ export function stagedMessageCases(story: Story): void {
 
   test("consume, transform, produce: an ack commits it all, a nack none of it", async () => {
     for (const settle of ["ack", "nack"] as const) {
-      const [input, output] = [new QueueStory(story), new QueueStory(story)];
+      const [input, output] = [new QueueFixture(fixture), new QueueFixture(fixture)];
       await input.put("raw");
-      const txn = new Txn(story);
+      const txn = new Txn(fixture);
       const { txnId } = txn;
       const taken = await input.take({ txnId });
-      const lease = await story.acquire({ key: freshKey("seen"), txnId });
-      await story.lockd.update(addressOf(lease), json({ seen: true }));
+      const lease = await fixture.acquire({ key: freshKey("seen"), txnId });
+      await fixture.lockd.update(addressOf(lease), json({ seen: true }));
       await txn.send(output, (await textOf(taken)).toUpperCase());
       expect(await drained(output)).toEqual([]);
       await input.queues[settle](identityOf(taken));
       const isDone = settle === "ack";
-      expect(await story.publicText(lease.key)).toBe(isDone ? '{"seen":true}' : undefined);
+      expect(await fixture.publicText(lease.key)).toBe(isDone ? '{"seen":true}' : undefined);
       expect(await drained(output)).toEqual(isDone ? ["RAW"] : []);
       expect(await drained(input)).toEqual(isDone ? [] : ["raw"]);
     }
   });
 
   test("releasing a key of the transaction sends its messages", async () => {
-    const queue = new QueueStory(story);
-    const txn = new Txn(story);
-    const lease = await story.acquire({ txnId: txn.txnId });
-    await story.lockd.update(addressOf(lease), json({ paid: true }));
+    const queue = new QueueFixture(fixture);
+    const txn = new Txn(fixture);
+    const lease = await fixture.acquire({ txnId: txn.txnId });
+    await fixture.lockd.update(addressOf(lease), json({ paid: true }));
     await txn.send(queue, "paid");
-    await story.lockd.release(addressOf(lease));
+    await fixture.lockd.release(addressOf(lease));
     expect(await drained(queue)).toEqual(["paid"]);
   });
 
   test("the messages of a transaction come in the order of enqueue", async () => {
-    const queue = new QueueStory(story);
-    const txn = new Txn(story);
+    const queue = new QueueFixture(fixture);
+    const txn = new Txn(fixture);
     const texts = Array.from({ length: 12 }, (_, at) => `m${at}`);
     for (const text of texts) await txn.send(queue, text);
     await queue.put("between");
@@ -147,8 +158,8 @@ export function stagedMessageCases(story: Story): void {
   });
 
   test("messages enqueued concurrently all appear", async () => {
-    const queue = new QueueStory(story);
-    const txn = new Txn(story);
+    const queue = new QueueFixture(fixture);
+    const txn = new Txn(fixture);
     const texts = Array.from({ length: 20 }, (_, at) => `m${at}`);
     await Promise.all(texts.map((text) => txn.send(queue, text)));
     await txn.end("commit");
@@ -156,8 +167,8 @@ export function stagedMessageCases(story: Story): void {
   });
 
   test("a delay and a time to live count from the commit", async () => {
-    const [late, short] = [new QueueStory(story), new QueueStory(story)];
-    const txn = new Txn(story);
+    const [late, short] = [new QueueFixture(fixture), new QueueFixture(fixture)];
+    const txn = new Txn(fixture);
     await txn.send(late, "late", { delaySeconds: 1 });
     await txn.send(short, "short", { ttlSeconds: 3 });
     const taking = short.take();
@@ -171,8 +182,8 @@ export function stagedMessageCases(story: Story): void {
   });
 
   test("priority, deliveries and failures are those of any message", async () => {
-    const queue = new QueueStory(story);
-    const txn = new Txn(story);
+    const queue = new QueueFixture(fixture);
+    const txn = new Txn(fixture);
     await txn.send(queue, "low");
     await txn.send(queue, "high", { priority: 7, maxDeliveries: 1 });
     await txn.send(queue, "once", { priority: 5, maxAttempts: 1 });
@@ -190,8 +201,8 @@ export function stagedMessageCases(story: Story): void {
   });
 
   test("a large payload is streamed, and delivered whole", async () => {
-    const queue = new QueueStory(story);
-    const txn = new Txn(story);
+    const queue = new QueueFixture(fixture);
+    const txn = new Txn(fixture);
     const text = "0123456789abcdef".repeat(20_000);
     await txn.send(queue, text);
     await txn.end("commit");
@@ -199,8 +210,8 @@ export function stagedMessageCases(story: Story): void {
   });
 
   test("a commit wakes waiting consumers and notifies watchers", async () => {
-    const queue = new QueueStory(story);
-    const txn = new Txn(story);
+    const queue = new QueueFixture(fixture);
+    const txn = new Txn(fixture);
     const ended = new AbortController();
     const seen: QueueWatchEvent[] = [];
     const watch = await queue.queues.watch({ queue: queue.queue }, { signal: ended.signal });
@@ -215,7 +226,7 @@ export function stagedMessageCases(story: Story): void {
     await txn.end("commit");
     expect(await textOf(await waiting)).toBe("news");
     // Whether the first is seen before it is taken is a matter of luck. Nobody takes the second.
-    const second = new Txn(story);
+    const second = new Txn(fixture);
     const { messageId } = await second.send(queue, "more");
     await second.end("commit");
     await until(() => seen.at(-1)?.headMessageId === messageId);
@@ -225,26 +236,26 @@ export function stagedMessageCases(story: Story): void {
   });
 
   test("a decision may be repeated, and sends nothing twice", async () => {
-    const queue = new QueueStory(story);
-    const txn = new Txn(story);
+    const queue = new QueueFixture(fixture);
+    const txn = new Txn(fixture);
     const { messageId } = await txn.send(queue, "once");
     await txn.end("commit");
     await txn.end("commit");
     const participants = [{ namespace: "default", key: `q/${queue.queue}/msg/${messageId}` }];
     const again = { txnId: txn.txnId, state: "commit", participants };
-    await story.lockd.transactions.decide(again);
+    await fixture.lockd.transactions.decide(again);
     const delivery = await queue.take();
-    await story.lockd.transactions.decide(again);
+    await fixture.lockd.transactions.decide(again);
     await queue.queues.ack(identityOf(delivery));
-    await story.lockd.transactions.decide(again);
+    await fixture.lockd.transactions.decide(again);
     expect(await drained(queue)).toEqual([]);
   });
 
   test("a rolled back transaction takes no more messages, and a wrong id none", async ({
     expect,
   }) => {
-    const queue = new QueueStory(story);
-    const txn = new Txn(story);
+    const queue = new QueueFixture(fixture);
+    const txn = new Txn(fixture);
     await txn.send(queue, "early");
     await txn.end("rollback");
     await expect(txn.send(queue, "late")).rejects.toMatchObject({ code: "txn_conflict" });
@@ -254,8 +265,8 @@ export function stagedMessageCases(story: Story): void {
   });
 
   test("a dedupe key repeated within a transaction returns the first message", async () => {
-    const queue = new QueueStory(story);
-    const txn = new Txn(story);
+    const queue = new QueueFixture(fixture);
+    const txn = new Txn(fixture);
     const first = await txn.send(queue, "first", { dedupeKey: "k" });
     const second = await txn.send(queue, "second", { dedupeKey: "k" });
     expect(second).toMatchObject({ duplicate: true, messageId: first.messageId });
@@ -266,8 +277,8 @@ export function stagedMessageCases(story: Story): void {
   });
 
   test("of two transactions with one key the first to commit sends its message", async () => {
-    const queue = new QueueStory(story);
-    const [one, other] = [new Txn(story), new Txn(story)];
+    const queue = new QueueFixture(fixture);
+    const [one, other] = [new Txn(fixture), new Txn(fixture)];
     expect((await one.send(queue, "one", { dedupeKey: "k" })).duplicate).toBe(false);
     expect((await other.send(queue, "other", { dedupeKey: "k" })).duplicate).toBe(false);
     await other.send(queue, "beside");
@@ -277,9 +288,9 @@ export function stagedMessageCases(story: Story): void {
   });
 
   test("a committed key counts in a transaction, and a rolled back one is free", async () => {
-    const queue = new QueueStory(story);
+    const queue = new QueueFixture(fixture);
     const committed = await queue.put("committed", { dedupeKey: "k" });
-    const txn = new Txn(story);
+    const txn = new Txn(fixture);
     const again = await txn.send(queue, "again", { dedupeKey: "k" });
     expect(again).toMatchObject({ duplicate: true, messageId: committed.messageId });
     await txn.send(queue, "dropped", { dedupeKey: "free" });
@@ -290,8 +301,8 @@ export function stagedMessageCases(story: Story): void {
   });
 
   test("an open transaction holds up no group; the order within one is kept", async () => {
-    const queue = new QueueStory(story);
-    const [open, txn] = [new Txn(story), new Txn(story)];
+    const queue = new QueueFixture(fixture);
+    const [open, txn] = [new Txn(fixture), new Txn(fixture)];
     await open.send(queue, "open", { group: "g" });
     await txn.send(queue, "t1", { group: "g" });
     await queue.put("p1", { group: "g" });

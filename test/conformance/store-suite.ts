@@ -19,7 +19,7 @@ import { chunksOf, reusing, streamBytes } from "./store-streams.ts";
 
 export interface OpenedStore {
   readonly store: Store;
-  /** Closes the store and opens the same place again; undefined where nothing survives. */
+  /** Closes the store and opens the same location again; undefined where nothing survives. */
   readonly reopen?: () => Promise<Store>;
   readonly close: () => Promise<void>;
 }
@@ -40,8 +40,8 @@ async function textOf(store: Store, name: string): Promise<string | undefined> {
   return stored === undefined ? undefined : Buffer.from(stored.bytes).toString();
 }
 
-async function tagAfter(store: Store, ...plan: BatchStep[]): Promise<VersionTag> {
-  const result = await store.apply(plan);
+async function tagAfter(store: Store, ...batch: BatchStep[]): Promise<VersionTag> {
+  const result = await store.apply(batch);
   const tag = result.kind === "applied" ? result.tags.at(-1) : undefined;
   if (tag === undefined) throw new Error(`not applied: ${JSON.stringify(result)}`);
   return tag;
@@ -140,7 +140,7 @@ export function describeStore(name: string, open: () => Promise<OpenedStore>): v
       expect(nothing.kind).toBe("applied");
     });
 
-    test("a plan's steps see each other; a failed step undoes them all", async () => {
+    test("a write batch's steps see each other; a failed step undoes them all", async () => {
       const [a, b] = [fresh(), fresh()];
       const applied = await store.apply([
         put(a, "1", absent),

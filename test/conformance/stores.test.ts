@@ -12,14 +12,17 @@ import { TestCa } from "../support/certificates.ts";
 import { MemoryBlobs } from "../support/memory-blobs.ts";
 import { describeStore, type OpenedStore } from "./store-suite.ts";
 
-async function onDisk(gear: AccessMode, encryption?: EncryptionOptions): Promise<OpenedStore> {
+async function onDisk(
+  accessMode: AccessMode,
+  encryption?: EncryptionOptions,
+): Promise<OpenedStore> {
   const directory = await mkdtemp(path.join(tmpdir(), "lockd-store-"));
-  let store = await openStore(`disk://${directory}`, { gear, encryption });
+  let store = await openStore(`disk://${directory}`, { gear: accessMode, encryption });
   return {
     store,
     reopen: async () => {
       await store.close();
-      store = await openStore(`disk://${directory}`, { gear, encryption });
+      store = await openStore(`disk://${directory}`, { gear: accessMode, encryption });
       return store;
     },
     close: async () => {
@@ -30,17 +33,17 @@ async function onDisk(gear: AccessMode, encryption?: EncryptionOptions): Promise
 }
 
 async function onLog(
-  gear: AccessMode,
+  accessMode: AccessMode,
   encryption?: EncryptionOptions,
   cacheDirectory?: string,
 ): Promise<OpenedStore> {
   const log = { ports: { blobs: new MemoryBlobs(Date.now) }, cacheDirectory };
-  let store = await openStore("aws://unused", { gear, encryption, log });
+  let store = await openStore("aws://unused", { gear: accessMode, encryption, log });
   return {
     store,
     reopen: async () => {
       await store.close();
-      store = await openStore("aws://unused", { gear, encryption, log });
+      store = await openStore("aws://unused", { gear: accessMode, encryption, log });
       return store;
     },
     close: () => store.close(),
@@ -70,8 +73,8 @@ describeStore("mem:// behind metrics and traces", async () => {
   const store = observedStore(new MemoryStore(), (_call, run) => run());
   return { store, close: () => store.close() };
 });
-describeStore("disk://, shared gear", () => onDisk("shared"));
-describeStore("disk://, exclusive gear", () => onDisk("exclusive"));
+describeStore("disk://, shared mode", () => onDisk("shared"));
+describeStore("disk://, exclusive mode", () => onDisk("exclusive"));
 describeStore("disk://, encrypted", async () => {
   const { pem } = await (await TestCa.make()).server();
   return onDisk("exclusive", { bundle: pem });

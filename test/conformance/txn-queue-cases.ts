@@ -1,4 +1,4 @@
-/** Messages as participants of transactions, on every carrier and store. */
+/** Messages as participants of transactions, on every transport and store. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Delivery } from "../../src/api/queues.ts";
 import { systemRandom } from "../../src/platform/random.ts";
@@ -9,29 +9,29 @@ import {
   freshKey,
   inTime,
   json,
+  type LockdFixture,
   refusal,
-  type Story,
   test,
 } from "./lockd-suite.ts";
 
 const random = systemRandom();
 
-class Line {
-  readonly story: Story;
+class TestQueue {
+  readonly fixture: LockdFixture;
   readonly queue = `q-${random.xid()}`;
 
-  constructor(story: Story) {
-    this.story = story;
+  constructor(fixture: LockdFixture) {
+    this.fixture = fixture;
   }
 
   async put(text = "work"): Promise<void> {
     const request = { queue: this.queue, visibilityTimeoutSeconds: 600 };
-    await this.story.lockd.queues.enqueue(request, Buffer.from(text));
+    await this.fixture.lockd.queues.enqueue(request, Buffer.from(text));
   }
 
   async take(options: object = {}): Promise<Delivery> {
     const request = { queue: this.queue, owner: "w", waitSeconds: -1, ...options };
-    const [delivery] = await this.story.lockd.queues.dequeue(request);
+    const [delivery] = await this.fixture.lockd.queues.dequeue(request);
     if (delivery === undefined) throw new Error("no delivery");
     return delivery;
   }
@@ -45,37 +45,37 @@ class Line {
   }
 }
 
-export function txnQueueCases(story: Story): void {
+export function txnQueueCases(fixture: LockdFixture): void {
   test("a commit removes the message; a rollback returns it at once", async () => {
     for (const state of ["commit", "rollback"]) {
-      const line = new Line(story);
-      await line.put();
+      const testQueue = new TestQueue(fixture);
+      await testQueue.put();
       const txnId = random.xid();
-      await line.take({ txnId });
-      const { participants } = await story.lockd.transactions.explain({ txnId });
+      await testQueue.take({ txnId });
+      const { participants } = await fixture.lockd.transactions.explain({ txnId });
       expect(participants).toHaveLength(1);
-      expect(await story.lockd.transactions.decide({ txnId, state })).toEqual({ txnId, state });
-      if (state === "commit") expect(await line.isEmpty()).toBe(true);
-      else expect((await line.take()).attempts).toBe(2);
+      expect(await fixture.lockd.transactions.decide({ txnId, state })).toEqual({ txnId, state });
+      if (state === "commit") expect(await testQueue.isEmpty()).toBe(true);
+      else expect((await testQueue.take()).attempts).toBe(2);
     }
   });
 
   test("a message's state is removed by a commit and kept by a rollback", async () => {
     for (const state of ["rollback", "commit"]) {
-      const line = new Line(story);
-      await line.put();
+      const testQueue = new TestQueue(fixture);
+      await testQueue.put();
       const txnId = random.xid();
-      const delivery = await line.take({ txnId, withState: true });
-      expect((await story.lockd.transactions.explain({ txnId })).participants).toHaveLength(2);
-      await story.lockd.transactions.decide({ txnId, state });
-      if (state === "commit") expect(await line.isEmpty()).toBe(true);
-      else expect((await line.take({ withState: true })).messageId).toBe(delivery.messageId);
+      const delivery = await testQueue.take({ txnId, withState: true });
+      expect((await fixture.lockd.transactions.explain({ txnId })).participants).toHaveLength(2);
+      await fixture.lockd.transactions.decide({ txnId, state });
+      if (state === "commit") expect(await testQueue.isEmpty()).toBe(true);
+      else expect((await testQueue.take({ withState: true })).messageId).toBe(delivery.messageId);
     }
   });
 
   test("a rollback keeps the state that an earlier delivery left", async () => {
-    const line = new Line(story);
-    await line.put();
+    const testQueue = new TestQueue(fixture);
+    await testQueue.put();
     const stateOf = ({ queue, messageId, state }: Delivery) => ({
       key: `q/${queue}/state/${messageId}`,
       leaseId: state?.leaseId,
@@ -83,156 +83,163 @@ export function txnQueueCases(story: Story): void {
       fencingToken: state?.fencingToken,
     });
     const settle = (delivery: Delivery) => ({
-      ...line.address(delivery),
+      ...testQueue.address(delivery),
       stateLeaseId: delivery.state?.leaseId,
       stateFencingToken: delivery.state?.fencingToken,
     });
-    const first = await line.take({ withState: true });
-    await story.lockd.update(stateOf(first), json({ step: 1 }));
-    await story.lockd.queues.nack(settle(first));
+    const first = await testQueue.take({ withState: true });
+    await fixture.lockd.update(stateOf(first), json({ step: 1 }));
+    await fixture.lockd.queues.nack(settle(first));
     const txnId = random.xid();
-    const second = await line.take({ withState: true, txnId });
-    await story.lockd.update(stateOf(second), json({ step: 2 }));
-    await story.lockd.transactions.decide({ txnId, state: "rollback" });
-    const third = await line.take({ withState: true });
-    expect(await story.leasedText(stateOf(third))).toBe('{"step":1}');
-    await story.lockd.queues.ack(settle(third));
-    expect(await story.publicText(stateOf(third).key)).toBeUndefined();
+    const second = await testQueue.take({ withState: true, txnId });
+    await fixture.lockd.update(stateOf(second), json({ step: 2 }));
+    await fixture.lockd.transactions.decide({ txnId, state: "rollback" });
+    const third = await testQueue.take({ withState: true });
+    expect(await fixture.leasedText(stateOf(third))).toBe('{"step":1}');
+    await fixture.lockd.queues.ack(settle(third));
+    expect(await fixture.publicText(stateOf(third).key)).toBeUndefined();
   });
 
   test("an ack after the transaction was rolled back elsewhere acknowledges nothing", async ({
     expect,
   }) => {
     for (const isRedelivered of [false, true]) {
-      const line = new Line(story);
-      await line.put();
+      const testQueue = new TestQueue(fixture);
+      await testQueue.put();
       const txnId = random.xid();
-      const delivery = await line.take({ txnId });
-      await story.lockd.transactions.decide({ txnId, state: "rollback" });
-      if (isRedelivered) await line.take();
-      const late = story.lockd.queues.ack(line.address(delivery));
+      const delivery = await testQueue.take({ txnId });
+      await fixture.lockd.transactions.decide({ txnId, state: "rollback" });
+      if (isRedelivered) await testQueue.take();
+      const late = fixture.lockd.queues.ack(testQueue.address(delivery));
       await expect(late).rejects.toMatchObject({ code: "queue_message_lease_mismatch" });
-      if (!isRedelivered) expect((await line.take()).attempts).toBe(2);
+      if (!isRedelivered) expect((await testQueue.take()).attempts).toBe(2);
     }
   });
 
   test("ack commits the keys of its transaction, nack rolls them back", async () => {
     for (const settle of ["ack", "nack"] as const) {
-      const line = new Line(story);
-      await line.put();
+      const testQueue = new TestQueue(fixture);
+      await testQueue.put();
       const txnId = random.xid();
-      const delivery = await line.take({ txnId });
-      const lease = await story.acquire({ key: freshKey("paid"), txnId });
-      await story.lockd.update(addressOf(lease), json({ paid: true }));
-      await story.lockd.queues[settle](line.address(delivery));
-      const text = await story.publicText(lease.key);
+      const delivery = await testQueue.take({ txnId });
+      const lease = await fixture.acquire({ key: freshKey("paid"), txnId });
+      await fixture.lockd.update(addressOf(lease), json({ paid: true }));
+      await fixture.lockd.queues[settle](testQueue.address(delivery));
+      const text = await fixture.publicText(lease.key);
       expect(text).toBe(settle === "ack" ? '{"paid":true}' : undefined);
-      expect(await line.isEmpty()).toBe(settle === "ack");
+      expect(await testQueue.isEmpty()).toBe(settle === "ack");
     }
   });
 
   test("releasing a key of the transaction settles its message", async () => {
-    const line = new Line(story);
-    await line.put();
+    const testQueue = new TestQueue(fixture);
+    await testQueue.put();
     const txnId = random.xid();
-    await line.take({ txnId });
-    const lease = await story.acquire({ key: freshKey("paid"), txnId });
-    await story.lockd.update(addressOf(lease), json({ paid: true }));
-    await story.lockd.release(addressOf(lease));
-    expect(await line.isEmpty()).toBe(true);
+    await testQueue.take({ txnId });
+    const lease = await fixture.acquire({ key: freshKey("paid"), txnId });
+    await fixture.lockd.update(addressOf(lease), json({ paid: true }));
+    await fixture.lockd.release(addressOf(lease));
+    expect(await testQueue.isEmpty()).toBe(true);
   });
 
   test("a nack with a delay hides the message, and returns its etag", async () => {
-    const line = new Line(story);
-    await line.put();
-    const delivery = await line.take({ txnId: random.xid() });
-    const address = { ...line.address(delivery), delaySeconds: 1, intent: "failure" };
+    const testQueue = new TestQueue(fixture);
+    await testQueue.put();
+    const delivery = await testQueue.take({ txnId: random.xid() });
+    const address = { ...testQueue.address(delivery), delaySeconds: 1, intent: "failure" };
     const from = Date.now();
-    const { requeued, metaEtag } = await story.lockd.queues.nack(address);
+    const { requeued, metaEtag } = await fixture.lockd.queues.nack(address);
     expect([requeued, metaEtag === delivery.metaEtag]).toEqual([true, false]);
-    const again = await line.take({ waitSeconds: 0 });
+    const again = await testQueue.take({ waitSeconds: 0 });
     expect(Date.now() - from).toBeGreaterThanOrEqual(980);
     expect(again).toMatchObject({ attempts: 2, failureAttempts: 1 });
   });
 
   test("a consumer that lost the message cannot commit it", async () => {
-    const line = new Line(story);
-    await line.put();
+    const testQueue = new TestQueue(fixture);
+    await testQueue.put();
     const txnId = random.xid();
-    const lost = await line.take({ txnId });
-    const participants = [{ namespace: "default", key: `q/${line.queue}/msg/${lost.messageId}` }];
+    const lost = await testQueue.take({ txnId });
+    const participants = [
+      { namespace: "default", key: `q/${testQueue.queue}/msg/${lost.messageId}` },
+    ];
     const named = { txnId, participants, expiresAtUnix: 99_999_999_999 };
     // The transaction must outlive the lease, or recovery may roll it back before the commit.
-    await story.lockd.transactions.decide({ ...named, state: "pending" });
-    await story.lockd.queues.extend({ ...line.address(lost), extendBySeconds: 1 });
-    const other = await line.take({ waitSeconds: 0 });
-    const commit = story.lockd.transactions.decide({ ...named, state: "commit" });
+    await fixture.lockd.transactions.decide({ ...named, state: "pending" });
+    await fixture.lockd.queues.extend({ ...testQueue.address(lost), extendBySeconds: 1 });
+    const other = await testQueue.take({ waitSeconds: 0 });
+    const commit = fixture.lockd.transactions.decide({ ...named, state: "commit" });
     expect(await refusal(commit)).toBe("queue_message_lease_mismatch");
     // Recovery treats the participant as settled, because the message was redelivered.
-    expect(await story.lockd.transactions.replay({ txnId })).toEqual({ txnId, state: "commit" });
-    expect((await story.lockd.queues.ack(line.address(other))).acked).toBe(true);
+    expect(await fixture.lockd.transactions.replay({ txnId })).toEqual({ txnId, state: "commit" });
+    expect((await fixture.lockd.queues.ack(testQueue.address(other))).acked).toBe(true);
   });
 
   test("a bound transaction is rolled back before it loses its message", async () => {
-    const { line, lease } = await inTime(async (visibilityTimeoutSeconds) => {
-      const one = new Line(story);
+    const { line: testQueue, lease } = await inTime(async (visibilityTimeoutSeconds) => {
+      const one = new TestQueue(fixture);
       await one.put();
       const txnId = random.xid();
       await one.take({ txnId, txnBound: true, visibilityTimeoutSeconds });
-      const paid = await story.acquire({ key: freshKey("paid"), txnId });
-      await story.lockd.update(addressOf(paid), json({ paid: true }));
+      const paid = await fixture.acquire({ key: freshKey("paid"), txnId });
+      await fixture.lockd.update(addressOf(paid), json({ paid: true }));
       return { line: one, lease: paid };
     });
     const { txnId } = lease;
-    const other = await line.take({ waitSeconds: 0 });
-    const { state } = await story.lockd.transactions.explain({ txnId });
+    const other = await testQueue.take({ waitSeconds: 0 });
+    const { state } = await fixture.lockd.transactions.explain({ txnId });
     expect(state).toBe("rollback");
     const commit = { txnId, state: "commit" };
-    expect((await story.lockd.transactions.decide(commit)).state).toBe("rollback");
-    expect(await story.publicText(lease.key)).toBeUndefined();
-    expect((await story.lockd.queues.ack(line.address(other))).acked).toBe(true);
+    expect((await fixture.lockd.transactions.decide(commit)).state).toBe("rollback");
+    expect(await fixture.publicText(lease.key)).toBeUndefined();
+    expect((await fixture.lockd.queues.ack(testQueue.address(other))).acked).toBe(true);
   });
 
   test("a bound transaction commits late if its message was not redelivered", async () => {
-    const { line, txnId, lease, seconds } = await inTime(async (seconds) => {
-      const line = new Line(story);
-      await line.put();
+    const {
+      line: testQueue,
+      txnId,
+      lease,
+      seconds,
+    } = await inTime(async (seconds) => {
+      const testQueue = new TestQueue(fixture);
+      await testQueue.put();
       const txnId = random.xid();
-      await line.take({ txnId, txnBound: true, visibilityTimeoutSeconds: seconds });
-      const lease = await story.acquire({ key: freshKey("paid"), txnId });
-      await story.lockd.update(addressOf(lease), json({ paid: true }));
-      return { line, txnId, lease, seconds };
+      await testQueue.take({ txnId, txnBound: true, visibilityTimeoutSeconds: seconds });
+      const lease = await fixture.acquire({ key: freshKey("paid"), txnId });
+      await fixture.lockd.update(addressOf(lease), json({ paid: true }));
+      return { line: testQueue, txnId, lease, seconds };
     });
     await sleep(1_000 * seconds + 200);
     const commit = { txnId, state: "commit" };
-    expect((await story.lockd.transactions.decide(commit)).state).toBe("commit");
-    expect(await story.publicText(lease.key)).toBe('{"paid":true}');
-    expect(await line.isEmpty()).toBe(true);
+    expect((await fixture.lockd.transactions.decide(commit)).state).toBe("commit");
+    expect(await fixture.publicText(lease.key)).toBe('{"paid":true}');
+    expect(await testQueue.isEmpty()).toBe(true);
   });
 
   test("a waiting consumer gets what a rollback gives back", async () => {
-    const line = new Line(story);
-    await line.put();
+    const testQueue = new TestQueue(fixture);
+    await testQueue.put();
     const txnId = random.xid();
-    await line.take({ txnId });
-    const waiting = line.take({ waitSeconds: 0 });
-    const { queue } = line;
-    await until(async () => (await story.lockd.queues.stats({ queue })).waitingConsumers === 1);
-    await story.lockd.transactions.decide({ txnId, state: "rollback" });
+    await testQueue.take({ txnId });
+    const waiting = testQueue.take({ waitSeconds: 0 });
+    const { queue } = testQueue;
+    await until(async () => (await fixture.lockd.queues.stats({ queue })).waitingConsumers === 1);
+    await fixture.lockd.transactions.decide({ txnId, state: "rollback" });
     expect((await waiting).attempts).toBe(2);
   });
 
   test("a decided transaction takes no more messages", async () => {
-    const line = new Line(story);
-    await line.put();
+    const testQueue = new TestQueue(fixture);
+    await testQueue.put();
     const txnId = random.xid();
-    const lease = await story.acquire({ txnId });
-    await story.lockd.update(addressOf(lease), json({}));
+    const lease = await fixture.acquire({ txnId });
+    await fixture.lockd.update(addressOf(lease), json({}));
     const foreign = [{ namespace: "default", key: "elsewhere", backendHash: "other" }];
     const commit = { txnId, state: "commit", participants: foreign };
-    expect(await refusal(story.lockd.transactions.decide(commit))).toBe("txn_fanout_failed");
-    expect(await refusal(line.take({ txnId }))).toBe("txn_conflict");
+    expect(await refusal(fixture.lockd.transactions.decide(commit))).toBe("txn_fanout_failed");
+    expect(await refusal(testQueue.take({ txnId }))).toBe("txn_conflict");
     // Nothing has happened to the message.
-    expect((await line.take()).attempts).toBe(1);
+    expect((await testQueue.take()).attempts).toBe(1);
   });
 }

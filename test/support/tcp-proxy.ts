@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 
-type Direction = "request" | "answer";
+type Direction = "request" | "response";
 
 /** The chunk is not delivered: "reset" breaks its connection, "stall" keeps it open and silent. */
 export type ProxyFault = "reset" | "stall";
@@ -30,7 +30,7 @@ export class TcpProxy {
   /** The next `count` answers never arrive; their connections break. */
   loseNext(count = 1): void {
     let left = count;
-    this.decide = (direction) => (direction === "answer" && left-- > 0 ? "reset" : undefined);
+    this.decide = (direction) => (direction === "response" && left-- > 0 ? "reset" : undefined);
   }
 
   /** Breaks all connections that are open now. */
@@ -53,7 +53,7 @@ export class TcpProxy {
     const port = Number(new URL(this.serverUrl).port);
     const server = connect({ port, host: "127.0.0.1", noDelay: true });
     this.#forward("request", client, server);
-    this.#forward("answer", server, client);
+    this.#forward("response", server, client);
   }
 
   #forward(direction: Direction, from: Socket, to: Socket): void {

@@ -11,8 +11,15 @@ import { SkippingClock } from "../../support/fleet.ts";
 import { blobsOf, type SharedStore, storeBelow } from "../../support/shared-stores.ts";
 import { listed } from "../../support/test-blobs.ts";
 import { until } from "../../support/until.ts";
-import { addressOf, bytesOf, freshKey, json, type OpenedLockd, Story } from "../lockd-suite.ts";
-import { QueueStory, textOf } from "../queue-story.ts";
+import {
+  addressOf,
+  bytesOf,
+  freshKey,
+  json,
+  LockdFixture,
+  type OpenedLockd,
+} from "../lockd-suite.ts";
+import { QueueFixture, textOf } from "../queue-story.ts";
 import { faultyBlobs, shiftedBlobs } from "./faulty-blobs.ts";
 import { labelOf, large, stage } from "./large-body.ts";
 import { type OpenedServer, openInline, openServer } from "./open-store.ts";
@@ -22,9 +29,9 @@ const minuteMs = 60_000;
 
 /** Longer than the time after which an object that no record names may be deleted. */
 const downMs = 70 * minuteMs;
-/** Outlasts that time. */
+/** Longer than `downMs`. */
 const ttlSeconds = 80 * 60;
-/** Shorter than the time for which an owner answers without renewing its claim of 30 minutes. */
+/** Shorter than the time for which an owner serves calls without renewing its 30-minute claim. */
 const stepMs = 23 * minuteMs;
 /** The sweeper keeps the payload of a message for a day, and the log for another hour. */
 const stepsOfServer = 66;
@@ -43,7 +50,7 @@ class AdvancingClock extends SkippingClock {
 }
 
 /** One store, with a process on it that can crash. Labels tell what must stay and what must go. */
-class CleanUpStory extends Story {
+class CleanUpFixture extends LockdFixture {
   readonly clock = new AdvancingClock();
   readonly kept = new Map<string, () => Promise<void>>();
   readonly renewals: (() => Promise<unknown>)[] = [];
@@ -105,7 +112,9 @@ class CleanUpStory extends Story {
     await until(() => opened.sweeps() > before);
   }
 
-  /** A body that has to stay. `read` gets it through lockd in the end. */
+  /**
+   * Registers a body that must survive the clean-up. `read` fetches it through lockd at the end.
+   */
   keep(label: string, read: () => Promise<string | undefined>): string {
     const text = large(`kept: ${label}`);
     this.kept.set(`kept: ${label}`, async () => expect(await read(), label).toBe(text));
@@ -132,75 +141,78 @@ class CleanUpStory extends Story {
   }
 }
 
-async function writeStates(story: CleanUpStory): Promise<void> {
+async function writeStates(fixture: CleanUpFixture): Promise<void> {
   const [key, removed] = [freshKey(), freshKey()];
-  await story.commit(key, large("overwritten"));
-  const replaced = await stage(story, large("staged and replaced"), { key });
-  await story.lockd.update(replaced, json(story.keep("committed", () => story.publicText(key))));
-  await story.lockd.release(replaced);
-  const undone = await stage(story, large("rolled back"), { key });
-  await story.lockd.release({ ...undone, rollback: true });
-  await story.commit(removed, large("removed"));
-  const removing = addressOf(await story.acquire({ key: removed }));
-  await story.lockd.remove(removing);
-  await story.lockd.release(removing);
+  await fixture.commit(key, large("overwritten"));
+  const replaced = await stage(fixture, large("staged and replaced"), { key });
+  await fixture.lockd.update(
+    replaced,
+    json(fixture.keep("committed", () => fixture.publicText(key))),
+  );
+  await fixture.lockd.release(replaced);
+  const undone = await stage(fixture, large("rolled back"), { key });
+  await fixture.lockd.release({ ...undone, rollback: true });
+  await fixture.commit(removed, large("removed"));
+  const removing = addressOf(await fixture.acquire({ key: removed }));
+  await fixture.lockd.remove(removing);
+  await fixture.lockd.release(removing);
 }
 
-async function writeLeases(story: CleanUpStory): Promise<void> {
-  const held = addressOf(await story.acquire({ ttlSeconds }));
-  story.renewals.push(() => story.lockd.keepAlive({ ...held, ttlSeconds }));
-  await story.lockd.update(held, json(story.keep("staged", () => story.leasedText(held))));
-  const stale = story.lockd.update({ ...held, ifVersion: 99 }, json(large("refused")));
+async function writeLeases(fixture: CleanUpFixture): Promise<void> {
+  const held = addressOf(await fixture.acquire({ ttlSeconds }));
+  fixture.renewals.push(() => fixture.lockd.keepAlive({ ...held, ttlSeconds }));
+  await fixture.lockd.update(held, json(fixture.keep("staged", () => fixture.leasedText(held))));
+  const stale = fixture.lockd.update({ ...held, ifVersion: 99 }, json(large("refused")));
   await stale.catch(() => {});
 }
 
-async function writeAttachments(story: CleanUpStory): Promise<void> {
+async function writeAttachments(fixture: CleanUpFixture): Promise<void> {
   const key = freshKey();
   const read = async (): Promise<string> => {
-    const { body } = await story.lockd.attachments.retrieve({ key, name: "a", public: true });
+    const { body } = await fixture.lockd.attachments.retrieve({ key, name: "a", public: true });
     return (await bytesOf(body)).toString();
   };
   for (const [text, rollback] of [
     [large("attachment, overwritten"), false],
-    [story.keep("attachment", read), false],
+    [fixture.keep("attachment", read), false],
     [large("attachment, rolled back"), true],
   ] as const) {
-    const lease = addressOf(await story.acquire({ key }));
-    await story.lockd.attachments.attach({ ...lease, name: "a" }, json(text));
-    await story.lockd.release({ ...lease, rollback });
+    const lease = addressOf(await fixture.acquire({ key }));
+    await fixture.lockd.attachments.attach({ ...lease, name: "a" }, json(text));
+    await fixture.lockd.release({ ...lease, rollback });
   }
 }
 
-async function writeMessages(story: CleanUpStory): Promise<void> {
-  const queue = new QueueStory(story);
+async function writeMessages(fixture: CleanUpFixture): Promise<void> {
+  const queue = new QueueFixture(fixture);
   await queue.put(large("message, acknowledged"));
   const delivery = await queue.take();
   await textOf(delivery);
   await queue.ack(delivery);
-  await queue.put(story.keep("message", async () => textOf(await queue.take())));
+  await queue.put(fixture.keep("message", async () => textOf(await queue.take())));
 }
 
-async function writeTransactions(story: CleanUpStory): Promise<void> {
+async function writeTransactions(fixture: CleanUpFixture): Promise<void> {
   const decide = (txnId: string, state: string) =>
-    story.lockd.transactions.decide({ txnId, state });
-  const [undone, pending, queue] = [random.xid(), random.xid(), new QueueStory(story)];
-  await stage(story, large("transaction, rolled back"), { txnId: undone });
+    fixture.lockd.transactions.decide({ txnId, state });
+  const [undone, pending, queue] = [random.xid(), random.xid(), new QueueFixture(fixture)];
+  await stage(fixture, large("transaction, rolled back"), { txnId: undone });
   await queue.put(large("message, rolled back"), { txnId: undone });
   await decide(undone, "rollback");
   const key = freshKey();
-  const commitAndRead = () => decide(pending, "commit").then(() => story.publicText(key));
-  const text = story.keep("pending transaction", commitAndRead);
-  const lease = await stage(story, text, { key, txnId: pending, ttlSeconds });
-  story.renewals.push(() => story.lockd.keepAlive({ ...lease, ttlSeconds }));
+  const commitAndRead = () => decide(pending, "commit").then(() => fixture.publicText(key));
+  const text = fixture.keep("pending transaction", commitAndRead);
+  const lease = await stage(fixture, text, { key, txnId: pending, ttlSeconds });
+  fixture.renewals.push(() => fixture.lockd.keepAlive({ ...lease, ttlSeconds }));
   const take = () => decide(pending, "commit").then(async () => textOf(await queue.take()));
-  await queue.put(story.keep("message of a pending transaction", take), { txnId: pending });
+  await queue.put(fixture.keep("message of a pending transaction", take), { txnId: pending });
 }
 
 /** Leaves an upload whose record was never written, and returns a key whose lease will expire. */
-async function crashWhileWriting(story: CleanUpStory): Promise<string> {
-  const [abandoned, lease] = [await stage(story, large("expired")), await story.acquire()];
-  const crashed = story.crashAfterUpload();
-  story.lockd.update(addressOf(lease), json(large("uploaded at the crash"))).catch(() => {});
+async function crashWhileWriting(fixture: CleanUpFixture): Promise<string> {
+  const [abandoned, lease] = [await stage(fixture, large("expired")), await fixture.acquire()];
+  const crashed = fixture.crashAfterUpload();
+  fixture.lockd.update(addressOf(lease), json(large("uploaded at the crash"))).catch(() => {});
   await crashed;
   return abandoned.key;
 }
@@ -208,15 +220,15 @@ async function crashWhileWriting(story: CleanUpStory): Promise<string> {
 export function describeCleanUp(root: SharedStore): void {
   for (const hasServer of [true, false]) {
     describe(`${hasServer ? "by" : "without"} a server`, { concurrent: false }, () => {
-      let story: CleanUpStory;
+      let fixture: CleanUpFixture;
       beforeAll(async () => {
         const store = storeBelow(root);
-        story = new CleanUpStory(store, await blobsOf(store), hasServer);
-        return () => story.stop().finally(() => story.blobs.close());
+        fixture = new CleanUpFixture(store, await blobsOf(store), hasServer);
+        return () => fixture.stop().finally(() => fixture.blobs.close());
       });
 
       test("deletes the bodies that nothing refers to, and only those", async () => {
-        await story.start();
+        await fixture.start();
         const writers = [
           writeStates,
           writeLeases,
@@ -224,37 +236,37 @@ export function describeCleanUp(root: SharedStore): void {
           writeMessages,
           writeTransactions,
         ];
-        await Promise.all(writers.map((write) => write(story)));
+        await Promise.all(writers.map((write) => write(fixture)));
         await Promise.all(
-          foreign.map((name) => until(() => story.blobs.create(name, json("notes")))),
+          foreign.map((name) => until(() => fixture.blobs.create(name, json("notes")))),
         );
         // What a process has yet to delete when it crashes is found only by a server's sweeper.
-        if (!hasServer) await story.stop().then(() => story.start());
-        const abandoned = await crashWhileWriting(story);
-        expect((await story.labels()).length).toBeGreaterThan(story.kept.size + 10);
+        if (!hasServer) await fixture.stop().then(() => fixture.start());
+        const abandoned = await crashWhileWriting(fixture);
+        expect((await fixture.labels()).length).toBeGreaterThan(fixture.kept.size + 10);
 
-        story.clock.aheadMs += downMs;
-        await story.start();
-        await Promise.all(story.renewals.map((renew) => renew()));
+        fixture.clock.aheadMs += downMs;
+        await fixture.start();
+        await Promise.all(fixture.renewals.map((renew) => renew()));
         // Without a server's sweeper, an expired lease is cleared by the next one.
-        if (!hasServer) await story.acquire({ key: abandoned });
-        const kept = [...story.kept.keys()].sort();
+        if (!hasServer) await fixture.acquire({ key: abandoned });
+        const kept = [...fixture.kept.keys()].sort();
         const stepsMin = hasServer ? stepsOfServer : stepsOfProgram;
         for (let steps = 1; steps <= stepsMin + extraStepsMax; steps += 1) {
-          await story.step();
-          if (steps >= stepsMin && (await story.labels()).length <= kept.length) break;
+          await fixture.step();
+          if (steps >= stepsMin && (await fixture.labels()).length <= kept.length) break;
         }
-        expect(await story.labels()).toEqual(kept);
+        expect(await fixture.labels()).toEqual(kept);
         for (const name of foreign)
-          expect((await until(() => story.blobs.get(name))).blob, name).toBeDefined();
+          expect((await until(() => fixture.blobs.get(name))).blob, name).toBeDefined();
       });
 
       test("leaves a store that a process without a cache reads whole", async () => {
-        await story.stop();
+        await fixture.stop();
         // A server omits its last frame if the store is slow, and then its claim must run out.
-        story.clock.aheadMs += 31 * minuteMs;
-        await story.start();
-        for (const expectWhole of story.kept.values()) await expectWhole();
+        fixture.clock.aheadMs += 31 * minuteMs;
+        await fixture.start();
+        for (const expectWhole of fixture.kept.values()) await expectWhole();
       });
     });
   }

@@ -2,8 +2,8 @@
 import { StoreFailure } from "../../../src/engine/ports/store.ts";
 import type { Blobs } from "../../../src/storage/blobs/blobs.ts";
 
-/** Only with "lose answer" does the request arrive. After "refuse" it is not repeated. */
-export type BlobFault = "lose request" | "lose answer" | "refuse";
+/** Only with "lose response" does the request arrive. After "refuse" it is not repeated. */
+export type BlobFault = "lose request" | "lose response" | "refuse";
 
 const why = "the connection was reset";
 
@@ -15,7 +15,7 @@ export function faultyBlobs(
   async function send<T>(fault: BlobFault | undefined, request: () => Promise<T>, lost: () => T) {
     if (fault === undefined) return await request();
     if (fault === "refuse") throw new StoreFailure("failed", why);
-    if (fault === "lose answer") await request();
+    if (fault === "lose response") await request();
     return lost();
   }
   const fail = (): never => {
@@ -36,7 +36,7 @@ export function faultyBlobs(
   };
 }
 
-/** Shifts all times that the store tells. All objects must be created through the result. */
+/** Shifts all times that the store reports. All objects must be created through the result. */
 export function shiftedBlobs(blobs: Blobs, aheadMs: () => number): Blobs {
   const shifts = new Map<string, number>();
   const shifted = <Found extends { readonly written: number }>(name: string, found: Found) => ({

@@ -6,7 +6,7 @@ import { createClient } from "../../../src/index.ts";
 import { blobsOf, type SharedStore, storeBelow } from "../../support/shared-stores.ts";
 import { type ProxyFault, TcpProxy } from "../../support/tcp-proxy.ts";
 import { withGrowingTime } from "../../support/until.ts";
-import { freshKey, json, patient, refusal, Story } from "../lockd-suite.ts";
+import { freshKey, json, LockdFixture, patient, refusal } from "../lockd-suite.ts";
 import { faultyBlobs } from "./faulty-blobs.ts";
 import { large, stage } from "./large-body.ts";
 import { type OpenedServer, openInline, openServer } from "./open-store.ts";
@@ -23,7 +23,7 @@ async function increment(lease: UpdateContext): Promise<void> {
   await lease.save({ n: n + 1 });
 }
 
-/** A key of a case's own, and a client that reaches the server through a proxy. */
+/** A new key for one test case, and a client that reaches the server through a proxy. */
 type Connect = (
   context: TestContext,
   options?: ClientOptions,
@@ -31,11 +31,11 @@ type Connect = (
 
 export function describeForUpdate(store: SharedStore): void {
   describe.concurrent("acquire for update", () => {
-    const story = new Story();
+    const fixture = new LockdFixture();
     let server: OpenedServer;
     beforeAll(async () => {
       server = await openServer(storeBelow(store));
-      story.lockd = server.lockd;
+      fixture.lockd = server.lockd;
     });
     afterAll(() => server?.close());
     const connect: Connect = async ({ onTestFinished }, options) => {
@@ -47,17 +47,19 @@ export function describeForUpdate(store: SharedStore): void {
       });
       return { key: freshKey(), client, proxy };
     };
-    disconnectCases(story, connect);
-    lostLeaseCases(story, connect);
-    timeoutCases(story, connect);
+    disconnectCases(fixture, connect);
+    lostLeaseCases(fixture, connect);
+    timeoutCases(fixture, connect);
     storeFaultCases(store);
   });
 }
 
-/** One fault for the first request to `route`, or for its answer, after `bytes` of that passed. */
+/**
+ * Injects one fault into the first request to `route`, or into its response, after `bytes` bytes.
+ */
 function failOnce(
   proxy: TcpProxy,
-  at: { route: string; direction: "request" | "answer"; fault: ProxyFault; bytes?: number },
+  at: { route: string; direction: "request" | "response"; fault: ProxyFault; bytes?: number },
 ): void {
   let [left, connection]: [number, unknown?] = [0];
   proxy.decide = (direction, chunk, client) => {
@@ -70,9 +72,13 @@ function failOnce(
   };
 }
 
-async function expectFree(story: Story, key: string, text: string | undefined): Promise<void> {
-  expect(await story.lockd.status({ key })).toMatchObject({ held: false, staged: false });
-  expect(await story.publicText(key)).toBe(text);
+async function expectFree(
+  fixture: LockdFixture,
+  key: string,
+  text: string | undefined,
+): Promise<void> {
+  expect(await fixture.lockd.status({ key })).toMatchObject({ held: false, staged: false });
+  expect(await fixture.publicText(key)).toBe(text);
 }
 
 /** Handlers that read a body, by the route that sends it. */
@@ -81,15 +87,15 @@ const downloads: Record<string, (lease: UpdateContext) => Promise<string>> = {
   attachment: async ({ session }) => (await session.attachments.retrieve({ name: "a" })).text(),
 };
 
-function disconnectCases(story: Story, connect: Connect): void {
+function disconnectCases(fixture: LockdFixture, connect: Connect): void {
   for (const route of ["acquire", "update", "release"]) {
-    for (const direction of ["request", "answer"] as const) {
+    for (const direction of ["request", "response"] as const) {
       test(`counts once if the ${direction} of its ${route} is lost`, async (context) => {
         const { key, client, proxy } = await connect(context);
         failOnce(proxy, { route, direction, fault: "reset" });
         await client.acquireForUpdate(requestFor(key), increment);
         expect(proxy.faults).toBe(1);
-        await expectFree(story, key, '{"n":1}');
+        await expectFree(fixture, key, '{"n":1}');
       });
     }
   }
@@ -101,20 +107,20 @@ function disconnectCases(story: Story, connect: Connect): void {
     failOnce(proxy, { route: "update", direction: "request", fault: "reset", bytes });
     await client.acquireForUpdate(requestFor(key), (lease) => lease.update(text));
     expect(proxy.faults).toBe(1);
-    await expectFree(story, key, text);
+    await expectFree(fixture, key, text);
   });
 
   for (const [route, read] of Object.entries(downloads)) {
-    test(`runs again if the large answer to its ${route} breaks off`, async (context) => {
+    test(`runs again if the large response to its ${route} breaks off`, async (context) => {
       const { key, client, proxy } = await connect(context);
       const text = large("downloaded", largeBytes);
-      const lease = await stage(story, text, { key });
-      await story.lockd.attachments.attach({ ...lease, name: "a" }, json(text));
-      await story.lockd.release(lease);
-      failOnce(proxy, { route, direction: "answer", fault: "reset", bytes: largeBytes / 2 });
+      const lease = await stage(fixture, text, { key });
+      await fixture.lockd.attachments.attach({ ...lease, name: "a" }, json(text));
+      await fixture.lockd.release(lease);
+      failOnce(proxy, { route, direction: "response", fault: "reset", bytes: largeBytes / 2 });
       expect(await client.acquireForUpdate(requestFor(key), read)).toBe(text);
       expect(proxy.faults).toBe(1);
-      await expectFree(story, key, text);
+      await expectFree(fixture, key, text);
     });
   }
 
@@ -127,12 +133,12 @@ function disconnectCases(story: Story, connect: Connect): void {
           if (lease.attempt === 1) proxy.reset();
         });
       await Promise.all([rival(), rival(), rival(), rival()]);
-      await expectFree(story, key, '{"n":4}');
+      await expectFree(fixture, key, '{"n":4}');
     });
   }
 }
 
-function lostLeaseCases(story: Story, connect: Connect): void {
+function lostLeaseCases(fixture: LockdFixture, connect: Connect): void {
   /** Stages a state, and is cut off until the lease has expired and another has committed. */
   async function loseLease({ session }: UpdateContext, proxy: TcpProxy): Promise<void> {
     const { key, leaseId, txnId, fencingToken } = session;
@@ -140,9 +146,9 @@ function lostLeaseCases(story: Story, connect: Connect): void {
     const { serverUrl } = proxy;
     proxy.serverUrl = undefined;
     proxy.reset();
-    await story.expire({ key, leaseId, txnId, fencingToken });
-    await expectFree(story, key, undefined);
-    await story.commit(key, { n: 10 });
+    await fixture.expire({ key, leaseId, txnId, fencingToken });
+    await expectFree(fixture, key, undefined);
+    await fixture.commit(key, { n: 10 });
     proxy.serverUrl = serverUrl;
   }
 
@@ -154,7 +160,7 @@ function lostLeaseCases(story: Story, connect: Connect): void {
       return lease.attempt === 1 ? loseLease(lease, proxy) : increment(lease);
     });
     expect(tokens).toEqual([1, 3]);
-    await expectFree(story, key, '{"n":11}');
+    await expectFree(fixture, key, '{"n":11}');
   });
 
   test("reports the lost lease and commits nothing if it may not run again", async (context) => {
@@ -162,7 +168,7 @@ function lostLeaseCases(story: Story, connect: Connect): void {
     const handler = (lease: UpdateContext) => loseLease(lease, proxy);
     const call = client.acquireForUpdate(requestFor(key), handler, { retryHandler: false });
     await context.expect(call).rejects.toMatchObject({ name: "LeaseLostError" });
-    await expectFree(story, key, '{"n":10}');
+    await expectFree(fixture, key, '{"n":10}');
   });
 
   test("aborts the handler when no renewal gets through", async (context) => {
@@ -175,32 +181,32 @@ function lostLeaseCases(story: Story, connect: Connect): void {
     const request = { ...requestFor(key), ttlMs: 3_000 };
     const call = client.acquireForUpdate(request, handler, { retryHandler: false });
     await context.expect(call).rejects.toMatchObject({ name: "LeaseLostError" });
-    await story.acquire({ key, blockSeconds: 120 });
-    expect(await story.publicText(key)).toBeUndefined();
+    await fixture.acquire({ key, blockSeconds: 120 });
+    expect(await fixture.publicText(key)).toBeUndefined();
   });
 }
 
-function timeoutCases(story: Story, connect: Connect): void {
+function timeoutCases(fixture: LockdFixture, connect: Connect): void {
   test("gives up waiting without running the handler", async (context) => {
     const { key, client } = await connect(context);
-    const held = await story.acquire({ key });
+    const held = await fixture.acquire({ key });
     const call = client.acquireForUpdate({ ...requestFor(key), waitMs: 1_000 }, increment);
     expect(await refusal(call)).toBe("acquire_timeout");
-    await story.waiters(key, 0);
-    await story.lockd.release(held);
-    await expectFree(story, key, undefined);
+    await fixture.waiters(key, 0);
+    await fixture.lockd.release(held);
+    await expectFree(fixture, key, undefined);
   });
 
   test("a waiter that disconnects does not get the key", async (context) => {
     const { key, client, proxy } = await connect(context, { failureRetries: 0 });
-    const held = await story.acquire({ key });
+    const held = await fixture.acquire({ key });
     const call = refusal(client.acquireForUpdate(requestFor(key), increment));
-    await story.waiters(key, 1);
+    await fixture.waiters(key, 1);
     await proxy.close();
-    await story.waiters(key, 0);
-    await story.lockd.release(held);
+    await fixture.waiters(key, 0);
+    await fixture.lockd.release(held);
     expect(await call).not.toBe("");
-    expect((await story.acquire({ key })).fencingToken).toBe(2);
+    expect((await fixture.acquire({ key })).fencingToken).toBe(2);
   });
 
   test("rolls back when its time limit ends during the handler", async (context) => {
@@ -217,32 +223,32 @@ function timeoutCases(story: Story, connect: Connect): void {
       const code = await refusal(client.acquireForUpdate(requestFor(key), handler, limit));
       if (!isStaged) return false;
       expect(code).toBe("timeout");
-      return await expectFree(story, key, undefined);
+      return await expectFree(fixture, key, undefined);
     });
   });
 
-  test("waits out its own lease if the answer to its acquire never comes", async (context) => {
+  test("waits out its own lease if the response to its acquire never comes", async (context) => {
     await withGrowingTime(async (seconds) => {
       const { key, client, proxy } = await connect(context, {
         forUpdateTimeoutMs: 1_000 * seconds,
       });
-      failOnce(proxy, { route: "acquire", direction: "answer", fault: "stall" });
+      failOnce(proxy, { route: "acquire", direction: "response", fault: "stall" });
       const request = { ...requestFor(key), ttlMs: 3_000 * seconds };
       const code = await refusal(client.acquireForUpdate(request, increment));
       if (["timeout", "lease_expired"].includes(code)) return false;
       expect([code, proxy.faults]).toEqual(["", 1]);
-      return await expectFree(story, key, '{"n":1}');
+      return await expectFree(fixture, key, '{"n":1}');
     });
   });
 
   for (const route of ["update", "release"]) {
-    test(`counts once if the answer to its ${route} never comes`, async (context) => {
+    test(`counts once if the response to its ${route} never comes`, async (context) => {
       const limits = { httpTimeoutMs: 2_000, closeTimeoutMs: 2_000, failureRetries: -1 };
       const { key, client, proxy } = await connect(context, limits);
-      failOnce(proxy, { route, direction: "answer", fault: "stall" });
+      failOnce(proxy, { route, direction: "response", fault: "stall" });
       await client.acquireForUpdate(requestFor(key), increment);
       expect(proxy.faults).toBe(1);
-      await expectFree(story, key, '{"n":1}');
+      await expectFree(fixture, key, '{"n":1}');
     });
   }
 }
@@ -252,24 +258,24 @@ function storeFaultCases(root: SharedStore): void {
     ["a server", openServer],
     ["a program without a server", openInline],
   ] as const) {
-    test(`counts exactly while ${name} loses writes and their answers`, async (context) => {
+    test(`counts exactly while ${name} loses writes and their responses`, async (context) => {
       const store = storeBelow(root);
       const real = await blobsOf(store);
       let [writes, isFaulty] = [0, false];
-      const faults = ["lose answer", undefined, "lose request", undefined] as const;
+      const faults = ["lose response", undefined, "lose request", undefined] as const;
       const blobs = faultyBlobs(real, (verb) =>
         isFaulty && verb === "create" ? faults[writes++ % faults.length] : undefined,
       );
       const { lockd, close } = await open(store, { blobs });
       context.onTestFinished(() => close().finally(() => real.close()));
-      const story = Object.assign(new Story(), { lockd });
+      const fixture = Object.assign(new LockdFixture(), { lockd });
       const [key, client] = [freshKey(), createClient({ ...patient, transport: lockd })];
-      await story.commit(key, { n: 0 });
+      await fixture.commit(key, { n: 0 });
       isFaulty = true;
       await Promise.all([1, 2, 3].map(() => client.acquireForUpdate(requestFor(key), increment)));
       expect(writes).toBeGreaterThan(faults.length);
-      await expectFree(story, key, '{"n":3}');
-      expect((await story.acquire({ key })).fencingToken).toBe(5);
+      await expectFree(fixture, key, '{"n":3}');
+      expect((await fixture.acquire({ key })).fencingToken).toBe(5);
     });
   }
 }

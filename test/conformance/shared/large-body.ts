@@ -1,7 +1,7 @@
 /** Bodies that are too large for a record, so that each is an object of its own in the store. */
 import { randomUUID } from "node:crypto";
 import type { AcquireRequest } from "../../../src/api/keys.ts";
-import { addressOf, json, type Story } from "../lockd-suite.ts";
+import { addressOf, json, type LockdFixture } from "../lockd-suite.ts";
 
 /** A JSON text that begins with its label. */
 export function large(label: string, bytes = 9 * 1024): string {
@@ -13,8 +13,8 @@ export function labelOf(body: Buffer): string | undefined {
 }
 
 /** Acquires a key and stages a state on it. */
-export async function stage(story: Story, text: string, request: AcquireRequest = {}) {
-  const lease = addressOf(await story.acquire(request));
-  await story.lockd.update(lease, json(text));
+export async function stage(fixture: LockdFixture, text: string, request: AcquireRequest = {}) {
+  const lease = addressOf(await fixture.acquire(request));
+  await fixture.lockd.update(lease, json(text));
   return lease;
 }

@@ -10,68 +10,76 @@ import { Place, type Started } from "../../e2e/lockd-process.ts";
 import type { SharedStore } from "../../support/shared-stores.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
 import { until } from "../../support/until.ts";
-import { addressOf, bytesOf, freshKey, json, patient, refusal, Story } from "../lockd-suite.ts";
-import { Shelf } from "../query-cases.ts";
-import { QueueStory, textOf } from "../queue-story.ts";
+import {
+  addressOf,
+  bytesOf,
+  freshKey,
+  json,
+  LockdFixture,
+  patient,
+  refusal,
+} from "../lockd-suite.ts";
+import { Dataset } from "../query-cases.ts";
+import { QueueFixture, textOf } from "../queue-story.ts";
 import { large, stage } from "./large-body.ts";
 import { serverSettings } from "./open-store.ts";
 
 const random = systemRandom();
 
 /** Runs before the restart, and returns the part that runs after it. */
-type RecoveryCase = (story: Story, endpoint: string) => Promise<() => Promise<void>>;
+type RecoveryCase = (fixture: LockdFixture, endpoint: string) => Promise<() => Promise<void>>;
 
 const cases: Record<string, RecoveryCase> = {
-  async "a lease is still held, and its holder commits what it had staged"(story) {
+  async "a lease is still held, and its holder commits what it had staged"(fixture) {
     const [key, before, staged] = [freshKey(), large("before"), large("staged")];
-    await story.commit(key, before);
-    const lease = await stage(story, staged, { key });
+    await fixture.commit(key, before);
+    const lease = await stage(fixture, staged, { key });
     return async () => {
-      expect(await refusal(story.acquire({ key, owner: "other" }))).toBe("waiting");
-      expect(await story.publicText(key)).toBe(before);
-      expect(await story.leasedText(lease)).toBe(staged);
-      await story.lockd.keepAlive({ ...lease, ttlSeconds: 600 });
-      await story.lockd.release(lease);
-      expect(await story.publicText(key)).toBe(staged);
+      expect(await refusal(fixture.acquire({ key, owner: "other" }))).toBe("waiting");
+      expect(await fixture.publicText(key)).toBe(before);
+      expect(await fixture.leasedText(lease)).toBe(staged);
+      await fixture.lockd.keepAlive({ ...lease, ttlSeconds: 600 });
+      await fixture.lockd.release(lease);
+      expect(await fixture.publicText(key)).toBe(staged);
     };
   },
 
-  async "a lease expires without a commit, and the next token is higher"(story) {
-    const lease = await stage(story, large("never committed"));
-    await story.lockd.keepAlive({ ...lease, ttlSeconds: 1 });
+  async "a lease expires without a commit, and the next token is higher"(fixture) {
+    const lease = await stage(fixture, large("never committed"));
+    await fixture.lockd.keepAlive({ ...lease, ttlSeconds: 1 });
     return async () => {
-      const next = await story.acquire({ key: lease.key, blockSeconds: 120 });
+      const next = await fixture.acquire({ key: lease.key, blockSeconds: 120 });
       expect(next.fencingToken).toBe(2);
-      expect(await story.leasedText(addressOf(next))).toBeUndefined();
-      expect(await refusal(story.lockd.update(lease, json({})))).toBe("lease_required");
+      expect(await fixture.leasedText(addressOf(next))).toBeUndefined();
+      expect(await refusal(fixture.lockd.update(lease, json({})))).toBe("lease_required");
     };
   },
 
-  async "tokens and versions go on, also on a key whose state was removed"(story) {
+  async "tokens and versions go on, also on a key whose state was removed"(fixture) {
     const key = freshKey();
-    await story.commit(key, { n: 1 });
-    const lease = addressOf(await story.acquire({ key }));
-    await story.lockd.remove(lease);
-    await story.lockd.release(lease);
+    await fixture.commit(key, { n: 1 });
+    const lease = addressOf(await fixture.acquire({ key }));
+    await fixture.lockd.remove(lease);
+    await fixture.lockd.release(lease);
     return async () => {
-      expect(await story.publicText(key)).toBeUndefined();
-      expect(await story.acquire({ key })).toMatchObject({ fencingToken: 3, version: 2 });
+      expect(await fixture.publicText(key)).toBeUndefined();
+      expect(await fixture.acquire({ key })).toMatchObject({ fencingToken: 3, version: 2 });
     };
   },
 
-  async "an attachment is whole"(story) {
-    const [lease, body] = [addressOf(await story.acquire()), large("attached")];
-    await story.lockd.attachments.attach({ ...lease, name: "a" }, json(body));
-    await story.lockd.release(lease);
+  async "an attachment is whole"(fixture) {
+    const [lease, body] = [addressOf(await fixture.acquire()), large("attached")];
+    await fixture.lockd.attachments.attach({ ...lease, name: "a" }, json(body));
+    await fixture.lockd.release(lease);
     return async () => {
       const address = { key: lease.key, name: "a", public: true };
-      const found = await story.lockd.attachments.retrieve(address);
+      const found = await fixture.lockd.attachments.retrieve(address);
       expect((await bytesOf(found.body)).toString()).toBe(body);
     };
   },
 
-  async "a staged transaction shows nothing until it commits, and then everything"(story) {
-    const txn = await stagedTransaction(story);
+  async "a staged transaction shows nothing until it commits, and then everything"(fixture) {
+    const txn = await stagedTransaction(fixture);
     return async () => {
       await txn.expectNothing();
       await txn.decide("commit");
@@ -79,17 +87,20 @@ const cases: Record<string, RecoveryCase> = {
     };
   },
 
-  async "a staged transaction can be rolled back"(story) {
-    const txn = await stagedTransaction(story);
+  async "a staged transaction can be rolled back"(fixture) {
+    const txn = await stagedTransaction(fixture);
     return async () => {
       await txn.decide("rollback");
       await txn.expectNothing();
-      for (const key of txn.keys) expect((await story.acquire({ key })).fencingToken).toBe(2);
+      for (const key of txn.keys) expect((await fixture.acquire({ key })).fencingToken).toBe(2);
     };
   },
 
-  async "decided transactions keep their outcomes"(story) {
-    const [made, undone] = await Promise.all([stagedTransaction(story), stagedTransaction(story)]);
+  async "decided transactions keep their outcomes"(fixture) {
+    const [made, undone] = await Promise.all([
+      stagedTransaction(fixture),
+      stagedTransaction(fixture),
+    ]);
     await Promise.all([made.decide("commit"), undone.decide("rollback")]);
     return async () => {
       expect(await refusal(made.decide("rollback"))).toBe("txn_conflict");
@@ -99,8 +110,8 @@ const cases: Record<string, RecoveryCase> = {
     };
   },
 
-  async "a message in flight stays with its consumer, or comes again when that is gone"(story) {
-    const [queue, abandoned] = [new QueueStory(story), large("abandoned")];
+  async "a message in flight stays with its consumer, or comes again when that is gone"(fixture) {
+    const [queue, abandoned] = [new QueueFixture(fixture), large("abandoned")];
     for (const text of ["done", "kept", abandoned, "waiting"]) await queue.put(text);
     await queue.ack(await queue.take());
     const [kept, lost] = [await queue.take(), await queue.take()];
@@ -116,21 +127,21 @@ const cases: Record<string, RecoveryCase> = {
     };
   },
 
-  async "the index and a scan find what was committed last"(story) {
-    const shelf = await Shelf.indexed(story);
-    await Promise.all([shelf.commit("a", large("old")), shelf.commit("b", { label: "old" })]);
-    expect(await shelf.keys("/label=old", { refresh: "wait_for" })).toEqual(["a", "b"]);
-    await shelf.commit("a", large("new"));
+  async "the index and a scan find what was committed last"(fixture) {
+    const dataset = await Dataset.indexed(fixture);
+    await Promise.all([dataset.commit("a", large("old")), dataset.commit("b", { label: "old" })]);
+    expect(await dataset.keys("/label=old", { refresh: "wait_for" })).toEqual(["a", "b"]);
+    await dataset.commit("a", large("new"));
     return async () => {
       for (const engine of ["index", "scan"]) {
-        await shelf.configure(engine, "none");
-        expect(await shelf.keys("/label=new", { refresh: "wait_for" })).toEqual(["a"]);
-        expect(await shelf.keys("/label=old")).toEqual(["b"]);
+        await dataset.configure(engine, "none");
+        expect(await dataset.keys("/label=new", { refresh: "wait_for" })).toEqual(["a"]);
+        expect(await dataset.keys("/label=old")).toEqual(["b"]);
       }
     };
   },
 
-  async "updates that are under way count exactly once"(story, endpoints) {
+  async "updates that are under way count exactly once"(fixture, endpoints) {
     // The retries have to outlast the restart.
     const client = createClient({ ...patient, endpoints, failureRetries: -1 });
     const request = { key: freshKey(), owner: "w", ttlMs: 600_000, waitMs: "forever" } as const;
@@ -146,21 +157,21 @@ const cases: Record<string, RecoveryCase> = {
     return async () => {
       countMax = count + 2;
       await counting;
-      expect(await story.publicText(request.key)).toBe(String(count));
+      expect(await fixture.publicText(request.key)).toBe(String(count));
     };
   },
 };
 
 /** Two states and a message. */
-async function stagedTransaction(story: Story) {
-  const [txnId, queue, texts] = [random.xid(), new QueueStory(story), [large("txn"), "1"]];
-  const leases = await Promise.all(texts.map((text) => stage(story, text, { txnId })));
+async function stagedTransaction(fixture: LockdFixture) {
+  const [txnId, queue, texts] = [random.xid(), new QueueFixture(fixture), [large("txn"), "1"]];
+  const leases = await Promise.all(texts.map((text) => stage(fixture, text, { txnId })));
   await queue.put("sent", { txnId });
   const keys = leases.map(({ key }) => key);
-  const states = () => Promise.all(keys.map((key) => story.publicText(key)));
+  const states = () => Promise.all(keys.map((key) => fixture.publicText(key)));
   return {
     keys,
-    decide: (state: string) => story.lockd.transactions.decide({ txnId, state }),
+    decide: (state: string) => fixture.lockd.transactions.decide({ txnId, state }),
     async expectNothing() {
       expect(await states()).toEqual([undefined, undefined]);
       await queue.expectEmpty();
@@ -210,7 +221,7 @@ class RestartingServer {
     if (signal === "SIGTERM") expect(ended?.code, ended?.stderr).toBe(0);
   }
 
-  /** Fails if there is none, since keeping it would then prove nothing. */
+  /** Fails if there is no cache, since a restart that keeps it would then prove nothing. */
   deleteCache(): void {
     rmSync(this.#cache, { recursive: true });
   }
@@ -231,14 +242,14 @@ const restarts = [
 
 export function describeRecovery(store: SharedStore): void {
   describe.concurrent("recovery", () => {
-    const story = new Story();
+    const fixture = new LockdFixture();
     let server: RestartingServer;
     let endpoints: string;
     beforeAll(async () => {
       const proxy = await TcpProxy.before();
       [server, endpoints] = [new RestartingServer(store, proxy), proxy.url];
       const lockd = new HttpLockd({ ...patient, endpoints });
-      story.lockd = lockd;
+      fixture.lockd = lockd;
       await server.start();
       return () => lockd.close();
     });
@@ -248,12 +259,12 @@ export function describeRecovery(store: SharedStore): void {
       describe(`after ${name}`, { concurrent: false }, () => {
         let results: Promise<void>[] = [];
         beforeAll(async () => {
-          const firstParts = Object.values(cases).map((firstPart) => firstPart(story, endpoints));
+          const firstParts = Object.values(cases).map((firstPart) => firstPart(fixture, endpoints));
           const secondParts = await Promise.all(firstParts);
           await server.end(signal);
           if (!keepsCache) server.deleteCache();
           await server.start();
-          // At once, since a test may have to wait for its turn while the leases run.
+          // Run at once, since a test may be queued behind others while the leases run out.
           results = secondParts.map((secondPart) => secondPart());
           for (const result of results) result.catch(() => {});
         });

@@ -3,10 +3,10 @@
 import { afterAll, describe } from "vitest";
 import { HttpLockd } from "../../../src/client/transports/http/http-lockd.ts";
 import { attachmentCases, uploadCases } from "../../conformance/attachment-cases.ts";
-import { enqueueWireCases } from "../../conformance/http/delivery-wire-cases.ts";
-import { orderWireCases } from "../../conformance/http/order-wire-cases.ts";
-import { observerWireCases } from "../../conformance/http/settle-wire-cases.ts";
-import { Wire } from "../../conformance/http/wire.ts";
+import { httpEnqueueCases } from "../../conformance/http/delivery-cases.ts";
+import { httpErrorOrderCases } from "../../conformance/http/error-order-cases.ts";
+import { HttpFixture } from "../../conformance/http/http-fixture.ts";
+import { httpObserverCases } from "../../conformance/http/settle-cases.ts";
 import { describeLockd, patient } from "../../conformance/lockd-suite.ts";
 import { queryCases } from "../../conformance/query-cases.ts";
 import { subscribeCases } from "../../conformance/queue-state-cases.ts";
@@ -27,7 +27,7 @@ describeLockd("over HTTP/2", async () => {
   return { lockd, close: () => lockd.close() };
 }, [updateCases, fusedCases, uploadCases, attachmentCases, queryCases, subscribeCases]);
 
-describe.concurrent("the protocol over HTTP/2", () => {
-  const wire = Object.assign(new Wire(), { url: bridge.url });
-  for (const cases of [orderWireCases, enqueueWireCases, observerWireCases]) cases(wire);
+describe.concurrent("raw requests over HTTP/2", () => {
+  const http = Object.assign(new HttpFixture(), { url: bridge.url });
+  for (const cases of [httpErrorOrderCases, httpEnqueueCases, httpObserverCases]) cases(http);
 });

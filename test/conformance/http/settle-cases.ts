@@ -1,42 +1,48 @@
-/** Watch, stats, ack, nack, extend and the state of a message on the wire. */
+/** Watch, stats, ack, nack, extend and the state of a message as raw HTTP. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { post } from "../../server/raw-chunks.ts";
 import { type Answer, RawConnection } from "../../server/raw-http.ts";
 import { expect, lasts, longAgo, test } from "../lockd-suite.ts";
-import { arrived, identityIn, QueueWire, untilArrived, type WireDelivery } from "./queue-wire.ts";
-import type { Wire } from "./wire.ts";
+import type { HttpFixture } from "./http-fixture.ts";
+import {
+  type HttpDelivery,
+  HttpQueueFixture,
+  identityIn,
+  receivedText,
+  untilReceived,
+} from "./http-queue-fixture.ts";
 
 const mismatch = "409 queue_message_lease_mismatch";
 
-function watching(queue: QueueWire): RawConnection {
-  const raw = new RawConnection(queue.wire.url);
+function watching(queue: HttpQueueFixture): RawConnection {
+  const raw = new RawConnection(queue.http.url);
   raw.say(post("/v1/queue/watch", JSON.stringify({ queue: queue.queue }), ["X-Correlation-Id: w"]));
   return raw;
 }
 
-export function observerWireCases(wire: Wire): void {
+export function httpObserverCases(http: HttpFixture): void {
   test("watch events are byte-exact, and time alone can cause one", async () => {
-    const queue = new QueueWire(wire);
+    const queue = new HttpQueueFixture(http);
     const raw = watching(queue);
-    await untilArrived(raw, /id: 1\n/);
+    await untilReceived(raw, /id: 1\n/);
     const first = String((await queue.put("x")).json.message_id);
-    await untilArrived(raw, /id: 2\n/);
+    await untilReceived(raw, /id: 2\n/);
     await queue.take();
-    await untilArrived(raw, /id: 3\n/);
+    await untilReceived(raw, /id: 3\n/);
     const later = String((await queue.put("y", { delay_seconds: 1 })).json.message_id);
     // Nobody reads or writes meanwhile.
-    await untilArrived(raw, /id: 4\nevent: queue_watch\ndata: .*\n\n/);
+    await untilReceived(raw, /id: 4\nevent: queue_watch\ndata: .*\n\n/);
     raw.socket.destroy();
     const event = (id: number, head: string) =>
       `id: ${id}\nevent: queue_watch\ndata: {"namespace":"default","queue":"${queue.queue}",` +
       `"available":${head !== ""},${head === "" ? "" : `"head_message_id":"${head}",`}` +
       '"changed_at_unix":0,"correlation_id":"w"}\n\n';
-    const body = arrived(raw).replaceAll(/"changed_at_unix":\d{10}/g, '"changed_at_unix":0');
+    const body = receivedText(raw).replaceAll(/"changed_at_unix":\d{10}/g, '"changed_at_unix":0');
     expect(body).toBe([event(1, ""), event(2, first), event(3, ""), event(4, later)].join(""));
   });
 
-  test("stats have exactly the expected members and change nothing", async () => {
-    const queue = new QueueWire(wire);
+  test("stats have exactly the expected fields and change nothing", async () => {
+    const queue = new HttpQueueFixture(http);
     const counts = {
       namespace: "default",
       queue: queue.queue,
@@ -53,7 +59,7 @@ export function observerWireCases(wire: Wire): void {
     await queue.put("y");
     for (let at = 0; at < 10; at += 1) {
       const raw = watching(queue);
-      await untilArrived(raw, /id: 1\n.*\n.*"available":true/);
+      await untilReceived(raw, /id: 1\n.*\n.*"available":true/);
       raw.socket.destroy();
       const { head_age_seconds, pending_candidates, ...rest } = (await stats()).json;
       expect([head_age_seconds, pending_candidates]).not.toContain(0);
@@ -67,24 +73,24 @@ export function observerWireCases(wire: Wire): void {
       });
     }
     expect((await queue.take()).message).toMatchObject({ message_id, attempts: 1 });
-    const empty = await wire.ask(`/v1/queue/stats?queue=${queue.queue}-never`, { method: "POST" });
+    const empty = await http.ask(`/v1/queue/stats?queue=${queue.queue}-never`, { method: "POST" });
     expect(empty.json).toMatchObject({ queue: `${queue.queue}-never`, available: false });
   });
 
   test("a watch without a valid queue is refused in JSON", async () => {
-    const queue = new QueueWire(wire);
-    expect(await wire.refused(queue.post("watch", { queue: "a/b" }))).toBe("400 invalid_queue");
-    expect(await wire.refused(queue.post("watch", { queue: "" }))).toBe("400 missing_queue");
-    expect(await wire.refused(queue.post("watch", { owner: "w" }))).toBe("400 invalid_body");
-    expect(await wire.refused(queue.post("stats", { queue: ".." }))).toBe("400 invalid_queue");
+    const queue = new HttpQueueFixture(http);
+    expect(await http.refused(queue.post("watch", { queue: "a/b" }))).toBe("400 invalid_queue");
+    expect(await http.refused(queue.post("watch", { queue: "" }))).toBe("400 missing_queue");
+    expect(await http.refused(queue.post("watch", { owner: "w" }))).toBe("400 invalid_body");
+    expect(await http.refused(queue.post("stats", { queue: ".." }))).toBe("400 invalid_queue");
   });
 }
 
-export function settleWireCases(wire: Wire): void {
-  const refused = (answer: Promise<Answer>) => wire.refused(answer);
+export function httpSettleCases(http: HttpFixture): void {
+  const refused = (response: Promise<Answer>) => http.refused(response);
 
   test("a message is acked only once", async () => {
-    const queue = new QueueWire(wire);
+    const queue = new HttpQueueFixture(http);
     const { correlation_id } = (await queue.put()).json;
     const { message_id, lease_id, fencing_token } = (await queue.take()).message;
     const little = { message_id, lease_id, fencing_token };
@@ -94,7 +100,7 @@ export function settleWireCases(wire: Wire): void {
   });
 
   test("only the holder can settle a message", async () => {
-    const queue = new QueueWire(wire);
+    const queue = new HttpQueueFixture(http);
     const { message_id } = (await queue.put()).json;
     const invented = { message_id, lease_id: longAgo, fencing_token: 1 };
     expect(await refused(queue.post("ack", invented))).toBe(mismatch);
@@ -116,7 +122,7 @@ export function settleWireCases(wire: Wire): void {
   });
 
   test("extend and nack change the meta_etag, and refuse an old one", async () => {
-    const queue = new QueueWire(wire);
+    const queue = new HttpQueueFixture(http);
     await queue.put("x", { visibility_timeout_seconds: 300 });
     const delivery = await queue.take();
     const { meta_etag, correlation_id } = delivery.message;
@@ -130,19 +136,19 @@ export function settleWireCases(wire: Wire): void {
     expect(same.json.meta_etag).not.toBe(meta_etag);
     const newer = { ...identityIn(delivery), meta_etag: same.json.meta_etag };
     const from = Date.now();
-    const asked = await queue.post("extend", { ...newer, extend_by_seconds: 900 });
-    expect(asked.json.visibility_timeout_seconds).toBe(900);
-    expect(lasts(900, Number(asked.json.lease_expires_at_unix), from)).toBe(true);
+    const requested = await queue.post("extend", { ...newer, extend_by_seconds: 900 });
+    expect(requested.json.visibility_timeout_seconds).toBe(900);
+    expect(lasts(900, Number(requested.json.lease_expires_at_unix), from)).toBe(true);
     expect(await refused(queue.post("extend", newer))).toBe("409 cas_mismatch");
     expect(await refused(queue.post("nack", newer))).toBe("409 cas_mismatch");
-    const newest = { ...newer, meta_etag: asked.json.meta_etag };
+    const newest = { ...newer, meta_etag: requested.json.meta_etag };
     const nacked = await queue.post("nack", { ...newest, state_etag: "", state_lease_id: "" });
     expect(nacked.json).toEqual({
       requeued: true,
       meta_etag: expect.stringMatching(/^[^"]+$/),
       correlation_id,
     });
-    expect(nacked.json.meta_etag).not.toBe(asked.json.meta_etag);
+    expect(nacked.json.meta_etag).not.toBe(requested.json.meta_etag);
     expect(await refused(queue.post("nack", newest))).toBe(mismatch);
     const again = await queue.take();
     // A lease is granted for at most half an hour, but can be extended by any time.
@@ -152,7 +158,7 @@ export function settleWireCases(wire: Wire): void {
   });
 
   test("a late ack gets lease_expired, then a mismatch, then not_found", async () => {
-    const queue = new QueueWire(wire);
+    const queue = new HttpQueueFixture(http);
     await queue.put("x", { visibility_timeout_seconds: 1 });
     const late = await queue.take();
     await sleep(1_000 * Number(late.message.lease_expires_at_unix) - Date.now() + 50);
@@ -169,7 +175,7 @@ export function settleWireCases(wire: Wire): void {
   });
 
   test("missing fields and malformed message ids are refused", async () => {
-    const queue = new QueueWire(wire);
+    const queue = new HttpQueueFixture(http);
     await queue.put();
     const identity = identityIn(await queue.take());
     for (const verb of ["ack", "nack", "extend"]) {
@@ -180,7 +186,7 @@ export function settleWireCases(wire: Wire): void {
       if (verb !== "ack") expect(await without("meta_etag")).toBe("400 missing_fields");
       const path = queue.post(verb, { ...identity, message_id: "../../x" });
       expect(await refused(path)).toBe("400 invalid_queue_key");
-      expect(await refused(wire.post(`/v1/queue/${verb}`))).toBe("400 invalid_body");
+      expect(await refused(http.post(`/v1/queue/${verb}`))).toBe("400 invalid_body");
       expect(await refused(queue.post(verb, { ...identity, stranger: 1 }))).toBe(
         "400 invalid_body",
       );
@@ -191,10 +197,10 @@ export function settleWireCases(wire: Wire): void {
     expect((await queue.post("ack", identity)).status).toBe(200);
   });
 
-  test("failures, deferrals, delays, and the end of the budget", async () => {
-    const queue = new QueueWire(wire);
+  test("failures, deferrals, delays, and the last attempt", async () => {
+    const queue = new HttpQueueFixture(http);
     await queue.put("x", { max_attempts: 2 });
-    const nack = async (delivery: WireDelivery, more: object) =>
+    const nack = async (delivery: HttpDelivery, more: object) =>
       await queue.post("nack", { ...identityIn(delivery), ...more });
     const first = await queue.take();
     for (const [more, code] of [
@@ -220,20 +226,20 @@ export function settleWireCases(wire: Wire): void {
   });
 }
 
-export function stateWireCases(wire: Wire): void {
-  function stateOf(queue: QueueWire, { message }: WireDelivery) {
+export function httpStateCases(http: HttpFixture): void {
+  function stateOf(queue: HttpQueueFixture, { message }: HttpDelivery) {
     const query = `?key=q/${queue.queue}/state/${message.message_id}`;
     const headers = {
       "X-Lease-ID": String(message.state_lease_id),
       "X-Txn-ID": String(message.state_txn_id),
       "X-Fencing-Token": String(message.state_fencing_token),
     };
-    const call = (path: string, body: string) => wire.post(`/v1/${path}${query}`, body, headers);
+    const call = (path: string, body: string) => http.post(`/v1/${path}${query}`, body, headers);
     return { call, query, headers };
   }
 
   test("a message's state starts empty, can be written, and goes with the message", async () => {
-    const queue = new QueueWire(wire);
+    const queue = new HttpQueueFixture(http);
     await queue.put();
     const first = await queue.take({}, "dequeueWithState");
     const state = stateOf(queue, first);
@@ -248,25 +254,25 @@ export function stateWireCases(wire: Wire): void {
     expect((await again.call("get", "")).text).toBe('{"n":1}');
     const ack = { ...identityIn(second), state_etag: second.message.state_etag };
     expect((await queue.post("ack", ack)).json.acked).toBe(true);
-    expect((await wire.post(`/v1/get${again.query}&public=1`)).status).toBe(204);
-    expect(await wire.refused(again.call("get", ""))).toBe("403 lease_required");
+    expect((await http.post(`/v1/get${again.query}&public=1`)).status).toBe(204);
+    expect(await http.refused(again.call("get", ""))).toBe("403 lease_required");
   });
 
   test("only extend renews a state's lease; a wrong state etag is refused", async () => {
-    const queue = new QueueWire(wire);
+    const queue = new HttpQueueFixture(http);
     await queue.put();
     const delivery = await queue.take({}, "dequeueWithState");
     const { query, headers } = stateOf(queue, delivery);
     const key = query.slice("?key=".length);
     const { state_lease_id: lease_id, state_txn_id: txn_id } = delivery.message;
-    const kept = wire.post("/v1/keepalive", { key, lease_id, txn_id }, headers);
-    expect(await wire.refused(kept)).toBe("403 queue_state_keepalive_unsupported");
+    const kept = http.post("/v1/keepalive", { key, lease_id, txn_id }, headers);
+    expect(await http.refused(kept)).toBe("403 queue_state_keepalive_unsupported");
     const wrong = { ...identityIn(delivery), state_fencing_token: 9 };
-    expect(await wire.refused(queue.post("extend", wrong))).toBe("403 fencing_mismatch");
+    expect(await http.refused(queue.post("extend", wrong))).toBe("403 fencing_mismatch");
     const other = { ...identityIn(delivery), state_lease_id: longAgo };
-    expect(await wire.refused(queue.post("extend", other))).toBe("403 lease_required");
+    expect(await http.refused(queue.post("extend", other))).toBe("403 lease_required");
     const stale = { ...identityIn(delivery), state_etag: "another" };
-    expect(await wire.refused(queue.post("ack", stale))).toBe("409 cas_mismatch");
+    expect(await http.refused(queue.post("ack", stale))).toBe("409 cas_mismatch");
     const extended = await queue.post("extend", {
       ...identityIn(delivery),
       extend_by_seconds: 60,
@@ -278,7 +284,7 @@ export function stateWireCases(wire: Wire): void {
       state_lease_expires_at_unix: extended.json.lease_expires_at_unix,
       correlation_id: delivery.message.correlation_id,
     });
-    expect((await wire.describe(key)).json.metadata).toEqual({ query_hidden: true });
+    expect((await http.describe(key)).json.metadata).toEqual({ query_hidden: true });
     expect((await queue.post("ack", identityIn(delivery))).status).toBe(200);
   });
 }

@@ -1,20 +1,20 @@
-/** Queue calls as bytes: forms that go in, deliveries that come out. */
+/** Queue calls as raw HTTP: builds the multipart requests and parses the multipart responses. */
 import { expect } from "vitest";
 import { boundaryIn, dechunked, post } from "../../server/raw-chunks.ts";
 import { type Answer, RawConnection } from "../../server/raw-http.ts";
 import { until } from "../../support/until.ts";
 import { freshQueue } from "../queue-story.ts";
-import type { Wire } from "./wire.ts";
+import type { HttpFixture } from "./http-fixture.ts";
 
-export interface WireDelivery {
+export interface HttpDelivery {
   readonly message: Readonly<Record<string, unknown>>;
   readonly payload: string;
   readonly payloadHead: string;
   readonly metaHead: string;
 }
 
-/** The pairs of a complete multipart answer, every delimiter where it belongs. */
-export function deliveriesIn(body: string, boundary: string): WireDelivery[] {
+/** Parses a complete multipart response into deliveries, and checks every delimiter. */
+export function deliveriesIn(body: string, boundary: string): HttpDelivery[] {
   expect(body.startsWith(`--${boundary}\r\n`)).toBe(true);
   expect(body.endsWith(`\r\n--${boundary}--\r\n`)).toBe(true);
   const parts = body
@@ -29,13 +29,13 @@ export function deliveriesIn(body: string, boundary: string): WireDelivery[] {
   return parts.flatMap((meta, at) => {
     const payload = parts[at + 1];
     if (at % 2 === 1 || payload === undefined) return [];
-    const members = JSON.parse(meta.text);
+    const fields = JSON.parse(meta.text);
     // The meta part has only `message`, and never a cursor.
-    expect(Object.keys(members)).toEqual(["message"]);
+    expect(Object.keys(fields)).toEqual(["message"]);
     expect(meta.text.endsWith("}\n")).toBe(true);
     return [
       {
-        message: members.message as Record<string, unknown>,
+        message: fields.message as Record<string, unknown>,
         payload: payload.text,
         payloadHead: payload.head,
         metaHead: meta.head,
@@ -44,13 +44,13 @@ export function deliveriesIn(body: string, boundary: string): WireDelivery[] {
   });
 }
 
-/** One queue of its own. */
-export class QueueWire {
+/** A new queue for one test case, with helpers for the calls on it. */
+export class HttpQueueFixture {
   readonly queue = freshQueue();
-  readonly wire: Wire;
+  readonly http: HttpFixture;
 
-  constructor(wire: Wire) {
-    this.wire = wire;
+  constructor(http: HttpFixture) {
+    this.http = http;
   }
 
   form(meta: object | string, payload?: string): string {
@@ -60,10 +60,10 @@ export class QueueWire {
     return `${part("meta", text)}${payload === undefined ? "" : part("payload", payload)}--b--\r\n`;
   }
 
-  /** Sends a form as it stands. */
+  /** Sends a multipart body unchanged. */
   send(form: string, headers: Readonly<Record<string, string>> = {}, search = ""): Promise<Answer> {
     const type = { "Content-Type": "multipart/related; boundary=b" };
-    return this.wire.post(`/v1/queue/enqueue${search}`, form, { ...type, ...headers });
+    return this.http.post(`/v1/queue/enqueue${search}`, form, { ...type, ...headers });
   }
 
   /** Enqueues a message; its leases are long unless a case says otherwise. */
@@ -73,14 +73,14 @@ export class QueueWire {
   }
 
   post(verb: string, more: object = {}, headers: Readonly<Record<string, string>> = {}) {
-    return this.wire.post(`/v1/queue/${verb}`, { queue: this.queue, ...more }, headers);
+    return this.http.post(`/v1/queue/${verb}`, { queue: this.queue, ...more }, headers);
   }
 
   ask(more: object = {}, verb = "dequeue"): Promise<Answer> {
     return this.post(verb, { owner: "w", wait_seconds: -1, ...more });
   }
 
-  async page(more: object = {}, verb = "dequeue"): Promise<WireDelivery[]> {
+  async page(more: object = {}, verb = "dequeue"): Promise<HttpDelivery[]> {
     const { status, headers, text, json } = await this.ask(more, verb);
     expect([status, json.error]).toEqual([200, undefined]);
     const type = `\r\nContent-Type: ${headers["content-type"]}`;
@@ -89,27 +89,27 @@ export class QueueWire {
     return deliveries;
   }
 
-  async take(more: object = {}, verb = "dequeue"): Promise<WireDelivery> {
+  async take(more: object = {}, verb = "dequeue"): Promise<HttpDelivery> {
     const [delivery] = await this.page({ wait_seconds: 120, ...more }, verb);
     if (delivery === undefined) throw new Error("a page was empty");
     return delivery;
   }
 
   async expectEmpty(): Promise<void> {
-    expect(await this.wire.refused(this.ask())).toBe("409 waiting");
+    expect(await this.http.refused(this.ask())).toBe("409 waiting");
   }
 
   /** A stream on a connection of its own. */
   subscribe(more: object = {}, verb = "subscribe"): RawConnection {
-    const raw = new RawConnection(this.wire.url);
+    const raw = new RawConnection(this.http.url);
     const body = JSON.stringify({ queue: this.queue, owner: "w", ...more });
     raw.say(post(`/v1/queue/${verb}`, body));
     return raw;
   }
 }
 
-/** The members of a delivery that ack, nack and extend need. */
-export function identityIn({ message }: WireDelivery): Record<string, unknown> {
+/** The fields of a delivery that ack, nack and extend need. */
+export function identityIn({ message }: HttpDelivery): Record<string, unknown> {
   const { message_id, lease_id, fencing_token, txn_id, meta_etag } = message;
   const { state_lease_id, state_fencing_token } = message;
   const own = { message_id, lease_id, fencing_token, txn_id, meta_etag };
@@ -117,11 +117,11 @@ export function identityIn({ message }: WireDelivery): Record<string, unknown> {
 }
 
 /** What arrived on a stream so far, without its chunk sizes. */
-export function arrived(raw: RawConnection): string {
+export function receivedText(raw: RawConnection): string {
   return dechunked(raw.heard).body;
 }
 
 /** Waits for a text on a stream, wherever flow control has cut its chunks. */
-export function untilArrived(raw: RawConnection, pattern: RegExp): Promise<void> {
-  return until(() => expect(arrived(raw)).toMatch(pattern));
+export function untilReceived(raw: RawConnection, pattern: RegExp): Promise<void> {
+  return until(() => expect(receivedText(raw)).toMatch(pattern));
 }

@@ -1,21 +1,21 @@
-/** Update, get, remove, metadata and mutate on the wire. */
+/** Update, get, remove, metadata and mutate as raw HTTP. */
 import { dechunked, headerIn } from "../../server/raw-chunks.ts";
 import { RawConnection } from "../../server/raw-http.ts";
 import { expect, freshKey, sha256, test } from "../lockd-suite.ts";
-import type { Wire, WireLease } from "./wire.ts";
+import type { HttpFixture, HttpLease } from "./http-fixture.ts";
 
-export function updateWireCases(wire: Wire): void {
+export function httpUpdateCases(http: HttpFixture): void {
   test("what is staged, and what is published", async () => {
-    const lease = await wire.lease();
+    const lease = await http.lease();
     const etag = sha256('{"a":1}');
-    const updated = await wire.update(lease, '{ "a" : 1 }');
+    const updated = await http.update(lease, '{ "a" : 1 }');
     expect(updated.json).toEqual({ new_version: 1, new_state_etag: etag, bytes: 7, metadata: {} });
     expect(updated.headers).toMatchObject({
       "x-key-version": "1",
       etag,
       "content-type": "application/json",
     });
-    const own = await wire.post(`/v1/get${lease.query}`, "", lease.headers);
+    const own = await http.post(`/v1/get${lease.query}`, "", lease.headers);
     expect([own.status, own.text]).toEqual([200, '{"a":1}']);
     expect(own.headers).toMatchObject({
       etag,
@@ -24,13 +24,13 @@ export function updateWireCases(wire: Wire): void {
       "content-length": "7",
       "content-type": "application/json",
     });
-    const hidden = await wire.publicly(lease.key);
+    const hidden = await http.getPublic(lease.key);
     expect([hidden.status, hidden.text]).toEqual([204, ""]);
     for (const name of ["etag", "x-key-version", "x-fencing-token"]) {
       expect(hidden.headers).not.toHaveProperty(name);
     }
-    await wire.release(lease);
-    const published = await wire.publicly(lease.key);
+    await http.release(lease);
+    const published = await http.getPublic(lease.key);
     expect([published.status, published.text]).toEqual([200, '{"a":1}']);
     expect(published.headers).toMatchObject({ etag, "x-key-version": "1" });
     expect(published.headers).not.toHaveProperty("x-fencing-token");
@@ -38,47 +38,47 @@ export function updateWireCases(wire: Wire): void {
 
   test("a second version is one version, private until it is released", async () => {
     const key = freshKey();
-    await wire.commit(key, "1");
-    const lease = await wire.lease({ key });
+    await http.commit(key, "1");
+    const lease = await http.lease({ key });
     for (const body of ["2", "3"]) {
-      const { json, headers } = await wire.update(lease, body);
+      const { json, headers } = await http.update(lease, body);
       expect([json.new_version, headers["x-key-version"]]).toEqual([2, "2"]);
     }
-    const seen = await wire.publicly(key);
+    const seen = await http.getPublic(key);
     expect([seen.text, seen.headers["x-key-version"]]).toEqual(["1", "1"]);
-    expect((await wire.release(lease, { rollback: true })).json).toEqual({ released: true });
-    const after = await wire.publicly(key);
+    expect((await http.release(lease, { rollback: true })).json).toEqual({ released: true });
+    const after = await http.getPublic(key);
     expect([after.text, after.headers["x-key-version"]]).toEqual(["1", "1"]);
   });
 
-  test("bytes are kept as they came", async () => {
+  test("a state's bytes are stored unchanged", async () => {
     const text = '{"b":1.0,"a":12345678901234567890,"a":"\\u00e9"}';
-    const lease = await wire.lease();
-    await wire.update(lease, text);
-    expect((await wire.post(`/v1/get${lease.query}`, "", lease.headers)).text).toBe(text);
+    const lease = await http.lease();
+    await http.update(lease, text);
+    expect((await http.post(`/v1/get${lease.query}`, "", lease.headers)).text).toBe(text);
   });
 
   test("invalid JSON is refused, any JSON value is accepted", async () => {
-    const lease = await wire.lease();
+    const lease = await http.lease();
     for (const bad of ["", " ", "{", "{}{}", "01"]) {
-      expect(await wire.refused(wire.update(lease, bad))).toBe("400 invalid_body");
+      expect(await http.refused(http.update(lease, bad))).toBe("400 invalid_body");
     }
     for (const [text, bytes] of [
       ["null", 4],
       ['"x"', 3],
       ["[ ]", 2],
     ] as const) {
-      expect((await wire.update(lease, text)).json.bytes).toBe(bytes);
+      expect((await http.update(lease, text)).json.bytes).toBe(bytes);
     }
-    expect((await wire.post(`/v1/get${lease.query}`, "", lease.headers)).text).toBe("[]");
+    expect((await http.post(`/v1/get${lease.query}`, "", lease.headers)).text).toBe("[]");
   });
 
   test("a failed condition reports the current value", async () => {
     const key = freshKey();
-    await wire.commit(key, "1");
-    const lease = await wire.lease({ key });
+    await http.commit(key, "1");
+    const lease = await http.lease({ key });
     const now = { current_version: 1, current_etag: sha256("1") };
-    const update = (headers: Record<string, string>) => wire.update(lease, "2", headers);
+    const update = (headers: Record<string, string>) => http.update(lease, "2", headers);
     const stale = await update({ "X-If-Version": "0" });
     expect([stale.status, stale.json]).toMatchObject([409, { error: "version_conflict", ...now }]);
     const other = await update({ "X-If-State-ETag": "other" });
@@ -87,7 +87,7 @@ export function updateWireCases(wire: Wire): void {
     const both = await update({ "X-If-Version": "7", "X-If-State-ETag": "other" });
     expect(both.json.error).toBe("version_conflict");
     for (const bad of ["one", "1.0", "9223372036854775808"]) {
-      expect(await wire.refused(update({ "X-If-Version": bad }))).toBe("400 invalid_version");
+      expect(await http.refused(update({ "X-If-Version": bad }))).toBe("400 invalid_version");
     }
     const right = { "X-If-Version": "1", "X-If-State-ETag": ` "${now.current_etag}" ` };
     expect((await update(right)).status).toBe(200);
@@ -97,9 +97,9 @@ export function updateWireCases(wire: Wire): void {
   });
 
   test("length and checksum of the body as sent", async () => {
-    const lease = await wire.lease();
+    const lease = await http.lease();
     const raw = ' { "a" : 1 } ';
-    const update = (headers: Record<string, string>) => wire.update(lease, raw, headers);
+    const update = (headers: Record<string, string>) => http.update(lease, raw, headers);
     const right = {
       "X-Expected-SHA256": sha256(raw).toUpperCase(),
       "X-Expected-Bytes": String(raw.length),
@@ -114,13 +114,13 @@ export function updateWireCases(wire: Wire): void {
       ["X-Expected-Bytes", "abc", "400 invalid_expected_bytes"],
       ["X-Expected-Bytes", "-1", "400 invalid_expected_bytes"],
     ] as const) {
-      expect(await wire.refused(update({ [name]: value }))).toBe(code);
+      expect(await http.refused(update({ [name]: value }))).toBe(code);
     }
   });
 
-  test("octets in chunks are a state like any other", async () => {
-    const lease = await wire.lease();
-    const raw = new RawConnection(wire.url);
+  test("a chunked octet-stream body is stored like any other state", async () => {
+    const lease = await http.lease();
+    const raw = new RawConnection(http.url);
     const headers = { ...lease.headers, "Content-Type": "application/octet-stream" };
     const lines = Object.entries(headers).map(([name, value]) => `${name}: ${value}\r\n`);
     raw.say(
@@ -137,9 +137,9 @@ export function updateWireCases(wire: Wire): void {
   });
 
   test("missing arguments are reported in the order of an update's checks", async () => {
-    const lease = await wire.lease();
+    const lease = await http.lease();
     const code = (query: string, headers: Record<string, string>, body = "{") =>
-      wire.refused(wire.post(`/v1/update${query}`, body, headers));
+      http.refused(http.post(`/v1/update${query}`, body, headers));
     const {
       "X-Lease-ID": id = "",
       "X-Txn-ID": txn = "",
@@ -175,27 +175,27 @@ export function updateWireCases(wire: Wire): void {
   });
 }
 
-export function readingWireCases(wire: Wire): void {
+export function httpReadingCases(http: HttpFixture): void {
   test("an update can set query_hidden, with the accepted spellings only", async () => {
-    const lease = await wire.lease();
+    const lease = await http.lease();
     const name = "X-Lockd-Meta-Query-Hidden";
     for (const value of ["1", "t", "T", "TRUE", "true", "True"]) {
-      const { json } = await wire.update(lease, "1", { [name]: value });
+      const { json } = await http.update(lease, "1", { [name]: value });
       expect(json.metadata).toEqual({ query_hidden: true });
     }
     for (const value of ["0", "f", "F", "FALSE", "false", "False"]) {
-      expect((await wire.update(lease, "1", { [name]: value })).json.metadata).toEqual({});
+      expect((await http.update(lease, "1", { [name]: value })).json.metadata).toEqual({});
     }
     for (const value of ["maybe", "yes", "tRUE"]) {
-      const refused = wire.update(lease, "1", { [name]: value });
-      expect(await wire.refused(refused)).toBe("400 invalid_metadata");
+      const refused = http.update(lease, "1", { [name]: value });
+      expect(await http.refused(refused)).toBe("400 invalid_metadata");
     }
   });
 
   test("a read needs a key, and a lease or public mode", async () => {
-    const lease = await wire.lease();
+    const lease = await http.lease();
     const get = (query: string, headers: Record<string, string> = {}) =>
-      wire.refused(wire.post(`/v1/get${query}`, "", headers));
+      http.refused(http.post(`/v1/get${query}`, "", headers));
     const token = { "X-Fencing-Token": "1" };
     expect(await get("")).toBe("400 missing_params");
     expect(await get(lease.query)).toBe("400 missing_fencing_token");
@@ -211,13 +211,13 @@ export function readingWireCases(wire: Wire): void {
   test("a missing state is 204, by either method", async () => {
     const key = freshKey();
     for (const method of ["GET", "POST"] as const) {
-      const { status, text } = await wire.ask(`/v1/get?key=${key}&public=true`, { method });
+      const { status, text } = await http.ask(`/v1/get?key=${key}&public=true`, { method });
       expect([status, text]).toEqual([204, ""]);
     }
-    await wire.commit(key, "[]");
+    await http.commit(key, "[]");
     const [one, other] = await Promise.all(
       (["GET", "POST"] as const).map((method) =>
-        wire.ask(`/v1/get?key=${key}&public=true`, { method }),
+        http.ask(`/v1/get?key=${key}&public=true`, { method }),
       ),
     );
     expect(one?.text).toBe("[]");
@@ -226,25 +226,25 @@ export function readingWireCases(wire: Wire): void {
   });
 }
 
-export function removalWireCases(wire: Wire): void {
-  const remove = (lease: WireLease, headers: Record<string, string> = {}) =>
-    wire.post(`/v1/remove${lease.query}`, "", { ...lease.headers, ...headers });
+export function httpRemovalCases(http: HttpFixture): void {
+  const remove = (lease: HttpLease, headers: Record<string, string> = {}) =>
+    http.post(`/v1/remove${lease.query}`, "", { ...lease.headers, ...headers });
 
   test("remove reports whether there was a state to remove", async () => {
-    const lease = await wire.lease();
+    const lease = await http.lease();
     const nothing = await remove(lease);
     expect(nothing.text.trim()).toBe('{"removed":false}');
     expect(nothing.headers["x-key-version"]).toBe("0");
-    await wire.update(lease, "1");
-    await wire.release(lease);
-    const second = await wire.lease({ key: lease.key });
+    await http.update(lease, "1");
+    await http.release(lease);
+    const second = await http.lease({ key: lease.key });
     const removed = await remove(second);
     expect(removed.json).toEqual({ removed: true, new_version: 2 });
     expect(removed.headers["x-key-version"]).toBe("2");
     expect((await remove(second)).json).toEqual({ removed: true, new_version: 3 });
-    const own = await wire.post(`/v1/get${lease.query}`, "", second.headers);
+    const own = await http.post(`/v1/get${lease.query}`, "", second.headers);
     expect([own.status, own.headers["x-key-version"]]).toEqual([204, undefined]);
-    expect((await wire.publicly(lease.key)).status).toBe(200);
+    expect((await http.getPublic(lease.key)).status).toBe(200);
     const stale = await remove(second, { "X-If-Version": "2" });
     expect([stale.status, stale.json]).toMatchObject([
       409,
@@ -252,25 +252,25 @@ export function removalWireCases(wire: Wire): void {
     ]);
     const committed = await remove(second, { "X-If-Version": "1" });
     expect(committed.json).toEqual({ removed: true, new_version: 4 });
-    await wire.release(second);
-    expect((await wire.publicly(lease.key)).status).toBe(204);
-    const described = (await wire.describe(lease.key)).json;
+    await http.release(second);
+    expect((await http.getPublic(lease.key)).status).toBe(204);
+    const described = (await http.describe(lease.key)).json;
     expect(described.version).toBe(4);
     expect(described).not.toHaveProperty("state_etag");
-    const third = await wire.lease({ key: lease.key });
-    expect(third.answer.json).toMatchObject({ version: 4, fencing_token: 3 });
+    const third = await http.lease({ key: lease.key });
+    expect(third.response.json).toMatchObject({ version: 4, fencing_token: 3 });
     expect((await remove(third)).json).toEqual({ removed: false, new_version: 4 });
-    expect(await wire.refused(wire.acquire({ key: lease.key, if_not_exists: true }))).toBe(
+    expect(await http.refused(http.acquire({ key: lease.key, if_not_exists: true }))).toBe(
       "409 already_exists",
     );
   });
 
-  test("metadata alone", async () => {
+  test("metadata can be updated without the state", async () => {
     const key = freshKey();
-    await wire.commit(key, "1");
-    const lease = await wire.lease({ key });
+    await http.commit(key, "1");
+    const lease = await http.lease({ key });
     const metadata = (body: string, headers: Record<string, string> = {}) =>
-      wire.post(`/v1/metadata${lease.query}`, body, { ...lease.headers, ...headers });
+      http.post(`/v1/metadata${lease.query}`, body, { ...lease.headers, ...headers });
     const hidden = await metadata('{"query_hidden":true}');
     expect(hidden.json).toEqual({
       namespace: "default",
@@ -280,30 +280,30 @@ export function removalWireCases(wire: Wire): void {
     });
     expect(hidden.headers["x-key-version"]).toBe("2");
     for (const body of ["", "{}", '{"query_hidden":null}', '{"query_hidden":"true"}', "["]) {
-      expect(await wire.refused(metadata(body))).toBe("400 invalid_metadata");
+      expect(await http.refused(metadata(body))).toBe("400 invalid_metadata");
     }
     const header = { "X-Lockd-Meta-Query-Hidden": "false" };
     expect((await metadata('{"query_hidden":true}', header)).json.metadata).toEqual({});
     await metadata("", { "X-Lockd-Meta-Query-Hidden": "T" });
-    expect(await wire.refused(metadata("{}", { "X-If-Version": "x", ...header }))).toBe(
+    expect(await http.refused(metadata("{}", { "X-If-Version": "x", ...header }))).toBe(
       "400 invalid_version",
     );
-    expect((await wire.update(lease, "2", { "X-If-Version": "1" })).status).toBe(200);
-    await wire.release(lease, { rollback: true });
-    const again = await wire.lease({ key });
-    await wire.post(`/v1/metadata${again.query}`, '{"query_hidden":true}', again.headers);
-    await wire.release(again);
-    expect((await wire.describe(key)).json).toMatchObject({
+    expect((await http.update(lease, "2", { "X-If-Version": "1" })).status).toBe(200);
+    await http.release(lease, { rollback: true });
+    const again = await http.lease({ key });
+    await http.post(`/v1/metadata${again.query}`, '{"query_hidden":true}', again.headers);
+    await http.release(again);
+    expect((await http.describe(key)).json).toMatchObject({
       version: 1,
       metadata: { query_hidden: true },
     });
-    expect((await wire.publicly(key)).text).toBe("1");
+    expect((await http.getPublic(key)).text).toBe("1");
   });
 
   test("a mutation says what it did, or what was wrong", async () => {
-    const lease = await wire.lease();
+    const lease = await http.lease();
     const mutate = (mutations: unknown) =>
-      wire.post(`/v1/mutate${lease.query}`, { mutations }, lease.headers);
+      http.post(`/v1/mutate${lease.query}`, { mutations }, lease.headers);
     const done = await mutate(["/count=1"]);
     const text = '{"count":1}';
     expect(done.json).toEqual({
@@ -318,11 +318,11 @@ export function removalWireCases(wire: Wire): void {
       "x-lockd-mutate-candidates-seen": "1",
       "x-lockd-mutate-candidates-written": "1",
     });
-    expect(await wire.refused(mutate([]))).toBe("400 invalid_body");
-    expect(await wire.refused(mutate(["/broken"]))).toBe("400 invalid_mutations");
-    expect(await wire.refused(mutate(["file:/p=/etc/hostname"]))).toBe("400 invalid_mutations");
-    await wire.update(lease, "[1]");
-    expect(await wire.refused(mutate(["/count=1"]))).toBe("400 invalid_body");
-    expect((await wire.post(`/v1/get${lease.query}`, "", lease.headers)).text).toBe("[1]");
+    expect(await http.refused(mutate([]))).toBe("400 invalid_body");
+    expect(await http.refused(mutate(["/broken"]))).toBe("400 invalid_mutations");
+    expect(await http.refused(mutate(["file:/p=/etc/hostname"]))).toBe("400 invalid_mutations");
+    await http.update(lease, "[1]");
+    expect(await http.refused(mutate(["/count=1"]))).toBe("400 invalid_body");
+    expect((await http.post(`/v1/get${lease.query}`, "", lease.headers)).text).toBe("[1]");
   });
 }

@@ -1,20 +1,20 @@
-/** Enqueue, dequeue and subscribe on the wire. */
+/** Enqueue, dequeue and subscribe as raw HTTP. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { boundaryIn, dechunked } from "../../server/raw-chunks.ts";
 import { until } from "../../support/until.ts";
 import { expect, lasts, test } from "../lockd-suite.ts";
-import { deliveriesIn, identityIn, QueueWire } from "./queue-wire.ts";
-import { uuid7, type Wire, xid } from "./wire.ts";
+import { type HttpFixture, uuid7, xid } from "./http-fixture.ts";
+import { deliveriesIn, HttpQueueFixture, identityIn } from "./http-queue-fixture.ts";
 
-export function enqueueWireCases(wire: Wire): void {
-  test("the response has exactly the expected members", async () => {
-    const queue = new QueueWire(wire);
+export function httpEnqueueCases(http: HttpFixture): void {
+  test("the response has exactly the expected fields", async () => {
+    const queue = new HttpQueueFixture(http);
     const from = Date.now();
-    const answer = await queue.put("payload", { visibility_timeout_seconds: 0 });
-    expect(answer.status).toBe(200);
-    expect(answer.headers["content-type"]).toBe("application/json");
-    expect(answer.text.endsWith("}\n")).toBe(true);
-    expect(answer.json).toEqual({
+    const response = await queue.put("payload", { visibility_timeout_seconds: 0 });
+    expect(response.status).toBe(200);
+    expect(response.headers["content-type"]).toBe("application/json");
+    expect(response.text.endsWith("}\n")).toBe(true);
+    expect(response.json).toEqual({
       namespace: "default",
       queue: queue.queue,
       message_id: expect.stringMatching(uuid7),
@@ -23,9 +23,9 @@ export function enqueueWireCases(wire: Wire): void {
       not_visible_until_unix: expect.any(Number),
       visibility_timeout_seconds: 30,
       payload_bytes: 7,
-      correlation_id: answer.headers["x-correlation-id"],
+      correlation_id: response.headers["x-correlation-id"],
     });
-    expect(lasts(0, Number(answer.json.not_visible_until_unix), from)).toBe(true);
+    expect(lasts(0, Number(response.json.not_visible_until_unix), from)).toBe(true);
     const more = { delay_seconds: 100, visibility_timeout_seconds: 7, max_attempts: 3 };
     const other = (await queue.put("", more)).json;
     expect(other).toMatchObject({
@@ -37,10 +37,10 @@ export function enqueueWireCases(wire: Wire): void {
   });
 
   test("a malformed or truncated multipart body makes no message", async () => {
-    const queue = new QueueWire(wire);
+    const queue = new HttpQueueFixture(http);
     const whole = queue.form({ queue: queue.queue }, "x".repeat(500));
     const refused = (form: string, type: string) =>
-      wire.refused(queue.send(form, { "Content-Type": type }));
+      http.refused(queue.send(form, { "Content-Type": type }));
     expect(await refused("{}", "application/json")).toBe("400 invalid_content_type");
     expect(await refused(whole, "multipart/related")).toBe("400 multipart_error");
     for (const cut of [whole.slice(0, -20), whole.slice(0, 40), "", "no form"]) {
@@ -51,9 +51,9 @@ export function enqueueWireCases(wire: Wire): void {
   });
 
   test("the queue's name may be in the body or the URL, and is validated", async () => {
-    const queue = new QueueWire(wire);
+    const queue = new HttpQueueFixture(http);
     const send = (meta: object | string, search = "") =>
-      wire.refused(queue.send(queue.form(meta, "x"), {}, search));
+      http.refused(queue.send(queue.form(meta, "x"), {}, search));
     expect(await send({})).toBe("400 missing_queue");
     for (const name of ["a/b", "..", ".", "q".repeat(129)]) {
       expect(await send({ queue: name })).toBe("400 invalid_queue");
@@ -68,7 +68,7 @@ export function enqueueWireCases(wire: Wire): void {
   });
 
   test("a missing payload is delivered as an empty part", async () => {
-    const queue = new QueueWire(wire);
+    const queue = new HttpQueueFixture(http);
     expect((await queue.send(queue.form({ queue: queue.queue }))).json.payload_bytes).toBe(0);
     const { message, payload, payloadHead } = await queue.take();
     expect([message.payload_bytes, payload]).toEqual([0, ""]);
@@ -79,7 +79,7 @@ export function enqueueWireCases(wire: Wire): void {
   });
 
   test("the correlation id of the enqueue stays with the message", async () => {
-    const queue = new QueueWire(wire);
+    const queue = new HttpQueueFixture(http);
     const own = { "X-Correlation-Id": "abc" };
     const other = { "X-Correlation-Id": "other" };
     const put = await queue.put("x", {}, own);
@@ -106,9 +106,9 @@ export function enqueueWireCases(wire: Wire): void {
   });
 }
 
-export function dequeueWireCases(wire: Wire): void {
-  test("an empty queue answers waiting, at once or after two seconds", async () => {
-    const queue = new QueueWire(wire);
+export function httpDequeueCases(http: HttpFixture): void {
+  test("an empty queue returns waiting, at once or after two seconds", async () => {
+    const queue = new HttpQueueFixture(http);
     const atOnce = await queue.ask();
     expect([atOnce.status, atOnce.headers["retry-after"]]).toEqual([409, undefined]);
     expect(Object.keys(atOnce.json).sort()).toEqual(["detail", "error"]);
@@ -120,15 +120,15 @@ export function dequeueWireCases(wire: Wire): void {
   });
 
   test("a dequeue may wait without a limit", async () => {
-    const queue = new QueueWire(wire);
+    const queue = new HttpQueueFixture(http);
     const waiting = queue.take({ wait_seconds: 0 });
     await sleep(5_200);
     const { json } = await queue.put("late");
     expect((await waiting).message).toMatchObject({ message_id: json.message_id, attempts: 1 });
   });
 
-  test("a delivery's members, all of them", async () => {
-    const queue = new QueueWire(wire);
+  test("a delivery has all its fields", async () => {
+    const queue = new HttpQueueFixture(http);
     const put = (await queue.put("hello", { visibility_timeout_seconds: 0 })).json;
     const from = Date.now();
     const { message, payload, metaHead, payloadHead } = await queue.take();
@@ -169,7 +169,7 @@ export function dequeueWireCases(wire: Wire): void {
   });
 
   test("a page has names, an order, and at most 64 messages", async () => {
-    const queue = new QueueWire(wire);
+    const queue = new HttpQueueFixture(http);
     for (const text of ["a", "b", "c"]) await queue.put(text);
     const page = await queue.page({ page_size: 2 });
     expect(page.map(({ payload }) => payload)).toEqual(["a", "b"]);
@@ -182,7 +182,7 @@ export function dequeueWireCases(wire: Wire): void {
   });
 
   test("a lease's length, and 99999 seconds of it", async () => {
-    const queue = new QueueWire(wire);
+    const queue = new HttpQueueFixture(http);
     await queue.put("x", { visibility_timeout_seconds: 60 });
     const asked = await queue.take({ visibility_timeout_seconds: 300, page_size: 0 });
     expect(asked.message.visibility_timeout_seconds).toBe(300);
@@ -195,8 +195,8 @@ export function dequeueWireCases(wire: Wire): void {
   });
 
   test("a dequeue takes its required fields from the body or the URL", async () => {
-    const queue = new QueueWire(wire);
-    const code = (more: object) => wire.refused(queue.ask(more));
+    const queue = new HttpQueueFixture(http);
+    const code = (more: object) => http.refused(queue.ask(more));
     expect(await code({ owner: undefined })).toBe("400 missing_owner");
     expect(await code({ queue: undefined, owner: undefined })).toBe("400 missing_queue");
     expect(await code({ owner: "", txn_id: "nope" })).toBe("400 missing_owner");
@@ -204,25 +204,25 @@ export function dequeueWireCases(wire: Wire): void {
     expect(await code({ stranger: 1 })).toBe("400 invalid_body");
     expect(await code({ start_after: "zzz", txn_id: null })).toBe("409 waiting");
     await queue.put("x");
-    const bare = await wire.ask(`/v1/queue/dequeue?queue=${queue.queue}&owner=w`, {
+    const bare = await http.ask(`/v1/queue/dequeue?queue=${queue.queue}&owner=w`, {
       method: "POST",
     });
     expect([bare.status, bare.text.includes("\r\n\r\nx\r\n--")]).toEqual([200, true]);
   });
 }
 
-export function subscribeWireCases(wire: Wire): void {
+export function httpSubscribeCases(http: HttpFixture): void {
   test("a wait that times out is an error, not a stream", async () => {
-    const queue = new QueueWire(wire);
-    const answer = await queue.ask({ wait_seconds: 1 }, "subscribe");
-    expect([answer.status, answer.headers["content-type"]]).toEqual([409, "application/json"]);
-    expect(answer.json).toMatchObject({ error: "waiting", retry_after_seconds: 1 });
+    const queue = new HttpQueueFixture(http);
+    const response = await queue.ask({ wait_seconds: 1 }, "subscribe");
+    expect([response.status, response.headers["content-type"]]).toEqual([409, "application/json"]);
+    expect(response.json).toMatchObject({ error: "waiting", retry_after_seconds: 1 });
     const atOnce = await queue.ask({}, "subscribe");
     expect([atOnce.status, atOnce.headers["retry-after"]]).toEqual([409, undefined]);
   });
 
   test("a stream stays open when it is idle for longer than its wait", async () => {
-    const queue = new QueueWire(wire);
+    const queue = new HttpQueueFixture(http);
     await queue.put("first");
     const raw = queue.subscribe({ wait_seconds: 5, page_size: 2 });
     await raw.until(/first\r\n--[0-9a-f]+\r\n$/);
@@ -235,7 +235,7 @@ export function subscribeWireCases(wire: Wire): void {
   });
 
   test("a client that leaves keeps its message until the lease ends", async () => {
-    const queue = new QueueWire(wire);
+    const queue = new HttpQueueFixture(http);
     await queue.put("x");
     const raw = queue.subscribe({ page_size: 4 });
     await raw.until(/\r\n\r\nx\r\n--[0-9a-f]+\r\n$/);
@@ -251,7 +251,7 @@ export function subscribeWireCases(wire: Wire): void {
   });
 
   test("a state's lease travels with its message, in both verbs", async () => {
-    const queue = new QueueWire(wire);
+    const queue = new HttpQueueFixture(http);
     await queue.put("x");
     const raw = queue.subscribe({ wait_seconds: -1 }, "subscribeWithState");
     await raw.until(/\r\n0\r\n\r\n$/);

@@ -1,19 +1,19 @@
 /**
- * Which mistake is reported when a request has several: each row fixes the mistake that was
- * reported and names the next.
+ * Which error is reported when a request has several: each row fixes the error that was reported
+ * and names the next.
  */
 import type { Answer } from "../../server/raw-http.ts";
 import { expect, freshKey, longAgo, sha256, test } from "../lockd-suite.ts";
-import type { Wire } from "./wire.ts";
+import type { HttpFixture } from "./http-fixture.ts";
 
-interface Asked {
+interface RequestFields {
   readonly key?: string | undefined;
   readonly namespace?: string;
   readonly body?: string;
   readonly headers?: Readonly<Record<string, string>>;
 }
 
-type Step = readonly [mend: Asked, then: string];
+type Step = readonly [fix: RequestFields, then: string];
 
 const wrongHeaders = {
   "X-If-Version": "x",
@@ -81,31 +81,34 @@ const orders: Readonly<Record<string, readonly Step[]>> = {
   ],
 };
 
-export function orderWireCases(wire: Wire): void {
-  const ask = (path: string, { key, namespace, body, headers }: Asked): Promise<Answer> => {
+export function httpErrorOrderCases(http: HttpFixture): void {
+  const send = (
+    path: string,
+    { key, namespace, body, headers }: RequestFields,
+  ): Promise<Answer> => {
     const query = new URLSearchParams();
     if (key !== undefined) query.set("key", key);
     if (namespace !== undefined) query.set("namespace", namespace);
-    return wire.post(`/v1/${path}?${query}`, body, headers);
+    return http.post(`/v1/${path}?${query}`, body, headers);
   };
 
-  test.each(Object.entries(orders))("the order of the mistakes of %s", async (path, steps) => {
-    let asked: Asked = {};
-    const told: string[] = [];
-    for (const [mend] of steps) {
-      asked = { ...asked, ...mend, headers: { ...asked.headers, ...mend.headers } };
-      told.push(await wire.refused(ask(path, asked)));
+  test.each(Object.entries(orders))("the order of validation errors of %s", async (path, steps) => {
+    let request: RequestFields = {};
+    const refusals: string[] = [];
+    for (const [fix] of steps) {
+      request = { ...request, ...fix, headers: { ...request.headers, ...fix.headers } };
+      refusals.push(await http.refused(send(path, request)));
     }
-    expect(told).toEqual(steps.map(([, then]) => then));
+    expect(refusals).toEqual(steps.map(([, then]) => then));
   });
 
   test.each([
     ["keepalive", "403 lease_required"],
     ["release", "200 undefined"],
-  ])("the order of the mistakes of %s", async (path, end) => {
+  ])("the order of validation errors of %s", async (path, end) => {
     const txnStep = path === "keepalive" ? [] : [["txn_id", "t", "400 missing_txn"] as const];
     let body: Record<string, unknown> = { namespace: ".x", key: " ", foo: 1 };
-    const code = (headers = {}) => wire.refused(wire.post(`/v1/${path}`, body, headers));
+    const code = (headers = {}) => http.refused(http.post(`/v1/${path}`, body, headers));
     expect(await code()).toBe("400 missing_fencing_token");
     expect(await code({ "X-Fencing-Token": "x" })).toBe("400 invalid_fencing_token");
     for (const [name, value, before] of [
@@ -124,8 +127,8 @@ export function orderWireCases(wire: Wire): void {
 
   test("every call refuses a bad lease alike, and reports what is committed", async () => {
     const key = freshKey();
-    await wire.commit(key, "1");
-    const held = await wire.lease({ key });
+    await http.commit(key, "1");
+    const held = await http.lease({ key });
     const committed = { current_version: 1, current_etag: sha256("1") };
     const calls: readonly (readonly [
       method: "GET" | "POST" | "DELETE",
@@ -150,20 +153,20 @@ export function orderWireCases(wire: Wire): void {
     ] as const) {
       const headers = { ...held.headers, [name]: value };
       for (const [method, path, body] of calls) {
-        // A read of the state asks for no transaction.
+        // A read of the state needs no transaction id.
         if (path === "get" && name === "X-Txn-ID") continue;
         const options = method === "POST" ? { method, body, headers } : { method, headers };
-        const { status, json } = await wire.ask(`/v1/${path}${held.query}&name=f`, options);
+        const { status, json } = await http.ask(`/v1/${path}${held.query}&name=f`, options);
         expect(`${method} ${path}: ${status} ${json.error}`).toBe(`${method} ${path}: ${code}`);
         expect(json).toMatchObject(committed);
       }
     }
-    expect((await wire.release(held)).status).toBe(200);
-    expect((await wire.describe(key)).json.version).toBe(1);
+    expect((await http.release(held)).status).toBe(200);
+    expect((await http.describe(key)).json.version).toBe(1);
   });
 
-  test("the order of the mistakes about a message", async () => {
-    const code = (verb: string, body: object) => wire.refused(wire.post(`/v1/queue/${verb}`, body));
+  test("the order of validation errors about a message", async () => {
+    const code = (verb: string, body: object) => http.refused(http.post(`/v1/queue/${verb}`, body));
     for (const verb of ["ack", "nack", "extend"]) {
       const ids = { message_id: "m", lease_id: "l", meta_etag: "e" };
       expect(await code(verb, { ...ids, namespace: ".x" })).toBe("400 invalid_namespace");

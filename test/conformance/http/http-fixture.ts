@@ -1,4 +1,6 @@
-/** Requests as bytes; every response is checked against the rules that hold for all of them. */
+/**
+ * Sends raw HTTP requests, and checks every response against the rules that hold for all of them.
+ */
 import { afterAll, beforeAll, describe, expect } from "vitest";
 import type { Store } from "../../../src/engine/ports/store.ts";
 import type { NamespaceIndex } from "../../../src/engine/query/candidates.ts";
@@ -22,7 +24,7 @@ const envelope = new Map<string, (value: unknown) => boolean>([
 ]);
 
 /** Checks what must hold for every response, whatever the request was. */
-function checkAnswer({ status, headers, json, text }: Answer): void {
+function checkResponse({ status, headers, json, text }: Answer): void {
   expect(Object.values(headers)).not.toContain("");
   expect(headers["x-correlation-id"]).toMatch(/^[\x20-\x7e]{1,128}$/);
   for (const name of integerHeaders) expect(headers[name] ?? "0").toMatch(/^(0|[1-9]\d*)$/);
@@ -37,9 +39,9 @@ function checkAnswer({ status, headers, json, text }: Answer): void {
   expect(headers["retry-after"]).toBe(json.retry_after_seconds?.toString());
 }
 
-export interface WireLease {
+export interface HttpLease {
   readonly key: string;
-  readonly answer: Answer;
+  readonly response: Answer;
   /** `?key=…`, and the three headers of lease-bound calls. */
   readonly query: string;
   readonly headers: Readonly<Record<string, string>>;
@@ -47,13 +49,13 @@ export interface WireLease {
   readonly body: Readonly<Record<string, unknown>>;
 }
 
-export class Wire {
+export class HttpFixture {
   url = "";
 
   async ask(path: string, options: Call = {}): Promise<Answer> {
-    const answer = await call(`${this.url}${path}`, options);
-    checkAnswer(answer);
-    return answer;
+    const response = await call(`${this.url}${path}`, options);
+    checkResponse(response);
+    return response;
   }
 
   post(path: string, body: unknown = "", headers: Readonly<Record<string, string>> = {}) {
@@ -62,8 +64,8 @@ export class Wire {
   }
 
   /** The code and status a request is refused with. */
-  async refused(answer: Promise<Answer>): Promise<string> {
-    const { status, json } = await answer;
+  async refused(response: Promise<Answer>): Promise<string> {
+    const { status, json } = await response;
     return `${status} ${json.error}`;
   }
 
@@ -71,13 +73,13 @@ export class Wire {
     return this.post("/v1/acquire", { owner: "w", ttl_seconds: 600, block_seconds: -1, ...more });
   }
 
-  async lease(more: object = {}): Promise<WireLease> {
-    const answer = await this.acquire({ key: freshKey(), ...more });
-    expect([answer.status, answer.json.error]).toEqual([200, undefined]);
-    const { key, lease_id, txn_id, fencing_token } = answer.json;
+  async lease(more: object = {}): Promise<HttpLease> {
+    const response = await this.acquire({ key: freshKey(), ...more });
+    expect([response.status, response.json.error]).toEqual([200, undefined]);
+    const { key, lease_id, txn_id, fencing_token } = response.json;
     return {
       key: String(key),
-      answer,
+      response,
       query: `?key=${key}`,
       headers: {
         "X-Lease-ID": String(lease_id),
@@ -88,11 +90,11 @@ export class Wire {
     };
   }
 
-  update(lease: WireLease, body: string, headers: Readonly<Record<string, string>> = {}) {
+  update(lease: HttpLease, body: string, headers: Readonly<Record<string, string>> = {}) {
     return this.post(`/v1/update${lease.query}`, body, { ...lease.headers, ...headers });
   }
 
-  release(lease: WireLease, more: object = {}): Promise<Answer> {
+  release(lease: HttpLease, more: object = {}): Promise<Answer> {
     return this.post("/v1/release", { ...lease.body, ...more }, lease.headers);
   }
 
@@ -103,7 +105,7 @@ export class Wire {
     expect((await this.release(lease)).json).toEqual({ released: true });
   }
 
-  publicly(key: string): Promise<Answer> {
+  getPublic(key: string): Promise<Answer> {
     return this.post(`/v1/get?key=${key}&public=1`);
   }
 
@@ -112,33 +114,33 @@ export class Wire {
   }
 }
 
-/** Where a server keeps its store; in memory by default. */
-export interface OpenedPlace {
+/** The store of the server under test; in memory by default. */
+export interface StoreSetUp {
   readonly directory?: string;
   readonly index?: (store: Store) => NamespaceIndex;
   readonly close?: () => Promise<void>;
 }
 
 /** Runs groups of cases against one server. */
-export function describeWire(
+export function describeHttp(
   name: string,
-  open: () => Promise<OpenedPlace>,
-  groups: readonly ((wire: Wire) => void)[],
+  open: () => Promise<StoreSetUp>,
+  groups: readonly ((http: HttpFixture) => void)[],
 ): void {
   describe.concurrent(name, () => {
-    const wire = new Wire();
+    const http = new HttpFixture();
     let server: RealServer | undefined;
     let close: (() => Promise<void>) | undefined;
     beforeAll(async () => {
-      const { close: cleanUp, ...place } = await open();
+      const { close: cleanUp, ...setUp } = await open();
       close = cleanUp;
-      server = await startRealServer(place);
-      wire.url = server.url;
+      server = await startRealServer(setUp);
+      http.url = server.url;
     });
     afterAll(async () => {
       await server?.stop();
       await close?.();
     });
-    for (const cases of groups) cases(wire);
+    for (const cases of groups) cases(http);
   });
 }
