@@ -12,7 +12,7 @@ const root = path.join(import.meta.dirname, "..");
 /** The end-to-end files of the fast tier. */
 export const endToEndCore = [
   "test/e2e/auth.test.ts",
-  "test/e2e/command-wire.test.ts",
+  "test/e2e/command-transport.test.ts",
   "test/e2e/index.test.ts",
   "test/e2e/node-version.test.ts",
   "test/e2e/serve-tls.test.ts",
@@ -102,7 +102,7 @@ export const onEveryNode = [
   "test/server/tls/**",
   "test/server/guarded-connections.test.ts",
   "test/client/transports/http/own-fetch.test.ts",
-  "test/e2e/{auth,cli,client-bundle,command-wire,islands,node-version,serve}.test.ts",
+  "test/e2e/{auth,cli,client-bundle,command-transport,islands,node-version,serve}.test.ts",
 ];
 
 const startsPrograms = /(from |import\()"node:child_process"/;

@@ -1,4 +1,4 @@
-/** The Grafana board and the alerts ask for nothing that a server does not have. */
+/** The Grafana board and the alerts use only metrics that a server has. */
 import { readFileSync } from "node:fs";
 import path from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -64,7 +64,7 @@ test("every metric of the board and of the alerts is on the page of a server", (
   expect(asked.filter((name) => !names.has(name))).toEqual([]);
 });
 
-test("the board is whole: a data source of the viewer's choice, panels that fit", () => {
+test("the board is complete: a data source of the viewer's choice, panels that fit", () => {
   const variables = board.templating.list.map(({ name }) => name);
   expect(variables).toEqual(["datasource", "instance", "namespace"]);
   const ids = board.panels.map(({ id }) => id);

@@ -6,7 +6,7 @@ import path from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { parse } from "yaml";
 import { freePort } from "../chaos/server-process.ts";
-import { Place } from "../e2e/lockd-process.ts";
+import { Sandbox } from "../e2e/sandbox.ts";
 import { startCollector } from "../support/otlp-collector.ts";
 import { realBucket } from "../support/services.ts";
 
@@ -52,17 +52,17 @@ describe("the compose file", () => {
 });
 
 describe("as processes", () => {
-  const place = new Place();
-  const out = path.join(place.directory, "devenv/out");
-  const own = { LOCKD_CONFIG_DIR: place.env.LOCKD_CONFIG_DIR };
+  const sandbox = new Sandbox();
+  const out = path.join(sandbox.directory, "devenv/out");
+  const own = { LOCKD_CONFIG_DIR: sandbox.env.LOCKD_CONFIG_DIR };
   const init = async (): Promise<void> => {
-    const given = { ...own, ...place.named(), DEVENV_OUT: out, DEVENV_USER: "" };
+    const given = { ...own, ...sandbox.pathEnv(), DEVENV_OUT: out, DEVENV_USER: "" };
     const env = { ...services["lockd-init"]?.environment, ...given };
-    const ended = await place.runProgram(["sh", path.join(devenv, "init.sh")], { env });
+    const ended = await sandbox.runProgram(["sh", path.join(devenv, "init.sh")], { env });
     expect(ended, ended.stderr).toMatchObject({ code: 0 });
   };
   beforeAll(init);
-  afterAll(() => place.remove());
+  afterAll(() => sandbox.remove());
 
   test("init publishes keys only to their owner, and a second run changes nothing", async () => {
     const files = () =>
@@ -90,7 +90,7 @@ describe("as processes", () => {
     const store = new URL(minio.url.replace("/store?", "?"));
     const collector = await startCollector();
     context.onTestFinished(() => collector.stop());
-    // Answers as Jaeger does, from the spans that the server really sent.
+    // Responds as Jaeger does, from the spans that the server really sent.
     const jaeger = createServer(({ url = "" }, response) => {
       const spans = collector.spans.filter(({ traceId }) => url === `/api/traces/${traceId}`);
       response.writeHead(spans.length > 0 ? 200 : 404).end(JSON.stringify(spans));
@@ -109,12 +109,12 @@ describe("as processes", () => {
       LOCKD_OTLP_ENDPOINT: collector.url,
       LOCKD_QRF_DISABLED: "true",
     };
-    const server = place.start(services.lockd?.command ?? [], { env });
+    const server = sandbox.start(services.lockd?.command ?? [], { env });
     context.onTestFinished(() => void server.child.kill("SIGKILL"));
-    await server.says(env.LOCKD_LISTEN);
+    await server.waitForStderr(env.LOCKD_LISTEN);
     const login = `${minio.env.LOCKD_S3_ACCESS_KEY_ID}:${minio.env.LOCKD_S3_SECRET_ACCESS_KEY}`;
     const assure = (client: string) =>
-      place.runProgram([
+      sandbox.runProgram([
         process.execPath,
         path.join(devenv, "assure.ts"),
         `--bucket=http://${login}@${store.host}${store.pathname}`,

@@ -3,7 +3,7 @@ import { copyFileSync, mkdirSync, readdirSync, rmSync, utimesSync, writeFileSync
 import path from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { freePort } from "../chaos/server-process.ts";
-import { type Ended, Place, type Started } from "../e2e/lockd-process.ts";
+import { type ProcessResult, type RunningProcess, Sandbox } from "../e2e/sandbox.ts";
 import { S3Server } from "../support/s3-server.ts";
 import { shellBlocks } from "./documented-commands.ts";
 import { pages } from "./pages.ts";
@@ -11,15 +11,15 @@ import { pages } from "./pages.ts";
 const recipes = shellBlocks(pages().get("docs/operations/backup.md") ?? "");
 const [first = "", nightly = "", remote = "", newMachine = "", moving = ""] = recipes;
 
-let place: Place;
+let sandbox: Sandbox;
 let s3: S3Server;
-let servers: Started[];
+let servers: RunningProcess[];
 
 beforeEach(async () => {
-  place = new Place();
+  sandbox = new Sandbox();
   s3 = await S3Server.start();
   servers = [];
-  Object.assign(place.env, s3.env, place.named());
+  Object.assign(sandbox.env, s3.env, sandbox.pathEnv());
   for (const folder of ["backups", "etc"]) mkdirSync(at(folder));
 });
 
@@ -27,10 +27,10 @@ afterEach(async () => {
   for (const { child } of servers) child.kill("SIGKILL");
   await Promise.all(servers.map(({ ended }) => ended));
   await s3.stop();
-  place.remove();
+  sandbox.remove();
 });
 
-const at = (name: string): string => path.join(place.directory, name);
+const at = (name: string): string => path.join(sandbox.directory, name);
 
 /** Replaces a recipe's paths and hosts with those of this test, and nothing else. */
 function localise(recipe: string, replacements: Readonly<Record<string, string>> = {}): string {
@@ -44,8 +44,8 @@ function localise(recipe: string, replacements: Readonly<Record<string, string>>
   return Object.entries(all).reduce((text, [name, own]) => text.replaceAll(name, own), recipe);
 }
 
-async function expectSuccess(script: string): Promise<Ended> {
-  const ended = await place.runScript(script);
+async function expectSuccess(script: string): Promise<ProcessResult> {
+  const ended = await sandbox.runScript(script);
   expect(ended.code, ended.stderr).toBe(0);
   return ended;
 }
@@ -55,9 +55,9 @@ async function startServer(script: string): Promise<string> {
   const address = `127.0.0.1:${await freePort()}`;
   const own = `set -e; export LOCKD_LISTEN=${address} LOCKD_SELF=https://${address}`;
   const text = `${own}\n${script.replace(/^lockd serve/m, "exec $&")}`;
-  const server = place.startProgram(["/bin/sh", "-c", text]);
+  const server = sandbox.startProgram(["/bin/sh", "-c", text]);
   servers.push(server);
-  await server.says("listening");
+  await server.waitForStderr("listening");
   return address;
 }
 
@@ -100,7 +100,7 @@ describe.each(["directory", "bucket"])("on a %s", (kind) => {
     if (kind === "bucket") {
       // The owner does check rights, and a bundle that is named is not replaced.
       const named = nightly.replace("--force", "--force --bundle /etc/lockd/client.pem");
-      expect((await place.runScript(localise(named))).stderr).toContain("namespace_forbidden");
+      expect((await sandbox.runScript(localise(named))).stderr).toContain("namespace_forbidden");
     }
 
     rmSync(at("lockd.backup"));
@@ -113,11 +113,14 @@ describe.each(["directory", "bucket"])("on a %s", (kind) => {
     writeFileSync(at("etc/config.yaml"), `store: "${storeAt("source")}"\n`);
     writeFileSync(at("backups/lockd-old.backup"), "");
     utimesSync(at("backups/lockd-old.backup"), 0, 0);
-    const missing = await place.runScript(localise(nightly));
+    const missing = await sandbox.runScript(localise(nightly));
     expect(missing).toMatchObject({ code: 3, stderr: expect.stringContaining("no store") });
-    expect([readdirSync(place.directory).includes("source"), s3.objects.size]).toEqual([false, 0]);
+    expect([readdirSync(sandbox.directory).includes("source"), s3.objects.size]).toEqual([
+      false,
+      0,
+    ]);
     await expectSuccess(`lockd queue ls --store '${storeAt("source")}'`);
-    const empty = await place.runScript(localise(nightly));
+    const empty = await sandbox.runScript(localise(nightly));
     expect(empty).toMatchObject({ code: 3, stderr: expect.stringContaining("backup is empty") });
     expect(readdirSync(at("backups"))).toEqual(["lockd-old.backup"]);
   });

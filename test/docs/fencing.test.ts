@@ -6,7 +6,7 @@ import path from "node:path";
 import { pathToFileURL } from "node:url";
 import Database from "better-sqlite3";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { Place } from "../e2e/lockd-process.ts";
+import { Sandbox } from "../e2e/sandbox.ts";
 
 const page = readFileSync(path.join(import.meta.dirname, "../../docs/guides/fencing.md"), "utf8");
 
@@ -15,15 +15,15 @@ function blocks(language: string): string[] {
   return [...page.matchAll(fence)].map(([, block = ""]) => block);
 }
 
-let place: Place;
+let sandbox: Sandbox;
 beforeAll(() => {
-  place = new Place();
+  sandbox = new Sandbox();
 });
-afterAll(() => place.remove());
+afterAll(() => sandbox.remove());
 
 test("files: the shell recipe", async () => {
   const [script = ""] = blocks("sh");
-  const run = () => place.runScript(script);
+  const run = () => sandbox.runScript(script);
   const first = await run();
   expect([first.code, first.stderr]).toEqual([0, ""]);
   expect(first.stdout).toMatch(
@@ -31,7 +31,7 @@ test("files: the shell recipe", async () => {
   );
   const second = await run();
   expect([second.code, second.stderr]).toEqual([6, expect.stringContaining("fencing_token_stale")]);
-  const report = readFileSync(path.join(place.directory, "report.txt"), "utf8");
+  const report = readFileSync(path.join(sandbox.directory, "report.txt"), "utf8");
   expect(report).toBe("made under token 2\n");
 });
 
@@ -56,7 +56,7 @@ test("SQL: rows that carry their token, and a table of tokens", () => {
 
 test("HTTP: the service refuses an older token", async () => {
   const [code = ""] = blocks("js");
-  const file = path.join(place.directory, "service.mjs");
+  const file = path.join(sandbox.directory, "service.mjs");
   writeFileSync(file, code);
   const { service } = (await import(pathToFileURL(file).href)) as { service: Server };
   await new Promise<void>((resolve) => service.listen(0, "127.0.0.1", resolve));

@@ -1,6 +1,6 @@
 /** The recipe at the top of a page runs as printed, in an empty directory without a server. */
 import { expect, onTestFinished, test } from "vitest";
-import { Place } from "../e2e/lockd-process.ts";
+import { Sandbox } from "../e2e/sandbox.ts";
 import { shellBlocks } from "./documented-commands.ts";
 import { pages } from "./pages.ts";
 
@@ -22,10 +22,10 @@ const outputs: readonly (readonly [page: string, output: RegExp])[] = [
 ];
 
 test.each(outputs)("%s", async (page, output) => {
-  const place = new Place();
-  onTestFinished(() => place.remove());
+  const sandbox = new Sandbox();
+  onTestFinished(() => sandbox.remove());
   const [recipe = ""] = shellBlocks(all.get(`docs/${page}`) ?? "");
-  const { code, stdout, stderr } = await place.runScript(recipe);
+  const { code, stdout, stderr } = await sandbox.runScript(recipe);
   expect(code, stderr).toBe(0);
   expect(stdout).toMatch(output);
 });

@@ -5,7 +5,7 @@
 import { readFileSync } from "node:fs";
 import path from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { Place } from "../e2e/lockd-process.ts";
+import { Sandbox } from "../e2e/sandbox.ts";
 
 const page = readFileSync(
   path.join(import.meta.dirname, "../../docs/guides/transactions.md"),
@@ -24,16 +24,16 @@ const endings = [
   /first.json: .*"lease_id": "(\w+)"[\s\S]*again.json: .*"lease_id": "\1"/,
 ];
 
-let place: Place;
+let sandbox: Sandbox;
 beforeAll(() => {
-  place = new Place();
+  sandbox = new Sandbox();
 });
-afterAll(() => place.remove());
+afterAll(() => sandbox.remove());
 
 test("the blocks run in order and print what the page says", async () => {
   expect(blocks).toHaveLength(endings.length);
   for (const [at, block] of blocks.entries()) {
-    const { code, stdout, stderr } = await place.runScript(block);
+    const { code, stdout, stderr } = await sandbox.runScript(block);
     const notes = /^(\{"bytes"|payload written|(committed|rolled back) and released:).*\n/gm;
     expect([code, stderr.replace(notes, "")], block).toEqual([0, ""]);
     expect(stdout, block).toMatch(endings[at] ?? /^$/);

@@ -4,7 +4,7 @@
 import { readFileSync } from "node:fs";
 import path from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { Place } from "../e2e/lockd-process.ts";
+import { Sandbox } from "../e2e/sandbox.ts";
 
 /** The first shell block below the heading. */
 function recipe(file: string, heading: string): string {
@@ -13,22 +13,22 @@ function recipe(file: string, heading: string): string {
   return /```sh\n([\s\S]*?)```/.exec(section)?.[1] ?? "";
 }
 
-let place: Place;
+let sandbox: Sandbox;
 beforeAll(() => {
-  place = new Place();
+  sandbox = new Sandbox();
 });
-afterAll(() => place.remove());
+afterAll(() => sandbox.remove());
 
 test("run: two keys are changed and the mail is sent", async () => {
-  const { code, stdout } = await place.runScript(recipe("guides/run.md", "Commit and rollback"));
+  const { code, stdout } = await sandbox.runScript(recipe("guides/run.md", "Commit and rollback"));
   expect([code, stdout]).toEqual([0, expect.stringMatching(/your parcel is on its way$/)]);
-  expect((await place.run(["get", "stock/tea", "--public", "-q"])).stdout).toContain('"sold": 1');
-  expect((await place.run(["get", "orders/7", "--public", "-q"])).stdout).toContain("true");
+  expect((await sandbox.run(["get", "stock/tea", "--public", "-q"])).stdout).toContain('"sold": 1');
+  expect((await sandbox.run(["get", "orders/7", "--public", "-q"])).stdout).toContain("true");
 });
 
 test("work: the key is changed and the parcel sent", async () => {
-  const { code, stdout } = await place.runScript(recipe("guides/work.md", "Exactly once"));
+  const { code, stdout } = await sandbox.runScript(recipe("guides/work.md", "Exactly once"));
   expect(code).toBe(0);
   expect(stdout).toMatch(/"wrapped": 1[\s\S]*tea, wrapped$/);
-  expect((await place.run(["queue", "ls", "--json"])).stdout).toBe("[]\n");
+  expect((await sandbox.run(["queue", "ls", "--json"])).stdout).toBe("[]\n");
 });

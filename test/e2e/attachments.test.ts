@@ -5,32 +5,32 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import path from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { Place } from "./lockd-process.ts";
+import { Sandbox } from "./sandbox.ts";
 
-let place: Place;
+let sandbox: Sandbox;
 beforeAll(() => {
-  place = new Place();
+  sandbox = new Sandbox();
 });
-afterAll(() => place.remove());
+afterAll(() => sandbox.remove());
 
-function inPlace(name: string): string {
-  return path.join(place.directory, name);
+function inSandbox(name: string): string {
+  return path.join(sandbox.directory, name);
 }
 
 describe.concurrent("attachments", () => {
   test("put, list, get, delete and delete-all, inline", async () => {
-    const env = await place.acquire(["files"]);
+    const env = await sandbox.acquire(["files"]);
     const run = (words: string[], input?: string) =>
-      place.run(["attachments", ...words], input === undefined ? { env } : { env, input });
+      sandbox.run(["attachments", ...words], input === undefined ? { env } : { env, input });
     const bytes = randomBytes(200_000);
-    writeFileSync(inPlace("in.bin"), bytes);
+    writeFileSync(inSandbox("in.bin"), bytes);
     const put = await run(["put", "--name", "in.bin", "-f", "in.bin", "--content-type", "a/b"]);
     expect(JSON.parse(put.stdout)).toMatchObject({
       attachment: { name: "in.bin", size: 200_000, content_type: "a/b" },
       version: 1,
     });
     expect((await run(["put", "--name", "notes", "--file", "-"], "from stdin")).code).toBe(0);
-    const none = await place.run(["attachments", "list", "files", "--public"]);
+    const none = await sandbox.run(["attachments", "list", "files", "--public"]);
     expect(JSON.parse(none.stdout)).toEqual({
       namespace: "default",
       key: "files",
@@ -40,16 +40,16 @@ describe.concurrent("attachments", () => {
     expect(text.stdout).toMatch(/^in\.bin\t200000\t[0-9a-f-]{36}\nnotes\t10\t[0-9a-f-]{36}\n$/);
     const got = await run(["get", "--name", "in.bin", "-o", "out.bin"]);
     expect([got.code, got.stdout, got.stderr]).toEqual([0, "", ""]);
-    expect(readFileSync(inPlace("out.bin")).equals(bytes)).toBe(true);
-    expect(statSync(inPlace("out.bin")).mode & 0o777).toBe(0o600);
+    expect(readFileSync(inSandbox("out.bin")).equals(bytes)).toBe(true);
+    expect(statSync(inSandbox("out.bin")).mode & 0o777).toBe(0o600);
     const id = text.stdout.split("\t").at(-1)?.trim() ?? "";
     expect((await run(["get", "--id", id])).stdout).toBe("from stdin");
-    await place.run(["release"], { env });
-    const published = await place.run(["attachments", "get", "files", "--public", "--id", id]);
+    await sandbox.run(["release"], { env });
+    const published = await sandbox.run(["attachments", "get", "files", "--public", "--id", id]);
     expect(published.stdout).toBe("from stdin");
-    const again = await place.acquire(["files"]);
+    const again = await sandbox.acquire(["files"]);
     const change = (words: string[]) =>
-      place.run(["client", "attachments", ...words], { env: again });
+      sandbox.run(["client", "attachments", ...words], { env: again });
     const gone = await change(["delete", "--name", "nothing"]);
     expect(JSON.parse(gone.stdout)).toEqual({ deleted: false, version: 1 });
     const one = await change(["delete", "--name", "notes"]);
@@ -59,7 +59,7 @@ describe.concurrent("attachments", () => {
   });
 
   test("the same through a server, which owns the store", async () => {
-    const own = new Place();
+    const own = new Sandbox();
     try {
       const server = await own.serve(["--drain-grace", "0s"]);
       const env = await own.acquire(["served", "-s", server.url]);
@@ -80,25 +80,25 @@ describe.concurrent("attachments", () => {
   });
 
   test("missing and invalid input each have their exit code", async () => {
-    const env = await place.acquire(["codes"]);
-    const run = (words: string[]) => place.run(["attachments", ...words], { env });
+    const env = await sandbox.acquire(["codes"]);
+    const run = (words: string[]) => sandbox.run(["attachments", ...words], { env });
     expect((await run(["get"])).code).toBe(2);
     expect((await run(["delete"])).code).toBe(2);
     expect((await run(["put", "--name", "f"])).code).toBe(2);
     const unreadable = await run(["put", "--name", "f", "-f", "no-such-file"]);
     expect([unreadable.code, unreadable.stderr]).toEqual([2, expect.stringContaining("no-such")]);
-    expect((await run(["put", "--name", "f", "-f", place.directory])).code).toBe(2);
+    expect((await run(["put", "--name", "f", "-f", sandbox.directory])).code).toBe(2);
     const absent = await run(["get", "--name", "f", "-o", "absent.bin"]);
     expect([absent.code, absent.stderr]).toEqual([3, expect.stringContaining("attachment_not_fo")]);
-    expect(existsSync(inPlace("absent.bin"))).toBe(false);
-    writeFileSync(inPlace("five"), "fives");
+    expect(existsSync(inSandbox("absent.bin"))).toBe(false);
+    writeFileSync(inSandbox("five"), "fives");
     const large = await run(["put", "--name", "f", "-f", "five", "--max-bytes", "4"]);
     expect([large.code, large.stderr]).toEqual([12, expect.stringContaining("too_large")]);
-    const lost = await place.run(["attachments", "list", "codes"], {
+    const lost = await sandbox.run(["attachments", "list", "codes"], {
       env: { ...env, LOCKD_CLIENT_FENCING_TOKEN: "9" },
     });
     expect(lost.code).toBe(6);
-    const noTxn = await place.run(["attachments", "list"], {
+    const noTxn = await sandbox.run(["attachments", "list"], {
       env: { ...env, LOCKD_CLIENT_TXN_ID: "" },
     });
     expect([noTxn.code, noTxn.stderr]).toEqual([2, expect.stringContaining("LOCKD_CLIENT_TXN_ID")]);
@@ -113,9 +113,11 @@ describe.concurrent("attachments", () => {
     try {
       const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
       const words = ["attachments", "get", "k", "--public", "-s", url, "--name", "f"];
-      const broken = await place.run([...words, "-o", "broken.bin"]);
+      const broken = await sandbox.run([...words, "-o", "broken.bin"]);
       expect([broken.code, broken.stderr]).toEqual([8, expect.stringContaining("truncated")]);
-      expect(readdirSync(place.directory).filter((name) => name.startsWith("broken"))).toEqual([]);
+      expect(readdirSync(sandbox.directory).filter((name) => name.startsWith("broken"))).toEqual(
+        [],
+      );
     } finally {
       server.close();
       server.closeAllConnections();
@@ -132,9 +134,9 @@ describe.concurrent("attachments", () => {
     try {
       const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
       const words = ["attachments", "get", "k", "--public", "-s", url, "--name", "f"];
-      const damaged = await place.run([...words, "-o", "damaged.bin"]);
+      const damaged = await sandbox.run([...words, "-o", "damaged.bin"]);
       expect([damaged.code, damaged.stderr]).toEqual([8, expect.stringContaining("SHA-256")]);
-      expect(existsSync(inPlace("damaged.bin"))).toBe(false);
+      expect(existsSync(inSandbox("damaged.bin"))).toBe(false);
     } finally {
       server.close();
       server.closeAllConnections();

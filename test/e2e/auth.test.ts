@@ -3,22 +3,22 @@ import { copyFileSync } from "node:fs";
 import path from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { until } from "../support/until.ts";
-import { Place } from "./lockd-process.ts";
+import { Sandbox } from "./sandbox.ts";
 
-function newPlace(): Place {
-  const place = new Place();
-  onTestFinished(() => place.remove());
-  return place;
+function newSandbox(): Sandbox {
+  const sandbox = new Sandbox();
+  onTestFinished(() => sandbox.remove());
+  return sandbox;
 }
 
 test("one command starts a server; a copied file and the printed command connect", async () => {
-  const [here, there] = [newPlace(), newPlace()];
+  const [here, there] = [newSandbox(), newSandbox()];
   const etc = path.join(here.directory, "etc");
   const store = `disk://${path.join(here.directory, "data")}`;
   const words = ["--bootstrap", etc, "--store", store, "--listen", "127.0.0.1:0"];
   const server = here.start([...words, "--drain-grace", "0s"], { env: { LOCKD_CONFIG_DIR: "" } });
   onTestFinished(() => void server.child.kill("SIGKILL"));
-  await server.says('"listening"');
+  await server.waitForStderr('"listening"');
   await until(() => server.stdout().includes("Back up"));
   const printed = /^ {2}lockd (.*) --bundle /m.exec(server.stdout())?.[1]?.split(" ") ?? [];
   copyFileSync(path.join(etc, "client.pem"), path.join(there.directory, "client.pem"));
@@ -40,7 +40,7 @@ test("one command starts a server; a copied file and the printed command connect
 });
 
 test("a script issues, exports, trusts and revokes", async () => {
-  const { code, stdout, stderr } = await newPlace().runScript(`
+  const { code, stdout, stderr } = await newSandbox().runScript(`
     lockd auth new ca --cn eu
     lockd auth new server & lockd auth new tcclient --out tc.pem & wait
     cat config/ca.pem | lockd auth new client --ca-in /dev/stdin

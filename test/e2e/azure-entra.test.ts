@@ -8,7 +8,7 @@ import { text } from "node:stream/consumers";
 import { expect, test } from "vitest";
 import { TestCa } from "../support/certificates.ts";
 import { azuriteWithOAuth } from "../support/services.ts";
-import { Place } from "./lockd-process.ts";
+import { Sandbox } from "./sandbox.ts";
 
 /** Azurite checks audience, issuer and times, but no signature. */
 function accessToken(): string {
@@ -19,25 +19,28 @@ function accessToken(): string {
 }
 
 test("a command signs in with Entra ID, or says why it cannot", async (context) => {
-  const place = new Place();
-  context.onTestFinished(() => place.remove());
+  const sandbox = new Sandbox();
+  context.onTestFinished(() => sandbox.remove());
   const ca = await TestCa.make();
   const leaf = await ca.leaf({ usages: ["serverAuth"], hosts: ["127.0.0.1"] });
   const pem = `${leaf.certificate}${leaf.key.export({ type: "pkcs8", format: "pem" })}`;
-  const [pemFile, caFile] = [path.join(place.directory, "tls"), path.join(place.directory, "ca")];
+  const [pemFile, caFile] = [
+    path.join(sandbox.directory, "tls"),
+    path.join(sandbox.directory, "ca"),
+  ];
   writeFileSync(pemFile, pem);
   writeFileSync(caFile, `${ca.issued.certificate}`);
 
   const server = createServer({ cert: pem, key: pem }, async (request, response) => {
     const at = `https://${request.headers.host}/tenant`;
     const isRight = new URLSearchParams(await text(request)).get("client_secret") === "hush-right";
-    const answer = (status: number, body: object) =>
+    const respond = (status: number, body: object) =>
       response.writeHead(status, { "content-type": "application/json" }).end(JSON.stringify(body));
     if (request.method === "GET") {
       const endpoints = { token_endpoint: `${at}/token`, authorization_endpoint: `${at}/auth` };
-      answer(200, { ...endpoints, issuer: `${at}/v2.0`, jwks_uri: `${at}/keys` });
-    } else if (isRight) answer(200, { access_token: accessToken(), expires_in: 3600 });
-    else answer(401, { error: "invalid_client", error_description: "AADSTS7000215: wrong" });
+      respond(200, { ...endpoints, issuer: `${at}/v2.0`, jwks_uri: `${at}/keys` });
+    } else if (isRight) respond(200, { access_token: accessToken(), expires_in: 3600 });
+    else respond(401, { error: "invalid_client", error_description: "AADSTS7000215: wrong" });
   }).listen(0, "127.0.0.1");
   await once(server, "listening");
   context.onTestFinished(() => server.close().closeAllConnections());
@@ -56,7 +59,7 @@ test("a command signs in with Entra ID, or says why it cannot", async (context) 
       AZURE_CLIENT_SECRET: secret,
     };
     const words = ["run", "job", "--store", store, "--", "printenv", "LOCKD_FENCING_TOKEN"];
-    return place.run(words, { env });
+    return sandbox.run(words, { env });
   };
   const [right, wrong, none] = await Promise.all([run("hush-right"), run("hush-wrong"), run("")]);
   expect(right).toMatchObject({ code: 0, stdout: "1\n" });

@@ -19,22 +19,22 @@ import { Islands } from "../support/islands.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
 import { testEngine } from "../support/test-engine.ts";
 import { until } from "../support/until.ts";
-import { Place } from "./lockd-process.ts";
+import { Sandbox } from "./sandbox.ts";
 
 const owner = "e2e";
-let place: Place;
+let sandbox: Sandbox;
 
 beforeEach(() => {
-  place = new Place();
+  sandbox = new Sandbox();
 });
-afterEach(() => place.remove());
+afterEach(() => sandbox.remove());
 
 const serveMemory = "serve --store mem:// --listen 127.0.0.1:0 --drain-grace 0s".split(" ");
 
-const fileIn = (name: string): string => path.join(place.directory, name);
+const fileIn = (name: string): string => path.join(sandbox.directory, name);
 
 async function setOrders(): Promise<void> {
-  const { code } = await place.runScript("lockd run orders -- lockd set '/n=1'");
+  const { code } = await sandbox.runScript("lockd run orders -- lockd set '/n=1'");
   expect(code).toBe(0);
 }
 
@@ -63,7 +63,7 @@ async function trade(lockd: HttpLockd, accounts: readonly string[], isOver: () =
 }
 
 test("every backup of a busy server is a consistent snapshot, and restores to it", async () => {
-  const server = await place.serve();
+  const server = await sandbox.serve();
   const lockd = new HttpLockd({ endpoints: server.url });
   const accounts = ["a", "b", "c", "d", "e"];
   for (const key of accounts) await set(lockd, key, { money: 100 });
@@ -71,7 +71,7 @@ test("every backup of a busy server is a consistent snapshot, and restores to it
   const trading = trade(lockd, accounts, () => isOver);
   const moments = new Set<string>();
   for (let count = 0; count < 4; count += 1) {
-    const { code, stderr } = await place.run(["backup", `${count}.backup`]);
+    const { code, stderr } = await sandbox.run(["backup", `${count}.backup`]);
     expect([code, stderr]).toEqual([0, ""]);
     const store = new MemoryStore();
     const ports = { store, clock: { wallMs: () => Date.now() as never }, random: systemRandom() };
@@ -98,22 +98,22 @@ test("every backup of a busy server is a consistent snapshot, and restores to it
 
 test("a disk store's backup can be piped into an in-memory server", async () => {
   await setOrders();
-  await place.run(["enqueue", "jobs", "--data", "hello"]);
-  const made = await place.runScript("lockd backup - > copy.backup");
+  await sandbox.run(["enqueue", "jobs", "--data", "hello"]);
+  const made = await sandbox.runScript("lockd backup - > copy.backup");
   expect(made).toMatchObject({ code: 0, stdout: "", stderr: "-: 1 key, 1 message\n" });
   expect(statSync(fileIn("copy.backup")).size).toBeGreaterThan(500);
-  const server = place.start(serveMemory);
-  await server.says('"listening"');
+  const server = sandbox.start(serveMemory);
+  await server.waitForStderr('"listening"');
   const url = /"address":"(http:[^"]+)"/.exec(server.stderr())?.[1] ?? "";
-  const restored = await place.runScript(`cat copy.backup | lockd restore - -s ${url}`);
+  const restored = await sandbox.runScript(`cat copy.backup | lockd restore - -s ${url}`);
   expect(restored.stdout).toMatch(/^restored 1 key, 1 message, as of 20.*Z\n$/);
-  const state = await place.run(["get", "orders", "--public", "-s", url]);
+  const state = await sandbox.run(["get", "orders", "--public", "-s", url]);
   expect(JSON.parse(state.stdout)).toEqual({ n: 1 });
-  const token = await place.run(["acquire", "orders", "--json", "-s", url]);
+  const token = await sandbox.run(["acquire", "orders", "--json", "-s", url]);
   expect(token.stdout).toContain('"fencing_token": 1000002');
-  const message = await place.run(["dequeue", "jobs", "-s", url, "--output", "json"]);
+  const message = await sandbox.run(["dequeue", "jobs", "-s", url, "--output", "json"]);
   expect(message.code).toBe(0);
-  const again = await place.run(["restore", "copy.backup", "-s", url]);
+  const again = await sandbox.run(["restore", "copy.backup", "-s", url]);
   expect([again.code, again.stderr]).toEqual([4, expect.stringContaining("store_not_empty")]);
   server.child.kill("SIGTERM");
   await server.ended;
@@ -121,57 +121,57 @@ test("a disk store's backup can be piped into an in-memory server", async () => 
 
 test("an existing file is kept, and a failed backup leaves no file", async () => {
   await setOrders();
-  expect((await place.run(["backup", "one"])).code).toBe(0);
+  expect((await sandbox.run(["backup", "one"])).code).toBe(0);
   const before = readFileSync(fileIn("one"));
-  expect((await place.run(["backup", "one"])).code).toBe(4);
+  expect((await sandbox.run(["backup", "one"])).code).toBe(4);
   expect(readFileSync(fileIn("one")).equals(before)).toBe(true);
-  const forced = await place.run(["backup", "one", "--force", "--json"]);
+  const forced = await sandbox.run(["backup", "one", "--force", "--json"]);
   expect(forced.code).toBe(0);
   expect(JSON.parse(forced.stdout)).toMatchObject({ target: "one", keys: 1, dead_letters: 0 });
-  const misspelled = await place.run(["backup", "two", "-n", "odrers"]);
+  const misspelled = await sandbox.run(["backup", "two", "-n", "odrers"]);
   expect([misspelled.code, misspelled.stderr]).toEqual([3, expect.stringContaining("odrers")]);
-  const left = readdirSync(place.directory).filter((name) => /^(one|two)/.test(name));
+  const left = readdirSync(sandbox.directory).filter((name) => /^(one|two)/.test(name));
   expect(left).toEqual(["one"]);
 });
 
 test("a connection that breaks leaves no file, and the command says so", async () => {
-  const server = await place.serve();
-  const lease = await place.acquire(["big"]);
+  const server = await sandbox.serve();
+  const lease = await sandbox.acquire(["big"]);
   const file = fileIn("big.bin");
-  await place.runScript(`head -c 100000000 /dev/zero > ${file}`);
+  await sandbox.runScript(`head -c 100000000 /dev/zero > ${file}`);
   const put = ["attachments", "put", "big", "--name", "big", "--file", file];
-  expect((await place.run(put, { env: lease })).code).toBe(0);
-  expect((await place.run(["release", "big"], { env: lease })).code).toBe(0);
+  expect((await sandbox.run(put, { env: lease })).code).toBe(0);
+  expect((await sandbox.run(["release", "big"], { env: lease })).code).toBe(0);
   // The backup is proxied through this process, so that it cannot finish before it is cut.
   const way = await TcpProxy.before(server.url);
-  const backup = place.start(["backup", "lost.backup", "-s", way.url]);
+  const backup = sandbox.start(["backup", "lost.backup", "-s", way.url]);
   await until(() => {
-    const [written] = readdirSync(place.directory).filter((name) => name.startsWith("lost"));
+    const [written] = readdirSync(sandbox.directory).filter((name) => name.startsWith("lost"));
     return written !== undefined && statSync(fileIn(written)).size > 1_000_000;
   });
   await way.close();
   const { code, stderr } = await backup.ended;
   expect([code, stderr]).toEqual([8, expect.stringContaining("truncated")]);
-  expect(readdirSync(place.directory).filter((name) => name.startsWith("lost"))).toEqual([]);
+  expect(readdirSync(sandbox.directory).filter((name) => name.startsWith("lost"))).toEqual([]);
   server.child.kill("SIGTERM");
   await server.ended;
 });
 
 test("of two restores at once one fills the store, and the other is refused", async () => {
   await setOrders();
-  expect((await place.run(["backup", "copy"])).code).toBe(0);
-  const server = place.start(serveMemory);
-  await server.says('"listening"');
+  expect((await sandbox.run(["backup", "copy"])).code).toBe(0);
+  const server = sandbox.start(serveMemory);
+  await server.waitForStderr('"listening"');
   const url = /"address":"(http:[^"]+)"/.exec(server.stderr())?.[1] ?? "";
   const paused = "head -c 200 copy; until [ -e go ]; do sleep 0.1; done; tail -c +201 copy";
-  const slow = place.runScript(`{ ${paused}; } | lockd restore - -s ${url}`);
-  const look = () => place.run(["get", "orders", "--public", "-s", url]);
-  await until(async () => (await look()).stderr.includes("restore_unfinished"));
-  const second = await place.run(["restore", "copy", "-s", url]);
+  const slow = sandbox.runScript(`{ ${paused}; } | lockd restore - -s ${url}`);
+  const readOrders = () => sandbox.run(["get", "orders", "--public", "-s", url]);
+  await until(async () => (await readOrders()).stderr.includes("restore_unfinished"));
+  const second = await sandbox.run(["restore", "copy", "-s", url]);
   writeFileSync(fileIn("go"), "");
   expect([second.code, second.stderr]).toEqual([8, expect.stringContaining("being restored")]);
   expect((await slow).code).toBe(0);
-  expect(JSON.parse((await look()).stdout)).toEqual({ n: 1 });
+  expect(JSON.parse((await readOrders()).stdout)).toEqual({ n: 1 });
   server.child.kill("SIGTERM");
   await server.ended;
 });
@@ -179,15 +179,15 @@ test("of two restores at once one fills the store, and the other is refused", as
 test("an interrupted restore can be rerun; until then the store is refused", async () => {
   await setOrders();
   const store = `--store disk://${fileIn("again")}`;
-  const cut = await place.runScript(
+  const cut = await sandbox.runScript(
     `lockd backup copy; head -c -9 copy | lockd restore - ${store}`,
   );
   expect([cut.code, cut.stderr]).toEqual([12, expect.stringContaining("backup_damaged")]);
-  const look = `lockd get orders --public ${store}`;
-  const half = await place.runScript(look);
+  const readOrders = `lockd get orders --public ${store}`;
+  const half = await sandbox.runScript(readOrders);
   expect([half.code, half.stdout]).toEqual([8, ""]);
   expect(half.stderr).toContain("restore_unfinished");
-  const whole = await place.runScript(`lockd restore copy ${store}; ${look}`);
+  const whole = await sandbox.runScript(`lockd restore copy ${store}; ${readOrders}`);
   expect(whole.code).toBe(0);
   expect(whole.stdout).toContain('"n": 1');
 });
@@ -202,14 +202,14 @@ test("a store that does not exist is neither saved nor created", async () => {
     ["index", "rebuild", "--all", "--store", `disk://${fileIn("typo")}`],
   ];
   for (const words of commands) {
-    const ended = await place.run(words);
+    const ended = await sandbox.run(words);
     expect(ended).toMatchObject({ code: 3, stderr: expect.stringMatching(/no store|memory/) });
   }
-  expect(readdirSync(place.directory, { recursive: true })).toEqual(["unmounted"]);
+  expect(readdirSync(sandbox.directory, { recursive: true })).toEqual(["unmounted"]);
 });
 
 test("an empty backup gets a warning when it is saved and when it is restored", async () => {
-  const server = await place.serve();
+  const server = await sandbox.serve();
   const commands = [
     ["backup", "copy"],
     ["backup", "copy", "--force", "--json", "--server", server.url],
@@ -217,7 +217,7 @@ test("an empty backup gets a warning when it is saved and when it is restored", 
   ];
   for (const words of commands) {
     const stderr = expect.stringContaining("warning: the backup is empty");
-    expect(await place.run(words)).toMatchObject({ code: 0, stderr });
+    expect(await sandbox.run(words)).toMatchObject({ code: 0, stderr });
   }
   server.child.kill("SIGTERM");
   await server.ended;
@@ -227,7 +227,7 @@ test("backup and restore name a transaction that other islands may commit", asyn
   const rig = await Islands.founded({ servers: ["a1", "b1"] });
   const txnId = rig.txnId();
   await stage(rig, "b1", txnId);
-  const store = await openStore(place.storeUrl, { gear: "shared" });
+  const store = await openStore(sandbox.storeUrl, { gear: "shared" });
   for (const [name, { bytes }] of rig.store("b1").objects) {
     await store.apply([{ kind: "put", name, bytes, when: { kind: "any" } }]);
   }
@@ -237,7 +237,7 @@ test("backup and restore name a transaction that other islands may commit", asyn
     ["backup", "copy"],
     ["restore", "copy", ...again],
   ]) {
-    const { code, stdout, stderr } = await place.run([...words, "--json"]);
+    const { code, stdout, stderr } = await sandbox.run([...words, "--json"]);
     expect([code, JSON.parse(stdout).undecided]).toEqual([0, [txnId]]);
     expect(stderr).toMatch(new RegExp(`^warning: .* may commit them:\n  ${txnId}\n`));
   }

@@ -1,17 +1,17 @@
 /** The probes against a real store and server. */
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { Place } from "./lockd-process.ts";
+import { Sandbox } from "./sandbox.ts";
 
-let place: Place;
+let sandbox: Sandbox;
 beforeAll(() => {
-  place = new Place();
+  sandbox = new Sandbox();
 });
-afterAll(() => place.remove());
+afterAll(() => sandbox.remove());
 
 const check = (...words: string[]) => tell(["check", ...words]);
 
 const tell = async (words: string[]) => {
-  const { code, stdout, stderr } = await place.run(words);
+  const { code, stdout, stderr } = await sandbox.run(words);
   expect([stderr, stdout.trim().split("\n").length]).toEqual([
     "",
     words.includes("--json") ? expect.any(Number) : 1,
@@ -24,7 +24,7 @@ test("a key: held, by whom, for how long, and free", async () => {
     code: 2,
     stdout: expect.stringMatching(/^LOCKD KEY CRITICAL - default\/k: nobody holds it; free \| /),
   });
-  await place.acquire(["k", "--owner", "web-1", "--ttl", "5m"]);
+  await sandbox.acquire(["k", "--owner", "web-1", "--ttl", "5m"]);
   const fine = await check("key", "k", "--expect", "held", "--owner", "web-*", "--critical", "600");
   expect(fine.code).toBe(0);
   expect(fine.stdout).toMatch(
@@ -37,23 +37,23 @@ test("a key: held, by whom, for how long, and free", async () => {
 
 test("a queue: ready, dead, and one nobody has used", async () => {
   expect((await check("queue", "unused", "--critical", "0")).code).toBe(0);
-  for (const payload of ["a", "b"]) await place.run(["enqueue", "jobs", "-d", payload]);
-  const told = await check("queue", "jobs", "--warning", "1", "--critical", "dead=0", "--json");
-  expect(told.code).toBe(1);
-  expect(JSON.parse(told.stdout)).toMatchObject({
+  for (const payload of ["a", "b"]) await sandbox.run(["enqueue", "jobs", "-d", payload]);
+  const report = await check("queue", "jobs", "--warning", "1", "--critical", "dead=0", "--json");
+  expect(report.code).toBe(1);
+  expect(JSON.parse(report.stdout)).toMatchObject({
     check: "queue",
     status: "warning",
     exit_code: 1,
     metrics: [{ name: "ready", value: 2, warning: "1", status: "warning" }, {}, {}, {}, {}],
   });
-  await place.run(["dequeue", "jobs", "--visibility", "10m"]);
+  await sandbox.run(["dequeue", "jobs", "--visibility", "10m"]);
   expect((await check("queue", "jobs", "--critical", "in-flight=0")).code).toBe(2);
   expect((await check("queue", "mail", "--critical", "dead=0")).code).toBe(0);
-  await place.run(["enqueue", "mail", "-d", "a", "--max-attempts", "1"]);
-  const { stdout } = await place.run(["dequeue", "mail", "--visibility", "10m"]);
+  await sandbox.run(["enqueue", "mail", "-d", "a", "--max-attempts", "1"]);
+  const { stdout } = await sandbox.run(["dequeue", "mail", "--visibility", "10m"]);
   const pairs = [...stdout.matchAll(/^export ([A-Z_]+)="(.*)"$/gm)];
   const env = Object.fromEntries(pairs.map(([, name = "", value]) => [name, value]));
-  expect((await place.run(["nack"], { env })).code).toBe(0);
+  expect((await sandbox.run(["nack"], { env })).code).toBe(0);
   const dead = await check("queue", "mail", "--critical", "dead=0");
   expect([dead.code, dead.stdout]).toEqual([2, expect.stringContaining("dead=1")]);
 });
@@ -62,12 +62,12 @@ test("transactions: none, and one that is pending", async () => {
   expect((await check("txn")).stdout).toMatch(
     /^LOCKD TXN OK - transactions: 0 pending, 0 in doubt/,
   );
-  await place.run(["txn", "prepare", "c5v9d0sl70b3m3q8ndg0", "-p", "some-key"]);
+  await sandbox.run(["txn", "prepare", "c5v9d0sl70b3m3q8ndg0", "-p", "some-key"]);
   expect((await tell(["check", "txn", "--critical", "pending=0"])).code).toBe(2);
 });
 
 test("a server: latency and the write check; unreachable is CRITICAL", async () => {
-  const own = new Place();
+  const own = new Sandbox();
   try {
     const server = await own.serve();
     const words = ["check", "server", "-s", server.url, "--critical", "60000"];

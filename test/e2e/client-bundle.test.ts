@@ -5,38 +5,38 @@ import { afterAll, expect, test } from "vitest";
 import { tlsFront } from "../client/transports/http/tls-front.ts";
 import { TestCa } from "../support/certificates.ts";
 import { startRealServer } from "../support/real-server.ts";
-import { Place } from "./lockd-process.ts";
+import { Sandbox } from "./sandbox.ts";
 
 const ca = await TestCa.make();
 const bundle = await ca.server();
 const server = await startRealServer({ tls: { server: bundle } });
 const host = new URL(server.url).host;
-const place = new Place();
+const sandbox = new Sandbox();
 const put = (name: string, { pem }: { pem: string }) =>
-  writeFileSync(path.join(place.directory, name), pem);
+  writeFileSync(path.join(sandbox.directory, name), pem);
 put("user.pem", await ca.client());
 put("writer.pem", await ca.client({ default: "w" }));
 put("reader.pem", await ca.client({ default: "r" }));
 afterAll(async () => {
   await server.stop();
-  place.remove();
+  sandbox.remove();
 });
 
 test("without a bundle the cause is named; one copied file is enough", async () => {
   const words = ["-s", host, "acquire", "first"];
-  expect(await place.run(words)).toMatchObject({
+  expect(await sandbox.run(words)).toMatchObject({
     code: 7,
     stderr: expect.stringContaining("no client bundle found; provide --bundle"),
   });
-  mkdirSync(path.join(place.directory, "copied"));
+  mkdirSync(path.join(sandbox.directory, "copied"));
   put("copied/client.pem", await ca.client());
-  expect(await place.run(words, { env: { LOCKD_CONFIG_DIR: "copied" } })).toMatchObject({
+  expect(await sandbox.run(words, { env: { LOCKD_CONFIG_DIR: "copied" } })).toMatchObject({
     code: 0,
   });
 });
 
 test("a shell and the command of a run keep the bundle in another directory", async () => {
-  const ended = await place.runScript(`
+  const ended = await sandbox.runScript(`
     lockd -s ${host} -b user.pem run inner -- sh -ec 'cd /; lockd set /n=1 >/dev/null'
     eval "$(lockd -s ${host} -b user.pem acquire inner --owner me --ttl 10m)"
     cd /
@@ -52,23 +52,23 @@ test("a shell and the command of a run keep the bundle in another directory", as
 });
 
 test("a worker that may not commit stops after its first message", async () => {
-  await place.run(["enqueue", "jobs", "x", "-s", host, "-b", "user.pem"]);
+  await sandbox.run(["enqueue", "jobs", "x", "-s", host, "-b", "user.pem"]);
   const words = ["work", "jobs", "--transaction", "-s", host, "-b", "reader.pem", "--", "true"];
-  expect((await place.run(words)).code).toBe(7);
+  expect((await sandbox.run(words)).code).toBe(7);
 });
 
 test("a run that may only write commits its messages, although its key is unchanged", async () => {
-  const ran = await place.runScript(`lockd run k -s ${host} -b writer.pem -- \
+  const ran = await sandbox.runScript(`lockd run k -s ${host} -b writer.pem -- \
     sh -c 'lockd enqueue mails -d hi --txn-id "$LOCKD_CLIENT_TXN_ID"'`);
   expect(ran.code).toBe(0);
-  const listed = await place.run(["queue", "ls", "--json", "-s", host, "-b", "reader.pem"]);
+  const listed = await sandbox.run(["queue", "ls", "--json", "-s", host, "-b", "reader.pem"]);
   expect(listed.stdout).toContain('"mails"');
 });
 
 test("top ends when its certificate is revoked", async () => {
   const plain = await startRealServer({});
   const front = await tlsFront(bundle, plain.url);
-  const top = place.start(["top", "--refresh", "250ms", "-s", front.url, "-b", "user.pem"]);
+  const top = sandbox.start(["top", "--refresh", "250ms", "-s", front.url, "-b", "user.pem"]);
   top.child.stdout?.once("data", () => front.revoke());
   expect(await top.ended).toMatchObject({ code: 7, stderr: expect.stringContaining("revoked") });
   await plain.stop();

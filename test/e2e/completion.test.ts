@@ -3,38 +3,38 @@ import { existsSync, mkdirSync, readdirSync, symlinkSync, writeFileSync } from "
 import path from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { needsProgram } from "../support/needs.ts";
-import { Place, type Started } from "./lockd-process.ts";
+import { type RunningProcess, Sandbox } from "./sandbox.ts";
 
 const program = path.join(import.meta.dirname, "../../bin/lockd.js");
 
-let place: Place;
+let sandbox: Sandbox;
 let env: NodeJS.ProcessEnv;
 
 beforeAll(async () => {
-  place = new Place();
-  const bin = path.join(place.directory, "bin");
+  sandbox = new Sandbox();
+  const bin = path.join(sandbox.directory, "bin");
   mkdirSync(bin);
   symlinkSync(program, path.join(bin, "lockd"));
   const nodeFirst = path.dirname(process.execPath);
   env = {
-    PATH: `${bin}:${nodeFirst}:${place.env.PATH}`,
-    HOME: place.directory,
+    PATH: `${bin}:${nodeFirst}:${sandbox.env.PATH}`,
+    HOME: sandbox.directory,
     // These tests check the candidates, not the speed, so they must pass under any load.
     LOCKD_COMPLETION_TIMEOUT: "5m",
   };
-  for (const key of ["jobs/1", "jobs/2", "report"]) await place.acquire([key]);
-  const lease = await place.acquire(["files"]);
+  for (const key of ["jobs/1", "jobs/2", "report"]) await sandbox.acquire([key]);
+  const lease = await sandbox.acquire(["files"]);
   for (const name of ["my report's $5.pdf", "plain.txt"]) {
     const words = ["attachments", "put", "--name", name, "--file", "-"];
-    expect((await place.run(words, { env: lease, input: "x" })).code).toBe(0);
+    expect((await sandbox.run(words, { env: lease, input: "x" })).code).toBe(0);
   }
-  expect((await place.run(["release"], { env: lease })).code).toBe(0);
-  await place.run(["enqueue", "mail", "-d", "x"]);
-  await place.run(["enqueue", "mails", "-d", "x", "-n", "shop"]);
-  await place.run(["context", "add", "production", "--server", "https://a"]);
-  writeFileSync(path.join(place.directory, "state.json"), "{}");
+  expect((await sandbox.run(["release"], { env: lease })).code).toBe(0);
+  await sandbox.run(["enqueue", "mail", "-d", "x"]);
+  await sandbox.run(["enqueue", "mails", "-d", "x", "-n", "shop"]);
+  await sandbox.run(["context", "add", "production", "--server", "https://a"]);
+  writeFileSync(path.join(sandbox.directory, "state.json"), "{}");
 });
-afterAll(() => place.remove());
+afterAll(() => sandbox.remove());
 
 /** What bash would put into COMPREPLY for this line with the cursor at its end. */
 async function bash(line: string, more: object = {}): Promise<readonly string[]> {
@@ -46,7 +46,7 @@ async function bash(line: string, more: object = {}): Promise<readonly string[]>
     `[ \${#COMPREPLY[@]} = 0 ] || printf "%s\\n" "\${COMPREPLY[@]}"`,
   ].join("\n");
   const words = ["bash", "--norc", "-c", script];
-  const { stdout, stderr } = await place.runProgram(words, {
+  const { stdout, stderr } = await sandbox.runProgram(words, {
     env: { ...env, LINE: line, ...more },
   });
   expect(stderr).toBe("");
@@ -85,7 +85,7 @@ describe("bash", () => {
     await names(`${get} 'my`, ["my report'\\''s $5.pdf"]);
     await names(`${get} "my`, ["my report's \\$5.pdf"]);
     // bash reads the quoted completion back as the original name.
-    const { stdout } = await place.runProgram(
+    const { stdout } = await sandbox.runProgram(
       ["bash", "-c", `printf %s ${(await bash(`${get} my`))[0]}`],
       { env },
     );
@@ -93,7 +93,7 @@ describe("bash", () => {
   });
 
   test("a failed lookup is silent, and creates no store", async () => {
-    const elsewhere = path.join(place.directory, "elsewhere");
+    const elsewhere = path.join(sandbox.directory, "elsewhere");
     expect(await bash("lockd status ", { LOCKD_CONFIG_DIR: elsewhere })).toEqual([]);
     expect(existsSync(elsewhere)).toBe(false);
     expect(await bash("lockd -s http://127.0.0.1:1 status ")).toEqual([]);
@@ -113,7 +113,7 @@ test("zsh: words, names and files", async (context) => {
       `words=("$@") CURRENT=$# PREFIX="\${@[-1]}"`,
       "_lockd",
     ].join("\n");
-    const ended = await place.runProgram(["zsh", "-f", "-c", script, "zsh", ...words], { env });
+    const ended = await sandbox.runProgram(["zsh", "-f", "-c", script, "zsh", ...words], { env });
     expect(ended.stderr).toBe("");
     return ended.stdout.split("\n").filter((text) => text !== "");
   };
@@ -130,7 +130,7 @@ test("fish: words, names and files", async (context) => {
   needsProgram("fish", context);
   const fish = async (line: string): Promise<readonly string[]> => {
     const script = `lockd completion fish | source; complete -C ${JSON.stringify(line)}`;
-    const { stdout } = await place.runProgram(["fish", "-N", "-c", script], { env });
+    const { stdout } = await sandbox.runProgram(["fish", "-N", "-c", script], { env });
     return stdout.split("\n").filter((text) => text !== "");
   };
   expect(await fish("lockd sta")).toEqual([
@@ -145,9 +145,9 @@ test("fish: words, names and files", async (context) => {
 });
 
 describe("through a server", () => {
-  let server: Started & { readonly url: string };
+  let server: RunningProcess & { readonly url: string };
   beforeAll(async () => {
-    server = await place.serve(["--drain-grace", "0s"]);
+    server = await sandbox.serve(["--drain-grace", "0s"]);
   });
   afterAll(async () => {
     server.child.kill("SIGTERM");
@@ -183,15 +183,15 @@ describe("through a server", () => {
 });
 
 test("the cached bytecode comes from a run that looked up names", async () => {
-  const cache = path.join(place.directory, "cache");
-  const kept = (): readonly string[] => {
+  const cache = path.join(sandbox.directory, "cache");
+  const cachedFiles = (): readonly string[] => {
     const directory = path.join(cache, "lockd", "code");
     return existsSync(directory)
       ? readdirSync(directory).filter((n) => n.endsWith("complete"))
       : [];
   };
   await bash("lockd acq", { XDG_CACHE_HOME: cache });
-  expect(kept()).toEqual([]);
+  expect(cachedFiles()).toEqual([]);
   await bash("lockd status jo", { XDG_CACHE_HOME: cache });
-  expect(kept()).toHaveLength(1);
+  expect(cachedFiles()).toHaveLength(1);
 });

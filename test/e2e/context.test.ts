@@ -2,26 +2,26 @@
 import { readFileSync, statSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { Place } from "./lockd-process.ts";
+import { Sandbox } from "./sandbox.ts";
 
-let place: Place;
+let sandbox: Sandbox;
 beforeEach(() => {
-  place = new Place();
+  sandbox = new Sandbox();
 });
-afterEach(() => place.remove());
+afterEach(() => sandbox.remove());
 
-const file = (): string => path.join(place.directory, "config", "contexts.json");
-const storeAt = (name: string): string => `disk://${path.join(place.directory, name)}`;
+const file = (): string => path.join(sandbox.directory, "config", "contexts.json");
+const storeAt = (name: string): string => `disk://${path.join(sandbox.directory, name)}`;
 
 async function run(words: string, env: object = {}): Promise<string> {
-  const { code, stdout, stderr } = await place.run(words.split(" "), { env });
+  const { code, stdout, stderr } = await sandbox.run(words.split(" "), { env });
   expect([code, stderr]).toEqual([0, expect.anything()]);
   return stdout;
 }
 
 /** What the commands would use, and why. */
 async function used(words: string, env: object = {}) {
-  const { stdout } = await place.run(["config", "show", "--json", ...words.split(" ")], { env });
+  const { stdout } = await sandbox.run(["config", "show", "--json", ...words.split(" ")], { env });
   return JSON.parse(stdout).client;
 }
 
@@ -42,7 +42,7 @@ test("add, list, show, use and remove; the file is readable by its owner only", 
     timeout: "5s",
     retries: "2",
   });
-  const again = await place.run(["context", "add", "prod", "--server", "https://c"]);
+  const again = await sandbox.run(["context", "add", "prod", "--server", "https://c"]);
   expect([again.code, again.stderr]).toEqual([4, expect.stringContaining('"prod" exists')]);
   await run("context add prod --server https://c --force");
   expect(await run("context remove prod --dry-run")).toBe("would remove context prod\n");
@@ -63,7 +63,7 @@ test("a world-readable contexts file becomes private when it is rewritten", asyn
 });
 
 test("precedence: flag, then environment, then context, then config file", async () => {
-  const config = path.join(place.directory, "config", "config.yaml");
+  const config = path.join(sandbox.directory, "config", "config.yaml");
   await run(`context add one --store ${storeAt("one")} -n first`);
   await run("context add two --server http://two:1");
   writeFileSync(config, "client:\n  server: http://config:1\n");
@@ -96,7 +96,7 @@ test("commands work where the context says, in its namespace", async () => {
 });
 
 test("an unknown context is refused, suggesting the closest name", async () => {
-  const none = await place.run(["status", "a", "--context", "prod"]);
+  const none = await sandbox.run(["status", "a", "--context", "prod"]);
   expect([none.code, none.stderr]).toEqual([2, expect.stringContaining("none are there yet")]);
   await run(`context add production --store ${storeAt("a")}`);
   for (const words of [
@@ -105,13 +105,13 @@ test("an unknown context is refused, suggesting the closest name", async () => {
     ["context", "show", "prodution"],
     ["context", "remove", "prodution"],
   ]) {
-    const { code, stderr, stdout } = await place.run(words);
+    const { code, stderr, stdout } = await sandbox.run(words);
     expect([code, stdout]).toEqual([2, ""]);
     expect(stderr).toContain('there is no context "prodution"; did you mean "production"?');
   }
   // Commands that do not connect still work.
-  const told = JSON.parse(await run("version --json"));
-  expect(told.version).toContain(told.semver);
+  const report = JSON.parse(await run("version --json"));
+  expect(report.version).toContain(report.semver);
   expect(await run("version", { LOCKD_CONTEXT: "gone" })).toContain("lockd");
 });
 
@@ -124,7 +124,7 @@ test.each([
   [["a", "--store", "/var/lib"], "not a store URL"],
   [["a", "--server", "https://a", "--timeout", "soon"], "is not a duration"],
 ])("context add %j is refused", async (words, reason) => {
-  const { code, stderr } = await place.run(["context", "add", ...words]);
+  const { code, stderr } = await sandbox.run(["context", "add", ...words]);
   expect([code, stderr]).toEqual([2, expect.stringContaining(reason)]);
   expect(stderr).not.toContain("secret");
 });
@@ -141,7 +141,7 @@ test("a password that was written into the file by hand is not shown", async () 
     expect(shown).not.toContain("secret");
   }
   writeFileSync(file(), "[]");
-  const broken = await place.run(["context", "list"]);
+  const broken = await sandbox.run(["context", "list"]);
   expect([broken.code, broken.stderr]).toEqual([2, expect.stringContaining("holds no contexts")]);
 });
 
@@ -155,7 +155,7 @@ test.each([
     ["status", "a", "-s", "http://127.0.0.1:1", flag, text],
     ["version", `${flag}=${text}`],
   ]) {
-    const { code, stderr } = await place.run(words);
+    const { code, stderr } = await sandbox.run(words);
     expect([code, stderr]).toEqual([
       2,
       expect.stringContaining(
@@ -172,9 +172,9 @@ test("probes use the context, including its namespace", async () => {
   await run(`enqueue -q jobs -d {} --store ${store} -n shop`);
   await run(`context add local --store ${store} -n shop --use`);
   expect(await run("check key nightly")).toContain("shop/nightly");
-  const probe = await place.run(["check", "queue", "JOBS", "--critical", "ready=0"], {});
+  const probe = await sandbox.run(["check", "queue", "JOBS", "--critical", "ready=0"], {});
   expect([probe.code, probe.stdout]).toEqual([2, expect.stringContaining("shop/jobs")]);
-  const wrong = await place.run(["check", "queue", "no/such queue"], {});
+  const wrong = await sandbox.run(["check", "queue", "no/such queue"], {});
   expect([wrong.code, wrong.stdout]).toEqual([3, expect.stringContaining("UNKNOWN")]);
 });
 
@@ -187,10 +187,10 @@ test("--store overrides a context that names a server", async () => {
 });
 
 test("config show never prints a password", async () => {
-  await place.run(["context", "add", "x", "--server", "https://a:9341"], {});
+  await sandbox.run(["context", "add", "x", "--server", "https://a:9341"], {});
   const env = { LOCKD_CLIENT_SERVER: "https://me:secret@b:9341" };
   for (const form of [[], ["--json"]]) {
-    const { stdout } = await place.run(["config", "show", ...form], { env });
+    const { stdout } = await sandbox.run(["config", "show", ...form], { env });
     expect(stdout).toContain("b:9341");
     expect(stdout).not.toContain("secret");
   }
@@ -199,5 +199,5 @@ test("config show never prints a password", async () => {
 test("the command of lockd run inherits --context", async () => {
   await run(`context add local --store ${storeAt("a")} -n shop`);
   const words = ["run", "--context", "local", "k", "--", "sh", "-c", "echo $LOCKD_CONTEXT"];
-  expect((await place.run(words, {})).stdout).toBe("local\n");
+  expect((await sandbox.run(words, {})).stdout).toBe("local\n");
 });

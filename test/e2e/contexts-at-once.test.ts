@@ -7,20 +7,20 @@ import path from "node:path";
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { exitCodeOf } from "../../src/api/usage-error.ts";
 import { lockFileName, withFileLock } from "../../src/storage/file-lock.ts";
-import { Place } from "./lockd-process.ts";
+import { Sandbox } from "./sandbox.ts";
 
-let place: Place;
+let sandbox: Sandbox;
 let directory: string;
 beforeEach(() => {
-  place = new Place();
-  directory = path.join(place.directory, "config");
+  sandbox = new Sandbox();
+  directory = path.join(sandbox.directory, "config");
 });
-afterEach(() => place.remove());
+afterEach(() => sandbox.remove());
 
 const added = (): string[] =>
   Object.keys(JSON.parse(readFileSync(path.join(directory, "contexts.json"), "utf8")).contexts);
 
-const add = (name: string) => place.run(["context", "add", name, "--server", "https://a:9341"]);
+const add = (name: string) => sandbox.run(["context", "add", name, "--server", "https://a:9341"]);
 
 /** Starts a process that takes the lock, and keeps it until it is killed or its input ends. */
 async function startHolder(): Promise<ChildProcess> {
@@ -88,7 +88,7 @@ test("in a sticky directory each user has a lock file, which keeps no other user
 test("dry runs and lists do not wait for the lock", async () => {
   expect((await add("one")).code).toBe(0);
   await startHolder();
-  const { code, stdout } = await place.run(["context", "remove", "one", "--dry-run"]);
+  const { code, stdout } = await sandbox.run(["context", "remove", "one", "--dry-run"]);
   expect([code, stdout]).toEqual([0, "would remove context one\n"]);
-  expect((await place.run(["context", "list"])).stdout).toContain("one");
+  expect((await sandbox.run(["context", "list"])).stdout).toContain("one");
 });

@@ -8,13 +8,13 @@ import { afterEach, beforeEach, expect, test } from "vitest";
 import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
 import { segmentBytesDefault } from "../../src/storage/disk/journal/segment-file.ts";
 import { until } from "../support/until.ts";
-import { Place } from "./lockd-process.ts";
+import { Sandbox } from "./sandbox.ts";
 
-let place: Place;
+let sandbox: Sandbox;
 beforeEach(() => {
-  place = new Place();
+  sandbox = new Sandbox();
 });
-afterEach(() => place.remove());
+afterEach(() => sandbox.remove());
 
 const preload = path.join(import.meta.dirname, "../support/opened-files.mjs");
 
@@ -41,24 +41,24 @@ async function fillSegment(lockd: HttpLockd): Promise<void> {
 }
 
 test("only SQLite opens the databases of a store", async () => {
-  const log = path.join(place.directory, "opened");
-  const store = path.join(place.directory, "config", "store");
-  place.env.NODE_OPTIONS = `--import ${preload}`;
-  place.env.OPENED_FILES = log;
-  const server = await place.serve(["--sweeper-interval", "100ms", "--drain-grace", "0s"]);
+  const log = path.join(sandbox.directory, "opened");
+  const store = path.join(sandbox.directory, "config", "store");
+  sandbox.env.NODE_OPTIONS = `--import ${preload}`;
+  sandbox.env.OPENED_FILES = log;
+  const server = await sandbox.serve(["--sweeper-interval", "100ms", "--drain-grace", "0s"]);
   const lockd = new HttpLockd({ endpoints: server.url });
   await fillSegment(lockd);
   await lockd.close();
-  expect(await place.run(["query", "/n>0"])).toMatchObject({ code: 0 });
+  expect(await sandbox.run(["query", "/n>0"])).toMatchObject({ code: 0 });
   const moved = "journal/000000000001.seg";
   await until(() => expect(openedIn(store, log)).toContain(moved));
 
-  expect(await place.run(["verify", "store", "--store", place.storeUrl])).toMatchObject({
+  expect(await sandbox.run(["verify", "store", "--store", sandbox.storeUrl])).toMatchObject({
     code: 0,
   });
-  await place.run(["doctor"]);
+  await sandbox.run(["doctor"]);
   server.child.kill("SIGTERM");
   expect((await server.ended).code).toBe(0);
-  expect(await place.run(["status", "key-1"])).toMatchObject({ code: 0 });
+  expect(await sandbox.run(["status", "key-1"])).toMatchObject({ code: 0 });
   expect(openedIn(store, log).filter((file) => /\.db(-\w+)*$/.test(file))).toEqual([]);
 });

@@ -11,17 +11,17 @@ import {
   marker,
   oldKey,
 } from "../storage/encryption/encrypted-place.ts";
-import { Place } from "./lockd-process.ts";
+import { Sandbox } from "./sandbox.ts";
 
-let place: Place;
+let sandbox: Sandbox;
 
 beforeEach(() => {
-  place = new Place();
+  sandbox = new Sandbox();
 });
-afterEach(() => place.remove());
+afterEach(() => sandbox.remove());
 
 async function serve(...words: readonly string[]) {
-  const server = await place.serve(["--disable-mtls", ...words]);
+  const server = await sandbox.serve(["--disable-mtls", ...words]);
   const lockd = new HttpLockd({ endpoints: server.url });
   const kill = async (): Promise<void> => {
     await lockd.close();
@@ -40,13 +40,13 @@ test("a killed server leaves no plaintext, nor does a backup by a keyless client
   expect(server.stderr()).toContain("bundle.readable");
   keys.bundle("rotated", "old.pem");
   server.child.kill("SIGHUP");
-  await server.says("storage.key.restart_needed");
+  await server.waitForStderr("storage.key.restart_needed");
   keys.bundle("old");
   await fill(server.lockd);
   const [found, backup, refused] = await Promise.all([
-    place.run(["query", `/text=${marker}`, "--refresh", "wait_for"]),
-    place.run(["backup", "one.backup"]),
-    place.run(["encrypt", "--bundle", keys.bundle("rotated")]),
+    sandbox.run(["query", `/text=${marker}`, "--refresh", "wait_for"]),
+    sandbox.run(["backup", "one.backup"]),
+    sandbox.run(["encrypt", "--bundle", keys.bundle("rotated")]),
   ]);
   expect(JSON.parse(found.stdout)).toEqual(["large", "small"]);
   expect(backup.stdout).toContain(`encrypted with storage key ${oldKey.id}`);
@@ -54,33 +54,41 @@ test("a killed server leaves no plaintext, nor does a backup by a keyless client
   expect(refused.stderr).not.toContain("next:");
   await server.lockd.acquire({ key: "only-in-the-journal", owner: marker });
   await server.kill();
-  expect(filesWith(place.directory)).toEqual([]);
+  expect(filesWith(sandbox.directory)).toEqual([]);
 
-  const keyless = await place.run(["status", "small"]);
+  const keyless = await sandbox.run(["status", "small"]);
   expect([keyless.code, keyless.stderr]).toEqual([2, expect.stringContaining(oldKey.id)]);
   await expectFilled((await serve("--bundle", bundle)).lockd);
-  await place.run(["restore", "one.backup", "--store", keys.url, "--bundle", bundle]);
+  await sandbox.run(["restore", "one.backup", "--store", keys.url, "--bundle", bundle]);
   await keys.using({ bundle }, expectFilled);
 });
 
 test("a server warns about a plaintext store, which encrypt converts after a kill", async () => {
   const bundle = new EncryptedPlace().bundle("old");
-  await place.run(["status", "small"]);
+  await sandbox.run(["status", "small"]);
   const server = await serve("--bundle", bundle);
   expect(server.stderr()).toContain("run `lockd encrypt`");
   await fill(server.lockd);
   await server.lockd.queries.flushIndex({ mode: "wait" });
   await server.kill();
-  expect(filesWith(place.directory).map((file) => path.extname(file))).toContain(".seg");
-  const { code, stdout } = await place.run(["encrypt"], { env: { LOCKD_BUNDLE: bundle } });
+  expect(filesWith(sandbox.directory).map((file) => path.extname(file))).toContain(".seg");
+  const { code, stdout } = await sandbox.run(["encrypt"], { env: { LOCKD_BUNDLE: bundle } });
   expect([code, stdout]).toEqual([0, expect.stringContaining("3 large bodies")]);
-  expect(filesWith(place.directory)).toEqual([]);
+  expect(filesWith(sandbox.directory)).toEqual([]);
   await expectFilled((await serve("--bundle", bundle)).lockd);
 });
 
 test("a server does not start with a bundle that lacks its storage key", async () => {
   const bundle = new EncryptedPlace().bundle("keyless");
-  const words = ["serve", "--store", place.storeUrl, "--listen", "127.0.0.1:0", "--bundle", bundle];
-  const { code, stderr } = await place.run(words);
+  const words = [
+    "serve",
+    "--store",
+    sandbox.storeUrl,
+    "--listen",
+    "127.0.0.1:0",
+    "--bundle",
+    bundle,
+  ];
+  const { code, stderr } = await sandbox.run(words);
   expect([code, stderr]).toEqual([2, expect.stringContaining("'lockd auth new server'")]);
 });

@@ -2,23 +2,23 @@
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { Place } from "./lockd-process.ts";
+import { Sandbox } from "./sandbox.ts";
 
-let place: Place;
+let sandbox: Sandbox;
 beforeAll(() => {
-  place = new Place();
+  sandbox = new Sandbox();
 });
-afterAll(() => place.remove());
+afterAll(() => sandbox.remove());
 
 const lockd = `${process.execPath} ${path.join(import.meta.dirname, "../../bin/lockd.js")}`;
-const fence = (...words: string[]) => place.run(["fence", "check", ...words]);
+const fence = (...words: string[]) => sandbox.run(["fence", "check", ...words]);
 
 test("token and key come from the run; a stale token is exit 6 and JSON", async () => {
-  const file = path.join(place.directory, "one");
+  const file = path.join(sandbox.directory, "one");
   const script = `${lockd} fence check --file ${file} --json`;
-  const first = await place.run(["run", "job", "--", "sh", "-c", script]);
+  const first = await sandbox.run(["run", "job", "--", "sh", "-c", script]);
   expect(JSON.parse(first.stdout)).toMatchObject({ token: 1, seen: null, key: "default/job" });
-  const second = await place.run(["run", "job", "--", "sh", "-c", script]);
+  const second = await sandbox.run(["run", "job", "--", "sh", "-c", script]);
   expect(JSON.parse(second.stdout)).toMatchObject({ token: 2, seen: 1, replaced: false });
   const stale = await fence("--file", file, "--token", "1", "--json");
   expect([stale.code, stale.stdout]).toEqual([6, ""]);
@@ -28,24 +28,24 @@ test("token and key come from the run; a stale token is exit 6 and JSON", async 
 });
 
 test("with several keys each has its own token", async () => {
-  const file = path.join(place.directory, "several");
-  await place.run(["run", "b", "--", "true"]);
+  const file = path.join(sandbox.directory, "several");
+  await sandbox.run(["run", "b", "--", "true"]);
   const script = `${lockd} fence check --file ${file} -k b --json`;
-  const { stdout } = await place.run(["run", "a", "--also", "b", "--", "sh", "-c", script]);
+  const { stdout } = await sandbox.run(["run", "a", "--also", "b", "--", "sh", "-c", script]);
   expect(JSON.parse(stdout)).toMatchObject({ token: 2, key: "default/b" });
 });
 
 test("new content from a file and from standard input; nothing is left beside it", async () => {
-  const directory = path.join(place.directory, "config");
+  const directory = path.join(sandbox.directory, "config");
   const file = path.join(directory, "report");
-  await place.run(["status", "k"]);
-  writeFileSync(path.join(place.directory, "new"), "from a file");
+  await sandbox.run(["status", "k"]);
+  writeFileSync(path.join(sandbox.directory, "new"), "from a file");
   expect((await fence("--file", file, "--token", "3", "--replace", "new")).code).toBe(0);
   expect(readFileSync(file, "utf8")).toBe("from a file");
   const words = ["fence", "check", "--file", file, "--token"];
-  await place.run([...words, "4", "--replace", "-"], { input: "from stdin" });
+  await sandbox.run([...words, "4", "--replace", "-"], { input: "from stdin" });
   expect(readFileSync(file, "utf8")).toBe("from stdin");
-  const late = await place.run([...words, "3", "--replace", "-"], { input: "late" });
+  const late = await sandbox.run([...words, "3", "--replace", "-"], { input: "late" });
   expect([late.code, readFileSync(file, "utf8")]).toEqual([6, "from stdin"]);
   expect(readdirSync(directory).filter((name) => name.startsWith("report"))).toEqual([
     ...["report", "report.fence"],
@@ -53,7 +53,7 @@ test("new content from a file and from standard input; nothing is left beside it
 });
 
 test("missing or invalid input is reported, and no file is created", async () => {
-  const file = path.join(place.directory, "none");
+  const file = path.join(sandbox.directory, "none");
   for (const [words, pattern] of [
     [["--token", "1"], /--file is required/],
     [["--file", file], /--token is required \(or set LOCKD_CLIENT_FENCING_TOKEN\)/],
@@ -65,7 +65,7 @@ test("missing or invalid input is reported, and no file is created", async () =>
     expect([code, stdout]).toEqual([2, ""]);
     expect(stderr).toMatch(pattern);
   }
-  expect(readdirSync(place.directory).filter((name) => name.startsWith("none"))).toEqual([]);
+  expect(readdirSync(sandbox.directory).filter((name) => name.startsWith("none"))).toEqual([]);
   const nowhere = await fence("--file", "/no/such/directory/x", "--token", "1");
   expect([nowhere.code, nowhere.stderr]).toEqual([8, expect.stringContaining("fence_unusable")]);
 });

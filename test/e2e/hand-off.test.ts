@@ -1,14 +1,14 @@
-/** What one command leaves in a shell for the next. */
+/** The variables that one command exports to a shell for the next command. */
 import { afterAll, expect, test } from "vitest";
-import { Place } from "./lockd-process.ts";
+import { Sandbox } from "./sandbox.ts";
 
-const place = new Place();
-afterAll(() => place.remove());
+const sandbox = new Sandbox();
+afterAll(() => sandbox.remove());
 
 test("the next command reaches the same server, and reads with or without a lease", async () => {
-  const server = await place.serve([
+  const server = await sandbox.serve([
     "--store",
-    `disk://${place.directory}/far`,
+    `disk://${sandbox.directory}/far`,
     "--disk-retention=7d",
     "--logstore-compaction=false",
     "--attachment-max=2",
@@ -16,7 +16,7 @@ test("the next command reaches the same server, and reads with or without a leas
   try {
     expect(server.stderr()).toMatch(/"config.no_effect".*"key":"disk-retention"/);
     const far = `-s ${server.url.replace("http://", "")} --disable-mtls=true`;
-    const { stdout, stderr, code } = await place.runScript(`
+    const { stdout, stderr, code } = await sandbox.runScript(`
       lockd enqueue jobs -d "-bash: hello" ${far} >/dev/null
       eval "$(lockd dequeue jobs ${far} -o payload)"
       cat payload; echo " \${LOCKD_CLIENT_SERVER:-stays}"
@@ -39,7 +39,7 @@ test("the next command reaches the same server, and reads with or without a leas
       stdout: ["-bash: hello stays", "acknowledged", ...read].join("\n"),
     });
     const watch = ["watch", "a", "--from-version=0", "--no-wait", ...far.split(" ")];
-    expect((await place.run(watch)).stdout).toContain("committed");
+    expect((await sandbox.run(watch)).stdout).toContain("committed");
   } finally {
     server.child.kill("SIGKILL");
     await server.ended;
@@ -47,8 +47,8 @@ test("the next command reaches the same server, and reads with or without a leas
 });
 
 test("a lease taken --inline stays there although a server is configured", async () => {
-  const { stdout, stderr } = await place.runScript(`
-    echo 'client: {server: "unix://${place.directory}/none.sock", retries: -1}' >config.yaml
+  const { stdout, stderr } = await sandbox.runScript(`
+    echo 'client: {server: "unix://${sandbox.directory}/none.sock", retries: -1}' >config.yaml
     export LOCKD_CONFIG=config.yaml
     eval "$(lockd acquire --inline)"
     lockd release -o text --log-level=debug --log-output=log
@@ -58,7 +58,7 @@ test("a lease taken --inline stays there although a server is configured", async
 });
 
 test("release --force needs consent, and rolls the holder's transaction back", async () => {
-  const { stdout, stderr } = await place.runScript(`
+  const { stdout, stderr } = await sandbox.runScript(`
     eval "$(lockd acquire stuck --owner ann --ttl 10m)"
     lockd update -d 1 >/dev/null
     eval "$(lockd acquire second --ttl 10m)"

@@ -3,16 +3,16 @@ import { expect, test } from "vitest";
 import { systemRandom } from "../../src/platform/random.ts";
 import { IslandSites } from "../support/served-islands.ts";
 import { until } from "../support/until.ts";
-import { Place } from "./lockd-process.ts";
+import { Sandbox } from "./sandbox.ts";
 
-test("with a witness, a commit outlives a leader killed before telling", async (context) => {
-  const place = new Place();
-  context.onTestFinished(() => place.remove());
+test("with a witness, a commit survives a leader killed before sending it", async (context) => {
+  const sandbox = new Sandbox();
+  context.onTestFinished(() => sandbox.remove());
   const sites = await IslandSites.make(context, { count: 2, ownCas: true });
   const servers = await Promise.all(
     sites.sites.map(({ directory }, index) => {
       const env = { LOCKD_TEST_FANOUT_GATE: directory, LOCKD_TEST_TC_LEASE_TTL: "1500ms" };
-      return sites.spawn(place, index, [], env);
+      return sites.spawn(sandbox, index, [], env);
     }),
   );
   await sites.untilJoined();

@@ -5,13 +5,13 @@ import type { AddressInfo } from "node:net";
 import path from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { needsProgram } from "../support/needs.ts";
-import { Place } from "./lockd-process.ts";
+import { Sandbox } from "./sandbox.ts";
 
-const place = new Place();
-afterAll(() => place.remove());
+const sandbox = new Sandbox();
+afterAll(() => sandbox.remove());
 
-async function told(words: readonly string[], env: object = {}): Promise<string> {
-  const { code, stdout, stderr } = await place.run(words, { env });
+async function failureOf(words: readonly string[], env: object = {}): Promise<string> {
+  const { code, stdout, stderr } = await sandbox.run(words, { env });
   // Drops the `(exit N)` line that is printed for `eval`.
   return `${code} ${stdout.replace(/^\(exit \d+\)\n/, "")}${stderr}`.trimEnd();
 }
@@ -54,13 +54,13 @@ test.each([
   ],
 ])("%j", async (words, text) => {
   // The shell holds another key; an empty key must not fall back to it.
-  const answer = await told(words, { LOCKD_CLIENT_KEY: "other" });
-  expect(answer.replace(/\n.*/s, "")).toMatch(new RegExp(`^${text}`));
+  const failure = await failureOf(words, { LOCKD_CLIENT_KEY: "other" });
+  expect(failure.replace(/\n.*/s, "")).toMatch(new RegExp(`^${text}`));
 });
 
 test("flock's -n in front of the key is explained", async () => {
-  const answer = await told(["run", "-n", "nightly", "--", "true"], {});
-  expect(answer).toMatch(/^2 lockd: usage: there is no key: -n names a namespace; .* --no-wait$/);
+  const failure = await failureOf(["run", "-n", "nightly", "--", "true"], {});
+  expect(failure).toMatch(/^2 lockd: usage: there is no key: -n names a namespace; .* --no-wait$/);
 });
 
 test("TLS to a plain HTTP server suggests the right address", async () => {
@@ -68,21 +68,21 @@ test("TLS to a plain HTTP server suggests the right address", async () => {
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
   const { port } = server.address() as AddressInfo;
   try {
-    expect(await told(["-s", `127.0.0.1:${port}`, "status", "a", "--timeout", "20s"])).toContain(
-      `does not use TLS; for plain HTTP write http://127.0.0.1:${port})\nnext: `,
-    );
+    expect(
+      await failureOf(["-s", `127.0.0.1:${port}`, "status", "a", "--timeout", "20s"]),
+    ).toContain(`does not use TLS; for plain HTTP write http://127.0.0.1:${port})\nnext: `);
   } finally {
     server.close();
   }
 });
 
 test("a store path that is a file or does not exist is explained", async () => {
-  const file = path.join(place.directory, "file");
+  const file = path.join(sandbox.directory, "file");
   writeFileSync(file, "");
   const refused = `8 lockd: store_unusable: ${file} cannot be used: ${file}: not a directory\n`;
-  expect(await told(["acquire", "a", "--store", `disk://${file}`])).toContain(refused);
-  const missing = path.join(place.directory, "missing");
-  const checks = await told(["verify", "store", "--store", `disk://${missing}`]);
+  expect(await failureOf(["acquire", "a", "--store", `disk://${file}`])).toContain(refused);
+  const missing = path.join(sandbox.directory, "missing");
+  const checks = await failureOf(["verify", "store", "--store", `disk://${missing}`]);
   expect(checks).toContain(`RootExists: ${missing} is not there; the first command that uses it`);
   expect(checks).toContain("ConcurrentMetaCAS: not tried, as RootExists failed");
   expect(checks).not.toContain(".lockd-verify");
@@ -94,18 +94,18 @@ test("missing read permission is reported", async (context) => {
   if (isRoot) needsProgram("setpriv", context);
   const asUser = isRoot ? ["setpriv", "--bounding-set", "-dac_override,-dac_read_search"] : [];
   const refusalOf = async (words: string, env: object = {}): Promise<string> => {
-    const all = [...asUser, ...place.command.split(" "), ...words.split(" ")];
-    const { code, stderr } = await place.runProgram(all, { env });
+    const all = [...asUser, ...sandbox.command.split(" "), ...words.split(" ")];
+    const { code, stderr } = await sandbox.runProgram(all, { env });
     return `${code} ${stderr}`;
   };
-  const config = path.join(place.directory, "closed");
+  const config = path.join(sandbox.directory, "closed");
   mkdirSync(config);
   const file = path.join(config, "config.yaml");
   writeFileSync(file, "client: {server: 'http://127.0.0.1:1'}\n", { mode: 0o000 });
   const unreadable = `2 lockd: usage: the config file ${file} cannot be read: EACCES`;
   expect(await refusalOf("status a", { LOCKD_CONFIG_DIR: config })).toContain(unreadable);
-  const store = path.join(place.directory, "others");
-  await place.run(["acquire", "a", "--store", `disk://${store}`]);
+  const store = path.join(sandbox.directory, "others");
+  await sandbox.run(["acquire", "a", "--store", `disk://${store}`]);
   chmodSync(store, 0o000);
   const denied = await refusalOf(`status a --store disk://${store}`);
   chmodSync(store, 0o700);
@@ -116,17 +116,17 @@ test("shell variables that override the chosen context cause a warning", async (
   const env = { LOCKD_CLIENT_STORE: "disk:///tmp/elsewhere" };
   const words = ["context", "add", "there", "--server", "http://there:9341", "--use"];
   const note = "LOCKD_CLIENT_STORE is set in this shell and goes before the context";
-  expect(await told(words, env)).toContain(note);
-  expect(await told(["context", "use", "there"], env)).toContain(note);
-  expect(await told(["context", "use", "there"], { LOCKD_CONTEXT: "there" })).toBe(
+  expect(await failureOf(words, env)).toContain(note);
+  expect(await failureOf(["context", "use", "there"], env)).toContain(note);
+  expect(await failureOf(["context", "use", "there"], { LOCKD_CONTEXT: "there" })).toBe(
     "0 using context there",
   );
-  await place.run(["context", "use", "--none"]);
+  await sandbox.run(["context", "use", "--none"]);
 });
 
 test("work exits 127 for a missing command, and does not say that it may still run", async () => {
-  await place.run(["enqueue", "mail", "-d", "x"]);
-  const answer = await told(["work", "mail", "--", "./nosuch"]);
-  expect(answer).toMatch(/^127 .*command_not_started: \.\/nosuch: not found/s);
-  expect(answer).not.toContain("may go on");
+  await sandbox.run(["enqueue", "mail", "-d", "x"]);
+  const failure = await failureOf(["work", "mail", "--", "./nosuch"]);
+  expect(failure).toMatch(/^127 .*command_not_started: \.\/nosuch: not found/s);
+  expect(failure).not.toContain("may go on");
 });

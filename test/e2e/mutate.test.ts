@@ -2,18 +2,18 @@
 import { readFileSync, statSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { Place } from "./lockd-process.ts";
+import { Sandbox } from "./sandbox.ts";
 
-let place: Place;
+let sandbox: Sandbox;
 beforeAll(() => {
-  place = new Place();
+  sandbox = new Sandbox();
 });
-afterAll(() => place.remove());
+afterAll(() => sandbox.remove());
 
 describe.concurrent("mutate and set", () => {
   test("in place, then the three forms of output", async () => {
-    const env = await place.acquire(["mutated"]);
-    const run = (words: string[]) => place.run(words, { env });
+    const env = await sandbox.acquire(["mutated"]);
+    const run = (words: string[]) => sandbox.run(words, { env });
     const first = await run(["mutate", "/n++,/a=1.10", '/s{/x="y z"}']);
     expect(JSON.parse(first.stdout)).toEqual({
       version: 1,
@@ -33,15 +33,15 @@ describe.concurrent("mutate and set", () => {
     expect([wrong.code, wrong.stdout]).toEqual([12, ""]);
     expect(wrong.stderr).toMatch(/^lockd: invalid_body: \/s is not a number/);
     await run(["release"]);
-    expect((await place.run(["get", "mutated", "--public", "-q", "--type", "raw"])).stdout).toBe(
+    expect((await sandbox.run(["get", "mutated", "--public", "-q", "--type", "raw"])).stdout).toBe(
       '{"n":3,"a":1.10,"s":{"x":"y z"}}\n',
     );
   });
 
   test("local: files, conditions, and none with --no-cas", async () => {
-    const env = await place.acquire(["local"]);
-    const run = (words: string[]) => place.run(words, { env });
-    writeFileSync(path.join(place.directory, "note.txt"), 'a "note"\n');
+    const env = await sandbox.acquire(["local"]);
+    const run = (words: string[]) => sandbox.run(words, { env });
+    writeFileSync(path.join(sandbox.directory, "note.txt"), 'a "note"\n');
     const refused = await run(["mutate", "file:/f=note.txt"]);
     expect([refused.code, refused.stderr]).toEqual([2, expect.stringContaining("local files")]);
     expect((await run(["mutate", "-l", "file:/f=note.txt"])).code).toBe(0);
@@ -64,13 +64,13 @@ describe.concurrent("mutate and set", () => {
     [["edit", "a=1"], /begin with/],
   ])("%j is exit 2", async (words, pattern) => {
     const env = { LOCKD_CLIENT_LEASE: "c5v9d0sl70b3m3q8ndg0", LOCKD_CLIENT_KEY: "k" };
-    const { code, stdout, stderr } = await place.run(words, { env });
+    const { code, stdout, stderr } = await sandbox.run(words, { env });
     expect([code, stdout]).toEqual([2, ""]);
     expect(stderr).toMatch(pattern);
   });
 
   test("through a server", async () => {
-    const own = new Place();
+    const own = new Sandbox();
     const server = await own.serve(["--drain-grace", "0s"]);
     const env = await own.acquire(["k", "-s", server.url]);
     const mutated = await own.run(["mutate", "/n++"], { env });
@@ -85,21 +85,21 @@ describe.concurrent("mutate and set", () => {
 
 describe.concurrent("edit", () => {
   test("stdin to stdout, pretty", async () => {
-    const { stdout } = await place.run(["edit", "/n++", "rm:/x"], { input: '{"x":0,"n":1.0}' });
+    const { stdout } = await sandbox.run(["edit", "/n++", "rm:/x"], { input: '{"x":0,"n":1.0}' });
     expect(stdout).toBe('{\n  "n": 2\n}\n');
-    expect((await place.run(["client", "edit", "/a=1"], { input: " \n" })).stdout).toBe(
+    expect((await sandbox.run(["client", "edit", "/a=1"], { input: " \n" })).stdout).toBe(
       '{\n  "a": 1\n}\n',
     );
   });
 
   test("a file is replaced whole and keeps its mode; a new one is 0600", async () => {
-    const old = path.join(place.directory, "old.json");
+    const old = path.join(sandbox.directory, "old.json");
     writeFileSync(old, '{"keep": 1.50}', { mode: 0o644 });
-    expect((await place.run(["edit", "-f", old, "/new=x"])).stdout).toBe("");
+    expect((await sandbox.run(["edit", "-f", old, "/new=x"])).stdout).toBe("");
     expect(readFileSync(old, "utf8")).toBe('{\n  "keep": 1.50,\n  "new": "x"\n}\n');
     expect(statSync(old).mode & 0o777).toBe(0o644);
-    const made = path.join(place.directory, "made.json");
-    await place.run(["edit", "-f", made, "/a=1"]);
+    const made = path.join(sandbox.directory, "made.json");
+    await sandbox.run(["edit", "-f", made, "/a=1"]);
     expect(statSync(made).mode & 0o777).toBe(0o600);
   });
 
@@ -108,7 +108,7 @@ describe.concurrent("edit", () => {
     ['{"a": }', 2, /line 1, column 7/],
     ['{"n":"x"}', 12, /not a number/],
   ])("%s is refused", async (input, exit, pattern) => {
-    const { code, stdout, stderr } = await place.run(["edit", "/n++"], { input });
+    const { code, stdout, stderr } = await sandbox.run(["edit", "/n++"], { input });
     expect([code, stdout]).toEqual([exit, ""]);
     expect(stderr).toMatch(pattern);
   });

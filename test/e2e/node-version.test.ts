@@ -2,15 +2,15 @@
 import { cpSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { Place } from "./lockd-process.ts";
+import { Sandbox } from "./sandbox.ts";
 
 const root = path.join(import.meta.dirname, "../..");
-const place = new Place();
-afterAll(() => place.remove());
+const sandbox = new Sandbox();
+afterAll(() => sandbox.remove());
 
 /** An installation whose `node` package is the running Node.js, not the one of this clone. */
 function install(): string {
-  const packages = path.join(place.directory, "node_modules");
+  const packages = path.join(sandbox.directory, "node_modules");
   const installed = path.join(packages, "lockd");
   for (const name of ["bin", "package.json", "oclif.manifest.json"]) {
     cpSync(path.join(root, name), path.join(installed, name), { recursive: true });
@@ -27,7 +27,7 @@ function install(): string {
 
 test("short and long-running commands start with this version and its flags", async () => {
   const lockd = install();
-  const telling = path.join(place.directory, "telling.cjs");
+  const telling = path.join(sandbox.directory, "telling.cjs");
   writeFileSync(telling, "if (/lockd.js$/.test(process.argv[1])) console.log(process.version);");
   const env = { NODE_OPTIONS: `--require ${telling}` };
   const stdout = expect.stringMatching(`^${process.version}\n`);
@@ -35,7 +35,7 @@ test("short and long-running commands start with this version and its flags", as
     ["status", "k"],
     ["run", "k", "--", "true"],
   ]) {
-    expect(await place.runProgram([lockd, ...words], { env })).toEqual({
+    expect(await sandbox.runProgram([lockd, ...words], { env })).toEqual({
       code: 0,
       stdout,
       stderr: "",

@@ -18,7 +18,7 @@ import own from "../../package.json" with { type: "json" };
 
 const root = path.join(import.meta.dirname, "../..");
 const directory = mkdtempSync(path.join(tmpdir(), "lockd-pack-"));
-const place = path.join(directory, "node_modules", "lockd");
+const sandbox = path.join(directory, "node_modules", "lockd");
 let files: readonly string[] = [];
 afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
@@ -30,12 +30,12 @@ beforeAll(() => {
     files: { path: string }[];
   }[];
   files = packed?.files.map((file) => file.path) ?? [];
-  mkdirSync(place, { recursive: true });
+  mkdirSync(sandbox, { recursive: true });
   const tarball = path.join(directory, packed?.filename ?? "");
-  execFileSync("tar", ["-xzf", tarball, "--strip-components=1", "-C", place]);
+  execFileSync("tar", ["-xzf", tarball, "--strip-components=1", "-C", sandbox]);
   // Reuse the installed dependencies; fetching them again would test the network.
   for (const name of Object.keys(own.dependencies)) {
-    const link = path.join(place, "node_modules", name);
+    const link = path.join(sandbox, "node_modules", name);
     mkdirSync(path.dirname(link), { recursive: true });
     symlinkSync(path.join(root, "node_modules", name), link);
   }
@@ -63,7 +63,7 @@ test("the package has the program, the library and its types, and nothing else",
 /** Runs the packed command and returns its standard output. */
 function lockd(...words: readonly string[]): string {
   const env = { ...process.env, LOCKD_CONFIG_DIR: path.join(directory, "config") };
-  const command = path.join(place, "bin/lockd.js");
+  const command = path.join(sandbox, "bin/lockd.js");
   return execFileSync(process.execPath, [command, ...words], { env, encoding: "utf8" });
 }
 
@@ -72,7 +72,7 @@ test("oclif's plugin finds the commands without their files", () => {
 });
 
 test("the licences of the bundled packages are shipped", () => {
-  const notices = readFileSync(path.join(place, "dist/THIRD-PARTY-NOTICES.txt"), "utf8");
+  const notices = readFileSync(path.join(sandbox, "dist/THIRD-PARTY-NOTICES.txt"), "utf8");
   for (const name of ["@aws-sdk/client-s3", "ink", "undici", "ws"] as const) {
     const title = `${name} ${own.devDependencies[name]} \\(.+\\)`;
     expect(notices).toMatch(RegExp(`^${title}\n\n[^=]+Copyright`, "im"));
@@ -91,7 +91,7 @@ function newerNamesOf(module: string): readonly string[] {
 
 test("the library imports at once only what Node.js 20.0 has, so that it can refuse that", () => {
   expect(newerNamesOf("zlib")).toContain("crc32");
-  const text = readFileSync(path.join(place, "dist/index.js"), "utf8");
+  const text = readFileSync(path.join(sandbox, "dist/index.js"), "utf8");
   const imports = [...text.matchAll(/^import ([^"]*)"(?:node:)?([^"]+)";$/gm)];
   expect(imports.length).toBeGreaterThan(0);
   for (const [line, names = "", module = ""] of imports) {

@@ -3,14 +3,14 @@ import { readdirSync, readFileSync, statSync } from "node:fs";
 import path from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { openLockd } from "../../src/index.ts";
-import { Place } from "./lockd-process.ts";
+import { Sandbox } from "./sandbox.ts";
 
-let place: Place;
+let sandbox: Sandbox;
 const big = JSON.stringify({ status: "big", text: "x".repeat(300_000) });
 
 beforeAll(async () => {
-  place = new Place();
-  await using client = await openLockd({ store: place.storeUrl });
+  sandbox = new Sandbox();
+  await using client = await openLockd({ store: sandbox.storeUrl });
   const values: [key: string, value: unknown][] = [
     ["a-b", { status: "open", n: 1 }],
     ["a/b", { status: "open", n: 2 }],
@@ -22,9 +22,9 @@ beforeAll(async () => {
     await session.saveAndRelease(value);
   }
 });
-afterAll(() => place.remove());
+afterAll(() => sandbox.remove());
 
-const run = (...words: string[]) => place.run(words);
+const run = (...words: string[]) => sandbox.run(words);
 
 describe.concurrent("query", () => {
   test("keys as an array or as lines; no match prints [] or nothing", async () => {
@@ -54,13 +54,13 @@ describe.concurrent("query", () => {
   });
 
   test("a file for each document; one file for all", async () => {
-    const out = path.join(place.directory, "out");
+    const out = path.join(sandbox.directory, "out");
     expect(await run("query", "", "-F", out)).toMatchObject({ code: 0, stdout: "" });
     expect(readdirSync(out).sort()).toEqual(["a-b-1.json", "a-b.json", "c.json", "z.json"]);
     expect(readFileSync(path.join(out, "a-b-1.json"), "utf8")).toBe('{"status":"open","n":2}\n');
     expect(readFileSync(path.join(out, "z.json"), "utf8")).toBe(`${big}\n`);
     expect(statSync(out).mode & 0o777).toBe(0o755);
-    const file = path.join(place.directory, "open.ndjson");
+    const file = path.join(sandbox.directory, "open.ndjson");
     await run("query", "/status=open", "-d", "-f", file);
     expect(readFileSync(file, "utf8").trim().split("\n")).toHaveLength(2);
     expect(statSync(file).mode & 0o777).toBe(0o600);
@@ -80,7 +80,7 @@ describe.concurrent("query", () => {
     [["index", "rebuild", "-n", "a", "--all"], /--all/],
     [["namespace", "set", "query"], /--preferred/],
   ])("%j is a usage error", async (words, message) => {
-    const { code, stdout, stderr } = await place.run(words);
+    const { code, stdout, stderr } = await sandbox.run(words);
     expect([code, stdout, stderr]).toEqual([2, "", expect.stringMatching(message)]);
   });
 
@@ -93,7 +93,7 @@ describe.concurrent("query", () => {
     const namespace = "many";
     const count = 1_500;
     const filler = "y".repeat(2_000);
-    await using client = await openLockd({ store: place.storeUrl });
+    await using client = await openLockd({ store: sandbox.storeUrl });
     const save = async (n: number): Promise<void> => {
       const session = await client.acquire({ namespace, key: `k${n}`, owner: "w", ttlMs: 30_000 });
       await session.saveAndRelease({ filler, n });
@@ -110,14 +110,14 @@ describe.concurrent("query", () => {
   });
 
   test("a reader that leaves early ends it quietly", async () => {
-    const { child, ended } = place.start(["query", "", "-d"]);
+    const { child, ended } = sandbox.start(["query", "", "-d"]);
     child.stdout?.once("data", () => child.stdout?.destroy());
     expect(await ended).toMatchObject({ code: 0, stderr: "" });
   });
 });
 
 test("an incomplete result is noted, unless a few rows were asked for; files get all", async () => {
-  const full = new Place();
+  const full = new Sandbox();
   try {
     await using client = await openLockd({ store: full.storeUrl });
     for (let n = 0; n < 101; n += 1) {
@@ -141,8 +141,8 @@ test("an incomplete result is noted, unless a few rows were asked for; files get
 test("without a server, what was committed is found by the next query", async () => {
   for (const n of [1, 2]) {
     const words = ["sh", "-c", `echo '{"fresh":${n}}' >fresh.json; ${"$LOCKD"} update fresh.json`];
-    const env = { LOCKD: place.command };
-    expect((await place.run(["run", "-n", "fresh", "k", "--", ...words], { env })).code).toBe(0);
+    const env = { LOCKD: sandbox.command };
+    expect((await sandbox.run(["run", "-n", "fresh", "k", "--", ...words], { env })).code).toBe(0);
     expect((await run("query", `/fresh=${n}`, "-n", "fresh")).stdout).toBe('["k"]\n');
     // Without an index at all, every document is a candidate.
     await run("index", "flush", "-n", "fresh", "--mode", "wait");
@@ -150,10 +150,10 @@ test("without a server, what was committed is found by the next query", async ()
 });
 
 test("what a killed server had committed is found", async () => {
-  const server = await place.serve();
-  const lease = await place.acquire(["-s", server.url, "-n", "killed", "doc"]);
-  await place.run(["update"], { env: lease, input: '{"s":"kept"}' });
-  await place.run(["release"], { env: lease });
+  const server = await sandbox.serve();
+  const lease = await sandbox.acquire(["-s", server.url, "-n", "killed", "doc"]);
+  await sandbox.run(["update"], { env: lease, input: '{"s":"kept"}' });
+  await sandbox.run(["release"], { env: lease });
   server.child.kill("SIGKILL");
   await server.ended;
   const words = ["query", "/s=kept", "-n", "killed", "--refresh", "wait_for"];
@@ -181,7 +181,7 @@ describe("namespace and index", () => {
   });
 
   test("through a server: the same commands give the same output", async () => {
-    const server = await place.serve();
+    const server = await sandbox.serve();
     try {
       const through = ["-s", server.url];
       expect((await run(...through, "query", "/n>=3", "-o", "text")).stdout).toBe("c\n");

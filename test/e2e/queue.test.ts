@@ -3,15 +3,15 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync
 import path from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { until } from "../support/until.ts";
-import { type Ended, Place, type Started } from "./lockd-process.ts";
+import { type ProcessResult, type RunningProcess, Sandbox } from "./sandbox.ts";
 
-let inline: Place;
-let served: Place;
-let server: Started & { readonly url: string };
+let inline: Sandbox;
+let served: Sandbox;
+let server: RunningProcess & { readonly url: string };
 
 beforeAll(async () => {
-  inline = new Place();
-  served = new Place();
+  inline = new Sandbox();
+  served = new Sandbox();
   server = await served.serve(["--drain-grace", "0s"]);
 });
 
@@ -23,7 +23,7 @@ afterAll(async () => {
 });
 
 /** The variables that `eval` of this output would set. */
-function exported({ stdout }: Ended): Record<string, string> {
+function exported({ stdout }: ProcessResult): Record<string, string> {
   const pairs = [...stdout.matchAll(/^export ([A-Z_]+)="(.*)"$/gm)];
   return Object.fromEntries(pairs.map(([, name = "", value = ""]) => [name, value]));
 }
@@ -34,7 +34,7 @@ describe.concurrent.each(["inline", "served"])("%s", (mode) => {
     const env = { ...options.env, LOCKD_CLIENT_SERVER: server.url };
     return served.run(words, { ...options, env });
   };
-  const start = (words: readonly string[]): Started =>
+  const start = (words: readonly string[]): RunningProcess =>
     mode === "inline"
       ? inline.start(words)
       : served.start(words, { env: { LOCKD_CLIENT_SERVER: server.url } });
@@ -157,7 +157,7 @@ describe.concurrent.each(["inline", "served"])("%s", (mode) => {
     expect((await run(both)).code).toBe(2);
   });
 
-  test("numbers and members keep their spelling, also through the dead letters", async () => {
+  test("numbers and fields keep their spelling, also through the dead letters", async () => {
     const payload = '{"id":1470944601309528072,"price":1.10,"10":1,"9":2}';
     const attributes = '{"order":1470944601309528072,"b":-0,"10":1,"9":2}';
     const input = `{"payload": ${payload}, "attributes": ${attributes}, "max_attempts": 1}`;
@@ -202,14 +202,14 @@ describe.concurrent.each(["inline", "served"])("%s", (mode) => {
     for (const file of files.filter((name) => name.includes("%2fgone%2f"))) {
       rmSync(path.join(content, file));
     }
-    const told = expect.stringContaining("the store has lost 1 payload of queue gone; see");
-    expect((await run(["queue", "ls"])).stderr).toEqual(told);
+    const expected = expect.stringContaining("the store has lost 1 payload of queue gone; see");
+    expect((await run(["queue", "ls"])).stderr).toEqual(expected);
     const worked = await run(["work", "gone", "--idle-exit", "0", "--", "cat"]);
-    expect([worked.code, worked.stdout, worked.stderr]).toEqual([0, "good", told]);
+    expect([worked.code, worked.stdout, worked.stderr]).toEqual([0, "good", expected]);
     const dead = await run(["queue", "dlq", "ls", "gone"]);
     expect(dead.stdout).toContain("payload_lost");
     const doctor = await (mode === "inline" ? inline : served).run(["doctor"]);
-    expect(doctor.stdout).toEqual(told);
+    expect(doctor.stdout).toEqual(expected);
     await run(["queue", "dlq", "purge", "gone", "--all", "--yes"]);
     expect((await run(["queue", "ls"])).stderr).not.toContain("lost");
   });
@@ -360,39 +360,39 @@ describe("usage errors", () => {
 });
 
 test("watch and subscribe reconnect after a server restart", async () => {
-  const place = new Place();
+  const sandbox = new Sandbox();
   try {
-    const socket = path.join(place.directory, "lockd.sock");
+    const socket = path.join(sandbox.directory, "lockd.sock");
     const listen = [
       "serve",
       "--store",
-      place.storeUrl,
+      sandbox.storeUrl,
       "--listen-proto",
       "unix",
       "--listen",
       socket,
     ];
-    const first = place.start(listen);
-    await first.says('"network":"unix"');
+    const first = sandbox.start(listen);
+    await first.waitForStderr('"network":"unix"');
     const at = ["-s", `unix://${socket}`];
-    const watching = place.start(["watch", "-q", "jobs", "--until-available", ...at]);
-    const subscribed = place.start(["subscribe", "other", "--ack", "--max", "1", ...at]);
+    const watching = sandbox.start(["watch", "-q", "jobs", "--until-available", ...at]);
+    const subscribed = sandbox.start(["subscribe", "other", "--ack", "--max", "1", ...at]);
     await until(() => expect(watching.stdout()).toContain('"available":false'));
     await until(async () => {
-      const { stdout } = await place.run(["stats", "other", "--json", ...at]);
+      const { stdout } = await sandbox.run(["stats", "other", "--json", ...at]);
       expect(JSON.parse(stdout)).toMatchObject({ waiting_consumers: 1 });
     });
     first.child.kill("SIGKILL");
     await first.ended;
-    const second = place.start(listen);
-    await second.says('"network":"unix"');
-    await place.run(["enqueue", "jobs", "-d", "x", ...at]);
-    await place.run(["enqueue", "other", "-d", "y", ...at]);
+    const second = sandbox.start(listen);
+    await second.waitForStderr('"network":"unix"');
+    await sandbox.run(["enqueue", "jobs", "-d", "x", ...at]);
+    await sandbox.run(["enqueue", "other", "-d", "y", ...at]);
     expect((await watching.ended).code).toBe(0);
     expect(JSON.parse((await subscribed.ended).stdout)).toMatchObject({ payload: "y" });
     second.child.kill("SIGTERM");
     await second.ended;
   } finally {
-    place.remove();
+    sandbox.remove();
   }
 });

@@ -3,12 +3,12 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import type { AddressInfo } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { Place } from "./lockd-process.ts";
+import { Sandbox } from "./sandbox.ts";
 
 /** Milliseconds for each batch. */
 let batchMs: number;
 
-let place: Place;
+let sandbox: Sandbox;
 let server: Server;
 let url: string;
 /** Number of letters redriven so far. */
@@ -16,21 +16,21 @@ let redriven: number;
 let dead: number;
 
 beforeEach(async () => {
-  place = new Place();
+  sandbox = new Sandbox();
   redriven = 0;
   batchMs = 400;
-  server = createServer((request, response) => void answer(request, response));
+  server = createServer((request, response) => void respond(request, response));
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
   url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
 });
 afterEach(async () => {
   server.closeAllConnections();
   await new Promise((resolve) => server.close(resolve));
-  place.remove();
+  sandbox.remove();
 });
 
-/** Answers like a lockd with a slow store. */
-async function answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
+/** Responds like a lockd with a slow store. */
+async function respond(request: IncomingMessage, response: ServerResponse): Promise<void> {
   const text = (await request.toArray()).join("");
   const reply = (value: object) => response.end(JSON.stringify(value));
   response.setHeader("content-type", "application/json");
@@ -50,7 +50,7 @@ const words = ["queue", "dlq", "redrive", "jobs", "--all"];
 
 test("lines of JSON with the server's own counts, then the result", async () => {
   dead = 1_000;
-  const { code, stdout, stderr } = await place.run([
+  const { code, stdout, stderr } = await sandbox.run([
     ...[...words, "-s", url, "--progress", "json", "--json"],
   ]);
   expect([code, JSON.parse(stdout)]).toEqual([0, { redriven: 1_000 }]);
@@ -58,8 +58,8 @@ test("lines of JSON with the server's own counts, then the result", async () => 
   expect(lines.length).toBeGreaterThan(1);
   for (const line of lines) {
     const { done, ...rest } = JSON.parse(line);
-    const told = { counted: "letters", total: 1_000, elapsed_ms: expect.any(Number) };
-    expect(rest).toEqual({ progress: "redrive jobs", ...told });
+    const expected = { counted: "letters", total: 1_000, elapsed_ms: expect.any(Number) };
+    expect(rest).toEqual({ progress: "redrive jobs", ...expected });
     expect([done % 100, done > 0]).toEqual([0, true]);
   }
 });
@@ -67,8 +67,8 @@ test("lines of JSON with the server's own counts, then the result", async () => 
 test("a signal lets the batch finish and reports the count; a rerun continues", async () => {
   // Half a minute of work, so that the signal arrives in time even on a slow machine.
   dead = 8_000;
-  const started = place.start([...words, "-s", url, "--progress", "json"]);
-  await started.says('"done":');
+  const started = sandbox.start([...words, "-s", url, "--progress", "json"]);
+  await started.waitForStderr('"done":');
   started.child.kill("SIGINT");
   const { code, stdout, stderr } = await started.ended;
   expect([code, stdout]).toEqual([130, ""]);
@@ -79,6 +79,6 @@ test("a signal lets the batch finish and reports the count; a rerun continues", 
   expect(redriven).toBeLessThan(dead);
   batchMs = 0;
   const left = dead - redriven;
-  const again = await place.run([...words, "-s", url]);
+  const again = await sandbox.run([...words, "-s", url]);
   expect([again.code, again.stdout]).toEqual([0, `redriven=${left}\n`]);
 });

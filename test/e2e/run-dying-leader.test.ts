@@ -3,9 +3,12 @@ import { existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { IslandSites } from "../support/served-islands.ts";
 import { until } from "../support/until.ts";
-import { Place, type Started } from "./lockd-process.ts";
+import { type RunningProcess, Sandbox } from "./sandbox.ts";
 
-/** Changes the key on both islands, then makes the leader stop between deciding and telling. */
+/**
+ * Changes the key on both islands, then makes the leader stop after it decides and before it sends
+ * the outcome.
+ */
 const transfer = `
   echo 1 | lockd update >&2
   echo 2 | lockd update --island "$OTHER" >&2
@@ -13,14 +16,14 @@ const transfer = `
   echo "$LOCKD_TXN_ID"`;
 
 test("a run learns of its commit from the island that survives the leader", async (context) => {
-  const place = new Place();
-  context.onTestFinished(() => place.remove());
+  const sandbox = new Sandbox();
+  context.onTestFinished(() => sandbox.remove());
   const sites = await IslandSites.make(context, { count: 2 });
-  const gate = (index: number): string => `${place.directory}/gate-${index}`;
+  const gate = (index: number): string => `${sandbox.directory}/gate-${index}`;
   const serve = (index: number) => {
     mkdirSync(gate(index), { recursive: true });
     const env = { LOCKD_TEST_FANOUT_GATE: gate(index), LOCKD_TEST_TC_LEASE_TTL: "1500ms" };
-    return sites.spawn(place, index, [], env);
+    return sites.spawn(sandbox, index, [], env);
   };
   const servers = await Promise.all([serve(0), serve(1)]);
   await sites.untilJoined();
@@ -29,9 +32,9 @@ test("a run learns of its commit from the island that survives the leader", asyn
     ({ url, clientBundle }, index) =>
       `    i${index}: { server: "${url}", bundle: ${clientBundle} }`,
   );
-  mkdirSync(`${place.directory}/config`);
+  mkdirSync(`${sandbox.directory}/config`);
   const config = ["client:", "  islands:", ...islands, ""];
-  writeFileSync(`${place.directory}/config/config.yaml`, config.join("\n"));
+  writeFileSync(`${sandbox.directory}/config/config.yaml`, config.join("\n"));
   const clients = [sites.client(0), sites.client(1)] as const;
 
   // A busy machine may be between two leaders, and then the command fails before the commit.
@@ -42,8 +45,8 @@ test("a run learns of its commit from the island that survives the leader", asyn
     const { leaderEndpoint } = await clients[0].islands.status({});
     const [own, other] = leaderEndpoint === servers[0].url ? ["i0", "i1"] : ["i1", "i0"];
     const words = ["run", key, "--also", `${key}@${other}`, "--island", own, "--ttl", "10m"];
-    const env = { ...place.named(), OTHER: other };
-    const run = place.start([...words, "--", "sh", "-ec", transfer], { env });
+    const env = { ...sandbox.pathEnv(), OTHER: other };
+    const run = sandbox.start([...words, "--", "sh", "-ec", transfer], { env });
     context.onTestFinished(() => void run.child.kill("SIGKILL"));
     return { run, key, txnId: await printedLine(run) };
   });
@@ -65,7 +68,7 @@ test("a run learns of its commit from the island that survives the leader", asyn
 });
 
 /** @throws when the run ends without one; always alike, so that `until` gives up in the end */
-async function printedLine({ stdout, stderr, child }: Started): Promise<string> {
+async function printedLine({ stdout, stderr, child }: RunningProcess): Promise<string> {
   await until(() => stdout().endsWith("\n") || child.exitCode !== null);
   if (stdout() === "") throw new Error("the command fails", { cause: stderr() });
   return stdout().trim();

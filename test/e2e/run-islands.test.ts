@@ -3,21 +3,21 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { IslandSites } from "../support/served-islands.ts";
 import { until } from "../support/until.ts";
-import { Place } from "./lockd-process.ts";
+import { Sandbox } from "./sandbox.ts";
 
-test("keys and messages on two islands have one fate", async (context) => {
+test("keys and messages on two islands commit or roll back together", async (context) => {
   const sites = await IslandSites.make(context, { count: 2, ownCas: true });
   await sites.startAll({ "tc-require-spiffe": "true" });
   const [eu, us] = [sites.site(0), sites.site(1)];
-  const place = new Place();
-  context.onTestFinished(() => place.remove());
+  const sandbox = new Sandbox();
+  context.onTestFinished(() => sandbox.remove());
   const named = { eu, us };
   const islands = Object.entries(named).map(
     ([name, { url, clientBundle }]) => `    ${name}: { server: "${url}", bundle: ${clientBundle} }`,
   );
-  mkdirSync(`${place.directory}/config`);
+  mkdirSync(`${sandbox.directory}/config`);
   const config = ["client:", "  island: eu", "  islands:", ...islands];
-  writeFileSync(`${place.directory}/config/config.yaml`, `${config.join("\n")}\n`);
+  writeFileSync(`${sandbox.directory}/config/config.yaml`, `${config.join("\n")}\n`);
   const clients = [sites.client(0), sites.client(1)] as const;
   /** Version and holder of a key, on each island. */
   const ends = (key: string, version: number) =>
@@ -30,9 +30,9 @@ test("keys and messages on two islands have one fate", async (context) => {
     until(async () => {
       expect((await clients[island].queues.stats({ queue })).pendingCandidates).toBe(count);
     });
-  const env = place.named();
+  const env = sandbox.pathEnv();
   const succeeds = async (script: string): Promise<void> => {
-    const { code, stderr } = await place.runProgram(["/bin/sh", "-ec", script], { env });
+    const { code, stderr } = await sandbox.runProgram(["/bin/sh", "-ec", script], { env });
     expect(code, stderr).toBe(0);
   };
   const both = "echo 1 | lockd update; echo 2 | lockd update --island us";
@@ -50,14 +50,14 @@ test("keys and messages on two islands have one fate", async (context) => {
       eval "$(lockd acquire shell --island us --ttl 2m)"
       eval "$(lockd acquire shell --island eu --ttl 2m)"
       ${both}; lockd release`),
-    place.run(["acquire", "lost"], {
+    sandbox.run(["acquire", "lost"], {
       env: {
         LOCKD_CLIENT_TXN_ID: "dcnjl0il0ohlhqk43p30",
         LOCKD_CLIENT_TXN_ISLANDS: "1",
         LOCKD_CLIENT_TXN_CLUSTER: "another",
       },
     }),
-    place.runProgram(
+    sandbox.runProgram(
       ["/bin/sh", "-c", "lockd run home --ttl 2m -- lockd acquire far --island us"],
       {
         env,

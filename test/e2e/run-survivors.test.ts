@@ -6,18 +6,21 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, beforeEach, describe, expect, test } from "vitest";
 import { needsProgram } from "../support/needs.ts";
 import { until } from "../support/until.ts";
-import { type Ended, Place, type Started } from "./lockd-process.ts";
+import { type ProcessResult, type RunningProcess, Sandbox } from "./sandbox.ts";
 
-const places: Place[] = [];
+const sandboxes: Sandbox[] = [];
 afterAll(() => {
-  for (const place of places) place.remove();
+  for (const sandbox of sandboxes) sandbox.remove();
 });
 
-/** A place of an ordinary user, with a program that becomes root and stays with its parent. */
-function userPlace() {
-  const place = new Place();
-  places.push(place);
-  const { directory } = place;
+/**
+ * A sandbox of an ordinary user, with a program that becomes root and does not detach from its
+ * parent.
+ */
+function userSandbox() {
+  const sandbox = new Sandbox();
+  sandboxes.push(sandbox);
+  const { directory } = sandbox;
   const becomeRoot = path.join(directory, "become-root");
   const setpriv = execFileSync("sh", ["-c", "command -v setpriv"], { encoding: "utf8" }).trim();
   copyFileSync(setpriv, becomeRoot);
@@ -29,15 +32,16 @@ function userPlace() {
   chmodSync(path.join(directory, "tmp"), 0o777);
   const asUser = [setpriv, "--reuid=65534", "--regid=65534", "--clear-groups"];
   const env = { TMPDIR: path.join(directory, "tmp"), HOME: directory, XDG_CACHE_HOME: "" };
-  const start = (words: readonly string[]): Started => place.startAs(asUser, words, { env });
-  const run = (words: readonly string[]): Promise<Ended> => start(words).ended;
-  /** Writes its process id, then the time once a second, for so long. */
+  const start = (words: readonly string[]): RunningProcess =>
+    sandbox.startAs(asUser, words, { env });
+  const run = (words: readonly string[]): Promise<ProcessResult> => start(words).ended;
+  /** Writes its process id, then the time once a second, for the given duration. */
   const job = (file: string, seconds: number): readonly string[] => {
     const beat = `for i in $(seq ${seconds}); do date +%s >${file}; sleep 1; done`;
     const script = `echo $$ >${file}.pid; ${beat}`;
     return [becomeRoot, "--reuid=0", "--regid=0", "--clear-groups", "sh", "-c", script];
   };
-  return { place, start, run, job, file: (name: string) => path.join(directory, name) };
+  return { sandbox, start, run, job, file: (name: string) => path.join(directory, name) };
 }
 
 describe.concurrent("a command that runs as root", () => {
@@ -47,14 +51,14 @@ describe.concurrent("a command that runs as root", () => {
   });
 
   test("keeps its key while it lives, and nobody says that it was killed", async () => {
-    const { start, run, job, file } = userPlace();
+    const { start, run, job, file } = userSandbox();
     const words = ["run", "own", "--ttl", "12s", "--"];
     // The shell can be killed, what it started cannot.
     const command = ["sh", "-c", '"$@"; exit 0', "sh", ...job(file("own"), 25)];
     const running = start([...words, ...command]);
     await until(() => existsSync(file("own")));
     running.child.kill("SIGTERM");
-    await running.says("sudo kill");
+    await running.waitForStderr("sudo kill");
     expect(running.stderr()).not.toContain("killed\n");
     expect((await run(["run", "own", "--no-wait", "--", "true"])).code).toBe(5);
     await running.ended;
@@ -62,7 +66,7 @@ describe.concurrent("a command that runs as root", () => {
   });
 
   test("keeps its key while it lives when lockd run itself is killed", async () => {
-    const { start, run, job, file } = userPlace();
+    const { start, run, job, file } = userSandbox();
     const running = start(["run", "orphan", "--ttl", "12s", "--", ...job(file("orphan"), 25)]);
     await until(() => existsSync(file("orphan")));
     // The command may run before lockd run has had the time to tell its watchdog the process id.

@@ -2,24 +2,28 @@
 import { mkdtempSync, readdirSync } from "node:fs";
 import path from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import type { Ended } from "./lockd-process.ts";
-import { carriers, ReachedPlace } from "./reached-place.ts";
+import { ConnectedSandbox, transports } from "./connected-sandbox.ts";
+import type { ProcessResult } from "./sandbox.ts";
 
-describe.concurrent.each(carriers)("%s", (carrier) => {
-  let place: ReachedPlace;
+describe.concurrent.each(transports)("%s", (transport) => {
+  let sandbox: ConnectedSandbox;
   beforeAll(async () => {
-    place = await ReachedPlace.open(carrier);
+    sandbox = await ConnectedSandbox.open(transport);
   });
-  afterAll(() => place.close());
+  afterAll(() => sandbox.close());
 
-  const lockd = (...words: string[]) => place.lockd(...words);
-  const drained = (queue: string) => place.drained(queue);
+  const lockd = (...words: string[]) => sandbox.lockd(...words);
+  const drained = (queue: string) => sandbox.drainQueue(queue);
 
-  async function run(key: string, script: string, flags: readonly string[] = []): Promise<Ended> {
-    const TMPDIR = mkdtempSync(path.join(place.directory, "tmp-"));
+  async function run(
+    key: string,
+    script: string,
+    flags: readonly string[] = [],
+  ): Promise<ProcessResult> {
+    const TMPDIR = mkdtempSync(path.join(sandbox.directory, "tmp-"));
     const command = ["--", "sh", "-c", `set -e\n${script}`];
-    const words = ["run", key, ...flags, ...place.reach, ...command];
-    const ended = await place.run(words, { env: { ...place.named(), TMPDIR } });
+    const words = ["run", key, ...flags, ...sandbox.storeFlags, ...command];
+    const ended = await sandbox.run(words, { env: { ...sandbox.pathEnv(), TMPDIR } });
     expect(readdirSync(TMPDIR)).toEqual([]);
     return ended;
   }

@@ -1,31 +1,33 @@
 /** The built program on a real S3 service. */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { realBucket } from "../support/services.ts";
-import { Place } from "./lockd-process.ts";
+import { Sandbox } from "./sandbox.ts";
 
-let place: Place;
+let sandbox: Sandbox;
 beforeAll(() => {
-  place = new Place();
+  sandbox = new Sandbox();
 });
-afterAll(() => place.remove());
+afterAll(() => sandbox.remove());
 
-test("runs on MinIO take turns, with growing tokens and one state", async (context) => {
+test("runs on MinIO exclude each other, with growing tokens and one state", async (context) => {
   const { url, env } = await realBucket("minio", context);
   // Fails if another run is inside, and holds the lease for as long as a command takes.
   const job = `mkdir inside && echo "$LOCKD_CLIENT_FENCING_TOKEN" >>tokens &&
-    ${place.command} set /runs++ && rmdir inside`;
+    ${sandbox.command} set /runs++ && rmdir inside`;
   const words = ["run", "job", "--store", url, "--ttl", "5m", "--", "sh", "-c", job];
-  const runs = await Promise.all([1, 2, 3].map(() => place.run(words, { env })));
+  const runs = await Promise.all([1, 2, 3].map(() => sandbox.run(words, { env })));
   expect(runs).toMatchObject([{ code: 0 }, { code: 0 }, { code: 0 }]);
-  expect((await place.runProgram(["cat", "tokens"])).stdout).toBe("1\n2\n3\n");
-  const { stdout } = await place.run(["get", "job", "--public", "--store", url], { env });
+  expect((await sandbox.runProgram(["cat", "tokens"])).stdout).toBe("1\n2\n3\n");
+  const { stdout } = await sandbox.run(["get", "job", "--public", "--store", url], { env });
   expect(JSON.parse(stdout)).toEqual({ runs: 3 });
 });
 
 test("a wrong secret and a missing bucket are named, and nothing runs", async (context) => {
   const { url, env } = await realBucket("minio", context);
   const run = (store: string, more: object = {}) =>
-    place.run(["run", "job", "--store", store, "--", "echo", "ran"], { env: { ...env, ...more } });
+    sandbox.run(["run", "job", "--store", store, "--", "echo", "ran"], {
+      env: { ...env, ...more },
+    });
   const refused = await run(url, { LOCKD_S3_SECRET_ACCESS_KEY: "mistyped-secret" });
   expect(refused).toMatchObject({ code: 8, stdout: "" });
   expect(refused.stderr).toContain("the access key or its secret is wrong");

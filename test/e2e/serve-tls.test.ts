@@ -1,4 +1,4 @@
-/** The built server with a bundle in its default place, and what SIGHUP does. */
+/** The built server with a bundle at its default path, and what SIGHUP does. */
 import { mkdirSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { expect, onTestFinished, test } from "vitest";
@@ -7,31 +7,31 @@ import { credentialsIn } from "../../src/security/client-credentials.ts";
 import { call } from "../server/raw-http.ts";
 import { Http2Client, presenting } from "../server/tls-clients.ts";
 import { TestCa } from "../support/certificates.ts";
-import { Place } from "./lockd-process.ts";
+import { Sandbox } from "./sandbox.ts";
 
 const [ca, otherCa] = await Promise.all([TestCa.make(), TestCa.make()]);
 
 async function running(words: readonly string[]) {
-  const place = new Place();
+  const sandbox = new Sandbox();
   const write = (name: string, content: string): void => {
-    const file = path.join(place.directory, "config", name);
+    const file = path.join(sandbox.directory, "config", name);
     mkdirSync(path.dirname(file), { recursive: true });
     writeFileSync(file, content);
   };
   write("server.pem", (await ca.server()).pem);
   const env = { LOCKD_LOG_MODE: "json", LOCKD_STORE: "mem://", LOCKD_DRAIN_GRACE: "0s" };
-  const started = place.start([...words, "--listen", "127.0.0.1:0"], { env });
+  const started = sandbox.start([...words, "--listen", "127.0.0.1:0"], { env });
   onTestFinished(async () => {
     started.child.kill("SIGKILL");
     await started.ended;
-    place.remove();
+    sandbox.remove();
   });
-  await started.says('"network":"tcp"');
+  await started.waitForStderr('"network":"tcp"');
   return { ...started, write, url: /"address":"(http[^"]+)"/.exec(started.stderr())?.[1] ?? "" };
 }
 
 test("SIGHUP applies a revocation and a newly trusted CA", async () => {
-  const { url, write, child, says, ended } = await running(["serve"]);
+  const { url, write, child, waitForStderr, ended } = await running(["serve"]);
   const [user, guest] = await Promise.all([ca.client(), otherCa.client()]);
   const asGuest = () => new Http2Client(url, { ...presenting(guest), rejectUnauthorized: false });
   const own = new Http2Client(url, presenting(user));
@@ -40,7 +40,7 @@ test("SIGHUP applies a revocation and a newly trusted CA", async () => {
   write("server.pem", (await ca.server({ denylist: [user.serial] })).pem);
   write("tc-trust.d/other.pem", String(otherCa.issued.certificate));
   child.kill("SIGHUP");
-  await Promise.all([own.closed(), says(`mtls: certificate ${user.serial} revoked`)]);
+  await Promise.all([own.closed(), waitForStderr(`mtls: certificate ${user.serial} revoked`)]);
   expect((await asGuest().ask("/healthz")).status).toBe(200);
   child.kill("SIGTERM");
   const { code, stderr } = await ended;
@@ -70,9 +70,9 @@ test.for([
 });
 
 test("a server without TLS lives through SIGHUP", async () => {
-  const { url, child, says } = await running(["serve", "--disable-mtls"]);
+  const { url, child, waitForStderr } = await running(["serve", "--disable-mtls"]);
   child.kill("SIGHUP");
-  await says("mtls.reload.skipped");
+  await waitForStderr("mtls.reload.skipped");
   expect((await call(`${url}/healthz`)).status).toBe(200);
 });
 

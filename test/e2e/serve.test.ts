@@ -1,25 +1,25 @@
-/** What ends a server, and what does not. */
+/** Which signals and failures stop a server, and which do not. */
 import { once } from "node:events";
 import { afterEach, expect, test } from "vitest";
 import { call, RawConnection } from "../server/raw-http.ts";
 import { until } from "../support/until.ts";
-import { Place, type Started } from "./lockd-process.ts";
+import { type RunningProcess, Sandbox } from "./sandbox.ts";
 
-const places: Place[] = [];
+const sandboxes: Sandbox[] = [];
 
 afterEach(() => {
-  for (const place of places.splice(0)) place.remove();
+  for (const sandbox of sandboxes.splice(0)) sandbox.remove();
 });
 
 async function running(
   words: readonly string[],
   env: object = {},
-): Promise<Started & { readonly url: string }> {
-  const place = new Place();
-  places.push(place);
+): Promise<RunningProcess & { readonly url: string }> {
+  const sandbox = new Sandbox();
+  sandboxes.push(sandbox);
   const options = { env: { LOCKD_LOG_MODE: "json", ...env } };
-  const started = place.start([...words, "--listen", "127.0.0.1:0"], options);
-  await started.says('"network":"tcp"');
+  const started = sandbox.start([...words, "--listen", "127.0.0.1:0"], options);
+  await started.waitForStderr('"network":"tcp"');
   return { ...started, url: /"address":"(http:[^"]+)"/.exec(started.stderr())?.[1] ?? "" };
 }
 
@@ -72,7 +72,7 @@ test("an unhandled rejection is logged with the requests it may belong to", asyn
   waiting.say("GET /v1/x/events?key=k HTTP/1.1\r\nHost: x\r\nX-Correlation-Id: waiting\r\n\r\n");
   await waiting.until(/200 OK/);
   server.child.kill("SIGUSR2");
-  await server.says("rejection.unhandled");
+  await server.waitForStderr("rejection.unhandled");
   const line = server
     .stderr()
     .split("\n")

@@ -2,13 +2,13 @@
 import { writeFileSync } from "node:fs";
 import path from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { Place } from "./lockd-process.ts";
+import { Sandbox } from "./sandbox.ts";
 
-let place: Place;
+let sandbox: Sandbox;
 beforeAll(() => {
-  place = new Place();
+  sandbox = new Sandbox();
 });
-afterAll(() => place.remove());
+afterAll(() => sandbox.remove());
 
 const scripts = {
   acquire: "lockd acquire $N --ttl 2h --quiet --json",
@@ -22,8 +22,8 @@ const scripts = {
 };
 
 async function stderrOf(script: string, env: object): Promise<string> {
-  const { code, stderr } = await place.runProgram(["/bin/sh", "-ec", script], {
-    env: { ...place.named(), ...env },
+  const { code, stderr } = await sandbox.runProgram(["/bin/sh", "-ec", script], {
+    env: { ...sandbox.pathEnv(), ...env },
   });
   expect([code, stderr]).toEqual([0, expect.anything()]);
   return stderr;
@@ -38,10 +38,10 @@ describe.each(Object.entries(scripts))("%s", (name, script) => {
 });
 
 test("max-ttl of the config file counts without a server; a server's own limit wins", async () => {
-  const config = path.join(place.directory, "long.yaml");
+  const config = path.join(sandbox.directory, "long.yaml");
   writeFileSync(config, "max-ttl: 3h\n");
   expect(await stderrOf(scripts.acquire, { N: "file", LOCKD_CONFIG: config })).toBe("");
-  const server = await place.serve(["--drain-grace", "0s", "--max-ttl", "1h"]);
+  const server = await sandbox.serve(["--drain-grace", "0s", "--max-ttl", "1h"]);
   try {
     const env = { N: "served", LOCKD_CONFIG: config, LOCKD_CLIENT_SERVER: server.url };
     expect(await stderrOf(scripts.acquire, env)).toContain("about 1h 00m, not 2h 00m");

@@ -2,12 +2,12 @@
 import { writeFileSync } from "node:fs";
 import path from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { Place } from "./lockd-process.ts";
+import { Sandbox } from "./sandbox.ts";
 
-const place = new Place();
-afterAll(() => place.remove());
+const sandbox = new Sandbox();
+afterAll(() => sandbox.remove());
 
-const listing = path.join(place.directory, "listing.cjs");
+const listing = path.join(sandbox.directory, "listing.cjs");
 writeFileSync(
   listing,
   `const before = new Set(process.moduleLoadList);
@@ -19,7 +19,7 @@ writeFileSync(
 
 /** The Node.js modules that this command line loaded; undefined when the command failed. */
 async function loadedBy(words: readonly string[]): Promise<readonly string[]> {
-  const { code, stderr } = await place.run(words, { env: { NODE_OPTIONS: `-r ${listing}` } });
+  const { code, stderr } = await sandbox.run(words, { env: { NODE_OPTIONS: `-r ${listing}` } });
   expect([code, stderr]).toEqual([0, expect.stringContaining("LOADED ")]);
   return JSON.parse(stderr.slice(stderr.lastIndexOf("LOADED ") + 7)) as string[];
 }
@@ -34,8 +34,8 @@ test("help loads almost no Node.js modules", async () => {
   expect(loaded.filter((name) => without.includes(name))).toEqual([]);
 });
 
-test("a command that asks a server once loads neither cryptography nor compression", async () => {
-  const server = await place.serve();
+test("a command that calls a server once loads neither cryptography nor compression", async () => {
+  const server = await sandbox.serve();
   try {
     const loaded = await loadedBy(["get", "k", "--public", "-s", server.url]);
     expect(loaded).toContain("http");
@@ -58,7 +58,7 @@ test("commands do not hang when no directory can be created", async ({ skip }) =
   skip(process.platform !== "linux", "needs Linux");
   const env = { HOME: "/proc", XDG_CACHE_HOME: "/proc", NODE_DISABLE_COMPILE_CACHE: "" };
   const ends = async (words: readonly string[]): Promise<unknown> => {
-    const { code, stderr } = await place.run(words, { env });
+    const { code, stderr } = await sandbox.run(words, { env });
     return [code, stderr];
   };
   expect(await ends(["version"])).toEqual([0, ""]);

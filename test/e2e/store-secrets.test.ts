@@ -1,15 +1,15 @@
-/** What opens a store is never shown, whichever way it was given. */
+/** A store's credentials are never shown, however they were provided. */
 import { existsSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
 import { azureContainer } from "../support/azure-container.ts";
-import { Place } from "./lockd-process.ts";
+import { Sandbox } from "./sandbox.ts";
 
 test("neither a SAS token nor an account key is printed, logged or listed", async (context) => {
   const azure = await azureContainer(context);
   await azure.client.create();
-  const place = new Place();
-  context.onTestFinished(() => place.remove());
+  const sandbox = new Sandbox();
+  context.onTestFinished(() => sandbox.remove());
   const token = azure.token("rwdl");
   const key = azure.keyEnv.LOCKD_AZURE_ACCOUNT_KEY;
   // The longest piece of the signature that no escaping changes.
@@ -18,13 +18,13 @@ test("neither a SAS token nor an account key is printed, logged or listed", asyn
   const url = `${azure.url}&sas=${token}`;
   const store = ["--store", url];
   const env = { LOCKD_STORE: url, LOCKD_AZURE_KEY: key, LOCKD_AZURE_SAS_TOKEN: token };
-  const isKept = (what: string, text: string): void => {
+  const expectNoSecret = (what: string, text: string): void => {
     for (const secret of [signature, key]) expect(text, what).not.toContain(secret);
   };
   const run = async (code: number, ...words: string[]): Promise<string> => {
-    const ended = await place.run(words, { env });
+    const ended = await sandbox.run(words, { env });
     expect(ended.code, `${words[0]}: ${ended.stderr}${ended.stdout}`).toBe(code);
-    isKept(words.join(" "), ended.stdout + ended.stderr);
+    expectNoSecret(words.join(" "), ended.stdout + ended.stderr);
     return ended.stdout;
   };
 
@@ -44,15 +44,16 @@ test("neither a SAS token nor an account key is printed, logged or listed", asyn
   ]);
   expect(shown).toMatch(/^store +azure:.*sas=\*\*\* .*^azure-key +\*\*\* /ms);
 
-  const files = path.join(place.directory, "server");
+  const files = path.join(sandbox.directory, "server");
   const words = ["serve", "--bootstrap", files, "--listen", "127.0.0.1:0", "--log-level", "trace"];
-  const server = place.start([...words, ...store, "--azure-key", key]);
+  const server = sandbox.start([...words, ...store, "--azure-key", key]);
   context.onTestFinished(() => void server.child.kill("SIGKILL"));
-  await server.says('"listening"');
+  await server.waitForStderr('"listening"');
   const commandLine = `/proc/${server.child.pid}/cmdline`;
-  if (existsSync(commandLine)) isKept("the command line", readFileSync(commandLine, "utf8"));
+  if (existsSync(commandLine))
+    expectNoSecret("the command line", readFileSync(commandLine, "utf8"));
   server.child.kill("SIGTERM");
   const { stdout, stderr } = await server.ended;
-  isKept("the log", stdout + stderr);
-  isKept("the config file", readFileSync(path.join(files, "config.yaml"), "utf8"));
+  expectNoSecret("the log", stdout + stderr);
+  expectNoSecret("the config file", readFileSync(path.join(files, "config.yaml"), "utf8"));
 });

@@ -4,29 +4,30 @@ import { connect } from "../../src/cli/connection/connect.ts";
 import { decideAtLeader } from "../../src/cli/txn/decide-across.ts";
 import { IslandSites, type Site } from "../support/served-islands.ts";
 import { until } from "../support/until.ts";
-import { type Ended, Place } from "./lockd-process.ts";
+import { type ProcessResult, Sandbox } from "./sandbox.ts";
 
 const islandNames = ["eu", "us"];
 
 /** An operator's machine, which names two islands with a CA each, and only their client bundles. */
 async function operator(context: TestContext) {
   const sites = await IslandSites.make(context, { count: 2, ownCas: true });
-  const place = new Place();
-  context.onTestFinished(() => place.remove());
+  const sandbox = new Sandbox();
+  context.onTestFinished(() => sandbox.remove());
   const islands = islandNames.map((name, at) => {
     return [name, { server: sites.site(at).url, bundle: sites.site(at).clientBundle }];
   });
-  const directory = place.env.LOCKD_CONFIG_DIR ?? "";
+  const directory = sandbox.env.LOCKD_CONFIG_DIR ?? "";
   mkdirSync(directory, { recursive: true });
   const client = { islands: Object.fromEntries(islands) };
   writeFileSync(`${directory}/config.yaml`, JSON.stringify({ client }));
-  const lockd = (line: string, env = {}): Promise<Ended> => place.run(line.split(" "), { env });
+  const lockd = (line: string, env = {}): Promise<ProcessResult> =>
+    sandbox.run(line.split(" "), { env });
   const json = async (line: string, env = {}) => {
     const { code, stdout, stderr } = await lockd(`${line} --json`, env);
     expect(code, stderr).toBe(0);
     return JSON.parse(stdout);
   };
-  return { sites, place, lockd, json };
+  return { sites, sandbox, lockd, json };
 }
 
 const failed = (code: number, text: string) => ({ code, stderr: expect.stringContaining(text) });
@@ -55,7 +56,7 @@ async function commitAtLeader({ url, directory }: Site, leader: string): Promise
 
 describe("two islands from a shell", () => {
   it("are joined, get a witness, and commit one transaction", async (context) => {
-    const { sites, place, lockd, json } = await operator(context);
+    const { sites, sandbox, lockd, json } = await operator(context);
     const alone = { "tc-join": "" };
     const [eu, us] = await Promise.all([sites.start(0, alone), sites.start(1, alone)]);
     const atUs = { LOCKD_CONFIG_DIR: us.directory };
@@ -75,7 +76,7 @@ describe("two islands from a shell", () => {
 
     await commitAtLeader(follower === "us" ? us : eu, leader);
 
-    const script = await place.runScript(`
+    const script = await sandbox.runScript(`
       export LOCKD_CLIENT_RETRIES=30
       eval "$(lockd txn begin --islands --island eu)"
       eval "$(lockd acquire a --island eu --ttl 10m)"; echo 1 | lockd update
@@ -104,9 +105,9 @@ describe("two islands from a shell", () => {
   });
 
   it("go on without the only voter, as the operator decides", async (context) => {
-    const { sites, place, lockd, json } = await operator(context);
+    const { sites, sandbox, lockd, json } = await operator(context);
     const [eu] = await sites.startAll();
-    const script = await place.runScript(`
+    const script = await sandbox.runScript(`
       export LOCKD_CLIENT_RETRIES=30
       eval "$(lockd txn begin --islands)"; echo $LOCKD_CLIENT_TXN_ID
       eval "$(lockd acquire a --island us --ttl 10m)"; echo 1 | lockd update >/dev/null
@@ -132,9 +133,9 @@ describe("two islands from a shell", () => {
   });
 
   it("let a client of one namespace decide an unknown id, while alone", async (context) => {
-    const { sites, place, json } = await operator(context);
+    const { sites, sandbox, json } = await operator(context);
     const { ca, url } = await sites.start(0, { "tc-join": "", self: "" });
-    const bundle = `${place.directory}/narrow.pem`;
+    const bundle = `${sandbox.directory}/narrow.pem`;
     writeFileSync(bundle, (await ca.client({ orders: "rw" })).pem);
     const { txn_id: txnId } = await json("txn begin");
     const decided = await json(`txn rollback ${txnId} --server ${url} --bundle ${bundle}`);

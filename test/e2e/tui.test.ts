@@ -5,17 +5,17 @@ import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { needsProgram } from "../support/needs.ts";
 import { until } from "../support/until.ts";
 import { Terminal } from "../tui/support/tmux.ts";
-import { Place, type Started } from "./lockd-process.ts";
+import { type RunningProcess, Sandbox } from "./sandbox.ts";
 
 const root = path.join(import.meta.dirname, "../..");
 const program = path.join(root, "bin/lockd.js");
 
-let place: Place;
+let sandbox: Sandbox;
 const open: Terminal[] = [];
-const servers: Started[] = [];
+const servers: RunningProcess[] = [];
 
 beforeEach(() => {
-  place = new Place();
+  sandbox = new Sandbox();
 });
 afterEach(async () => {
   for (const terminal of open.splice(0)) terminal.close();
@@ -23,17 +23,17 @@ afterEach(async () => {
     child.kill("SIGTERM");
     await ended;
   }
-  place.remove();
+  sandbox.remove();
 });
 
-async function served(): Promise<Started & { readonly url: string }> {
-  const server = await place.serve(["--drain-grace", "0s"]);
+async function served(): Promise<RunningProcess & { readonly url: string }> {
+  const server = await sandbox.serve(["--drain-grace", "0s"]);
   servers.push(server);
   return server;
 }
 
 function terminal(words: string): Terminal {
-  const env = `LOCKD_CONFIG_DIR=${path.join(place.directory, "config")}`;
+  const env = `LOCKD_CONFIG_DIR=${path.join(sandbox.directory, "config")}`;
   const command = `${env} ${process.execPath} ${program} ${words}; echo "ended with $?"; cat`;
   const one = new Terminal(command, { columns: 100, rows: 24 });
   open.push(one);
@@ -43,14 +43,14 @@ function terminal(words: string): Terminal {
 describe("without a terminal", () => {
   test("the dashboard is refused with exit code 2 and says what to do", async () => {
     for (const words of [["tui"], ["dev"]]) {
-      const { code, stdout, stderr } = await place.run(words);
+      const { code, stdout, stderr } = await sandbox.run(words);
       expect([code, stdout]).toEqual([2, ""]);
       expect(stderr).toContain("needs a terminal");
     }
   });
 
-  test("--once prints one frame, as text and as JSON, inline and over HTTP", async () => {
-    const inline = await place.run(["tui", "--once"]);
+  test("--once prints one screen, as text and as JSON, inline and over HTTP", async () => {
+    const inline = await sandbox.run(["tui", "--once"]);
     expect(inline.code).toBe(0);
     for (const word of ["LEASES", "QUEUES", "TRANSACTIONS", "local mode"]) {
       expect(inline.stdout).toContain(word);
@@ -58,38 +58,42 @@ describe("without a terminal", () => {
     expect(inline.stdout).not.toContain("\u001b");
     // As after `eval "$(lockd acquire -n orders k)"`.
     const env = { LOCKD_CLIENT_NAMESPACE: "orders" };
-    expect(await place.run(["tui", "--once"], { env })).toMatchObject({ code: 0, stderr: "" });
+    expect(await sandbox.run(["tui", "--once"], { env })).toMatchObject({ code: 0, stderr: "" });
     const { url } = await served();
     for (const words of [["--output", "json"], ["--json"]]) {
-      const { code, stdout } = await place.run(["tui", "--once", "-s", url, ...words]);
+      const { code, stdout } = await sandbox.run(["tui", "--once", "-s", url, ...words]);
       expect(code).toBe(0);
-      const answer = JSON.parse(stdout) as Record<string, unknown>;
-      expect(answer).toMatchObject({ server: url, qrf_state: "disengaged", tc: { mode: "local" } });
-      for (const name of ["leases", "queues", "txns"]) expect(answer[name]).toBeInstanceOf(Array);
+      const printed = JSON.parse(stdout) as Record<string, unknown>;
+      expect(printed).toMatchObject({
+        server: url,
+        qrf_state: "disengaged",
+        tc: { mode: "local" },
+      });
+      for (const name of ["leases", "queues", "txns"]) expect(printed[name]).toBeInstanceOf(Array);
     }
   });
 
   test("--each polls every server separately and names the unreachable one", async () => {
     const { url } = await served();
     const both = `${url},http://127.0.0.1:1`;
-    const { code, stdout } = await place.run(["tui", "--once", "--each", "-s", both, "--json"]);
+    const { code, stdout } = await sandbox.run(["tui", "--once", "--each", "-s", both, "--json"]);
     expect(code).toBe(0);
     const { servers: all } = JSON.parse(stdout) as { servers: Record<string, unknown>[] };
     expect(all.map(({ server }) => server)).toEqual([url, "http://127.0.0.1:1"]);
     expect(all[1]?.error).toBe("transport");
-    const none = await place.run(["tui", "--once", "-s", "http://127.0.0.1:1"]);
+    const none = await sandbox.run(["tui", "--once", "-s", "http://127.0.0.1:1"]);
     expect([none.code, none.stdout]).toEqual([8, ""]);
     expect(none.stderr).toContain("transport");
   });
 
   test("--all-islands takes the servers of the config file", async () => {
     const { url } = await served();
-    const config = path.join(place.directory, "islands.yaml");
+    const config = path.join(sandbox.directory, "islands.yaml");
     writeFileSync(config, `client:\n  islands:\n    east:\n      server: ${url}\n`);
     const words = ["tui", "--once", "--json", "--all-islands", "-c", config];
-    const { stdout } = await place.run(words);
+    const { stdout } = await sandbox.run(words);
     expect(JSON.parse(stdout)).toMatchObject({ server: "east", mode: "server" });
-    const missing = await place.run(["tui", "--once", "--all-islands"]);
+    const missing = await sandbox.run(["tui", "--once", "--all-islands"]);
     expect(missing.code).toBe(2);
   });
 
@@ -98,7 +102,7 @@ describe("without a terminal", () => {
     ["--refresh", "fast"],
     ["--write", "--readonly"],
   ])("%s %s is a usage error", async (...words) => {
-    const { code, stderr } = await place.run(["tui", "--once", ...words]);
+    const { code, stderr } = await sandbox.run(["tui", "--once", ...words]);
     expect(code).toBe(2);
     expect(stderr).toContain(words[0]);
   });
@@ -107,11 +111,11 @@ describe("without a terminal", () => {
     { flags: [], line: "listening", queues: "no queue" },
     { flags: ["--samples"], line: "export LOCKD_CLIENT_SERVER=", queues: "sample" },
   ])("dev --no-tui $flags serves from memory until it gets a signal", async (one) => {
-    const started = place.start(["dev", "--no-tui", "--listen", "127.0.0.1:0", ...one.flags]);
+    const started = sandbox.start(["dev", "--no-tui", "--listen", "127.0.0.1:0", ...one.flags]);
     servers.push(started);
-    await started.says(one.line);
+    await started.waitForStderr(one.line);
     const url = /http:\/\/127\.0\.0\.1:\d+/.exec(started.stderr())?.[0] ?? "";
-    const { stdout, stderr } = await place.run(["queue", "list", "-s", url]);
+    const { stdout, stderr } = await sandbox.run(["queue", "list", "-s", url]);
     expect(stdout + stderr).toContain(one.queues);
     started.child.kill("SIGTERM");
     expect((await started.ended).code).toBe(0);
@@ -137,9 +141,9 @@ describe("in a terminal", () => {
     first.child.kill("SIGTERM");
     await first.ended;
     await one.shows("not reachable", "old");
-    const again = place.start(["serve", "--store", place.storeUrl, "--listen", address]);
+    const again = sandbox.start(["serve", "--store", sandbox.storeUrl, "--listen", address]);
     servers.push(again);
-    await again.says('"network":"tcp"');
+    await again.waitForStderr('"network":"tcp"');
     await one.shows(" live");
     one.press("q");
     await one.shows("ended with 0");
@@ -147,9 +151,9 @@ describe("in a terminal", () => {
 
   test(":key shows any key, held or not, with its state", async () => {
     const { url } = await served();
-    const lease = await place.acquire(["orders", "-s", url, "--owner", "web-7"]);
-    await place.run(["update"], { input: '{"step":2}', env: lease });
-    await place.run(["release"], { env: lease });
+    const lease = await sandbox.acquire(["orders", "-s", url, "--owner", "web-7"]);
+    await sandbox.run(["update"], { input: '{"step":2}', env: lease });
+    await sandbox.run(["release"], { env: lease });
     const one = terminal(`tui -s ${url}`);
     await one.shows("live");
     one.type(":key orders");
@@ -161,10 +165,10 @@ describe("in a terminal", () => {
 
   test("a key's holder is shown, and --write allows releasing it", async () => {
     const { url } = await served();
-    const first = await place.acquire(["orders", "-s", url, "--owner", "web-7"]);
-    await place.run(["update"], { input: '{"step":2}', env: first });
-    await place.run(["release"], { env: first });
-    await place.acquire(["orders", "-s", url, "--owner", "web-8", "--ttl", "5m"]);
+    const first = await sandbox.acquire(["orders", "-s", url, "--owner", "web-7"]);
+    await sandbox.run(["update"], { input: '{"step":2}', env: first });
+    await sandbox.run(["release"], { env: first });
+    await sandbox.acquire(["orders", "-s", url, "--owner", "web-8", "--ttl", "5m"]);
     const one = terminal(`tui -s ${url} --refresh 250ms --write`);
     await one.shows("live");
     one.press("2");
@@ -177,7 +181,7 @@ describe("in a terminal", () => {
     await one.shows("no key is held");
     one.press("6");
     await one.shows("lease released");
-    const status = await place.run(["status", "orders", "-s", url, "--json"]);
+    const status = await sandbox.run(["status", "orders", "-s", url, "--json"]);
     expect(JSON.parse(status.stdout)).toMatchObject({ held: false, version: 1 });
   });
 
@@ -186,16 +190,16 @@ describe("in a terminal", () => {
     const screen = await one.shows("anna@laptop", "mailbox of bo", "export LOCKD_CLIENT_SERVER=");
     const url = /http:\/\/127\.0\.0\.1:\d+/.exec(screen)?.[0] ?? "";
     expect(screen).toContain("WRITE");
-    expect((await place.run(["acquire", "k", "-s", url])).code).toBe(0);
+    expect((await sandbox.run(["acquire", "k", "-s", url])).code).toBe(0);
     one.press("q");
     await one.shows("ended with 0");
-    expect((await place.run(["status", "k", "-s", url, "--retries", "-1"])).code).toBe(8);
+    expect((await sandbox.run(["status", "k", "-s", url, "--retries", "-1"])).code).toBe(8);
   });
 
   test("top redraws after a resize, or after others wrote to the terminal", async () => {
     const { url } = await served();
     const keys = Array.from({ length: 12 }, (_, at) => `customers/of/the/shop/${at}`);
-    for (const key of keys) await place.run(["acquire", key, "-s", url, "--ttl", "10m"]);
+    for (const key of keys) await sandbox.run(["acquire", key, "-s", url, "--ttl", "10m"]);
     const one = terminal(`top -s ${url} --refresh 10m`);
     const before = await one.shows("TOKEN", "shop/0", "shop/11");
     expect(one.flag("history_size")).toBe("0");

@@ -3,31 +3,31 @@ import { readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { until } from "../support/until.ts";
-import { Place } from "./lockd-process.ts";
+import { Sandbox } from "./sandbox.ts";
 
-let place: Place;
+let sandbox: Sandbox;
 beforeAll(() => {
-  place = new Place();
+  sandbox = new Sandbox();
 });
-afterAll(() => place.remove());
+afterAll(() => sandbox.remove());
 
 const program = path.join(import.meta.dirname, "../../bin/lockd.js");
 const lockd = `"${process.execPath}" "${program}"`;
 
 async function stateOf(key: string, words: readonly string[] = []): Promise<unknown> {
-  const { stdout } = await place.run(["get", key, "--public", "-q", ...words]);
+  const { stdout } = await sandbox.run(["get", key, "--public", "-q", ...words]);
   return JSON.parse(stdout);
 }
 
 async function isFree(key: string): Promise<boolean> {
-  return (await place.run(["status", key])).stdout.includes("FREE");
+  return (await sandbox.run(["status", key])).stdout.includes("FREE");
 }
 
 /** Runs a shell script; LOCKD is the program. */
 function shell(script: string, env: object = {}) {
-  const file = path.join(place.directory, `script-${Math.random()}.sh`);
+  const file = path.join(sandbox.directory, `script-${Math.random()}.sh`);
   writeFileSync(file, script);
-  return place.runProgram(["/bin/sh", file], { env: { LOCKD: lockd, ...env } });
+  return sandbox.runProgram(["/bin/sh", file], { env: { LOCKD: lockd, ...env } });
 }
 
 describe.concurrent("txn", () => {
@@ -97,24 +97,24 @@ describe.concurrent("txn", () => {
   });
 
   test("long forms work, and bad input is refused before any request", async () => {
-    const { stdout } = await place.run(["txn", "begin", "--json"]);
+    const { stdout } = await sandbox.run(["txn", "begin", "--json"]);
     const { txn_id: txn } = JSON.parse(stdout) as { txn_id: string };
     const prepared = ["client", "txn", "prepare", "--txn-id", txn, "-p", "l/a,other:l/b"];
-    expect((await place.run(prepared)).stdout).toBe(`txn_id=${txn} state=pending\n`);
-    const told = await place.run(["client", "txn", "explain", txn, "--json"]);
-    expect(JSON.parse(told.stdout)).toMatchObject({
+    expect((await sandbox.run(prepared)).stdout).toBe(`txn_id=${txn} state=pending\n`);
+    const report = await sandbox.run(["client", "txn", "explain", txn, "--json"]);
+    expect(JSON.parse(report.stdout)).toMatchObject({
       state: "pending",
       participants: [
         { namespace: "default", key: "l/a" },
         { namespace: "other", key: "l/b" },
       ],
     });
-    expect((await place.run(["client", "txn", "rollback", txn])).code).toBe(0);
-    expect((await place.run(["txn", "commit", "-p", "a@", "--txn-id", txn])).code).toBe(2);
-    expect((await place.run(["txn", "commit"])).code).toBe(2);
-    expect((await place.run(["txn", "commit", "nope"])).code).toBe(2);
+    expect((await sandbox.run(["client", "txn", "rollback", txn])).code).toBe(0);
+    expect((await sandbox.run(["txn", "commit", "-p", "a@", "--txn-id", txn])).code).toBe(2);
+    expect((await sandbox.run(["txn", "commit"])).code).toBe(2);
+    expect((await sandbox.run(["txn", "commit", "nope"])).code).toBe(2);
     const unknown = ["txn", "replay", "00000000000000000000"];
-    expect((await place.run(unknown)).code).toBe(3);
+    expect((await sandbox.run(unknown)).code).toBe(3);
   });
 
   test("acquire with the same idempotency key gets the same lease in any process", async () => {
@@ -130,11 +130,11 @@ describe.concurrent("txn", () => {
       "--json",
     ];
     const again = [...words, "--idempotency-key", "0123456789abcdef-mine"];
-    const [first, second] = [await place.run(again), await place.run(again)];
+    const [first, second] = [await sandbox.run(again), await sandbox.run(again)];
     const lease = (text: string) => (JSON.parse(text) as { lease_id: string }).lease_id;
     expect(lease(second.stdout)).toBe(lease(first.stdout));
-    expect((await place.run(words)).code).toBe(5);
-    expect((await place.run([...words, "--idempotency-key", "short"])).code).toBe(12);
+    expect((await sandbox.run(words)).code).toBe(5);
+    expect((await sandbox.run([...words, "--idempotency-key", "short"])).code).toBe(12);
   });
 });
 
@@ -146,23 +146,23 @@ const both = (first: string, second: string, n: number) =>
 describe.concurrent("run --also", () => {
   test("exit 0 commits all keys, any other none; every key's lease is found", async () => {
     const words = ["run", "r/b", "--also", "r/a", "--", "sh", "-c"];
-    const done = await place.run([...words, both("r/a", "r/b", 1)]);
+    const done = await sandbox.run([...words, both("r/a", "r/b", 1)]);
     expect([done.code, done.stderr]).toEqual([0, ""]);
-    const failed = await place.run([...words, `${both("r/a", "r/b", 2)}exit 3`]);
+    const failed = await sandbox.run([...words, `${both("r/a", "r/b", 2)}exit 3`]);
     expect(failed.code).toBe(3);
     expect([await stateOf("r/a"), await stateOf("r/b")]).toEqual([{ n: 1 }, { n: 1 }]);
     expect([await isFree("r/a"), await isFree("r/b")]).toEqual([true, true]);
-    const main = await place.run([...words, 'echo "$LOCKD_CLIENT_KEY"']);
+    const main = await sandbox.run([...words, 'echo "$LOCKD_CLIENT_KEY"']);
     expect(main.stdout).toBe("r/b\n");
   });
 
   test("a busy key is exit 5, and leaves the other keys free", async () => {
-    const held = await place.acquire(["busy/b"]);
+    const held = await sandbox.acquire(["busy/b"]);
     const words = ["run", "busy/a", "--also", "busy/b", "--wait", "1s", "--", "true"];
-    expect((await place.run(words)).code).toBe(5);
+    expect((await sandbox.run(words)).code).toBe(5);
     expect(await isFree("busy/a")).toBe(true);
-    await place.run(["release"], { env: held });
-    expect((await place.run(["run", "x", "--also", "X", "--", "true"])).code).toBe(2);
+    await sandbox.run(["release"], { env: held });
+    expect((await sandbox.run(["run", "x", "--also", "X", "--", "true"])).code).toBe(2);
   });
 
   test("runs that name the same keys in any order do not wait for each other", async () => {
@@ -173,7 +173,7 @@ describe.concurrent("run --also", () => {
     });
     const results = await Promise.all(
       orders.map(([main = "", ...also]) =>
-        place.run(["run", main, ...also.flatMap((k) => ["--also", k]), "--", "sleep", "0.1"]),
+        sandbox.run(["run", main, ...also.flatMap((k) => ["--also", k]), "--", "sleep", "0.1"]),
       ),
     );
     expect(results.map(({ code }) => code)).toEqual(orders.map(() => 0));
@@ -181,26 +181,26 @@ describe.concurrent("run --also", () => {
 
   test("kill -9 of the command: nothing is committed", async () => {
     const words = ["run", "k/a", "--also", "k/b", "--", "sh", "-c"];
-    const { code } = await place.run([...words, `${both("k/a", "k/b", 1)}kill -9 $$`]);
+    const { code } = await sandbox.run([...words, `${both("k/a", "k/b", 1)}kill -9 $$`]);
     expect(code).toBe(137);
     expect([await stateOf("k/a"), await stateOf("k/b")]).toEqual([null, null]);
   });
 
   test("kill -9 of lockd run: nothing is committed, and the keys come free", async () => {
-    const mark = path.join(place.directory, "staged");
+    const mark = path.join(sandbox.directory, "staged");
     const script = `${both("m/a", "m/b", 1)}echo yes >${mark}; sleep 600`;
     const words = ["run", "m/a", "--also", "m/b", "--ttl", "12s", "--", "sh", "-c", script];
-    const running = place.start(words);
+    const running = sandbox.start(words);
     await until(() => expect(readFileSync(mark, "utf8")).toBe("yes\n"));
     running.child.kill("SIGKILL");
     const next = ["run", "m/b", "--also", "m/a", "--", "true"];
-    expect((await place.run(next)).code).toBe(0);
+    expect((await sandbox.run(next)).code).toBe(0);
     expect([await stateOf("m/a"), await stateOf("m/b")]).toEqual([null, null]);
   });
 });
 
 test("kill -9 of the server under run --also: committed by the next server, whole", async () => {
-  const own = new Place();
+  const own = new Sandbox();
   try {
     const server = await own.serve();
     const mark = path.join(own.directory, "staged");

@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
 import { ownS3 } from "../support/test-blobs.ts";
-import { Place } from "./lockd-process.ts";
+import { Sandbox } from "./sandbox.ts";
 
-test("a store that ignores conditions is neither founded nor served", async (context) => {
+test("a store that ignores conditions is neither initialised nor served", async (context) => {
   const s3 = await ownS3(context);
-  const place = new Place();
-  context.onTestFinished(() => place.remove());
-  const run = (...words: string[]) => place.run(words, { env: s3.env });
+  const sandbox = new Sandbox();
+  context.onTestFinished(() => sandbox.remove());
+  const run = (...words: string[]) => sandbox.run(words, { env: s3.env });
   expect((await run("acquire", "k", "--store", s3.url("old"))).code).toBe(0);
   const before = [...s3.objects.keys()];
   s3.ignoresConditions = true;

@@ -1,14 +1,14 @@
 /** `lockd watch` and `lockd top` as users run them, inline and against a server. */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { until, withGrowingTime } from "../support/until.ts";
-import { Place } from "./lockd-process.ts";
+import { Sandbox } from "./sandbox.ts";
 
-let place: Place;
+let sandbox: Sandbox;
 let url = "";
 let stop: () => Promise<unknown>;
 beforeAll(async () => {
-  place = new Place();
-  const server = await place.serve(["--drain-grace", "0s"]);
+  sandbox = new Sandbox();
+  const server = await sandbox.serve(["--drain-grace", "0s"]);
   url = server.url;
   stop = () => {
     server.child.kill("SIGTERM");
@@ -17,7 +17,7 @@ beforeAll(async () => {
 });
 afterAll(async () => {
   await stop();
-  place.remove();
+  sandbox.remove();
 });
 
 function linesOf(text: string): Record<string, unknown>[] {
@@ -26,12 +26,22 @@ function linesOf(text: string): Record<string, unknown>[] {
 }
 
 test("watch: JSON lines of a lease's life, ended by --count", async () => {
-  const watch = place.start(["watch", "--prefix", "w/", "--count", "4", "--json", "-v", "-s", url]);
-  await watch.says("watching");
-  const env = await place.acquire(["w/a", "--owner", "me", "-s", url]);
-  await place.run(["update", "-s", url], { input: '{"a":1}', env });
-  await place.run(["keepalive", "--ttl", "99s", "-s", url], { env });
-  await place.run(["release", "-s", url], { env });
+  const watch = sandbox.start([
+    "watch",
+    "--prefix",
+    "w/",
+    "--count",
+    "4",
+    "--json",
+    "-v",
+    "-s",
+    url,
+  ]);
+  await watch.waitForStderr("watching");
+  const env = await sandbox.acquire(["w/a", "--owner", "me", "-s", url]);
+  await sandbox.run(["update", "-s", url], { input: '{"a":1}', env });
+  await sandbox.run(["keepalive", "--ttl", "99s", "-s", url], { env });
+  await sandbox.run(["release", "-s", url], { env });
   const { code, stdout } = await watch.ended;
   expect(code).toBe(0);
   const events = linesOf(stdout);
@@ -45,19 +55,19 @@ test("watch: JSON lines of a lease's life, ended by --count", async () => {
   expect(events[2]).toMatchObject({ version: 1, lease_id: env.LOCKD_CLIENT_LEASE });
   const after = String(events[1]?.id);
   const rest = ["watch", "--prefix", "w/", "--count", "2", "--after", after, "-s", url];
-  const again = await place.run(rest);
+  const again = await sandbox.run(rest);
   expect(again.code).toBe(0);
   expect(again.stdout).toMatch(/Z {2}committed {2}default\/w\/a {2}version 1 {2}me {2}token 1\n/);
   expect(again.stdout).toMatch(/Z {2}released {3}default\/w\/a {2}me {2}token 1\n$/);
 });
 
 test("watch: existing states, and exit code 10 when too few events arrive in time", async () => {
-  const env = await place.acquire(["v/a", "-s", url]);
-  await place.run(["update", "-s", url], { input: '{"a":1}', env });
-  await place.run(["release", "-s", url], { env });
+  const env = await sandbox.acquire(["v/a", "-s", url]);
+  await sandbox.run(["update", "-s", url], { input: '{"a":1}', env });
+  await sandbox.run(["release", "-s", url], { env });
   const words = ["watch", "v/a", "--from-version", "0", "--count", "2", "-s", url];
   const { code, stdout, stderr } = await withGrowingTime(async (seconds) => {
-    const ended = await place.run([...words, "--for", `${seconds}s`]);
+    const ended = await sandbox.run([...words, "--for", `${seconds}s`]);
     return ended.stdout !== "" && ended;
   });
   expect(stdout).toContain("committed  default/v/a  version 1  (newest)");
@@ -67,7 +77,7 @@ test("watch: existing states, and exit code 10 when too few events arrive in tim
 });
 
 test("watch continues when the store's server stops, and when another one starts", async () => {
-  const own = new Place();
+  const own = new Sandbox();
   const first = await own.serve();
   const store = ["--store", own.storeUrl];
   const commit = async (key: string) => {
@@ -78,10 +88,10 @@ test("watch continues when the store's server stops, and when another one starts
   await commit("r/a");
   const words = ["watch", "--prefix", "r/", "--from-version", "0", "-v", "--json", ...store];
   const watch = own.start(words);
-  await watch.says("watching");
+  await watch.waitForStderr("watching");
   first.child.kill("SIGTERM");
   await first.ended;
-  await watch.says("watching again");
+  await watch.waitForStderr("watching again");
   await commit("r/b");
   const second = await own.serve();
   await commit("r/c");
@@ -101,13 +111,13 @@ test.each([
   [["watch", "--txn", "x", "--from-version", "0"]],
   [["top", "--refresh", "1ms"]],
 ])("%j is a usage error", async (words) => {
-  expect((await place.run(words)).code).toBe(2);
+  expect((await sandbox.run(words)).code).toBe(2);
 });
 
 test("top: one table, and the same as JSON", async () => {
-  await place.acquire(["t/a", "--owner", "worker-7", "--ttl", "90s", "-s", url]);
+  await sandbox.acquire(["t/a", "--owner", "worker-7", "--ttl", "90s", "-s", url]);
   const words = ["top", "--once", "--filter", "worker-7", "-s", url];
-  const { code, stdout } = await place.run(words);
+  const { code, stdout } = await sandbox.run(words);
   expect(code).toBe(0);
   const [head, counts, blank, title, row] = stdout.split("\n");
   expect(head).toMatch(/^lockd 0\.1\.0 {2}disk:\/\/\S+ {2}up (\d+m )?\d+s$/);
@@ -115,7 +125,7 @@ test("top: one table, and the same as JSON", async () => {
   expect(blank).toBe("");
   expect(title).toMatch(/^KEY +OWNER +TOKEN +LEFT +WAIT +VER$/);
   expect(row).toMatch(/^default\/t\/a +worker-7 +1 +(1m \d\ds|\d+s) +0 +0$/);
-  const asJson = await place.run([...words, "--json"]);
+  const asJson = await sandbox.run([...words, "--json"]);
   expect(JSON.parse(asJson.stdout)).toMatchObject({
     mode: "server",
     leases: [{ key: "t/a", owner: "worker-7", fencing_token: 1 }],
@@ -123,7 +133,7 @@ test("top: one table, and the same as JSON", async () => {
 });
 
 test("a server serves metrics on a separate listener when configured", async () => {
-  const own = new Place();
+  const own = new Sandbox();
   const server = await own.serve(["--metrics-listen", "127.0.0.1:0"]);
   const at = /metrics\.listening".*?"address":"(http:[^"]+)"/.exec(server.stderr())?.[1];
   const text = await (await fetch(`${at}/metrics`)).text();
@@ -133,6 +143,6 @@ test("a server serves metrics on a separate listener when configured", async () 
   server.child.kill("SIGTERM");
   expect((await server.ended).code).toBe(0);
   own.remove();
-  const wrong = await place.run(["serve", "--store", "mem://", "--enable-profiling-metrics"]);
+  const wrong = await sandbox.run(["serve", "--store", "mem://", "--enable-profiling-metrics"]);
   expect(wrong.code).toBe(2);
 });

@@ -4,8 +4,8 @@ import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { until } from "../support/until.ts";
-import type { Started } from "./lockd-process.ts";
-import { carriers, ReachedPlace } from "./reached-place.ts";
+import { ConnectedSandbox, transports } from "./connected-sandbox.ts";
+import type { RunningProcess } from "./sandbox.ts";
 
 function linesOf(file: string): string[] {
   if (!existsSync(file)) return [];
@@ -20,22 +20,22 @@ count() {
   lockd mutate /n++ >/dev/null || exit 8
 }`;
 
-describe.concurrent.each(carriers)("%s", (carrier) => {
-  let place: ReachedPlace;
+describe.concurrent.each(transports)("%s", (transport) => {
+  let sandbox: ConnectedSandbox;
   beforeAll(async () => {
-    place = await ReachedPlace.open(carrier);
+    sandbox = await ConnectedSandbox.open(transport);
   });
-  afterAll(() => place.close());
+  afterAll(() => sandbox.close());
 
-  const lockd = (...words: string[]) => place.lockd(...words);
-  const drained = (queue: string) => place.drained(queue);
+  const lockd = (...words: string[]) => sandbox.lockd(...words);
+  const drained = (queue: string) => sandbox.drainQueue(queue);
 
-  function work(queue: string, script: string, flags: readonly string[] = []): Started {
-    const words = ["work", queue, "--transaction", ...flags, ...place.reach];
+  function work(queue: string, script: string, flags: readonly string[] = []): RunningProcess {
+    const words = ["work", queue, "--transaction", ...flags, ...sandbox.storeFlags];
     // A directory of its own, as a worker reports the leftovers of killed workers it removes.
-    const TMPDIR = mkdtempSync(path.join(place.directory, "tmp-"));
+    const TMPDIR = mkdtempSync(path.join(sandbox.directory, "tmp-"));
     const command = ["--", "sh", "-c", `set -e\n${count}\n${script}`];
-    return place.start([...words, ...command], { env: { ...place.named(), TMPDIR } });
+    return sandbox.start([...words, ...command], { env: { ...sandbox.pathEnv(), TMPDIR } });
   }
 
   const only = ["--max", "1"];
@@ -45,7 +45,7 @@ describe.concurrent.each(carriers)("%s", (carrier) => {
     return text === "" || text === "null" ? 0 : (JSON.parse(text) as { n: number }).n;
   }
 
-  // First, because it waits for leases in turn while the others run.
+  // Comes first, because it waits for one lease after another while the other tests run.
   test("two queues in a chain: each message once, over several kills", async () => {
     // The second queue has messages of its own, so that both are worked on from the start.
     const [early, late] = [
@@ -56,16 +56,16 @@ describe.concurrent.each(carriers)("%s", (carrier) => {
     for (const name of late) await lockd("enqueue", "chain-b", "-d", name);
     const names = [...early, ...late];
     const stage = (from: string, to: string) => `
-      echo start >>${path.join(place.directory, from)}
+      echo start >>${path.join(sandbox.directory, from)}
       count ${from}-count
       lockd enqueue ${to} -d "$(cat)" >/dev/null
-      echo sent >>${path.join(place.directory, from)}
+      echo sent >>${path.join(sandbox.directory, from)}
       sleep 0.2`;
     const flags = ["--visibility", "12s"];
     async function passOn(from: string, to: string, messages: number): Promise<void> {
       // Once in the middle, once when all is done but the commit, or just afterwards.
       for (const word of ["start", "sent"]) {
-        const file = path.join(place.directory, from);
+        const file = path.join(sandbox.directory, from);
         const before = linesOf(file).filter((line) => line === word).length;
         const worker = work(from, stage(from, to), flags);
         await until(() => {
@@ -200,7 +200,7 @@ describe.concurrent.each(carriers)("%s", (carrier) => {
   });
 
   test("kill -9 of lockd work commits nothing, and the message is redelivered", async () => {
-    const mark = path.join(place.directory, "killed");
+    const mark = path.join(sandbox.directory, "killed");
     await lockd("enqueue", "killed", "-d", "tea");
     const script = `
       lockd enqueue killed-next -d "$(cat)" >/dev/null

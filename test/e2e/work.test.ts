@@ -4,21 +4,26 @@ import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { until } from "../support/until.ts";
-import { beating, beatsOf, expectNoOverlap, installBeat } from "./beats.ts";
-import { Place } from "./lockd-process.ts";
+import {
+  expectNoOverlap,
+  heartbeatsIn,
+  installHeartbeat,
+  waitForHeartbeats,
+} from "./heartbeats.ts";
+import { Sandbox } from "./sandbox.ts";
 
-let place: Place;
+let sandbox: Sandbox;
 beforeAll(() => {
-  place = new Place();
-  installBeat(place);
+  sandbox = new Sandbox();
+  installHeartbeat(sandbox);
 });
-afterAll(() => place.remove());
+afterAll(() => sandbox.remove());
 
 /** For leases whose expiry is awaited: just long enough to be renewed on a busy machine. */
 const short = ["--visibility", "12s"];
 
 async function enqueue(queue: string, ...payloads: string[]): Promise<void> {
-  for (const payload of payloads) await place.run(["enqueue", queue, "-d", payload]);
+  for (const payload of payloads) await sandbox.run(["enqueue", queue, "-d", payload]);
 }
 
 interface Counts {
@@ -30,7 +35,7 @@ interface Counts {
 }
 
 async function countsOf(queue: string, words: readonly string[] = []): Promise<Counts> {
-  const { stdout } = await place.run(["queue", "ls", "--json", ...words]);
+  const { stdout } = await sandbox.run(["queue", "ls", "--json", ...words]);
   const found = (JSON.parse(stdout) as Counts[]).find((one) => one.queue === queue);
   const nothing = { queue, ready: 0, delayed: 0, in_flight: 0, dead: 0 };
   return { ...nothing, ...found };
@@ -49,39 +54,39 @@ describe.concurrent("ordinary work", () => {
       'read -r line; echo "$line $LOCKD_QUEUE_NAME $LOCKD_QUEUE_ATTEMPTS"; ' +
       "case $line in done) exit 0;; later) exit 75;; *) exit 4;; esac";
     const words = ["work", "ends", "--max", "3", "--nack-delay", "1h", "--", "sh", "-c", script];
-    const { code, stdout, stderr } = await place.run(words);
+    const { code, stdout, stderr } = await sandbox.run(words);
     expect([code, stdout]).toEqual([0, "done ends 1\nlater ends 1\nbroken ends 1\n"]);
     expect(stderr).toMatch(/exit status 4 \(attempt 1\)/);
     expect(await countsOf("ends")).toMatchObject({ ready: 0, delayed: 2, in_flight: 0, dead: 0 });
   });
 
   test("a failing message becomes a dead letter with its reason, a deferred one not", async () => {
-    await place.run(["enqueue", "dead", "-d", "x", "--max-attempts", "2"]);
+    await sandbox.run(["enqueue", "dead", "-d", "x", "--max-attempts", "2"]);
     const ends = ["--idle-exit", "0", "--nack-delay", "0", "--", "sh", "-c", "exit 3"];
-    expect((await place.run(["work", "dead", ...ends])).code).toBe(0);
-    const { stdout } = await place.run(["queue", "dlq", "ls", "dead", "--json"]);
+    expect((await sandbox.run(["work", "dead", ...ends])).code).toBe(0);
+    const { stdout } = await sandbox.run(["queue", "dlq", "ls", "dead", "--json"]);
     expect(JSON.parse(stdout)).toMatchObject([
       { attempts: 2, failure_attempts: 2, last_error: { previous: { detail: "exit status 3" } } },
     ]);
-    await place.run(["enqueue", "put-off", "-d", "x", "--max-attempts", "1"]);
+    await sandbox.run(["enqueue", "put-off", "-d", "x", "--max-attempts", "1"]);
     const later = ["--max", "1", "--nack-delay", "1h", "--", "sh", "-c", "exit 75"];
-    await place.run(["work", "put-off", ...later]);
+    await sandbox.run(["work", "put-off", ...later]);
     expect(await countsOf("put-off")).toMatchObject({ delayed: 1, dead: 0 });
   });
 
   test("an outage of the command's API makes no dead letters", async () => {
     await enqueue("outage", "x", "y");
     const words = ["work", "outage", "--idle-exit", "0", "--", "false"];
-    const { code, stderr } = await place.run(words);
+    const { code, stderr } = await sandbox.run(words);
     expect([code, stderr]).toEqual([0, expect.stringContaining("2 messages that failed come")]);
     expect(await waitingIn("outage")).toBe(2);
   });
 
   test("a large payload comes whole, and its file is gone afterwards", async () => {
     const payload = Buffer.alloc(3_000_000, "0123456789abcdef").toString();
-    await place.run(["enqueue", "large", "-f", "-"], { input: payload });
+    await sandbox.run(["enqueue", "large", "-f", "-"], { input: payload });
     const script = 'wc -c; wc -c <"$LOCKD_QUEUE_PAYLOAD_PATH"; echo "$LOCKD_QUEUE_PAYLOAD_PATH"';
-    const { stdout } = await place.run(["work", "large", "--max", "1", "--", "sh", "-c", script]);
+    const { stdout } = await sandbox.run(["work", "large", "--max", "1", "--", "sh", "-c", script]);
     const [read, size, file = ""] = stdout.trim().split("\n");
     expect([Number(read), Number(size)]).toEqual([3_000_000, 3_000_000]);
     expect(existsSync(path.dirname(file))).toBe(false);
@@ -92,7 +97,7 @@ describe.concurrent("ordinary work", () => {
     const script = `${lockd()} get -q; echo '{"step":1}' | ${lockd()} update >/dev/null; exit 9`;
     const often = ["--max", "2", "--nack-delay", "0"];
     const words = ["work", "steps", "--stateful", ...often, "--", "sh", "-c", script];
-    const { stdout } = await place.run(words);
+    const { stdout } = await sandbox.run(words);
     expect(stdout).toBe('null\n{\n  "step": 1\n}\n');
   });
 
@@ -103,7 +108,7 @@ describe.concurrent("ordinary work", () => {
       until [ "$(ls many-* | wc -l)" -ge 4 ]; do sleep 0.05; done
       sleep 0.2; echo end`;
     const started = ["work", "many", "--concurrency", "4", "--max", "8", "--", "sh", "-c", script];
-    const { code, stdout } = await place.run(started);
+    const { code, stdout } = await sandbox.run(started);
     const lines = stdout.trim().split("\n");
     expect(code).toBe(0);
     expect(lines.filter((line) => line.startsWith("start")).sort()).toEqual(
@@ -121,7 +126,7 @@ describe.concurrent("ordinary work", () => {
 
   test("a command that cannot be run ends the worker and harms no message", async () => {
     await enqueue("typo", "x");
-    const { code, stderr } = await place.run(["work", "typo", "--", "no-such-command"]);
+    const { code, stderr } = await sandbox.run(["work", "typo", "--", "no-such-command"]);
     expect([code, stderr]).toEqual([127, expect.stringContaining("no-such-command: not found")]);
     expect(await countsOf("typo")).toMatchObject({ ready: 1, in_flight: 0 });
   });
@@ -129,41 +134,41 @@ describe.concurrent("ordinary work", () => {
   test("delivered more often than --max-deliveries: fails without its command", async () => {
     await enqueue("poison", "x");
     const later = ["--max", "2", "--nack-delay", "0", "--", "sh", "-c", "exit 75"];
-    await place.run(["work", "poison", ...later]);
+    await sandbox.run(["work", "poison", ...later]);
     const words = ["work", "poison", "--max-deliveries", "2", "--max", "1", "--", "echo", "ran"];
-    const { stdout, stderr } = await place.run(words);
+    const { stdout, stderr } = await sandbox.run(words);
     expect([stdout, stderr]).toEqual(["", expect.stringContaining("delivered more than 2 times")]);
   });
 
   test("a memory store, no command and a wrong number are refused", async () => {
-    expect((await place.run(["work", "q", "--store", "mem://", "--", "true"])).code).toBe(2);
-    expect((await place.run(["work", "q"])).code).toBe(2);
-    expect((await place.run(["work", "q", "--concurrency", "0", "--", "true"])).code).toBe(2);
+    expect((await sandbox.run(["work", "q", "--store", "mem://", "--", "true"])).code).toBe(2);
+    expect((await sandbox.run(["work", "q"])).code).toBe(2);
+    expect((await sandbox.run(["work", "q", "--concurrency", "0", "--", "true"])).code).toBe(2);
   });
 
   test("subscribe --exec runs a shell command per message; 75 is no failure", async () => {
     await enqueue("shell", "a", "b");
     const words = ["subscribe", "-q", "shell", "--max", "2", "--exec", "cat; echo; exit 0"];
-    expect((await place.run(words)).stdout).toBe("a\nb\n");
-    await place.run(["enqueue", "shell", "-d", "x", "--max-attempts", "1"]);
+    expect((await sandbox.run(words)).stdout).toBe("a\nb\n");
+    await sandbox.run(["enqueue", "shell", "-d", "x", "--max-attempts", "1"]);
     const later = ["subscribe", "-q", "shell", "--max", "1", "--exec", "exit 75"];
-    expect((await place.run(later)).code).toBe(0);
+    expect((await sandbox.run(later)).code).toBe(0);
     expect(await waitingIn("shell")).toBe(1);
   });
 });
 
-describe.concurrent("asked to stop", () => {
+describe.concurrent("when signalled to stop", () => {
   test("SIGTERM: nothing more is taken, the command may end, its message is acked; 0", async () => {
-    const mark = path.join(place.directory, "drained");
+    const mark = path.join(sandbox.directory, "drained");
     await enqueue("drain", "a", "b");
-    const go = path.join(place.directory, "drained-go");
+    const go = path.join(sandbox.directory, "drained-go");
     const wait = `while [ ! -e ${go} ]; do sleep 0.1; done`;
     const script = `echo started >>${mark}; ${wait}; echo ended >>${mark}`;
     const words = ["work", "drain", "--close-timeout", "10m", "--", "sh", "-c", script];
-    const working = place.start(words);
+    const working = sandbox.start(words);
     await until(() => existsSync(mark));
     working.child.kill("SIGTERM");
-    await working.says("may go on");
+    await working.waitForStderr("may go on");
     writeFileSync(go, "");
     expect((await working.ended).code).toBe(0);
     expect(readFileSync(mark, "utf8")).toBe("started\nended\n");
@@ -171,29 +176,29 @@ describe.concurrent("asked to stop", () => {
   });
 
   test("a command that outlasts --close-timeout is killed and deferred; exit 143", async () => {
-    const file = path.join(place.directory, "stubborn.log");
-    await place.run(["enqueue", "stubborn", "-d", "x", "--max-attempts", "1"]);
+    const file = path.join(sandbox.directory, "stubborn.log");
+    await sandbox.run(["enqueue", "stubborn", "-d", "x", "--max-attempts", "1"]);
     const limits = ["--close-timeout", "500ms", "--term-grace", "300ms"];
-    const working = place.start(["work", "stubborn", ...limits, "--", "./beat.sh", file]);
-    await beating(file);
+    const working = sandbox.start(["work", "stubborn", ...limits, "--", "./beat.sh", file]);
+    await waitForHeartbeats(file);
     working.child.kill("SIGTERM");
     expect((await working.ended).code).toBe(143);
     expect(await countsOf("stubborn")).toMatchObject({ ready: 1, dead: 0, in_flight: 0 });
-    const seen = beatsOf(file).length;
+    const seen = heartbeatsIn(file).length;
     await sleep(300);
-    expect(beatsOf(file).length).toBe(seen);
+    expect(heartbeatsIn(file).length).toBe(seen);
   });
 
   test("a second signal kills at once", async () => {
-    const file = path.join(place.directory, "twice.log");
+    const file = path.join(sandbox.directory, "twice.log");
     await enqueue("twice", "x");
-    const working = place.start([
+    const working = sandbox.start([
       ...["work", "twice", "--close-timeout", "10m", "--", "./beat.sh", file],
     ]);
-    await beating(file);
+    await waitForHeartbeats(file);
     working.child.kill("SIGINT");
-    await working.says("may go on");
-    // Two at once would be one request.
+    await working.waitForStderr("may go on");
+    // Two signals in quick succession would count as one.
     await sleep(200);
     working.child.kill("SIGINT");
     expect((await working.ended).code).toBe(130);
@@ -201,9 +206,9 @@ describe.concurrent("asked to stop", () => {
   });
 
   test("a worker that waits for a message ends at once, and holds none", async () => {
-    const mark = path.join(place.directory, "none");
+    const mark = path.join(sandbox.directory, "none");
     await enqueue("none", "x");
-    const working = place.start(["work", "none", "--", "touch", mark]);
+    const working = sandbox.start(["work", "none", "--", "touch", mark]);
     await until(() => existsSync(mark));
     const nothing = { queue: "none", ready: 0, delayed: 0, in_flight: 0, dead: 0 };
     await until(async () => expect(await countsOf("none")).toEqual(nothing));
@@ -215,49 +220,49 @@ describe.concurrent("asked to stop", () => {
 
 describe.concurrent("when things go wrong", () => {
   test("kill -9 of lockd work: the command does not outlive its message", async () => {
-    const file = path.join(place.directory, "killed.log");
+    const file = path.join(sandbox.directory, "killed.log");
     await enqueue("killed", "x");
     const words = ["work", "killed", ...short, "--max", "1", "--", "./beat.sh", file];
-    const first = place.start(words);
-    await beating(file);
+    const first = sandbox.start(words);
+    await waitForHeartbeats(file);
     first.child.kill("SIGKILL");
-    await place.run([...words, "5"]);
-    expectNoOverlap(beatsOf(file), 2);
+    await sandbox.run([...words, "5"]);
+    expectNoOverlap(heartbeatsIn(file), 2);
   });
 
   test("the payloads of a worker killed with -9 are removed by the next one", async () => {
-    const mark = path.join(place.directory, "left-behind");
-    const payloads = path.join(place.directory, "payloads");
+    const mark = path.join(sandbox.directory, "left-behind");
+    const payloads = path.join(sandbox.directory, "payloads");
     mkdirSync(payloads);
     await enqueue("left", "x");
     const words = ["work", "left", ...short, "--payload-dir", payloads];
-    const first = place.start([...words, "--", "sh", "-c", `touch ${mark}; exec sleep 600`]);
+    const first = sandbox.start([...words, "--", "sh", "-c", `touch ${mark}; exec sleep 600`]);
     await until(() => existsSync(mark));
     first.child.kill("SIGKILL");
     await first.ended;
     const [left = ""] = readdirSync(payloads);
     expect(left).toMatch(/^lockd-work-/);
-    // Its command is told to end by the watchdog; until then the payload may be in use.
+    // The watchdog stops its command; until then the payload may be in use.
     await until(async () => {
-      await place.run([...words, "--idle-exit", "0", "--", "true"]);
+      await sandbox.run([...words, "--idle-exit", "0", "--", "true"]);
       expect(readdirSync(payloads)).toEqual([]);
     });
   });
 
   test("kill -9 with several commands: none outlives its message", async () => {
     const names = ["several-a", "several-b", "several-c"];
-    const files = names.map((name) => path.join(place.directory, name));
+    const files = names.map((name) => path.join(sandbox.directory, name));
     await enqueue("several", ...files);
     const words = ["work", "several", ...short, "--max", "3", "--concurrency", "3"];
-    const first = place.start([...words, "--", "sh", "-c", 'exec ./beat.sh "$(cat)"']);
-    for (const file of files) await beating(file);
+    const first = sandbox.start([...words, "--", "sh", "-c", 'exec ./beat.sh "$(cat)"']);
+    for (const file of files) await waitForHeartbeats(file);
     first.child.kill("SIGKILL");
-    await place.run([...words, "--", "sh", "-c", 'exec ./beat.sh "$(cat)" 5']);
-    for (const file of files) expectNoOverlap(beatsOf(file), 2);
+    await sandbox.run([...words, "--", "sh", "-c", 'exec ./beat.sh "$(cat)" 5']);
+    for (const file of files) expectNoOverlap(heartbeatsIn(file), 2);
   });
 
   test("the server is back in time: the command goes on, and its message is acked", async () => {
-    const own = new Place();
+    const own = new Sandbox();
     try {
       const listen = ["serve", "--store", own.storeUrl, "--listen", "127.0.0.1:0"];
       const first = await own.serve();
@@ -270,7 +275,7 @@ describe.concurrent("when things go wrong", () => {
       first.child.kill("SIGKILL");
       await first.ended;
       const second = own.start([...listen.slice(0, -1), new URL(first.url).host]);
-      await second.says('"network":"unix"');
+      await second.waitForStderr('"network":"unix"');
       const { code, stdout } = await working.ended;
       expect([code, stdout]).toEqual([0, "finished\n"]);
       const { stdout: list } = await own.run(["queue", "ls", "--json"]);
@@ -283,33 +288,33 @@ describe.concurrent("when things go wrong", () => {
   });
 
   test("lockd work stopped for longer than the lease: the watchdog ends the command", async () => {
-    const file = path.join(place.directory, "stopped.log");
+    const file = path.join(sandbox.directory, "stopped.log");
     await enqueue("stopped", "x");
     const words = ["work", "stopped", ...short, "--max", "1", "--", "./beat.sh", file];
-    const first = place.start(words);
-    await beating(file);
+    const first = sandbox.start(words);
+    await waitForHeartbeats(file);
     first.child.kill("SIGSTOP");
-    await place.run([...words, "5"]);
+    await sandbox.run([...words, "5"]);
     first.child.kill("SIGCONT");
     const { stderr } = await first.ended;
-    expectNoOverlap(beatsOf(file), 2);
+    expectNoOverlap(heartbeatsIn(file), 2);
     expect(stderr).not.toContain("attempt 1");
   });
 
   test("the server vanishes: the command is dead before the message can pass on", async () => {
-    const own = new Place();
+    const own = new Sandbox();
     try {
-      installBeat(own);
+      installHeartbeat(own);
       const file = path.join(own.directory, "vanished.log");
       const server = await own.serve();
       await own.run(["enqueue", "jobs", "-d", "x", "-s", server.url]);
       const words = ["work", "jobs", ...short, "--max", "1"];
       const first = own.start([...words, "-s", server.url, "--", "./beat.sh", file]);
-      await beating(file);
+      await waitForHeartbeats(file);
       server.child.kill("SIGKILL");
       await server.ended;
       await own.run([...words, "--", "./beat.sh", file, "5"]);
-      expectNoOverlap(beatsOf(file), 2);
+      expectNoOverlap(heartbeatsIn(file), 2);
       const { stderr } = await first.ended;
       expect(stderr).toContain("could not be renewed in time");
     } finally {
@@ -319,12 +324,12 @@ describe.concurrent("when things go wrong", () => {
 
   test("a command that takes several times its lease is run once", async () => {
     await enqueue("long", "x");
-    const mark = path.join(place.directory, "long");
+    const mark = path.join(sandbox.directory, "long");
     const script = `echo run; touch ${mark}; sleep 25`;
     const words = ["work", "long", ...short, "--max", "1"];
-    const long = place.start([...words, "--", "sh", "-c", script]);
+    const long = sandbox.start([...words, "--", "sh", "-c", script]);
     await until(() => existsSync(mark));
-    const other = await place.run(["work", "long", "--idle-exit", "15s", "--", "echo", "again"]);
+    const other = await sandbox.run(["work", "long", "--idle-exit", "15s", "--", "echo", "again"]);
     expect(other.stdout).toBe("");
     expect((await long.ended).stdout).toBe("run\n");
     expect(await countsOf("long")).toMatchObject({ ready: 0, in_flight: 0 });

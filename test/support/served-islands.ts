@@ -12,7 +12,7 @@ import path from "node:path";
 import type { TestContext } from "vitest";
 import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
 import { readCredentials } from "../../src/security/client-credentials.ts";
-import type { Place } from "../e2e/lockd-process.ts";
+import type { Sandbox } from "../e2e/sandbox.ts";
 import { TestCa } from "./certificates.ts";
 import { Fleet, type Launch, type Settings } from "./fleet.ts";
 import { until } from "./until.ts";
@@ -89,17 +89,17 @@ export class IslandSites {
   }
 
   /** The built program; it is killed when the test ends. */
-  async spawn(place: Place, index: number, words: readonly string[] = [], env: object = {}) {
+  async spawn(sandbox: Sandbox, index: number, words: readonly string[] = [], env: object = {}) {
     const site = this.site(index);
     const flags = Object.entries(site.settings).map(([name, value]) => `--${name}=${value}`);
-    const started = place.start(["serve", ...flags, ...words], {
+    const started = sandbox.start(["serve", ...flags, ...words], {
       env: { ...quickElections, LOCKD_CONFIG_DIR: site.directory, ...env },
     });
     this.#context.onTestFinished(async () => {
       started.child.kill("SIGKILL");
       await started.ended;
     });
-    await started.says('"network":"tcp"');
+    await started.waitForStderr('"network":"tcp"');
     return { ...site, ...started };
   }
 

@@ -6,7 +6,7 @@ import { variableOf } from "../../../src/cli/connection/config-file.ts";
 import { HttpLockd } from "../../../src/client/transports/http/http-lockd.ts";
 import { createClient } from "../../../src/index.ts";
 import { systemRandom } from "../../../src/platform/random.ts";
-import { Place, type Started } from "../../e2e/lockd-process.ts";
+import { type RunningProcess, Sandbox } from "../../e2e/sandbox.ts";
 import type { SharedStore } from "../../support/shared-stores.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
 import { until } from "../../support/until.ts";
@@ -186,17 +186,17 @@ async function stagedTransaction(fixture: LockdFixture) {
 
 /** `lockd serve` behind a proxy, so that it keeps its address and nobody else can take the port. */
 class RestartingServer {
-  readonly #place = new Place();
-  readonly #cache = path.join(this.#place.directory, "cache");
+  readonly #sandbox = new Sandbox();
+  readonly #cache = path.join(this.#sandbox.directory, "cache");
   readonly #store: SharedStore;
   readonly #proxy: TcpProxy;
-  #process: Started | undefined;
+  #process: RunningProcess | undefined;
 
   constructor(store: SharedStore, proxy: TcpProxy) {
     this.#store = store;
     this.#proxy = proxy;
-    for (const name of Object.keys(this.#place.env)) {
-      if (/^(AWS|AZURE)_/.test(name)) delete this.#place.env[name];
+    for (const name of Object.keys(this.#sandbox.env)) {
+      if (/^(AWS|AZURE)_/.test(name)) delete this.#sandbox.env[name];
     }
   }
 
@@ -209,8 +209,8 @@ class RestartingServer {
       ...Object.fromEntries(variables),
       LOCKD_CACHE_DIR: this.#cache,
     };
-    this.#process = this.#place.start(["serve"], { env });
-    await this.#process.says('"active":true');
+    this.#process = this.#sandbox.start(["serve"], { env });
+    await this.#process.waitForStderr('"active":true');
     this.#proxy.serverUrl = /"address":"(http:[^"]+)"/.exec(this.#process.stderr())?.[1];
   }
 
@@ -229,7 +229,7 @@ class RestartingServer {
   async close(): Promise<void> {
     await this.end("SIGKILL");
     await this.#proxy.close();
-    this.#place.remove();
+    this.#sandbox.remove();
   }
 }
 

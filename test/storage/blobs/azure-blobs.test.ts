@@ -9,7 +9,7 @@ import type { BlobSettings } from "../../../src/storage/blobs/blob-settings.ts";
 import { type AzureUrl, parseStoreUrl } from "../../../src/storage/store-url.ts";
 import { freePort } from "../../chaos/server-process.ts";
 import { describeBlobs } from "../../conformance/blob-suite.ts";
-import { Place } from "../../e2e/lockd-process.ts";
+import { Sandbox } from "../../e2e/sandbox.ts";
 import { azureContainer } from "../../support/azure-container.ts";
 import { blobsAt } from "../../support/test-blobs.ts";
 
@@ -109,14 +109,14 @@ describe("on Azurite", () => {
 
   test("`lockd run` counts fencing tokens on, with a key and then a token", async (context) => {
     const { url, keyEnv, token } = await azureContainer(context);
-    const place = new Place();
-    context.onTestFinished(() => place.remove());
+    const sandbox = new Sandbox();
+    context.onTestFinished(() => sandbox.remove());
     const words = ["run", "deploy", "--store", url, "--", "printenv", "LOCKD_FENCING_TOKEN"];
     // Empty, so that a token in the developer's environment does not win.
     const first = { ...keyEnv, AZURE_STORAGE_SAS_TOKEN: "", AZURE_SAS_TOKEN: "" };
-    expect(await place.run(words, { env: first })).toMatchObject({ code: 0, stdout: "1\n" });
+    expect(await sandbox.run(words, { env: first })).toMatchObject({ code: 0, stdout: "1\n" });
     const env = { LOCKD_AZURE_SAS_TOKEN: token("rwdl") };
-    expect(await place.run(words, { env })).toMatchObject({ code: 0, stdout: "2\n" });
+    expect(await sandbox.run(words, { env })).toMatchObject({ code: 0, stdout: "2\n" });
   });
 });
 

@@ -1,4 +1,4 @@
-/** The built program in a directory of its own. */
+/** Runs the built program in a temporary directory, isolated from the user's settings. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -7,25 +7,25 @@ import path from "node:path";
 
 const program = path.join(import.meta.dirname, "../../bin/lockd.js");
 
-export interface Ended {
+export interface ProcessResult {
   readonly code: number | null;
   readonly stdout: string;
   readonly stderr: string;
 }
 
-export interface Started {
+export interface RunningProcess {
   readonly child: ChildProcess;
-  readonly ended: Promise<Ended>;
+  readonly ended: Promise<ProcessResult>;
   /** Standard error so far. */
   readonly stderr: () => string;
   /** Standard output so far. */
   readonly stdout: () => string;
   /** Resolves when standard error holds the text; rejects when the process ends without it. */
-  readonly says: (text: string) => Promise<void>;
+  readonly waitForStderr: (text: string) => Promise<void>;
 }
 
 /** A directory with its own configuration and store, isolated from the user's environment. */
-export class Place {
+export class Sandbox {
   readonly directory = mkdtempSync(path.join(tmpdir(), "lockd-e2e-"));
   readonly env: NodeJS.ProcessEnv;
 
@@ -51,41 +51,45 @@ export class Place {
     return `disk://${path.join(this.directory, "config", "store")}`;
   }
 
-  start(words: readonly string[], options: { input?: string; env?: object } = {}): Started {
+  start(words: readonly string[], options: { input?: string; env?: object } = {}): RunningProcess {
     return this.#spawn([process.execPath, program, ...words], options);
   }
 
   /** Starts lockd through a wrapper program, for example to change its privileges. */
-  startAs(by: readonly string[], words: readonly string[], options: { env?: object }): Started {
+  startAs(
+    by: readonly string[],
+    words: readonly string[],
+    options: { env?: object },
+  ): RunningProcess {
     return this.#spawn([...by, process.execPath, program, ...words], options);
   }
 
-  /** Starts another program in this place. */
-  startProgram(words: readonly string[]): Started {
+  /** Starts another program in this sandbox. */
+  startProgram(words: readonly string[]): RunningProcess {
     return this.#spawn(words, {});
   }
 
-  /** Runs another program in this place. */
-  runProgram(words: readonly string[], options: { env?: object } = {}): Promise<Ended> {
+  /** Runs another program in this sandbox. */
+  runProgram(words: readonly string[], options: { env?: object } = {}): Promise<ProcessResult> {
     return this.#spawn(words, options).ended;
   }
 
   /** Runs a shell script with this `lockd` on its PATH; stops at the first failure. */
-  runScript(script: string): Promise<Ended> {
+  runScript(script: string): Promise<ProcessResult> {
     const file = path.join(this.directory, "script.sh");
     writeFileSync(file, `set -e\n${script}`);
-    return this.runProgram(["/bin/sh", file], { env: this.named() });
+    return this.runProgram(["/bin/sh", file], { env: this.pathEnv() });
   }
 
   /** An environment with this `lockd` on the PATH. */
-  named(): { readonly PATH: string } {
+  pathEnv(): { readonly PATH: string } {
     const lockd = path.join(this.directory, "lockd");
     const started = `#!/bin/sh\nexec "${process.execPath}" "${program}" "$@"\n`;
     if (!existsSync(lockd)) writeFileSync(lockd, started, { mode: 0o755 });
     return { PATH: `${this.directory}:${process.env.PATH ?? ""}` };
   }
 
-  #spawn(words: readonly string[], options: { input?: string; env?: object }): Started {
+  #spawn(words: readonly string[], options: { input?: string; env?: object }): RunningProcess {
     const [file = "", ...args] = words;
     const child = spawn(file, args, {
       cwd: this.directory,
@@ -107,19 +111,22 @@ export class Place {
       stdout,
       stderr,
     }));
-    const says = (text: string): Promise<void> =>
+    const waitForStderr = (text: string): Promise<void> =>
       new Promise((resolve, reject) => {
-        const look = (): void => {
+        const check = (): void => {
           if (stderr.includes(text)) resolve();
         };
-        child.stderr.on("data", look);
-        look();
+        child.stderr.on("data", check);
+        check();
         void ended.then(() => reject(new Error(`ended without "${text}":\n${stderr}`)));
       });
-    return { child, ended, says, stderr: () => stderr, stdout: () => stdout };
+    return { child, ended, waitForStderr, stderr: () => stderr, stdout: () => stdout };
   }
 
-  run(words: readonly string[], options: { input?: string; env?: object } = {}): Promise<Ended> {
+  run(
+    words: readonly string[],
+    options: { input?: string; env?: object } = {},
+  ): Promise<ProcessResult> {
     return this.start(words, options).ended;
   }
 
@@ -131,11 +138,11 @@ export class Place {
     return Object.fromEntries(pairs.map(([, name = "", value]) => [name, value]));
   }
 
-  /** A server on this place's store; `url` is where it listens on TCP. */
-  async serve(words: readonly string[] = []): Promise<Started & { readonly url: string }> {
+  /** Starts a server on this sandbox's store; `url` is where it listens on TCP. */
+  async serve(words: readonly string[] = []): Promise<RunningProcess & { readonly url: string }> {
     const all = ["serve", "--store", this.storeUrl, "--listen", "127.0.0.1:0", ...words];
     const started = this.start(all);
-    await started.says('"network":"unix"');
+    await started.waitForStderr('"network":"unix"');
     const url = /"address":"(http:[^"]+)"/.exec(started.stderr())?.[1] ?? "";
     return { ...started, url };
   }

@@ -1,15 +1,18 @@
-/** What a caller gives to lockd reaches the command, and what it shares is left as it was. */
+/**
+ * A command inherits the signals, limits and descriptors of lockd's caller, and lockd leaves shared
+ * descriptors as they were.
+ */
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { closeSync, constants, existsSync, openSync, readFileSync, writeSync } from "node:fs";
 import path from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
 import { until } from "../support/until.ts";
-import { Place } from "./lockd-process.ts";
+import { Sandbox } from "./sandbox.ts";
 
 const program = path.join(import.meta.dirname, "../../bin/lockd.js");
-const place = new Place();
-afterAll(() => place.remove());
+const sandbox = new Sandbox();
+afterAll(() => sandbox.remove());
 
 function isBlocking(pid: number | undefined, fd: number): boolean {
   const [, flags = ""] =
@@ -19,7 +22,7 @@ function isBlocking(pid: number | undefined, fd: number): boolean {
 
 describe.skipIf(process.platform !== "linux")("on Linux", () => {
   test("a command sees the signals, limits, descriptors and bytes it would see alone", async () => {
-    const { stdout, stderr } = await place.runScript(`
+    const { stdout, stderr } = await sandbox.runScript(`
       echo 'grep SigIgn /proc/self/status; ulimit -Sn; ls /proc/$$/fd' >look
       echo 'printf %s "$1$NAME" | od -c; echo "$LOCKD_BYTES$LOCKD_INHERITED"' >>look
       lockd enqueue seen -d 1 >/dev/null
@@ -36,7 +39,7 @@ describe.skipIf(process.platform !== "linux")("on Linux", () => {
   });
 
   test("a key or variable that is not UTF-8 is refused, and a real U+FFFD is not", async () => {
-    const { stdout, stderr } = await place.runScript(`
+    const { stdout, stderr } = await sandbox.runScript(`
       lockd acquire "$(printf 'caf\\351')" || true
       LOCKD_CLIENT_KEY="$(printf '\\377')" lockd status || echo $?
       lockd enqueue real -d '\ufffd' >/dev/null`);
@@ -47,8 +50,8 @@ describe.skipIf(process.platform !== "linux")("on Linux", () => {
   });
 
   test("a streaming command leaves its sockets blocking, and stays up under nohup", async () => {
-    const watching = place.startProgram(["nohup", program, "watch", "calm", "--verbose"]);
-    await watching.says("watching");
+    const watching = sandbox.startProgram(["nohup", program, "watch", "calm", "--verbose"]);
+    await watching.waitForStderr("watching");
     const { pid } = watching.child;
     expect([isBlocking(pid, 1), isBlocking(pid, 2)]).toEqual([true, true]);
     watching.child.kill("SIGHUP");
@@ -58,7 +61,7 @@ describe.skipIf(process.platform !== "linux")("on Linux", () => {
 
   test("a pipe that is being read stays blocking", async () => {
     // More than a pipe holds, so that lockd is reading when the writer looks.
-    const { stderr } = await place.runScript(`
+    const { stderr } = await sandbox.runScript(`
       { head -c 200000 /dev/zero; grep flags "/proc/$(cat reader)/fdinfo/0" >&2; } |
         sh -c 'echo $$ >reader; exec lockd enqueue piped --file -'`);
     // The one flag is close-on-exec.
@@ -66,7 +69,7 @@ describe.skipIf(process.platform !== "linux")("on Linux", () => {
   });
 
   test("a full pipe stays blocking, and holds up neither a server nor its log", async () => {
-    const [pipe, socket] = [path.join(place.directory, "log"), path.join(place.directory, "s")];
+    const [pipe, socket] = [path.join(sandbox.directory, "log"), path.join(sandbox.directory, "s")];
     execFileSync("mkfifo", [pipe]);
     const filling = openSync(pipe, constants.O_RDWR | constants.O_NONBLOCK);
     expect(() => {
@@ -76,18 +79,18 @@ describe.skipIf(process.platform !== "linux")("on Linux", () => {
     const words = ["serve", "--store", "mem://", "--listen-proto", "unix", "--listen", socket];
     const stdio = ["ignore", log, log] as const;
     const server = spawn(process.execPath, [program, ...words], {
-      env: place.env,
+      env: sandbox.env,
       stdio: [...stdio],
     });
     const ended = once(server, "exit");
     try {
       await until(() => existsSync(socket));
-      expect((await place.run(["status", "k", "-s", `unix://${socket}`])).code).toBe(0);
+      expect((await sandbox.run(["status", "k", "-s", `unix://${socket}`])).code).toBe(0);
       expect(isBlocking(process.pid, log)).toBe(true);
     } finally {
       server.kill("SIGTERM");
     }
-    const reading = place.startProgram(["cat", pipe]);
+    const reading = sandbox.startProgram(["cat", pipe]);
     await until(() => reading.stdout() !== "");
     for (const fd of [log, filling]) closeSync(fd);
     expect((await reading.ended).stdout).toMatch(/"listening".*shutdown\.drain\.complete/s);
@@ -95,11 +98,11 @@ describe.skipIf(process.platform !== "linux")("on Linux", () => {
   });
 
   test("a service that is killed together with a stopped command is named", async () => {
-    const mark = path.join(place.directory, "service");
+    const mark = path.join(sandbox.directory, "service");
     const script = `setsid sh -c 'echo $$ >${mark}; exec sleep 60' >/dev/null 2>&1 & wait`;
-    await place.run(["enqueue", "stopped", "-d", "1"]);
+    await sandbox.run(["enqueue", "stopped", "-d", "1"]);
     const words = ["work", "stopped", "--close-timeout", "1s", "--", "sh", "-c", script];
-    const working = place.start(words);
+    const working = sandbox.start(words);
     const pid = await until(() => /\d+(?=\n)/.exec(readFileSync(mark, "utf8"))?.[0] ?? false);
     working.child.kill("SIGTERM");
     expect((await working.ended).stderr).toContain(`as a service: process ${pid} (sleep)`);
