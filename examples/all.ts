@@ -20,8 +20,8 @@ export function commandOf(name: string): readonly [file: string, ...words: strin
 }
 
 if (process.argv[1] === import.meta.filename) {
-  const asked = process.argv.slice(2);
-  for (const name of asked.length > 0 ? asked : Object.keys(examples)) {
+  const requested = process.argv.slice(2);
+  for (const name of requested.length > 0 ? requested : Object.keys(examples)) {
     if (examples[name] === undefined) throw new Error(`there is no example ${name}`);
     console.log(`\n== ${name}`);
     const [file, ...words] = commandOf(name);

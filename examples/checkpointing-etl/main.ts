@@ -2,12 +2,12 @@
 import path from "node:path";
 import { openLockd } from "lockd";
 import { FencedTarget } from "../support/fenced-target.ts";
-import { check, inPlace, Program } from "../support/place.ts";
+import { check, inSandbox, Program } from "../support/sandbox.ts";
 import { source, transformed } from "./source.ts";
 
 const worker = path.join(import.meta.dirname, "worker.ts");
 
-await inPlace(async (directory, use) => {
+await inSandbox(async (directory, use) => {
   const file = path.join(directory, "warehouse.db");
   const store = `disk://${path.join(directory, "store")}`;
   const first = use(new Program(worker, [store, file], { CRASH_AT: "300" }));

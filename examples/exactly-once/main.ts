@@ -1,7 +1,7 @@
 /** Thirty payments, three workers, two of which die in the middle: every cent is there, once. */
 import path from "node:path";
 import { openLockd } from "lockd";
-import { check, inPlace, Program } from "../support/place.ts";
+import { check, inSandbox, Program } from "../support/sandbox.ts";
 
 const worker = path.join(import.meta.dirname, "worker.ts");
 const accounts = ["ada", "bert", "carl"];
@@ -10,7 +10,7 @@ const payments = Array.from({ length: 30 }, (_, n) => ({
   cents: 100 + n,
 }));
 
-await inPlace(async (directory, use) => {
+await inSandbox(async (directory, use) => {
   const store = `disk://${path.join(directory, "store")}`;
   const lockd = use(await openLockd({ store }));
   for (const payment of payments) await lockd.enqueue("payments", JSON.stringify(payment));

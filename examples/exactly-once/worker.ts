@@ -13,7 +13,7 @@ interface Account {
 const lockd = await openLockd({ store });
 let booked = 0;
 
-/** One payment. The message goes, and the account changes, in one step or not at all. */
+/** Books one payment: the message is removed and the account changes, both or neither. */
 async function book(): Promise<boolean> {
   return await lockd.transaction(
     async (tx) => {

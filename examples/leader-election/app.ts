@@ -12,7 +12,7 @@ process.once("SIGTSTP", () => process.kill(process.pid, "SIGSTOP"));
 const lockd = await openLockd({ store });
 const target = new FencedTarget(file);
 
-/** A wait that ended because its signal aborted is over; any other failure is one. */
+/** Ignores the failure of a wait whose signal was aborted, and rethrows any other. */
 const overWhen = (signal: AbortSignal) => (error: unknown) => {
   if (!signal.aborted) throw error;
   return undefined;
@@ -22,7 +22,7 @@ const overWhen = (signal: AbortSignal) => (error: unknown) => {
 async function lead(leader: LeaseSession): Promise<void> {
   const until = AbortSignal.any([leader.signal, ending.signal]);
   while (!until.aborted) {
-    // Between the look at the signal and this write anything may happen: the token covers that.
+    // Anything may happen between the check of the signal and this write: the token covers that.
     target.append("decisions", leader.fencingToken, name);
     await pause(50, undefined, { signal: until }).catch(overWhen(until));
   }
@@ -39,7 +39,8 @@ while (!ending.signal.aborted) {
     if (!(error instanceof StaleToken)) throw error;
     console.log(`${name} was refused: ${error.message}`);
   } finally {
-    // Nothing is staged; a lease that is still ours goes to the next one at once.
+    // Nothing is staged. If the lease is still ours, the release passes it to the next instance at
+    // once.
     await leader.release({ rollback: true });
     console.log(`${name} steps down`);
   }

@@ -1,12 +1,12 @@
 /** Three instances; the leader is killed, the next one frozen, and at no time do two decide. */
 import path from "node:path";
 import { FencedTarget } from "../support/fenced-target.ts";
-import { check, inPlace, Program, until } from "../support/place.ts";
+import { check, inSandbox, Program, until } from "../support/sandbox.ts";
 
 const names = ["ada", "bert", "carl"];
 const app = path.join(import.meta.dirname, "app.ts");
 
-await inPlace(async (directory, use) => {
+await inSandbox(async (directory, use) => {
   const file = path.join(directory, "decisions.db");
   const store = `disk://${path.join(directory, "store")}`;
   const target = use(new FencedTarget(file));

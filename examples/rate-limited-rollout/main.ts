@@ -2,13 +2,13 @@
 import path from "node:path";
 import { openLockd } from "lockd";
 import { FencedTarget } from "../support/fenced-target.ts";
-import { check, inPlace, Program, type Use, until } from "../support/place.ts";
+import { check, inSandbox, Program, type Use, until } from "../support/sandbox.ts";
 import { everyMs, type Plan, planKey, slots } from "./plan.ts";
 
 const worker = path.join(import.meta.dirname, "worker.ts");
 const hosts = Array.from({ length: 8 }, (_, n) => `host-${n + 1}`);
 
-await inPlace(async (directory, use) => {
+await inSandbox(async (directory, use) => {
   const good = path.join(directory, "good");
   const plan = await roll(use, good, { CRASH_ON: "host-3" });
   check([...plan.done].sort().join() === hosts.join(), "every host was updated");
@@ -37,8 +37,8 @@ await inPlace(async (directory, use) => {
   check(halted.todo.length > 0, "and the others stay as they are");
 });
 
-/** Runs a rollout to its end and tells what became of the plan. */
-async function roll(use: Use, place: string, trouble: NodeJS.ProcessEnv): Promise<Plan> {
+/** Runs a rollout to its end and returns the final plan. */
+async function roll(use: Use, place: string, faults: NodeJS.ProcessEnv): Promise<Plan> {
   const store = `disk://${place}`;
   const lockd = use(await openLockd({ store }));
   const begun: Plan = { todo: hosts, doing: {}, done: [], starts: [] };
@@ -46,13 +46,13 @@ async function roll(use: Use, place: string, trouble: NodeJS.ProcessEnv): Promis
   await lockd.acquireForUpdate(request, async (lease) => await lease.save(begun));
   const start = (name: string, env: NodeJS.ProcessEnv) =>
     use(new Program(worker, [name, store, `${place}-fleet.db`], env));
-  const running = ["ada", "bert"].map((name) => start(name, trouble));
-  // Nobody else may crash: whoever comes later does the host that a dead one left.
-  if (trouble.CRASH_ON !== undefined) {
-    const said = `updates ${trouble.CRASH_ON} `;
+  const running = ["ada", "bert"].map((name) => start(name, faults));
+  // No other worker may crash: the next one in the slot takes over the host that a dead one left.
+  if (faults.CRASH_ON !== undefined) {
+    const said = `updates ${faults.CRASH_ON} `;
     await until(said, () => running.some(({ output }) => output.includes(said)));
   }
-  running.push(start("carl", { ...trouble, CRASH_ON: undefined }));
+  running.push(start("carl", { ...faults, CRASH_ON: undefined }));
   const ends = await Promise.all(running.map((one) => one.end()));
   check(ends.at(-1) === 0, "the rollout came to its end");
   return await lockd.load<Plan>(planKey, { public: true });

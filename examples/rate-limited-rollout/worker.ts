@@ -29,7 +29,7 @@ async function begin(slot: string): Promise<string | undefined> {
     if (host === undefined || plan.halted !== undefined) return [plan, undefined] as const;
     // Whoever holds the plan waits here; nobody else can begin meanwhile.
     const notBefore = (plan.starts.at(-1) ?? 0) + everyMs;
-    // A timer may fire a millisecond early by the clock: look again.
+    // A timer may fire a millisecond early, so check the clock again.
     while (Date.now() < notBefore) await pause(notBefore - Date.now());
     const starts = [...plan.starts, Date.now()];
     const todo = plan.todo.filter((other) => other !== host);
@@ -62,9 +62,9 @@ async function workIn(slot: LeaseSession): Promise<void> {
   await finish(slot.key, host, await update(slot, host));
 }
 
-for (let turn = 0; ; turn += 1) {
+for (let round = 0; ; round += 1) {
   if (isOver(await lockd.load<Plan>(planKey, { public: true }))) break;
-  const key = slots[turn % slots.length] ?? "";
+  const key = slots[round % slots.length] ?? "";
   const request = { key, owner: name, ttlMs: 3_000, autoKeepAlive: true, waitMs: 1_000 };
   const tried = await lockd.tryAcquire(request);
   if (!tried.acquired) continue; // try the other one

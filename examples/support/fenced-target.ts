@@ -29,7 +29,10 @@ export class FencedTarget {
     );
   }
 
-  /** Adds all texts or none. @throws StaleToken when somebody came later, and was here */
+  /**
+   * Adds all texts or none.
+   * @throws StaleToken when a later holder has already written
+   */
   append(resource: string, token: number, ...texts: readonly string[]): void {
     const write = this.#db.transaction(() => {
       const highest = this.#highest(resource);

@@ -6,7 +6,7 @@ import { createServer } from "node:net";
 import path from "node:path";
 import { promisify } from "node:util";
 import { createClient, type LockdClient, LockdError } from "lockd";
-import { Program, type Use, until } from "./place.ts";
+import { Program, type Use, until } from "./sandbox.ts";
 
 const lockd = path.join(import.meta.dirname, "../../bin/lockd.js");
 
@@ -59,7 +59,7 @@ export async function twoIslands(directory: string, use: Use): Promise<[Island, 
   const both: [Island, Island] = [island("east"), island("west")];
 
   // As `lockd tc vote EAST WEST disk://...` does.
-  await untilAnswered("the voters are named", async () => {
+  await untilReachable("the voters are named", async () => {
     const { operator } = await leaderOf(both);
     const { config } = await operator.tc.islands();
     const voters = config?.islands.map((backendHash) => ({ backendHash })) ?? [];
@@ -67,7 +67,7 @@ export async function twoIslands(directory: string, use: Use): Promise<[Island, 
     return voters.length === 2 && (await operator.tc.vote({ voters: [...voters, witness] }));
   });
   for (const { name, client } of both) {
-    await untilAnswered(`${name} sees three voters`, async () => {
+    await untilReachable(`${name} sees three voters`, async () => {
       const { islands, witnesses } = await client.tc.islands();
       return [...islands, ...witnesses].filter(({ role }) => role === "voter").length === 3;
     });
@@ -76,20 +76,20 @@ export async function twoIslands(directory: string, use: Use): Promise<[Island, 
 }
 
 export function leaderOf(islands: readonly Island[]): Promise<Island> {
-  return untilAnswered("a leader", async () => {
+  return untilReachable("a leader", async () => {
     const leader = (await islands[0]?.client.tc.islands())?.leaderEndpoint;
     return islands.find(({ url }) => url === leader);
   });
 }
 
 /** As `until`, while a server may still be starting. */
-export function untilAnswered<T>(what: string, look: () => Promise<T | undefined | false>) {
+export function untilReachable<T>(what: string, condition: () => Promise<T | undefined | false>) {
   let cause: LockdError | undefined;
   const failed = (error: unknown): undefined => {
     if (!(error instanceof LockdError)) throw error;
     cause = error;
   };
-  return until(what, () => look().catch(failed)).catch((error: Error) => {
+  return until(what, () => condition().catch(failed)).catch((error: Error) => {
     throw Object.assign(error, cause && { cause });
   });
 }

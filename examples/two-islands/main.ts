@@ -1,10 +1,10 @@
 /** Money moves between two stores that share nothing, and the leader dies in the middle. */
-import { type Island, leaderOf, twoIslands, untilAnswered } from "../support/islands.ts";
-import { check, inPlace } from "../support/place.ts";
+import { type Island, leaderOf, twoIslands, untilReachable } from "../support/islands.ts";
+import { check, inSandbox } from "../support/sandbox.ts";
 
 const centsAt = async ({ client }: Island) => (await client.loadOr("account", { cents: 0 })).cents;
 
-await inPlace(async (directory, use) => {
+await inSandbox(async (directory, use) => {
   const [east, west] = await twoIslands(directory, use);
 
   const transfer = (cents: number, beforeCommit = async () => {}) =>
@@ -38,9 +38,9 @@ await inPlace(async (directory, use) => {
   );
 });
 
-/** An island shows a commit when it has heard of it, which one that was away does later. */
+/** An island shows a commit once it has learned the outcome, which takes longer if it was down. */
 function untilCents(island: Island, cents: number): Promise<boolean> {
-  return untilAnswered(
+  return untilReachable(
     `${island.name} has ${cents}`,
     async () => (await centsAt(island)) === cents,
   );

@@ -20,24 +20,24 @@ import { afterEach, beforeEach, expect, test } from "vitest";
 import pins from "../../bin/node-pins.json" with { type: "json" };
 import manifest from "../../package.json" with { type: "json" };
 import { until } from "../support/until.ts";
-import { NodePlaces, type Start, whereIs } from "./node-places.ts";
+import { NodeSandbox, type StartOptions, whereIs } from "./node-sandbox.ts";
 
 const system = `${process.platform}-${process.arch}`;
 
-let places: NodePlaces;
+let sandbox: NodeSandbox;
 let script: string;
 let old: string;
-const at = (name: string): string => path.join(places.directory, name);
+const at = (name: string): string => path.join(sandbox.directory, name);
 const textOf = (name: string): string =>
   existsSync(at(name)) ? readFileSync(at(name), "utf8") : "";
 const cached = `.cache/lockd/node/24.0.0-${system}`;
 
 beforeEach(() => {
-  places = new NodePlaces();
-  script = places.install("project/node_modules/lockd");
-  old = places.node("old", "old");
-  places.node("package", "new");
-  execFileSync("tar", ["-czf", "node.tgz", "package"], { cwd: places.directory });
+  sandbox = new NodeSandbox();
+  script = sandbox.install("project/node_modules/lockd");
+  old = sandbox.node("old", "old");
+  sandbox.node("package", "new");
+  execFileSync("tar", ["-czf", "node.tgz", "package"], { cwd: sandbox.directory });
   const hash = createHash("sha512").update(readFileSync(at("node.tgz")));
   const pin = {
     package: "node-x",
@@ -50,11 +50,11 @@ beforeEach(() => {
     [ -e .npmrc ] && ${cat} .npmrc >${at("npm-settings")}
     while [ -e ${at("slow")} ]; do sleep 0.05; done
     ${cat} ${at("node.tgz")} >node-x-24.0.0.tgz`;
-  places.program(old, "npm", npm);
+  sandbox.program(old, "npm", npm);
 });
-afterEach(() => places.remove());
+afterEach(() => sandbox.remove());
 
-function allowed(env: Record<string, string> = {}): Start {
+function allowed(env: Record<string, string> = {}): StartOptions {
   return { folders: [old], env: { LOCKD_NO_DOWNLOAD: "", ...env } };
 }
 
@@ -64,7 +64,7 @@ function downloads(): number {
 
 /** The command fails in a way that `eval` sees, and names the cause and a next step. */
 function expectRefusal(cause: string, start = allowed()): void {
-  const { status, stdout, stderr } = places.run([script, "acquire", "k"], start);
+  const { status, stdout, stderr } = sandbox.run([script, "acquire", "k"], start);
   expect([status, stdout, stderr]).toEqual([1, "(exit 1)\n", expect.stringContaining(cause)]);
   expect(stderr).toMatch(/^next: install Node\.js 24/m);
 }
@@ -92,34 +92,34 @@ test.each(["lockd.js", "two-processes.cjs", "setup.cjs", "fetch-node.cjs"])(
 );
 
 test("the first command fetches it and says so in one line; later ones need no PATH", () => {
-  const { stdout, stderr, pid } = places.run([script, "tell", "a b"], allowed());
+  const { stdout, stderr, pid } = sandbox.run([script, "tell", "a b"], allowed());
   expect(JSON.parse(stdout)).toMatchObject({ pid, words: ["tell", "a b"] });
   expect(stderr).toBe(`lockd: fetching Node.js 24.0.0 with npm, once, into ${at(cached)}\n`);
   expect(textOf("npm-calls")).toMatch(/^pack node-x@24\.0\.0 --pack-destination=.*--ignore-scr/);
   for (const start of [allowed(), { folders: [old] }, { env: { PATH: "" } }]) {
-    expect(places.run([script, "exit", "7"], start)).toMatchObject({ status: 7, stderr: "" });
+    expect(sandbox.run([script, "exit", "7"], start)).toMatchObject({ status: 7, stderr: "" });
   }
   expect([downloads(), readdirSync(at(".cache/lockd/setup"))]).toEqual([1, []]);
 });
 
 test("standard input and other descriptors are left to the command", () => {
   const start = { ...allowed(), input: "payload" };
-  expect(places.run([script, "cat", "0"], start).stdout).toBe("payload");
+  expect(sandbox.run([script, "cat", "0"], start).stdout).toBe("payload");
   rmSync(at(cached), { recursive: true });
   writeFileSync(at("seven"), "seven");
   const caller = ["/bin/sh", "-c", 'exec "$@" 7<seven', "sh"];
-  expect(places.run([...caller, script, "cat", "7"], start).stdout).toBe("seven");
+  expect(sandbox.run([...caller, script, "cat", "7"], start).stdout).toBe("seven");
 });
 
 test("`node lockd.js` fetches too, with the npm beside a Node.js that is not on the PATH", () => {
   const start = { ...allowed(), folders: [] };
-  expect(places.run([`${old}/node`, script, "exit", "7"], start).status).toBe(7);
+  expect(sandbox.run([`${old}/node`, script, "exit", "7"], start).status).toBe(7);
 });
 
 test("npm gets the settings of the project around lockd, not of the current folder", () => {
   writeFileSync(at(".npmrc"), "current");
   writeFileSync(at("project/.npmrc"), "project");
-  expect(places.run([script, "exit", "0"], allowed()).status).toBe(0);
+  expect(sandbox.run([script, "exit", "0"], allowed()).status).toBe(0);
   expect([textOf("npm-settings"), textOf("project/.npmrc")]).toEqual(["project", "project"]);
   expect(readdirSync(at("project")).sort()).toEqual([".npmrc", "node_modules"]);
 });
@@ -129,12 +129,12 @@ test("NODE_OPTIONS applies to lockd, not to the download", () => {
   const start = allowed({ NODE_OPTIONS: "-r ./loud.cjs" });
   const stderr = expect.not.stringContaining("loaded");
   const outcome = { status: 7, stdout: "loaded\n", stderr };
-  expect(places.run([script, "exit", "7"], start)).toMatchObject(outcome);
+  expect(sandbox.run([script, "exit", "7"], start)).toMatchObject(outcome);
 });
 
 test("several first commands download it once", async () => {
   writeFileSync(at("slow"), "");
-  const start = () => places.start([script, "exit", "7"], allowed());
+  const start = () => sandbox.start([script, "exit", "7"], allowed());
   const first = start();
   await until(() => downloads() === 1);
   const ends = [first, start(), start()].map(({ child }) => once(child, "close"));
@@ -151,7 +151,7 @@ test.each([
 ] as const)("%s ends the download and the command, and leaves nothing", async (_, name, isNode) => {
   writeFileSync(at("slow"), "");
   const command = [...(isNode ? [`${old}/node`] : []), script, "exit", "0"];
-  const { child, pid } = places.start(command, allowed());
+  const { child, pid } = sandbox.start(command, allowed());
   await until(() => downloads() === 1);
   process.kill(isNode ? pid : -pid, name);
   expect(await once(child, "close")).toEqual([null, name]);
@@ -160,14 +160,14 @@ test.each([
 
 test("after kill -9 the next command clears up and starts again", async () => {
   writeFileSync(at("slow"), "");
-  const { child, pid } = places.start([script, "exit", "0"], allowed());
+  const { child, pid } = sandbox.start([script, "exit", "0"], allowed());
   await until(() => downloads() === 1);
   process.kill(-pid, "SIGKILL");
   await once(child, "close");
   rmSync(at("slow"));
   const [left = ""] = readdirSync(at(".cache/lockd/setup"));
   utimesSync(at(`.cache/lockd/setup/${left}`), 0, 0);
-  expect(places.run([script, "exit", "7"], allowed()).status).toBe(7);
+  expect(sandbox.run([script, "exit", "7"], allowed()).status).toBe(7);
   expect(readdirSync(at(".cache/lockd/setup"))).toEqual([]);
 });
 
@@ -175,11 +175,11 @@ test("an archive with another hash is neither kept nor run", () => {
   appendFileSync(at("node.tgz"), "\0");
   expectRefusal("node-x@24.0.0 from your registry has the wrong hash");
   expect(readdirSync(at(".cache/lockd"), { recursive: true })).toEqual(["setup"]);
-  expect(places.asked()).not.toContain("package");
+  expect(sandbox.versionChecks()).not.toContain("package");
 });
 
 test("a failure of npm is shown, and so is its absence", () => {
-  places.program(old, "npm", "echo 'npm error code ENOTFOUND' >&2; exit 1");
+  sandbox.program(old, "npm", "echo 'npm error code ENOTFOUND' >&2; exit 1");
   expectRefusal("npm failed (exit code 1)\n  npm error code ENOTFOUND");
   rmSync(`${old}/npm`);
   expectRefusal("there is no npm on the PATH");
@@ -187,7 +187,7 @@ test("a failure of npm is shown, and so is its absence", () => {
 
 test("nothing is downloaded if that is forbidden, or for completion", () => {
   expectRefusal("LOCKD_NO_DOWNLOAD forbids", allowed({ LOCKD_NO_DOWNLOAD: "1" }));
-  expect(places.run([script, "complete", "bash", "lockd a"], allowed()).stdout).toBe("");
+  expect(sandbox.run([script, "complete", "bash", "lockd a"], allowed()).stdout).toBe("");
   expect([downloads(), existsSync(at(".cache"))]).toEqual([0, false]);
 });
 
@@ -207,7 +207,7 @@ test.each(["LOCKD_CACHE_DIR", "XDG_CACHE_HOME"])("%s serves a user without a hom
   const env = { HOME: at("missing") };
   expectRefusal("there is no home directory; set LOCKD_CACHE_DIR", allowed(env));
   const start = allowed({ ...env, [variable]: at("a b/c") });
-  expect(places.run([script, "exit", "7"], start).status).toBe(7);
+  expect(sandbox.run([script, "exit", "7"], start).status).toBe(7);
   // npm's own cache would be in the home.
   expect(textOf("npm-calls")).toContain(`--cache=${at("a b/c")}`);
   expect(existsSync(env.HOME)).toBe(false);
@@ -219,7 +219,7 @@ test("a cache that cannot be written is named", () => {
 });
 
 test("a cache that others can write to is neither filled nor used", () => {
-  chmodSync(places.directory, 0o755);
+  chmodSync(sandbox.directory, 0o755);
   mkdirSync(at(".cache/lockd/setup"), { recursive: true });
   for (const name of [".cache", ".cache/lockd/setup"]) {
     chmodSync(at(name), 0o777);
@@ -227,16 +227,16 @@ test("a cache that others can write to is neither filled nor used", () => {
     chmodSync(at(name), 0o755);
   }
   expect(downloads()).toBe(0);
-  expect(places.run([script, "exit", "0"], allowed()).status).toBe(0);
+  expect(sandbox.run([script, "exit", "0"], allowed()).status).toBe(0);
   chmodSync(at(".cache/lockd/node"), 0o777);
-  const asked = places.asked().filter((name) => name === "package");
+  const versionChecks = sandbox.versionChecks().filter((name) => name === "package");
   expectRefusal(`${at(cached)}/node is not used: another user can change it`);
-  expect(places.asked().filter((name) => name === "package")).toEqual(asked);
+  expect(sandbox.versionChecks().filter((name) => name === "package")).toEqual(versionChecks);
 });
 
 test("one that does not run is reported, and not downloaded again and again", () => {
-  places.run([script], allowed());
-  places.program(at(cached), "node", "exit 126");
+  sandbox.run([script], allowed());
+  sandbox.program(at(cached), "node", "exit 126");
   expectRefusal("does not run here; delete it if it is damaged");
   expect(downloads()).toBe(1);
 });
@@ -245,9 +245,9 @@ test.runIf(process.getuid?.() === 0)("root keeps out of another user's home", ()
   mkdirSync(at("user"));
   chownSync(at("user"), 12_345, 12_345);
   // Stands in for root's real home, which a test must not touch.
-  const text = readFileSync(script, "utf8").replace("=~$lockd_name", `=${places.directory}`);
+  const text = readFileSync(script, "utf8").replace("=~$lockd_name", `=${sandbox.directory}`);
   writeFileSync(script, text);
-  expect(places.run([script, "exit", "7"], allowed({ HOME: at("user") })).status).toBe(7);
+  expect(sandbox.run([script, "exit", "7"], allowed({ HOME: at("user") })).status).toBe(7);
   expect([readdirSync(at("user")), readdirSync(at(cached))]).toEqual([[], ["node"]]);
   expect(textOf("npm-calls")).toContain("--cache=");
 });

@@ -57,7 +57,7 @@ function runIn(env: Readonly<Record<string, string>>): string {
   return `${stdout}${stderr}${signal ?? ""}`;
 }
 
-function kept(): string[] {
+function cacheFiles(): string[] {
   try {
     const names = readdirSync(path.join(place, "cache", "lockd", "code"));
     return names.filter((name) => name !== "node").sort();
@@ -66,12 +66,12 @@ function kept(): string[] {
   }
 }
 
-const only = (): string => path.join(place, "cache", "lockd", "code", kept()[0] ?? "none");
+const only = (): string => path.join(place, "cache", "lockd", "code", cacheFiles()[0] ?? "none");
 
 test("the second run of a command uses the cache that the first one wrote", () => {
   build("one", "00000000000000a1");
   expect(run(["get", "k"])).toBe("one / get k");
-  expect(kept()).toEqual([expect.stringMatching(/^00000000000000a1-v.*-get$/)]);
+  expect(cacheFiles()).toEqual([expect.stringMatching(/^00000000000000a1-v.*-get$/)]);
   const { ino, mode } = statSync(only());
   expect(mode & 0o777).toBe(0o600);
   expect(run(["get", "other"])).toBe("one / get other");
@@ -106,7 +106,7 @@ test.each([
 test("no cache is written after a failed command or in an unwritable directory", () => {
   build("one", "00000000000000a1");
   expect(run(["get", "fail"])).toBe("one / get fail");
-  expect(kept()).toEqual([]);
+  expect(cacheFiles()).toEqual([]);
   const file = path.join(place, "file");
   writeFileSync(file, "");
   expect(run(["get"], file)).toBe("one / get");
@@ -121,8 +121,8 @@ test.each(["HOME", "XDG_CACHE_HOME"])("the program runs whatever %s is set to", 
   symlinkSync("nothing", path.join(place, "dangling"));
   symlinkSync("loop", path.join(place, "loop"));
   const own = ["file", "read-only", "dangling", "loop", "file/below"];
-  const places = ["", "relative", "/proc", "/proc/self", "/dev/null", "/dev/null/below"];
-  for (const where of [...places, ...own.map((name) => path.join(place, name))]) {
+  const directories = ["", "relative", "/proc", "/proc/self", "/dev/null", "/dev/null/below"];
+  for (const where of [...directories, ...own.map((name) => path.join(place, name))]) {
     expect([where, runIn({ [variable]: where })]).toEqual([where, "one / get\n"]);
   }
 });
@@ -141,7 +141,7 @@ test("help, servers and buckets do not share the plain command's cache", () => {
   for (const [words, use] of uses) {
     rmSync(path.join(place, "cache"), { recursive: true, force: true });
     run(words);
-    expect([words, kept()]).toEqual([
+    expect([words, cacheFiles()]).toEqual([
       words,
       [expect.stringMatching(RegExp(`-x64-${use}$|-arm64-${use}$`))],
     ]);
@@ -152,13 +152,13 @@ test("odd arguments share a cache file, and a full cache is cleared", () => {
   build("one", "00000000000000a1");
   run(["../get"]);
   run(["--version"]);
-  expect(kept()).toEqual([expect.stringMatching(/-other$/)]);
+  expect(cacheFiles()).toEqual([expect.stringMatching(/-other$/)]);
   const directory = path.dirname(only());
   for (let n = 0; n < 64; n += 1) writeFileSync(path.join(directory, `old-${n}`), "");
   const ofOldNode = path.join(directory, "node", "v22.0.0");
   mkdirSync(ofOldNode);
   run(["get"]);
-  expect(kept()).toEqual([expect.stringMatching(/-get$/)]);
+  expect(cacheFiles()).toEqual([expect.stringMatching(/-get$/)]);
   expect(existsSync(ofOldNode)).toBe(false);
 });
 

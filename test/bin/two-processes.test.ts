@@ -4,22 +4,22 @@ import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { until } from "../support/until.ts";
-import { NodePlaces } from "./node-places.ts";
+import { NodeSandbox } from "./node-sandbox.ts";
 
-let places: NodePlaces;
+let sandbox: NodeSandbox;
 let command: readonly string[];
 let folders: readonly string[];
 beforeEach(() => {
-  places = new NodePlaces();
-  const old = places.node("old", "old");
-  folders = [old, places.node("new", "new")];
-  command = [path.join(old, "node"), places.install("lockd")];
+  sandbox = new NodeSandbox();
+  const old = sandbox.node("old", "old");
+  folders = [old, sandbox.node("new", "new")];
+  command = [path.join(old, "node"), sandbox.install("lockd")];
 });
-afterEach(() => places.remove());
+afterEach(() => sandbox.remove());
 
 /** Started, and ready for signals; `child` is the process id of lockd itself. */
 async function waiting(signals = "") {
-  const parent = places.start([...command, "wait", signals], { folders });
+  const parent = sandbox.start([...command, "wait", signals], { folders });
   const ready = await until(() => /ready (\d+)\n/.exec(parent.output()) ?? false);
   const lockd = Number(ready[1]);
   expect(lockd).not.toBe(parent.pid);
@@ -37,12 +37,12 @@ function isRunning(pid: number): boolean {
 }
 
 test("arguments, variables and the exit code pass through the parent", () => {
-  const { words, env } = places.tell([...command, "tell", "a b", ""], { folders });
+  const { words, env } = sandbox.report([...command, "tell", "a b", ""], { folders });
   expect(words).toEqual(["tell", "a b", ""]);
   expect(
     Object.keys(env).filter((name) => /LOCKD_(?!INHERITED|NO_DOWNLOAD)|CHANNEL/.test(name)),
   ).toEqual([]);
-  expect(places.run([...command, "exit", "7"], { folders }).status).toBe(7);
+  expect(sandbox.run([...command, "exit", "7"], { folders }).status).toBe(7);
 });
 
 test("a signal to both arrives once, as Ctrl-C does", async () => {
@@ -78,14 +78,14 @@ test.each(["SIGTERM", "SIGINT", "SIGHUP"] as const)("%s ends both by that signal
 });
 
 test("killing either process ends the other", async () => {
-  expect(places.run([...command, "die", "SIGKILL"], { folders }).signal).toBe("SIGKILL");
+  expect(sandbox.run([...command, "die", "SIGKILL"], { folders }).signal).toBe("SIGKILL");
   const { pid, lockd } = await waiting();
   process.kill(pid, "SIGKILL");
   await until(() => !isRunning(lockd));
 });
 
 test("without a newer Node.js, lockd fails with a message", () => {
-  const { status, stderr } = places.run([...command, "exit", "0"], {
+  const { status, stderr } = sandbox.run([...command, "exit", "0"], {
     folders: folders.slice(0, 1),
   });
   expect([status, stderr]).toEqual([

@@ -7,8 +7,8 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Island, twoIslands, untilAnswered } from "../../examples/support/islands.ts";
-import type { Use } from "../../examples/support/place.ts";
+import { type Island, twoIslands, untilReachable } from "../../examples/support/islands.ts";
+import type { Use } from "../../examples/support/sandbox.ts";
 import { LockdError } from "../../src/api/errors.ts";
 import { Rng } from "../sim/rng.ts";
 import { until } from "../support/until.ts";
@@ -153,7 +153,7 @@ export async function runIslandChaos({ faults, seed, log }: IslandChaosOptions):
     /** Transfers must continue after every fault. */
     const waitForProgress = async (): Promise<void> => {
       const enough = confirmed.size + rng.between(clients + 1, 30);
-      const grows = untilAnswered("more transfers", async () => confirmed.size >= enough);
+      const grows = untilReachable("more transfers", async () => confirmed.size >= enough);
       await Promise.race([running, grows]);
     };
     for (let fault = 1; fault <= faults; fault += 1) {

@@ -60,24 +60,24 @@ test("no example has `using`, which the oldest Node.js of this package does not 
 });
 
 describe("a wrong result", () => {
-  const place = mkdtempSync(path.join(tmpdir(), "lockd-wrong-"));
-  afterAll(() => rmSync(place, { recursive: true, force: true }));
+  const directory = mkdtempSync(path.join(tmpdir(), "lockd-wrong-"));
+  afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
   test("ends a program with 1", async () => {
-    const file = path.join(place, "wrong.ts");
-    const shared = path.join(folder, "support/place.ts");
+    const file = path.join(directory, "wrong.ts");
+    const shared = path.join(folder, "support/sandbox.ts");
     writeFileSync(
       file,
-      `import { check, inPlace } from "${shared}";\n` +
-        'await inPlace(async () => check(1 > 2, "one is more than two"));\n',
+      `import { check, inSandbox } from "${shared}";\n` +
+        'await inSandbox(async () => check(1 > 2, "one is more than two"));\n',
     );
     const { status, stdout, stderr } = await run([process.execPath, file]);
     expect([status, stdout, stderr]).toEqual([1, "", expect.stringContaining("one is more")]);
   });
 
   test("ends a script with 1", async () => {
-    const file = path.join(place, "wrong.sh");
-    const shared = path.join(folder, "support/place.sh");
+    const file = path.join(directory, "wrong.sh");
+    const shared = path.join(folder, "support/sandbox.sh");
     writeFileSync(file, `. "${shared}"\ncheck "one is two" [ 1 = 2 ]\necho ok\n`);
     const { status, stdout, stderr } = await run(["/bin/sh", file]);
     expect([status, stdout, stderr]).toEqual([1, "", expect.stringContaining("one is two")]);

@@ -13,7 +13,7 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
-import { whereIs } from "../bin/node-places.ts";
+import { whereIs } from "../bin/node-sandbox.ts";
 import { installedNode } from "../node-versions/installed-node.ts";
 import { until } from "../support/until.ts";
 

@@ -1,18 +1,18 @@
 # Sourced by the examples in shell: a directory of their own, `lockd` by its name, and a verdict.
 set -eu
-place=$(mktemp -d "${TMPDIR:-/tmp}/lockd-example-XXXXXX")
+sandbox=$(mktemp -d "${TMPDIR:-/tmp}/lockd-example-XXXXXX")
 examples=$(cd "$(dirname "$0")/.." && pwd)
-export LOCKD_CONFIG_DIR="$place/config" EXAMPLE_PLACE="$place" EXAMPLE_SUPPORT="$examples/support"
+export LOCKD_CONFIG_DIR="$sandbox/config" EXAMPLE_DIRECTORY="$sandbox" EXAMPLE_SUPPORT="$examples/support"
 unset LOCKD_CLIENT_SERVER LOCKD_STORE LOCKD_CLIENT_STORE 2>/dev/null || true
 
 # This checkout's lockd, whatever is installed.
-mkdir "$place/bin"
-printf '#!/bin/sh\nexec node "%s/../bin/lockd.js" "$@"\n' "$examples" >"$place/bin/lockd"
-chmod +x "$place/bin/lockd"
-export PATH="$place/bin:$PATH"
+mkdir "$sandbox/bin"
+printf '#!/bin/sh\nexec node "%s/../bin/lockd.js" "$@"\n' "$examples" >"$sandbox/bin/lockd"
+chmod +x "$sandbox/bin/lockd"
+export PATH="$sandbox/bin:$PATH"
 
 # Whatever happened: nothing of an example is left running.
-leave() { code=$?; trap - EXIT; kill $(jobs -p) 2>/dev/null || true; wait 2>/dev/null || true; rm -rf "$place"; exit "$code"; }
+leave() { code=$?; trap - EXIT; kill $(jobs -p) 2>/dev/null || true; wait 2>/dev/null || true; rm -rf "$sandbox"; exit "$code"; }
 trap leave EXIT
 trap 'exit 143' INT TERM
 

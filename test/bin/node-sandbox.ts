@@ -1,4 +1,7 @@
-/** Installed copies of the start script, and folders with a `node` of any age. */
+/**
+ * A temporary directory with installed copies of the start script, and with real and fake Node.js
+ * versions.
+ */
 import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 import {
   cpSync,
@@ -38,14 +41,14 @@ Object.defineProperty(process, "version", { value: "v20.20.2" });
 process.execPath = process.env.OLD_NODE;
 `;
 
-export interface Start {
+export interface StartOptions {
   /** The PATH, in addition to the tools that the start script needs. */
   readonly folders?: readonly string[];
   readonly env?: Readonly<Record<string, string>>;
   readonly input?: string;
 }
 
-export interface Told {
+export interface ProcessReport {
   readonly pid: number;
   readonly execPath: string;
   readonly execArgv: readonly string[];
@@ -57,7 +60,7 @@ export function whereIs(program: string): string {
   return spawnSync("/bin/sh", ["-c", `command -v ${program}`], { encoding: "utf8" }).stdout.trim();
 }
 
-export class NodePlaces {
+export class NodeSandbox {
   readonly directory = realpathSync(mkdtempSync(path.join(tmpdir(), "lockd-start-")));
   readonly #started: ChildProcess[] = [];
   readonly #tools: string;
@@ -85,11 +88,11 @@ export class NodePlaces {
   node(name: string, age: "old" | "new"): string {
     const folder = this.#folder(`${name}/bin`);
     const old = age === "old" ? `-r "${this.directory}/old.cjs"` : "";
-    const asked = `echo ${name.replaceAll(/[^\w/]/g, "")} >>"${this.directory}/asked"`;
-    const answer = age === "old" ? "echo v20.20.2; exit" : ":";
+    const logCheck = `echo ${name.replaceAll(/[^\w/]/g, "")} >>"${this.directory}/asked"`;
+    const printVersion = age === "old" ? "echo v20.20.2; exit" : ":";
     const lines = [
       "#!/bin/sh",
-      `if [ "$1" = --version ]; then ${asked}; ${answer}; fi`,
+      `if [ "$1" = --version ]; then ${logCheck}; ${printVersion}; fi`,
       `OLD_NODE=$0 exec "${process.execPath}" ${old} "$@"`,
     ];
     writeFileSync(path.join(folder, "node"), `${lines.join("\n")}\n`, { mode: 0o755 });
@@ -113,7 +116,7 @@ export class NodePlaces {
   }
 
   /** The names of the Node.js copies that were asked for their version, in order. */
-  asked(): readonly string[] {
+  versionChecks(): readonly string[] {
     const file = path.join(this.directory, "asked");
     return existsSync(file) ? readFileSync(file, "utf8").trim().split("\n") : [];
   }
@@ -123,7 +126,7 @@ export class NodePlaces {
     writeFileSync(path.join(folder, name), `#!/bin/sh\n${text}\n`, { mode: 0o755 });
   }
 
-  run([file = "", ...words]: readonly string[], start: Start = {}) {
+  run([file = "", ...words]: readonly string[], start: StartOptions = {}) {
     const options = {
       env: this.#environment(start),
       cwd: this.directory,
@@ -133,14 +136,17 @@ export class NodePlaces {
   }
 
   /** The program's report on itself, and the process that was started. */
-  tell(command: readonly string[], start: Start = {}): Told & { readonly startedPid: number } {
+  report(
+    command: readonly string[],
+    start: StartOptions = {},
+  ): ProcessReport & { readonly startedPid: number } {
     const { stdout, stderr, pid } = this.run(command, start);
-    if (!stdout.startsWith("{")) throw new Error(`nothing was told: ${stdout}${stderr}`);
-    return { ...(JSON.parse(stdout) as Told), startedPid: pid };
+    if (!stdout.startsWith("{")) throw new Error(`no report was printed: ${stdout}${stderr}`);
+    return { ...(JSON.parse(stdout) as ProcessReport), startedPid: pid };
   }
 
   /** Started in a process group of its own, as by a shell with a terminal. */
-  start([file = "", ...words]: readonly string[], start: Start = {}) {
+  start([file = "", ...words]: readonly string[], start: StartOptions = {}) {
     const env = this.#environment(start);
     const child = spawn(file, words, { env, detached: true, stdio: ["ignore", "pipe", "pipe"] });
     this.#started.push(child);
@@ -161,7 +167,7 @@ export class NodePlaces {
   }
 
   /** Neither the home, the Homebrew nor the npm of this machine may supply a Node.js. */
-  #environment({ folders = [], env = {} }: Start): Record<string, string> {
+  #environment({ folders = [], env = {} }: StartOptions): Record<string, string> {
     const usual = { HOME: this.directory, HOMEBREW_PREFIX: path.join(this.directory, "brew") };
     return { PATH: [...folders, this.#tools].join(":"), LOCKD_NO_DOWNLOAD: "1", ...usual, ...env };
   }

@@ -1,4 +1,7 @@
-/** What the examples share: a directory of their own, programs to start and to kill, a verdict. */
+/**
+ * What the examples share: a temporary directory, programs to start and to kill, and checks of the
+ * result.
+ */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";
@@ -8,11 +11,16 @@ import path from "node:path";
 /** No step of an example takes longer, also on a machine under full load. */
 const stepMsMax = 60_000;
 
-/** Closes what it is given when the example is over, however it ends; the last one first. */
+/**
+ * Registers a resource to be closed when the example ends, however it ends; the last one is closed
+ * first.
+ */
 export type Use = <T extends { close(): unknown }>(resource: T) => T;
 
 /** Runs the example in a fresh directory; ends with 1 and says why when something is wrong. */
-export async function inPlace(run: (directory: string, use: Use) => Promise<void>): Promise<void> {
+export async function inSandbox(
+  run: (directory: string, use: Use) => Promise<void>,
+): Promise<void> {
   const directory = await mkdtemp(path.join(tmpdir(), "lockd-example-"));
   const used: { close(): unknown }[] = [];
   const use: Use = (resource) => {
@@ -38,11 +46,14 @@ export function check(holds: boolean, sentence: string): void {
 
 type Seen<T> = T | undefined | false;
 
-/** Waits for something that other programs make true. */
-export async function until<T>(what: string, look: () => Seen<T> | Promise<Seen<T>>): Promise<T> {
+/** Polls until other programs have made `condition` true. */
+export async function until<T>(
+  what: string,
+  condition: () => Seen<T> | Promise<Seen<T>>,
+): Promise<T> {
   const from = performance.now();
   for (;;) {
-    const found = await look();
+    const found = await condition();
     if (found !== undefined && found !== false) return found;
     if (performance.now() - from > stepMsMax) throw new Error(`waited in vain: ${what}`);
     await new Promise((resolve) => setTimeout(resolve, 20));
