@@ -79,14 +79,14 @@ try {
     cpu[name]?.push(await cpuMs(of, async () => times[name]?.push(await timed(run))));
   };
   type Transfer = () => Promise<void>;
-  const inTurn = async (raw: Transfer, ours: Transfer, kind: string): Promise<void> => {
+  const interleaved = async (raw: Transfer, ours: Transfer, kind: string): Promise<void> => {
     for (let round = 0; round < rounds; round += 1) {
       await measure(`copy${kind}`, copy, raw);
       await measure(kind === "In" ? "put" : "get", server, ours);
     }
   };
-  const grownPut = await growth(() => inTurn(copyIn, put, "In"));
-  const grownGet = await growth(() => inTurn(copyOut, get, "Out"));
+  const grownPut = await growth(() => interleaved(copyIn, put, "In"));
+  const grownGet = await growth(() => interleaved(copyOut, get, "Out"));
   const of = (name: string): number => median(times[name] ?? []);
   const speed = (name: string): string => `${(size / 1000 / of(name)).toFixed(0)} MB/s`;
   const ratio = (raw: string, ours: string): string => (of(raw) / of(ours)).toFixed(2);

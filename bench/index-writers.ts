@@ -1,8 +1,9 @@
 /**
- * What the query index costs writers: `node bench/index-writers.ts [pairs]`. Servers with and
- * without it in turn, each a fresh process on the same directory, and CPU of all its threads for
- * the same number of cycles of acquire, update, release on keys that exist. What the index has
- * still to take in at the end counts too. Each update changes one number in a document of 1 KB.
+ * What the query index costs writers: `node bench/index-writers.ts [pairs]`. Alternates between
+ * servers with and without an index, each a fresh process on the same directory, and measures the
+ * CPU of all threads for the same number of cycles of acquire, update, release on existing keys.
+ * Indexing that is still pending at the end counts too. Each update changes one number in a
+ * document of 1 KB.
  */
 
 import { mkdtempSync, rmSync } from "node:fs";
@@ -27,7 +28,7 @@ async function write(connection: HttpConnection, key: number): Promise<void> {
   await commit(connection, `bench/${key}`, document);
 }
 
-/** Each lane has keys of its own; they take turns. */
+/** Each lane has keys of its own, and cycles through them. */
 async function writeAll(url: string, perLane: number, keys: number): Promise<void> {
   const writing = Array.from({ length: lanes }, async (_, lane) => {
     const connection = new HttpConnection(url);
@@ -46,8 +47,8 @@ async function flush({ url }: Measured): Promise<void> {
   if (!head.startsWith("HTTP/1.1 200")) throw new Error(head);
 }
 
-async function cpuOfCycle(place: string, kind: "index" | "no-index", keys: number) {
-  const server = await startProgram(program, [`disk://${place}`, kind]);
+async function cpuOfCycle(root: string, kind: "index" | "no-index", keys: number) {
+  const server = await startProgram(program, [`disk://${root}`, kind]);
   const settle = async (): Promise<void> => {
     if (kind === "index") await flush(server);
   };
@@ -64,9 +65,9 @@ async function cpuOfCycle(place: string, kind: "index" | "no-index", keys: numbe
 console.log("| existing keys | CPU µs a cycle without | with | overhead of each pair | median |");
 console.log("| --- | --: | --: | --- | --: |");
 for (const keys of [512, 8_000]) {
-  const place = mkdtempSync(path.join(tmpdir(), "lockd-bench-index-"));
+  const root = mkdtempSync(path.join(tmpdir(), "lockd-bench-index-"));
   try {
-    const maker = await startProgram(program, [`disk://${place}`, "index"]);
+    const maker = await startProgram(program, [`disk://${root}`, "index"]);
     await writeAll(maker.url, keys / lanes, keys);
     await maker.stop();
     const without: number[] = [];
@@ -75,7 +76,7 @@ for (const keys of [512, 8_000]) {
       const kinds =
         pair % 2 === 0 ? (["no-index", "index"] as const) : (["index", "no-index"] as const);
       for (const kind of kinds) {
-        (kind === "index" ? withIndex : without).push(await cpuOfCycle(place, kind, keys));
+        (kind === "index" ? withIndex : without).push(await cpuOfCycle(root, kind, keys));
       }
     }
     const overheads = withIndex.map((value, at) => (value / (without[at] ?? 1) - 1) * 100);
@@ -88,6 +89,6 @@ for (const keys of [512, 8_000]) {
     ];
     console.log(`| ${cells.join(" | ")} |`);
   } finally {
-    rmSync(place, { recursive: true });
+    rmSync(root, { recursive: true });
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Two islands and a witness as processes with mutual TLS, on durable disk stores. The yardstick of
- * a commit is that of a local transaction on the same servers, measured in turn with it.
+ * Two islands and a witness as processes with mutual TLS, on durable disk stores. The baseline of a
+ * commit is a local transaction on the same servers, measured alternately with it.
  *
  * node bench/islands.ts [commits|alone|doubt|leader]; needs `npm run build`
  */
@@ -9,7 +9,7 @@ import type { Lockd } from "../src/api/lockd.ts";
 import { systemRandom } from "../src/platform/random.ts";
 import { IslandSites } from "../test/support/served-islands.ts";
 import { type Measured, startLockd } from "./support/children.ts";
-import { loadApart } from "./support/load-apart.ts";
+import { loadInChild } from "./support/load-in-child.ts";
 import { median } from "./support/median.ts";
 
 const [, , onlyPart] = process.argv;
@@ -107,7 +107,7 @@ async function alone(): Promise<void> {
     while (ratios.length < 9) {
       const rates: number[] = [];
       for (const server of servers) {
-        const result = await loadApart(server, { cycle, seconds: 2, connections: 64 });
+        const result = await loadInChild(server, { cycle, seconds: 2, connections: 64 });
         rates.push(result.cyclesPerSecond);
       }
       const [plain = 0, lone = 0] = rates;
@@ -159,8 +159,8 @@ async function cluster(): Promise<void> {
   const { transactions } = await other.transactions.list({ inDoubt: true, limit: 1_000 });
   const plain = await startLockd(`disk://${sites.directory}/idle`);
   onTestFinished(() => plain.stop());
-  const [own, yardstick] = await idlePercents([surviving, plain]);
-  console.log(`${transactions.length} in doubt: ${own} % CPU; an empty server: ${yardstick} %`);
+  const [own, baseline] = await idlePercents([surviving, plain]);
+  console.log(`${transactions.length} in doubt: ${own} % CPU; an empty server: ${baseline} %`);
 }
 
 try {

@@ -1,13 +1,13 @@
 /**
- * The exclusive gear alone, without HTTP and engine: writers that compare and swap records of 300 B
- * on a durable disk, beside what the same disk and SQLite give in the same run; and reads beside
- * writers. Every write changes its bytes: SQLite skips what stays the same.
+ * The exclusive access mode alone, without HTTP and engine: writers that compare and swap records
+ * of 300 B on a durable disk, compared with the same disk and SQLite in the same run; and reads
+ * while writers run. Every write changes its bytes, because SQLite skips unchanged pages.
  */
 import { closeSync, constants, fsyncSync, mkdtempSync, openSync, rmSync, writeSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import path from "node:path";
-import { setImmediate as turn } from "node:timers/promises";
+import { setImmediate as nextTick } from "node:timers/promises";
 import type { Precondition, Store } from "../src/engine/ports/store.ts";
 import { segmentBytesDefault } from "../src/storage/disk/journal/segment-file.ts";
 import { SqliteRows } from "../src/storage/disk/sqlite-rows.ts";
@@ -15,7 +15,7 @@ import { openStore } from "../src/storage/open.ts";
 
 const recordBytes = 300;
 const seconds = Number(process.argv[2] ?? 2);
-const place = mkdtempSync(path.join(tmpdir(), "lockd-bench-"));
+const root = mkdtempSync(path.join(tmpdir(), "lockd-bench-"));
 const record = Buffer.alloc(recordBytes, "r");
 const any = { kind: "any" } as const;
 
@@ -45,7 +45,7 @@ function processMicrosNow(): number {
   return user + system;
 }
 
-/** Lanes that run side by side until the time is over; `run` answers how many records it wrote. */
+/** Runs concurrent loops until the time is over; `run` returns how many records it wrote. */
 async function rateOf(lanes: number, run: (lane: number) => number | Promise<number>) {
   const measure = async (forSeconds: number): Promise<Rate> => {
     const [from, thread, all] = [performance.now(), threadMicrosNow(), processMicrosNow()];
@@ -81,7 +81,7 @@ function show(what: string, rate: Rate): void {
 
 /** One write and sync of `batch` records after the other into a file filled before. */
 async function disk(batch: number, where: "O_DSYNC" | "write + fdatasync"): Promise<Rate> {
-  const file = path.join(place, "raw");
+  const file = path.join(root, "raw");
   const filling = openSync(file, "w");
   writeSync(filling, Buffer.alloc(segmentBytesDefault));
   fsyncSync(filling);
@@ -107,21 +107,21 @@ async function disk(batch: number, where: "O_DSYNC" | "write + fdatasync"): Prom
 }
 
 async function sqlite(batch: number): Promise<Rate> {
-  const rows = SqliteRows.open({ path: path.join(place, `sqlite-${batch}.db`) });
+  const rows = SqliteRows.open({ path: path.join(root, `sqlite-${batch}.db`) });
   let n = 0;
   const rate = await rateOf(1, () => {
-    const plans = Array.from({ length: batch }, (_, lane) => {
+    const batches = Array.from({ length: batch }, (_, lane) => {
       n += 1;
       return [{ kind: "put", name: `k/${lane}`, bytes: changed(n), when: any } as const];
     });
-    rows.applyBatches(plans, () => undefined);
+    rows.applyBatches(batches, () => undefined);
     return batch;
   });
   rows.close();
   return rate;
 }
 
-/** Each writer swaps its own record, waiting for every answer. */
+/** Each writer swaps its own record, and waits for every result. */
 async function writers(store: Store, count: number): Promise<Rate> {
   const tags = new Map<number, Precondition>();
   let n = 0;
@@ -139,12 +139,12 @@ async function writers(store: Store, count: number): Promise<Rate> {
 
 const readNames = 10_000;
 
-/** Microseconds from a turn of the loop that brings a read to its answer: median and p99. */
+/** Microseconds from the event loop iteration that starts a read to its result: median and p99. */
 async function reads(store: Store, isOver: () => boolean): Promise<readonly [number, number]> {
   const times: number[] = [];
   for (let n = 1; !isOver(); n += 1) {
     const from = performance.now();
-    await turn();
+    await nextTick();
     await store.get(`r/${(n * 7919) % readNames}`);
     times.push((performance.now() - from) * 1000);
   }
@@ -152,7 +152,7 @@ async function reads(store: Store, isOver: () => boolean): Promise<readonly [num
   return [times[times.length >> 1] ?? 0, times[Math.floor(times.length * 0.99)] ?? 0];
 }
 
-async function readsBesideWriters(store: Store, gear: string): Promise<void> {
+async function readsBesideWriters(store: Store, mode: string): Promise<void> {
   const fill = Array.from({ length: readNames }, (_, n) =>
     store.apply([{ kind: "put", name: `r/${n}`, bytes: changed(n), when: any }]),
   );
@@ -167,18 +167,18 @@ async function readsBesideWriters(store: Store, gear: string): Promise<void> {
   const [besideP50, besideP99] = await reads(store, () => over);
   const { perSecond } = await load;
   console.log(
-    `${gear}: get p50 ${aloneP50.toFixed(1)} us, p99 ${aloneP99.toFixed(1)}; beside 32 writers ` +
+    `${mode}: get p50 ${aloneP50.toFixed(1)} us, p99 ${aloneP99.toFixed(1)}; beside 32 writers ` +
       `(${perSecond.toFixed(0)} records/s) p50 ${besideP50.toFixed(1)} us, ` +
       `p99 ${besideP99.toFixed(1)}; p50 ratio ${(besideP50 / aloneP50).toFixed(2)}`,
   );
 }
 
 async function withStore(
-  gear: "shared" | "exclusive",
+  mode: "shared" | "exclusive",
   run: (store: Store) => Promise<void>,
 ): Promise<void> {
-  const directory = mkdtempSync(path.join(place, gear));
-  const store = await openStore(`disk://${directory}`, { gear });
+  const directory = mkdtempSync(path.join(root, mode));
+  const store = await openStore(`disk://${directory}`, { gear: mode });
   await run(store);
   await store.close();
 }
@@ -188,15 +188,15 @@ try {
     show(`disk, ${count} together, O_DSYNC write`, await disk(count, "O_DSYNC"));
     show(`disk, ${count} together, write + fdatasync`, await disk(count, "write + fdatasync"));
     show(`SQLite, ${count} in a transaction, main thread`, await sqlite(count));
-    for (const gear of ["shared", "exclusive"] as const) {
-      await withStore(gear, async (store) => {
-        show(`${gear} gear, ${count} writers`, await writers(store, count));
+    for (const mode of ["shared", "exclusive"] as const) {
+      await withStore(mode, async (store) => {
+        show(`${mode} mode, ${count} writers`, await writers(store, count));
       });
     }
   }
-  for (const gear of ["exclusive", "shared"] as const) {
-    await withStore(gear, (store) => readsBesideWriters(store, gear));
+  for (const mode of ["exclusive", "shared"] as const) {
+    await withStore(mode, (store) => readsBesideWriters(store, mode));
   }
 } finally {
-  rmSync(place, { recursive: true, force: true });
+  rmSync(root, { recursive: true, force: true });
 }

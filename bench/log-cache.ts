@@ -66,8 +66,8 @@ async function checkpointed({ log }: Store): Promise<void> {
   while (log?.ended.aborted === false && log.status().checkpoint < frame) await sleep(20);
 }
 
-const gear = task === "command" ? "shared" : "exclusive";
-const store = await measured("open", () => openStore(url, { gear }));
+const accessMode = task === "command" ? "shared" : "exclusive";
+const store = await measured("open", () => openStore(url, { gear: accessMode }));
 if (task === "fill") await measured("fill", () => fill(store, Number(amount)));
 if (task === "server") await measured("checkpoint", () => checkpointed(store));
 if (task === "body") await body(store, Number(amount));

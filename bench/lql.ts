@@ -45,7 +45,7 @@ function secondsEach(rounds: number, run: () => void): number {
 
 const typical = "/status=open, /total>=100, not.exists{/deleted_at}";
 const plan = () => compileSelector(checkSelector(parseSelector(typical)), { nowMs });
-// Batches short enough to run between two turns of other processes; the first ones warm up.
+// Batches short enough to fit between two time slices of other processes; the first ones warm up.
 const plans = Array.from({ length: 200 }, () => secondsEach(200, plan) * 1e6).sort((a, b) => a - b);
 const [best = 0, median = 0] = [plans[0], plans[plans.length / 2]];
 console.log(

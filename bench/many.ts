@@ -48,8 +48,8 @@ function keepalives(lease: string): Cycle {
   const { lease_id, txn_id } = JSON.parse(lease) as { lease_id: string; txn_id: string };
   const body = JSON.stringify({ key: "held/0", lease_id, txn_id, ttl_seconds: 1800 });
   return async (connection) => {
-    const answer = await connection.post("/v1/keepalive", body, "X-Fencing-Token: 1\r\n");
-    if (!answer.head.startsWith("HTTP/1.1 200")) throw new Error(answer.head);
+    const response = await connection.post("/v1/keepalive", body, "X-Fencing-Token: 1\r\n");
+    if (!response.head.startsWith("HTTP/1.1 200")) throw new Error(response.head);
   };
 }
 

@@ -1,8 +1,10 @@
 /**
- * lockd beside what people use today, in turn; peers that are not installed are skipped.
+ * Compares lockd with other services in interleaved rounds; those that are not installed are
+ * skipped.
  *
  * node bench/peers.ts [ROW...] [--seconds 2] [--warm-up 5] [--rounds 3] [--jobs 64]
  *   [--only NAME,...] [--documents 100000]
+ *
  * The rows, and the names of their contenders, are in peers/rows.ts. Needs `npm run build`.
  */
 import { parseArgs } from "node:util";

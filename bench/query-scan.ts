@@ -44,11 +44,11 @@ async function cpuMs(run: () => Promise<unknown>): Promise<number> {
 }
 
 async function openEngine(
-  gear: "exclusive" | "shared",
+  accessMode: "exclusive" | "shared",
   clock: Clock = new SystemClock(),
 ): Promise<Engine> {
   return new Engine({
-    store: await openStore(`disk://${path.join(directory, "small")}`, { gear }),
+    store: await openStore(`disk://${path.join(directory, "small")}`, { gear: accessMode }),
     clock,
     random: systemRandom(),
     telemetry: silentTelemetry,
@@ -80,7 +80,7 @@ async function fill(): Promise<void> {
   await engine.close();
 }
 
-/** The clock of the engine, which also notes how much a scan works between two rests. */
+/** The engine's clock, which also records how long a scan works between two pauses. */
 class NotingClock extends SystemClock {
   #since = process.cpuUsage();
   readonly slices: number[] = [];
@@ -100,7 +100,7 @@ class NotingClock extends SystemClock {
   }
 }
 
-/** What is left of a scan without its store: records in memory, looked at and matched. */
+/** A scan without its store: records in memory are decoded and matched. */
 async function evaluation(matches: (document: Uint8Array) => boolean): Promise<() => void> {
   const url = `disk://${path.join(directory, "small")}`;
   const store = await openStore(url, { gear: "shared" });
@@ -120,10 +120,10 @@ async function evaluation(matches: (document: Uint8Array) => boolean): Promise<(
   };
 }
 
-async function scans(gear: "exclusive" | "shared", text: string): Promise<void> {
+async function scans(accessMode: "exclusive" | "shared", text: string): Promise<void> {
   const clock = new NotingClock();
-  const engine = await openEngine(gear, clock);
-  // Rests are timers that keep no process alive by themselves.
+  const engine = await openEngine(accessMode, clock);
+  // A scan's pauses are timers that do not keep the process alive.
   const awake = setInterval(() => {}, 1_000);
   const selector = parseSelector(text);
   const matcher = compileSelector(checkSelector(selector), { nowMs: 0 });
@@ -142,7 +142,7 @@ async function scans(gear: "exclusive" | "shared", text: string): Promise<void> 
   const slices = clock.slices.sort((a, b) => a - b);
   const each = (ms = 0): string => `${((ms * 1000) / smallCount).toFixed(1)} µs`;
   console.log(
-    `${gear} ${text}: ${smallCount} x ${(bytes / smallCount).toFixed(0)} B, a document: ` +
+    `${accessMode} ${text}: ${smallCount} x ${(bytes / smallCount).toFixed(0)} B, a document: ` +
       `JSON.parse ${each(parse)}, evaluation ${each(evaluated)} ` +
       `(ratio ${((parse ?? 0) / (evaluated ?? 1)).toFixed(2)}), whole scan ${each(scan)} ` +
       `(ratio ${((parse ?? 0) / (scan ?? 1)).toFixed(2)}); ${slices.length} slices, ` +
@@ -152,7 +152,7 @@ async function scans(gear: "exclusive" | "shared", text: string): Promise<void> 
   await engine.close();
 }
 
-/** Each document a megabyte, a thousand of them in one answer. */
+/** A thousand documents of a megabyte each, in one response. */
 async function gigabyte(): Promise<void> {
   const server = await startLockd(`disk://${path.join(directory, "large")}`);
   const lockd = new HttpLockd({ endpoints: server.url, httpTimeoutMs: 60_000 });

@@ -43,7 +43,9 @@ async function deliveries(): Promise<void> {
   );
 }
 
-/** From the enqueue's request, and from its answer, to the message at a waiting consumer. */
+/**
+ * The time from an enqueue's request, and from its response, to the delivery at a waiting consumer.
+ */
 async function wakeUps(): Promise<void> {
   const client = new HttpLockd({ endpoints: lockd.url });
   const abort = new AbortController();
@@ -59,15 +61,15 @@ async function wakeUps(): Promise<void> {
   consuming.catch(() => {});
   const connection = new HttpConnection(lockd.url);
   const fromRequest: number[] = [];
-  const fromAnswer: number[] = [];
+  const fromResponse: number[] = [];
   for (let at = 0; at < 500; at += 1) {
     arrived = Promise.withResolvers<number>();
-    const asked = performance.now();
+    const sentMs = performance.now();
     await enqueue(connection, "wake");
-    const answered = performance.now();
+    const respondedMs = performance.now();
     const came = await arrived.promise;
-    fromRequest.push(came - asked);
-    fromAnswer.push(Math.max(0, came - answered));
+    fromRequest.push(came - sentMs);
+    fromResponse.push(Math.max(0, came - respondedMs));
     await new Promise((resolve) => setTimeout(resolve, 2));
   }
   abort.abort();
@@ -79,7 +81,7 @@ async function wakeUps(): Promise<void> {
     return `p50 ${at(0.5)} ms, p99 ${at(0.99)} ms`;
   };
   console.log(
-    `wake-up of a waiting consumer: ${shown(fromAnswer)} from the enqueue's answer, ` +
+    `wake-up of a waiting consumer: ${shown(fromResponse)} from the enqueue's answer, ` +
       `${shown(fromRequest)} from its request (wanted: 2 and 20)`,
   );
 }

@@ -81,10 +81,10 @@ async function row(name: string, measure: (kind: Kind) => Promise<string>): Prom
   console.log(`| ${name} | ${await measure("plaintext")} | ${await measure("encrypted")} |`);
 }
 
-let asked = 0;
+let lookups = 0;
 function nextGroup() {
-  asked += 1;
-  return { eq: { field: "/group", value: `group-${(asked * 7_919) % (documents / hits)}` } };
+  lookups += 1;
+  return { eq: { field: "/group", value: `group-${(lookups * 7_919) % (documents / hits)}` } };
 }
 
 console.log(`| ${documents} documents; time (CPU) | plaintext | encrypted |\n|---|--:|--:|`);
@@ -97,8 +97,10 @@ await row("first indexing, µs a document", async (kind) => {
   return both(taken, 1000 / documents);
 });
 await row("index files, MiB", async (kind) => {
-  const place = path.join(root, kind, "index");
-  const sizes = readdirSync(place).map((name) => statSync(path.join(place, name)).size);
+  const indexDirectory = path.join(root, kind, "index");
+  const sizes = readdirSync(indexDirectory).map(
+    (name) => statSync(path.join(indexDirectory, name)).size,
+  );
   return mebibytes(sizes.reduce((sum, size) => sum + size, 0));
 });
 
@@ -151,7 +153,7 @@ const queries: readonly (readonly [string, Ask, number])[] = [
 ];
 for (const [name, ask, times] of queries) {
   const rounds = { plaintext: [], encrypted: [] } as Record<Kind, { ms: number; cpuMs: number }[]>;
-  // In turns, so that both have the same machine.
+  // Interleaved, so that noise on the machine affects both alike.
   for (let round = 0; round < 30; round += 1) {
     for (const kind of kinds) {
       const run = async (): Promise<void> => {

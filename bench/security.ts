@@ -10,7 +10,7 @@ import path from "node:path";
 import { HttpLockd } from "../src/client/transports/http/http-lockd.ts";
 import { lockdProgram, type Measured, memoryGrowth, startLockd } from "./support/children.ts";
 import type { LoadResult } from "./support/load.ts";
-import { loadApart } from "./support/load-apart.ts";
+import { loadInChild } from "./support/load-in-child.ts";
 import { median } from "./support/median.ts";
 
 const rounds = Number(process.argv[2] ?? 15);
@@ -29,14 +29,16 @@ const servers = {
 };
 
 async function cycles(): Promise<void> {
-  // Many short rounds, forwards and backwards in turn: the machine's speed drifts within seconds.
+  // Many short rounds in alternating order, because the machine's speed drifts within seconds.
   const results: LoadResult[][] = [];
   for (let round = 0; round < rounds; round += 1) {
-    const inTurn = <Item>(items: Item[]): Item[] => (round % 2 === 0 ? items : items.toReversed());
+    const interleaved = <Item>(items: Item[]): Item[] =>
+      round % 2 === 0 ? items : items.toReversed();
     const options = { connections, seconds: 1.5, cycle: "threeCalls" } as const;
     const each: LoadResult[] = [];
-    for (const one of inTurn(Object.values(servers))) each.push(await loadApart(one, options));
-    results.push(inTurn(each));
+    for (const one of interleaved(Object.values(servers)))
+      each.push(await loadInChild(one, options));
+    results.push(interleaved(each));
   }
   for (const [at, name] of Object.keys(servers).entries()) {
     const of = (figure: (own: LoadResult, plain: LoadResult) => number): number =>
@@ -56,11 +58,11 @@ async function largeBody(server: Measured): Promise<string> {
   }
   const lockd = new HttpLockd({ endpoints: server.url, httpTimeoutMs: 600_000 });
   const lease = await lockd.acquire({ key: "large", owner: "bench", ttlSeconds: 1_800 });
-  const place = { ...lease, name: "large.bin" };
+  const address = { ...lease, name: "large.bin" };
   const from = performance.now();
   const [grown = 0] = await memoryGrowth([server], async () => {
-    await lockd.attachments.attach(place, source());
-    const { body } = await lockd.attachments.retrieve(place);
+    await lockd.attachments.attach(address, source());
+    const { body } = await lockd.attachments.retrieve(address);
     let bytes = 0;
     for await (const part of body as AsyncIterable<Uint8Array>) bytes += part.length;
     if (bytes !== size) throw new Error(`${bytes} of ${size} bytes came`);

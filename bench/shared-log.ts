@@ -22,7 +22,7 @@ import {
   startLockd,
   startProgram,
 } from "./support/children.ts";
-import { loadApart } from "./support/load-apart.ts";
+import { loadInChild } from "./support/load-in-child.ts";
 import { localBuckets } from "./support/local-buckets.ts";
 import { median, timed } from "./support/median.ts";
 
@@ -70,14 +70,14 @@ async function withOwner(url: string, work: (server: Measured) => Promise<void>)
 function cycles(url: string, put: number): Promise<void> {
   return withOwner(url, async (server) => {
     // At the pace of a bucket, it takes several seconds until the hot code is compiled.
-    await loadApart(server, { cycle: "threeCalls", seconds: warmUpSeconds, connections: 256 });
+    await loadInChild(server, { cycle: "threeCalls", seconds: warmUpSeconds, connections: 256 });
     const runs = [
       ["threeCalls", [1, 8, 64]],
       ["twoCalls", [8, 64]],
     ] as const;
-    for (const [cycle, crowds] of runs) {
-      for (const connections of crowds) {
-        const { cyclesPerSecond, p50, cpuMicros } = await loadApart(server, {
+    for (const [cycle, clientCounts] of runs) {
+      for (const connections of clientCounts) {
+        const { cyclesPerSecond, p50, cpuMicros } = await loadInChild(server, {
           cycle,
           seconds,
           connections,
@@ -104,9 +104,9 @@ function transactions(url: string, put: number): Promise<void> {
       });
     const lockd = new HttpLockd({ endpoints: server.url });
     const fourCalls = async (): Promise<void> => {
-      const terms = { owner: "bench", txnId: random.xid() };
-      const first = await lockd.acquire({ key: "pair/a", ...terms });
-      const last = await lockd.acquire({ key: "pair/b", ...terms });
+      const txnFields = { owner: "bench", txnId: random.xid() };
+      const first = await lockd.acquire({ key: "pair/a", ...txnFields });
+      const last = await lockd.acquire({ key: "pair/b", ...txnFields });
       await lockd.update(first, Buffer.from("{}"));
       await lockd.update({ ...last, release: "commit" }, Buffer.from("{}"));
     };
@@ -144,7 +144,7 @@ async function takeover(url: string): Promise<void> {
     try {
       await sleep(1_000);
       // A write just before the end is the worst case: the whole lease is still to run.
-      await loadApart(owner, { cycle: "threeCalls", seconds: 0.2, connections: 1 });
+      await loadInChild(owner, { cycle: "threeCalls", seconds: 0.2, connections: 1 });
       process.kill(owner.pid, signal);
       console.log(`  takeover after ${signal}: ${shown(await timed(() => owning(standby)))} ms`);
     } finally {

@@ -17,7 +17,7 @@ import type { LoadResult } from "./support/load.ts";
 
 const [connections = "64", seconds = "6", store = "mem"] = process.argv.slice(2);
 const directory = mkdtempSync(path.join(tmpdir(), "lockd-bench-"));
-const clients = path.join(import.meta.dirname, "support/crowd-load.ts");
+const clients = path.join(import.meta.dirname, "support/many-clients-load.ts");
 
 function start(isDisabled: boolean): Promise<Measured> {
   process.env.LOCKD_CONFIG_DIR = directory;

@@ -1,11 +1,12 @@
 /**
- * Transactions of two keys over HTTP beside the same work as two transactions of one key each, by
- * 64 clients on a durable disk store. Both in turn, so that what else the machine does meets both.
+ * Transactions of two keys over HTTP, compared with the same work as two transactions of one key
+ * each, by 64 clients on a durable disk store. The two alternate, so that noise on the machine
+ * affects both alike.
  *
  * node bench/txn-http.ts [seconds of each run] [rounds]; needs `npm run build`
  */
 import { scratchDirectory, startLockd } from "./support/children.ts";
-import { loadApart } from "./support/load-apart.ts";
+import { loadInChild } from "./support/load-in-child.ts";
 
 const seconds = Number(process.argv[2] ?? 4);
 const rounds = Number(process.argv[3] ?? 3);
@@ -15,8 +16,8 @@ const directory = scratchDirectory();
 const lockd = await startLockd(`disk://${directory}`);
 
 for (let round = 0; round < rounds; round += 1) {
-  const alone = await loadApart(lockd, { cycle: "apart", seconds, connections });
-  const joint = await loadApart(lockd, { cycle: "jointly", seconds, connections });
+  const alone = await loadInChild(lockd, { cycle: "apart", seconds, connections });
+  const joint = await loadInChild(lockd, { cycle: "jointly", seconds, connections });
   const ratio = joint.cyclesPerSecond / alone.cyclesPerSecond;
   console.log(
     `${connections} clients over HTTP: ` +

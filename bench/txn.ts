@@ -172,9 +172,9 @@ async function recover(): Promise<void> {
     isDone = true;
   });
   while (!isDone) {
-    const asked = performance.now();
+    const sentMs = performance.now();
     await lockd.get({ key: `r${(reads.length * 97) % recovered}a`, public: true });
-    reads.push(performance.now() - asked);
+    reads.push(performance.now() - sentMs);
     await sleep(20);
   }
   const took = (performance.now() - from) / 1000;

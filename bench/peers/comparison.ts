@@ -27,7 +27,7 @@ export interface Settings {
 
 export interface Comparison {
   readonly of: string;
-  /** Without a yardstick, the value itself is judged. */
+  /** Without a baseline, the value itself is judged. */
   readonly to?: string;
   readonly atLeast?: number;
   readonly atMost?: number;
@@ -80,8 +80,8 @@ export function figureLines(row: Row, rounds: readonly Round[]): string[][] {
 export function verdictLine(comparison: Comparison, rounds: readonly Round[]): string[] {
   const { of, to, atLeast, atMost } = comparison;
   const ratios = rounds.flatMap((round) => {
-    const [own, yardstick] = [round[of]?.value, to === undefined ? 1 : round[to]?.value];
-    return own === undefined || yardstick === undefined ? [] : own / yardstick;
+    const [own, baseline] = [round[of]?.value, to === undefined ? 1 : round[to]?.value];
+    return own === undefined || baseline === undefined ? [] : own / baseline;
   });
   const what = to === undefined ? of : `${of} / ${to}`;
   if ((atLeast ?? atMost) === undefined) return ratios.length === 0 ? [] : [what, spread(ratios)];

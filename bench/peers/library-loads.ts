@@ -13,7 +13,7 @@ function fail(...said: readonly unknown[]): void {
   process.nextTick(() => assert.fail(`the library reported ${JSON.stringify(said)}`));
 }
 
-/** Imported when used, so that the loads of the yardsticks do not carry the library. */
+/** Imported when used, so that the baselines' processes do not load the library. */
 async function clientOf(url: string, wire?: "never"): Promise<LockdClient> {
   const { createClient } = await import("lockd");
   return createClient({

@@ -8,19 +8,19 @@ import { overHttp, type Workload } from "../support/load.ts";
 /** Enough for Redis and beanstalkd: a reply is a line, which may announce a body. */
 class LineConnection {
   readonly #socket: Socket;
-  #heard = "";
+  #received = "";
   #settle: ((reply: string) => void) | undefined;
 
   constructor(url: string) {
     const { port, hostname } = new URL(url);
     this.#socket = connect(Number(port), hostname).setNoDelay(true);
     this.#socket.on("data", (chunk) => {
-      this.#heard += chunk.toString("latin1");
-      const body = /^(?:\$|RESERVED \d+ )(\d+)\r\n/.exec(this.#heard);
+      this.#received += chunk.toString("latin1");
+      const body = /^(?:\$|RESERVED \d+ )(\d+)\r\n/.exec(this.#received);
       const need = body === null ? 0 : body[0].length + Number(body[1]) + 2;
-      if (!this.#heard.endsWith("\r\n") || this.#heard.length < need) return;
-      const reply = this.#heard;
-      this.#heard = "";
+      if (!this.#received.endsWith("\r\n") || this.#received.length < need) return;
+      const reply = this.#received;
+      this.#received = "";
       this.#settle?.(reply);
     });
   }

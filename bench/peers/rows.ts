@@ -3,7 +3,7 @@ import { heldMemory } from "../support/held-memory.ts";
 import { indexedEquality } from "../support/indexed-documents.ts";
 import { startTimes } from "../support/start-times.ts";
 import type { Round, Row } from "./comparison.ts";
-import { cpuOf, inTurn, rateOf } from "./in-turn.ts";
+import { cpuOf, interleaved, rateOf } from "./interleaved.ts";
 import { pgbench, postgres } from "./postgres.ts";
 import { beanstalkd, echo, etcd, lockd, redis } from "./services.ts";
 
@@ -15,8 +15,8 @@ export const rows: Readonly<Record<string, Row>> = {
   "lock-one": {
     title: "lock cycle in two calls, all jobs on one client; Redis has a connection a job",
     unit: "cycles/s",
-    measure: inTurn({
-      bare: [lockd, rateOf("wireOneClient")],
+    measure: interleaved({
+      bare: [lockd, rateOf("webSocketOneClient")],
       library: [lockd, rateOf("libraryOneClient")],
       redis: [redis, rateOf("redis")],
       "library-http": [lockd, rateOf("libraryOverHttp")],
@@ -30,10 +30,10 @@ export const rows: Readonly<Record<string, Row>> = {
   "lock-many": {
     title: "lock cycle, a client and connection for each job; every load is one process",
     unit: "cycles/s",
-    measure: inTurn({
-      "bare-3-calls": [lockd, rateOf("wireThreeCalls")],
+    measure: interleaved({
+      "bare-3-calls": [lockd, rateOf("webSocketThreeCalls")],
       "library-3-calls": [lockd, rateOf("libraryThreeCalls")],
-      bare: [lockd, rateOf("wireClients")],
+      bare: [lockd, rateOf("webSocketClients")],
       "redis-scripts": [redis, rateOf("redisScripts")],
       redis: [redis, rateOf("redis")],
       library: [lockd, rateOf("libraryClients")],
@@ -55,8 +55,8 @@ export const rows: Readonly<Record<string, Row>> = {
   queue: {
     title: "enqueue, deliver, ack, all jobs on one client; beanstalkd has a connection a job",
     unit: "cycles/s",
-    measure: inTurn({
-      bare: [lockd, rateOf("wireQueue")],
+    measure: interleaved({
+      bare: [lockd, rateOf("webSocketQueue")],
       library: [lockd, rateOf("libraryQueue")],
       beanstalkd: [beanstalkd, rateOf("beanstalkd")],
     }),
@@ -68,7 +68,7 @@ export const rows: Readonly<Record<string, Row>> = {
   http: {
     title: "a call over HTTP: acquire, update, release (their mean), and get",
     unit: "server µs a call",
-    measure: inTurn({
+    measure: interleaved({
       lock: [lockd, cpuOf("threeCalls", 3)],
       "echo-lock": [echo, cpuOf("threeCalls", 3)],
       get: [lockd, cpuOf("publicGet", 1)],

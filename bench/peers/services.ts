@@ -27,7 +27,10 @@ async function freeUrl(): Promise<URL> {
   return new URL(`http://${host}:${port}`);
 }
 
-/** Asks until the server answers. @throws when it has ended or takes too long */
+/**
+ * Polls until the server responds.
+ * @throws when it has exited or takes too long
+ */
 export async function untilReady(child: ChildProcess, ask: () => Promise<boolean>): Promise<void> {
   const deadline = performance.now() + startMsMax;
   while (!(await ask().catch(() => false))) {

@@ -112,14 +112,14 @@ export async function startLockd(
     stdio: ["ignore", "ignore", "pipe"],
     env: { ...process.env, NODE_ENV: "production", LOCKD_CONFIG_DIR: import.meta.dirname },
   });
-  let heard = "";
+  let received = "";
   const url = await new Promise<string>((resolve, reject) => {
     owned(child).stderr.on("data", (chunk: Buffer) => {
-      heard += chunk.toString();
-      const address = /"address":"(https?:[^"]+)"/.exec(heard)?.[1];
+      received += chunk.toString();
+      const address = /"address":"(https?:[^"]+)"/.exec(received)?.[1];
       if (address !== undefined) resolve(address);
     });
-    child.once("exit", () => reject(new Error(`lockd did not start: ${heard}`)));
+    child.once("exit", () => reject(new Error(`lockd did not start: ${received}`)));
   });
   return measured(child, url);
 }

@@ -1,4 +1,4 @@
-/** The yardstick for large bodies: a bare server that writes what it gets to a synced file. */
+/** The baseline for large bodies: a bare server that writes what it gets to a synced file. */
 
 import { open } from "node:fs/promises";
 import { createServer } from "node:http";

@@ -1,12 +1,12 @@
 /**
- * One run of clients, as a program: see load-apart.ts.
+ * One run of clients, as a program: see load-in-child.ts.
  *
  * node bench/support/cycle-load.ts PID URL OPTIONS_AS_JSON
  * Prints the result as JSON.
  */
 import { measuredAt } from "./children.ts";
 import { drive } from "./load.ts";
-import type { NamedLoad } from "./load-apart.ts";
+import type { NamedLoad } from "./load-in-child.ts";
 import { namedCycles } from "./named-cycles.ts";
 
 const [pid, url = "", given = ""] = process.argv.slice(2);

@@ -1,5 +1,5 @@
 /** The lock cycle over HTTP, in three calls or two. */
-import type { HttpConnection, RawAnswer } from "./http-connection.ts";
+import type { HttpConnection, RawResponse } from "./http-connection.ts";
 
 /** Brings a state or a message to about 300 B. */
 export const pad = "x".repeat(280);
@@ -9,9 +9,10 @@ export const stateText = JSON.stringify({ n: 1, pad });
 /** Repeats a cycle on one connection; every body differs, so that no write can be skipped. */
 export type Cycle = (connection: HttpConnection, lane: number, round: number) => Promise<void>;
 
-export function expectOk(answer: RawAnswer): RawAnswer {
-  if (!answer.head.startsWith("HTTP/1.1 20")) throw new Error(`${answer.head}\n${answer.body}`);
-  return answer;
+export function expectOk(response: RawResponse): RawResponse {
+  if (!response.head.startsWith("HTTP/1.1 20"))
+    throw new Error(`${response.head}\n${response.body}`);
+  return response;
 }
 
 export function field(text: string, name: string): string {
@@ -76,8 +77,8 @@ export const twoCalls: Cycle = async (connection, lane, round) => {
   const headers =
     `X-Lease-ID: ${field(lease, "lease_id")}\r\nX-Txn-ID: ${field(lease, "txn_id")}\r\n` +
     `X-Fencing-Token: ${field(lease, "fencing_token")}\r\nX-Lockd-Release: commit\r\n`;
-  const answer = await connection.post(`/v1/update?key=${key}`, changing(round), headers);
-  if (!/x-lockd-released/i.test(expectOk(answer).head)) throw new Error("not released");
+  const response = await connection.post(`/v1/update?key=${key}`, changing(round), headers);
+  if (!/x-lockd-released/i.test(expectOk(response).head)) throw new Error("not released");
 };
 
 /** Reads a committed state without a lease; the first round commits it. */

@@ -1,5 +1,5 @@
 /**
- * Takes and acks what a queue holds, as a program of its own (see load-apart.ts for why).
+ * Takes and acks what a queue holds, as a program of its own (see load-in-child.ts for why).
  *
  * node bench/support/drain.ts URL dequeue|stream QUEUE TOTAL CLIENTS
  * Prints how many deliveries a second that were.

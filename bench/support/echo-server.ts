@@ -1,8 +1,10 @@
-/** The yardstick: bare `node:http` that reads a body and answers one of the size of lockd's. */
+/**
+ * The baseline: bare `node:http` that reads a body and responds with one of the size of lockd's.
+ */
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 
-const answers = new Map([
+const responses = new Map([
   ["/v1/acquire", Buffer.alloc(330, "a")],
   ["/v1/update", Buffer.alloc(140, "u")],
   ["/v1/release", Buffer.from('{"released":true}')],
@@ -16,7 +18,7 @@ const server = createServer((request, response) => {
   request.on("end", () => {
     const target = request.url ?? "";
     const at = target.indexOf("?");
-    const body = answers.get(at === -1 ? target : target.slice(0, at)) ?? nothing;
+    const body = responses.get(at === -1 ? target : target.slice(0, at)) ?? nothing;
     response.writeHead(200, [
       "Content-Type",
       "application/json",

@@ -4,7 +4,7 @@ import { connect, type Socket } from "node:net";
 import { connect as connectSecurely } from "node:tls";
 import { parseClientBundle, tlsOptionsOf } from "../../src/security/bundle.ts";
 
-export interface RawAnswer {
+export interface RawResponse {
   readonly head: string;
   readonly body: string;
 }
@@ -22,19 +22,19 @@ function socketTo({ protocol, hostname, port }: URL): Socket {
 
 export class HttpConnection {
   readonly #socket: Socket;
-  #heard = "";
-  #settle: ((answer: RawAnswer) => void) | undefined;
+  #received = "";
+  #settle: ((response: RawResponse) => void) | undefined;
 
   constructor(url: string) {
     this.#socket = socketTo(new URL(url));
     this.#socket.setNoDelay(true);
-    this.#socket.on("data", (chunk) => this.#hear(chunk.toString("latin1")));
+    this.#socket.on("data", (chunk) => this.#receive(chunk.toString("latin1")));
     this.#socket.on("error", (error) => {
       throw error;
     });
   }
 
-  post(path: string, body: string, headers = ""): Promise<RawAnswer> {
+  post(path: string, body: string, headers = ""): Promise<RawResponse> {
     const text =
       `POST ${path} HTTP/1.1\r\nHost: x\r\n${headers}` +
       `Content-Length: ${body.length}\r\n\r\n${body}`;
@@ -48,15 +48,15 @@ export class HttpConnection {
     this.#socket.destroy();
   }
 
-  #hear(text: string): void {
-    this.#heard += text;
-    const at = this.#heard.indexOf("\r\n\r\n");
+  #receive(text: string): void {
+    this.#received += text;
+    const at = this.#received.indexOf("\r\n\r\n");
     if (at === -1) return;
-    const length = Number(/content-length: (\d+)/i.exec(this.#heard)?.[1] ?? 0);
-    if (this.#heard.length < at + 4 + length) return;
-    const head = this.#heard.slice(0, at);
-    const body = this.#heard.slice(at + 4, at + 4 + length);
-    this.#heard = this.#heard.slice(at + 4 + length);
+    const length = Number(/content-length: (\d+)/i.exec(this.#received)?.[1] ?? 0);
+    if (this.#received.length < at + 4 + length) return;
+    const head = this.#received.slice(0, at);
+    const body = this.#received.slice(at + 4, at + 4 + length);
+    this.#received = this.#received.slice(at + 4 + length);
     const settle = this.#settle;
     this.#settle = undefined;
     settle?.({ head, body });

@@ -27,7 +27,7 @@ export interface IndexedDocuments {
   readonly store: Store;
   readonly index: StoreIndex;
   readonly engine: Engine;
-  readonly yardstick: Database.Database;
+  readonly baseline: Database.Database;
   close(): Promise<void>;
 }
 
@@ -83,30 +83,30 @@ async function openDocuments(directory: string, documents: number): Promise<Inde
     maxTtlSeconds: 1800,
     acquireBlockSeconds: 60,
   });
-  const yardstick = new Database(path.join(directory, "yardstick.db"));
+  const baseline = new Database(path.join(directory, "baseline.db"));
   const close = async (): Promise<void> => {
     await engine.close();
-    yardstick.close();
+    baseline.close();
     clearInterval(awake);
   };
-  return { directory, documents, store, index, engine, yardstick, close };
+  return { directory, documents, store, index, engine, baseline, close };
 }
 
 async function writeDocuments(indexed: IndexedDocuments): Promise<void> {
-  const { documents, store, engine, yardstick } = indexed;
+  const { documents, store, engine, baseline } = indexed;
   await engine.queries.setNamespaceConfig({ query: { fallbackEngine: "scan" } });
   // What an application would set up itself. It verifies nothing: no checksum, no change since.
-  yardstick.pragma("journal_mode = WAL");
-  yardstick.exec(`
+  baseline.pragma("journal_mode = WAL");
+  baseline.exec(`
     CREATE TABLE docs(key TEXT PRIMARY KEY, version INTEGER NOT NULL, doc TEXT NOT NULL);
     CREATE INDEX by_group ON docs(json_extract(doc, '$.group'));
   `);
-  const insert = yardstick.prepare("INSERT INTO docs VALUES(?, 1, ?)");
+  const insert = baseline.prepare("INSERT INTO docs VALUES(?, 1, ?)");
   for (let from = 0; from < documents; from += planSteps) {
     const length = Math.min(planSteps, documents - from);
     const rows = Array.from({ length }, (_, at) => rowOf(from + at));
     await store.apply(rows.map(putOf));
-    yardstick.transaction(() => {
+    baseline.transaction(() => {
       for (const { key, document } of rows) insert.run(key, document);
     })();
   }
@@ -148,21 +148,21 @@ export async function hitsOf(
   return found;
 }
 
-/** What an equality with 20 hits costs, in rounds that take turns so all have the same machine. */
+/** The cost of an equality with 20 hits, in interleaved rounds so that noise affects all alike. */
 export async function equalityCosts(indexed: IndexedDocuments): Promise<EqualityCosts> {
-  const { documents, engine, yardstick } = indexed;
-  const lookup = yardstick.prepare(
+  const { documents, engine, baseline } = indexed;
+  const lookup = baseline.prepare(
     "SELECT key, version, doc FROM docs WHERE json_extract(doc, '$.group') = ? " +
       "ORDER BY key LIMIT 100",
   );
   const groups = Math.max(1, Math.floor(documents / hits));
-  let asked = 0;
+  let lookups = 0;
   const cpuUsOf = async (find: (group: string) => Promise<number>): Promise<number> => {
     const from = process.cpuUsage();
     for (let at = 0; at < lookupsARound; at += 1) {
       // Another group each time: one that was just read is cheaper for everybody.
-      asked += 1;
-      const found = await find(`group-${(asked * 7_919) % groups}`);
+      lookups += 1;
+      const found = await find(`group-${(lookups * 7_919) % groups}`);
       if (found !== hits) throw new Error(`${found} hits instead of ${hits}`);
     }
     const { user, system } = process.cpuUsage(from);

@@ -10,7 +10,7 @@ export interface LoadResult {
   readonly cpuMicros: number;
   /** The same of the load's process. */
   readonly loadCpuMicros: number;
-  /** Requests of one cycle by Node's HTTP clients: tells which wire the library took. */
+  /** Requests of one cycle by Node's HTTP clients: tells which transport the library used. */
   readonly httpRequests: number;
   /** Milliseconds of one cycle. */
   readonly p50: number;
@@ -24,7 +24,9 @@ export interface LoadOptions {
   readonly warmUpSeconds?: number;
 }
 
-/** Lanes that each repeat a cycle, one at a time. A cycle rejects unless it did its work. */
+/**
+ * A lane is one simulated client, which repeats a cycle. A cycle rejects unless it did its work.
+ */
 export interface Lanes {
   readonly cycles: readonly ((round: number) => Promise<void>)[];
   /** Checks what is left, and closes the connections. */

@@ -1,8 +1,8 @@
-/** Cycles that a load in a process of its own can be asked for by their names. */
+/** The cycles by name, so that a child process can be given one as an argument. */
 import { systemRandom } from "../../src/platform/random.ts";
 import { libraryLoads } from "../peers/library-loads.ts";
 import { peerLoads } from "../peers/peer-loads.ts";
-import { wireLoads } from "../peers/wire-loads.ts";
+import { webSocketLoads } from "../peers/websocket-loads.ts";
 import { type Cycle, commit, commitBoth, publicGet, threeCalls, twoCalls } from "./cycles.ts";
 import { overHttp } from "./load.ts";
 
@@ -27,7 +27,7 @@ export const namedCycles = {
   apart: overHttp(apart),
   jointly: overHttp(jointly),
   ...libraryLoads,
-  ...wireLoads,
+  ...webSocketLoads,
   ...peerLoads,
 } as const;
 

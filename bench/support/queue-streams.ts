@@ -16,18 +16,18 @@ class Stream {
   readonly #waiting: string[] = [];
   readonly #queue: string;
   readonly #acked: () => void;
-  #heard = "";
+  #received = "";
 
-  constructor(parts: { url: string; queue: string; acked: () => void }) {
-    const { hostname, port } = new URL(parts.url);
-    this.#queue = parts.queue;
-    this.#acked = parts.acked;
-    this.#ackers = Array.from({ length: ackersPerStream }, () => new HttpConnection(parts.url));
+  constructor(options: { url: string; queue: string; acked: () => void }) {
+    const { hostname, port } = new URL(options.url);
+    this.#queue = options.queue;
+    this.#acked = options.acked;
+    this.#ackers = Array.from({ length: ackersPerStream }, () => new HttpConnection(options.url));
     this.#idle = [...this.#ackers];
-    const body = JSON.stringify({ queue: parts.queue, owner: "bench", page_size: 64 });
+    const body = JSON.stringify({ queue: options.queue, owner: "bench", page_size: 64 });
     this.#socket = connect(Number(port), hostname).setNoDelay(true);
     this.#socket.on("error", () => {});
-    this.#socket.on("data", (chunk) => this.#hear(chunk.toString("latin1")));
+    this.#socket.on("data", (chunk) => this.#receive(chunk.toString("latin1")));
     this.#socket.write(
       "POST /v1/queue/subscribe HTTP/1.1\r\nHost: x\r\n" +
         `Content-Length: ${body.length}\r\n\r\n${body}`,
@@ -39,11 +39,11 @@ class Stream {
     for (const acker of this.#ackers) acker.close();
   }
 
-  #hear(text: string): void {
-    const heard = this.#heard + text;
-    const end = heard.lastIndexOf("\n");
-    this.#heard = heard.slice(end + 1);
-    for (const [found] of heard.slice(0, end + 1).matchAll(meta)) this.#waiting.push(found);
+  #receive(text: string): void {
+    const received = this.#received + text;
+    const end = received.lastIndexOf("\n");
+    this.#received = received.slice(end + 1);
+    for (const [found] of received.slice(0, end + 1).matchAll(meta)) this.#waiting.push(found);
     this.#ackWaiting();
   }
 
@@ -59,8 +59,8 @@ class Stream {
   }
 
   async #ack(acker: HttpConnection, found: string): Promise<void> {
-    const answer = await acker.post("/v1/queue/ack", ackBody(this.#queue, found));
-    if (!answer.head.startsWith("HTTP/1.1 200")) throw new Error(answer.body);
+    const response = await acker.post("/v1/queue/ack", ackBody(this.#queue, found));
+    if (!response.head.startsWith("HTTP/1.1 200")) throw new Error(response.body);
     this.#acked();
     this.#idle.push(acker);
     this.#ackWaiting();
@@ -68,13 +68,13 @@ class Stream {
 }
 
 /** Acked deliveries a second until `total` are done. */
-export async function byStreams(parts: {
+export async function byStreams(options: {
   readonly url: string;
   readonly queue: string;
   readonly streams: number;
   readonly total: number;
 }): Promise<number> {
-  const { url, queue, total } = parts;
+  const { url, queue, total } = options;
   const done = Promise.withResolvers<void>();
   let count = 0;
   const acked = (): void => {
@@ -82,7 +82,7 @@ export async function byStreams(parts: {
     if (count === total) done.resolve();
   };
   const from = performance.now();
-  const streams = Array.from({ length: parts.streams }, () => new Stream({ url, queue, acked }));
+  const streams = Array.from({ length: options.streams }, () => new Stream({ url, queue, acked }));
   await done.promise;
   const seconds = (performance.now() - from) / 1_000;
   for (const stream of streams) stream.close();

@@ -1,5 +1,5 @@
 /**
- * An S3 that answers after a while, as a program. Prints the URL of a store in it.
+ * An S3 server with added latency, as a program. Prints the URL of a store in it.
  *
  * node bench/support/slow-s3.ts LATENCY_MS
  */

@@ -1,4 +1,4 @@
-/** Times of whole commands of a built lockd, and of `node -e 0`, in turn. */
+/** Times whole commands of a built lockd, interleaved with `node -e 0`. */
 import { spawnSync } from "node:child_process";
 import { cpuMicrosOf, lockdProgram, scratchDirectory, startLockd } from "./children.ts";
 import { commit, stateText } from "./cycles.ts";

@@ -38,14 +38,14 @@ await inSandbox(async (directory, use) => {
 });
 
 /** Runs a rollout to its end and returns the final plan. */
-async function roll(use: Use, place: string, faults: NodeJS.ProcessEnv): Promise<Plan> {
-  const store = `disk://${place}`;
+async function roll(use: Use, storePath: string, faults: NodeJS.ProcessEnv): Promise<Plan> {
+  const store = `disk://${storePath}`;
   const lockd = use(await openLockd({ store }));
   const begun: Plan = { todo: hosts, doing: {}, done: [], starts: [] };
   const request = { key: planKey, owner: "operator", ttlMs: 10_000 };
   await lockd.acquireForUpdate(request, async (lease) => await lease.save(begun));
   const start = (name: string, env: NodeJS.ProcessEnv) =>
-    use(new Program(worker, [name, store, `${place}-fleet.db`], env));
+    use(new Program(worker, [name, store, `${storePath}-fleet.db`], env));
   const running = ["ada", "bert"].map((name) => start(name, faults));
   // No other worker may crash: the next one in the slot takes over the host that a dead one left.
   if (faults.CRASH_ON !== undefined) {

@@ -24,24 +24,24 @@ const script = `
   keep();
 `;
 
-let place: string;
+let root: string;
 beforeEach(() => {
-  place = mkdtempSync(path.join(tmpdir(), "lockd-code-"));
+  root = mkdtempSync(path.join(tmpdir(), "lockd-code-"));
 });
-afterEach(() => rmSync(place, { recursive: true, force: true }));
+afterEach(() => rmSync(root, { recursive: true, force: true }));
 
 function build(answer: string, sum: string): void {
-  mkdirSync(path.join(place, "dist"), { recursive: true });
+  mkdirSync(path.join(root, "dist"), { recursive: true });
   const source =
     `exports.launch = (words) => { console.log("${answer}", require("node:path").sep, ...words);` +
     ` process.exitCode = words.includes("fail") ? 3 : 0; };\n//# lockd-build ${sum}\n`;
-  writeFileSync(path.join(place, "dist", "launch.cjs"), source);
+  writeFileSync(path.join(root, "dist", "launch.cjs"), source);
 }
 
-function run(words: readonly string[], cache = path.join(place, "cache")): string {
+function run(words: readonly string[], cache = path.join(root, "cache")): string {
   const { stdout, stderr } = spawnSync(process.execPath, ["-e", script, "--", ...words], {
     encoding: "utf8",
-    env: { PATH: process.env.PATH, XDG_CACHE_HOME: cache, LOADER: loader, ROOT: place },
+    env: { PATH: process.env.PATH, XDG_CACHE_HOME: cache, LOADER: loader, ROOT: root },
   });
   return (stdout + stderr).trim();
 }
@@ -50,7 +50,7 @@ function run(words: readonly string[], cache = path.join(place, "cache")): strin
 function runIn(env: Readonly<Record<string, string>>): string {
   const { stdout, stderr, signal } = spawnSync(process.execPath, ["-e", script, "--", "get"], {
     encoding: "utf8",
-    env: { PATH: process.env.PATH, LOADER: loader, ROOT: place, ...env },
+    env: { PATH: process.env.PATH, LOADER: loader, ROOT: root, ...env },
     timeout: 300_000,
     killSignal: "SIGKILL",
   });
@@ -59,14 +59,14 @@ function runIn(env: Readonly<Record<string, string>>): string {
 
 function cacheFiles(): string[] {
   try {
-    const names = readdirSync(path.join(place, "cache", "lockd", "code"));
+    const names = readdirSync(path.join(root, "cache", "lockd", "code"));
     return names.filter((name) => name !== "node").sort();
   } catch {
     return [];
   }
 }
 
-const only = (): string => path.join(place, "cache", "lockd", "code", cacheFiles()[0] ?? "none");
+const only = (): string => path.join(root, "cache", "lockd", "code", cacheFiles()[0] ?? "none");
 
 test("the second run of a command uses the cache that the first one wrote", () => {
   build("one", "00000000000000a1");
@@ -107,22 +107,22 @@ test("no cache is written after a failed command or in an unwritable directory",
   build("one", "00000000000000a1");
   expect(run(["get", "fail"])).toBe("one / get fail");
   expect(cacheFiles()).toEqual([]);
-  const file = path.join(place, "file");
+  const file = path.join(root, "file");
   writeFileSync(file, "");
   expect(run(["get"], file)).toBe("one / get");
   expect(run(["get"], "relative")).toBe("one / get");
-  expect(readdirSync(place).sort()).toEqual(["cache", "dist", "file"]);
+  expect(readdirSync(root).sort()).toEqual(["cache", "dist", "file"]);
 });
 
 test.each(["HOME", "XDG_CACHE_HOME"])("the program runs whatever %s is set to", (variable) => {
   build("one", "00000000000000a1");
-  writeFileSync(path.join(place, "file"), "");
-  mkdirSync(path.join(place, "read-only"), { mode: 0o555 });
-  symlinkSync("nothing", path.join(place, "dangling"));
-  symlinkSync("loop", path.join(place, "loop"));
+  writeFileSync(path.join(root, "file"), "");
+  mkdirSync(path.join(root, "read-only"), { mode: 0o555 });
+  symlinkSync("nothing", path.join(root, "dangling"));
+  symlinkSync("loop", path.join(root, "loop"));
   const own = ["file", "read-only", "dangling", "loop", "file/below"];
   const directories = ["", "relative", "/proc", "/proc/self", "/dev/null", "/dev/null/below"];
-  for (const where of [...directories, ...own.map((name) => path.join(place, name))]) {
+  for (const where of [...directories, ...own.map((name) => path.join(root, name))]) {
     expect([where, runIn({ [variable]: where })]).toEqual([where, "one / get\n"]);
   }
 });
@@ -139,7 +139,7 @@ test("help, servers and buckets do not share the plain command's cache", () => {
     [["get", "--store=aws://bucket"], "get-bucket"],
   ];
   for (const [words, use] of uses) {
-    rmSync(path.join(place, "cache"), { recursive: true, force: true });
+    rmSync(path.join(root, "cache"), { recursive: true, force: true });
     run(words);
     expect([words, cacheFiles()]).toEqual([
       words,
@@ -167,7 +167,7 @@ test.each([
   ["not if others can", 0o777, 0],
 ])("Node's cache of packages is used %s", (_when, mode, folders) => {
   build("one", "00000000000000a1");
-  const ofPackages = path.join(place, "cache", "lockd", "code", "node");
+  const ofPackages = path.join(root, "cache", "lockd", "code", "node");
   mkdirSync(ofPackages, { recursive: true });
   chmodSync(ofPackages, mode);
   expect(run(["get"])).toBe("one / get");

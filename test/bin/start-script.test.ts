@@ -165,9 +165,9 @@ describe.each(["dash", "bash", "busybox"])("as a script of %s", (shell) => {
     const odd = { "spring.url": "a=b c\n", "x-y": "ü", "BASH_FUNC_f%%": "() {  :\n}" };
     const provided = { PATH: `${sandbox.thisNode("new")}:${env.PATH}`, OWN: "1" };
     const start = { env: { ...odd, ...provided } };
-    const { env: kept } = sandbox.report([...sh(script), "run", "k"], start);
-    expect(kept).toMatchObject({ ...odd, OWN: "1" });
-    expect(Object.keys(kept).filter((name) => /^lockd_(?!no_download)/i.test(name))).toEqual([
+    const { env: inherited } = sandbox.report([...sh(script), "run", "k"], start);
+    expect(inherited).toMatchObject({ ...odd, OWN: "1" });
+    expect(Object.keys(inherited).filter((name) => /^lockd_(?!no_download)/i.test(name))).toEqual([
       "LOCKD_INHERITED",
     ]);
   });

@@ -1,6 +1,6 @@
 /**
- * Clients in a process of their own. In one process for all runs the later ones were slowed by what
- * the earlier ones had left, and the server looked slow for it.
+ * Runs the clients of a load in a new process. If all runs shared one process, the garbage of
+ * earlier runs would slow later ones, and the server would look slow.
  */
 import { spawn } from "node:child_process";
 import path from "node:path";
@@ -13,7 +13,7 @@ const program = path.join(import.meta.dirname, "cycle-load.ts");
 export type NamedLoad = LoadOptions & { readonly cycle: CycleName };
 
 /** @throws when a cycle fails, with the program's standard error on ours */
-export async function loadApart(
+export async function loadInChild(
   server: Pick<Measured, "pid" | "url">,
   options: NamedLoad,
 ): Promise<LoadResult> {

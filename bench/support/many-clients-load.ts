@@ -2,7 +2,7 @@
  * Like cycle-load.ts for thousands of clients, which all connect before the first one starts: a
  * busy server accepts only one connection in each turn of its event loop.
  *
- * node bench/support/crowd-load.ts PID URL SECONDS CONNECTIONS
+ * node bench/support/many-clients-load.ts PID URL SECONDS CONNECTIONS
  */
 import { measuredAt } from "./children.ts";
 import { type Cycle, threeCalls } from "./cycles.ts";

@@ -1,7 +1,9 @@
-/** Servers under load, one after the other in each round. */
+/**
+ * Measures several servers in interleaved rounds, so that noise on the machine affects all alike.
+ */
 import assert from "node:assert/strict";
 import type { Measured } from "../support/children.ts";
-import { loadApart } from "../support/load-apart.ts";
+import { loadInChild } from "../support/load-in-child.ts";
 import type { CycleName } from "../support/named-cycles.ts";
 import type { Figures, Round, Row, Settings } from "./comparison.ts";
 import type { Service } from "./services.ts";
@@ -14,10 +16,10 @@ export type Contender = readonly [
 /** Cycles a second of a load from a fresh process. */
 export function rateOf(cycle: CycleName): Contender[1] {
   return async (server, { connections, seconds, warmUpSeconds }) => {
-    const result = await loadApart(server, { cycle, connections, seconds, warmUpSeconds });
+    const result = await loadInChild(server, { cycle, connections, seconds, warmUpSeconds });
     assert(result.cyclesPerSecond > 0, `${cycle} finished no cycle`);
     const isOverHttp = result.httpRequests > 0.01;
-    assert.equal(isOverHttp, cycle === "libraryOverHttp", `${cycle} took the other wire`);
+    assert.equal(isOverHttp, cycle === "libraryOverHttp", `${cycle} used the other transport`);
     return {
       value: result.cyclesPerSecond,
       serverMicros: result.cpuMicros,
@@ -34,8 +36,10 @@ export function cpuOf(cycle: CycleName, calls: number): Contender[1] {
   };
 }
 
-/** Each service is started once and stays for all rounds, as a server in use has warmed up. */
-export function inTurn(contenders: Readonly<Record<string, Contender>>): Row["measure"] {
+/**
+ * Each service is started once and runs for all rounds, so that it is as warm as a server in use.
+ */
+export function interleaved(contenders: Readonly<Record<string, Contender>>): Row["measure"] {
   return async (settings) => {
     const wanted = Object.entries(contenders).filter(
       ([name]) => settings.only?.includes(name) ?? true,
