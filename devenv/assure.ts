@@ -111,12 +111,12 @@ async function framesIn(bucket: string): Promise<string[]> {
 async function textAt(base: string, route: string): Promise<string> {
   const { origin, username, password } = new URL(base);
   const login = btoa(decodeURIComponent(`${username}:${password}`));
-  const answer = await fetch(origin + route, {
+  const response = await fetch(origin + route, {
     headers: username === "" ? {} : { authorization: `Basic ${login}` },
     signal: AbortSignal.timeout(requestMsMax),
   });
-  const text = await answer.text();
-  if (!answer.ok) throw new Error(`${route} answers ${answer.status}`);
+  const text = await response.text();
+  if (!response.ok) throw new Error(`${route} answers ${response.status}`);
   return text;
 }
 

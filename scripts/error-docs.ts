@@ -79,8 +79,8 @@ function refusals(entries: Entries): readonly string[] {
 
 /** The code, with `*` if it is retryable and with its HTTP status unless that is 400. */
 function nameOf([code, { status, retryable }]: Entries[number]): string {
-  const answer = status === 0 || status === 400 ? "" : ` (${status})`;
-  return `\`${code}\`${retryable ? "\\*" : ""}${answer}`;
+  const statusNote = status === 0 || status === 400 ? "" : ` (${status})`;
+  return `\`${code}\`${retryable ? "\\*" : ""}${statusNote}`;
 }
 
 export function errorsPage(): string {

@@ -1,7 +1,7 @@
 /**
- * Makes the help from oclif's manifest. `lockd COMMAND --help` is the page for every day, and only
- * names the flags that few people need; `lockd help COMMAND` explains them all, with variables and
- * exit codes. What all commands share stands once, on pages of its own.
+ * Generates the help from oclif's manifest. `lockd COMMAND --help` is the short page, and lists
+ * rarely needed flags by name only; `lockd help COMMAND` explains them all, with variables and exit
+ * codes. What all commands share is explained once, on pages of its own.
  */
 import { helpFile, helpSubjects, manualFolder } from "../src/cli/help-page.ts";
 import {
@@ -32,7 +32,7 @@ function wrapped(text: string, first = "", indent = first.length): string[] {
   return filled(text.replaceAll("`", "").split(" "), first, indent);
 }
 
-/** @param end what a line that goes on ends with */
+/** @param end the suffix of each line that is continued on the next */
 function filled(words: readonly string[], first: string, indent: number, end = ""): string[] {
   const lines: string[] = [];
   let line = first;
@@ -103,7 +103,10 @@ function opening(command: ManifestCommand): string[][] {
   return [...paragraphs.map((text) => wrapped(text)), section("usage", usage)];
 }
 
-/** A long one goes on behind a backslash, so that it can be copied; a flag keeps its value. */
+/**
+ * A long example is continued after a backslash, so that it can be copied; a flag stays on the line
+ * of its value.
+ */
 function examples({ examples: lines = [] }: ManifestCommand): string[] {
   const shown = lines.flatMap((line) => {
     if (line.length + 4 <= helpWidth) return `  $ ${line}`;
@@ -115,8 +118,10 @@ function examples({ examples: lines = [] }: ManifestCommand): string[] {
 
 /** Arguments that the usage line does not explain well enough. */
 function argumentTable({ args }: ManifestCommand): string[] {
-  const told = Object.values(args).filter(({ name, description }) => description !== `the ${name}`);
-  return table(told.map(({ name, description = "" }) => [name.toUpperCase(), description]));
+  const documented = Object.values(args).filter(
+    ({ name, description }) => description !== `the ${name}`,
+  );
+  return table(documented.map(({ name, description = "" }) => [name.toUpperCase(), description]));
 }
 
 function shortPage(command: ManifestCommand): string {
@@ -160,7 +165,7 @@ function fullPage(command: ManifestCommand): string {
   );
 }
 
-/** A topic lists its commands, also those that it holds only under a second name. */
+/** A topic lists its commands, including those that it has only as aliases. */
 function topicPage(topic: string, commands: readonly ManifestCommand[]): string {
   const rows = commands.flatMap(({ id, hiddenAliases, summary = "" }): Row[] => {
     const name = [id, ...hiddenAliases].find((one) => one.startsWith(`${topic}:`));
@@ -202,7 +207,7 @@ function programPage(commands: readonly ManifestCommand[]): string {
   );
 }
 
-/** Variables that stand for no flag. */
+/** Variables that have no equivalent flag. */
 const otherVariables: readonly Row[] = [
   ["LOCKD_CONFIG_DIR", "folder of the config file, bundles and default store; default ~/.lockd"],
   ["LOCKD_CLIENT_CORRELATION_ID", "sent with every request, to find it in the server's log"],

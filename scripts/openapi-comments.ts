@@ -5,7 +5,7 @@ import ts from "typescript";
 const root = path.join(import.meta.dirname, "..");
 
 /** A table of operations, and the interface whose methods they are. */
-export interface Face {
+export interface OperationTable {
   readonly table: string;
   /** Its file in src/api/operations. */
   readonly file: string;
@@ -25,8 +25,8 @@ export class Comments {
   readonly #program: ts.Program;
   readonly #checker: ts.TypeChecker;
 
-  constructor(faces: readonly Face[]) {
-    const files = faces.map(({ file }) => path.join(root, `src/api/operations/${file}.ts`));
+  constructor(tables: readonly OperationTable[]) {
+    const files = tables.map(({ file }) => path.join(root, `src/api/operations/${file}.ts`));
     this.#program = ts.createProgram(files, {
       target: ts.ScriptTarget.ESNext,
       module: ts.ModuleKind.NodeNext,
@@ -40,8 +40,11 @@ export class Comments {
   }
 
   /** The doc comment of a call's method, and the error codes from its `@throws` tags. */
-  call(face: Face, name: string): { readonly text: string; readonly codes: readonly string[] } {
-    const { file, methods } = face;
+  call(
+    group: OperationTable,
+    name: string,
+  ): { readonly text: string; readonly codes: readonly string[] } {
+    const { file, methods } = group;
     const api = methods === "Lockd" ? "lockd" : file;
     const type = this.#exported(`src/api/${api}.ts`, methods);
     const method = type?.getProperty(methodOf[name] ?? name);
@@ -51,18 +54,22 @@ export class Comments {
     const [as, other = ""] = words;
     return {
       text: this.#text(method) ?? "",
-      codes: as === "as" ? this.call(face, other).codes : words,
+      codes: as === "as" ? this.call(group, other).codes : words,
     };
   }
 
-  /** The type of a call's request or response, whose members carry the comments. */
-  members({ file, table }: Face, name: string, part: "request" | "answer"): ts.Type | undefined {
-    const call = this.#member(this.#exported(`src/api/operations/${file}.ts`, table), name);
-    return this.#member(call, part);
+  /** The type of a call's request or response, whose fields carry the comments. */
+  typeOfPart(
+    { file, table }: OperationTable,
+    name: string,
+    part: "request" | "answer",
+  ): ts.Type | undefined {
+    const call = this.#propertyType(this.#exported(`src/api/operations/${file}.ts`, table), name);
+    return this.#propertyType(call, part);
   }
 
   /** The comment on the call's entry in the operation table. */
-  entry({ file, table }: Face, name: string): string | undefined {
+  entry({ file, table }: OperationTable, name: string): string | undefined {
     return this.of(this.#exported(`src/api/operations/${file}.ts`, table), name);
   }
 
@@ -70,9 +77,9 @@ export class Comments {
     return this.#text(type?.getProperty(name));
   }
 
-  #member(type: ts.Type | undefined, name: string): ts.Type | undefined {
-    const member = type?.getProperty(name);
-    return member && this.#checker.getTypeOfSymbol(member);
+  #propertyType(type: ts.Type | undefined, name: string): ts.Type | undefined {
+    const property = type?.getProperty(name);
+    return property && this.#checker.getTypeOfSymbol(property);
   }
 
   #exported(file: string, name: string): ts.Type | undefined {

@@ -16,18 +16,18 @@ import type { AnyOperation } from "../src/api/operations/operation.ts";
 import { queryCalls } from "../src/api/operations/queries.ts";
 import { deliveredState, queueCalls } from "../src/api/operations/queues.ts";
 import { txnCalls } from "../src/api/operations/transactions.ts";
-import { Comments, type Face } from "./openapi-comments.ts";
+import { Comments, type OperationTable } from "./openapi-comments.ts";
 
 const root = path.join(import.meta.dirname, "..");
 export const openApiFile = path.join(root, "docs/reference/openapi.json");
 
 type Json = Record<string, unknown>;
 
-interface CalledFace extends Face {
+interface TableWithCalls extends OperationTable {
   readonly calls: Readonly<Record<string, AnyOperation>>;
 }
 
-const faces: readonly CalledFace[] = [
+const tables: readonly TableWithCalls[] = [
   { table: "keyCalls", file: "keys", methods: "Lockd", calls: keyCalls },
   { table: "attachmentCalls", file: "attachments", methods: "Attachments", calls: attachmentCalls },
   { table: "queueCalls", file: "queues", methods: "Queues", calls: queueCalls },
@@ -69,13 +69,13 @@ function valueSchema({ kind, words, of }: Field<unknown>): Json {
   return kind === "strings" ? { type: "array", items: known } : known;
 }
 
-interface Described {
+interface DescribedField {
   readonly wire: string;
   readonly field: Field<unknown>;
   readonly description?: string | undefined;
 }
 
-function objectSchema(rows: readonly Described[]): Json {
+function objectSchema(rows: readonly DescribedField[]): Json {
   const properties: Record<string, Json> = {};
   for (const { wire, field, description } of rows) {
     const schema = { ...valueSchema(field), description };
@@ -118,27 +118,27 @@ function content(schema: Json, type = "application/json"): Json {
   }
 }
 
-function operationObject(face: CalledFace, name: string, comments: Comments): Json {
-  const operation = face.calls[name] as AnyOperation;
+function operationObject(group: TableWithCalls, name: string, comments: Comments): Json {
+  const operation = group.calls[name] as AnyOperation;
   const { method, sends, answers } = operation;
-  const described = (part: "request" | "answer"): (Described & { name: string })[] => {
-    const type = comments.members(face, name, part);
+  const describedFields = (part: "request" | "answer"): (DescribedField & { name: string })[] => {
+    const type = comments.typeOfPart(group, name, part);
     return rowsOf(operation[part]).map((row) => ({
       ...row,
       description: comments.of(type, row.name),
     }));
   };
-  const request = described("request");
-  const answer = described("answer");
-  const { text, codes } = comments.call(face, name);
+  const request = describedFields("request");
+  const response = describedFields("answer");
+  const { text, codes } = comments.call(group, name);
   const bodyRows = method === undefined ? request.filter(({ field }) => inBody(field)) : [];
   const hasBody = bodyRows.length > 0 || sends !== undefined;
   const json = bodyRows.length === 0 ? {} : objectSchema(bodyRows);
   const [summary] = text.split(/(?<=\.) /);
-  const more = [text, comments.entry(face, name)].filter((one) => one !== undefined).join(" ");
+  const more = [text, comments.entry(group, name)].filter((one) => one !== undefined).join(" ");
   return {
-    operationId: `${face.file}.${name}`,
-    tags: [face.file],
+    operationId: `${group.file}.${name}`,
+    tags: [group.file],
     summary: summary?.replace(/\.$/, ""),
     ...(more === summary ? {} : { description: more }),
     parameters: [
@@ -154,8 +154,8 @@ function operationObject(face: CalledFace, name: string, comments: Comments): Js
     responses: {
       200: {
         description: answers === undefined ? "Done." : "Done; the answer may be a stream.",
-        headers: headersOf(answer),
-        content: answerContent(name, operation, answer),
+        headers: headersOf(response),
+        content: responseContent(name, operation, response),
       },
       ...(name === "get" ? { 204: { description: "There is no state." } } : {}),
       ...(name === "flushIndex" ? { 202: { description: "It goes on in the background." } } : {}),
@@ -164,7 +164,7 @@ function operationObject(face: CalledFace, name: string, comments: Comments): Js
   };
 }
 
-function parametersOf({ wire, field, description }: Described, isAddressed: boolean): Json[] {
+function parametersOf({ wire, field, description }: DescribedField, isAddressed: boolean): Json[] {
   const { header, orHeader, inQuery, orQuery } = field;
   const schema = valueSchema(field);
   const inAddress = isAddressed || inQuery || orQuery;
@@ -178,8 +178,8 @@ function parametersOf({ wire, field, description }: Described, isAddressed: bool
   ];
 }
 
-function headersOf(answer: readonly Described[]): Json {
-  const own = answer.flatMap(({ field, description }) => {
+function headersOf(response: readonly DescribedField[]): Json {
+  const own = response.flatMap(({ field, description }) => {
     const name = field.header ?? field.orHeader;
     if (name === undefined || name === "Content-Type") return [];
     return [[name, { schema: valueSchema(field), description }]];
@@ -190,9 +190,13 @@ function headersOf(answer: readonly Described[]): Json {
   };
 }
 
-function answerContent(name: string, { answers }: AnyOperation, answer: readonly Described[]) {
+function responseContent(
+  name: string,
+  { answers }: AnyOperation,
+  response: readonly DescribedField[],
+) {
   const state = name.endsWith("WithState") ? rowsOf(deliveredState) : [];
-  const rows = [...answer, ...state].filter(({ field }) => field.header === undefined);
+  const rows = [...response, ...state].filter(({ field }) => field.header === undefined);
   const schema = rows.length === 0 ? {} : objectSchema(rows);
   if (answers === "multipart/related") {
     const part = name === "deadLetter" ? "letter" : "message";
@@ -225,13 +229,13 @@ function errorsOf(codes: readonly string[]): Json {
 }
 
 function paths(): Json {
-  const comments = new Comments(faces);
+  const comments = new Comments(tables);
   const all: Record<string, Json> = { "/healthz": health("alive"), "/readyz": health("ready") };
-  for (const face of faces) {
-    for (const [name, { path: at, method, methods }] of Object.entries(face.calls)) {
+  for (const group of tables) {
+    for (const [name, { path: at, method, methods }] of Object.entries(group.calls)) {
       const verb = (method ?? methods?.[0] ?? "POST").toLowerCase();
       if (all[at]?.[verb] !== undefined) continue;
-      all[at] = { ...all[at], [verb]: operationObject(face, name, comments) };
+      all[at] = { ...all[at], [verb]: operationObject(group, name, comments) };
     }
   }
   return all;

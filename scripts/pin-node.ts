@@ -16,8 +16,8 @@ interface Release {
 const [major] = manifest.devDependencies.node.split(".");
 for (const pin of Object.values(pins)) {
   const words = ["view", `${pin.package}@${major}`, "version", "dist.integrity", "--json"];
-  const answer = JSON.parse(execFileSync("npm", words, { encoding: "utf8" })) as Release[];
-  const [newest] = [answer]
+  const releases = JSON.parse(execFileSync("npm", words, { encoding: "utf8" })) as Release[];
+  const [newest] = [releases]
     .flat()
     .sort((one, other) => other.version.localeCompare(one.version, "en", { numeric: true }));
   if (newest === undefined) throw new Error(`there is no ${pin.package}@${major}`);

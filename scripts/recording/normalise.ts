@@ -19,7 +19,7 @@ const clockTime = /\b\d\d:\d\d:\d\d(\.\d{3})?(?=Z|\b)/g;
 const unixTime = /\b(1[7-9]|2[01])\d{8}(\d{3})?\b/g;
 /** A duration as people read it: `1.2s`, `29s`, `1m 03s`. */
 const remaining = /\b(in|until|within) \d+(\.\d+)?m?s\b/g;
-/** Members of JSON that measure time. */
+/** JSON fields that measure time. */
 const measured = /("[a-z_]*_(?:ms|age_seconds)": ?)[\d.]+/g;
 const passed = /\b\d+(\.\d+)?m?s ago\b/g;
 const refusedFor = /\b(retry after|another) \d+( ?)s\b/g;

@@ -18,7 +18,7 @@ export const sessionMsMax = 180_000;
 const separator = "\x1e";
 
 /** Creates a `lockd` command in `directory` that runs the built program. */
-export function placeLockd(directory: string): void {
+export function installLockdCommand(directory: string): void {
   const program = path.join(root, "bin", "lockd.js");
   if (!existsSync(path.join(root, "dist", "launch.cjs"))) {
     throw new Error("run `npm run build` first: sessions are recorded with the built program");
@@ -48,7 +48,7 @@ export function ownEnvironment(home: string): NodeJS.ProcessEnv {
 export function recordSession(blocks: readonly string[]): string[] {
   const home = mkdtempSync(path.join(existsSync("/tmp") ? "/tmp" : tmpdir(), "lockd-session-"));
   try {
-    placeLockd(path.join(home, "bin"));
+    installLockdCommand(path.join(home, "bin"));
     mkdirSync(path.join(home, "tmp"));
     const parts = blocks.map((block) => `printf '\\036'\n${block}\n`);
     const file = path.join(home, "session.sh");

@@ -3,7 +3,7 @@
  * staged a state, and is sending an attachment that never ends. Arguments: port, number.
  */
 import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
-import { ordersQueue, sharedKey, soakTxnId } from "./soak-names.ts";
+import { ordersQueue, sharedKey, soakTxnId } from "./names.ts";
 
 const [port = "", number = "0"] = process.argv.slice(2);
 const lockd = new HttpLockd({ endpoints: `http://127.0.0.1:${port}`, failureRetries: 0 });

@@ -21,7 +21,7 @@ const growthMax = 1.5;
 /** Leftovers that are named; the rest is only counted. */
 const namedMax = 20;
 
-const say = (text: string): void => console.log(`soak: ${text}`);
+const log = (text: string): void => console.log(`soak: ${text}`);
 
 function describe(name: string, samples: readonly Sample[]): string {
   const mib = (median(samples.map(({ bytes }) => bytes)) / 2 ** 20).toFixed(1);
@@ -56,23 +56,23 @@ function problemsOf({ left, memory, counts }: SoakReport): readonly string[] {
 }
 
 useOwnCaches();
-const report = await soak({ seconds: Number(values.seconds), say });
+const report = await soak({ seconds: Number(values.seconds), log });
 const { counts, memory, refusals } = report;
 
 function listed(entries: Iterable<readonly [string, number]>): string {
   return [...entries].map(([what, count]) => `${count} ${what}`).join(", ");
 }
 
-say(listed(Object.entries(counts)));
-say(`refused: ${listed(refusals)}`);
+log(listed(Object.entries(counts)));
+log(`refused: ${listed(refusals)}`);
 const { heapUsed, external, rss } = memory;
 const used = [
   describe("heap", heapUsed),
   describe("external", external),
   describe("resident", rss),
 ];
-say(`after collections: ${used.join(", ")}; the slopes of a short run are mostly noise`);
+log(`after collections: ${used.join(", ")}; the slopes of a short run are mostly noise`);
 const problems = problemsOf(report);
-for (const problem of problems) say(`FAILED: ${problem}`);
+for (const problem of problems) log(`FAILED: ${problem}`);
 console.log(`soak: ${problems.length === 0 ? "passed" : "failed"}`);
 process.exitCode = problems.length === 0 ? 0 : 1;

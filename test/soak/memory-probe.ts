@@ -1,6 +1,6 @@
 /**
- * Loaded into the server of a soak (`--import`): answers each message with what memory is in use
- * after a garbage collection. The channel keeps nothing alive.
+ * Loaded into the server of a soak test (`--import`): responds to each IPC message with the memory
+ * in use after a garbage collection. The channel does not keep the process alive.
  */
 interface Collecting {
   readonly gc?: () => void;

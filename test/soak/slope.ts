@@ -1,4 +1,4 @@
-/** Does memory grow? Pure. */
+/** Pure functions that estimate memory growth from samples. */
 
 export interface Sample {
   /** Milliseconds since the load began. */

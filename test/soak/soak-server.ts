@@ -21,7 +21,7 @@ export interface Memory {
 
 export class SoakServer {
   readonly #child: ChildProcess;
-  /** How the server exited, if it did so unasked. */
+  /** How the server exited, if it did so unexpectedly. */
   #ended: string | undefined;
 
   constructor(directory: string, port: number) {
@@ -44,9 +44,9 @@ export class SoakServer {
   /** @throws when the server has died */
   async memory(): Promise<Memory> {
     if (this.#ended !== undefined) throw new Error(`the server ended by itself: ${this.#ended}`);
-    const answer = once(this.#child, "message");
+    const reply = once(this.#child, "message");
     this.#child.send("sample");
-    const [memory] = (await answer) as [Memory];
+    const [memory] = (await reply) as [Memory];
     return memory;
   }
 

@@ -10,7 +10,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
 import { createClient } from "../../src/index.ts";
 import { freePort, untilServing } from "../chaos/server-process.ts";
-import { type Counts, Lanes } from "./lanes.ts";
+import { type Counts, SoakClients } from "./clients.ts";
 import type { Sample } from "./slope.ts";
 import {
   type Memory,
@@ -28,9 +28,9 @@ export interface SoakReport {
   readonly memory: Readonly<Record<keyof Memory, readonly Sample[]>>;
 }
 
-export interface SoakPlan {
+export interface SoakOptions {
   readonly seconds: number;
-  readonly say: (text: string) => void;
+  readonly log: (text: string) => void;
 }
 
 /** Milliseconds between two samples of memory, at least; each is a full garbage collection. */
@@ -41,29 +41,29 @@ const samplesWanted = 240;
 const quietMs = maxTtlSeconds * 1_000 + sweepGraceMs + 6 * sweepIntervalMs;
 
 /** @throws when the server dies, or a client fails with anything but a lockd refusal */
-export async function soak({ seconds, say }: SoakPlan): Promise<SoakReport> {
+export async function soak({ seconds, log }: SoakOptions): Promise<SoakReport> {
   const directory = mkdtempSync(path.join(tmpdir(), "lockd-soak-"));
   const port = await freePort();
   const server = new SoakServer(directory, port);
   const endpoints = `http://127.0.0.1:${port}`;
-  // One client uses HTTP, the other the wire.
+  // One client uses HTTP, the other WebSocket.
   const lockd = new HttpLockd({ endpoints, failureRetries: 0, wire: "never" });
   const client = createClient({ endpoints });
   try {
     await untilServing(lockd);
-    const lanes = new Lanes({ client, lockd, port });
-    const running = lanes.run();
-    const watching = watchMemory(server, { seconds, say, counts: lanes.counts });
-    // Whatever ends first: a lane only ends early by failing.
+    const clients = new SoakClients({ client, lockd, port });
+    const running = clients.run();
+    const watching = watchMemory(server, { seconds, log, counts: clients.counts });
+    // The clients end early only by failing.
     await Promise.race([watching, running]);
-    lanes.stop();
+    clients.stop();
     await running;
     const memory = await watching;
-    await lanes.drain(maxTtlSeconds * 1_000);
+    await clients.drain(maxTtlSeconds * 1_000);
     await Promise.all([client.close(), lockd.close()]);
     await sleep(quietMs);
     await server.stop();
-    const { counts, refusals } = lanes;
+    const { counts, refusals } = clients;
     return { counts, refusals, memory, left: await leftIn(directory) };
   } finally {
     server.kill();
@@ -74,12 +74,12 @@ export async function soak({ seconds, say }: SoakPlan): Promise<SoakReport> {
 
 async function watchMemory(
   server: SoakServer,
-  { seconds, say, counts }: SoakPlan & { readonly counts: Counts },
+  { seconds, log, counts }: SoakOptions & { readonly counts: Counts },
 ): Promise<SoakReport["memory"]> {
   const memory = { heapUsed: [] as Sample[], external: [] as Sample[], rss: [] as Sample[] };
   const pauseMs = Math.max(sampleMsMin, (seconds * 1_000) / samplesWanted);
   const from = performance.now();
-  let told = 0;
+  let lastLogMs = 0;
   for (;;) {
     await sleep(pauseMs);
     const atMs = performance.now() - from;
@@ -88,9 +88,9 @@ async function watchMemory(
       memory[name].push({ atMs, bytes: now[name] });
     }
     if (atMs >= seconds * 1_000) return memory;
-    if (atMs - told < 60_000) continue;
-    told = atMs;
+    if (atMs - lastLogMs < 60_000) continue;
+    lastLogMs = atMs;
     const heapMiB = (now.heapUsed / 2 ** 20).toFixed(1);
-    say(`${Math.round(atMs / 60_000)} min, ${counts.committed} commits, heap ${heapMiB} MiB`);
+    log(`${Math.round(atMs / 60_000)} min, ${counts.committed} commits, heap ${heapMiB} MiB`);
   }
 }

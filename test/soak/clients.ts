@@ -1,4 +1,4 @@
-/** The clients of a soak. Each loops at its own pace until it is stopped. */
+/** The clients of a soak test. Each loops at its own pace until it is stopped. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import path from "node:path";
@@ -6,7 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { LockdError } from "../../src/api/errors.ts";
 import type { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
 import type { LockdClient } from "../../src/client/types.ts";
-import { keysOfKind, ordersQueue, sharedKey, soakTxnId } from "./soak-names.ts";
+import { keysOfKind, ordersQueue, sharedKey, soakTxnId } from "./names.ts";
 
 /** Producers pause while more messages than this are waiting. */
 const backlogMax = 200;
@@ -24,7 +24,7 @@ export interface Counts {
   acked: number;
 }
 
-export class Lanes {
+export class SoakClients {
   readonly counts: Counts = {
     committed: 0,
     rolledBack: 0,
@@ -42,24 +42,24 @@ export class Lanes {
   #number = 0;
   #stopped = false;
 
-  constructor(parts: { client: LockdClient; lockd: HttpLockd; port: number }) {
-    this.#client = parts.client;
-    this.#lockd = parts.lockd;
-    this.#port = parts.port;
+  constructor(options: { client: LockdClient; lockd: HttpLockd; port: number }) {
+    this.#client = options.client;
+    this.#lockd = options.lockd;
+    this.#port = options.port;
   }
 
   /** Resolves when all of them have stopped. */
   async run(): Promise<void> {
-    const transfers = Array.from({ length: 4 }, () => this.#lane(10, () => this.#transfer()));
+    const transfers = Array.from({ length: 4 }, () => this.#runClient(10, () => this.#transfer()));
     await Promise.all([
       ...transfers,
-      this.#lane(20, () => this.#rollBack()),
-      this.#lane(100, () => this.#abandon()),
-      this.#lane(100, () => this.#expire()),
-      this.#lane(5, () => this.#produce()),
-      this.#lane(5, () => this.#produce()),
-      this.#lane(20, () => this.#consume()),
-      this.#lane(2_000, () => this.#killed()),
+      this.#runClient(20, () => this.#rollBack()),
+      this.#runClient(100, () => this.#abandon()),
+      this.#runClient(100, () => this.#expire()),
+      this.#runClient(5, () => this.#produce()),
+      this.#runClient(5, () => this.#produce()),
+      this.#runClient(20, () => this.#consume()),
+      this.#runClient(2_000, () => this.#killed()),
     ]);
   }
 
@@ -78,7 +78,7 @@ export class Lanes {
   }
 
   /** Refusals by lockd are expected under load; any other error ends the soak. */
-  async #lane(pauseMs: number, round: () => Promise<void>): Promise<void> {
+  async #runClient(pauseMs: number, round: () => Promise<void>): Promise<void> {
     while (!this.#stopped) {
       await sleep(pauseMs * (0.5 + Math.random()));
       await round().catch((error: unknown) => {
