@@ -267,7 +267,7 @@ const moreFaults: Faults = {
     const { connections } = cluster.s3.counts;
     cluster.s3.cut();
     await cluster.until(() => cluster.s3.counts.connections > connections + 3);
-    cluster.s3.mend();
+    cluster.s3.reconnect();
   },
 
   async "both servers are killed"(cluster) {

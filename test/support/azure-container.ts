@@ -4,7 +4,7 @@ import { azurite } from "./services.ts";
 
 const hourMs = 3_600_000;
 
-/** A container of Azurite that does not exist yet, and the ways into it. */
+/** A container of Azurite that does not exist yet, with each kind of credentials for it. */
 export async function azureContainer(context: Pick<TestContext, "skip">, prefix = "store") {
   const { endpoint, account, key } = await azurite(context);
   const sdk = await import("@azure/storage-blob");

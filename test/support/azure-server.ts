@@ -5,16 +5,16 @@ import type { AddressInfo } from "node:net";
 import { buffer } from "node:stream/consumers";
 import type { TestContext } from "vitest";
 
-export type AzureAnswer = readonly [status: number, headers?: object, body?: Buffer | string];
+export type AzureResponse = readonly [status: number, headers?: object, body?: Buffer | string];
 
-export const azureRefusal = (status: number, code: string, headers = {}): AzureAnswer => [
+export const azureRefusal = (status: number, code: string, headers = {}): AzureResponse => [
   status,
   { "x-ms-error-code": code, ...headers },
 ];
 
 export async function ownAzure(context: Pick<TestContext, "onTestFinished">) {
   const blobs = new Map<string, { readonly bytes: Buffer; readonly written: string }>();
-  const usual = ({ method, headers }: IncomingMessage, url: URL, bytes: Buffer): AzureAnswer => {
+  const usual = ({ method, headers }: IncomingMessage, url: URL, bytes: Buffer): AzureResponse => {
     const name = url.pathname.replace(/^\/acc\/box\/?/, "");
     if (name === "") {
       const entries = [...blobs]
@@ -51,8 +51,11 @@ export async function ownAzure(context: Pick<TestContext, "onTestFinished">) {
   context.onTestFinished(() => server.close().closeAllConnections());
   const azure = {
     url: `azure://acc/box?endpoint=http://127.0.0.1:${(server.address() as AddressInfo).port}/acc`,
-    /** What it returns is answered instead. The verb is a method, or LIST. */
-    before: (_verb: string, _query: URLSearchParams): AzureAnswer | undefined => undefined,
+    /**
+     * If it returns a response, that is sent instead of the real one. The verb is a method, or
+     * LIST.
+     */
+    before: (_verb: string, _query: URLSearchParams): AzureResponse | undefined => undefined,
   };
   return azure;
 }

@@ -1,7 +1,7 @@
 /**
- * Transcripts of what the client sends, byte for byte, and how it interprets an answer: `> answer
- * 200 x-fencing-token=7 {"acked":true}` sets the answer for the following calls, and `> queues.ack
- * {"queue":"jobs"}` is a call with its arguments.
+ * The interpreter for transcripts of what the client sends, byte for byte, and how it reads a
+ * response: `> answer 200 x-fencing-token=7 {"acked":true}` sets the response for the following
+ * calls, and `> queues.ack {"queue":"jobs"}` is a call with its arguments.
  */
 import { createServer, type Server } from "node:http";
 import type { AddressInfo } from "node:net";
@@ -9,20 +9,20 @@ import { LockdError } from "../../src/api/errors.ts";
 import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
 import { boundary, visible } from "./served-story.ts";
 
-interface Answer {
+interface ScriptedResponse {
   readonly status: number;
   readonly headers: Readonly<Record<string, string>>;
   readonly body: string;
 }
 
-type Method = (...given: readonly unknown[]) => Promise<unknown>;
+type Method = (...args: readonly unknown[]) => Promise<unknown>;
 
 /** Calls whose second argument is bytes. */
 const withBody = new Set(["update", "queues.enqueue", "attachments.attach"]);
 
-/** One client, and a server that answers whatever it was told to. */
+/** One client, and a server that sends whichever response the transcript has set. */
 export class ClientStory {
-  #answer: Answer = { status: 200, headers: {}, body: "{}" };
+  #response: ScriptedResponse = { status: 200, headers: {}, body: "{}" };
   #sent: string[] = [];
   #server: Promise<Server> | undefined;
   #lockd: HttpLockd | undefined;
@@ -30,7 +30,7 @@ export class ClientStory {
   async run(command: string): Promise<readonly string[]> {
     const [, verb = "", rest = ""] = /^(\S+) ?(.*)$/s.exec(command) ?? [];
     if (verb === "answer") {
-      this.#answer = answerOf(rest);
+      this.#response = parseResponse(rest);
       return [];
     }
     this.#server ??= this.#listen();
@@ -41,8 +41,8 @@ export class ClientStory {
       failureRetries: 0,
     });
     this.#sent = [];
-    const told = await outcome(methodOf(this.#lockd, verb), argumentsOf(verb, rest));
-    return [...this.#sent, `  ${told.replaceAll(String(port), "<port>")}`];
+    const result = await outcome(methodOf(this.#lockd, verb), argumentsOf(verb, rest));
+    return [...this.#sent, `  ${result.replaceAll(String(port), "<port>")}`];
   }
 
   async stop(): Promise<void> {
@@ -64,15 +64,15 @@ export class ClientStory {
       const head = [`${request.method} ${request.url}`, named];
       const said = [...head.flatMap(visible), ...visible(body)];
       this.#sent.push(...said.map((line) => line.replace(boundary, "$1<boundary>")));
-      response.writeHead(this.#answer.status, this.#answer.headers);
-      response.end(this.#answer.body);
+      response.writeHead(this.#response.status, this.#response.headers);
+      response.end(this.#response.body);
     });
     await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
     return server;
   }
 }
 
-function answerOf(text: string): Answer {
+function parseResponse(text: string): ScriptedResponse {
   const [, status, named = "", body = ""] =
     /^(\d+)((?: [a-z][a-z-]*=\S*)*) ?(.*)$/s.exec(text) ?? [];
   const headers = named.split(" ").flatMap((word) => {
@@ -83,24 +83,24 @@ function answerOf(text: string): Answer {
 }
 
 function methodOf(lockd: HttpLockd, name: string): Method {
-  const [face, verb] = name.split(".");
-  const target: object = verb === undefined ? lockd : Reflect.get(lockd, face ?? "");
+  const [group, verb] = name.split(".");
+  const target: object = verb === undefined ? lockd : Reflect.get(lockd, group ?? "");
   const method: unknown = Reflect.get(target, verb ?? name);
-  if (typeof method === "function") return (...given) => method.apply(target, given);
+  if (typeof method === "function") return (...args) => method.apply(target, args);
   throw new Error(`no call: ${name}`);
 }
 
 /** JSON values with commas between them. */
 function argumentsOf(name: string, text: string): unknown[] {
-  const given = JSON.parse(`[${text}]`) as unknown[];
-  return given.map((value, at) =>
+  const args = JSON.parse(`[${text}]`) as unknown[];
+  return args.map((value, at) =>
     at === 1 && withBody.has(name) ? Buffer.from(String(value)) : value,
   );
 }
 
-async function outcome(method: Method, given: readonly unknown[]): Promise<string> {
+async function outcome(method: Method, args: readonly unknown[]): Promise<string> {
   try {
-    return `= ${JSON.stringify(await plain(await method(...given)))}`;
+    return `= ${JSON.stringify(await plain(await method(...args)))}`;
   } catch (error) {
     if (!(error instanceof LockdError)) throw error;
     const { name, code, operation, outcomeUnknown, message } = error;
@@ -109,7 +109,7 @@ async function outcome(method: Method, given: readonly unknown[]): Promise<strin
   }
 }
 
-/** Members in the order of their names, bytes as text, streams as lists. */
+/** Fields in the order of their names, bytes as text, streams as lists. */
 async function plain(value: unknown): Promise<unknown> {
   if (value instanceof Uint8Array) return Buffer.from(value).toString();
   if (typeof value !== "object" || value === null) return value;
@@ -119,7 +119,7 @@ async function plain(value: unknown): Promise<unknown> {
     return "end" in value ? [...items, await plain(value.end)] : items;
   }
   if (Array.isArray(value)) return await Promise.all(value.map(plain));
-  const members = Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1));
-  const shown = members.map(async ([name, member]) => [name, await plain(member)] as const);
+  const fields = Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1));
+  const shown = fields.map(async ([name, field]) => [name, await plain(field)] as const);
   return Object.fromEntries(await Promise.all(shown));
 }

@@ -4,7 +4,7 @@ import { storeWith } from "../../src/storage/decorators/store-with.ts";
 
 const dead = new Promise<never>(() => {});
 
-/** Dies after `stepsMax` steps; from then on no call is answered. */
+/** Dies after `stepsMax` steps; from then on no call returns. */
 export function dyingStore(inner: Store, stepsMax: number): Store {
   let steps = 0;
   const step = (): Promise<void> => {
@@ -14,12 +14,12 @@ export function dyingStore(inner: Store, stepsMax: number): Store {
   const written = async <T>(write: () => Promise<T>): Promise<T> => {
     await step();
     const result = await write();
-    // The write is applied, but the process may die before it is answered.
+    // The write is applied, but the process may die before the call returns.
     await step();
     return result;
   };
   return storeWith(inner, {
-    apply: (plan) => written(() => inner.apply(plan)),
-    putStream: (...given) => written(() => inner.putStream(...given)),
+    apply: (batch) => written(() => inner.apply(batch)),
+    putStream: (...args) => written(() => inner.putStream(...args)),
   });
 }

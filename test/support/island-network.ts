@@ -58,12 +58,12 @@ export abstract class IslandNetwork {
     this.delay(b, a, Infinity);
   }
 
-  /** Requests and answers from one to the other take this long. */
+  /** Requests and responses from one server to the other take this long. */
   delay(from: string, to: string, ms: number): void {
     this.#delays.set(`${from} ${to}`, ms);
   }
 
-  /** The next `count` calls take effect, and their answers are lost. */
+  /** The next `count` calls take effect, and their responses are lost. */
   dropResponse(from: string, to: string, count = 1): void {
     this.#drops.set(`${from} ${to}`, count);
   }
@@ -87,13 +87,13 @@ export abstract class IslandNetwork {
     };
   }
 
-  #timed<Answer>(answer: Promise<Answer>, { timeoutMs, signal }: PeerCall): Promise<Answer> {
+  #timed<Answer>(response: Promise<Answer>, { timeoutMs, signal }: PeerCall): Promise<Answer> {
     const { promise, resolve, reject } = Promise.withResolvers<Answer>();
     const aborted = (): void => reject(new Error("aborted"));
     const timer = this.clock.schedule(timeoutMs, () => reject(new Error("timed out")));
     if (signal?.aborted) aborted();
     signal?.addEventListener("abort", aborted);
-    answer.then(resolve, reject);
+    response.then(resolve, reject);
     return promise.finally(() => {
       timer.cancel();
       signal?.removeEventListener("abort", aborted);

@@ -160,9 +160,9 @@ export class Islands extends IslandNetwork {
     for (const other of this.running) if (hashOf(other) === hashOf(name)) await this.#close(other);
     const { peers, ...ports } = life.ports;
     const inner = this.store(name);
-    const apply: ScriptedStore["apply"] = async (plan) => {
+    const apply: ScriptedStore["apply"] = async (batch) => {
       if (life.death.signal.aborted) throw new StoreFailure("closed", "the process has died");
-      return inner.apply(plan);
+      return inner.apply(batch);
     };
     const openWitness: IslandOptions["openWitness"] = async (url) => {
       if (url !== witnessUrl || this.isDown("witness")) throw new Error(`${url} does not open`);
@@ -172,7 +172,7 @@ export class Islands extends IslandNetwork {
         throw new StoreFailure("closed", "the witness is down");
       };
       const calls = {
-        apply: async (plan: Parameters<typeof apply>[0]) => reached().apply(plan),
+        apply: async (batch: Parameters<typeof apply>[0]) => reached().apply(batch),
         get: async (name: string) => reached().get(name),
       };
       return { store: storeWith(store, calls), url, place: url };
@@ -193,7 +193,7 @@ export class Islands extends IslandNetwork {
     life.engine = engine;
   }
 
-  /** Kills a server: nothing more is written, sent or answered by it. */
+  /** Kills a server: it writes and sends nothing more, and responds to no call. */
   abort(name: string): void {
     const { node, death } = this.#life(name);
     this.#lives.delete(name);
@@ -219,16 +219,16 @@ export class Islands extends IslandNetwork {
     return work;
   }
 
-  /** Lets time pass until `look` returns something other than false or undefined. */
+  /** Lets time pass until `condition` returns something other than false or undefined. */
   async until<T>(
-    look: () => T | Promise<T>,
+    condition: () => T | Promise<T>,
     msMax = 120_000,
   ): Promise<NonNullable<Exclude<T, false>>> {
     await settled();
     for (let ms = 0; ; ms += 50) {
-      const found = await look();
+      const found = await condition();
       if (found !== false && found != null) return found as NonNullable<Exclude<T, false>>;
-      if (ms >= msMax) throw new Error(`not within ${msMax} ms: ${look}\n${this.#lastLogs()}`);
+      if (ms >= msMax) throw new Error(`not within ${msMax} ms: ${condition}\n${this.#lastLogs()}`);
       await this.clock.advance(50);
     }
   }
@@ -249,7 +249,7 @@ export class Islands extends IslandNetwork {
     return this.until(() => this.leader(among), msMax);
   }
 
-  /** Waits until the running islands are one cluster whose voters have begun, with a leader. */
+  /** Waits until the running islands are one cluster whose voters have started, with a leader. */
   async agreed(): Promise<void> {
     await this.until(async () => {
       const active = this.running.filter((name) => this.#life(name).engine !== undefined);
@@ -257,9 +257,9 @@ export class Islands extends IslandNetwork {
       const isReady = all.every(({ config, islands, witnesses }) => {
         const roles = [...islands, ...witnesses].map(({ role }) => role);
         const isWhole = active.every((name) => config?.islands.includes(hashOf(name)));
-        const isCalm = roles.every((role) => role === "voter" || role === "member");
+        const haveStableRoles = roles.every((role) => role === "voter" || role === "member");
         const isSeen = islands.every((one) => !one.reachable || one.epoch === config?.epoch);
-        return isWhole && isCalm && isSeen && config?.epoch === all[0]?.config?.epoch;
+        return isWhole && haveStableRoles && isSeen && config?.epoch === all[0]?.config?.epoch;
       });
       const isKnown = (name: string): boolean =>
         active.every((one) =>

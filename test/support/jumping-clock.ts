@@ -6,8 +6,8 @@ interface Timer {
 }
 
 /**
- * A clock that moves only when told to. Timers shorter than `jumpBelowMs` (pauses) advance it to
- * their end automatically, while longer ones (timeouts) stay pending.
+ * A clock that the test advances. Timers shorter than `jumpBelowMs` (pauses) advance it to their
+ * end automatically, while longer ones (timeouts) stay pending.
  */
 export class JumpingClock implements ClientClock {
   readonly #jumpBelowMs: number;

@@ -2,8 +2,8 @@ import type { Store } from "../../src/engine/ports/store.ts";
 import type { NamespaceIndex } from "../../src/engine/query/candidates.ts";
 
 /**
- * The simplest index there can be: all keys that were there at the last flush, whatever the
- * selector. A superset of every answer, which is all that an index promises.
+ * The simplest possible index: returns all keys that existed at the last flush, whatever the
+ * selector. That is a superset of the matches, which is all that an index promises.
  */
 export class NaiveIndex implements NamespaceIndex {
   readonly #store: Store;

@@ -20,27 +20,27 @@ export interface Collector {
   stop(): Promise<void>;
 }
 
-interface WireValue {
+interface OtlpValue {
   readonly stringValue?: string;
   readonly intValue?: number | string;
   readonly boolValue?: boolean;
 }
 
-interface WireAttribute {
+interface OtlpAttribute {
   readonly key: string;
-  readonly value: WireValue;
+  readonly value: OtlpValue;
 }
 
-interface WireSpan extends Omit<CollectedSpan, "attributes" | "events" | "failed"> {
-  readonly attributes: readonly WireAttribute[];
+interface OtlpSpan extends Omit<CollectedSpan, "attributes" | "events" | "failed"> {
+  readonly attributes: readonly OtlpAttribute[];
   readonly events?: readonly { readonly name: string }[];
   readonly status?: { readonly code?: number };
 }
 
-interface WireBody {
+interface OtlpBody {
   readonly resourceSpans: readonly {
-    readonly resource: { readonly attributes: readonly WireAttribute[] };
-    readonly scopeSpans: readonly { readonly spans: readonly WireSpan[] }[];
+    readonly resource: { readonly attributes: readonly OtlpAttribute[] };
+    readonly scopeSpans: readonly { readonly spans: readonly OtlpSpan[] }[];
   }[];
 }
 
@@ -55,7 +55,7 @@ export async function startCollector(): Promise<Collector> {
       response.writeHead(404).end();
       return;
     }
-    const body = JSON.parse(Buffer.concat(chunks).toString()) as WireBody;
+    const body = JSON.parse(Buffer.concat(chunks).toString()) as OtlpBody;
     for (const { resource, scopeSpans } of body.resourceSpans) {
       services.add(plain(resource.attributes)["service.name"]);
       spans.push(...scopeSpans.flatMap((scope) => scope.spans.map(collected)));
@@ -103,7 +103,7 @@ export async function startGrpcCollector(): Promise<{
   };
 }
 
-function collected({ attributes, events, status, ...span }: WireSpan): CollectedSpan {
+function collected({ attributes, events, status, ...span }: OtlpSpan): CollectedSpan {
   return {
     ...span,
     attributes: plain(attributes),
@@ -112,7 +112,7 @@ function collected({ attributes, events, status, ...span }: WireSpan): Collected
   };
 }
 
-function plain(attributes: readonly WireAttribute[]): Readonly<Record<string, unknown>> {
+function plain(attributes: readonly OtlpAttribute[]): Readonly<Record<string, unknown>> {
   return Object.fromEntries(
     attributes.map(({ key, value }) => [
       key,

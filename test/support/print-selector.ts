@@ -132,27 +132,27 @@ function shorthand(clause: Clause, prefix: string): string | undefined {
 function body(clause: Clause): string {
   const field = shortPath.test(clause.field) ? clause.field : quoted(clause.field);
   if (clause.kind === "exists") return field;
-  const members = [`field=${field}`];
+  const fields = [`field=${field}`];
   switch (clause.kind) {
     case "eq":
-      if (clause.value !== undefined) members.push(`value=${printValue(clause.value)}`);
+      if (clause.value !== undefined) fields.push(`value=${printValue(clause.value)}`);
       break;
     case "in":
-      members.push(`any=${printList(clause.any)}`);
+      fields.push(`any=${printList(clause.any)}`);
       break;
     case "contains":
     case "prefix":
-      if (clause.value !== undefined) members.push(`value=${printValue(clause.value)}`);
-      if (clause.any !== undefined) members.push(`any=${printList(clause.any)}`);
+      if (clause.value !== undefined) fields.push(`value=${printValue(clause.value)}`);
+      if (clause.any !== undefined) fields.push(`any=${printList(clause.any)}`);
       break;
     case "range":
-      members.push(...clause.bounds.map(({ operator, text }) => `${operator}=${text}`));
+      fields.push(...clause.bounds.map(({ operator, text }) => `${operator}=${text}`));
       break;
     case "date":
-      members.push(...clause.comparators.map(({ operator, text }) => `${operator}=${text}`));
+      fields.push(...clause.comparators.map(({ operator, text }) => `${operator}=${text}`));
       break;
   }
-  return members.join(",");
+  return fields.join(",");
 }
 
 /** Unquoted only where reading it gives the same text again. */

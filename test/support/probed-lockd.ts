@@ -74,7 +74,7 @@ export class ProbedLockd implements Lockd {
     return this;
   }
 
-  /** The next call of `verb` takes effect and its answer is lost. */
+  /** The next call of `verb` takes effect and its response is lost. */
   lose(verb: Verb, error: unknown): this {
     return this.next(verb, async (_probed, through) => {
       await through();
@@ -130,8 +130,8 @@ export class ProbedLockd implements Lockd {
     const at = this.#interceptions.findIndex((entry) => entry.verb === verb);
     const [taken] = at === -1 ? [] : this.#interceptions.splice(at, 1);
     const result = taken === undefined ? how.through() : taken.run(probed, how.through);
-    const answer = (await result) as T;
+    const response = (await result) as T;
     probed.call.onEndpoint?.(this.endpoint);
-    return answer;
+    return response;
   }
 }

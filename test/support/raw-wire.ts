@@ -3,7 +3,7 @@ import { onTestFinished } from "vitest";
 import { type ClientOptions, WebSocket } from "ws";
 import { until } from "./until.ts";
 
-/** A client of the wire that knows nothing but its frames. It is closed after the test. */
+/** A WebSocket client that sends and records raw packets. It is closed after the test. */
 export class RawWire {
   readonly messages: unknown[][][] = [];
   readonly socket: WebSocket;
@@ -20,17 +20,17 @@ export class RawWire {
 
   /** Rejects with the status of a refusal. */
   static async open(url: string, options: ClientOptions = {}, protocol = "lockd.1") {
-    const wire = new RawWire(new WebSocket(`${url}/v1/wire`, protocol, options));
-    await once(wire.socket, "open");
-    return wire;
+    const client = new RawWire(new WebSocket(`${url}/v1/wire`, protocol, options));
+    await once(client.socket, "open");
+    return client;
   }
 
-  /** All of them in one message. */
-  send(...frames: readonly unknown[]): void {
-    this.socket.send(JSON.stringify(frames));
+  /** Sends all packets in one WebSocket message. */
+  send(...packets: readonly unknown[]): void {
+    this.socket.send(JSON.stringify(packets));
   }
 
-  /** What has come for a call so far, each frame without its id. */
+  /** The packets received for a call so far, each without its id. */
   of(id: number): unknown[][] {
     return this.messages.flat().flatMap(([own, ...rest]) => (own === id ? [rest] : []));
   }
@@ -41,7 +41,7 @@ export class RawWire {
     return (result ?? error) as Record<string, unknown>;
   }
 
-  /** Its ids lie above those that tests choose. */
+  /** Makes one call, under an id above those that tests choose. */
   call(name: string, args: unknown, context: object = {}): Promise<Record<string, unknown>> {
     this.#lastId += 1;
     this.send([1_000 + this.#lastId, name, args, context]);

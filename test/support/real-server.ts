@@ -92,7 +92,7 @@ export async function startRealServer(options: {
     tls: options.tls && tlsOptionsFor(options.tls),
     listeners: [{ proto: "tcp", host: "127.0.0.1", port: 0 }, ...socket],
     drainGraceMs,
-    // Only a part of this is for the drain.
+    // The drain gets only a part of this time.
     shutdownTimeoutMs: 1_000 + 2 * drainGraceMs,
     bodyIdleTimeoutMs,
     onBug: (error) => {

@@ -26,7 +26,7 @@ interface Reply {
   readonly body?: string | Buffer;
 }
 
-/** "cut" closes the connection, "hang" never answers, a reply is sent in place of the real one. */
+/** "cut" closes the connection, "hang" never responds, and a reply replaces the real response. */
 export type S3Fault = "cut" | "hang" | Reply;
 
 /** May take its time: the request waits meanwhile, and goes on even if its sender has gone. */
@@ -113,13 +113,13 @@ export class S3Server {
     return Date.now() + this.skewMs + this.agedMs;
   }
 
-  /** Closes all connections, and new ones at once, until {@link mend}. */
+  /** Closes all connections, and every new one at once, until {@link reconnect}. */
   cut(): void {
     this.#isCut = true;
     this.#server.closeAllConnections();
   }
 
-  mend(): void {
+  reconnect(): void {
     this.#isCut = false;
   }
 
@@ -142,7 +142,7 @@ export class S3Server {
     if (this.latencyMs > 0) await sleep(this.latencyMs / 2);
     let reply = (await this.before?.(call)) ?? this.#refusal(request, url, body);
     if (bucket !== this.bucket) reply ??= { status: 404, code: "NoSuchBucket" };
-    // The time of the verdict, however long the answer is held up afterwards.
+    // The time at which the request was applied, however long the response is delayed afterwards.
     const date = new Date(this.nowMs()).toUTCString();
     if (reply === undefined) {
       const real = this.#apply(call, url.searchParams, body);
@@ -170,7 +170,7 @@ export class S3Server {
     const stamp = String(headers["x-amz-date"]);
     const signedMs = Date.parse(stamp.replace(/(....)(..)(..T..)(..)/, "$1-$2-$3:$4:"));
     const aheadMs = signedMs - Date.now() - this.skewMs;
-    // A client may sign by its own clock, or by the one that it was told.
+    // A client may sign by its own clock, or by the time that the server reported.
     if (aheadMs < -skewMsMax || aheadMs > skewMsMax + this.agedMs) {
       return { status: 403, code: "RequestTimeTooSkewed" };
     }

@@ -17,12 +17,12 @@ export type Step =
       readonly body?: unknown;
       /** Cuts the connection after so many bytes of the body. */
       readonly cutAfterBytes?: number;
-      /** Answers before reading the request's body. */
+      /** Responds before reading the request's body. */
       readonly early?: boolean;
     }
   /** Cuts the connection after the whole request was read. */
   | { readonly kind: "cut" }
-  /** Never answers. */
+  /** Never responds. */
   | { readonly kind: "hang" };
 
 export interface RecordedRequest {
@@ -42,7 +42,7 @@ export function ok(body: unknown, headers: Readonly<Record<string, string>> = {}
   return { kind: "answer", status: 200, body, headers };
 }
 
-/** A failed answer with the usual envelope. */
+/** An error response with the usual JSON body. */
 export function failed(
   status: number,
   error: string,
@@ -55,10 +55,10 @@ export function failed(
 export const cut: Step = { kind: "cut" };
 export const hang: Step = { kind: "hang" };
 
-/** A server that plays a script and remembers what it was asked. */
+/** A server that plays a script and records the requests. */
 export class ScriptedServer {
   readonly requests: RecordedRequest[] = [];
-  /** The answer to clients that ask whether calls are served; it is not part of the script. */
+  /** The response to readiness probes; it is not part of the script. */
   readiness: Step = { kind: "answer" };
   probes = 0;
   readonly #script: Script;
@@ -71,7 +71,7 @@ export class ScriptedServer {
     this.#server.on("request", (request, response) => {
       void this.#play(request, response).catch(() => response.destroy());
     });
-    // Like a server without the wire, but no step of the script is spent on it.
+    // Refuses WebSocket upgrades, without using a step of the script.
     this.#server.on("upgrade", (_request, socket) => {
       socket.on("error", () => {}).end("HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n");
       socket.resume();

@@ -18,9 +18,9 @@ import { snapshotOf } from "./snapshot-of.ts";
 /** What the next `apply` does instead of simply working. */
 export type Script =
   | { readonly kind: "work" }
-  /** Takes effect, but the caller is not told. */
+  /** Takes effect, but reports an unknown outcome. */
   | { readonly kind: "lose-answer" }
-  /** Takes no effect, and the caller is not told. */
+  /** Takes no effect, and reports an unknown outcome. */
   | { readonly kind: "lose-request" }
   /** Takes effect only after the next `apply` has begun. */
   | { readonly kind: "land-late" }
@@ -30,7 +30,7 @@ export type Script =
   | { readonly kind: "conflict" }
   /** Waits until the promise resolves, then works or follows the nested script. */
   | { readonly kind: "wait"; readonly until: Promise<unknown>; readonly next?: Script }
-  /** Takes effect at once; its answer waits until the promise resolves. */
+  /** Takes effect at once, but returns only when the promise resolves. */
   | { readonly kind: "answer-late"; readonly until: Promise<unknown>; readonly isLost: boolean }
   | { readonly kind: "fail"; readonly failure: StoreFailure };
 
@@ -77,53 +77,53 @@ export class ScriptedStore implements Store {
     return { size: bytes.length, body };
   }
 
-  async apply(plan: WriteBatch): Promise<ApplyResult> {
+  async apply(batch: WriteBatch): Promise<ApplyResult> {
     this.applies += 1;
     const late = this.#late;
     this.#late = undefined;
     if (late !== undefined) this.#perform(late);
-    return this.#follow(this.scripts.shift() ?? { kind: "work" }, plan);
+    return this.#follow(this.scripts.shift() ?? { kind: "work" }, batch);
   }
 
-  async #follow(script: Script, plan: WriteBatch): Promise<ApplyResult> {
+  async #follow(script: Script, batch: WriteBatch): Promise<ApplyResult> {
     switch (script.kind) {
       case "lose-answer":
-        this.#perform(plan);
+        this.#perform(batch);
         return { kind: "unknown", cause: new Error("answer lost") };
       case "lose-request":
         return { kind: "unknown", cause: new Error("request lost") };
       case "land-late":
-        this.#late = plan;
+        this.#late = batch;
         return { kind: "unknown", cause: new Error("no answer yet") };
       case "after":
         await script.rival();
-        return this.#perform(plan);
+        return this.#perform(batch);
       case "conflict":
         return { kind: "conflict", step: 0 };
       case "wait":
         await script.until;
-        return this.#follow(script.next ?? { kind: "work" }, plan);
+        return this.#follow(script.next ?? { kind: "work" }, batch);
       case "answer-late": {
-        const result = this.#perform(plan);
+        const result = this.#perform(batch);
         await script.until;
         return script.isLost ? { kind: "unknown", cause: new Error("answer lost") } : result;
       }
       case "fail":
         throw script.failure;
       default:
-        return this.#perform(plan);
+        return this.#perform(batch);
     }
   }
 
-  #perform(plan: WriteBatch): ApplyResult {
-    for (const [step, { name, when }] of plan.entries()) {
+  #perform(batch: WriteBatch): ApplyResult {
+    for (const [step, { name, when }] of batch.entries()) {
       const stored = this.objects.get(name);
       const holds =
         when.kind === "any" ||
         (when.kind === "absent" ? stored === undefined : stored?.tag === when.tag);
       if (!holds) return { kind: "conflict", step };
     }
-    const tags = plan.map((step) => {
+    const tags = batch.map((step) => {
       if (step.kind === "delete") {
         this.objects.delete(step.name);
         return undefined;
@@ -146,9 +146,9 @@ export class ScriptedStore implements Store {
     signal?: AbortSignal,
   ): Promise<{ readonly size: number }> {
     const parts: Uint8Array[] = [];
-    for await (const part of source) {
+    for await (const chunk of source) {
       signal?.throwIfAborted();
-      parts.push(Uint8Array.prototype.slice.call(part));
+      parts.push(Uint8Array.prototype.slice.call(chunk));
     }
     const bytes = Buffer.concat(parts);
     this.streams.set(name, bytes);

@@ -1,23 +1,24 @@
 /**
- * What a server answers, byte for byte, as stories: `> POST /v1/acquire x-txn-id=abc {"key":"a"}`.
- * `$lease_id` stands for the last value that an answer had under this name. Ids, times and lengths
- * that follow from them are masked, so that a story reads the same every time.
+ * The interpreter for transcripts of a server's responses, byte for byte: `> POST /v1/acquire
+ * x-txn-id=abc {"key":"a"}`. `$lease_id` stands for the last value that a response had under this
+ * name. Ids, times and lengths that follow from them are masked, so that a transcript is the same
+ * in every run.
  */
 import { connect } from "node:net";
 import { NaiveIndex } from "./naive-index.ts";
 import { type RealServer, startRealServer } from "./real-server.ts";
 
-/** Milliseconds until an answer must have ended. */
-const answerMsMax = 120_000;
+/** Milliseconds within which a response must be complete. */
+const responseMsMax = 120_000;
 
-/** Members whose values differ with every run. */
+/** Fields whose values differ in every run. */
 const changing =
   /"(lease_id|txn_id|meta_etag|state_txn_id|state_lease_id|flush_id|cursor|id|store)":"[^"]+"/g;
 const changingNumber = /"(\w+_ms|oldest_age_seconds|head_age_seconds|retry_after_seconds)":\d+/g;
 
 export const boundary = /(boundary=|--)[0-9a-f]{32,40}/g;
 
-/** An answer without what differs with every run. */
+/** Masks the parts of a response that differ in every run. */
 function masked(text: string): string {
   return text
     .replace(changing, '"$1":"<$1>"')
@@ -31,20 +32,20 @@ function masked(text: string): string {
     .replace(/\d{4}-\d\d-\d\dT[0-9:.]+Z/g, "<time>");
 }
 
-/** Line ends as they are on the wire, each at the end of a line of its own. */
+/** Shows line ends as escapes, each at the end of a line of its own. */
 export function visible(text: string): string[] {
   const lines = text.replaceAll("\r", "\\r").replaceAll("\n", "\\n\n").split("\n");
   return lines.filter((line) => line !== "").map((line) => `  ${line}`);
 }
 
-interface Question {
+interface RawRequest {
   readonly head: string;
   readonly body: Buffer;
-  /** For an endless answer: stop reading once it contains this text. */
+  /** For an endless response: stop reading once it contains this text. */
   readonly until: string | undefined;
 }
 
-/** One server over an empty store, and what it was asked. */
+/** One server on an empty store, and the values of its earlier responses. */
 export class ServedStory {
   readonly #known = new Map<string, string>();
   #server: Promise<RealServer> | undefined;
@@ -52,11 +53,11 @@ export class ServedStory {
   async run(command: string): Promise<readonly string[]> {
     this.#server ??= startRealServer({ index: (store) => new NaiveIndex(store) });
     const { url } = await this.#server;
-    const answer = await ask(url, questionOf(this.#filled(command)));
-    for (const [, name = "", value = ""] of answer.matchAll(/"(\w+)":"?([^",}]+)/g)) {
+    const response = await send(url, parseRequest(this.#filled(command)));
+    for (const [, name = "", value = ""] of response.matchAll(/"(\w+)":"?([^",}]+)/g)) {
       this.#known.set(name, value);
     }
-    return shown(answer);
+    return formatResponse(response);
   }
 
   async stop(): Promise<void> {
@@ -69,7 +70,7 @@ export class ServedStory {
 }
 
 /** `until=WORD METHOD TARGET header=value… BODY`; of a FORM first the meta, then the payload. */
-function questionOf(command: string): Question {
+function parseRequest(command: string): RawRequest {
   const parts = /^(?:until=(\S+) )?(\S+) (\S+)((?: [a-z][a-z-]*=\S*)*)(?: (.*))?$/s.exec(command);
   if (parts === null) throw new Error(`no request: ${command}`);
   const [, until, verb = "", target = "", named = "", text = ""] = parts;
@@ -93,39 +94,39 @@ function formOf(text: string): string {
   return `${part("meta")}${meta}\r\n${part("payload")}${payload}\r\n--b--\r\n`;
 }
 
-function ask(url: string, { head, body, until }: Question): Promise<string> {
+function send(url: string, { head, body, until }: RawRequest): Promise<string> {
   const { hostname, port } = new URL(url);
   return new Promise((resolve, reject) => {
     const socket = connect(Number(port), hostname);
-    const heard: Buffer[] = [];
+    const received: Buffer[] = [];
     const limit = setTimeout(() => {
-      socket.destroy(new Error(`no end of the answer to ${head}${Buffer.concat(heard)}`));
-    }, answerMsMax);
+      socket.destroy(new Error(`no end of the answer to ${head}${Buffer.concat(received)}`));
+    }, responseMsMax);
     socket.on("data", (chunk) => {
-      heard.push(chunk);
-      if (until !== undefined && Buffer.concat(heard).includes(until)) socket.end();
+      received.push(chunk);
+      if (until !== undefined && Buffer.concat(received).includes(until)) socket.end();
     });
     socket.on("error", reject);
     socket.on("close", () => {
       clearTimeout(limit);
-      resolve(Buffer.concat(heard).toString());
+      resolve(Buffer.concat(received).toString());
     });
     socket.write(Buffer.concat([Buffer.from(head), body]));
   });
 }
 
 /** Status, headers in one line, body. Node's default headers are left out. */
-function shown(answer: string): string[] {
-  const end = answer.indexOf("\r\n\r\n");
-  const [status = "", ...headers] = answer.slice(0, end).split("\r\n");
-  const sent = answer.slice(end + 4);
+function formatResponse(response: string): string[] {
+  const end = response.indexOf("\r\n\r\n");
+  const [status = "", ...headers] = response.slice(0, end).split("\r\n");
+  const sent = response.slice(end + 4);
   const isChunked = headers.includes("Transfer-Encoding: chunked");
   const length = `Content-Length: ${Buffer.byteLength(sent)}`;
-  const told = headers
+  const shownHeaders = headers
     .filter((line) => !/^(Date: .*|Connection: close)$/.test(line))
     .map((line) => (line === length && line !== "Content-Length: 0" ? "Content-Length" : line));
   const body = isChunked ? unchunked(sent) : sent;
-  return [`  ${status}`, `  ${masked(told.join("; "))}`, ...visible(masked(body))];
+  return [`  ${status}`, `  ${masked(shownHeaders.join("; "))}`, ...visible(masked(body))];
 }
 
 /** The bytes of chunks, and the trailers behind them. */

@@ -13,7 +13,7 @@ export class TcpProxy {
   serverUrl: string | undefined;
   /** Chunks that met a fault. */
   faults = 0;
-  /** Asked about each chunk; `client` tells the connections apart. */
+  /** Called for each chunk; `client` tells the connections apart. */
   decide: (direction: Direction, chunk: Buffer, client: Socket) => ProxyFault | undefined = () =>
     undefined;
   readonly #server = createServer({ noDelay: true }, (client) => this.#join(client));
@@ -27,7 +27,7 @@ export class TcpProxy {
     return proxy;
   }
 
-  /** The next `count` answers never arrive; their connections break. */
+  /** The next `count` responses never arrive; their connections break. */
   loseNext(count = 1): void {
     let left = count;
     this.decide = (direction) => (direction === "response" && left-- > 0 ? "reset" : undefined);

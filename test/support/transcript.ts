@@ -1,13 +1,13 @@
 /**
- * Transcripts: stories of behaviour a reviewer can read. A file holds commands (`> ...`) and what
- * they print; the test replays the commands and compares. `REWRITE=1 npx vitest run <file>` writes
- * the files anew; the diff is then reviewed like code.
+ * A transcript is a text file of commands (`> ...`) and what they print; the test replays the
+ * commands and compares the output. `REWRITE=1 npx vitest run <file>` rewrites the files; the diff
+ * is then reviewed like code.
  */
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { describe, expect, test } from "vitest";
 
-/** Runs one command of a story and returns the lines it prints. */
+/** Runs one command of a transcript and returns the lines it prints. */
 export type Interpreter = (command: string) => readonly string[] | Promise<readonly string[]>;
 
 async function replay(text: string, interpreter: Interpreter): Promise<string> {
@@ -22,7 +22,7 @@ async function replay(text: string, interpreter: Interpreter): Promise<string> {
   return printed.join("\n");
 }
 
-/** One test a file in `directory`; every story gets an interpreter of its own. */
+/** One test for each file in `directory`; every transcript gets an interpreter of its own. */
 export function describeTranscripts(directory: string, newInterpreter: () => Interpreter): void {
   describe(path.basename(directory), () => {
     for (const file of readdirSync(directory)

@@ -5,15 +5,15 @@ const stillMsMax = 120_000;
 const pauseMs = 10;
 
 /**
- * Polls until `look` returns something other than `false` without throwing, and returns that. There
- * is no overall timeout: it fails when the result has stayed the same for two minutes, because a
- * busy machine still makes progress and a bug does not.
+ * Polls until `condition` returns something other than `false` without throwing, and returns that.
+ * There is no overall timeout: it fails when the result has stayed the same for two minutes,
+ * because a busy machine still makes progress and a bug does not.
  */
-export async function until<T>(look: () => T | Promise<T>): Promise<Exclude<T, false>> {
+export async function until<T>(condition: () => T | Promise<T>): Promise<Exclude<T, false>> {
   let stillSince = performance.now();
   let before: string | undefined;
   for (;;) {
-    const seen = await lookedAt(look);
+    const seen = await evaluate(condition);
     if ("found" in seen) return seen.found;
     if (seen.wrong.message !== before) stillSince = performance.now();
     else if (performance.now() - stillSince > stillMsMax) throw seen.wrong;
@@ -22,12 +22,12 @@ export async function until<T>(look: () => T | Promise<T>): Promise<Exclude<T, f
   }
 }
 
-async function lookedAt<T>(
-  look: () => T | Promise<T>,
+async function evaluate<T>(
+  condition: () => T | Promise<T>,
 ): Promise<{ readonly found: Exclude<T, false> } | { readonly wrong: Error }> {
   try {
-    const found = await look();
-    if (found === false) return { wrong: new Error(`does not become true: ${look}`) };
+    const found = await condition();
+    if (found === false) return { wrong: new Error(`does not become true: ${condition}`) };
     return { found: found as Exclude<T, false> };
   } catch (error) {
     return { wrong: error instanceof Error ? error : new Error(String(error)) };

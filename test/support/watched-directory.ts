@@ -1,18 +1,18 @@
 /**
- * Runs `own-directory.ts` and answers every message with the peak buffer memory, in bytes, since
- * the previous message.
+ * Runs `own-directory.ts`, and responds to every IPC message with the peak buffer memory, in bytes,
+ * since the previous one.
  */
 import "./own-directory.ts";
 
 let most = 0;
 
-function look(): number {
+function samplePeak(): number {
   most = Math.max(most, process.memoryUsage().arrayBuffers);
   return most;
 }
 
-setInterval(look, 5);
+setInterval(samplePeak, 5);
 process.on("message", () => {
-  process.send?.(look());
+  process.send?.(samplePeak());
   most = 0;
 });

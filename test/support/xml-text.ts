@@ -1,4 +1,4 @@
-/** Just enough XML for the answers of object stores: elements that do not nest in themselves. */
+/** Just enough XML for the responses of object stores: elements that do not nest in themselves. */
 
 const entities: Readonly<Record<string, string>> = {
   amp: "&",
