@@ -1,4 +1,4 @@
-/** How an island that is new, or has been alone, comes over: the cluster's side, then its own. */
+/** Admission of an island that is new, or has been alone: the cluster's side, then the island's. */
 import type { Marks, VoterConfig } from "../../src/api/islands.ts";
 import {
   type AcceptorState,
@@ -7,40 +7,40 @@ import {
 } from "../../src/engine/consensus/acceptor-state.ts";
 import { isOlder } from "../../src/engine/consensus/txn-ids.ts";
 import { isVoting } from "../../src/engine/consensus/voters.ts";
-import { forget } from "./forgetting.ts";
-import { present, type Sight } from "./handover.ts";
 import { decide } from "./proposer.ts";
+import { type Poll, present } from "./reconfiguration.ts";
 import type { Store } from "./store.ts";
+import { forget } from "./watermarks.ts";
 import { type Steps, unlessRefused } from "./world.ts";
 
-const readingsMax = 2;
+const scansMax = 2;
 
 interface Invitation extends Marks {
   readonly config: VoterConfig;
   readonly storeId: string;
-  /** The newcomer's, when it was seen. */
+  /** The newcomer's epoch when it was polled. */
   readonly epoch: number;
   readonly since: number;
 }
 
-export function* invite(sight: Sight, config: VoterConfig, newcomer: AcceptorState): Steps {
-  const { home } = sight;
+export function* invite(poll: Poll, config: VoterConfig, newcomer: AcceptorState): Steps {
+  const { home } = poll;
   const { world } = home;
   const { storeId } = newcomer;
   const voter = world
     .shuffled(config.voters)
-    .flatMap((one) => present(sight, one) ?? [])
+    .flatMap((one) => present(poll, one) ?? [])
     .filter((one) => one.config?.clusterId === config.clusterId)
     .find((one) => isVoting(one) && one.votedEpoch === config.epoch);
   if (voter === undefined) return;
-  if (world.keeps("marks")) yield* forget(home, config, newcomer.votesFrom);
-  const { votesFrom } = home.standing;
-  const joinsFrom = Math.max(voter.joinsFrom, home.standing.joinsFrom);
+  if (world.keeps("joinWatermarks")) yield* forget(home, config, newcomer.votesFrom);
+  const { votesFrom } = home.acceptorState;
+  const joinsFrom = Math.max(voter.joinsFrom, home.acceptorState.joinsFrom);
   const epoch = newcomer.config?.epoch ?? 0;
   let pass: number | undefined;
-  for (let reading = 0; reading < readingsMax; reading += 1) {
+  for (let scan = 0; scan < scansMax; scan += 1) {
     const from = pass;
-    const page = yield* world.call(home, newcomer, "reading", (store) =>
+    const page = yield* world.call(home, newcomer, "scan", (store) =>
       store.read(storeId, undefined, from),
     );
     if (page === undefined) return;
@@ -52,22 +52,23 @@ export function* invite(sight: Sight, config: VoterConfig, newcomer: AcceptorSta
     pass = page.pass;
     const invitation = { config, joinsFrom, votesFrom, storeId, epoch, since: pass };
     yield* world.call(home, newcomer, "invitation", (store) => {
-      world.start(`${store.name} comes over`, store, comeOver(store, invitation));
+      world.start(`${store.name} joins`, store, join(store, invitation));
     });
   }
 }
 
-function* comeOver(store: Store, invitation: Invitation): Steps {
+function* join(store: Store, invitation: Invitation): Steps {
   const { world } = store;
   const { storeId, joinsFrom, since, epoch, config } = invitation;
   const change = (next: (now: AcceptorState) => AcceptorState): AcceptorState | undefined =>
     unlessRefused(() => store.change(storeId, next));
   const before = change(
-    (now) => arrived(store, now, invitation) && raiseWatermarks(now, { joinsFrom }),
+    (now) => joinedState(store, now, invitation) && raiseWatermarks(now, { joinsFrom }),
   );
   if (before === undefined) return;
   yield;
-  if (world.keeps("marks") && [...store.held].some((txnId) => isOlder(txnId, joinsFrom))) return;
+  if (world.keeps("joinWatermarks") && [...store.held].some((txnId) => isOlder(txnId, joinsFrom)))
+    return;
   const pause = Number(world.keeps("pause"));
   store.pauses += pause;
   if (world.keeps("barrier")) store.settle();
@@ -76,23 +77,23 @@ function* comeOver(store: Store, invitation: Invitation): Steps {
     ({ pass, told, accepted }) => pass >= Math.max(since, before.voidBefore) && (told ?? accepted),
   );
   if (!hasDecided || !world.keeps("readAgain")) {
-    yield world.weather.slowKind === "invitation";
+    yield world.faults.slowKind === "invitation";
     const from = store.clusterId;
     const arrive = (now: AcceptorState): AcceptorState => {
-      const next = arrived(store, now, invitation);
+      const next = joinedState(store, now, invitation);
       const isInOrder = epoch === (now.config?.epoch ?? 0) && config.islands.includes(store.name);
       store.invitedTo = isInOrder ? config : undefined;
       return next;
     };
     if (change(arrive)) {
-      world.judge.cameOver(from, store.standing);
+      world.judge.joined(from, store.acceptorState);
     }
   }
   store.pauses -= pause;
 }
 
-/** The product's step. A rule is taken away by hiding from it what it would object to. */
-function arrived(
+/** The product's transition. A rule is removed by hiding the input that it would object to. */
+function joinedState(
   { world, name }: Store,
   now: AcceptorState,
   invitation: Invitation,
@@ -101,7 +102,7 @@ function arrived(
   const shown: AcceptorState = {
     ...now,
     config: world.keeps("alone") ? now.config : undefined,
-    votesFrom: world.keeps("marks") ? now.votesFrom : 0,
+    votesFrom: world.keeps("joinWatermarks") ? now.votesFrom : 0,
   };
   const islands = world.keeps("named") ? config.islands : [name];
   const newId = world.keeps("newId") ? world.newId(name) : now.storeId;

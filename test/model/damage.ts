@@ -1,4 +1,4 @@
-/** What happens to stores, and the operator's way out when too many voters are gone. */
+/** Damage to stores, and the operator's recovery when too many voters are lost. */
 import type { Voter, VoterConfig } from "../../src/api/islands.ts";
 import type { AcceptorState } from "../../src/engine/consensus/acceptor-state.ts";
 import { highest } from "../../src/engine/consensus/ballots.ts";
@@ -8,23 +8,26 @@ import { Store } from "./store.ts";
 import type { World } from "./world.ts";
 
 export interface Backup {
-  readonly standing: AcceptorState;
+  readonly acceptorState: AcceptorState;
   readonly votes: ReadonlyMap<string, StoredVote>;
   readonly held: ReadonlySet<string>;
 }
 
 /** The other islands of its cluster. */
-export function matesOf({ world, name, clusterId }: Store): readonly Store[] {
+export function clusterPeersOf({ world, name, clusterId }: Store): readonly Store[] {
   if (clusterId === undefined) return [];
   return world.islands.filter((one) => one.name !== name && one.clusterId === clusterId);
 }
 
-/** One store of a cluster is spared, and no copy hides it: or else the rest found a new one. */
+/**
+ * One store of a cluster must stay intact, with no copy beside it, or the damaged ones would
+ * bootstrap a new cluster.
+ */
 function mayBeDamaged(store: Store): boolean {
   const { stores, recoveries } = store.world;
-  const isSound = (mate: Store): boolean =>
-    !mate.isAway && stores.every((one) => one === mate || one.name !== mate.name);
-  return recoveries === 0 && matesOf(store).some(isSound);
+  const isSound = (peer: Store): boolean =>
+    !peer.isAway && stores.every((one) => one === peer || one.name !== peer.name);
+  return recoveries === 0 && clusterPeersOf(store).some(isSound);
 }
 
 function damage(store: Store, what: string): void {
@@ -39,29 +42,37 @@ export function empty(store: Store): void {
   if (!mayBeDamaged(store)) return;
   damage(store, "is emptied");
   [store.votes, store.held] = [new Map(), new Set()];
-  if (store.world.keeps("storeId")) store.change(undefined, () => store.opened(undefined));
+  if (store.world.keeps("storeId")) store.change(undefined, () => store.openIn(undefined));
 }
 
-/** Undefined while an island only names others: it may yet leave that cluster behind. */
+/**
+ * Undefined while the island's configuration names islands that have not joined: it may still leave
+ * that cluster.
+ */
 export function backUp(store: Store): Backup | undefined {
-  const { standing, votes, held } = store;
-  if (matesOf(store).length === 0 && !(standing.config && isAlone(standing.config)))
+  const { acceptorState, votes, held } = store;
+  if (
+    clusterPeersOf(store).length === 0 &&
+    !(acceptorState.config && isAlone(acceptorState.config))
+  )
     return undefined;
   store.world.note(() => `${store.name} is backed up`);
-  return { standing, votes: new Map(votes), held: new Set(held) };
+  return { acceptorState, votes: new Map(votes), held: new Set(held) };
 }
 
-/** Puts the backup in the store's place or, `isBeside`, serves both. */
+/** Replaces the store by its backup or, with `isBeside`, serves both. */
 export function restore(original: Store, backup: Backup, isBeside: boolean): void {
-  const { world, name, holder } = original;
+  const { world, name, address } = original;
   if (!mayBeDamaged(original)) return;
-  const store = isBeside && holder.store === undefined ? new Store(world, name) : original;
+  const store = isBeside && address.store === undefined ? new Store(world, name) : original;
   if (store !== original) world.stores.push(store);
   damage(store, store === original ? "is set back to its backup" : "is served from its backup too");
   [store.votes, store.held] = [new Map(backup.votes), new Set(backup.held)];
-  const { standing } = backup;
-  const isOnly = !world.keeps("oldCopy") && holder.store === undefined;
-  store.change(undefined, () => (world.keeps("place") ? store.opened(standing, isOnly) : standing));
+  const { acceptorState } = backup;
+  const isOnly = !world.keeps("oldCopy") && address.store === undefined;
+  store.change(undefined, () =>
+    world.keeps("location") ? store.openIn(acceptorState, isOnly) : acceptorState,
+  );
 }
 
 export function lose(store: Store): void {
@@ -78,9 +89,9 @@ export function bringBack(store: Store): void {
 }
 
 /** The newest configuration that a store of the cluster knows. */
-function newestConfig({ world, standing }: Store): VoterConfig | undefined {
-  let newest = standing.config;
-  for (const { isAway, standing: other } of world.stores) {
+function newestConfig({ world, acceptorState }: Store): VoterConfig | undefined {
+  let newest = acceptorState.config;
+  for (const { isAway, acceptorState: other } of world.stores) {
     const { config } = other;
     if (isAway || !newest || config?.clusterId !== newest.clusterId) continue;
     if (config.epoch > newest.epoch) newest = config;
@@ -88,16 +99,16 @@ function newestConfig({ world, standing }: Store): VoterConfig | undefined {
   return newest;
 }
 
-/** The standings of those voters that still exist. */
+/** The acceptor states of those voters that still exist. */
 export function intact(
   world: World,
   config: VoterConfig,
   voters: readonly Voter[],
 ): AcceptorState[] {
   return voters.flatMap(({ storeId }) => {
-    const store = world.stores.find((one) => one.standing.storeId === storeId && !one.isAway);
+    const store = world.stores.find((one) => one.acceptorState.storeId === storeId && !one.isAway);
     return store && (store.clusterId ?? config.clusterId) === config.clusterId
-      ? store.standing
+      ? store.acceptorState
       : [];
   });
 }
@@ -107,15 +118,15 @@ function isHopeless(world: World, config: VoterConfig): boolean {
   const { epoch, previous } = config;
   const voters = intact(world, config, config.voters);
   if (voters.length < majorityOf(config.voters)) return true;
-  // A first configuration that cannot begin is given up without an operator.
+  // A bootstrap that cannot complete is abandoned without an operator.
   if (epoch === 1 || voters.some(({ votedEpoch }) => votedEpoch >= epoch)) return false;
   const sources = intact(world, config, previous);
   return sources.length < (config.recoveredAt === epoch ? previous.length : majorityOf(previous));
 }
 
 /**
- * `lockd tc recover`, up to its handover, as one step. An operator comes long after the loss: of
- * all that was under way, only votes and pages may still arrive.
+ * `lockd tc recover`, up to the copying of votes, as one step. An operator acts long after the
+ * loss, so of all requests in flight only votes and pages of votes may still arrive.
  */
 export function recover(home: Store): void {
   const { world, clusterId } = home;
@@ -150,5 +161,5 @@ export function recover(home: Store): void {
     config,
     survivors.map(({ voter }) => voter),
   );
-  for (const store of survivors) store.change(undefined, (now) => store.informed(now, next));
+  for (const store of survivors) store.change(undefined, (now) => store.adoptConfig(now, next));
 }

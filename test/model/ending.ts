@@ -1,12 +1,12 @@
-/** When the faults stop, everything must come to an end. */
+/** Checks liveness: when the faults stop, every transaction and reconfiguration must end. */
 import { isOlder } from "../../src/engine/consensus/txn-ids.ts";
 import { majorityOf } from "../../src/engine/consensus/voters.ts";
-import { bringBack, intact, matesOf, recover } from "./damage.ts";
+import { bringBack, clusterPeersOf, intact, recover } from "./damage.ts";
 import { ask } from "./events.ts";
 import { Violation } from "./judge.ts";
-import { turn } from "./steward.ts";
+import { reconcileOnce } from "./reconciler.ts";
 import type { Store } from "./store.ts";
-import { txnName } from "./words.ts";
+import { txnName } from "./trace-text.ts";
 import type { World } from "./world.ts";
 
 const roundsMax = 20;
@@ -27,7 +27,7 @@ export function playToTheEnd(world: World): void {
     if (round === roundsMax) throw new Violation("no end", unfinished.join("; "));
     for (const home of world.islands) catchUp(home);
   }
-  // Late questions bring out what has gone wrong unseen.
+  // Asking again for every outcome reveals errors that have stayed hidden.
   for (const txnId of world.judge.homes.keys()) {
     for (const home of world.islands) {
       ask(home, txnId);
@@ -38,7 +38,7 @@ export function playToTheEnd(world: World): void {
 
 function catchUp(home: Store): void {
   const { world } = home;
-  world.start(`${home.name} keeps order`, home, turn(home));
+  world.start(`${home.name} reconciles`, home, reconcileOnce(home));
   world.run();
   if (home.isOverruled) return;
   // Without damage, no operator may be needed.
@@ -50,25 +50,25 @@ function catchUp(home: Store): void {
   world.run();
 }
 
-/** `lockd txn resolve --force`, for a part that has come back from before the marks. */
+/** `lockd txn resolve --force`, for a restored participant that is older than the watermarks. */
 function mayBeForced(home: Store, txnId: string): boolean {
-  const { world, standing } = home;
+  const { world, acceptorState } = home;
   const isExcused = home.isExcused || world.judge.wasDropped(home);
-  const mark = standing.config === undefined ? "joinsFrom" : "votesFrom";
-  return isExcused && world.stores.some((one) => isOlder(txnId, one.standing[mark]));
+  const watermark = acceptorState.config === undefined ? "joinsFrom" : "votesFrom";
+  return isExcused && world.stores.some((one) => isOlder(txnId, one.acceptorState[watermark]));
 }
 
 function whyUnfinished(home: Store): string | undefined {
   const { world, name, held } = home;
-  const { config } = home.standing;
+  const { config } = home.acceptorState;
   if (config === undefined) return `${name} belongs to no cluster`;
-  if (home.isOverruled) return `${name} has not heard of the recovery`;
+  if (home.isOverruled) return `${name} has not learned of the recovery`;
   if (held.size > 0) return `${name} holds ${[...held].map(txnName).join(" ")}`;
   const voting = intact(world, config, config.voters).filter(
     (one) => one.votedEpoch === config.epoch && one.config?.epoch === config.epoch,
   );
   if (voting.length < majorityOf(config.voters)) return `${name} has no majority of voters`;
   const isApart =
-    matesOf(home).length === 0 && config.voters.every((one) => one.backendHash === name);
+    clusterPeersOf(home).length === 0 && config.voters.every((one) => one.backendHash === name);
   return isApart ? `${name} has not joined the others` : undefined;
 }

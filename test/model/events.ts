@@ -3,10 +3,10 @@ import type { VoterConfig } from "../../src/api/islands.ts";
 import { bootstrapConfig } from "../../src/engine/consensus/voters.ts";
 import { type Backup, backUp, bringBack, empty, lose, recover, restore } from "./damage.ts";
 import { settle, stage } from "./proposer.ts";
+import { forgetting, nameVoters, reconcileOnce, type Task } from "./reconciler.ts";
 import type { Scene } from "./scenes.ts";
-import { forgetting, nameVoters, type Task, turn } from "./steward.ts";
 import { Store } from "./store.ts";
-import { configText, txnIdAt } from "./words.ts";
+import { configText, txnIdAt } from "./trace-text.ts";
 import type { World } from "./world.ts";
 
 export type EventName = keyof ReturnType<typeof eventsOf>;
@@ -42,13 +42,13 @@ function cast(world: World, word: string): void {
       stores.filter(({ name }) => islands.includes(name)).map(({ voter }) => voter),
     ),
     voters: chosen.map(({ voter }) => voter),
-    named: chosen.some(({ holder }) => holder.store !== undefined) || undefined,
-    // Alone, C has a past: its epoch is the one in which the others will give it a vote.
+    named: chosen.some(({ address }) => address.store !== undefined) || undefined,
+    // A lone C starts in epoch 3, the epoch in which the other islands will give it a vote.
     epoch: islands === "C" ? 3 : 1,
   };
   for (const store of stores) {
     const votedEpoch = chosen.includes(store) ? config.epoch : 0;
-    store.standing = { ...store.standing, config, votedEpoch };
+    store.acceptorState = { ...store.acceptorState, config, votedEpoch };
   }
   world.note(() => `at first: ${configText(config)}`);
 }
@@ -57,7 +57,7 @@ function cast(world: World, word: string): void {
 export function ask(home: Store, txnId: string): void {
   const { world, clusterId } = home;
   const { homes } = world.judge;
-  // What an overruled island decides before it hears of the recovery is beyond any promise.
+  // Nothing is guaranteed about what an overruled island decides before it learns of the recovery.
   if (clusterId === undefined || home.isOverruled) return;
   if (!homes.has(txnId)) stage(home, txnId);
   if (homes.get(txnId) !== clusterId && !home.held.has(txnId)) return;
@@ -70,11 +70,11 @@ function eventsOf(world: World, txns: number) {
   const backups = new Map<Store, Backup>();
   const txn = (): string => txnIdAt(1 + rng.below(txns));
   const work = (home: Store, title: string, task?: Task): void =>
-    world.start(`${home.name} ${title}`, home, turn(home, task));
+    world.start(`${home.name} ${title}`, home, reconcileOnce(home, task));
   return {
     stage: (home: Store) => home.isOverruled || stage(home, txn()),
     ask: (home: Store) => ask(home, txn()),
-    steward: (home: Store) => work(home, "keeps order"),
+    reconcile: (home: Store) => work(home, "reconciles"),
     name: (home: Store) => work(home, "names voters", nameVoters),
     forget: (home: Store) => work(home, "forgets", forgetting(2 + rng.below(txns))),
     crash(store: Store) {

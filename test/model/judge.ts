@@ -1,10 +1,10 @@
-/** Sees everything, takes no part, and ends a run at the first broken promise. */
+/** Observes every step, and ends a run at the first violated invariant. */
 import type { Ballot, Outcome, VoterConfig } from "../../src/api/islands.ts";
 import type { AcceptorState } from "../../src/engine/consensus/acceptor-state.ts";
 import { isOlder } from "../../src/engine/consensus/txn-ids.ts";
 import { isAmong, majorityOf } from "../../src/engine/consensus/voters.ts";
 import type { Store } from "./store.ts";
-import { configText, txnName } from "./words.ts";
+import { configText, txnName } from "./trace-text.ts";
 
 export type Verdict = "two outcomes" | "two successors" | "left behind" | "no end";
 
@@ -24,9 +24,9 @@ export class Judge {
   readonly #successors = new Map<string, string>();
   readonly #configs: VoterConfig[] = [];
   readonly #acceptances = new Map<string, Set<string>>();
-  readonly #foundings = new Set<VoterConfig>();
+  readonly #bootstraps = new Set<VoterConfig>();
 
-  /** Something was decided, noted, applied or answered. */
+  /** Called when an outcome is decided, learned, applied or returned. */
   outcome(txnId: string, state: Outcome): void {
     const before = this.#outcomes.get(txnId) ?? state;
     this.#outcomes.set(txnId, state);
@@ -34,7 +34,7 @@ export class Judge {
     throw new Violation("two outcomes", `${txnName(txnId)} is ${before} and ${state}`);
   }
 
-  /** A majority in one ballot is a decision, even if its proposer never hears of it. */
+  /** A majority in one ballot is a decision, even if its proposer never learns of it. */
   accepted(
     storeId: string,
     config: VoterConfig,
@@ -54,24 +54,27 @@ export class Judge {
     if (before !== text) throw new Violation("two successors", `${before} and ${text}`);
   }
 
-  /** A voter has begun in a first configuration. */
-  founded(config: VoterConfig): void {
-    for (const other of this.#foundings) {
+  /** Called when a voter has started in a first configuration. */
+  bootstrapped(config: VoterConfig): void {
+    for (const other of this.#bootstraps) {
       if (other === config || !other.voters.some((one) => isAmong(config.voters, one))) continue;
       throw new Violation("two successors", `${configText(other)} and ${configText(config)}`);
     }
-    this.#foundings.add(config);
+    this.#bootstraps.add(config);
   }
 
-  /** Outcomes below the mark stay behind, and nobody asks the other cluster about them. */
-  cameOver(from: string | undefined, { config, votesFrom }: AcceptorState): void {
+  /**
+   * Called when an island has joined a cluster. Its transactions below the watermark do not move
+   * with it, and nobody asks the new cluster about them.
+   */
+  joined(from: string | undefined, { config, votesFrom }: AcceptorState): void {
     for (const [txnId, home] of this.homes) {
       if (config && home === from && !isOlder(txnId, votesFrom))
         this.homes.set(txnId, config.clusterId);
     }
   }
 
-  /** After a recovery only those outcomes still bind that a store which is left has noted. */
+  /** After a recovery, only the outcomes that a surviving store has learned are binding. */
   recovered(clusterId: string, survivors: readonly Store[]): void {
     this.#acceptances.clear();
     for (const [txnId, home] of this.homes) {
@@ -81,12 +84,12 @@ export class Judge {
   }
 
   /** No island may hold what a store of its cluster has forgotten. */
-  checkMarks(stores: readonly Store[]): void {
+  checkWatermarks(stores: readonly Store[]): void {
     for (const store of stores) {
       if (store.isExcused || store.clusterId === undefined) continue;
       for (const txnId of store.held) {
         const other = stores.find(
-          (one) => one.clusterId === store.clusterId && isOlder(txnId, one.standing.votesFrom),
+          (one) => one.clusterId === store.clusterId && isOlder(txnId, one.acceptorState.votesFrom),
         );
         if (other === undefined || this.wasDropped(store)) continue;
         const detail = `${store.name} holds ${txnName(txnId)}, which ${other.name} has forgotten`;
@@ -95,7 +98,10 @@ export class Judge {
     }
   }
 
-  /** A known gap: one steward invites an island, while another stops naming it and then forgets. */
+  /**
+   * A known gap: one reconciler invites an island, while another removes it from the configuration
+   * and then raises the watermark.
+   */
   wasDropped({ name, invitedTo }: Store): boolean {
     return this.#configs.some(
       ({ clusterId, epoch, islands }) =>

@@ -7,9 +7,9 @@ import { isRule, rules } from "./rules.ts";
 import { type SceneName, scenes } from "./scenes.ts";
 import { search } from "./search.ts";
 
-const usage = "usage: npm run model -- [--runs N] [--seed N] [--stories] [SCENE or RULE]...";
+const usage = "usage: npm run model -- [--runs N] [--seed N] [--traces] [SCENE or RULE]...";
 
-/** Failures among which the shortest story is chosen. */
+/** Failures among which the one with the shortest trace is chosen. */
 const failuresMax = 20;
 
 function isScene(name: string): name is SceneName {
@@ -26,7 +26,7 @@ function parsed() {
     const options = {
       runs: { type: "string", default: "10000" },
       seed: { type: "string", default: "1" },
-      stories: { type: "boolean", default: false },
+      traces: { type: "boolean", default: false },
     } as const;
     return parseArgs({ options, allowPositionals: true });
   } catch (error) {
@@ -54,6 +54,6 @@ for (const name of positionals.length === 0 ? known : positionals) {
     : `${found.steps} steps, ${found.recovered} with a recovery, none failed`;
   const title = `${without ? "without" : "scene"} ${name}`.padEnd(21);
   console.log(`${isGood ? "ok " : "BAD"} ${title} ${found.runs} runs, ${result}`);
-  if (shortest && (values.stories || !isGood)) console.log(`${shortest.story}\n`);
+  if (shortest && (values.traces || !isGood)) console.log(`${shortest.trace}\n`);
   if (!isGood) process.exitCode = 1;
 }

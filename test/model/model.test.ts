@@ -13,28 +13,28 @@ const firstFailures: Record<Rule, number> = {
   ownBallot: 692,
   takeUp: 2,
   keepPromise: 3,
-  onePlan: 50,
+  atomicVote: 50,
   ask: 2,
   storeId: 21,
-  place: 2,
+  location: 2,
   oldCopy: 145,
   nextBallot: 2,
   oneConfig: 8,
-  closeBook: 13,
-  takeBooks: 17,
-  takePromises: 42,
-  takeMarks: 155,
-  begunSource: 17,
+  stopOldVoters: 13,
+  copyMajority: 17,
+  copyPromises: 42,
+  copyWatermarks: 155,
+  startedSource: 17,
   idleSource: 59,
   difference: 20,
   sameTargets: 2656,
   barrier: 21,
-  founding: 68,
+  bootstrap: 68,
   giveUp: 10,
-  mark: 3,
+  watermark: 3,
   allDone: 1,
-  markVote: 97,
-  markRaises: 33,
+  watermarkVote: 97,
+  watermarkRaises: 33,
   ownVoters: 5,
   newId: 177,
   alone: 60,
@@ -43,7 +43,7 @@ const firstFailures: Record<Rule, number> = {
   outcomes: 1,
   readAgain: 1620,
   pause: 107,
-  marks: 8,
+  joinWatermarks: 8,
   unName: 3,
   allSurvivors: 3,
   voidLost: 1063,
@@ -53,7 +53,7 @@ const firstFailures: Record<Rule, number> = {
 describe("with all rules, nothing goes wrong", () => {
   it.each(Object.keys(scenes) as SceneName[])("in the scene %s", (scene) => {
     const { shortest, runs } = search({ scene, seed: 1, runs: 300, failuresMax: 1 });
-    expect(shortest?.story).toBeUndefined();
+    expect(shortest?.trace).toBeUndefined();
     expect(runs).toBe(300);
   });
 });
@@ -66,11 +66,11 @@ describe("the search finds a failure", () => {
     expect(shortest).toBeDefined();
     // The missing rule is to blame: with it, the same seed passes.
     const again = search({ scene, seed: shortest?.seed ?? seed, runs: 1, failuresMax: 1 });
-    expect(again.shortest?.story).toBeUndefined();
+    expect(again.shortest?.trace).toBeUndefined();
   });
 });
 
-it("tells the shortest of the failures that it has found", () => {
+it("reports the shortest of the failures that it has found", () => {
   const lines = (failuresMax: number): readonly string[] => {
     const { shortest } = search({
       scene: "contest",
@@ -79,7 +79,7 @@ it("tells the shortest of the failures that it has found", () => {
       runs: 999,
       failuresMax,
     });
-    return shortest?.story.split("\n") ?? [];
+    return shortest?.trace.split("\n") ?? [];
   };
   expect(lines(20).length).toBeLessThan(lines(1).length);
   expect(lines(20).join("\n")).toMatch(/applies rollback to its part of t1/);

@@ -1,4 +1,4 @@
-/** Questions to the voters, and the transactions that raise them. */
+/** The Paxos proposer, and the transactions that use it. */
 import type * as api from "../../src/api/islands.ts";
 import {
   ballotAbove,
@@ -9,15 +9,15 @@ import {
 } from "../../src/engine/consensus/ballots.ts";
 import { isOlder } from "../../src/engine/consensus/txn-ids.ts";
 import { majorityOf } from "../../src/engine/consensus/voters.ts";
-import type { Plan, Store } from "./store.ts";
-import { txnName } from "./words.ts";
+import type { PendingWrite, Store } from "./store.ts";
+import { txnName } from "./trace-text.ts";
 import type { Steps } from "./world.ts";
 
 const attemptsMax = 3;
 
-type Answer<State> = (api.Vote<State> & { readonly told?: State | undefined }) | "forgotten";
+type Result<State> = (api.Vote<State> & { readonly told?: State | undefined }) | "forgotten";
 
-interface Question<State> {
+interface Instance<State> {
   readonly wanted: State;
   readonly isFirst: boolean;
   config(): api.VoterConfig | undefined;
@@ -25,49 +25,49 @@ interface Question<State> {
     config: api.VoterConfig,
     voter: api.Voter,
     proposal: api.Proposal<State>,
-  ): Steps<Answer<State> | undefined>;
+  ): Steps<Result<State> | undefined>;
 }
 
 /** Asks in any order until a majority agrees; the others may still get the request afterwards. */
 function* round<State>(
   home: Store,
-  question: Question<State>,
+  instance: Instance<State>,
   config: api.VoterConfig,
   proposal: api.Proposal<State>,
 ) {
   const { world } = home;
   const needed = world.keeps("majority") ? majorityOf(config.voters) : 1;
-  const votes: Exclude<Answer<State>, "forgotten">[] = [];
+  const votes: Exclude<Result<State>, "forgotten">[] = [];
   const yes = (): typeof votes => votes.filter((vote) => isYes(vote, proposal.ballot));
   for (const voter of world.shuffled(config.voters)) {
-    const asking = question.ask(config, voter, proposal);
+    const asking = instance.ask(config, voter, proposal);
     if (yes().length >= needed) {
       if (world.rng.chance(0.3)) world.start(`${home.name} proposes`, home, asking);
       continue;
     }
-    const answer = yield* asking;
-    if (answer === "forgotten") return undefined;
-    if (answer !== undefined) votes.push(answer);
+    const response = yield* asking;
+    if (response === "forgotten") return undefined;
+    if (response !== undefined) votes.push(response);
     const isOutcome = typeof proposal.state === "string";
-    if (isOutcome && world.rng.chance(world.weather.quit)) return undefined;
+    if (isOutcome && world.rng.chance(world.faults.quit)) return undefined;
   }
   const told = votes.find((vote) => vote.told !== undefined)?.told;
   return { votes, told, yes: yes(), isWon: yes().length >= needed };
 }
 
-/** Undefined if the question stays open, or is forgotten. */
-function* decided<State>(home: Store, question: Question<State>): Steps<State | undefined> {
+/** Undefined if the instance stays undecided, or is below a watermark. */
+function* decided<State>(home: Store, instance: Instance<State>): Steps<State | undefined> {
   const { world } = home;
   const fraction = (): number => (world.keeps("ownBallot") ? world.rng.fraction() : 0);
-  let ballot = question.isFirst ? firstBallot : ballotAbove(firstBallot, fraction);
+  let ballot = instance.isFirst ? firstBallot : ballotAbove(firstBallot, fraction);
   for (let attempt = 0; attempt < attemptsMax; attempt += 1) {
-    const config = question.config();
+    const config = instance.config();
     if (config === undefined) return undefined;
-    let state = question.wanted;
-    let last = ballot === firstBallot ? null : yield* round(home, question, config, { ballot });
+    let state = instance.wanted;
+    let last = ballot === firstBallot ? null : yield* round(home, instance, config, { ballot });
     if (last === null || (last?.isWon === true && last.told === undefined)) {
       if (world.keeps("takeUp")) state = highest(last?.yes ?? []).accepted?.state ?? state;
-      last = yield* round(home, question, config, { ballot, state });
+      last = yield* round(home, instance, config, { ballot, state });
     }
     if (last === undefined) return undefined;
     if (last.told !== undefined || last.isWon) return last.told ?? state;
@@ -76,12 +76,12 @@ function* decided<State>(home: Store, question: Question<State>): Steps<State | 
   return undefined;
 }
 
-/** Writes a plan now or, at times, leaves that to a later step. */
-function written(store: Store, plan: Plan): { store: Store; plan: Plan } {
+/** Writes a vote now or, sometimes, in a later step. */
+function written(store: Store, write: PendingWrite): { store: Store; write: PendingWrite } {
   const { world } = store;
-  if (!world.rng.chance(world.weather.slowWrite)) store.land(plan);
-  else world.later("slow write", () => store.land(plan));
-  return { store, plan };
+  if (!world.rng.chance(world.faults.slowWrite)) store.land(write);
+  else world.later("slow write", () => store.land(write));
+  return { store, write };
 }
 
 export function decide(
@@ -93,23 +93,23 @@ export function decide(
   return decided<api.Outcome>(home, {
     wanted,
     isFirst: wanted === "commit" || !world.keeps("firstBallot"),
-    config: () => home.standing.config,
+    config: () => home.acceptorState.config,
     *ask(config, voter, proposal) {
       const sentFrom = home.clusterId;
-      const answer = yield* world.call(home, voter, "vote", (store) => {
+      const response = yield* world.call(home, voter, "vote", (store) => {
         // A batch names its sender's cluster when it leaves, which for its own store is now.
         const clusterId = (store === home ? home.clusterId : sentFrom) ?? "";
         store.refuseOthers(voter.storeId, { clusterId, epoch: config.epoch });
         if (store.hasForgotten(txnId)) return "forgotten";
-        return written(store, store.planVote(voter.storeId, config, { txnId, ...proposal }));
+        return written(store, store.prepareVote(voter.storeId, config, { txnId, ...proposal }));
       });
-      if (answer === undefined || answer === "forgotten") return answer;
-      const { store, plan } = answer;
-      // The answer leaves only when the vote is durable.
+      if (response === undefined || response === "forgotten") return response;
+      const { store, write } = response;
+      // The response is sent only when the vote is durable.
       const life = store.life;
-      if (store.plans.includes(plan)) yield true;
-      store.land(plan);
-      return store.life === life ? plan.vote : undefined;
+      if (store.pendingWrites.includes(write)) yield true;
+      store.land(write);
+      return store.life === life ? write.vote : undefined;
     },
   });
 }
@@ -141,42 +141,43 @@ export function stage(home: Store, txnId: string): void {
   const { homes } = world.judge;
   if (clusterId === undefined || (homes.get(txnId) ?? clusterId) !== clusterId) return;
   home.settle(txnId);
-  const isClosed = home.voteOn(txnId).told !== undefined || isOlder(txnId, home.standing.joinsFrom);
+  const isClosed =
+    home.voteOn(txnId).told !== undefined || isOlder(txnId, home.acceptorState.joinsFrom);
   if (isClosed || home.held.has(txnId)) return;
   homes.set(txnId, clusterId);
   home.held.add(txnId);
   world.note(() => `${home.name} stages its part of ${txnName(txnId)}`);
-  world.judge.checkMarks(world.stores);
+  world.judge.checkWatermarks(world.stores);
 }
 
-/** A client asks for an outcome, or the island itself does. Any island may take itself to lead. */
+/** A client, or the island itself, requests an outcome. Any island may believe that it leads. */
 export function* settle(home: Store, txnId: string, wanted: api.Outcome): Steps {
   const { world } = home;
-  const { rng, weather } = world;
+  const { rng, faults } = world;
   if (home.hasForgotten(txnId)) return;
   const { told } = home.voteOn(txnId);
   if (told !== undefined) return home.follow(txnId, told);
   if (!world.keeps("ask") && wanted === "rollback" && home.held.has(txnId)) {
     return home.apply(txnId, wanted);
   }
-  // The only voter goes by ballots too, when it inquires or was paused a moment ago.
-  const plan = rng.chance(0.6) ? home.planAlone(txnId, wanted) : undefined;
-  if (plan !== undefined) return void written(home, plan);
+  // A sole voter uses ballots too, when it inquires or was paused a moment ago.
+  const write = rng.chance(0.6) ? home.prepareSoleVote(txnId, wanted) : undefined;
+  if (write !== undefined) return void written(home, write);
   const leader = world.keeps("ownVoters") ? home : rng.pick(world.islands);
   const state = yield* decide(leader, txnId, wanted);
   if (state === undefined) return;
-  world.note(() => `${leader.name} hears that ${txnName(txnId)} is ${state}`);
+  world.note(() => `${leader.name} learns that ${txnName(txnId)} is ${state}`);
   world.judge.outcome(txnId, state);
-  if (rng.chance(weather.silence)) return;
+  if (rng.chance(faults.silence)) return;
   yield;
   home.follow(txnId, state);
-  yield* spread(home, txnId, state);
+  yield* broadcast(home, txnId, state);
 }
 
-function* spread(home: Store, txnId: string, state: api.Outcome): Steps {
+function* broadcast(home: Store, txnId: string, state: api.Outcome): Steps {
   const { clusterId, world } = home;
-  for (const backendHash of home.standing.config?.islands ?? []) {
-    if (backendHash === home.name || world.rng.chance(world.weather.silence)) continue;
+  for (const backendHash of home.acceptorState.config?.islands ?? []) {
+    if (backendHash === home.name || world.rng.chance(world.faults.silence)) continue;
     yield* world.call(home, { backendHash }, "outcome", (store) => {
       if (store.clusterId === clusterId && !store.isOverruled) store.follow(txnId, state);
     });

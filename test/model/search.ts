@@ -5,7 +5,7 @@ import { setUp } from "./events.ts";
 import { Violation } from "./judge.ts";
 import type { Rule } from "./rules.ts";
 import { type Scene, type SceneName, scenes } from "./scenes.ts";
-import { type Weather, World } from "./world.ts";
+import { type FaultRates, World } from "./world.ts";
 
 export interface Search {
   readonly scene: SceneName;
@@ -13,14 +13,14 @@ export interface Search {
   /** The first seed, and how many are tried at most. */
   readonly seed: number;
   readonly runs: number;
-  /** Failures after which the search ends; the shortest of them is told. */
+  /** Failures after which the search ends; the shortest of them is reported. */
   readonly failuresMax: number;
 }
 
 export interface Failure {
   readonly seed: number;
   readonly violation: Violation;
-  readonly story: string;
+  readonly trace: string;
 }
 
 export interface Findings {
@@ -47,13 +47,13 @@ export function search({ scene, without, seed: first, runs, failuresMax }: Searc
   const { world, violation } = play(scene, best.seed, without, true);
   if (violation === undefined) return { ...found, shortest: undefined };
   const title = `${scene}, seed ${best.seed}${without ? `, without ${without}` : ""}`;
-  const story = [title, ...(world.story ?? []), violation.message].join("\n  ");
-  return { ...found, shortest: { seed: best.seed, violation, story } };
+  const trace = [title, ...(world.trace ?? []), violation.message].join("\n  ");
+  return { ...found, shortest: { seed: best.seed, violation, trace } };
 }
 
-function play(scene: SceneName, seed: number, without: Rule | undefined, isTold: boolean) {
+function play(scene: SceneName, seed: number, without: Rule | undefined, isTraced: boolean) {
   const rng = new Rng(seed, scene);
-  const world = new World(rng, weatherOf(rng, scenes[scene]), without, isTold);
+  const world = new World(rng, drawFaultRates(rng, scenes[scene]), without, isTraced);
   // Refusals are thrown by the million, and their stacks would take most of the time.
   const { stackTraceLimit } = Error;
   Error.stackTraceLimit = 0;
@@ -71,7 +71,7 @@ function play(scene: SceneName, seed: number, without: Rule | undefined, isTold:
 }
 
 /** A run has few kinds of fault or many: with all at once, little gets far enough to go wrong. */
-function weatherOf(rng: Rng, { slowKinds, weather }: Scene): Weather {
+function drawFaultRates(rng: Rng, { slowKinds, faults }: Scene): FaultRates {
   return {
     loss: rng.pick([0, 0.03, 0.15]),
     late: rng.pick([0, 0.03, 0.15]),
@@ -81,6 +81,6 @@ function weatherOf(rng: Rng, { slowKinds, weather }: Scene): Weather {
     silence: rng.pick([0.2, 0.9, 1]),
     slowKind: slowKinds.length > 0 && rng.chance(0.7) ? rng.pick(slowKinds) : undefined,
     standby: 0,
-    ...weather,
+    ...faults,
   };
 }

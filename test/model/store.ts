@@ -1,4 +1,4 @@
-/** One store, as `Book` and `VoteRecords` treat it. Each method is one atomic step. */
+/** One store, as `Acceptor` and `VoteRecords` treat it. Each method is one atomic step. */
 import type * as api from "../../src/api/islands.ts";
 import {
   type AcceptorState,
@@ -14,11 +14,11 @@ import { castVote, isYes, mergeVotes, noVote } from "../../src/engine/consensus/
 import { isOlder } from "../../src/engine/consensus/txn-ids.ts";
 import type { StoredVote } from "../../src/engine/consensus/vote-records.ts";
 import { isVoting } from "../../src/engine/consensus/voters.ts";
-import { changeText, txnName, voteText } from "./words.ts";
-import type { Holder, World } from "./world.ts";
+import { changeText, txnName, voteText } from "./trace-text.ts";
+import type { StoreAddress, World } from "./world.ts";
 
-/** A vote that was checked against the standing, and may not be written yet. */
-export interface Plan {
+/** A vote that was checked against the acceptor state, and may not be written yet. */
+export interface PendingWrite {
   readonly vote: StoredVote;
   readonly written?: (() => void) | undefined;
 }
@@ -32,142 +32,142 @@ export interface Page extends api.Marks {
 export class Store {
   readonly world: World;
   readonly name: string;
-  readonly holder: Holder;
-  standing: AcceptorState;
+  readonly address: StoreAddress;
+  acceptorState: AcceptorState;
   votes = new Map<string, StoredVote>();
   /** The undecided transactions of which this island has a part. */
   held = new Set<string>();
-  plans: Plan[] = [];
+  pendingWrites: PendingWrite[] = [];
   /** Admissions that keep it from voting. */
   pauses = 0;
-  hasSteward = false;
+  isReconciling = false;
   /** Counts its crashes. */
   life = 0;
   /** Until then it reaches nobody, and nobody reaches it. */
   cutUntil = 0;
   isAway = false;
-  /** A recovery went without it, and it has not heard of that yet. */
+  /** A recovery did not include this store, which has not learned of it yet. */
   isOverruled = false;
-  /** It was damaged or given up, so the others may forget what it holds. */
+  /** The store was damaged or given up, so the others may delete the votes on what it holds. */
   isExcused = false;
-  /** The configuration to which it came over, if the invitation was in order. */
+  /** The configuration that the store joined, if the invitation was valid. */
   invitedTo: api.VoterConfig | undefined;
 
   /** Names from W on are witnesses. */
   constructor(world: World, name: string) {
     this.world = world;
     this.name = name;
-    this.holder = name >= "W" ? { store: name } : { backendHash: name };
-    this.standing = this.opened(undefined);
+    this.address = name >= "W" ? { store: name } : { backendHash: name };
+    this.acceptorState = this.openIn(undefined);
   }
 
   get clusterId(): string | undefined {
-    return this.standing.config?.clusterId;
+    return this.acceptorState.config?.clusterId;
   }
 
   get voter(): api.Voter {
-    return { ...this.holder, storeId: this.standing.storeId };
+    return { ...this.address, storeId: this.acceptorState.storeId };
   }
 
-  /** The standing with which a server starts on `stored`, in a place where that has not been. */
-  opened(stored: AcceptorState | undefined, isOnly = false): AcceptorState {
+  /** The acceptor state with which a server starts on `stored`, in a new location. */
+  openIn(stored: AcceptorState | undefined, isOnly = false): AcceptorState {
     const newId = this.world.newId(this.name);
-    const { backendHash } = this.holder;
+    const { backendHash } = this.address;
     return openState(stored, { place: newId, backendHash, isRestored: false, isOnly, newId });
   }
 
   /** Its processes die. What it was writing is written or not. */
   crash(): void {
     this.world.kill(({ home }) => home === this);
-    this.plans = this.plans.filter(() => this.world.rng.chance(0.5));
+    this.pendingWrites = this.pendingWrites.filter(() => this.world.rng.chance(0.5));
     this.settle();
     this.life += 1;
     this.pauses = 0;
-    this.hasSteward = false;
+    this.isReconciling = false;
   }
 
   /** With `storeId`, only if that is still this store's. */
   change(storeId: string | undefined, next: (now: AcceptorState) => AcceptorState): AcceptorState {
-    const { world, standing: before } = this;
+    const { world, acceptorState: before } = this;
     if ((storeId ?? before.storeId) !== before.storeId)
       throw votersChanged(before, "is another store");
     const after = next(before);
-    this.standing = after;
+    this.acceptorState = after;
     if (after !== before) this.#changed(before, after);
     if (world.keeps("barrier")) this.settle();
     return after;
   }
 
-  informed(now: AcceptorState, config: api.VoterConfig): AcceptorState {
+  adoptConfig(now: AcceptorState, config: api.VoterConfig): AcceptorState {
     const next = applyConfig(now, config);
     if (next === now || this.world.keeps("voidLost")) return next;
     return { ...next, voidBefore: now.voidBefore };
   }
 
-  /** Waits for the plans on their way: all, or those on one transaction. */
+  /** Waits for the pending writes: all, or those on one transaction. */
   settle(txnId?: string): void {
-    for (const plan of this.plans) {
-      if ((txnId ?? plan.vote.txnId) === plan.vote.txnId) this.land(plan);
+    for (const write of this.pendingWrites) {
+      if ((txnId ?? write.vote.txnId) === write.vote.txnId) this.land(write);
     }
   }
 
-  land(plan: Plan): void {
-    if (!this.plans.includes(plan)) return;
-    this.plans = this.plans.filter((other) => other !== plan);
-    this.#write(plan.vote, plan.vote.pass);
-    plan.written?.();
+  land(write: PendingWrite): void {
+    if (!this.pendingWrites.includes(write)) return;
+    this.pendingWrites = this.pendingWrites.filter((other) => other !== write);
+    this.#write(write.vote, write.vote.pass);
+    write.written?.();
   }
 
   voteOn(txnId: string): api.TxnVote {
     const stored = this.votes.get(txnId);
-    return stored && stored.pass >= this.standing.voidBefore ? stored : { txnId, ...noVote };
+    return stored && stored.pass >= this.acceptorState.voidBefore ? stored : { txnId, ...noVote };
   }
 
   hasForgotten(txnId: string): boolean {
-    return this.world.keeps("mark") && isOlder(txnId, this.standing.votesFrom);
+    return this.world.keeps("watermark") && isOlder(txnId, this.acceptorState.votesFrom);
   }
 
   /** @throws unless this store votes in that epoch and cluster, under that id */
   refuseOthers(storeId: string, config: Pick<api.VoterConfig, "clusterId" | "epoch">): void {
-    const { standing } = this;
+    const { acceptorState } = this;
     const { clusterId } = config;
-    const { epoch } = (this.world.keeps("oneConfig") ? config : standing.config) ?? {};
+    const { epoch } = (this.world.keeps("oneConfig") ? config : acceptorState.config) ?? {};
     const error =
       this.pauses > 0
-        ? votersChanged(standing, "is paused")
-        : voteRefusal(standing, { storeId, clusterId, epoch });
+        ? votersChanged(acceptorState, "is paused")
+        : voteRefusal(acceptorState, { storeId, clusterId, epoch });
     if (error !== undefined) throw error;
   }
 
-  /** Plans the answer to a proposal that was not refused. */
-  planVote(storeId: string, config: api.VoterConfig, proposal: api.TxnProposal): Plan {
+  /** Prepares the vote on a proposal that was not refused. */
+  prepareVote(storeId: string, config: api.VoterConfig, proposal: api.TxnProposal): PendingWrite {
     const { world } = this;
     const { txnId, ballot, state } = proposal;
-    if (world.keeps("onePlan")) this.settle(txnId);
+    if (world.keeps("atomicVote")) this.settle(txnId);
     const own = this.voteOn(txnId);
-    if (own.told !== undefined) return this.#planned(own);
+    if (own.told !== undefined) return this.#prepare(own);
     const isCareless = state !== undefined && !world.keeps("keepPromise");
     const vote = { ...own, ...castVote(isCareless ? { ...own, promised: ballot } : own, proposal) };
     if (state === undefined || !isYes(vote, ballot) || vote.accepted?.state !== state) {
-      return this.#planned(vote);
+      return this.#prepare(vote);
     }
-    return this.#planned(vote, () => {
+    return this.#prepare(vote, () => {
       world.judge.accepted(storeId, config, { txnId, ballot, state });
     });
   }
 
-  /** The only voter needs no ballot. Undefined if this store is not that. */
-  planAlone(txnId: string, wanted: api.Outcome): Plan | undefined {
-    const { standing } = this;
-    const isOnly = standing.config?.voters.length === 1 && isVoting(standing);
+  /** A sole voter needs no ballot. Undefined if this store is not the sole voter. */
+  prepareSoleVote(txnId: string, wanted: api.Outcome): PendingWrite | undefined {
+    const { acceptorState } = this;
+    const isOnly = acceptorState.config?.voters.length === 1 && isVoting(acceptorState);
     if (!isOnly || this.pauses > 0 || this.hasForgotten(txnId)) return undefined;
     this.settle(txnId);
     const own = this.voteOn(txnId);
     const told = own.told ?? own.accepted?.state ?? wanted;
-    return this.#planned({ ...own, told }, () => this.follow(txnId, told));
+    return this.#prepare({ ...own, told }, () => this.follow(txnId, told));
   }
 
-  /** Notes an outcome, and applies it to this island's part. */
+  /** Stores a learned outcome, and applies it to this island's participants. */
   follow(txnId: string, told: api.Outcome): void {
     this.settle(txnId);
     const own = this.voteOn(txnId);
@@ -185,7 +185,8 @@ export class Store {
   /** Begins a new pass. With `config`, the store first stops voting in earlier epochs. */
   read(storeId: string, config: api.VoterConfig | undefined, since = 0): Page {
     const { joinsFrom, votesFrom, pass, votedEpoch, voidBefore } = this.change(storeId, (now) => {
-      const closed = config && this.world.keeps("closeBook") ? this.informed(now, config) : now;
+      const closed =
+        config && this.world.keeps("stopOldVoters") ? this.adoptConfig(now, config) : now;
       return { ...closed, pass: closed.pass + 1 };
     });
     const votes = [...this.votes.values()].filter((one) => one.pass >= Math.max(since, voidBefore));
@@ -194,35 +195,35 @@ export class Store {
 
   take(storeId: string, config: api.VoterConfig, page: Partial<Page>): true {
     const { world } = this;
-    const marks = world.keeps("takeMarks") ? page : {};
-    this.change(storeId, (now) => raiseWatermarks(this.informed(now, config), marks));
-    for (const handed of page.votes ?? []) {
-      if (world.keeps("latePage") && isBeforeRecovery(config, this.standing.config)) {
-        throw votersChanged(this.standing, "has been recovered since");
+    const watermarks = world.keeps("copyWatermarks") ? page : {};
+    this.change(storeId, (now) => raiseWatermarks(this.adoptConfig(now, config), watermarks));
+    for (const imported of page.votes ?? []) {
+      if (world.keeps("latePage") && isBeforeRecovery(config, this.acceptorState.config)) {
+        throw votersChanged(this.acceptorState, "has been recovered since");
       }
-      if (this.hasForgotten(handed.txnId)) continue;
-      this.settle(handed.txnId);
-      const promised = world.keeps("takePromises") ? handed.promised : handed.accepted?.ballot;
-      const own = this.voteOn(handed.txnId);
-      this.#write(mergeVotes(own, { ...handed, promised: promised ?? noVote.promised }));
+      if (this.hasForgotten(imported.txnId)) continue;
+      this.settle(imported.txnId);
+      const promised = world.keeps("copyPromises") ? imported.promised : imported.accepted?.ballot;
+      const own = this.voteOn(imported.txnId);
+      this.#write(mergeVotes(own, { ...imported, promised: promised ?? noVote.promised }));
     }
     return true;
   }
 
   begin(storeId: string, config: api.VoterConfig): void {
     const { votedEpoch } = this.change(storeId, (now) =>
-      startVoting(this.informed(now, config), config),
+      startVoting(this.adoptConfig(now, config), config),
     );
-    if (config.epoch === 1 && votedEpoch === 1) this.world.judge.founded(config);
+    if (config.epoch === 1 && votedEpoch === 1) this.world.judge.bootstrapped(config);
   }
 
-  #planned(vote: api.TxnVote, written?: () => void): Plan {
-    const plan = { vote: { ...vote, pass: this.standing.pass }, written };
-    this.plans = [...this.plans, plan];
-    return plan;
+  #prepare(vote: api.TxnVote, written?: () => void): PendingWrite {
+    const write = { vote: { ...vote, pass: this.acceptorState.pass }, written };
+    this.pendingWrites = [...this.pendingWrites, write];
+    return write;
   }
 
-  #write(vote: api.TxnVote, pass = this.standing.pass): void {
+  #write(vote: api.TxnVote, pass = this.acceptorState.pass): void {
     const { txnId, promised, accepted, told } = vote;
     const own = this.voteOn(txnId);
     if (isYes(own, promised) && accepted === own.accepted && told === own.told) return;
@@ -233,14 +234,14 @@ export class Store {
 
   #changed(before: AcceptorState, after: AcceptorState): void {
     const { world } = this;
-    const isNews = after.config !== before.config || after.votedEpoch > before.votedEpoch;
-    const isMarked = after.joinsFrom > before.joinsFrom || after.votesFrom > before.votesFrom;
-    if (isNews || isMarked || after.next.accepted !== before.next.accepted) {
+    const isChanged = after.config !== before.config || after.votedEpoch > before.votedEpoch;
+    const isRaised = after.joinsFrom > before.joinsFrom || after.votesFrom > before.votesFrom;
+    if (isChanged || isRaised || after.next.accepted !== before.next.accepted) {
       world.note(() => `${this.name} ${changeText(before, after)}`);
     }
     if (before.config && isBeforeRecovery(before.config, after.config)) this.isOverruled = false;
-    if (!isNews && !isMarked) return;
-    world.judge.checkMarks(world.stores);
+    if (!isChanged && !isRaised) return;
+    world.judge.checkWatermarks(world.stores);
     for (const txnId of this.votes.keys()) {
       if (isOlder(txnId, after.votesFrom)) this.votes.delete(txnId);
     }

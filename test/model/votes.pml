@@ -2,7 +2,7 @@
  * One transaction, and one change of voters, in every order of events.
  *
  * Islands A and B and the witness W vote in epoch 1. In epoch 2 a spare store S takes the place of
- * one of them. A proposer on each island wants another outcome. A steward hands the votes over.
+ * one of them. A proposer on each island wants another outcome. A reconciler copies the votes.
  * A process may stop for ever between any two steps, which covers crashes and lost or late
  * messages; a doubled message changes nothing in a store.
  *
@@ -14,11 +14,11 @@
 #define takeUp 4
 #define keepPromise 5
 #define oneConfig 6
-#define closeBook 7
-#define takeBooks 8
-#define takePromises 9
+#define stopOldVoters 7
+#define copyMajority 8
+#define copyPromises 9
 #define storeId 10
-#define begunSource 11
+#define startedSource 11
 #ifndef WITHOUT
 #define WITHOUT 0
 #endif
@@ -37,19 +37,19 @@ typedef Store {
   byte promised;
   byte acceptedIn;
   byte accepted;
-  byte known = 1; /* the newest epoch that it has heard of */
+  byte known = 1; /* the newest epoch that it knows */
   byte voted = 1; /* the last epoch in which it began to vote */
 };
 
 Store store[4];
-byte outcome; /* what a proposer has heard first */
+byte outcome; /* the first outcome that a proposer has learned */
 
 #define isVoter(s, e) (e == 1 -> s != SPARE : s != LEAVING)
 #define isVoting(s) (store[s].voted == store[s].known)
 #define votesIn(s, e) (isVoting(s) && (store[s].known == e || !keeps(oneConfig)))
 #define has(set, s) (set & (1 << s))
 
-/* One plan at one voter: a promise or, with a state, an acceptance. */
+/* One atomic step of one voter: a promise or, with a state, an acceptance. */
 inline vote(s) {
   atomic {
     !has(asked, s) && isVoter(s, epoch) && votesIn(s, epoch) && yes < QUORUM &&
@@ -118,24 +118,24 @@ next:
 inline read(s) {
   atomic {
     target != NOBODY && !hasPage && !isReady && !has(sources, s) &&
-      (isVoter(s, 1) || store[s].voted == 2 || !keeps(begunSource)) ->
+      (isVoter(s, 1) || store[s].voted == 2 || !keeps(startedSource)) ->
     if
-    :: keeps(closeBook) -> store[s].known = 2
+    :: keeps(stopOldVoters) -> store[s].known = 2
     :: else
     fi;
     hasPage = true;
-    promised = (keeps(takePromises) -> store[s].promised : store[s].acceptedIn);
+    promised = (keeps(copyPromises) -> store[s].promised : store[s].acceptedIn);
     acceptedIn = store[s].acceptedIn;
     accepted = store[s].accepted;
-    /* A voter that has begun is enough; otherwise it takes two of the three. */
-    isReady = store[s].voted == 2 || sources != 0 || !keeps(takeBooks) ||
-      (!keeps(begunSource) && s == SPARE);
+    /* A voter that has started is enough; otherwise it takes two of the three. */
+    isReady = store[s].voted == 2 || sources != 0 || !keeps(copyMajority) ||
+      (!keeps(startedSource) && s == SPARE);
     sources = (isReady -> 0 : 1 << s)
   }
 }
 
-/* Lets one new voter after the other begin, each with sources of its own. */
-proctype Steward() {
+/* Starts one new voter after the other, each with sources of its own. */
+proctype Reconciler() {
   byte target = NOBODY;
   byte sources, promised, acceptedIn, accepted;
   bool hasPage, isReady;
@@ -176,7 +176,7 @@ init {
     store[SPARE].voted = 0;
     run Proposer(COMMIT);
     run Proposer(ROLLBACK);
-    run Steward()
+    run Reconciler()
   }
   /* The one that leaves may be emptied. It then has another id, under which nobody asks it. */
   if

@@ -15,19 +15,19 @@ export type Steps<Result = void> = Generator<boolean | undefined, Result, void>;
 export type RequestKind =
   | "vote"
   | "outcome"
-  | "question"
-  | "reading"
+  | "poll"
+  | "scan"
   | "page"
   | "last page"
   | "invitation"
   | "close"
-  | "mark";
+  | "watermark";
 
-export type Holder = Omit<Voter, "storeId">;
+export type StoreAddress = Omit<Voter, "storeId">;
 
-/** Chances, drawn anew for each run. */
-export interface Weather {
-  /** A request or its answer is lost. */
+/** Probabilities of faults, drawn anew for each run. */
+export interface FaultRates {
+  /** A request or its response is lost. */
   readonly loss: number;
   /** A request arrives after its sender has given up, or a second time. */
   readonly late: number;
@@ -37,15 +37,23 @@ export interface Weather {
   readonly slowWrite: number;
   /** A proposer dies between two voters. */
   readonly quit: number;
-  /** A proposer dies with the outcome, before it has noted it. */
+  /** A proposer dies after the decision, before it has stored the outcome. */
   readonly silence: number;
-  /** A server answers as a standby, and so hides its island from a founder. */
+  /** A server responds as a standby, and so hides its island from a bootstrap. */
   readonly standby: number;
   /** Requests of this kind stall or come late far more often than the others. */
   readonly slowKind?: RequestKind | undefined;
 }
 
-const calm: Weather = { loss: 0, late: 0, stall: 0, slowWrite: 0, quit: 0, silence: 0, standby: 0 };
+const noFaults: FaultRates = {
+  loss: 0,
+  late: 0,
+  stall: 0,
+  slowWrite: 0,
+  quit: 0,
+  silence: 0,
+  standby: 0,
+};
 
 /** The longest stall or delay; an ordinary step takes up to 1. */
 const delayMax = 200;
@@ -62,12 +70,12 @@ export class World {
   readonly rng: Rng;
   readonly judge = new Judge();
   readonly stores: Store[] = [];
-  /** Only kept when a run is repeated to be told. */
-  readonly story: string[] | undefined;
-  weather: Weather;
+  /** Only recorded when a failed run is repeated for the report. */
+  readonly trace: string[] | undefined;
+  faults: FaultRates;
   now = 0;
   steps = 0;
-  /** Entries of the story, told or not. */
+  /** Entries of the trace, recorded or not. */
   length = 0;
   /** Stores that were emptied, restored, copied or lost. */
   damages = 0;
@@ -77,19 +85,19 @@ export class World {
   #title = "";
   #ids = 0;
 
-  constructor(rng: Rng, weather: Weather, without: Rule | undefined, isTold: boolean) {
+  constructor(rng: Rng, faults: FaultRates, without: Rule | undefined, isTraced: boolean) {
     this.rng = rng;
-    this.weather = weather;
+    this.faults = faults;
     this.#without = without;
-    this.story = isTold ? [] : undefined;
+    this.trace = isTraced ? [] : undefined;
   }
 
-  get isCalm(): boolean {
-    return this.weather === calm;
+  get isFaultFree(): boolean {
+    return this.faults === noFaults;
   }
 
   get islands(): readonly Store[] {
-    return this.stores.filter(({ holder }) => holder.store === undefined);
+    return this.stores.filter(({ address }) => address.store === undefined);
   }
 
   keeps(rule: Rule): boolean {
@@ -103,7 +111,7 @@ export class World {
 
   note(text: () => string): void {
     this.length += 1;
-    this.story?.push(`${this.#title.padEnd(22)} ${text()}`);
+    this.trace?.push(`${this.#title.padEnd(22)} ${text()}`);
   }
 
   shuffled<Item>(items: readonly Item[]): Item[] {
@@ -132,47 +140,47 @@ export class World {
       this.steps += 1;
       const { done, value } = process.steps.next();
       if (done === true) this.kill((one) => one === process);
-      const isStalled = value === true || this.rng.chance(this.weather.stall);
+      const isStalled = value === true || this.rng.chance(this.faults.stall);
       process.dueAt += isStalled ? this.#longDelay() : this.rng.fraction();
     }
   }
 
   stopFaults(): void {
-    this.weather = calm;
+    this.faults = noFaults;
     this.#title = "";
     this.note(() => "(the faults stop)");
   }
 
-  /** The store that a call for `holder` arrives at; either of the two, if a copy is served too. */
-  find({ backendHash, store }: Holder): Store | undefined {
+  /** The store at which a call to `address` arrives; either of the two, if a copy is served too. */
+  find({ backendHash, store }: StoreAddress): Store | undefined {
     const found = this.stores.filter(({ name }) => name === (backendHash ?? store));
     const one = found.length > 1 ? this.rng.pick(found) : found[0];
     return one?.isAway === true ? undefined : one;
   }
 
-  /** One request. Undefined if it was refused or got no answer; it may then still take effect. */
-  *call<Answer>(
+  /** One request. Undefined if it was refused or got no response; it may then still take effect. */
+  *call<Result>(
     from: Store,
-    to: Holder,
+    to: StoreAddress,
     kind: RequestKind,
-    handle: (store: Store) => Answer,
-  ): Steps<Answer | undefined> {
-    const { rng, weather } = this;
-    const isSlow = kind === weather.slowKind;
+    handle: (store: Store) => Result,
+  ): Steps<Result | undefined> {
+    const { rng, faults } = this;
+    const isSlow = kind === faults.slowKind;
     yield isSlow && rng.chance(0.25);
     if (to.backendHash === from.name) return unlessRefused(() => handle(from));
     const store = this.find(to);
     if (store === undefined || Math.max(from.cutUntil, store.cutUntil) > this.now) return undefined;
-    if (rng.chance(isSlow ? 0.3 : weather.late)) {
+    if (rng.chance(isSlow ? 0.3 : faults.late)) {
       this.later(`late ${kind}`, () => {
         const then = this.find(to);
         if (then !== undefined) unlessRefused(() => handle(then));
       });
       if (rng.chance(0.7)) return undefined;
     }
-    if (rng.chance(weather.loss)) return undefined;
-    const answer = unlessRefused(() => handle(store));
-    return rng.chance(weather.loss / 2) ? undefined : answer;
+    if (rng.chance(faults.loss)) return undefined;
+    const response = unlessRefused(() => handle(store));
+    return rng.chance(faults.loss / 2) ? undefined : response;
   }
 
   #earliest(): Process | undefined {
@@ -188,7 +196,7 @@ export class World {
 }
 
 /** The product's steps refuse by throwing. */
-export function unlessRefused<Answer>(step: () => Answer): Answer | undefined {
+export function unlessRefused<Result>(step: () => Result): Result | undefined {
   try {
     return step();
   } catch (error) {

@@ -40,8 +40,8 @@ export class Clients {
     const rng = this.#rng;
     const transfer = this.begin();
     transfer.ttlSeconds = rng.pick([2, 5, 10, 30]);
-    // Asked anew each time: an island that was alone may have come over to others.
-    const anywhere = (): Server => rng.pick([home, ...this.#stage.matesOf(home)]);
+    // Computed anew each time: an island that was alone may have joined others.
+    const anywhere = (): Server => rng.pick([home, ...this.#stage.clusterOf(home)]);
     const isWhole = await this.#stageAll(transfer, home, anywhere);
     for (let pauses = rng.pick([0, 0, 0, 0, 0, 0, 1, 2]); pauses > 0; pauses -= 1) {
       await scheduler.sleep(rng.between(0, 8_000));

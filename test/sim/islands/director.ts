@@ -1,4 +1,4 @@
-/** The words in which plays are written. Servers are named by their letters. */
+/** The steps from which directed runs (`plays.ts`) are written. Servers are named by letters. */
 import type { Outcome } from "../../../src/api/islands.ts";
 import type { Clients } from "./clients.ts";
 import type { Operator } from "./operator.ts";
@@ -22,13 +22,13 @@ const kinds = {
   decision: ({ name }) => name === "txn.decide",
   outcome: ({ name, request }) =>
     /^txn\.(commit|rollback)/.test(name) || /"told":\[\{/.test(request),
-  membership: ({ name }) => !/^(txn\.|tc\.(standing|book|vote|admit)$)/.test(name),
+  membership: ({ name }) => !/^(txn\.|tc\.(acceptorState|book|vote|admit)$)/.test(name),
 } satisfies Record<string, Match>;
 
 type Kind = keyof typeof kinds;
 
 /** Virtual milliseconds for which a play waits for something that a correct cluster may refuse. */
-const patienceMs = 40_000;
+const waitMsMax = 40_000;
 
 export class Director {
   readonly stage: Stage;
@@ -51,17 +51,17 @@ export class Director {
     return this.stage.scheduler.sleep(ms);
   }
 
-  until(isSo: () => boolean): Promise<boolean> {
-    return this.stage.until(isSo, patienceMs);
+  until(condition: () => boolean): Promise<boolean> {
+    return this.stage.until(condition, waitMsMax);
   }
 
   /** Holds back requests from any of the first servers to any of the second. */
   hold(from: string, to: string, kind: Kind = "any"): Gate {
-    return this.#gate(from, to, (message) => !message.isAnswer && kinds[kind](message));
+    return this.#gate(from, to, (message) => !message.isResponse && kinds[kind](message));
   }
 
-  holdAnswers(from: string, to: string, kind: Kind): Gate {
-    return this.#gate(from, to, (message) => message.isAnswer && kinds[kind](message));
+  holdResponses(from: string, to: string, kind: Kind): Gate {
+    return this.#gate(from, to, (message) => message.isResponse && kinds[kind](message));
   }
 
   /** Nothing gets from this server to those, or back. */
@@ -70,10 +70,10 @@ export class Director {
     return this.stage.network.gate(({ from, to }) => joins(from, to) || joins(to, from));
   }
 
-  /** Until these servers are in one cluster whose voters have begun. */
+  /** Waits until these servers are in one cluster whose voters have started. */
   async agreed(names: string): Promise<void> {
     const isIn = (name: string): boolean => {
-      const { config } = this.at(name).disk.standing ?? {};
+      const { config } = this.at(name).disk.acceptorState ?? {};
       if (config === undefined || [...names].some((one) => !config.islands.includes(one))) {
         return false;
       }
@@ -89,10 +89,10 @@ export class Director {
     this.at(name).reboot(100);
   }
 
-  /** Until the voters that `name` was asked to name have begun. */
+  /** Names the voters at server `name`, and waits until that server votes in the new epoch. */
   async nameVoters(name: string, voters: string): Promise<void> {
     await this.operator.nameVoters(this.at(name), voters);
-    await this.until(() => (this.at(name).disk.standing?.votedEpoch ?? 0) > 1);
+    await this.until(() => (this.at(name).disk.acceptorState?.votedEpoch ?? 0) > 1);
   }
 
   /** A transfer from the first of these islands to the last, staged and not ended. */
@@ -106,17 +106,17 @@ export class Director {
     return transfer;
   }
 
-  /** The proposer and one more voter accept the outcome; the proposer never hears that. */
-  async decideUnheard(transfer: Transfer, state: Outcome, [proposer = "", voter = ""]: string) {
+  /** The proposer and one more voter accept the outcome; the proposer never learns that. */
+  async decideUnnoticed(transfer: Transfer, state: Outcome, [proposer = "", voter = ""]: string) {
     this.cut(proposer, "abcde".replace(voter, ""));
-    this.holdAnswers(voter, proposer, "proposal");
+    this.holdResponses(voter, proposer, "proposal");
     void transfer.decide(this.at(proposer), state);
     await this.wait(100);
     this.cut(proposer);
   }
 
-  /** Asks a few times, for voters that are about to begin. */
-  async insist(transfer: Transfer, name: string, state: Outcome): Promise<void> {
+  /** Retries a few times, for voters that are about to start. */
+  async decideWithRetries(transfer: Transfer, name: string, state: Outcome): Promise<void> {
     for (let time = 0; time < 5; time += 1) {
       if ((await transfer.decide(this.at(name), state)) !== undefined) return;
       await this.wait(2_000);

@@ -1,4 +1,4 @@
-/** The store of an island or a witness as it really is, and what it says about the votes. */
+/** The durable content of an island's or a witness's store. Reports every write to the oracle. */
 import type { AcceptorState } from "../../../src/engine/consensus/acceptor-state.ts";
 import {
   acceptorStateCodec,
@@ -21,7 +21,7 @@ export class Disk {
   readonly name: string;
   readonly truth: StoreTruth;
   readonly place: string;
-  standing: AcceptorState | undefined;
+  acceptorState: AcceptorState | undefined;
   /** By id; a finished transaction has none. */
   readonly records = new Map<string, TxnRecord>();
   /** Of a witness: the servers that cannot reach it. */
@@ -52,10 +52,10 @@ export class Disk {
   /** The store as one server reaches it. */
   reached(store: Store, by: string): Store {
     const unlessCut =
-      <Given extends unknown[], Answer>(call: (...given: Given) => Promise<Answer>) =>
-      async (...given: Given): Promise<Answer> => {
+      <Args extends unknown[], Result>(call: (...args: Args) => Promise<Result>) =>
+      async (...args: Args): Promise<Result> => {
         if (this.cutOff.has(by)) throw new StoreFailure("unavailable", `no way to ${this.name}`);
-        return call.apply(store, given);
+        return call.apply(store, args);
       };
     const { apply, get, getMany } = store;
     return storeWith(store, {
@@ -67,7 +67,7 @@ export class Disk {
 
   #keep(name: string, bytes: Uint8Array | undefined): void {
     if (name === acceptorStateName)
-      this.standing = bytes && acceptorStateCodec.decode(name, bytes).value;
+      this.acceptorState = bytes && acceptorStateCodec.decode(name, bytes).value;
     if (!name.startsWith(txnPrefix)) return;
     const txnId = name.slice(txnPrefix.length);
     if (bytes === undefined) this.records.delete(txnId);
@@ -76,9 +76,9 @@ export class Disk {
 
   #report(name: string, bytes: Uint8Array): void {
     const oracle = this.#oracle;
-    if (name === acceptorStateName) oracle.stands(this);
-    else if (name.startsWith(votePrefix)) oracle.voted(this, voteCodec.decode(name, bytes).value);
-    else if (name.startsWith(txnPrefix)) oracle.recorded(this, decodeTxn(name, bytes));
-    else if (name.startsWith(markerPrefix)) oracle.recorded(this, decodeMarker(name, bytes));
+    if (name === acceptorStateName) oracle.onAcceptorState(this);
+    else if (name.startsWith(votePrefix)) oracle.onVote(this, voteCodec.decode(name, bytes).value);
+    else if (name.startsWith(txnPrefix)) oracle.onRecord(this, decodeTxn(name, bytes));
+    else if (name.startsWith(markerPrefix)) oracle.onRecord(this, decodeMarker(name, bytes));
   }
 }

@@ -18,52 +18,54 @@ export class Operator {
     this.#stage = stage;
   }
 
-  /** The newest that any of the server's mates knows. */
+  /** The newest configuration that any island of the server's cluster knows. */
   configOf(server: Server): VoterConfig | undefined {
-    const known = this.#stage.matesOf(server).flatMap(({ disk }) => disk.standing?.config ?? []);
+    const known = this.#stage
+      .clusterOf(server)
+      .flatMap(({ disk }) => disk.acceptorState?.config ?? []);
     return known.sort((one, other) => other.epoch - one.epoch)[0];
   }
 
-  /** The store that votes as `voter` in `config`, if it still exists and has begun. */
+  /** The store that votes as `voter` in `config`, if it still exists and has started. */
   diskOf(voter: Voter, { epoch }: VoterConfig): Disk | undefined {
     const { living, witnesses } = this.#stage;
     const disks = [...living.map(({ disk }) => disk), ...witnesses.values()];
-    return disks.find(({ standing, place, name }) => {
-      const isSame = standing?.storeId === voter.storeId && standing.place === place;
+    return disks.find(({ acceptorState, place, name }) => {
+      const isSame = acceptorState?.storeId === voter.storeId && acceptorState.place === place;
       const isRestored = living.some((server) => server.name === name && server.isRestored);
-      return isSame && !isRestored && isVoting(standing) && standing.votedEpoch === epoch;
+      return isSame && !isRestored && isVoting(acceptorState) && acceptorState.votedEpoch === epoch;
     });
   }
 
   /** True if a majority survives without this store, whichever change of voters is under way. */
   canSpare(server: Server): boolean {
     const config = this.configOf(server);
-    const mates = this.#stage.matesOf(server).filter((mate) => mate !== server);
+    const peers = this.#stage.clusterOf(server).filter((peer) => peer !== server);
     const isBusy = this.#changes > 0 || this.#stage.scheduler.now < this.#busyUntilMs;
     if (config === undefined || isBusy) return false;
-    // Without its memory, a store goes to the largest cluster that it hears of.
-    if (2 * mates.length < this.#stage.living.length) return false;
+    // An emptied store joins the largest cluster that it finds.
+    if (2 * peers.length < this.#stage.living.length) return false;
     const disks = config.voters.map((voter) => this.diskOf(voter, config));
-    const isCalm = disks.every((disk) => disk && disk.standing?.next.accepted === undefined);
+    const isStable = disks.every((disk) => disk && disk.acceptorState?.next.accepted === undefined);
     const left = disks.filter((disk) => disk !== server.disk);
-    const isKnown = mates.some(({ disk }) => disk.standing?.config?.epoch === config.epoch);
-    return isCalm && isKnown && left.length >= majorityOf(config.voters);
+    const isKnown = peers.some(({ disk }) => disk.acceptorState?.config?.epoch === config.epoch);
+    return isStable && isKnown && left.length >= majorityOf(config.voters);
   }
 
   /** False while the server has a store that has yet to be admitted. */
   canVote(server: Server): boolean {
-    const { standing, place } = server.disk;
-    return standing?.place === place && !server.isRestored;
+    const { acceptorState, place } = server.disk;
+    return acceptorState?.place === place && !server.isRestored;
   }
 
   /** `voters` has a letter for each island and witness. */
   async nameVoters(at: Server, voters: string): Promise<boolean> {
-    const holders = [...voters].map((name) =>
+    const addresses = [...voters].map((name) =>
       this.#stage.witnesses.has(name) ? { store: name } : { backendHash: name },
     );
     const reply = await this.#stage.call(at, `tc vote ${voters}`, async ({ islands }) => {
       this.#changes += 1;
-      await islands.nameVoters({ voters: holders }).finally(() => {
+      await islands.nameVoters({ voters: addresses }).finally(() => {
         this.#changes -= 1;
         this.#busyUntilMs = this.#stage.scheduler.now + (this.#stage.layout.hasFaults ? 3_000 : 0);
       });
@@ -73,8 +75,8 @@ export class Operator {
 
   leaderOf(server: Server): Server {
     const leaders = this.#stage
-      .matesOf(server)
-      .filter((mate) => mate.leads && mate.disk.standing?.config);
+      .clusterOf(server)
+      .filter((peer) => peer.leads && peer.disk.acceptorState?.config);
     return leaders.length === 0 ? server : this.#stage.rng.pick(leaders);
   }
 
@@ -103,7 +105,7 @@ export class Operator {
     this.#replace(server, "moved", () => this.backUp(server));
   }
 
-  /** In its old place the copy looks sound, so the server is told that it is not. */
+  /** In its old location the copy looks intact, so the server is started with `--restored`. */
   restore(server: Server, backup: Disk, isInPlace: boolean): void {
     const place = isInPlace ? server.disk.place : `${backup.place}/${server.losses}`;
     this.#replace(server, "restored", () => backup.copy(place));
@@ -121,7 +123,7 @@ export class Operator {
   async removeGone(server: Server): Promise<void> {
     for (const { name, isGone } of this.#stage.servers) {
       const config = this.configOf(server);
-      const isRegistered = this.#stage.matesOf(server).some((mate) => mate.hasRegistered(name));
+      const isRegistered = this.#stage.clusterOf(server).some((peer) => peer.hasRegistered(name));
       if (!isGone || !config || !(isRegistered || config.islands.includes(name))) continue;
       const at = this.leaderOf(server);
       const isNamed = config.named && config.voters.some((one) => one.backendHash === name);
@@ -132,14 +134,17 @@ export class Operator {
     }
   }
 
-  /** Nobody can tell a restored store about what has been forgotten since its copy was made. */
+  /** Forces the transactions of a restored store whose votes were deleted since its backup. */
   async resolveForgotten(server: Server): Promise<void> {
-    const marks = this.#stage.matesOf(server).map(({ disk }) => disk.standing?.votesFrom ?? 0);
-    // Without a cluster it can ask nobody, and is not admitted with what is too old to join.
-    const { config, joinsFrom = 0 } = server.disk.standing ?? {};
-    if (config === undefined) marks.push(joinsFrom);
+    const watermarks = this.#stage
+      .clusterOf(server)
+      .map(({ disk }) => disk.acceptorState?.votesFrom ?? 0);
+    // Without a cluster the store can ask nobody, and a transaction below `joinsFrom` blocks its
+    // admission.
+    const { config, joinsFrom = 0 } = server.disk.acceptorState ?? {};
+    if (config === undefined) watermarks.push(joinsFrom);
     for (const txnId of server.losses === 0 && config !== undefined ? [] : server.disk.held) {
-      if (!isOlder(txnId, Math.max(...marks))) continue;
+      if (!isOlder(txnId, Math.max(...watermarks))) continue;
       const state = this.#stage.oracle.outcomeOf(txnId) ?? "rollback";
       await this.#stage.call(server, `resolve ${txnId}`, ({ transactions }) =>
         transactions.resolve({ txnId, state, force: true }),
@@ -160,11 +165,12 @@ export class Operator {
       .slice(0, majorityOf(config.voters))
       .map(({ name }) => name);
     const left = living.filter(({ name }) => !lost.includes(name));
-    const isCalm = config.voters.every((one) => {
-      const standing = this.diskOf(one, config)?.standing;
-      return standing !== undefined && standing.next.accepted === undefined;
+    const isStable = config.voters.every((one) => {
+      const acceptorState = this.diskOf(one, config)?.acceptorState;
+      return acceptorState !== undefined && acceptorState.next.accepted === undefined;
     });
-    if (!isCalm || left.every(({ disk }) => disk.standing?.config === undefined)) return false;
+    if (!isStable || left.every(({ disk }) => disk.acceptorState?.config === undefined))
+      return false;
     for (const server of living) if (!left.includes(server)) this.giveUp(server);
     for (const url of lost) {
       for (const { name } of living) witnesses.get(url)?.cutOff.add(name);
@@ -175,7 +181,7 @@ export class Operator {
     return true;
   }
 
-  /** Rolls back what no store that is left knows anything about. */
+  /** Runs `lockd tc recover`, and rolls back what no surviving store knows anything about. */
   async recover(server: Server): Promise<void> {
     const at = this.leaderOf(server);
     await this.#stage.call(at, "tc recover", async ({ islands }) => {
@@ -186,7 +192,7 @@ export class Operator {
   }
 
   #replace(server: Server, how: string, disk: () => Disk): void {
-    // A list that named nobody else would let the store found a cluster of its own.
+    // A list that named no other server would let the store bootstrap a cluster of its own.
     this.join(server, this.#stage.rng.between(100, 3_000));
     this.#stage.note(`the store of ${server.name} is ${how}`);
     server.disk = disk();

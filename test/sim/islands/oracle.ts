@@ -1,4 +1,4 @@
-/** Sees every answer and every durable write, and holds them against each other as they happen. */
+/** Sees every response and every durable write, and checks them against each other at once. */
 import type { Outcome, TxnVote, VoterConfig } from "../../../src/api/islands.ts";
 import { isYes } from "../../../src/engine/consensus/ballots.ts";
 import { isOlder } from "../../../src/engine/consensus/txn-ids.ts";
@@ -8,21 +8,21 @@ import type { Violation } from "../violation.ts";
 import type { Disk } from "./disk.ts";
 import type { Stage } from "./stage.ts";
 
-interface Saying {
+interface Claim {
   readonly state: Outcome;
   readonly by: string;
   readonly how: string;
 }
 
-/** A saying of a store, with the number of times that its server had lost data by then. */
-interface Said extends Saying {
+/** A claim, with the number of times that its server had lost data by then. */
+interface RecordedClaim extends Claim {
   readonly losses: number | undefined;
 }
 
 export class Oracle {
   readonly violations: Violation[] = [];
   readonly #stage: Stage;
-  readonly #said = new Map<string, Said[]>();
+  readonly #claims = new Map<string, RecordedClaim[]>();
   /** Store ids, by cluster, epoch, transaction, ballot and state. */
   readonly #acceptors = new Map<string, Set<string>>();
   /** By cluster and epoch. */
@@ -48,16 +48,16 @@ export class Oracle {
   }
 
   outcomeOf(txnId: string): Outcome | undefined {
-    return this.#said.get(txnId)?.[0]?.state;
+    return this.#claims.get(txnId)?.[0]?.state;
   }
 
-  say(txnId: string, saying: Saying): void {
-    const said = this.#said.get(txnId) ?? [];
-    const other = said.find(({ state }) => state !== saying.state);
-    const shown = ({ by, how, state }: Saying): string => `${by} ${how} ${state}`;
-    const losses = this.#lossesOf(saying.by);
-    if (other === undefined) this.#said.set(txnId, [...said, { ...saying, losses }]);
-    else this.violate("one outcome", txnId, `${shown(other)}, but ${shown(saying)}`);
+  claim(txnId: string, claim: Claim): void {
+    const claims = this.#claims.get(txnId) ?? [];
+    const other = claims.find(({ state }) => state !== claim.state);
+    const shown = ({ by, how, state }: Claim): string => `${by} ${how} ${state}`;
+    const losses = this.#lossesOf(claim.by);
+    if (other === undefined) this.#claims.set(txnId, [...claims, { ...claim, losses }]);
+    else this.violate("one outcome", txnId, `${shown(other)}, but ${shown(claim)}`);
   }
 
   /**
@@ -65,12 +65,15 @@ export class Oracle {
    * a surviving server had before it was emptied or restored.
    */
   keepOnly(survivors: readonly string[]): void {
-    const isLeft = ({ by, how, losses }: Said): boolean =>
+    const isLeft = ({ by, how, losses }: RecordedClaim): boolean =>
       survivors.includes(by) && how !== "answered" && losses === this.#lossesOf(by);
-    for (const [txnId, said] of this.#said) this.#said.set(txnId, said.filter(isLeft));
+    for (const [txnId, claims] of this.#claims) this.#claims.set(txnId, claims.filter(isLeft));
   }
 
-  /** Islands are together from a common first list, or once one has come over to the other. */
+  /**
+   * Islands belong together if they share their first `--join` list, or once one has joined the
+   * other.
+   */
   unite(names: readonly string[]): void {
     const all = new Set(names.flatMap((name) => [name, ...(this.#together.get(name) ?? [])]));
     for (const name of all) this.#together.set(name, all);
@@ -80,31 +83,37 @@ export class Oracle {
     return one === other || this.#together.get(one)?.has(other) === true;
   }
 
-  voted({ name, standing }: Disk, { txnId, told, accepted, promised }: TxnVote): void {
-    if (told !== undefined) this.say(txnId, { state: told, by: name, how: "noted" });
-    if (standing?.config === undefined || !isVoting(standing)) return;
+  onVote({ name, acceptorState }: Disk, { txnId, told, accepted, promised }: TxnVote): void {
+    if (told !== undefined) this.claim(txnId, { state: told, by: name, how: "noted" });
+    if (acceptorState?.config === undefined || !isVoting(acceptorState)) return;
     if (accepted === undefined || !isYes({ promised }, accepted.ballot)) return;
-    const { clusterId, epoch, voters } = standing.config;
+    const { clusterId, epoch, voters } = acceptorState.config;
     const key = [clusterId, epoch, txnId, accepted.ballot, accepted.state].join();
     const acceptors = this.#acceptors.get(key) ?? new Set();
-    if (acceptors.has(standing.storeId)) return;
-    this.#acceptors.set(key, acceptors.add(standing.storeId));
+    if (acceptors.has(acceptorState.storeId)) return;
+    this.#acceptors.set(key, acceptors.add(acceptorState.storeId));
     if (acceptors.size !== majorityOf(voters)) return;
-    this.say(txnId, { state: accepted.state, by: `a majority of epoch ${epoch}`, how: "accepted" });
+    this.claim(txnId, {
+      state: accepted.state,
+      by: `a majority of epoch ${epoch}`,
+      how: "accepted",
+    });
   }
 
-  recorded({ name }: Disk, { txnId, state }: Pick<TxnRecord, "txnId" | "state">): void {
+  onRecord({ name }: Disk, { txnId, state }: Pick<TxnRecord, "txnId" | "state">): void {
     if (state === "pending") this.#checkForgetting();
-    else this.say(txnId, { state, by: name, how: "applied" });
+    else this.claim(txnId, { state, by: name, how: "applied" });
   }
 
-  stands({ name, standing }: Disk): void {
-    const { storeId, config, votedEpoch, joinsFrom, votesFrom } = standing ?? {};
+  onAcceptorState({ name, acceptorState }: Disk): void {
+    const { storeId, config, votedEpoch, joinsFrom, votesFrom } = acceptorState ?? {};
     const shown = config && described(config);
-    const marks = `marks ${joinsFrom} ${votesFrom}`;
-    this.#stage.note(`${name} is ${storeId?.slice(-12)}, began ${votedEpoch}, ${marks}: ${shown}`);
+    const watermarks = `watermarks ${joinsFrom} ${votesFrom}`;
+    this.#stage.note(
+      `${name} is ${storeId?.slice(-12)}, began ${votedEpoch}, ${watermarks}: ${shown}`,
+    );
     if (config === undefined || shown === undefined) return;
-    // Several foundings may be proposed; one counts when a store begins to vote in it.
+    // Several bootstraps may be proposed; one counts when a store starts to vote in it.
     if (config.epoch === 1 && votedEpoch === 0) return;
     this.unite([name, config.clusterId]);
     const key = `${config.clusterId} ${config.epoch}`;
@@ -118,16 +127,17 @@ export class Oracle {
     return this.#stage.servers.find((server) => server.name === name)?.losses;
   }
 
-  /** A store that was set back may hold what the others have forgotten since. */
+  /** Only a store that was restored may hold a transaction below its cluster's watermark. */
   #checkForgetting(): void {
     const disks = this.#stage.living.filter(({ losses }) => losses === 0).map(({ disk }) => disk);
-    for (const { name, held, standing } of disks) {
-      const clusterId = standing?.config?.clusterId;
-      const marks = this.#stage.living.map(({ disk }) => {
-        const isMate = clusterId !== undefined && disk.standing?.config?.clusterId === clusterId;
-        return isMate ? (disk.standing?.votesFrom ?? 0) : 0;
+    for (const { name, held, acceptorState } of disks) {
+      const clusterId = acceptorState?.config?.clusterId;
+      const watermarks = this.#stage.living.map(({ disk }) => {
+        const isPeer =
+          clusterId !== undefined && disk.acceptorState?.config?.clusterId === clusterId;
+        return isPeer ? (disk.acceptorState?.votesFrom ?? 0) : 0;
       });
-      const left = held.find((txnId) => isOlder(txnId, Math.max(...marks)));
+      const left = held.find((txnId) => isOlder(txnId, Math.max(...watermarks)));
       if (left !== undefined) this.violate("nobody left behind", left, `${name} still holds it`);
     }
   }

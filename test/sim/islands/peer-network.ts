@@ -16,11 +16,11 @@ export const lateMsMax = 25_000;
 export interface Message {
   readonly from: Server;
   readonly to: Server;
-  /** The operation's. */
+  /** The name of the operation. */
   readonly name: string;
-  /** The request as JSON, also for an answer. */
+  /** The request as JSON, also in the message that carries its response. */
   readonly request: string;
-  readonly isAnswer: boolean;
+  readonly isResponse: boolean;
 }
 
 /** Holds back the messages that it matches, until it is opened; if it never is, they are lost. */
@@ -56,7 +56,7 @@ export class PeerNetwork {
     this.#gates.clear();
   }
 
-  /** For the present life of a server. */
+  /** The peers of a server, until its next crash. */
   peersOf(from: Server, clock: Clock): Peers {
     return {
       call: (endpoint, operation, request, call) =>
@@ -64,15 +64,15 @@ export class PeerNetwork {
     };
   }
 
-  #call<Request, Answer>(
+  #call<Request, Result>(
     { from, clock, endpoint }: { from: Server; clock: Clock; endpoint: string },
-    operation: PlainOperation<Request, Answer>,
+    operation: PlainOperation<Request, Result>,
     request: string,
     { timeoutMs, signal }: PeerCall,
-  ): Promise<Answer> {
+  ): Promise<Result> {
     const to = this.#stage.servers.find((server) => server.endpoint === endpoint);
     if (to === undefined) throw new RangeError(`nobody listens at ${endpoint}`);
-    const { promise, resolve, reject } = Promise.withResolvers<Answer>();
+    const { promise, resolve, reject } = Promise.withResolvers<Result>();
     const end = (reply: Reply): void => {
       timer.cancel();
       signal?.removeEventListener("abort", giveUp);
@@ -88,20 +88,20 @@ export class PeerNetwork {
     signal?.addEventListener("abort", giveUp, { once: true });
     const { process } = from.node;
     const { life } = process;
-    const message = { from, to, name: operation.name, request, isAnswer: false };
+    const message = { from, to, name: operation.name, request, isResponse: false };
     const reply = (answer: Reply): void => {
-      const back = { ...message, from: to, to: from, isAnswer: true };
+      const back = { ...message, from: to, to: from, isResponse: true };
       this.#send(back, () => process.deliver(life, () => end(answer)));
     };
     const arrive = (): void => this.#serve(message, operation, reply);
     this.#send(message, arrive);
-    if (this.#stage.troubles.strikes("peer-doubled")) this.#send(message, arrive);
+    if (this.#stage.islandFaults.strikes("peer-doubled")) this.#send(message, arrive);
     return promise;
   }
 
-  #serve<Request, Answer>(
+  #serve<Request, Result>(
     { from, to, name, request }: Message,
-    operation: PlainOperation<Request, Answer>,
+    operation: PlainOperation<Request, Result>,
     reply: (reply: Reply) => void,
   ): void {
     const { process } = to.node;
@@ -130,16 +130,16 @@ export class PeerNetwork {
   }
 
   #send(message: Message, arrive: () => void): void {
-    const { scheduler, troubles, rng } = this.#stage;
+    const { scheduler, islandFaults, rng } = this.#stage;
     for (const [matches, held] of this.#gates) {
       if (!matches(message)) continue;
       held.push(() => scheduler.after(rng.between(0.2, 3), arrive));
       return;
     }
-    if (troubles.strikes("peer-lost")) return;
-    let mostMs = troubles.strikes("peer-slow") ? 1_000 : 5;
-    if (troubles.strikes("peer-late")) mostMs = lateMsMax;
-    if (message.name === this.#stage.layout.laggard && troubles.strikes("laggard")) {
+    if (islandFaults.strikes("peer-lost")) return;
+    let mostMs = islandFaults.strikes("peer-slow") ? 1_000 : 5;
+    if (islandFaults.strikes("peer-late")) mostMs = lateMsMax;
+    if (message.name === this.#stage.layout.laggard && islandFaults.strikes("laggard")) {
       mostMs = rng.pick([300, 2_000, 6_000]);
     }
     scheduler.after(rng.between(0.2, mostMs), arrive);

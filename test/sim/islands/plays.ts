@@ -1,6 +1,6 @@
 /**
- * Directed runs, for the situations that random troubles take too long to bring about. Unless a
- * play says otherwise, every server takes itself for the leader. All end like any other run.
+ * Directed runs ("plays"), for situations that random faults take too long to bring about. Unless a
+ * play says otherwise, every server believes that it is the leader. All end like any other run.
  */
 import type { Outcome } from "../../../src/api/islands.ts";
 import type { Play } from "./world.ts";
@@ -20,7 +20,7 @@ function unheardCommit(how: "asks" | "lapses"): Play {
   return play(three, async (on) => {
     await on.agreed("abc");
     const transfer = await on.staged("ac", 2);
-    await on.decideUnheard(transfer, "commit", "ab");
+    await on.decideUnnoticed(transfer, "commit", "ab");
     if (how === "asks") return transfer.decide(on.at("c"), "rollback");
     return on.clients.begin().enter(on.at("c"), "y", 0);
   });
@@ -39,7 +39,7 @@ const race = play(three, async (on) => {
   await rollback;
 });
 
-/** Two servers are in their first round at once; one has heard of a commit, and one has not. */
+/** Two servers are in their first round at once; only one of them has seen an accepted commit. */
 const sameRound = play(three, async (on) => {
   await on.agreed("abc");
   const transfer = await on.staged("ac");
@@ -57,16 +57,16 @@ const sameRound = play(three, async (on) => {
   await rollback;
 });
 
-/** Of the two voters that have accepted a commit, one is away and the other loses its memory. */
+/** Of the two voters that have accepted a commit, one is cut off and the other loses its votes. */
 function lostVote(how: "emptied" | "restored"): Play {
   return play(three, async (on) => {
     await on.agreed("abc");
     const backup = on.operator.backUp(on.at("b"));
     const transfer = await on.staged("ac");
-    await on.decideUnheard(transfer, "commit", "ab");
+    await on.decideUnnoticed(transfer, "commit", "ab");
     if (how === "emptied") on.operator.empty(on.at("b"));
     else on.operator.restore(on.at("b"), backup, false);
-    await on.insist(transfer, "c", "rollback");
+    await on.decideWithRetries(transfer, "c", "rollback");
   });
 }
 
@@ -80,7 +80,7 @@ const oldCopy = play({ joins: { a: "a", b: "b" } }, async (on) => {
   on.cut("b");
   on.operator.restore(on.at("b"), backup, false);
   await transfer.decide(on.at("a"), "commit");
-  await on.insist(transfer, "b", "rollback");
+  await on.decideWithRetries(transfer, "b", "rollback");
 });
 
 /** The new voter commits. Then a, which has missed the change, asks the earlier voters. */
@@ -100,23 +100,23 @@ function replacedVoters(decided: Outcome, asked: Outcome): Play {
   return play(four, async (on) => {
     await on.agreed("abcd");
     const transfer = await on.staged("cd");
-    await on.decideUnheard(transfer, decided, "cb");
+    await on.decideUnnoticed(transfer, decided, "cb");
     on.hold("b", "acd", "vote");
     await on.nameVoters("d", "dvw");
-    await on.insist(transfer, "d", asked);
+    await on.decideWithRetries(transfer, "d", asked);
   });
 }
 
-/** Only a knows of a; it founds with all three, while b founds with c. */
+/** Only a knows of a; it bootstraps with all three, while b bootstraps with c. */
 const rivalFounders = play({ joins: { a: "abc", b: "bc", c: "bc" } }, async (on) => {
   on.hold("a", "b", "membership");
   on.hold("b", "a");
-  const [founding, poll] = [on.hold("a", "bc", "book"), on.hold("b", "c", "poll")];
+  const [bootstrap, poll] = [on.hold("a", "bc", "book"), on.hold("b", "c", "poll")];
   on.hold("abc", "bc", "admit");
-  await on.until(() => on.at("a").disk.standing?.config !== undefined);
+  await on.until(() => on.at("a").disk.acceptorState?.config !== undefined);
   poll.open();
-  await on.until(() => on.at("b").disk.standing?.config !== undefined);
-  founding.open();
+  await on.until(() => on.at("b").disk.acceptorState?.config !== undefined);
+  bootstrap.open();
   await on.wait(100);
   on.cut("b");
   await on.wait(1_000);
@@ -125,7 +125,7 @@ const rivalFounders = play({ joins: { a: "abc", b: "bc", c: "bc" } }, async (on)
   await transfer.decide(on.at("a"), "commit");
 });
 
-/** One transaction is held for long. A late question about another comes by d, which lags. */
+/** One transaction is held for long. A late request about another arrives at d, which lags. */
 const lateQuestion = play({ ...four, ...forgetful, retentionSeconds: 10 }, async (on) => {
   await on.agreed("abcd");
   on.hold("d", "abc", "poll");
@@ -139,7 +139,9 @@ const lateQuestion = play({ ...four, ...forgetful, retentionSeconds: 10 }, async
   await transfer.decide(on.at("d"), "rollback");
 });
 
-/** While d comes over with a young transaction, a hears nothing of it and goes on forgetting. */
+/**
+ * While d joins with a recent transaction, a does not learn of it and keeps raising the watermark.
+ */
 function staleForgetting(isNamingSlow: boolean): Play {
   return play({ ...newcomer, ...forgetful }, async (on) => {
     await on.agreed("abc");
@@ -167,7 +169,7 @@ function arrival(heldMs: number): Play {
   });
 }
 
-/** Before it has come over, c is asked for one outcome under another's lead, and for one alone. */
+/** Before it has joined, c is asked for one outcome under another's lead, and for one alone. */
 const foreignLeader = play(
   { joins: { a: "ab", b: "ab", c: "c" }, allLead: false, leaseMs: 3_000 },
   async (on) => {
@@ -175,7 +177,7 @@ const foreignLeader = play(
     const transfer = await on.staged("c");
     await on.until(() => on.at("a").leads || on.at("b").leads);
     for (const kind of ["book", "outcome"] as const) on.hold("ab", "c", kind);
-    on.holdAnswers("ab", "c", "decision");
+    on.holdResponses("ab", "c", "decision");
     on.rejoin("c", "abc");
     await on.wait(10_000);
     await transfer.decide(on.at("c"), "rollback");
@@ -185,7 +187,7 @@ const foreignLeader = play(
   },
 );
 
-/** An invitation from a reaches b after b has taken c in. */
+/** An invitation from a reaches b after b has admitted c. */
 const lateInvitation = play({ joins: { a: "a", b: "b", c: "c" } }, async (on) => {
   await on.agreed("a");
   const invitation = on.hold("a", "b", "admit");
@@ -199,7 +201,7 @@ const lateInvitation = play({ joins: { a: "a", b: "b", c: "c" } }, async (on) =>
   await on.wait(100);
 });
 
-/** Only c and the lost majority knew of a commit, and c was set back to the time before it. */
+/** Only c and the lost majority knew of a commit, and c was restored to the time before it. */
 const forgottenCommit = play(three, async (on) => {
   await on.agreed("abc");
   const transfer = await on.staged("c");

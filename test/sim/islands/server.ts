@@ -14,7 +14,7 @@ import type { Stage } from "./stage.ts";
 
 const fanOut = { timeoutMs: 2_000, attempts: 2, baseDelayMs: 100, multiplier: 2, maxDelayMs: 500 };
 
-/** An id that begins with the second in which it was made, as the marks expect. */
+/** An id that begins with the second in which it was made, as the watermarks expect. */
 export function timedId(wallMs: number, rest: string): string {
   return (Math.floor(wallMs / 1000) * 8).toString(32).padStart(7, "0") + rest.slice(-13);
 }

@@ -11,7 +11,7 @@ import { Disk } from "./disk.ts";
 import { Oracle } from "./oracle.ts";
 import { PeerNetwork } from "./peer-network.ts";
 import { Server } from "./server.ts";
-import { drawTroubles, drawUsualFaults, type Trouble } from "./troubles.ts";
+import { drawIslandFaults, drawUsualFaults, type IslandFault } from "./troubles.ts";
 
 /** The product, or a copy with a seeded bug. */
 export interface IslandCode {
@@ -30,16 +30,16 @@ export interface Layout {
   /** An operation whose messages are often slow. */
   readonly laggard?: string;
   readonly hasWrongClocks: boolean;
-  /** False for a play, which makes its own troubles. */
+  /** False for a play, which causes its own faults. */
   readonly hasFaults: boolean;
 }
 
-export type Reply<Answer> = { readonly answer: Answer } | { readonly error: LockdError };
+export type Reply<Result> = { readonly answer: Result } | { readonly error: LockdError };
 
 const noAnswer = { error: new LockdError("transport", "no answer") };
 
 /** Milliseconds for which a client waits. */
-const patienceMs = 10_000;
+const waitMsMax = 10_000;
 
 export class Stage {
   readonly rng: Rng;
@@ -50,7 +50,7 @@ export class Stage {
   /** Of servers, their stores and their clients; of witnesses; and those of this world. */
   readonly faults: Faults;
   readonly witnessFaults: Faults;
-  readonly troubles: Faults<Trouble>;
+  readonly islandFaults: Faults<IslandFault>;
   readonly oracle = new Oracle(this);
   readonly network = new PeerNetwork(this);
   readonly links: Links<Reply<unknown>>;
@@ -70,7 +70,7 @@ export class Stage {
     this.scheduler = new Scheduler(rng.fork("ties"));
     this.faults = faultsOf((rates) => drawUsualFaults(rates, true));
     this.witnessFaults = faultsOf((rates) => drawUsualFaults(rates, false));
-    this.troubles = faultsOf(drawTroubles);
+    this.islandFaults = faultsOf(drawIslandFaults);
     this.links = new Links<Reply<unknown>>(this, noAnswer);
     this.note(JSON.stringify(layout));
     for (const url of ["v", "w"]) this.witnesses.set(url, new Disk(url, url, this.oracle));
@@ -85,7 +85,7 @@ export class Stage {
   }
 
   /** The servers that a client may use in one transaction with this one, itself included. */
-  matesOf({ name }: Server): readonly Server[] {
+  clusterOf({ name }: Server): readonly Server[] {
     return this.living.filter((other) => this.oracle.areTogether(name, other.name));
   }
 
@@ -94,11 +94,11 @@ export class Stage {
   }
 
   /** A client's call. Never rejects. */
-  call<Answer>(
+  call<Result>(
     server: Server,
     what: string,
-    run: (engine: Engine, signal: AbortSignal) => Promise<Answer>,
-  ): Promise<Reply<Answer>> {
+    run: (engine: Engine, signal: AbortSignal) => Promise<Result>,
+  ): Promise<Reply<Result>> {
     const attempt = async (signal: AbortSignal): Promise<Reply<unknown>> => {
       if (!server.isServing) return noAnswer;
       try {
@@ -112,19 +112,19 @@ export class Stage {
     const answered = (reply: Reply<unknown>): void =>
       this.note(`${server.name} ${what}: ${"error" in reply ? reply.error.message : "done"}`);
     const execute = (signal: AbortSignal) => ({ outcome: attempt(signal), answered });
-    return this.links.call(server.node, execute, patienceMs) as Promise<Reply<Answer>>;
+    return this.links.call(server.node, execute, waitMsMax) as Promise<Reply<Result>>;
   }
 
   /** False if it has not come true in time. */
-  async until(isSo: () => boolean, mostMs: number): Promise<boolean> {
+  async until(condition: () => boolean, mostMs: number): Promise<boolean> {
     const untilMs = this.scheduler.now + mostMs;
-    while (!isSo() && this.scheduler.now < untilMs) await this.scheduler.sleep(100);
-    return isSo();
+    while (!condition() && this.scheduler.now < untilMs) await this.scheduler.sleep(100);
+    return condition();
   }
 
   heal(): void {
     this.note("the faults end");
-    for (const faults of [this.faults, this.witnessFaults, this.troubles]) faults.stop();
+    for (const faults of [this.faults, this.witnessFaults, this.islandFaults]) faults.stop();
     for (const { cutOff } of this.witnesses.values()) cutOff.clear();
     this.network.heal();
     this.#healing.resolve();

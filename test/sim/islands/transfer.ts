@@ -53,9 +53,12 @@ export class Transfer {
   async enter(server: Server, key: string, amount: number, hasReceipt = false): Promise<boolean> {
     const { txnId, ttlSeconds } = this;
     const { losses } = server;
-    const terms = { key, txnId, ttlSeconds, owner: txnId, txnLocal: false, blockSeconds: 3 };
+    const options = { key, txnId, ttlSeconds, owner: txnId, txnLocal: false, blockSeconds: 3 };
     const granted = await this.#call(server, `acquire ${key}`, async (engine, signal) => {
-      const { state, ...lease } = await engine.acquire({ ...terms, returnState: true }, { signal });
+      const { state, ...lease } = await engine.acquire(
+        { ...options, returnState: true },
+        { signal },
+      );
       return { lease, entries: await entriesOf(state ?? (await engine.get(lease))) };
     });
     // Another id says that this transaction is over.
@@ -85,8 +88,8 @@ export class Transfer {
   async take(server: Server): Promise<boolean> {
     const { txnId, ttlSeconds: visibilityTimeoutSeconds } = this;
     const { losses } = server;
-    const terms = { txnId, txnLocal: false, withState: true, waitSeconds: 1 };
-    const request = { ...terms, queue, owner: txnId, visibilityTimeoutSeconds };
+    const options = { txnId, txnLocal: false, withState: true, waitSeconds: 1 };
+    const request = { ...options, queue, owner: txnId, visibilityTimeoutSeconds };
     const taken = await this.#call(server, "dequeue", async (engine, signal) => {
       const [found] = await engine.queues.dequeue(request, { signal });
       if (found?.txnId !== txnId) return undefined;
@@ -107,7 +110,7 @@ export class Transfer {
     }
   }
 
-  /** These three return the outcome if the answer names it. */
+  /** These three return the outcome if the response names it. */
   decide(server: Server, state: Outcome): Promise<Outcome | undefined> {
     const { txnId } = this;
     return this.#end(server, "decide", state, async ({ transactions }) => {
@@ -138,7 +141,7 @@ export class Transfer {
     });
   }
 
-  /** The oracle hears the answer even if the client does not. */
+  /** The oracle sees the response even if the client does not. */
   #end(
     server: Server,
     verb: string,
@@ -154,16 +157,16 @@ export class Transfer {
         return wanted;
       });
       const by = server.name;
-      if (state !== undefined) this.#stage.oracle.say(this.txnId, { state, by, how: "answered" });
+      if (state !== undefined) this.#stage.oracle.claim(this.txnId, { state, by, how: "answered" });
       return state;
     });
   }
 
-  async #call<Answer>(
+  async #call<Result>(
     server: Server,
     what: string,
-    run: (engine: Engine, signal: AbortSignal) => Promise<Answer>,
-  ): Promise<Answer | undefined> {
+    run: (engine: Engine, signal: AbortSignal) => Promise<Result>,
+  ): Promise<Result | undefined> {
     const reply = await this.#stage.call(server, `${what} ${this.txnId}`, run);
     return "answer" in reply ? reply.answer : undefined;
   }

@@ -24,18 +24,19 @@ const usualRates = {
   removed: 0.01,
 };
 
-export type Trouble = keyof typeof usualRates;
+export type IslandFault = keyof typeof usualRates;
 
 /** As in the other worlds, each seed enables a subset. */
-export function drawTroubles(rng: Rng): ReadonlyMap<Trouble, number> {
+export function drawIslandFaults(rng: Rng): ReadonlyMap<IslandFault, number> {
   const share = rng.pick([0.3, 0.5, 0.8, 1]);
-  const kinds = (Object.keys(usualRates) as Trouble[]).filter(() => rng.chance(share));
+  const kinds = (Object.keys(usualRates) as IslandFault[]).filter(() => rng.chance(share));
   return new Map(kinds.map((kind) => [kind, usualRates[kind] * rng.pick([0.3, 1, 2.5])]));
 }
 
 /**
- * The usual faults, but rarer: a transfer takes many more steps here. Clocks are set by `Troubles`,
- * by less than a run lasts. A doubled dequeue would take a message that its client never sees.
+ * The usual faults, but rarer: a transfer takes many more steps here. Clocks are set by the fault
+ * "clock-set" instead, by less than a run lasts. A doubled dequeue would take a message that its
+ * client never sees.
  */
 export function drawUsualFaults(rng: Rng, exclusive: boolean): ReadonlyMap<FaultKind, number> {
   const scale = rng.pick([0.1, 0.3, 0.6]);

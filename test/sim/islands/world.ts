@@ -5,14 +5,14 @@ import { islandCode } from "../../../src/engine/transactions/island-code.ts";
 import { Chaos } from "../chaos.ts";
 import { Rng } from "../rng.ts";
 import type { Replayed } from "../seed-plan.ts";
-import { audit, closeAll, comeToRest, probe } from "./aftermath.ts";
 import { Clients } from "./clients.ts";
 import { Director } from "./director.ts";
-import { makeTrouble } from "./mischief.ts";
+import { injectFaults } from "./fault-injection.ts";
+import { audit, closeAll, probe, settleDown } from "./final-checks.ts";
 import { Operator } from "./operator.ts";
 import { type IslandCode, type Layout, Stage } from "./stage.ts";
 
-/** A directed run: it replaces the random clients and troubles, and leaves the timing to chance. */
+/** A directed run: it replaces the random clients and faults, and leaves the timing to chance. */
 export interface Play {
   readonly layout: Pick<Layout, "joins"> & Partial<Layout>;
   run(on: Director): Promise<unknown>;
@@ -41,14 +41,14 @@ const forPlays = {
 /** Virtual milliseconds; a run that takes longer hangs. */
 const runMsMax = 3_600_000;
 
-/** One common list; or some begin alone; or the others know nothing of the first, and found too. */
+/** One common list; or some start alone; or the others do not know the first, and bootstrap too. */
 function drawJoins(rng: Rng): Layout["joins"] {
   const names = [..."abcde"].slice(0, rng.pick([2, 2, 3, 3, 3, 3, 4, 5]));
   const kind = rng.weighted({ common: 5, alone: 4, rival: names.length > 2 ? 1 : 0 });
-  const founders = names.filter(() => kind !== "alone" || rng.chance(0.5));
+  const initial = names.filter(() => kind !== "alone" || rng.chance(0.5));
   const listOf = (name: string, at: number): readonly string[] => {
     if (kind === "rival" && at > 0) return names.slice(1);
-    return founders.includes(name) ? founders : [name];
+    return initial.includes(name) ? initial : [name];
   };
   return Object.fromEntries(names.map((name, at) => [name, listOf(name, at).join("")]));
 }
@@ -70,7 +70,7 @@ function drawLayout(rng: Rng): Layout {
 }
 
 /** True if a majority was lost. */
-async function storm(
+async function runWithFaults(
   { stage, clients, operator }: Director,
   losesMajority: boolean,
 ): Promise<boolean> {
@@ -78,7 +78,7 @@ async function storm(
   const chaos = new Chaos({ ...stage, nodes });
   const forMs = stage.rng.pick([30_000, 60_000, 90_000]);
   const working = clients.run(forMs + 5_000);
-  await makeTrouble(stage, operator, forMs);
+  await injectFaults(stage, operator, forMs);
   const hasLost = losesMajority && (await operator.loseMajority());
   await working;
   chaos.stop();
@@ -88,7 +88,7 @@ async function storm(
 async function playOut(director: Director, seed: number, play: Play | undefined): Promise<void> {
   const { stage, clients, operator } = director;
   let hasLost = false;
-  if (play === undefined) hasLost = await storm(director, seed % 8 === 7);
+  if (play === undefined) hasLost = await runWithFaults(director, seed % 8 === 7);
   else await play.run(director);
   stage.heal();
   for (const server of stage.living) {
@@ -96,7 +96,7 @@ async function playOut(director: Director, seed: number, play: Play | undefined)
       operator.join(server);
     else if (!server.node.process.up) server.node.restart();
   }
-  await comeToRest(stage, operator, hasLost);
+  await settleDown(stage, operator, hasLost);
   await audit(stage, clients.transfers);
   await probe(stage, clients);
   await closeAll(stage);

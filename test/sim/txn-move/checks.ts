@@ -1,7 +1,7 @@
 /**
  * Checks messages moved in transactions: each one enqueued once exists once, in some queue; a
- * transaction's answer matches the fate of its messages; and no message is delivered unless its
- * transaction was asked to commit.
+ * transaction's response matches what became of its messages; and no message is delivered unless
+ * its transaction was asked to commit.
  */
 import type { Violation } from "../violation.ts";
 import type { Move } from "./client.ts";

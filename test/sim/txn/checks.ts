@@ -1,6 +1,6 @@
 /**
  * Final checks of the lists: every transaction is in all of its keys or in none, matching its
- * answer; it read exactly the entries before its own; and one order of all transactions explains
+ * response; it read exactly the entries before its own; and one order of all transactions explains
  * every list and the times at which clients saw them begin and end.
  */
 import type { Violation } from "../violation.ts";

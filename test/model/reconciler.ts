@@ -1,6 +1,6 @@
 /**
- * What an island does for its cluster. In the product only the first steward that answers acts;
- * here every one does, since nothing may depend on that.
+ * The membership reconciler. In the product only the first island that responds acts; here every
+ * island does, because safety must not depend on that.
  */
 import type { Voter, VoterConfig } from "../../src/api/islands.ts";
 import {
@@ -17,32 +17,32 @@ import {
   isSameVoters,
 } from "../../src/engine/consensus/voters.ts";
 import { invite } from "./admission.ts";
-import { forget } from "./forgetting.ts";
-import { changeVoters, letBegin, present, type Sight } from "./handover.ts";
+import { changeVoters, type Poll, present, startVoters } from "./reconfiguration.ts";
 import type { Store } from "./store.ts";
+import { forget } from "./watermarks.ts";
 import { type Steps, unlessRefused } from "./world.ts";
 
-export type Task = (sight: Sight, config: VoterConfig) => Steps;
+export type Task = (poll: Poll, config: VoterConfig) => Steps;
 
-/** Looks around and then does one task; an island does one at a time. */
-export function* turn(home: Store, task: Task = keepOrder): Steps {
-  if (home.hasSteward) return;
-  home.hasSteward = true;
-  const sight = yield* look(home);
-  const { config } = home.standing;
-  if (config === undefined) yield* found(sight);
-  else if (!home.isOverruled) yield* task(sight, config);
-  home.hasSteward = false;
+/** Polls all stores and then runs one task; an island runs one at a time. */
+export function* reconcileOnce(home: Store, task: Task = reconcile): Steps {
+  if (home.isReconciling) return;
+  home.isReconciling = true;
+  const poll = yield* pollStores(home);
+  const { config } = home.acceptorState;
+  if (config === undefined) yield* bootstrap(poll);
+  else if (!home.isOverruled) yield* task(poll, config);
+  home.isReconciling = false;
 }
 
-export function forgetting(mark: number): Task {
-  return ({ home }, config) => forget(home, config, mark);
+export function forgetting(watermark: number): Task {
+  return ({ home }, config) => forget(home, config, watermark);
 }
 
-/** An operator names an odd number of the stores that answer. */
-export function* nameVoters(sight: Sight, config: VoterConfig): Steps {
-  const { world } = sight.home;
-  const stores = [...sight.seen].filter(([name, { backendHash, config: theirs }]) =>
+/** An operator names an odd number of the stores that respond. */
+export function* nameVoters(poll: Poll, config: VoterConfig): Steps {
+  const { world } = poll.home;
+  const stores = [...poll.seen].filter(([name, { backendHash, config: theirs }]) =>
     backendHash === undefined
       ? (theirs ?? config).clusterId === config.clusterId
       : theirs?.clusterId === config.clusterId && config.islands.includes(name),
@@ -50,55 +50,57 @@ export function* nameVoters(sight: Sight, config: VoterConfig): Steps {
   if (stores.filter(([, { backendHash }]) => backendHash !== undefined).length < 2) return;
   const count = stores.length < 3 || world.rng.chance(0.3) ? 1 : 3;
   const voters = world.shuffled(stores).slice(0, count).map(voterOf);
-  yield* changeVoters(sight, config, { voters, named: true });
+  yield* changeVoters(poll, config, { voters, named: true });
 }
 
 function voterOf([name, { storeId, backendHash }]: readonly [string, AcceptorState]): Voter {
   return backendHash === undefined ? { storeId, store: name } : { storeId, backendHash };
 }
 
-function* look(home: Store): Steps<Sight> {
+function* pollStores(home: Store): Steps<Poll> {
   const { world } = home;
   const seen = new Map<string, AcceptorState>();
-  for (const { name, holder } of [...world.stores]) {
-    const standing = yield* world.call(home, holder, "question", (store) => store.standing);
-    if (standing !== undefined) seen.set(name, standing);
+  for (const { name, address } of [...world.stores]) {
+    const acceptorState = yield* world.call(home, address, "poll", (store) => store.acceptorState);
+    if (acceptorState !== undefined) seen.set(name, acceptorState);
   }
   yield;
   for (const { config, votesFrom } of seen.values()) {
     if (config === undefined || config.clusterId !== home.clusterId) continue;
     unlessRefused(() =>
-      home.change(undefined, (now) => raiseWatermarks(home.informed(now, config), { votesFrom })),
+      home.change(undefined, (now) =>
+        raiseWatermarks(home.adoptConfig(now, config), { votesFrom }),
+      ),
     );
   }
   return { home, seen };
 }
 
-function* found({ home, seen }: Sight): Steps {
+function* bootstrap({ home, seen }: Poll): Steps {
   const { world } = home;
   if (world.islands.some(({ name }) => !seen.has(name))) return;
   const active = [...seen].filter(
     ([name, { backendHash }]) =>
-      backendHash !== undefined && (name === home.name || !world.rng.chance(world.weather.standby)),
+      backendHash !== undefined && (name === home.name || !world.rng.chance(world.faults.standby)),
   );
   if (active[0]?.[0] !== home.name || active.some(([, { config }]) => config)) return;
   const config = bootstrapConfig(active.map(voterOf));
   yield;
-  unlessRefused(() => home.change(undefined, (now) => home.informed(now, config)));
+  unlessRefused(() => home.change(undefined, (now) => home.adoptConfig(now, config)));
 }
 
-function* giveUpFounding({ home, seen }: Sight, config: VoterConfig): Steps<boolean> {
+function* abandonLostBootstrap({ home, seen }: Poll, config: VoterConfig): Steps<boolean> {
   const { world } = home;
   const isRival = (voter: Voter): boolean =>
     (present({ home, seen }, voter)?.config ?? config).clusterId !== config.clusterId;
-  const mayJudge = isAmong(config.voters, home.standing) || config.voters.some(isRival);
+  const mayJudge = isAmong(config.voters, home.acceptorState) || config.voters.some(isRival);
   if (config.epoch > 1 || !mayJudge) return false;
-  const fates = config.voters.map((voter) => {
-    const standing = seen.get(voter.backendHash ?? voter.store ?? "");
-    return standing ? bootstrapProgress(config, voter, standing) : "unknown";
+  const progress = config.voters.map((voter) => {
+    const acceptorState = seen.get(voter.backendHash ?? voter.store ?? "");
+    return acceptorState ? bootstrapProgress(config, voter, acceptorState) : "unknown";
   });
   const isDead =
-    fates.includes("lost") && fates.every((one) => one === "lost" || one === "waiting");
+    progress.includes("lost") && progress.every((one) => one === "lost" || one === "waiting");
   if (!isDead || !world.keeps("giveUp")) return false;
   yield;
   return (
@@ -107,28 +109,28 @@ function* giveUpFounding({ home, seen }: Sight, config: VoterConfig): Steps<bool
   );
 }
 
-function* keepOrder(sight: Sight, config: VoterConfig): Steps {
-  const { home, seen } = sight;
-  if (yield* giveUpFounding(sight, config)) return;
+function* reconcile(poll: Poll, config: VoterConfig): Steps {
+  const { home, seen } = poll;
+  if (yield* abandonLostBootstrap(poll, config)) return;
   const waits = (voter: Voter): boolean =>
-    (present(sight, voter)?.votedEpoch ?? config.epoch) < config.epoch;
+    (present(poll, voter)?.votedEpoch ?? config.epoch) < config.epoch;
   if (config.voters.some(waits)) {
-    yield* letBegin(sight, config);
-    // One that cannot begin must not keep the others from going on.
+    yield* startVoters(poll, config);
+    // A voter that cannot start must not block the rest of the round.
     if (home.world.rng.chance(0.5)) return;
   }
-  if (yield* admit(sight, config)) return;
-  const mates = [...seen].filter(
+  if (yield* admit(poll, config)) return;
+  const peers = [...seen].filter(
     ([, one]) => one.backendHash === undefined || one.config?.clusterId === config.clusterId,
   );
-  const voters = dueVoters(config, mates.map(voterOf));
+  const voters = dueVoters(config, peers.map(voterOf));
   if (voters.length === 0 || isSameVoters(voters, config.voters)) return;
-  yield* changeVoters(sight, config, { voters });
+  yield* changeVoters(poll, config, { voters });
 }
 
-/** Names the islands that should be there, or else invites one. False if it has changed nothing. */
-function* admit(sight: Sight, config: VoterConfig): Steps<boolean> {
-  const { home, seen } = sight;
+/** Adds missing islands to the configuration, or else invites them. True if it has reconfigured. */
+function* admit(poll: Poll, config: VoterConfig): Steps<boolean> {
+  const { home, seen } = poll;
   const { world } = home;
   const all = [...seen.values()].filter(({ backendHash }) => backendHash !== undefined);
   const others = all.filter((one) => one.config?.clusterId !== config.clusterId);
@@ -138,7 +140,7 @@ function* admit(sight: Sight, config: VoterConfig): Steps<boolean> {
   const isSenior = (one: AcceptorState): boolean =>
     foreign.includes(one) || (one.config !== undefined && nameOf(one) < home.name);
   // Servers are ordered by endpoint, and a standby that takes over changes the order.
-  const yields = world.isCalm || world.rng.chance(0.6);
+  const yields = world.isFaultFree || world.rng.chance(0.6);
   if (isAlone(config) && yields && others.some(isSenior)) return false;
   const newcomers = others.filter((one) => !foreign.includes(one));
   const isGone = (name: string): boolean =>
@@ -150,10 +152,10 @@ function* admit(sight: Sight, config: VoterConfig): Steps<boolean> {
     ...new Set([...config.islands.filter((one) => !isGone(one)), ...named.map(nameOf)]),
   ];
   if (islands.join() !== config.islands.join()) {
-    yield* changeVoters(sight, config, { islands });
+    yield* changeVoters(poll, config, { islands });
     return true;
   }
-  for (const newcomer of newcomers) yield* invite(sight, config, newcomer);
+  for (const newcomer of newcomers) yield* invite(poll, config, newcomer);
   return false;
 }
 

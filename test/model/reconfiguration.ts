@@ -1,4 +1,4 @@
-/** A change of voters: the early copy, the vote on the successor, and the rest of the votes. */
+/** Reconfiguration: the early copy, the vote on the next configuration, and the final copy. */
 import type { Voter, VoterConfig } from "../../src/api/islands.ts";
 import type { AcceptorState } from "../../src/engine/consensus/acceptor-state.ts";
 import {
@@ -11,31 +11,31 @@ import { decideNext } from "./proposer.ts";
 import type { Page, Store } from "./store.ts";
 import { type Steps, unlessRefused } from "./world.ts";
 
-/** An island at work, and what the stores said when it last asked them. */
-export interface Sight {
+/** The island that acts, and the acceptor states that its last poll returned. */
+export interface Poll {
   readonly home: Store;
   readonly seen: ReadonlyMap<string, AcceptorState>;
 }
 
-interface Copied {
+interface CopyProgress {
   readonly passes: ReadonlyMap<string, number>;
   readonly targets: readonly Voter[];
 }
 
-export function present({ seen }: Sight, voter: Voter): AcceptorState | undefined {
-  const standing = seen.get(voter.backendHash ?? voter.store ?? "");
-  return standing?.storeId === voter.storeId ? standing : undefined;
+export function present({ seen }: Poll, voter: Voter): AcceptorState | undefined {
+  const acceptorState = seen.get(voter.backendHash ?? voter.store ?? "");
+  return acceptorState?.storeId === voter.storeId ? acceptorState : undefined;
 }
 
-function answering(sight: Sight, voters: readonly Voter[]): Voter[] {
-  return sight.home.world.shuffled(voters.filter((voter) => present(sight, voter)));
+function reachable(poll: Poll, voters: readonly Voter[]): Voter[] {
+  return poll.home.world.shuffled(voters.filter((voter) => present(poll, voter)));
 }
 
-export function* changeVoters(sight: Sight, config: VoterConfig, change: ConfigChange): Steps {
-  const { home } = sight;
+export function* changeVoters(poll: Poll, config: VoterConfig, change: ConfigChange): Steps {
+  const { home } = poll;
   const wanted = successor(config, change);
-  const sources = answering(sight, config.voters).slice(0, majorityOf(config.voters));
-  const targets = new Set(answering(sight, wanted.voters));
+  const sources = reachable(poll, config.voters).slice(0, majorityOf(config.voters));
+  const targets = new Set(reachable(poll, wanted.voters));
   if (sources.length < majorityOf(config.voters)) return;
   const passes = new Map<string, number>();
   for (const source of sources) {
@@ -46,45 +46,48 @@ export function* changeVoters(sight: Sight, config: VoterConfig, change: ConfigC
   const next = yield* decideNext(home, config, wanted);
   if (next === undefined) return;
   yield;
-  if (!unlessRefused(() => home.change(undefined, (now) => home.informed(now, next)))) return;
-  yield* letBegin(sight, next, { passes, targets: [...targets] });
+  if (!unlessRefused(() => home.change(undefined, (now) => home.adoptConfig(now, next)))) return;
+  yield* startVoters(poll, next, { passes, targets: [...targets] });
 }
 
-/** Lets those voters begin that answer and have not. */
-export function* letBegin(sight: Sight, config: VoterConfig, copied?: Copied): Steps {
-  const { home } = sight;
+/** Starts the voters that respond and have not started yet. */
+export function* startVoters(poll: Poll, config: VoterConfig, copied?: CopyProgress): Steps {
+  const { home } = poll;
   const { world } = home;
-  const voters = answering(sight, config.voters);
-  const begun = voters.filter((one) => (present(sight, one)?.votedEpoch ?? 0) >= config.epoch);
-  const targets = new Set(voters.filter((one) => !begun.includes(one)));
+  const voters = reachable(poll, config.voters);
+  const started = voters.filter((one) => (present(poll, one)?.votedEpoch ?? 0) >= config.epoch);
+  const targets = new Set(voters.filter((one) => !started.includes(one)));
   if (targets.size === 0) return;
-  const sources = [...begun, ...answering(sight, config.previous)];
+  const sources = [...started, ...reachable(poll, config.previous)];
   const isReady =
-    begun.length === 0 && config.epoch === 1
-      ? yield* found(home, config)
-      : yield* takeOver(home, config, { sources, copied }, targets);
+    started.length === 0 && config.epoch === 1
+      ? yield* bootstrap(home, config)
+      : yield* inheritVotes(home, config, { sources, copied }, targets);
   if (!isReady) return;
   for (const target of targets) {
     yield* world.call(home, target, "last page", (store) => store.begin(target.storeId, config));
   }
 }
 
-function* found(home: Store, config: VoterConfig): Steps<boolean> {
+function* bootstrap(home: Store, config: VoterConfig): Steps<boolean> {
   const voters = new Set(config.voters);
-  yield* hand(home, config, {}, voters);
-  return voters.size === config.voters.length || !home.world.keeps("founding");
+  yield* sendPage(home, config, {}, voters);
+  return voters.size === config.voters.length || !home.world.keeps("bootstrap");
 }
 
-function* takeOver(
+function* inheritVotes(
   home: Store,
   config: VoterConfig,
-  { sources, copied }: { readonly sources: readonly Voter[]; readonly copied: Copied | undefined },
+  {
+    sources,
+    copied,
+  }: { readonly sources: readonly Voter[]; readonly copied: CopyProgress | undefined },
   targets: Set<Voter>,
 ): Steps<boolean> {
   const { world } = home;
   const isRecovery = config.recoveredAt === config.epoch;
   let needed = isRecovery ? config.previous.length : majorityOf(config.previous);
-  if (!world.keeps(isRecovery ? "allSurvivors" : "takeBooks")) needed = 1;
+  if (!world.keeps(isRecovery ? "allSurvivors" : "copyMajority")) needed = 1;
   const hasCopies =
     !world.keeps("sameTargets") || [...targets].every((one) => isAmong(copied?.targets ?? [], one));
   const read = new Set<string>();
@@ -95,7 +98,7 @@ function* takeOver(
     const page = yield* copy(home, config, { source, since }, targets);
     if (page === undefined) continue;
     if (page.votedEpoch >= config.epoch) return true;
-    if (!world.keeps("begunSource") && isAmong(config.voters, source)) return true;
+    if (!world.keeps("startedSource") && isAmong(config.voters, source)) return true;
     const hasVoted = isRecovery || page.votedEpoch === config.epoch - 1;
     if (!isAmong(config.previous, source) || !(hasVoted || world.keeps("idleSource"))) continue;
     read.add(source.storeId);
@@ -111,15 +114,15 @@ function* copy(
   { source, since }: { readonly source: Voter; readonly since: number | undefined },
   targets: Set<Voter>,
 ): Steps<Page | undefined> {
-  const page = yield* home.world.call(home, source, "reading", (store) =>
+  const page = yield* home.world.call(home, source, "scan", (store) =>
     store.read(source.storeId, config, since),
   );
-  if (page !== undefined) yield* hand(home, config, { ...page, source }, targets);
+  if (page !== undefined) yield* sendPage(home, config, { ...page, source }, targets);
   return page;
 }
 
 /** Removes the targets that fail. */
-function* hand(
+function* sendPage(
   home: Store,
   config: VoterConfig,
   page: Partial<Page> & { readonly source?: Voter },

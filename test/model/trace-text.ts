@@ -1,4 +1,4 @@
-/** How stories name things. */
+/** How traces name transactions, configurations and votes. */
 import type { Ballot, TxnVote, VoterConfig } from "../../src/api/islands.ts";
 import type { AcceptorState } from "../../src/engine/consensus/acceptor-state.ts";
 
@@ -27,7 +27,7 @@ export function voteText({ txnId, promised, accepted, told }: TxnVote): string {
   return `${txnName(txnId)}: promised ${ballotText(promised)}, accepted ${state}`;
 }
 
-/** What has changed and is worth telling; empty if nothing is. */
+/** Describes a change of the acceptor state; empty if nothing relevant has changed. */
 export function changeText(before: AcceptorState, after: AcceptorState): string {
   const { storeId, config, votedEpoch, next, joinsFrom, votesFrom, voidBefore } = after;
   const changes = [

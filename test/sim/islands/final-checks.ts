@@ -1,4 +1,6 @@
-/** When the faults have ended: everything comes to rest, the books are right, nothing is left. */
+/**
+ * The checks after the faults have ended: everything settles, the sums are right, nothing is left.
+ */
 import { votePrefix } from "../../../src/engine/consensus/vote-records.ts";
 import { isAlone } from "../../../src/engine/consensus/voters.ts";
 import { messagePrefix } from "../../../src/engine/queues/message.ts";
@@ -19,54 +21,54 @@ interface Holdings {
   readonly receipts: Set<string>;
 }
 
-/** With `recovers`, the operator founds the voters anew if they cannot go on. */
-export async function comeToRest(stage: Stage, operator: Operator, recovers: boolean) {
+/** With `recovers`, the operator runs `lockd tc recover` if the voters cannot go on. */
+export async function settleDown(stage: Stage, operator: Operator, recovers: boolean) {
   const { scheduler, oracle } = stage;
   const untilMs = scheduler.now + restMsMax;
-  const unrest = () => stage.living.flatMap((server) => unrestOf(stage, operator, server));
-  while (unrest().length > 0 && scheduler.now < untilMs) {
+  const problems = () => stage.living.flatMap((server) => problemsOf(stage, operator, server));
+  while (problems().length > 0 && scheduler.now < untilMs) {
     await scheduler.sleep(5_000);
     const one = stage.rng.pick(stage.living);
     if (recovers && operator.configOf(one)?.recoveredAt === undefined) await operator.recover(one);
     await operator.removeGone(one);
     for (const server of stage.living) await operator.resolveForgotten(server);
   }
-  for (const text of unrest()) oracle.violate("progress", "", text);
+  for (const text of problems()) oracle.violate("progress", "", text);
 }
 
-function unrestOf(stage: Stage, operator: Operator, server: Server): readonly string[] {
+function problemsOf(stage: Stage, operator: Operator, server: Server): readonly string[] {
   const { name, disk } = server;
   const isGone = (hash: string): boolean => !stage.living.some((one) => one.name === hash);
-  const config = disk.standing?.config;
+  const config = disk.acceptorState?.config;
   if (config === undefined || !server.isServing) return [`${name} belongs to no cluster`];
-  const mates = stage.matesOf(server);
-  const troubles: string[] = [];
-  // Two clusters that have each taken an island in stay apart.
+  const peers = stage.clusterOf(server);
+  const problems: string[] = [];
+  // Two clusters that have each admitted an island stay apart.
   const isSettled =
     (!isAlone(config) || stage.living.length === 1) &&
-    mates.map((mate) => mate.name).join() === config.islands.toSorted().join() &&
+    peers.map((peer) => peer.name).join() === config.islands.toSorted().join() &&
     config.epoch === operator.configOf(server)?.epoch &&
     config.voters.every((voter) => operator.diskOf(voter, config) !== undefined);
-  if (!isSettled) troubles.push(`${name} stays in ${described(config)}`);
+  if (!isSettled) problems.push(`${name} stays in ${described(config)}`);
   for (const { txnId, state, participants } of disk.records.values()) {
     const waitsFor = participants.filter(({ applied }) => !applied);
     const isOver = waitsFor.length > 0 && waitsFor.every((one) => isGone(one.backendHash));
-    if (state === "pending" || !isOver) troubles.push(`${name} keeps ${txnId} as ${state}`);
+    if (state === "pending" || !isOver) problems.push(`${name} keeps ${txnId} as ${state}`);
   }
   const forgets = stage.layout.retentionSeconds * 1000 < restMsMax;
   const [vote] = forgets ? disk.truth.objects(votePrefix) : [];
-  if (vote !== undefined) troubles.push(`${name} never forgets ${vote.name}`);
-  return troubles;
+  if (vote !== undefined) problems.push(`${name} never forgets ${vote.name}`);
+  return problems;
 }
 
 /** A transfer over all islands of each cluster commits. */
 export async function probe(stage: Stage, clients: Clients): Promise<void> {
   const untilMs = stage.scheduler.now + restMsMax;
-  for (const server of stage.living.filter((one) => stage.matesOf(one)[0] === one)) {
+  for (const server of stage.living.filter((one) => stage.clusterOf(one)[0] === one)) {
     const commits = async (): Promise<boolean> => {
       const transfer = clients.begin();
-      for (const mate of stage.matesOf(server)) {
-        if (!(await transfer.enter(mate, `probe-${transfer.txnId}`, 0))) return false;
+      for (const peer of stage.clusterOf(server)) {
+        if (!(await transfer.enter(peer, `probe-${transfer.txnId}`, 0))) return false;
       }
       return (await transfer.decide(server, "commit")) === "commit";
     };
@@ -80,7 +82,7 @@ export async function probe(stage: Stage, clients: Clients): Promise<void> {
   }
 }
 
-/** Every part has followed its transaction's outcome, and so the sum is still zero. */
+/** Every participant has applied its transaction's outcome, and so the sum is still zero. */
 export async function audit(stage: Stage, transfers: readonly Transfer[]): Promise<void> {
   const { oracle } = stage;
   const isCommitted = ({ txnId }: Transfer): boolean => oracle.outcomeOf(txnId) === "commit";

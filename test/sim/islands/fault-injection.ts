@@ -1,12 +1,12 @@
-/** Draws this world's troubles, second by second, while the clients work. */
+/** Injects this world's faults and operator actions, second by second, while the clients work. */
 import type { Disk } from "./disk.ts";
 import type { Operator } from "./operator.ts";
 import type { Message } from "./peer-network.ts";
 import type { Server } from "./server.ts";
 import type { Stage } from "./stage.ts";
 
-export async function makeTrouble(stage: Stage, operator: Operator, forMs: number): Promise<void> {
-  const { scheduler, troubles, rng } = stage;
+export async function injectFaults(stage: Stage, operator: Operator, forMs: number): Promise<void> {
+  const { scheduler, islandFaults, rng } = stage;
   const untilMs = scheduler.now + forMs;
   const backups = new Map<Server, Disk>();
   let naming: Promise<unknown> | undefined;
@@ -15,20 +15,20 @@ export async function makeTrouble(stage: Stage, operator: Operator, forMs: numbe
     const server = rng.pick(stage.living);
     disturb(stage, server);
     if (server.join.length === 1 && rng.chance(0.06)) operator.join(server);
-    if (troubles.isEnabled("restored") && rng.chance(0.1)) {
+    if (islandFaults.isEnabled("restored") && rng.chance(0.1)) {
       backups.set(server, operator.backUp(server));
     }
     if (naming !== undefined) continue;
     const backup = backups.get(server);
     if (operator.canSpare(server)) {
-      if (troubles.strikes("emptied")) operator.empty(server);
-      else if (troubles.strikes("moved")) operator.move(server);
-      else if (backup && troubles.strikes("restored")) {
+      if (islandFaults.strikes("emptied")) operator.empty(server);
+      else if (islandFaults.strikes("moved")) operator.move(server);
+      else if (backup && islandFaults.strikes("restored")) {
         operator.restore(server, backup, rng.chance(0.5));
-      } else if (troubles.strikes("removed")) operator.giveUp(server);
+      } else if (islandFaults.strikes("removed")) operator.giveUp(server);
     }
     const isWhole = stage.servers.length === stage.living.length;
-    if (!troubles.strikes("voters-named") || server.isGone) continue;
+    if (!islandFaults.strikes("voters-named") || server.isGone) continue;
     const name = () =>
       operator.nameVoters(operator.leaderOf(server), drawVoters(stage, operator, server));
     // Sometimes two operators at once.
@@ -45,7 +45,7 @@ export async function makeTrouble(stage: Stage, operator: Operator, forMs: numbe
 /** An island that has a witness can no longer join others, so it gets none while it is alone. */
 function drawVoters(stage: Stage, operator: Operator, server: Server): string {
   const { rng } = stage;
-  const islands = stage.matesOf(server).filter((mate) => operator.canVote(mate));
+  const islands = stage.clusterOf(server).filter((peer) => operator.canVote(peer));
   const witnesses = islands.length === stage.servers.length ? [...stage.witnesses.keys()] : [];
   const names = [...islands.map(({ name }) => name), ...witnesses];
   const count = Math.min(rng.pick([1, 3, 3, 3, 5]), names.length - 1 + (names.length % 2));
@@ -53,30 +53,30 @@ function drawVoters(stage: Stage, operator: Operator, server: Server): string {
 }
 
 function disturb(stage: Stage, server: Server): void {
-  const { scheduler, troubles, rng, network, servers } = stage;
+  const { scheduler, islandFaults, rng, network, servers } = stage;
   const cut = (what: string, mostMs: number, matches: (message: Message) => boolean): void => {
     const forMs = rng.between(500, mostMs);
     stage.note(`${what} for ${forMs.toFixed(0)} ms`);
     scheduler.after(forMs, network.gate(matches).lift);
   };
-  if (troubles.strikes("cut")) {
+  if (islandFaults.strikes("cut")) {
     const other = rng.pick(servers);
     const what = `nothing gets from ${server.name} to ${other.name}`;
     cut(what, 20_000, ({ from, to }) => from === server && to === other);
   }
-  if (troubles.strikes("split")) {
+  if (islandFaults.strikes("split")) {
     const side = servers.filter((one) => one === server || rng.chance(0.25));
     const what = `${side.map(({ name }) => name)} are cut off`;
     cut(what, 40_000, ({ from, to }) => side.includes(from) !== side.includes(to));
   }
-  if (troubles.strikes("witness-away")) {
+  if (islandFaults.strikes("witness-away")) {
     for (const { cutOff } of stage.witnesses.values()) {
       cutOff.add(server.name);
       scheduler.after(rng.between(500, 20_000), () => cutOff.delete(server.name));
     }
   }
-  if (troubles.strikes("long-down")) server.reboot(rng.between(5_000, 30_000));
-  if (stage.layout.hasWrongClocks && troubles.strikes("clock-set")) {
+  if (islandFaults.strikes("long-down")) server.reboot(rng.between(5_000, 30_000));
+  if (stage.layout.hasWrongClocks && islandFaults.strikes("clock-set")) {
     server.node.hardware.jump(rng.pick([1_000, 5_000, 30_000]) * rng.pick([1, -1]));
   }
 }
