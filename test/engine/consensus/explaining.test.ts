@@ -74,7 +74,7 @@ describe("explain", () => {
     expect(rig.calls.slice(before)).toEqual([]);
   });
 
-  test("an island without participants explains it, asks each island once and changes nothing", async () => {
+  test("an island without participants asks each other once and changes nothing", async () => {
     const { rig, txnId, explain } = await stagedOnTwo({
       servers: ["a1", "b1", "c1"],
       witness: false,
@@ -139,7 +139,7 @@ describe("explain", () => {
     expect(listText(page)).toContain(`IN DOUBT, waits for ${waitsFor}`);
   });
 
-  test("a caller without a coordinator's rights does not see who holds keys elsewhere", async () => {
+  test("only a caller with a coordinator's rights sees who holds keys elsewhere", async () => {
     const { rig, txnId } = await stagedOnTwo();
     const require = (): never => {
       throw new Error("forbidden");
@@ -153,7 +153,7 @@ describe("explain", () => {
 describe("explain claims only what it knows", () => {
   const followed = "every known participant has followed";
 
-  test("an overdue transaction is not promised to end while the leader does not respond", async () => {
+  test("an overdue transaction is not promised to end while the leader is silent", async () => {
     const { rig, explain, leader, other } = await stagedOnTwo({ servers: ["a1", "b1", "c1"] }, 5);
     const { transactions, islands } = rig.engine(other);
     const found = await explain(other);

@@ -39,7 +39,7 @@ test("a lone island does not take an empty store away from those of its list", a
   expect((await configOf(rig, "a1"))?.islands).toEqual(["b1", "c1", "a1"].map(hashOf));
 });
 
-test("an empty store joins a single island only after all servers of its list have responded", async () => {
+test("an empty store joins a single island only after its whole list has responded", async () => {
   const servers = ["a1", "b1", "c1"];
   const rig = new Islands({ servers, join: (name) => (name === "a1" ? [name] : servers) });
   await rig.run(Promise.all([rig.start("a1"), rig.start("b1")]));

@@ -53,10 +53,10 @@ describe("after a recovery", () => {
     const ballot = [9, "0".repeat(16)] as const;
     const txnId = countingRandom().xid();
     const votes: TxnVote[] = [{ txnId, promised: ballot, accepted: { ballot, state: "commit" } }];
-    await expect(acceptor.acceptor({ storeId: "c", config: first, votes })).rejects.toThrow(
+    await expect(acceptor.book({ storeId: "c", config: first, votes })).rejects.toThrow(
       /recovery/,
     );
-    expect((await acceptor.acceptor({ storeId: "c" })).votes).toEqual([]);
+    expect((await acceptor.book({ storeId: "c" })).votes).toEqual([]);
   });
 });
 

@@ -122,7 +122,7 @@ test("an island's registration is repeated after a second where it failed", asyn
   await rig.until(() => having(rig, own("a1")).length === 3, 1_000);
 });
 
-test("a backend is unregistered on all members that respond, whatever endpoints each has", async () => {
+test("a backend is removed on all members that respond, whatever endpoints each has", async () => {
   const rig = await Islands.founded({ servers: three });
   await rig.run(rig.node("a1").register(pair));
   await rig.node("b1").register({ ...pair, endpoint: "https://pg2.test", replicate: "1" });

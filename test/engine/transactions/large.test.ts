@@ -6,7 +6,7 @@ import { testEngine } from "../../support/test-engine.ts";
 const count = batchStepsMax + 44;
 const txnId = "00000000000000000tg0";
 
-test("a commit of more messages and keys than fit into one write batch reaches all of them", async () => {
+test("a commit of more messages and keys than fit into one batch reaches them all", async () => {
   const { engine, store } = testEngine();
   await engine.queues.enqueue({ queue: "orders" }, Buffer.from("order"));
   const taken = { queue: "orders", owner: "w", txnId, waitSeconds: -1, withState: true };
