@@ -43,6 +43,7 @@ export * from "./client/free-functions.ts";
 export type * from "./client/observation/observation-types.ts";
 export type * from "./client/query/query-types.ts";
 export { runConsumers, startConsumers } from "./client/queue/consumer-group.ts";
+export type * from "./client/queue/consumer-types.ts";
 export type * from "./client/queue/queue-types.ts";
 export {
   type Endpoint,
@@ -50,7 +51,6 @@ export {
   parseEndpoints,
 } from "./client/transports/http/endpoints.ts";
 export { parseRetryAfter } from "./client/transports/http/response-error.ts";
-export type { TcApi } from "./client/txn/tc-calls.ts";
 export type * from "./client/txn/txn-types.ts";
 export type * from "./client/types.ts";
 export { matchSelector } from "./lql/match/compile-selector.ts";

@@ -5,12 +5,13 @@ import type { AcquireResult, AcquireRequest as ProtocolRequest, StateResult } fr
 import type { Lockd } from "../api/lockd.ts";
 import type { TransportCall } from "../api/transport-call.ts";
 import { blockSeconds, checkOwner, slotsMax, wireSeconds } from "./call-options.ts";
+import type { CallOptions } from "./call-types.ts";
 import type { ClientBase } from "./client-base.ts";
 import { HeldLease, type LeaseHost } from "./held-lease.ts";
+import type { AcquireRequest } from "./lease-types.ts";
 import { mintRepeatKey } from "./retry/repeats.ts";
 import { clearlyShortenedTo, warnOfShort } from "./short-lease.ts";
 import { acquireSlot, type SlotOptions } from "./slots.ts";
-import type { AcquireRequest, CallOptions } from "./types.ts";
 
 /** Milliseconds that a grant is assumed to be in transit at most, however long its wait was. */
 const transitMsMax = 1_000;

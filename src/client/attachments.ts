@@ -4,19 +4,19 @@ import type { AttachmentInfo as ProtocolAttachment } from "../api/attachments.ts
 import { LockdConfigError, LockdTransportError, SessionClosedError } from "../api/errors.ts";
 import type { BodyOut, BodyOutStream } from "../api/lockd.ts";
 import { streamedBody } from "./body-input.ts";
+import type { Call } from "./call-types.ts";
 import { guard } from "./guard/guard.ts";
 import { atOnce, attachmentSignatures, readerSignatures } from "./guard/signatures.ts";
 import type { HeldLease } from "./held-lease.ts";
-import { ReadOnceBody } from "./once-body.ts";
-import { attachmentInfo } from "./results.ts";
 import type {
   AttachmentBody,
   AttachmentInfo,
   AttachmentReader,
   AttachmentSelector,
   AttachmentStore,
-  Call,
-} from "./types.ts";
+} from "./lease-types.ts";
+import { ReadOnceBody } from "./once-body.ts";
+import { attachmentInfo } from "./results.ts";
 
 /** Lists attachments, and verifies them while they download. `wrap` may wrap each body. */
 export function attachmentReader(

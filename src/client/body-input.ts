@@ -4,8 +4,8 @@ import { failure } from "../api/errors.ts";
 import type { BodyIn } from "../api/lockd.ts";
 import { type KeptBody, keepBody } from "../platform/body-spool.ts";
 import { NotText, toUtf8 } from "../platform/bytes/text-encoding.ts";
+import type { BodyInput, BodySource } from "./call-types.ts";
 import { mistake } from "./guard/argument-checks.ts";
-import type { BodyInput, BodySource } from "./types.ts";
 
 /** A body that can be resent: a function is called once per attempt, a stream is spooled. */
 export async function replayableBody(input: BodyInput): Promise<KeptBody> {

@@ -10,7 +10,8 @@ import {
 } from "../api/errors.ts";
 import { msOfSeconds } from "../api/exact-seconds.ts";
 import type { ClientClock } from "../platform/client-ports.ts";
-import type { AcquireRequest, Call, CallOptions } from "./types.ts";
+import type { Call, CallOptions } from "./call-types.ts";
+import type { AcquireRequest } from "./lease-types.ts";
 
 /** The TTL of a lease if the caller names none. */
 export const ttlMsDefault = 30_000;

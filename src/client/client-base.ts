@@ -4,26 +4,50 @@ import { LockdConfigError } from "../api/errors.ts";
 import type { Lockd } from "../api/lockd.ts";
 import { closedError, type TransportCall } from "../api/transport-call.ts";
 import { BusyMap, BusySet } from "../platform/bytes/busy-map.ts";
+import type { ClientClock } from "../platform/client-ports.ts";
 import { callOptions } from "./call-options.ts";
+import type { Call } from "./call-types.ts";
 import type { ResolvedSessionOptions } from "./client-options.ts";
-import { ExtendingThread, type ExtendingTransport } from "./queue/extending-thread.ts";
-import type { Session } from "./session.ts";
-import type { Call, LockdClient } from "./types.ts";
+import type { Extender, Message } from "./queue/message.ts";
+import type { LockdClient } from "./types.ts";
 
 /** Called with the URL of a server that says it is about to shut down. */
 export type DrainListener = (endpoint: string) => void;
+
+/** An open session, as its client sees it. */
+interface OpenSession {
+  readonly key: string;
+  readonly leaseId: string;
+  readonly fencingToken: number;
+  readonly endpoint: string;
+  readonly lease: { atEnd(run: (leaseOver: boolean) => void): void };
+  /** Its server is about to shut down. */
+  drain(): Promise<void>;
+  /** The client is closing, and releases its leases. */
+  giveUp(): Promise<void>;
+  /** The client is closing: the lease must not be renewed any more. */
+  abandon(reason: unknown): Promise<void>;
+}
+
+/** Extends the leases of messages outside the event loop, which a handler may block. */
+export interface BackgroundExtenders {
+  /** True once an extender had to use the event loop, because the thread's file was not found. */
+  readonly isMissing: boolean;
+  extender(message: Message, clock: ClientClock, lost: (error: unknown) => void): Extender;
+  close(): Promise<void>;
+}
 
 /** The state that a client shares with the views that `withCorrelation` makes of it. */
 export class ClientShared {
   readonly lockd: Lockd;
   readonly options: ResolvedSessionOptions;
-  readonly sessions = new BusySet<Session>();
+  readonly sessions = new BusySet<OpenSession>();
   /** Fencing tokens by their lease ids, for calls that name the lease only. */
   readonly tokens = new BusyMap<string, number>();
   /** Run when the client closes, to stop consumers and event streams. */
   readonly closers = new BusySet<() => Promise<void>>();
-  /** Extends the leases of messages from a worker thread; undefined where none can be used. */
-  readonly extending: ExtendingThread | undefined;
+  /** Undefined where no worker thread can be used. */
+  readonly extending: BackgroundExtenders | undefined;
   readonly warned = new Set<string>();
   namespace: string;
   stickyLeaseId: string | undefined;
@@ -34,10 +58,10 @@ export class ClientShared {
   constructor(
     open: (onDraining: DrainListener) => Lockd,
     options: ResolvedSessionOptions,
-    extending?: ExtendingTransport,
+    extending?: BackgroundExtenders,
   ) {
     this.options = options;
-    this.extending = extending === undefined ? undefined : new ExtendingThread(extending);
+    this.extending = extending;
     this.namespace = options.namespace;
     this.lockd = open((endpoint) => this.#onDraining(endpoint));
   }
@@ -109,7 +133,7 @@ export class ClientBase {
   }
 
   /** Registers a new session, so that it is notified of a draining server and of `close`. */
-  adopt<S extends Session>(session: S): S {
+  adopt<S extends OpenSession>(session: S): S {
     const { shared } = this;
     const { leaseId, fencingToken } = session;
     shared.sessions.add(session);

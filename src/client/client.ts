@@ -5,6 +5,7 @@ import { closedError } from "../api/transport-call.ts";
 import { acquireForUpdate, startForUpdate } from "./acquire-for-update.ts";
 import { attachmentReader } from "./attachments.ts";
 import { callOptions } from "./call-options.ts";
+import type { Call } from "./call-types.ts";
 import { ClientShared, type DrainListener, insideOf } from "./client-base.ts";
 import { checkedNamespace, resolveSessionOptions, type TransportInfo } from "./client-options.ts";
 import { guard } from "./guard/guard.ts";
@@ -17,26 +18,17 @@ import {
   txnSignatures,
 } from "./guard/signatures.ts";
 import { HeldLease } from "./held-lease.ts";
+import type { Busy, LeaseSession, ReadOptions, UpdateContext, Work } from "./lease-types.ts";
 import { observationOf } from "./observation/follow-changes.ts";
 import { Snapshot } from "./once-body.ts";
 import { QueryCalls } from "./query/query-calls.ts";
-import type { ExtendingTransport } from "./queue/extending-thread.ts";
+import { ExtendingThread, type ExtendingTransport } from "./queue/extending-thread.ts";
 import { keyDescription } from "./results.ts";
 import { Session } from "./session.ts";
 import { documentOf } from "./state-calls.ts";
 import { runTransaction } from "./txn/run-transaction.ts";
-import { tcCalls } from "./txn/tc-calls.ts";
-import { txnCalls } from "./txn/txn-calls.ts";
-import type {
-  Busy,
-  Call,
-  LeaseSession,
-  LockdClient,
-  ReadOptions,
-  SessionOptions,
-  UpdateContext,
-  Work,
-} from "./types.ts";
+import { tcCalls, txnCalls } from "./txn/txn-calls.ts";
+import type { LockdClient, SessionOptions } from "./types.ts";
 import { leaseCall, openSession, trySession, tryWithLease, withLease } from "./with-lease.ts";
 
 /**
@@ -49,11 +41,9 @@ export function clientOver(
   extending?: ExtendingTransport,
 ): LockdClient {
   // The thread uses the system clock, so a custom clock rules it out.
-  const threadTransport = options.clock === undefined ? extending : undefined;
-  return new Client(
-    new ClientShared(open, resolveSessionOptions(options), threadTransport),
-    undefined,
-  );
+  const thread =
+    extending && options.clock === undefined ? new ExtendingThread(extending) : undefined;
+  return new Client(new ClientShared(open, resolveSessionOptions(options), thread), undefined);
 }
 
 class Client extends QueryCalls implements LockdClient {

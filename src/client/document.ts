@@ -2,7 +2,7 @@ import { applyToBytes } from "../lql/mutation/apply-mutations.ts";
 import { parseMutations } from "../lql/mutation/parse-mutations.ts";
 import { utf8Text } from "../platform/bytes/utf8-text.ts";
 import { jsonBody, plainJsonBytes } from "./body-input.ts";
-import type { OnceBody } from "./types.ts";
+import type { OnceBody } from "./call-types.ts";
 
 /** What a document can be made from: a state, a row of a query, JSON as bytes or text, a value. */
 export type DocumentInput = OnceBody | { readonly doc: OnceBody } | Uint8Array | string | object;

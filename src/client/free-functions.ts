@@ -16,8 +16,8 @@ import type {
   UpdateOptions,
   UpdateResult,
 } from "./lease-types.ts";
-import type { Transaction, TransactionOptions } from "./txn/txn-types.ts";
-import type { LockdClient } from "./types.ts";
+import type { TransactionOptions } from "./txn/txn-types.ts";
+import type { LockdClient, Transaction } from "./types.ts";
 import { leaseCall, withAcquired } from "./with-lease.ts";
 
 /** Generates a correlation id, which is a UUIDv7. */

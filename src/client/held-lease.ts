@@ -6,10 +6,10 @@ import type { BodyOut, Lockd, StatusResult } from "../api/lockd.ts";
 import type { TransportCall } from "../api/transport-call.ts";
 import { withDetails } from "../api/with-details.ts";
 import { callOptions } from "./call-options.ts";
+import type { Call } from "./call-types.ts";
 import type { ResolvedSessionOptions } from "./client-options.ts";
 import { clockDriftFraction, type Hold, heldSince, type LeaseKeeper } from "./lease-keeper.ts";
 import { SerialQueue } from "./serial-queue.ts";
-import type { Call } from "./types.ts";
 
 /** The parts of a client that a lease uses. */
 export interface LeaseHost {

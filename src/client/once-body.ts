@@ -4,7 +4,8 @@ import { chunksOf } from "../api/bodies.ts";
 import type { BodyOut, StateResult } from "../api/lockd.ts";
 import { lenientText } from "../platform/bytes/text-encoding.ts";
 import { utf8Text } from "../platform/bytes/utf8-text.ts";
-import type { OnceBody, StateSnapshot } from "./types.ts";
+import type { OnceBody } from "./call-types.ts";
+import type { StateSnapshot } from "./lease-types.ts";
 
 /** A response body that can be read in any of several forms, but only once. */
 export class ReadOnceBody implements OnceBody {

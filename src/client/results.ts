@@ -6,6 +6,7 @@ import { plainJson } from "../api/json-text.ts";
 import type { DescribeResult } from "../api/lockd.ts";
 import type * as protocol from "../api/queues.ts";
 import type { TxnExplanation, TxnParticipantStatus, TxnSummary } from "../api/transactions.ts";
+import type { AttachmentInfo, KeyDescription } from "./lease-types.ts";
 import type {
   DeadLetter,
   EnqueueResult,
@@ -14,7 +15,6 @@ import type {
   QueueWatchEvent,
 } from "./queue/queue-types.ts";
 import type { TxnInfo, TxnParticipantInfo, TxnStory } from "./txn/txn-types.ts";
-import type { AttachmentInfo, KeyDescription } from "./types.ts";
 
 type NonEmpty<Fields> = { [Name in keyof Fields]?: Exclude<Fields[Name], undefined> };
 

@@ -1,14 +1,15 @@
 import { ServerDrainingError } from "../api/errors.ts";
 import { attachmentStore } from "./attachments.ts";
 import { callOptions, wireSeconds } from "./call-options.ts";
+import type { Call } from "./call-types.ts";
 import { guard } from "./guard/guard.ts";
 import { sessionSignatures } from "./guard/signatures.ts";
 import { type HeldLease, isOutcomeUnknown } from "./held-lease.ts";
 import { type Hold, LeaseKeeper, saysLost } from "./lease-keeper.ts";
+import type { AttachmentStore, LeaseSession, StateSnapshot, UpdateSession } from "./lease-types.ts";
 import { releaseLease } from "./release.ts";
 import { clearlyShortenedTo, warnOfShort } from "./short-lease.ts";
 import { StateCalls } from "./state-calls.ts";
-import type { AttachmentStore, Call, LeaseSession, StateSnapshot, UpdateSession } from "./types.ts";
 
 /** Milliseconds by which a lease may look shorter than it is, as servers may round its end. */
 const roundingMs = 2_000;

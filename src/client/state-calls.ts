@@ -9,16 +9,11 @@ import type {
 import type { TransportCall } from "../api/transport-call.ts";
 import { jsonBody, oneShotBody, plainJsonBytes, replayableBody } from "./body-input.ts";
 import { callOptions } from "./call-options.ts";
+import type { BodyInput, Call } from "./call-types.ts";
 import { guard } from "./guard/guard.ts";
 import { stateSignatures } from "./guard/signatures.ts";
 import { type HeldLease, isOwnConflict } from "./held-lease.ts";
-import { mutateLocal, mutationInput, openLocalFile, withAbsoluteFiles } from "./mutate-local.ts";
-import { Snapshot } from "./once-body.ts";
-import { asUnknown, mayHaveTakenEffect } from "./outcome.ts";
-import { releaseLease } from "./release.ts";
 import type {
-  BodyInput,
-  Call,
   CasOptions,
   MutateLocalOptions,
   MutateOptions,
@@ -26,7 +21,11 @@ import type {
   StateSnapshot,
   UpdateOptions,
   UpdateResult,
-} from "./types.ts";
+} from "./lease-types.ts";
+import { mutateLocal, mutationInput, openLocalFile, withAbsoluteFiles } from "./mutate-local.ts";
+import { Snapshot } from "./once-body.ts";
+import { asUnknown, mayHaveTakenEffect } from "./outcome.ts";
+import { releaseLease } from "./release.ts";
 
 /** Reads and changes the state under a lease. Changes are conditional on the last seen state. */
 export class StateCalls implements StateAccess {

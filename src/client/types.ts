@@ -1,4 +1,4 @@
-/** The library's public types for a client and its options. */
+/** The library's public types for a client, its options, and what is handed a client. */
 import type { BundleOptions } from "../api/credentials.ts";
 import type { Lockd } from "../api/lockd.ts";
 import type { CommonOptions, ServerOptions } from "../platform/client-ports.ts";
@@ -21,8 +21,7 @@ import type {
 import type { ObservationMethods } from "./observation/observation-types.ts";
 import type { QueryMethods } from "./query/query-types.ts";
 import type { QueueClient } from "./queue/queue-types.ts";
-import type { TcApi } from "./txn/tc-calls.ts";
-import type { TransactionMethods } from "./txn/txn-types.ts";
+import type { TcApi, TransactionCalls, TransactionOptions, TxnApi } from "./txn/txn-types.ts";
 
 export type * from "./call-types.ts";
 export type * from "./lease-types.ts";
@@ -86,6 +85,42 @@ export interface LockdClient
   /** The committed attachments of a key. */
   publicAttachments(key: string, o?: { namespace?: string | undefined }): AttachmentReader;
   close(o?: { releaseSessions?: boolean | undefined }): Promise<void>;
+}
+
+/** The client's methods for transactions. */
+export interface TransactionMethods {
+  readonly txn: TxnApi;
+  /**
+   * Runs `work`; what it changed becomes visible all at once when it resolves, and not at all when
+   * it throws.
+   *
+   * @example await client.transaction(async (tx) => {
+   *   const [from, to] = await tx.acquireAll(["accounts/a", "accounts/b"]);
+   *   await from?.mutate("/balance=-5");
+   *   await to?.mutate("/balance=+5");
+   * });
+   * @throws what `work` throws; LeaseLostError, LockdTimeoutError; an error with `outcomeUnknown`
+   * when it is unknown whether the commit was recorded (ask `txn.replay` later)
+   */
+  transaction<T>(work: (tx: Transaction) => Promise<T>, o?: Call<TransactionOptions>): Promise<T>;
+}
+
+/** What the body of a transaction works with. */
+export interface Transaction extends TransactionCalls {
+  /** Names the transaction to other programs that are to take part. */
+  readonly txnId: string;
+  /** Counts from 1. */
+  readonly attempt: number;
+  /** Aborts when a key or message is lost, `timeoutMs` is over, or the caller's signal aborts. */
+  readonly signal: AbortSignal;
+  /**
+   * The same transaction on the island of another client; needs `islands: true`. To avoid
+   * deadlocks, go through the islands in the same order everywhere. Its calls fail with
+   * `not_one_cluster`, before anything is sent, unless all are servers of one cluster.
+   *
+   * @example await tx.on(west).enqueue("invoices", JSON.stringify(invoice));
+   */
+  on(client: LockdClient): TransactionCalls;
 }
 
 /** Structured events `client.<area>.<event>`; never state, tokens or key material. */

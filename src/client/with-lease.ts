@@ -8,21 +8,15 @@ import { closedError } from "../api/transport-call.ts";
 import { withinGrace } from "../platform/pause.ts";
 import { acquireLease } from "./acquire.ts";
 import { callOptions, defaultOwner, ttlMsDefault } from "./call-options.ts";
+import type { CallOptions } from "./call-types.ts";
 import type { ClientBase } from "./client-base.ts";
 import { isBusy, isLeaseLost } from "./error-tests.ts";
 import { checkOptions, isObject, mismatch, mistake } from "./guard/argument-checks.ts";
 import { leaseOptions } from "./guard/signatures.ts";
+import type { AcquireRequest, Busy, Holder, LeaseOptions, LeaseSession } from "./lease-types.ts";
 import { giveUp, type RetryDecision, retry, retryAtOnce } from "./retry/retry.ts";
 import { Session } from "./session.ts";
-import type {
-  AcquireRequest,
-  Busy,
-  CallOptions,
-  Holder,
-  LeaseOptions,
-  LeaseSession,
-  LockdClient,
-} from "./types.ts";
+import type { LockdClient } from "./types.ts";
 
 /** Attempts for a key that is busy at each acquire, but free again when its holder is looked up. */
 const attemptsMax = 3;

@@ -2,8 +2,7 @@
 import { describe, expect, test } from "vitest";
 import { failure, LockdTimeoutError } from "../../src/api/errors.ts";
 import type { QueueMessage } from "../../src/client/queue/queue-types.ts";
-import type { Transaction } from "../../src/client/txn/txn-types.ts";
-import type { LockdClient, UpdateContext } from "../../src/client/types.ts";
+import type { LockdClient, Transaction, UpdateContext } from "../../src/client/types.ts";
 import { queueFixture } from "./queue/queue-fixture.ts";
 import {
   advancing,

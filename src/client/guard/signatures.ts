@@ -3,6 +3,7 @@ import type { BundleOptions } from "../../api/credentials.ts";
 import type { ChangesRequest, OverviewRequest } from "../../api/observation.ts";
 import type { ObservationApi } from "../observation/observation-types.ts";
 import type { QueryRequest } from "../query/query-types.ts";
+import type { ConsumerConfig } from "../queue/consumer-types.ts";
 import type * as queues from "../queue/queue-types.ts";
 import type { TransactionCalls, TransactionOptions, TxnApi } from "../txn/txn-types.ts";
 import type * as library from "../types.ts";
@@ -161,7 +162,7 @@ export const consumerOptions = {
   onStart: "function",
   onStop: "function",
   onError: "function",
-} as const satisfies Table<queues.ConsumerConfig>;
+} as const satisfies Table<ConsumerConfig>;
 
 const transaction = {
   owner: "text",

@@ -5,7 +5,7 @@ import type {
   Overview,
   OverviewRequest,
 } from "../../api/observation.ts";
-import type { Call } from "../types.ts";
+import type { Call } from "../call-types.ts";
 
 export type {
   ChangeEvent,

@@ -9,10 +9,10 @@ import type {
 } from "../../api/queries.ts";
 import { parseSelector } from "../../lql/selector/parse-selector.ts";
 import { callOptions } from "../call-options.ts";
+import type { Call } from "../call-types.ts";
 import { ReadOnceBody } from "../once-body.ts";
 import { QueueCalls } from "../queue/queue-calls.ts";
 import { given } from "../results.ts";
-import type { Call } from "../types.ts";
 import type {
   DocumentRows,
   KeysResult,

@@ -1,7 +1,7 @@
 /** The library's public types for queries. */
 import type { FallbackEngine, QueryEngine } from "../../api/queries.ts";
 import type { Selector } from "../../lql/selector/selector.ts";
-import type { Call, OnceBody } from "../types.ts";
+import type { Call, OnceBody } from "../call-types.ts";
 
 /** Which states to find, and how many. */
 export interface QueryRequest {

@@ -3,14 +3,20 @@ import { hostname } from "node:os";
 import { LockdConfigError } from "../../api/errors.ts";
 import { withinGrace } from "../../platform/pause.ts";
 import { callOptions } from "../call-options.ts";
+import type { Call } from "../call-types.ts";
 import { type InsideClient, insideOf } from "../client-base.ts";
 import { checkArguments, checkOptions } from "../guard/argument-checks.ts";
 import { atCaller } from "../guard/guard.ts";
 import { call, consumerOptions } from "../guard/signatures.ts";
-import type { Call, LockdClient } from "../types.ts";
+import type { LockdClient } from "../types.ts";
 import { Consumer } from "./consumer.ts";
+import type {
+  ConsumerConfig,
+  ConsumerEvent,
+  ConsumerGroup,
+  RestartPolicy,
+} from "./consumer-types.ts";
 import type { Message } from "./message.ts";
-import type { ConsumerConfig, ConsumerEvent, ConsumerGroup, RestartPolicy } from "./queue-types.ts";
 import { isFatal, restartPauseMs, restartPolicy } from "./retry-pauses.ts";
 import {
   handleMessage,

@@ -9,6 +9,7 @@ import { apiErrorOf, LockdTransportError } from "../../api/errors.ts";
 import type { ExtendRequest, ExtendResult } from "../../api/queues.ts";
 import { BusyMap } from "../../platform/bytes/busy-map.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
+import type { BackgroundExtenders } from "../client-base.ts";
 import { type Hold, LeaseKeeper } from "../lease-keeper.ts";
 import type { ClientOptions } from "../types.ts";
 import type { Extender, Message } from "./message.ts";
@@ -132,8 +133,7 @@ interface Extension {
  * message. The thread starts with the first message and ends with the client. If it cannot start,
  * or exits, leases are extended from the event loop.
  */
-export class ExtendingThread {
-  /** True once the thread was needed and its file was not there. */
+export class ExtendingThread implements BackgroundExtenders {
   isMissing = false;
   readonly #transport: ExtendingTransport;
   readonly #extensions = new BusyMap<number, Extension>();
@@ -142,8 +142,8 @@ export class ExtendingThread {
   #offers: OfferedRuns | undefined;
   #isGone = false;
 
-  constructor(carrier: ExtendingTransport) {
-    this.#transport = carrier;
+  constructor(transport: ExtendingTransport) {
+    this.#transport = transport;
   }
 
   extender(message: Message, clock: ClientClock, lost: (error: unknown) => void): Extender {

@@ -12,6 +12,7 @@ import type {
 import type { TxnState } from "../../api/transactions.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import { callOptions, secondsOf } from "../call-options.ts";
+import type { Call } from "../call-types.ts";
 import type { ResolvedSessionOptions } from "../client-options.ts";
 import { isRetryable } from "../error-tests.ts";
 import { guard } from "../guard/guard.ts";
@@ -24,7 +25,6 @@ import { updatePauseMs } from "../retry/backoff.ts";
 import { giveUp, type RetryDecision, retry, retryAfter } from "../retry/retry.ts";
 import { SerialQueue } from "../serial-queue.ts";
 import { deliveryShortenedTo, warnOfShort } from "../short-lease.ts";
-import type { Call } from "../types.ts";
 import { QueueState } from "./queue-state.ts";
 import { addressOf, isNotOurs, isOldTag, visibilityOf, withNewestTag } from "./queue-terms.ts";
 import type { QueueMessage } from "./queue-types.ts";

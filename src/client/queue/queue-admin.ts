@@ -1,10 +1,10 @@
 import { pagesOf } from "../../api/pages.ts";
 import type { DamagedLetter, MessageAddress } from "../../api/queues.ts";
 import { callOptions, secondsOf } from "../call-options.ts";
+import type { InNamespace } from "../call-types.ts";
 import type { ClientBase } from "../client-base.ts";
 import { ReadOnceBody } from "../once-body.ts";
 import * as results from "../results.ts";
-import type { InNamespace } from "../types.ts";
 import { damagedLetters, visibilityOf } from "./queue-terms.ts";
 import type { MessageIds, QueueAdmin } from "./queue-types.ts";
 

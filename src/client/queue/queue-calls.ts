@@ -5,6 +5,7 @@ import type { EnqueueRequest } from "../../api/queues.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import { streamedBody } from "../body-input.ts";
 import { callOptions, isStreamLost, secondsOf } from "../call-options.ts";
+import type { CallOptions, InNamespace } from "../call-types.ts";
 import { ClientBase } from "../client-base.ts";
 import * as results from "../results.ts";
 import {
@@ -14,7 +15,6 @@ import {
   retryStream,
   StreamEnded,
 } from "../retry/retry.ts";
-import type { CallOptions, InNamespace } from "../types.ts";
 import { type Message, receivedMessage } from "./message.ts";
 import { queueAdmin } from "./queue-admin.ts";
 import { consumerTerms, maxDeliveriesDefault } from "./queue-terms.ts";

@@ -2,8 +2,8 @@ import { LockdConfigError } from "../../api/errors.ts";
 import { stateKeyOf } from "../../api/message-keys.ts";
 import type { DeliveredState, Delivery } from "../../api/queues.ts";
 import { HeldLease, type LeaseHost } from "../held-lease.ts";
+import type { UpdateResult } from "../lease-types.ts";
 import { StateCalls } from "../state-calls.ts";
-import type { UpdateResult } from "../types.ts";
 import type { QueueStateHandle } from "./queue-types.ts";
 
 /** The state of one delivery. Its lease is extended and released with the message's. */

@@ -1,17 +1,10 @@
 /** The library's public types for queues. Durations are milliseconds. */
 
 import type * as protocol from "../../api/queues.ts";
-import type {
-  BodyInput,
-  Call,
-  CallOptions,
-  ClientLogger,
-  InNamespace,
-  LockdClient,
-  OnceBody,
-  StateAccess,
-} from "../types.ts";
+import type { BodyInput, Call, CallOptions, InNamespace, OnceBody } from "../call-types.ts";
+import type { StateAccess } from "../lease-types.ts";
 
+/** When and how often a message is delivered, and what it carries besides its payload. */
 export interface EnqueueOptions {
   namespace?: string | undefined;
   /** Delay before the first delivery. */
@@ -53,6 +46,7 @@ type CommonField =
   | "maxAttempts"
   | "payloadBytes";
 
+/** The message that was stored. */
 export interface EnqueueResult extends Pick<protocol.EnqueueResult, CommonField> {
   readonly notVisibleUntil: Date;
   readonly visibilityMs: number;
@@ -63,6 +57,7 @@ export interface EnqueueResult extends Pick<protocol.EnqueueResult, CommonField>
   readonly txnId?: string;
 }
 
+/** Who takes a message, for how long, and how long to wait for one. */
 export interface DequeueOptions {
   namespace?: string | undefined;
   /** Identifies the consumer to others; not verified. */
@@ -92,6 +87,7 @@ export interface DequeueOptions {
   onCloseDelayMs?: number | undefined;
 }
 
+/** Options of a stream of deliveries. */
 export interface SubscribeOptions
   extends Omit<DequeueOptions, "pageSize" | "txnId" | "txnLocal" | "txnBound"> {
   /**
@@ -160,10 +156,12 @@ export interface QueueStateHandle extends Omit<StateAccess, "updateAndRelease" |
   readonly stateEtag: string;
 }
 
+/** A delivered message together with its own state. */
 export interface StatefulMessage extends QueueMessage {
   readonly state: QueueStateHandle;
 }
 
+/** Says whether a queue has a message that is ready. */
 export interface QueueWatchEvent
   extends Pick<protocol.QueueWatchEvent, "namespace" | "queue" | "available"> {
   readonly headMessageId?: string;
@@ -171,6 +169,7 @@ export interface QueueWatchEvent
   readonly correlationId?: string;
 }
 
+/** A queue's consumers and its first message. */
 export interface QueueStats {
   readonly namespace: string;
   readonly queue: string;
@@ -188,6 +187,7 @@ export interface QueueStats {
   readonly correlationId?: string;
 }
 
+/** The numbers of a queue's messages, by their state. */
 export interface QueueSummary
   extends Omit<protocol.QueueSummary, "oldestAgeSeconds" | "lostPayloads" | "atLeast"> {
   readonly oldestAgeMs?: number;
@@ -195,6 +195,7 @@ export interface QueueSummary
   readonly atLeast?: NonNullable<protocol.QueueSummary["atLeast"]>;
 }
 
+/** A message that has used up its attempts. */
 export interface DeadLetter
   extends Pick<
     protocol.DeadLetter,
@@ -211,6 +212,7 @@ export interface DeadLetter
 /** One dead letter, or all of a queue. */
 export type DeadLetterChoice = { messageId: string } | { all: true };
 
+/** Why a message goes back to its queue, and when it is delivered again. */
 export interface NackOptions {
   /** Pause before the next delivery; none by default. */
   delayMs?: number | undefined;
@@ -251,6 +253,7 @@ export interface QueueAdmin {
   ): Promise<{ leaseExpiresAt: Date; visibilityMs: number; metaEtag: string }>;
 }
 
+/** The client's methods for queues. */
 export interface QueueClient {
   readonly queues: QueueAdmin;
   /** Durable when it resolves. `null`: an empty payload. */
@@ -274,80 +277,4 @@ export interface QueueClient {
   /** The current state, then every change; reconnects until you leave the loop or abort. */
   watch(queue: string, o?: InNamespace): AsyncIterable<QueueWatchEvent>;
   queueStats(queue: string, o?: InNamespace): Promise<QueueStats>;
-}
-
-export interface ConsumerContext {
-  readonly message: QueueMessage;
-  /** Only with `withState`. */
-  readonly state?: QueueStateHandle;
-  readonly client: LockdClient;
-  readonly logger: ClientLogger;
-  readonly name: string;
-  /** Aborts when the group stops, and when the message's lease is lost. */
-  readonly signal: AbortSignal;
-  /** Deliveries of this message so far. */
-  readonly attempt: number;
-}
-
-export interface ConsumerEvent {
-  readonly name: string;
-  readonly queue: string;
-  readonly withState: boolean;
-  /** Subscriptions of this worker so far; 0 for the failure of a handler. */
-  readonly attempt: number;
-}
-
-export interface ConsumerFailure extends ConsumerEvent {
-  readonly error: unknown;
-  /** Milliseconds until the next try; 0 if it is immediate or there is none. */
-  readonly restartInMs: number;
-}
-
-export interface RestartPolicy {
-  /** Consecutive failures that are retried without a pause. Default: 3. */
-  immediateRetries: number;
-  /** First pause after those. Default: 250. */
-  baseMs: number;
-  /** Factor by which each pause grows. Default: 2. */
-  multiplier: number;
-  /** Longest pause. Default: 300 000. */
-  maxMs: number;
-  /** Most that is randomly added to or taken from a pause. Default: 0. */
-  jitterMs: number;
-  /** Consecutive failures to tolerate before giving up; 0 (default) for no limit. */
-  maxFailures: number;
-}
-
-export interface ConsumerConfig {
-  queue: string;
-  /** Label in logs, events and owner names. Default: the queue's name. */
-  name?: string | undefined;
-  namespace?: string | undefined;
-  withState?: boolean | undefined;
-  handler: (context: ConsumerContext) => Promise<void> | void;
-  /**
-   * "auto" (default): ack when the handler resolves, nack with its error when it throws, unless it
-   * settled itself. "manual": the handler settles; what it leaves is nacked, and a throw ends the
-   * subscription. `subscribe.onCloseDelayMs` says when a message is tried again.
-   */
-  settle?: "auto" | "manual" | undefined;
-  /** Parallel subscriptions. Default: 1. */
-  workers?: number | undefined;
-  subscribe?: Partial<Omit<SubscribeOptions, "namespace" | "withState" | "startAfter">> | undefined;
-  restart?: Partial<RestartPolicy> | undefined;
-  onStart?: ((event: ConsumerEvent) => Promise<void> | void) | undefined;
-  onStop?: ((event: ConsumerEvent) => Promise<void> | void) | undefined;
-  /** Throwing or returning an Error stops the whole group, whose `done` rejects with it. */
-  onError?: ((event: ConsumerFailure) => unknown) | undefined;
-}
-
-/** Consumers that run until they are stopped. */
-export interface ConsumerGroup extends AsyncDisposable {
-  /** Resolves when all have stopped; rejects with the failure of the first that gave up. */
-  readonly done: Promise<void>;
-  /**
-   * Stops taking messages and aborts the handlers' signals. A handler that resolves within
-   * `closeTimeoutMs` is acked; otherwise its message goes back at once, not counted as a failure.
-   */
-  stop(): Promise<void>;
 }

@@ -2,7 +2,7 @@
 import { LockdApiError, LockdConfigError, LockdTransportError } from "../../api/errors.ts";
 import type { ClientRandom } from "../../platform/client-ports.ts";
 import { retryHintMsMax } from "../retry/backoff.ts";
-import type { RestartPolicy } from "./queue-types.ts";
+import type { RestartPolicy } from "./consumer-types.ts";
 
 /**
  * Milliseconds after the first failure of a message, their growth, and the longest pause: its five

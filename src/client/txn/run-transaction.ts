@@ -22,19 +22,21 @@ import {
   positiveMs,
   ttlMsDefault,
 } from "../call-options.ts";
+import type { Call } from "../call-types.ts";
 import { type ClientBase, type ClientShared, insideOf } from "../client-base.ts";
 import { isRetryable } from "../error-tests.ts";
 import { type HeldLease, isOwnConflict } from "../held-lease.ts";
+import type { AcquireRequest } from "../lease-types.ts";
 import { asUnknown } from "../outcome.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
 import { backoffPauseMs } from "../retry/backoff.ts";
 import { giveUp, type RetryDecision, retry, retryAfter } from "../retry/retry.ts";
-import type { AcquireRequest, Call } from "../types.ts";
+import type { Transaction } from "../types.ts";
 import { decideTransaction } from "./decision.ts";
 import { OneCluster } from "./one-cluster.ts";
 import { islandsCommitMsMax, isRefusal, mintTxnId } from "./own-txn.ts";
 import { type TransactionContext, TransactionPart, WaitBudget } from "./transaction-part.ts";
-import type { Transaction, TransactionOptions } from "./txn-types.ts";
+import type { TransactionOptions } from "./txn-types.ts";
 
 /** Milliseconds that a transaction waits for all of its keys. */
 const transactionWaitMsDefault = 30_000;

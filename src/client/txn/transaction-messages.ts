@@ -11,13 +11,13 @@ import { messageKeyOf, stateKeyOf } from "../../api/message-keys.ts";
 import type { MessageAddress } from "../../api/queues.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import { anySignal, callOptions, ttlMsDefault } from "../call-options.ts";
+import type { BodyInput, Call, CallOptions } from "../call-types.ts";
 import { type Hold, heldSince, LeaseKeeper } from "../lease-keeper.ts";
 import { loopExtender } from "../queue/extending-thread.ts";
 import { Message } from "../queue/message.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
 import { withNewestTag } from "../queue/queue-terms.ts";
 import type { DequeueOptions, QueueMessage, StatefulMessage } from "../queue/queue-types.ts";
-import type { BodyInput, Call, CallOptions } from "../types.ts";
 import type { HolderStep } from "./decision.ts";
 import type { EnqueuedInTransaction, TransactionDequeue, TransactionEnqueue } from "./txn-types.ts";
 

@@ -1,10 +1,10 @@
 import { LockdConfigError } from "../../api/errors.ts";
 import type { ApplyRequest } from "../../api/transactions.ts";
+import type { Call } from "../call-types.ts";
 import type { ClientBase } from "../client-base.ts";
 import { given, txnInfo, txnStory } from "../results.ts";
-import type { Call } from "../types.ts";
 import { decideById } from "./by-id.ts";
-import type { TxnApi, TxnApplied, TxnDecision } from "./txn-types.ts";
+import type { TcApi, TxnApi, TxnApplied, TxnDecision } from "./txn-types.ts";
 
 /** `client.txn`: the calls on transactions that are known by their ids. */
 export function txnCalls(client: ClientBase): TxnApi {
@@ -46,4 +46,24 @@ function requestOf({ txnId, expiresAt, ...same }: TxnApplied): ApplyRequest {
   const { participants, tcTerm, targetBackendHash } = same;
   const expiresAtUnix = expiresAt && Math.ceil(expiresAt.getTime() / 1_000);
   return { txnId: checkedId(txnId), participants, expiresAtUnix, tcTerm, targetBackendHash };
+}
+
+/** `client.tc`: the calls on the cluster of islands. */
+export function tcCalls(client: ClientBase): TcApi {
+  const { lockd } = client;
+  const call = (o: Call | undefined) => client.carrierCall(o);
+  return {
+    islands: async (o) => await lockd.islands.status({}, call(o)),
+    vote: async (r, o) => await lockd.islands.nameVoters(r, call(o)),
+    leader: async (o) => await lockd.cluster.leader({}, call(o)),
+    leaseAcquire: async (r, o) => await lockd.cluster.acquireLead(r, call(o)),
+    leaseRenew: async (r, o) => await lockd.cluster.renewLead(r, call(o)),
+    leaseRelease: async (r, o) => await lockd.cluster.releaseLead(r, call(o)),
+    clusterAnnounce: async (r, o) => await lockd.cluster.announce(r, call(o)),
+    clusterLeave: async (o) => await lockd.cluster.leave({}, call(o)),
+    clusterList: async (o) => await lockd.cluster.members({}, call(o)),
+    rmRegister: async (r, o) => await lockd.cluster.register(r, call(o)),
+    rmUnregister: async (r, o) => await lockd.cluster.unregister(r, call(o)),
+    rmList: async (o) => await lockd.cluster.registry({}, call(o)),
+  };
 }

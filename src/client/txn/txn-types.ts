@@ -1,4 +1,6 @@
-/** The library's public types for transactions. */
+/** The library's public types for transactions and for the cluster of islands. */
+import type * as cluster from "../../api/cluster.ts";
+import type * as islands from "../../api/islands.ts";
 import type {
   DamagedTxn,
   ResolveResult,
@@ -7,6 +9,8 @@ import type {
   TxnState,
   TxnSummary,
 } from "../../api/transactions.ts";
+import type { BodyInput, Call } from "../call-types.ts";
+import type { LeaseOptions, LeaseSession } from "../lease-types.ts";
 import type {
   DequeueOptions,
   EnqueueOptions,
@@ -14,7 +18,6 @@ import type {
   QueueMessage,
   StatefulMessage,
 } from "../queue/queue-types.ts";
-import type { BodyInput, Call, LeaseOptions, LeaseSession, LockdClient } from "../types.ts";
 
 export type { DamagedTxn as TxnDamage, TxnResult as TxnOutcome } from "../../api/transactions.ts";
 export type { TxnState };
@@ -27,6 +30,7 @@ export interface TxnParticipant {
   backendHash?: string | undefined;
 }
 
+/** Names a transaction to prepare, commit or roll back. */
 export interface TxnDecision {
   txnId: string;
   participants?: readonly TxnParticipant[] | undefined;
@@ -42,6 +46,7 @@ export interface TxnApplied extends Omit<TxnDecision, "txnLocal"> {
   targetBackendHash?: string | undefined;
 }
 
+/** A participant, and whether the outcome has been applied to it. */
 export interface TxnParticipantInfo {
   readonly namespace: string;
   readonly key: string;
@@ -49,6 +54,7 @@ export interface TxnParticipantInfo {
   readonly applied: boolean;
 }
 
+/** One row of `txn.list`. */
 export interface TxnInfo extends Pick<TxnSummary, "txnId" | "state" | "inDoubt"> {
   /** True if it may span islands, so that their votes decide it. */
   readonly shared: boolean;
@@ -58,6 +64,7 @@ export interface TxnInfo extends Pick<TxnSummary, "txnId" | "state" | "inDoubt">
   readonly expiresAt: Date;
 }
 
+/** One page of `txn.list`. */
 export interface TxnPage {
   readonly transactions: readonly TxnInfo[];
   /** Records that cannot be read; listed regardless of the filter. */
@@ -66,6 +73,7 @@ export interface TxnPage {
   readonly cursor?: string;
 }
 
+/** The result of `txn.explain`. Its `story` is the transaction's history in sentences. */
 export interface TxnStory extends Pick<TxnExplanation, "txnId" | "state" | "record" | "story"> {
   readonly participants: readonly (TxnParticipantInfo & {
     /** What its record shows now: staged, leased, clean, other transaction, or gone. */
@@ -114,6 +122,7 @@ export interface TxnApi {
   explain(txnId: string, o?: Call): Promise<TxnStory>;
 }
 
+/** Options of `client.transaction`. */
 export interface TransactionOptions {
   /** The holder of the keys, as others see it. Default: `<host>-<pid>`. */
   owner?: string | undefined;
@@ -154,34 +163,20 @@ export type TransactionKey = Omit<
   | typeof Symbol.asyncDispose
 >;
 
+/** Options of a dequeue in a transaction. */
 export type TransactionDequeue = Partial<
   Pick<DequeueOptions, "namespace" | "owner" | "visibilityMs" | "waitMs">
 >;
+/** Options of an enqueue in a transaction. */
 export type TransactionEnqueue = Omit<EnqueueOptions, "txnId">;
+/** A message that appears when its transaction commits. */
 export type EnqueuedInTransaction = EnqueueResult;
 
 type OwnEnd = "ack" | "nack" | "defer" | "close" | typeof Symbol.asyncDispose;
 /** A message in a transaction: the commit acknowledges it, a rollback gives it back. */
 export type TransactionMessage = Omit<QueueMessage, OwnEnd>;
+/** A `TransactionMessage` together with its own state. */
 export type TransactionStatefulMessage = Omit<StatefulMessage, OwnEnd>;
-
-/** What the body of a transaction works with. */
-export interface Transaction extends TransactionCalls {
-  /** Names the transaction to other programs that are to take part. */
-  readonly txnId: string;
-  /** Counts from 1. */
-  readonly attempt: number;
-  /** Aborts when a key or message is lost, `timeoutMs` is over, or the caller's signal aborts. */
-  readonly signal: AbortSignal;
-  /**
-   * The same transaction on the island of another client; needs `islands: true`. To avoid
-   * deadlocks, go through the islands in the same order everywhere. Its calls fail with
-   * `not_one_cluster`, before anything is sent, unless all are servers of one cluster.
-   *
-   * @example await tx.on(west).enqueue("invoices", JSON.stringify(invoice));
-   */
-  on(client: LockdClient): TransactionCalls;
-}
 
 /** What a transaction does on one island. */
 export interface TransactionCalls {
@@ -216,19 +211,29 @@ export interface TransactionCalls {
   ): Promise<EnqueuedInTransaction>;
 }
 
-export interface TransactionMethods {
-  readonly txn: TxnApi;
-  /**
-   * Runs `work`; what it changed becomes visible all at once when it resolves, and not at all when
-   * it throws.
-   *
-   * @example await client.transaction(async (tx) => {
-   *   const [from, to] = await tx.acquireAll(["accounts/a", "accounts/b"]);
-   *   await from?.mutate("/balance=-5");
-   *   await to?.mutate("/balance=+5");
-   * });
-   * @throws what `work` throws; LeaseLostError, LockdTimeoutError; an error with `outcomeUnknown`
-   * when it is unknown whether the commit was recorded (ask `txn.replay` later)
-   */
-  transaction<T>(work: (tx: Transaction) => Promise<T>, o?: Call<TransactionOptions>): Promise<T>;
+/**
+ * The cluster of islands, for operators' tools and resource managers. Times are Unix milliseconds.
+ * All calls but `islands` need a certificate that is trusted to coordinate. Those that change the
+ * cluster's members or the registry need a server's certificate.
+ */
+export interface TcApi {
+  /** The islands, voters and leader as the server sees them. */
+  islands(o?: Call): Promise<islands.IslandsStatus>;
+  /** Names the voters: an odd number of islands and witnesses. Ask the leader. */
+  vote(r: islands.VotersRequest, o?: Call): Promise<islands.ConfigResult>;
+  leader(o?: Call): Promise<cluster.LeaderInfo>;
+  leaseAcquire(r: cluster.LeaderLeaseRequest, o?: Call): Promise<cluster.LeaderGrant>;
+  leaseRenew(r: cluster.LeaderRenewRequest, o?: Call): Promise<cluster.LeaderGrant>;
+  leaseRelease(r: cluster.LeaderReleaseRequest, o?: Call): Promise<{ released: true }>;
+  clusterAnnounce(r: { selfEndpoint: string }, o?: Call): Promise<cluster.AnnounceResult>;
+  clusterLeave(o?: Call): Promise<cluster.Members>;
+  clusterList(o?: Call): Promise<cluster.MemberList>;
+  rmRegister(r: ResourceManager, o?: Call): Promise<cluster.Backend>;
+  rmUnregister(r: ResourceManager, o?: Call): Promise<cluster.Backend>;
+  rmList(o?: Call): Promise<cluster.Registry>;
+}
+
+interface ResourceManager {
+  backendHash: string;
+  endpoint: string;
 }

@@ -2,7 +2,7 @@
 import { describe, expect, test } from "vitest";
 import { apiErrorOf, failure, LockdConfigError } from "../../../src/api/errors.ts";
 import { startConsumers } from "../../../src/client/queue/consumer-group.ts";
-import type { ConsumerConfig, ConsumerFailure } from "../../../src/client/queue/queue-types.ts";
+import type { ConsumerConfig, ConsumerFailure } from "../../../src/client/queue/consumer-types.ts";
 import { restartPauseMs, restartPolicy } from "../../../src/client/queue/retry-pauses.ts";
 import { failureOf } from "../transports/http/http-fixture.ts";
 import { advanceUntil, peek, queueFixture } from "./queue-fixture.ts";
@@ -52,7 +52,7 @@ describe("handlers", () => {
     expect(extended.length).toBeGreaterThanOrEqual(5);
     const verbs = fixture.verbs().split(" ");
     expect(verbs.lastIndexOf("extend")).toBeLessThan(verbs.indexOf("ack"));
-    // Each call carries the etag from the previous answer; the ack carries none that is older.
+    // Each call carries the etag from the previous response; the ack carries none that is older.
     const tags = [...extended, ...fixture.requests("ack")].map(({ metaEtag }) => metaEtag);
     expect(new Set(tags).size).toBe(tags.length);
     expect(await peek(fixture.client, "q")).toBeNull();

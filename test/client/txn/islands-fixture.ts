@@ -4,8 +4,7 @@ import { LockdTransportError } from "../../../src/api/errors.ts";
 import type { Lockd, LockdCall } from "../../../src/api/lockd.ts";
 import type { DecideRequest } from "../../../src/api/transactions.ts";
 import { clientOver } from "../../../src/client/client.ts";
-import type { Transaction } from "../../../src/client/txn/txn-types.ts";
-import type { LockdClient } from "../../../src/client/types.ts";
+import type { LockdClient, Transaction } from "../../../src/client/types.ts";
 import { untilAborted } from "../../../src/platform/pause.ts";
 import { Islands, type IslandsOptions } from "../../support/islands.ts";
 

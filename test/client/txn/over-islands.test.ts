@@ -4,8 +4,7 @@ import { apiErrorOf, failure, LockdTransportError } from "../../../src/api/error
 import type { LockdCall } from "../../../src/api/lockd.ts";
 import { permissionsFor } from "../../../src/api/operations/operation.ts";
 import { txnCalls } from "../../../src/api/operations/transactions.ts";
-import type { Transaction } from "../../../src/client/txn/txn-types.ts";
-import type { LockdClient } from "../../../src/client/types.ts";
+import type { LockdClient, Transaction } from "../../../src/client/types.ts";
 import { pause } from "../../../src/platform/pause.ts";
 import { hashOf, Islands } from "../../support/islands.ts";
 import { lostAnswer, sessionFixture } from "../session-fixture.ts";
@@ -13,7 +12,7 @@ import { centsAt, clientOf, type Decide, founded, late } from "./islands-fixture
 
 const owner = { owner: "w", waitMs: "none" } as const;
 
-describe("one fate", () => {
+describe("atomicity", () => {
   test.each([true, false])("for keys, attachments, messages and state: %s", async (commits) => {
     const { rig, here, there } = await founded();
     await there.client.enqueue("in", "1");
@@ -85,13 +84,13 @@ describe("the commit", () => {
     expect([await centsAt(here), await centsAt(there)]).toEqual([-5, 5]);
   });
 
-  test("stands when a participant cannot be told", async () => {
+  test("stands when a participant cannot be reached", async () => {
     const { rig, other, here, runs, transfer } = await founded();
     await rig.run(transfer(() => rig.abort(other)));
     expect([await centsAt(here), runs.count]).toEqual([-5, 1]);
   });
 
-  test("has an unknown outcome when no answer comes, and nothing runs again", async () => {
+  test("has an unknown outcome when no response comes, and nothing runs again", async () => {
     const { rig, here, there, runs, transfer } = await founded();
     here.decide = (request) => here.real(request).then(() => Promise.reject(lostAnswer()));
     there.decide = () => Promise.reject(apiErrorOf("unauthorized", "who", { status: 401 }));
@@ -130,7 +129,7 @@ describe("the commit", () => {
     expect([await centsAt(here), await centsAt(there), runs.count]).toEqual([-10, 10, 2]);
   });
 
-  test("is not answered by an island that was forced against the votes", async () => {
+  test("is not confirmed by an island that was forced against the votes", async () => {
     const { rig, leader, here, there, runs } = await founded({ witness: false });
     await here.client.tc.vote({ voters: [{ backendHash: hashOf(leader) }] });
     here.decide = (request) => pause(rig.clock, 4_000, undefined).then(() => here.real(request));
@@ -153,7 +152,7 @@ describe("the commit", () => {
     expect([await centsAt(here), await centsAt(there), runs.count]).toEqual([5, 0, 1]);
   });
 
-  test("is not answered by a store that has replaced the island's", async () => {
+  test("is not confirmed by a store that has replaced the island's", async () => {
     const { rig, here, there, transfer } = await founded();
     const { lockd: emptied } = sessionFixture();
     here.decide = (request) => emptied.transactions.decide(request);
@@ -227,7 +226,7 @@ describe("a certificate that may not coordinate", () => {
     expect([await centsAt(here), await centsAt(there), runs.count]).toEqual([-5, 5, 2]);
   });
 
-  test("is told what it needs when it only enqueues", async () => {
+  test("gets advice when it only enqueues", async () => {
     const { rig, here } = await ordinary();
     const done = here.client.transaction((tx) => tx.enqueue("out", "1"), { islands: true });
     await expect(rig.run(done)).rejects.toThrow("needs a TC client bundle");
@@ -235,16 +234,16 @@ describe("a certificate that may not coordinate", () => {
 
   test("may ask for an outcome only once it stands, and of this island alone", async () => {
     const { rig, other, there, transfer } = await ordinary();
-    const asked = { txnId: "", state: "commit" };
+    const requested = { txnId: "", state: "commit" };
     await rig.run(
       transfer(async ({ txnId }) => {
-        asked.txnId = txnId;
-        await expect(there.decide(asked)).rejects.toMatchObject({ code: "tc_forbidden" });
+        requested.txnId = txnId;
+        await expect(there.decide(requested)).rejects.toMatchObject({ code: "tc_forbidden" });
       }),
     );
-    expect(await rig.run(there.decide(asked))).toMatchObject({ state: "commit" });
+    expect(await rig.run(there.decide(requested))).toMatchObject({ state: "commit" });
     const participants = [{ namespace: "default", key: "k", backendHash: `not-${other}` }];
-    const naming = there.decide({ ...asked, participants });
+    const naming = there.decide({ ...requested, participants });
     await expect(naming).rejects.toMatchObject({ code: "tc_forbidden" });
   });
 });
@@ -346,7 +345,7 @@ test.each([true, undefined])(
   },
 );
 
-test("resolve forces an outcome only when asked to, and the cluster can be looked at", async () => {
+test("resolve forces an outcome only when asked to, and the cluster can be inspected", async () => {
   const { rig, leader, here, there } = await founded({ witness: false });
   expect(await here.client.tc.leader()).toMatchObject({ leaderEndpoint: `https://${leader}.test` });
   expect((await here.client.tc.clusterList()).endpoints).toHaveLength(2);

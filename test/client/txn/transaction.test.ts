@@ -1,8 +1,7 @@
 /** client.transaction over an engine in memory. */
 import { expect, test } from "vitest";
 import { LeaseLostError, LockdTransportError } from "../../../src/api/errors.ts";
-import type { Transaction } from "../../../src/client/txn/txn-types.ts";
-import type { LockdClient } from "../../../src/client/types.ts";
+import type { LockdClient, Transaction } from "../../../src/client/types.ts";
 import type { ClientClock } from "../../../src/platform/client-ports.ts";
 import type { ManualClock } from "../../support/manual-clock.ts";
 import { advancing, leaseExpired, lostAnswer, sessionFixture } from "../session-fixture.ts";
@@ -35,15 +34,15 @@ test("keys change together when the body returns, and not at all when it throws"
   for (const key of ["a", "b"]) expect((await client.describe(key)).leaseId).toBeUndefined();
 });
 
-test("keys are taken in one order, and answered in the order asked", async () => {
+test("keys are taken in one order, and returned in the order requested", async () => {
   const { client, lockd } = fixture();
   const names = await client.transaction(async (tx) => {
     const keys = await tx.acquireAll(["c", { key: "A", namespace: "zoo" }, "b", "B", "a"]);
     return keys.map(({ key }) => key);
   });
   expect(names.map((name) => name.toLowerCase())).toEqual(["c", "a", "b", "b", "a"]);
-  const asked = lockd.requests("acquire").map(({ namespace, key }) => `${namespace}/${key}`);
-  expect(asked.map((name) => name.toLowerCase())).toEqual([
+  const requested = lockd.requests("acquire").map(({ namespace, key }) => `${namespace}/${key}`);
+  expect(requested.map((name) => name.toLowerCase())).toEqual([
     "default/a",
     "default/b",
     "default/c",
@@ -109,7 +108,7 @@ test("a change nobody waited for is committed all the same", async () => {
   expect(await read("a")).toEqual({ n: 1 });
 });
 
-test("a commit whose answer is lost is decided again, and once only", async () => {
+test("a commit whose response is lost is decided again, and once only", async () => {
   const { client, read, clock, probe } = fixture();
   probe.lose(lostAnswer(), 3);
   await advancing(clock, client.transaction(twoKeys), 10);
@@ -178,12 +177,12 @@ test("keys are kept alive for as long as the body runs", async () => {
 
 test("after a pause longer than the leases nothing is committed without asking", async () => {
   const late: { clock?: ManualClock } = {};
-  const standing: ClientClock = {
+  const stoppedClock: ClientClock = {
     wallMs: () => late.clock?.wallMs() ?? 0,
     monotonicMs: () => late.clock?.monotonicMs() ?? 0,
     schedule: () => ({ cancel: () => {} }),
   };
-  const { client, clock } = sessionFixture({ clock: standing });
+  const { client, clock } = sessionFixture({ clock: stoppedClock });
   late.clock = clock;
   const other = { owner: "other", ttlMs: 30_000 };
   const running = client.transaction(
@@ -256,7 +255,7 @@ test("a transient failure reruns the body only with retries, under a new id", as
   expect(ids).toHaveLength(4);
 });
 
-/** The next dequeue takes its message, and its answer is lost. */
+/** The next dequeue takes its message, and its response is lost. */
 function losingOneDequeue(lockd: ReturnType<typeof fixture>["lockd"]): void {
   const { queues } = lockd;
   let losses = 1;
@@ -265,8 +264,8 @@ function losingOneDequeue(lockd: ReturnType<typeof fixture>["lockd"]): void {
       const member: unknown = Reflect.get(target, name);
       if (typeof member !== "function") return member;
       return async (...call: unknown[]) => {
-        const answer: unknown = await Reflect.apply(member, target, call);
-        if (name !== "dequeue" || losses === 0) return answer;
+        const response: unknown = await Reflect.apply(member, target, call);
+        if (name !== "dequeue" || losses === 0) return response;
         losses -= 1;
         throw lostAnswer();
       };
@@ -332,10 +331,10 @@ test("a body that only sends stays open for as long as it takes, and not longer"
   });
   await advancing(clock, work, 5_000);
   expect(await drained(client, "out")).toEqual(["slow"]);
-  const asked = probe.decisions.length;
+  const requested = probe.decisions.length;
   expect(probe.decisions.at(-1)?.state).toBe("commit");
   await clock.advance(120_000);
-  expect(probe.decisions.length).toBe(asked);
+  expect(probe.decisions.length).toBe(requested);
 });
 
 test("a sender that asks for a long time renews within the time the server gave", async () => {
