@@ -7,25 +7,25 @@ import { advancing, leaseExpired, sessionFixture } from "./session-fixture.ts";
 
 const away = new LockdTransportError("transport", "connection refused");
 
-/** A lease whose renewals are answered as the test says. */
-function kept(
+/** A lease whose renewals succeed or fail as the test says. */
+function keeperFixture(
   ttlMs: number,
-  answer: (limitMs: number) => Promise<unknown> = async () => {},
-  terms: Partial<KeeperOptions> = {},
+  respond: (limitMs: number) => Promise<unknown> = async () => {},
+  overrides: Partial<KeeperOptions> = {},
 ) {
   const clock = new ManualClock();
   const startMs = clock.monotonicMs();
   const triedAt: number[] = [];
   const losses: { readonly atMs: number; readonly error: unknown }[] = [];
   const keeper = new LeaseKeeper({
-    ...terms,
+    ...overrides,
     clock,
     hold: heldSince(startMs, ttlMs),
     what: "the lease of k",
     renew: async (limitMs) => {
       const sentAt = clock.monotonicMs();
       triedAt.push(sentAt - startMs);
-      await answer(limitMs);
+      await respond(limitMs);
       return heldSince(sentAt, ttlMs);
     },
     lost: (error) => losses.push({ atMs: clock.monotonicMs() - startMs, error }),
@@ -35,7 +35,7 @@ function kept(
 
 describe("renewals", () => {
   test.each([1_000, 2_000, 3_000, 30_000])("a lease of %i ms is kept alive", async (ttlMs) => {
-    const { clock, keeper, triedAt, losses } = kept(ttlMs);
+    const { clock, keeper, triedAt, losses } = keeperFixture(ttlMs);
     keeper.start();
     await clock.advance(ttlMs * 10);
     expect(losses).toEqual([]);
@@ -44,7 +44,7 @@ describe("renewals", () => {
   });
 
   test.each([400, 800])("a lease of 3 s is kept where a round trip takes %i ms", async (tripMs) => {
-    const { clock, keeper, losses } = kept(3_000, async (limitMs) => {
+    const { clock, keeper, losses } = keeperFixture(3_000, async (limitMs) => {
       await new Promise<void>((resolve) => clock.schedule(Math.min(tripMs, limitMs), resolve));
       if (limitMs < tripMs) throw away;
     });
@@ -56,7 +56,7 @@ describe("renewals", () => {
 
   test("one that fails is tried again, and the lease goes on", async () => {
     let failures = 5;
-    const { clock, keeper, losses } = kept(30_000, async () => {
+    const { clock, keeper, losses } = keeperFixture(30_000, async () => {
       failures -= 1;
       if (failures >= 0) throw away;
     });
@@ -67,7 +67,7 @@ describe("renewals", () => {
   });
 
   test("the loss is reported just before others can get the lease, not earlier", async () => {
-    const { clock, keeper, triedAt, losses } = kept(30_000, async () => {
+    const { clock, keeper, triedAt, losses } = keeperFixture(30_000, async () => {
       throw away;
     });
     keeper.start();
@@ -81,9 +81,9 @@ describe("renewals", () => {
     expect(triedAt.length).toBeGreaterThan(10);
   });
 
-  test("one without an answer times out, and another is tried", async () => {
+  test("one without a response times out, and another is tried", async () => {
     const limits: number[] = [];
-    const { clock, keeper, losses } = kept(8_000, async (limitMs) => {
+    const { clock, keeper, losses } = keeperFixture(8_000, async (limitMs) => {
       limits.push(limitMs);
       if (limits.length > 1) return;
       await new Promise((resolve) => clock.schedule(limitMs, () => resolve(undefined)));
@@ -96,7 +96,7 @@ describe("renewals", () => {
   });
 
   test("one that finds the lease gone reports the loss at once", async () => {
-    const { clock, keeper, triedAt, losses } = kept(30_000, async () => {
+    const { clock, keeper, triedAt, losses } = keeperFixture(30_000, async () => {
       throw leaseExpired;
     });
     keeper.start();
@@ -104,7 +104,7 @@ describe("renewals", () => {
     expect(losses).toEqual([{ atMs: 15_000, error: leaseExpired }]);
     expect(triedAt).toHaveLength(1);
     const forbidden = apiErrorOf("namespace_forbidden", "no", { status: 403 });
-    const other = kept(30_000, async () => {
+    const other = keeperFixture(30_000, async () => {
       throw forbidden;
     });
     other.keeper.start();
@@ -113,7 +113,7 @@ describe("renewals", () => {
   });
 
   test("a renewal by hand counts, also one that makes the lease shorter", async () => {
-    const { clock, keeper, triedAt } = kept(30_000);
+    const { clock, keeper, triedAt } = keeperFixture(30_000);
     keeper.start();
     await clock.advance(5_000);
     keeper.renewed(heldSince(clock.monotonicMs(), 2_000));
@@ -122,7 +122,7 @@ describe("renewals", () => {
   });
 
   test("renewNow() causes exactly one immediate renewal", async () => {
-    const { clock, keeper, triedAt } = kept(30_000);
+    const { clock, keeper, triedAt } = keeperFixture(30_000);
     keeper.start();
     await clock.advance(2_000);
     keeper.renewNow();
@@ -132,26 +132,26 @@ describe("renewals", () => {
   });
 
   test("an endless keeper retries past the deadline until the lease is gone", async () => {
-    let answer: Error = away;
+    let refusal: Error = away;
     const refuse = async () => {
-      throw answer;
+      throw refusal;
     };
-    const { clock, keeper, losses } = kept(9_000, refuse, {
+    const { clock, keeper, losses } = keeperFixture(9_000, refuse, {
       isEndless: true,
       renewFraction: 1 / 3,
     });
     keeper.start();
     await clock.advance(60_000);
     expect(losses).toEqual([]);
-    answer = leaseExpired;
+    refusal = leaseExpired;
     await clock.advance(1_000);
     expect(losses).toMatchObject([{ error: leaseExpired }]);
   });
 
   test("starting again during a renewal begins no second one beside it", async () => {
-    const answers: (() => void)[] = [];
-    const { clock, keeper, triedAt } = kept(20_000, () => {
-      return new Promise((resolve) => answers.push(() => resolve(undefined)));
+    const responses: (() => void)[] = [];
+    const { clock, keeper, triedAt } = keeperFixture(20_000, () => {
+      return new Promise((resolve) => responses.push(() => resolve(undefined)));
     });
     keeper.start();
     await clock.advance(10_000);
@@ -159,19 +159,19 @@ describe("renewals", () => {
     keeper.start();
     await clock.advance(2_000);
     expect(triedAt).toHaveLength(1);
-    answers[0]?.();
+    responses[0]?.();
     await stopped;
     await clock.advance(8_000);
     expect(triedAt).toHaveLength(2);
     const over = keeper.stop();
-    answers[1]?.();
+    responses[1]?.();
     await over;
     await clock.advance(60_000);
     expect(triedAt).toHaveLength(2);
   });
 
   test("after letEnd nothing is renewed, but the expiry is reported", async () => {
-    const { clock, keeper, triedAt, losses } = kept(8_000);
+    const { clock, keeper, triedAt, losses } = keeperFixture(8_000);
     keeper.start();
     await clock.advance(3_000);
     keeper.letEnd();
@@ -186,7 +186,7 @@ describe("renewals", () => {
 
 describe("a process that was paused", () => {
   test("past the expiry, the lease is lost without a request", async () => {
-    const { clock, keeper, triedAt, losses } = kept(30_000);
+    const { clock, keeper, triedAt, losses } = keeperFixture(30_000);
     keeper.start();
     await clock.sleep(3_600_000);
     expect(losses).toHaveLength(1);
@@ -195,12 +195,12 @@ describe("a process that was paused", () => {
   });
 
   test("close to the expiry, one renewal is tried", async () => {
-    const lucky = kept(30_000);
+    const lucky = keeperFixture(30_000);
     lucky.keeper.start();
     await lucky.clock.sleep(29_500);
     expect(lucky.losses).toEqual([]);
     expect(lucky.triedAt).toEqual([29_500]);
-    const late = kept(30_000, async () => {
+    const late = keeperFixture(30_000, async () => {
       throw away;
     });
     late.keeper.start();
@@ -210,7 +210,7 @@ describe("a process that was paused", () => {
   });
 
   test("a blocked event loop is distinguished from a sleeping machine", async () => {
-    const { clock, keeper, losses } = kept(2_000);
+    const { clock, keeper, losses } = keeperFixture(2_000);
     keeper.start();
     clock.work(4_000);
     expect(keeper.starved).toBe(true);
@@ -218,7 +218,7 @@ describe("a process that was paused", () => {
     expect(losses).toHaveLength(1);
     expect(keeper.starved).toBe(true);
 
-    const saved = kept(2_000);
+    const saved = keeperFixture(2_000);
     saved.keeper.start();
     saved.clock.work(2_500);
     await saved.clock.advance(0);
@@ -231,7 +231,7 @@ describe("a process that was paused", () => {
     ["is still awaited", 2_715, 10],
   ])("work is not blamed for a silent server whose renewal %s", async (how, idleMs, workMs) => {
     const silent = () => (how === "fails" ? Promise.reject(away) : new Promise(() => {}));
-    const { clock, keeper, losses } = kept(4_000, silent);
+    const { clock, keeper, losses } = keeperFixture(4_000, silent);
     keeper.start();
     await clock.advance(idleMs);
     clock.work(workMs);
@@ -240,15 +240,15 @@ describe("a process that was paused", () => {
   });
 
   test("a program that worked before the machine slept is not blamed", async () => {
-    const { clock, keeper, losses } = kept(30_000);
+    const { clock, keeper, losses } = keeperFixture(30_000);
     keeper.start();
     clock.work(12_000);
     await clock.sleep(23_000);
     expect([losses.length, keeper.starved]).toEqual([1, false]);
   });
 
-  test("an answer that arrived during the pause is read first", async () => {
-    const { clock, keeper, losses } = kept(2_000, async () => {
+  test("a response that arrived during the pause is read first", async () => {
+    const { clock, keeper, losses } = keeperFixture(2_000, async () => {
       await new Promise((resolve) => clock.schedule(1, () => resolve(undefined)));
     });
     keeper.start();
@@ -264,9 +264,9 @@ test("a session of 3 s outlasts a slow start: handshakes, then a second connecti
   for (const verb of ["acquire", "keepAlive"] as const) {
     lockd.next(verb, async (_probed, through) => {
       await new Promise<void>((resolve) => clock.schedule(800, resolve));
-      const answer = await through();
+      const response = await through();
       await new Promise<void>((resolve) => clock.schedule(200, resolve));
-      return answer;
+      return response;
     });
   }
   const acquiring = client.acquire({ key: "k", owner: "w", ttlMs: 3_000, autoKeepAlive: true });

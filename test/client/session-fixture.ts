@@ -40,7 +40,7 @@ export const passive = apiErrorOf("node_passive", "another node", { status: 503 
 export const leaseRequired = apiErrorOf("lease_required", "gone", { status: 403 });
 export const leaseExpired = apiErrorOf("lease_expired", "ran out", { status: 403 });
 
-/** The answer of a request that may have taken effect was lost. */
+/** The response of a request that may have taken effect was lost. */
 export function lostAnswer(): LockdTransportError {
   return new LockdTransportError("transport", "cut", { outcomeUnknown: true });
 }

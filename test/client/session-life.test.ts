@@ -2,7 +2,12 @@ import { describe, expect, it } from "vitest";
 import { LeaseLostError, LockdConfigError, ServerDrainingError } from "../../src/api/errors.ts";
 import type { StatusResult } from "../../src/api/keys.ts";
 import { withCorrelation } from "../../src/client/client.ts";
-import { keepAliveLease, releaseLease, updateState, withLease } from "../../src/client/free-functions.ts";
+import {
+  keepAliveLease,
+  releaseLease,
+  updateState,
+  withLease,
+} from "../../src/client/free-functions.ts";
 import type { LeaseSession } from "../../src/client/types.ts";
 import type { ClientClock } from "../../src/platform/client-ports.ts";
 import { ManualClock } from "../support/manual-clock.ts";
@@ -64,7 +69,7 @@ describe("keepalive", () => {
     expect(lockd.requests("keepAlive")).toHaveLength(0);
   });
 
-  it("a renewal that is answered after a release is ignored", async () => {
+  it("a renewal whose response arrives after a release is ignored", async () => {
     const { client, lockd, clock } = sessionFixture();
     const session = await client.acquire({ ...request, ttlMs: 4_000, autoKeepAlive: true });
     let releasing: Promise<void> | undefined;

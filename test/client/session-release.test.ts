@@ -48,7 +48,7 @@ describe("release", () => {
     expect(error).toMatchObject({ staged: true, code: "lease_required" });
   });
 
-  it("also when the server answers an expired lease with success", async () => {
+  it("also when the server reports success for an expired lease", async () => {
     const { client, lockd, clock } = sessionFixture();
     const session = await client.acquire({ ...request, ttlMs: 2_000 });
     await session.save(1);
@@ -61,7 +61,7 @@ describe("release", () => {
   it("also when an older server does not say what was lost", async () => {
     const { client, lockd, clock } = sessionFixture();
     const release = lockd.release.bind(lockd);
-    lockd.release = async (...asked) => ({ released: (await release(...asked)).released });
+    lockd.release = async (...requested) => ({ released: (await release(...requested)).released });
     const session = await client.acquire({ ...request, ttlMs: 2_000 });
     await session.save(1);
     await clock.advance(3_000);
@@ -119,7 +119,7 @@ describe("release", () => {
     expect(lockd.verbs).toBe("acquire update release");
   });
 
-  it("succeeds after a lost answer if the staged version was committed", async () => {
+  it("succeeds after a lost response if the staged version was committed", async () => {
     const { client, lockd, clock } = sessionFixture();
     const session = await client.acquire(request);
     await session.save(1);
@@ -128,7 +128,7 @@ describe("release", () => {
     expect(session.released).toBe(true);
   });
 
-  it("fails when every answer is lost, and may be called again", async () => {
+  it("fails when every response is lost, and may be called again", async () => {
     const { client, lockd, clock } = sessionFixture();
     const session = await client.acquire(request);
     await session.save(1);
@@ -142,7 +142,7 @@ describe("release", () => {
     expect(session.released).toBe(true);
   });
 
-  it("takes no longer than it was given, however often its answer gets lost", async () => {
+  it("takes no longer than it was given, however often its response gets lost", async () => {
     const { client, lockd, clock } = sessionFixture();
     const session = await client.acquire(request);
     await session.save(1);
@@ -171,9 +171,9 @@ describe("release", () => {
     await session.save(1);
     lockd.lose("release", lostAnswer()).fail("release", leaseRequired);
     await advancing(clock, session.release({ timeoutMs: 1_000 }), 10);
-    const look = lockd.calls.find(({ verb }) => verb === "describe")?.call.timeoutMs;
-    expect(look).toBeGreaterThan(0);
-    expect(look).toBeLessThan(1_000);
+    const lookupMs = lockd.calls.find(({ verb }) => verb === "describe")?.call.timeoutMs;
+    expect(lookupMs).toBeGreaterThan(0);
+    expect(lookupMs).toBeLessThan(1_000);
   });
 
   it("is not sent again when its caller has given up", async () => {
@@ -299,7 +299,7 @@ describe("fused save and release", () => {
     expect(await client.load("orders/1")).toBe(2);
   });
 
-  it("can be repeated after a lost answer", async () => {
+  it("can be repeated after a lost response", async () => {
     const { client, lockd } = sessionFixture();
     const session = await client.acquire(request);
     lockd.lose("update", lostAnswer());

@@ -41,7 +41,7 @@ test("when all are held, the failure names the holders", async () => {
 test.each([1, 3])("a waiter gets slot %i as it ends, with no time passing", async (slot) => {
   const { client, lockd, holders } = await full();
   const waiting = client.acquire(request);
-  // It has looked twice: before the change stream began, and after.
+  // It has polled twice: before the change stream began, and after.
   await until(() => lockd.requests("status").length === 6);
   await holders[slot - 1]?.release();
   expect(await waiting).toMatchObject({ key: `Jobs/${slot}`, fencingToken: 2 });
@@ -67,7 +67,7 @@ test("slots that end together give a waiter one, and leave the others untouched"
   expect(found.map(({ fencingToken }) => fencingToken).sort()).toEqual([1, 1, 2]);
 });
 
-test("without a change stream or the right to look, a slot that expires is found", async () => {
+test("without a change stream or the right to read, a slot that expires is found", async () => {
   const { client, lockd, clock, holders } = await full();
   vi.spyOn(lockd.observation, "changes").mockRejectedValue(apiErrorOf("not_found", "no such path"));
   lockd.fail("status", apiErrorOf("namespace_forbidden", "write only", { status: 403 }), 100);
@@ -75,14 +75,14 @@ test("without a change stream or the right to look, a slot that expires is found
   expect((await advancing(clock, client.acquire(request), 200)).key).toBe("Jobs/2");
 });
 
-test("a grant whose answer was lost is found again, and no second slot is taken", async () => {
+test("a grant whose response was lost is found again, and no second slot is taken", async () => {
   const { client, lockd, clock } = sessionFixture();
   lockd.lose("acquire", lostAnswer());
   const lease = await advancing(clock, client.acquire(request));
   expect(lease).toMatchObject({ key: "Jobs/1", fencingToken: 1 });
 });
 
-test("a server that stays away ends the wait after the usual retries", async () => {
+test("a server that remains unreachable ends the wait after the usual retries", async () => {
   const { client, lockd, clock } = sessionFixture({ failureRetries: 2 });
   lockd.fail("acquire", lostAnswer(), 9);
   await expect(advancing(clock, client.acquire(request))).rejects.toMatchObject({

@@ -98,17 +98,24 @@ test("a store that is no island refuses an id over islands, and warns of a local
 test.for([
   ["lockd run", { LOCKD_RUN_KEYS: `/notes/${txnId}.keys` }],
   ["lockd work", { LOCKD_WORK_TXN_ID: txnId }],
-] as const)("a local %s refuses another island, but no stranger", async ([holder, around]) => {
-  const rig = await Islands.founded({ servers: ["a1", "b1"] });
-  const connection = { lockd: rig.engine("b1"), mode: modeOf("us") };
-  const join = (home: string, more: object = around) =>
-    joinTxn(connection, txnId, { LOCKD_CLIENT_TXN_ID: txnId, LOCKD_CLIENT_SERVER: home, ...more });
-  await expect(join(endpointOf("a1"))).rejects.toThrow(`add --islands to that ${holder}`);
-  expect(notes).toEqual([]);
-  expect(await join("https://stranger:9341")).toEqual({ txnLocal: true });
-  expect(await join(endpointOf("b1"))).toEqual({ txnLocal: true });
-  expect(await join(endpointOf("a1"), {})).toEqual({ txnLocal: true });
-});
+] as const)(
+  "a local %s refuses another island, but not an unrelated store",
+  async ([holder, around]) => {
+    const rig = await Islands.founded({ servers: ["a1", "b1"] });
+    const connection = { lockd: rig.engine("b1"), mode: modeOf("us") };
+    const join = (home: string, more: object = around) =>
+      joinTxn(connection, txnId, {
+        LOCKD_CLIENT_TXN_ID: txnId,
+        LOCKD_CLIENT_SERVER: home,
+        ...more,
+      });
+    await expect(join(endpointOf("a1"))).rejects.toThrow(`add --islands to that ${holder}`);
+    expect(notes).toEqual([]);
+    expect(await join("https://stranger:9341")).toEqual({ txnLocal: true });
+    expect(await join(endpointOf("b1"))).toEqual({ txnLocal: true });
+    expect(await join(endpointOf("a1"), {})).toEqual({ txnLocal: true });
+  },
+);
 
 test("the watchdog renews each lease on its own island", () => {
   const island = { backendHash: "h", server: "https://us:9341", bundle: "/us.pem" };

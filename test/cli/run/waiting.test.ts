@@ -41,7 +41,7 @@ test("a server that cannot be reached is named once", async () => {
   expect(say.mock.calls.flat()).toEqual(["waiting for the server: no connection"]);
 });
 
-test("a change whose answer was lost is said to have perhaps happened", () => {
+test("a change whose response was lost is said to have perhaps happened", () => {
   const textOf = (outcomeUnknown: boolean) =>
     failureReport(new LockdTransportError("transport", "it broke", { outcomeUnknown })).text;
   expect(textOf(true)).toContain("may have been carried out");

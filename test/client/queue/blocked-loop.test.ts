@@ -14,9 +14,9 @@ const consumer = path.join(import.meta.dirname, "blocking-consumer.ts");
 
 test.concurrent.for(["over HTTP", "inline on disk"])(
   "a handler that blocks the event loop keeps its message, %s",
-  async (carrier, { expect, onTestFinished }) => {
+  async (transport, { expect, onTestFinished }) => {
     const directory = await mkdtemp(path.join(tmpdir(), "lockd-blocked-"));
-    const server = carrier === "over HTTP" ? await startRealServer({ directory }) : undefined;
+    const server = transport === "over HTTP" ? await startRealServer({ directory }) : undefined;
     onTestFinished(async () => {
       await server?.stop();
       await rm(directory, { recursive: true, force: true });

@@ -114,28 +114,28 @@ describe("enqueue", () => {
       txnId: "t",
     };
     server.script({
-      enqueue: async (asked, body, call) => {
-        seen.push(asked, (await bytesOf(body)).toString(), call?.correlationId);
+      enqueue: async (requested, body, call) => {
+        seen.push(requested, (await bytesOf(body)).toString(), call?.correlationId);
         return { ...enqueued, txnId: "t" };
       },
     });
-    const answer = await lockd.queues.enqueue(request, payload(), { correlationId: "mine" });
-    expect(answer).toEqual({ ...enqueued, txnId: "t" });
+    const response = await lockd.queues.enqueue(request, payload(), { correlationId: "mine" });
+    expect(response).toEqual({ ...enqueued, txnId: "t" });
     const wanted = _name === "nothing" ? "" : "a\r\n";
     expect(seen).toEqual([request, wanted, "mine"]);
     expect(sized).toBe(payload() instanceof Uint8Array);
   });
 
-  const answer = { namespace: "default", queue: "q", message_id: "m", correlation_id: "c" };
+  const response = { namespace: "default", queue: "q", message_id: "m", correlation_id: "c" };
 
   test("an enqueue in a transaction fails unless the server confirms it", async () => {
-    const one = await serve([ok(answer)]);
+    const one = await serve([ok(response)]);
     const request = { queue: "q", txnId: "t" };
     const error = await failureOf(carrier(one.url).queues.enqueue(request, Buffer.from("x")));
     expect(error).toBeInstanceOf(LockdProtocolError);
   });
 
-  test("a lost answer is not repeated without a key", async () => {
+  test("a lost response is not repeated without a key", async () => {
     const one = await serve([cut]);
     const error = await failureOf(
       carrier(one.url).queues.enqueue({ queue: "q" }, Buffer.from("x")),
@@ -148,7 +148,7 @@ describe("enqueue", () => {
   test("with a key it is retried, after one check that the server deduplicates", async () => {
     const one = await serve((request, index) => {
       if (request.path === "/v1/x/queue/list") return ok({ queues: [] });
-      return index === 0 || index === 3 ? cut : ok({ ...answer, duplicate: true });
+      return index === 0 || index === 3 ? cut : ok({ ...response, duplicate: true });
     });
     const { queues } = carrier(one.url);
     const again = await queues.enqueue({ queue: "q" }, Buffer.from("x"), { repeatKey: "k1" });
@@ -162,7 +162,7 @@ describe("enqueue", () => {
   test("an old server gets no retry, and no keys from then on", async () => {
     const one = await serve((request, index) => {
       if (request.path === "/v1/x/queue/list") return failed(404, "not_found");
-      return index === 0 ? cut : ok(answer);
+      return index === 0 ? cut : ok(response);
     });
     const { queues } = carrier(one.url);
     const call = { repeatKey: "k" };
@@ -175,7 +175,7 @@ describe("enqueue", () => {
 
   test("a passive node: the next one gets a body that can be sent again", async () => {
     const passive = await serve([failed(503, "node_passive"), failed(503, "node_passive")]);
-    const active = await serve([ok(answer)]);
+    const active = await serve([ok(response)]);
     const { queues } = carrier([passive.url, active.url]);
     await queues.enqueue({ queue: "q" }, Buffer.from("x"));
     expect(active.requests).toHaveLength(1);
@@ -280,7 +280,7 @@ describe("deliveries", () => {
     expect(await failureOf(queues.dequeue(ask))).toBeInstanceOf(LockdProtocolError);
   });
 
-  test("an answer that breaks off says so", async () => {
+  test("a response that breaks off says so", async () => {
     const whole = pairText("x".repeat(200_000));
     const { queues } = carrier((await serve([framed(whole), framed(whole.slice(0, 120_000))])).url);
     const [got] = await queues.dequeue(ask);

@@ -73,9 +73,9 @@ describe("settling and inspecting", () => {
     expect(error).toMatchObject({ code: "not_found", outcomeUnknown: true });
   });
 
-  test("a dequeue in a transaction asks no other server after a lost answer", async () => {
+  test("a dequeue in a transaction asks no other server after a lost response", async () => {
     const taking = { queue: "q", owner: "w", waitSeconds: -1 };
-    for (const [txnId, asked] of [
+    for (const [txnId, requested] of [
       [undefined, 1],
       ["c5v9d0sl70b3m3q8ndgg", 0],
     ] as const) {
@@ -83,7 +83,7 @@ describe("settling and inspecting", () => {
       const two = await serve([failed(409, "waiting")]);
       const taken = carrier([one.url, two.url]).queues.dequeue({ ...taking, txnId });
       expect(await failureOf(taken)).toMatchObject({ outcomeUnknown: true });
-      expect(two.requests).toHaveLength(asked);
+      expect(two.requests).toHaveLength(requested);
     }
   });
 

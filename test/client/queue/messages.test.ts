@@ -335,10 +335,10 @@ describe("queues and dead letters", () => {
     const reading = async (): Promise<void> => {
       for await (const { messageId } of client.queues.deadLetters("q")) seen.push(messageId);
     };
-    const told = { code: "store_corrupt", detail: expect.stringContaining(bad) };
-    expect(await failureOf(reading())).toMatchObject(told);
+    const expected = { code: "store_corrupt", detail: expect.stringContaining(bad) };
+    expect(await failureOf(reading())).toMatchObject(expected);
     expect(seen).toEqual([good]);
-    expect(await failureOf(client.queues.redrive("q", { all: true }))).toMatchObject(told);
+    expect(await failureOf(client.queues.redrive("q", { all: true }))).toMatchObject(expected);
     expect((await client.dequeue("q", now))?.messageId).toBe(good);
   });
 

@@ -23,7 +23,7 @@ export interface QueueFixture {
   requests(verb: Verb): Readonly<Record<string, unknown>>[];
   /** The next `count` calls of the verb reject before they take effect. */
   fail(verb: Verb, error: unknown, count?: number): void;
-  /** The next call of the verb takes effect and its answer is lost. */
+  /** The next call of the verb takes effect and its response is lost. */
   lose(verb: Verb, error: unknown): void;
   /** Corrupts every stored object whose name has this prefix. */
   damage(prefix: string): void;

@@ -80,8 +80,8 @@ describe("handlers", () => {
     let runs = 0;
     const abort = new AbortController();
     const { signal } = abort;
-    const terms = { ...options, visibilityMs: 10_000, signal };
-    const done = client.subscribe("q", terms, async (message) => {
+    const subscribing = { ...options, visibilityMs: 10_000, signal };
+    const done = client.subscribe("q", subscribing, async (message) => {
       runs += 1;
       for (let second = 0; second < 35; second += 1) await clock.advance(1_000);
       await message.ack();
@@ -125,8 +125,8 @@ describe("handlers", () => {
     const { client } = queueFixture();
     await client.enqueue("q", "x", { maxAttempts: 1 });
     const abort = new AbortController();
-    const terms = { ...options, signal: abort.signal };
-    const done = client.subscribe("q", terms, async (_message, signal) => {
+    const subscribing = { ...options, signal: abort.signal };
+    const done = client.subscribe("q", subscribing, async (_message, signal) => {
       abort.abort(new Error("enough"));
       signal.throwIfAborted();
     });
@@ -151,8 +151,8 @@ describe("handlers", () => {
     await client.enqueue("q", "b", { maxAttempts: 1 });
     const seen: string[] = [];
     const abort = new AbortController();
-    const terms = { ...options, signal: abort.signal };
-    const done = client.subscribe("q", terms, async (message) => {
+    const subscribing = { ...options, signal: abort.signal };
+    const done = client.subscribe("q", subscribing, async (message) => {
       seen.push(await message.payload.text());
       if (seen.length === 2) abort.abort(new Error("enough"));
     });

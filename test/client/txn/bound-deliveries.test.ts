@@ -6,19 +6,19 @@ import { leaseExpired, sessionFixture } from "../session-fixture.ts";
 
 type Instead = (request: DequeueRequest) => unknown;
 
-/** A client whose queue calls of some verbs are answered, or refused, by `instead` first. */
+/** A client whose queue calls of some verbs are handled, or refused, by `instead` first. */
 function fixture(instead: { dequeue?: Instead; extend?: Instead } = {}) {
   const warnings: string[] = [];
   const logger = { debug() {}, warn: (event: string) => void warnings.push(event) };
   const given = sessionFixture({ logger });
-  const asked: { readonly verb: string; readonly request: DequeueRequest }[] = [];
+  const requested: { readonly verb: string; readonly request: DequeueRequest }[] = [];
   const queues = new Proxy(given.lockd.queues, {
     get: (target, name) => {
       const member: unknown = Reflect.get(target, name);
       if (typeof member !== "function") return member;
       return async (...call: unknown[]) => {
         const request = call[0] as DequeueRequest;
-        asked.push({ verb: String(name), request });
+        requested.push({ verb: String(name), request });
         const early =
           name === "dequeue" || name === "extend" ? instead[name]?.(request) : undefined;
         return early ?? Reflect.apply(member, target, call);
@@ -27,9 +27,9 @@ function fixture(instead: { dequeue?: Instead; extend?: Instead } = {}) {
   });
   Object.defineProperty(given.lockd, "queues", { value: queues });
   const bound = (): readonly unknown[] =>
-    asked.filter(({ verb }) => verb === "dequeue").map(({ request }) => request.txnBound);
+    requested.filter(({ verb }) => verb === "dequeue").map(({ request }) => request.txnBound);
   const read = (key: string) => given.client.loadOr(key, null);
-  return { ...given, asked, bound, read, warnings };
+  return { ...given, requested, bound, read, warnings };
 }
 
 const soon = { waitMs: "none", visibilityMs: 4_000 } as const;
@@ -103,7 +103,7 @@ describe("a server without txnBound", () => {
 
   test("extends every message once more before a commit, however fresh it is", async () => {
     let refuses = false;
-    const { client, asked, read } = fixture({
+    const { client, requested, read } = fixture({
       dequeue: strict,
       extend: () => {
         if (refuses) throw leaseExpired;
@@ -118,7 +118,7 @@ describe("a server without txnBound", () => {
         refuses = true;
       });
     await expect(work()).rejects.toMatchObject({ code: "lease_expired" });
-    expect(asked.filter(({ verb }) => verb === "extend")).toHaveLength(1);
+    expect(requested.filter(({ verb }) => verb === "extend")).toHaveLength(1);
     expect(await read("total")).toBeNull();
   });
 

@@ -1,4 +1,4 @@
-/** client.transaction against a real server: many clients, messages, lost answers. */
+/** client.transaction against a real server: many clients, messages, lost responses. */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { LockdApiError } from "../../../src/api/errors.ts";
 import type { LockdClient } from "../../../src/client/types.ts";
@@ -114,7 +114,7 @@ describe("messages", () => {
   });
 });
 
-describe("the wire", () => {
+describe("the protocol", () => {
   const lease = (key: string) => ({
     ...{ namespace: "default", key, owner: "w", lease_id: "d3kq0ls2v1g0005fn5g0" },
     ...{ txn_id: "d3kq0ls2v1g0005fn5gg", expires_at_unix: 4_000_000_000, fencing_token: 1 },
@@ -146,10 +146,10 @@ describe("the wire", () => {
     await fake.close();
   });
 
-  test("calls by id use the wire format; the opposite decision is a 409", async () => {
+  test("calls by id use the wire names; the opposite decision is a 409", async () => {
     const txn = "d3kq0ls2v1g0005fn5gg";
-    const answer = ok({ txn_id: txn, state: "commit", future: 1 });
-    const script = [answer, answer, answer, failed(409, "txn_conflict")];
+    const response = ok({ txn_id: txn, state: "commit", future: 1 });
+    const script = [response, response, response, failed(409, "txn_conflict")];
     const fake = await ScriptedServer.start(script);
     const own = createClient({ endpoints: fake.url });
     const participants = [{ namespace: "n", key: "k", backendHash: "h" }];

@@ -1,7 +1,7 @@
 import type { DecideRequest, Transactions } from "../../../src/api/transactions.ts";
 import type { ProbedLockd } from "../../support/probed-lockd.ts";
 
-/** Wraps the transactions of a probed lockd, to count decisions and lose their answers. */
+/** Wraps the transactions of a probed lockd, to count decisions and lose their responses. */
 export class TxnProbe {
   readonly decisions: DecideRequest[] = [];
   #lost: unknown;
@@ -26,7 +26,7 @@ export class TxnProbe {
     Object.defineProperty(lockd, "transactions", { value: probed });
   }
 
-  /** The next `count` decisions take effect and their answers are lost. */
+  /** The next `count` decisions take effect and their responses are lost. */
   lose(error: unknown, count: number): void {
     this.#lost = error;
     this.#losses = count;

@@ -9,7 +9,7 @@ import {
   spawnArgumentsOf,
 } from "../../../src/runner/process/spawn-arguments.ts";
 
-const directory = mkdtempSync(path.join(tmpdir(), "lockd-plan-"));
+const directory = mkdtempSync(path.join(tmpdir(), "lockd-spawn-"));
 afterAll(() => rmSync(directory, { recursive: true }));
 
 const env = { PATH: `${directory}:/usr/bin:/bin` };

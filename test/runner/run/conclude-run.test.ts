@@ -98,7 +98,7 @@ test("one decision commits all, and one rolls all back", async () => {
   }
 });
 
-test("a commit whose answer is lost is sent again", async () => {
+test("a commit whose response is lost is sent again", async () => {
   let lost = 0;
   const fixture = await begin(async (_state, decide) => {
     const result = await decide();
@@ -113,7 +113,7 @@ test("a commit whose answer is lost is sent again", async () => {
 test.each([
   ["it came through", true],
   ["it did not", false],
-])("a rollback settles a commit that is never answered: %s", async (_how, arrives) => {
+])("a rollback settles a commit that never gets a response: %s", async (_how, arrives) => {
   const fixture = await begin(async (state, decide) => {
     if (state === "rollback") return decide();
     if (arrives) await decide();
@@ -136,7 +136,7 @@ test("an unknown outcome is reported with the id to look it up", async () => {
   expect(output).toEqual([expect.stringContaining(`lockd txn replay ${fixture.txnId}`)]);
 });
 
-test("a refusal after a lost answer is not reported as a rollback", async () => {
+test("a refusal after a lost response is not reported as a rollback", async () => {
   const refusal = apiErrorOf("txn_conflict", "is over islands here", { status: 409 });
   let commits = 0;
   const fixture = await begin(async (state, decide) => {

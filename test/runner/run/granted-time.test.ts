@@ -132,11 +132,11 @@ test.for(["given up", "sent again"])("a late renewal, %s, undercuts no longer on
   let arrive = async (): Promise<unknown> => undefined;
   lockd.next("keepAlive", async ({ call }, through) => {
     arrive = through;
-    if (how === "given up") throw new Error("no answer");
+    if (how === "given up") throw new Error("no response");
     call.onLostAnswer?.();
     return await through();
   });
-  if (how === "given up") await expect(leases.renew(signal)).rejects.toThrow("no answer");
+  if (how === "given up") await expect(leases.renew(signal)).rejects.toThrow("no response");
   else await leases.renew(signal);
   for (let time = 0; time < 2; time += 1) {
     lockd.next("keepAlive", (_probed, through) => through().finally(() => clock.advance(900)));

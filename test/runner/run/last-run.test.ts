@@ -83,7 +83,7 @@ test("a command that could not be started does not count", async () => {
   }
 });
 
-test("a run that slept through its turn does not start beside the one that took over", async () => {
+test("a run that was paused too long does not start beside the one that took over", async () => {
   const { clock, machine, fire } = fleet();
   const sleeper = machine("sleeper");
   await sleeper.isDue({});

@@ -10,7 +10,7 @@ import { LeaseSet } from "../../../src/runner/run/lease-set.ts";
 import { ProbedLockd } from "../../support/probed-lockd.ts";
 import { testEngine } from "../../support/test-engine.ts";
 
-const terms = { owner: "w", ttlSeconds: 30, blockSeconds: -1 };
+const fields = { owner: "w", ttlSeconds: 30, blockSeconds: -1 };
 const timing = leaseTiming(30, undefined);
 const noSignal = new AbortController().signal;
 
@@ -22,7 +22,7 @@ async function held(requested = timing) {
   const leases = new LeaseSet(runClock, requested);
   const sentAt = runClock.nowMs();
   for (const key of inLockOrder(runKeys({ key: "b" }, ["a"]))) {
-    leases.add(await requestLease(leaseHost(lockd, runClock), { ...terms, ...key }, {}));
+    leases.add(await requestLease(leaseHost(lockd, runClock), { ...fields, ...key }, {}));
     await clock.advance(1_000);
   }
   return { lockd, clock, runClock, sentAt, leases };

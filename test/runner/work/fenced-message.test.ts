@@ -31,7 +31,7 @@ function deliveryOf(seconds: number): Delivery {
   };
 }
 
-/** Each extension is answered `tripMs` later with the next etag. */
+/** Each extension gets its response `tripMs` later with the next etag. */
 function depsOf(overrides: Partial<MessageDependencies> = {}): MessageDependencies {
   const note = (request: MessageAddress): void => void sent.push(request);
   return {
@@ -151,7 +151,7 @@ describe("settling", () => {
     expect(limits).toMatchObject([limit, limit, limit]);
   });
 
-  test("lease errors mean the message is lost; a stale etag or no answer does not", async () => {
+  test("lease errors mean the message is lost; a stale etag or no response does not", async () => {
     const held = await FencedMessage.prepare(depsOf(), deliveryOf(30), nowMs);
     expect(held.isLost(failure("queue_message_lease_mismatch", ""))).toBe(true);
     expect(held.isLost(failure("lease_expired", ""))).toBe(true);

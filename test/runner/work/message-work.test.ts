@@ -36,7 +36,7 @@ interface Scenario {
   readonly payload?: BodyOut;
   readonly attempts?: number;
   readonly visibilitySeconds?: number;
-  /** How an extension is answered; by default with what it asks for. */
+  /** The response to an extension; by default it grants what was requested. */
   readonly extend?: () => never;
   readonly onSay?: () => void;
 }

@@ -43,7 +43,7 @@ interface Scenario {
   readonly recordsKey: boolean;
   /** Called before a decision; if it throws, the decision never reaches the engine. */
   onDecide?: (state: string) => void;
-  /** After a decision: its answer is lost when this throws. */
+  /** After a decision: its response is lost when this throws. */
   onDecided?: (state: string) => void;
   onKeepAlive?: (request: KeepAliveRequest) => void;
 }
@@ -148,7 +148,7 @@ test.each([
   expect(again).toMatchObject({ attempts: 2, failureAttempts });
 });
 
-test("a commit whose answer is lost is sent again", async () => {
+test("a commit whose response is lost is sent again", async () => {
   let lost = 0;
   const fixture = await begin({
     onDecided: (state) => {
@@ -259,14 +259,14 @@ test("an unanswered renewal of a key is reported as a definite rollback", async 
 });
 
 test("losing a key stops the command, even one that ignores SIGTERM", async () => {
-  const kept = vi.fn(() => {
+  const onKeepAlive = vi.fn(() => {
     throw failure("lease_expired", "gone");
   });
-  const fixture = await begin({ onKeepAlive: kept });
+  const fixture = await begin({ onKeepAlive });
   const line = keyLine({ ...fixture.lease, leaseId: "short", key: "other", ttlSeconds: 3 });
   await appendFile(fixture.transaction.keysFile, line);
   await fixture.work(["sh", "-c", "trap '' TERM; while :; do sleep 0.1; done"]).done;
-  expect(kept).toHaveBeenCalledTimes(1);
+  expect(onKeepAlive).toHaveBeenCalledTimes(1);
   expect(output).toEqual([
     expect.stringMatching(/lease of other.*is gone; stopping the command/),
     expect.stringMatching(/did not stop in time; killed/),

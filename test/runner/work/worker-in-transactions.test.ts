@@ -30,7 +30,7 @@ afterEach(async () => {
   rmSync(directory, { recursive: true, force: true });
 });
 
-/** Works on `max` messages; the answers of the first `lost` requests never come. */
+/** Works on `max` messages; the responses of the first `lost` requests never come. */
 async function workOn(max: number, ...[inTransaction, lost]: [boolean, number]): Promise<void> {
   let left = lost;
   const queues: Queues = Object.assign(Object.create(engine.queues), {

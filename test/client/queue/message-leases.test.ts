@@ -50,7 +50,7 @@ test("a bundle without the thread that extends leases says so at once", async ()
   expect(warnings).toEqual(["consumer.thread_missing"]);
 });
 
-test("an extension whose answer is lost does not lose the message", async () => {
+test("an extension whose response is lost does not lose the message", async () => {
   const fixture = queueFixture();
   await fixture.client.enqueue("q", "a");
   fixture.lose("extend", new LockdTransportError("transport", "cut", { outcomeUnknown: true }));
