@@ -3,6 +3,8 @@ import type { Interfaces } from "@oclif/core";
 import { parse } from "@oclif/core/parser";
 import { printJson } from "../api/json-text.ts";
 import { parseSwitch } from "../platform/values.ts";
+import { refuseBytes } from "../runner/process/raw-bytes.ts";
+import { interruption } from "../runner/process/signals.ts";
 import { type Connection, connect } from "./connection/connect.ts";
 import { useContextNamespace } from "./connection/contexts.ts";
 import type { ConnectInput } from "./connection/mode.ts";
@@ -16,8 +18,6 @@ import {
 } from "./output/eval-output.ts";
 import { failureReport } from "./output/failure-report.ts";
 import { note, noteLines } from "./output/output.ts";
-import { refuseBytes } from "./run/given-bytes.ts";
-import { interruption } from "./run/signals.ts";
 
 type ParserInput = Interfaces.Input<
   Interfaces.OutputFlags<Interfaces.FlagInput>,

@@ -5,6 +5,8 @@ import path from "node:path";
 import { UsageError } from "../api/usage-error.ts";
 import { homeDirectory } from "../platform/home-directory.ts";
 import { withoutSecrets } from "../platform/text.ts";
+import { exactWords } from "../runner/process/raw-bytes.ts";
+import { keepIgnoring } from "../runner/process/signals.ts";
 import { loadConfig, serverValue } from "./connection/config-file.ts";
 import { ownWords } from "./output/eval-output.ts";
 import { failureReport } from "./output/failure-report.ts";
@@ -21,8 +23,6 @@ import {
   readManifest,
   readProgram,
 } from "./program.ts";
-import { exactWords } from "./run/given-bytes.ts";
-import { keepIgnoring } from "./run/signals.ts";
 
 /** Runs one command line; the exit code is left in `process.exitCode`. Never rejects. */
 export async function launch(provided: readonly string[], root: string): Promise<void> {

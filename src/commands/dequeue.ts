@@ -6,11 +6,11 @@ import { jsonText, note, noteIfFormatName, noteLines, writeOut } from "../cli/ou
 import { queueArgs, takeFlags, takeInput } from "../cli/queue/queue-input.ts";
 import { clusterLine, deliveryJson, deliveryLines } from "../cli/queue/queue-output.ts";
 import { endEmpty, newPayloadPath, takeMessage } from "../cli/queue/receive.ts";
-import { noteIsland } from "../cli/run/own-transaction.ts";
 import { joinTxn } from "../cli/txn/join-txn.ts";
 import { waitFlags, waitSecondsOf } from "../cli/wait-flags.ts";
 import { isEmptyQueue } from "../client/queue/deliveries.ts";
 import { firstGiven } from "../platform/values.ts";
+import { noteIsland } from "../runner/txn/nested-commands.ts";
 
 export default class Dequeue extends BaseCommand {
   static override summary = "Take one message from a queue";

@@ -14,8 +14,8 @@ import {
   payloadInput,
 } from "../cli/queue/enqueue-input.ts";
 import { namedQueue, namedQueueFlags } from "../cli/queue/queue-input.ts";
-import { noteIsland, ownTxnId } from "../cli/run/own-transaction.ts";
 import { joinTxn } from "../cli/txn/join-txn.ts";
+import { noteIsland, ownTxnId } from "../runner/txn/nested-commands.ts";
 
 export default class Enqueue extends BaseCommand {
   static override summary = "Put a message, or many, into a queue";

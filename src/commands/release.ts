@@ -11,8 +11,8 @@ import {
 } from "../cli/lease/release.ts";
 import { formOf, writeOut, writeResult } from "../cli/output/output.ts";
 import { asLines } from "../cli/output/plain-text.ts";
-import { noteReleased, noteRollback, refuseToDecide } from "../cli/run/own-transaction.ts";
 import { writeDryRun } from "../cli/state/change-output.ts";
+import { noteReleased, noteRollback, refuseToDecide } from "../runner/txn/nested-commands.ts";
 
 export default class Release extends BaseCommand {
   static override summary = "End a lease and commit what it staged";

@@ -117,7 +117,3 @@ function newSerial(): string {
   const serial = (randomBytes(8).readBigUInt64BE() >> 2n) | (1n << 60n);
   return serial.toString(16);
 }
-
-// Forwarding
-
-export type { CertifiedKey as Issued };

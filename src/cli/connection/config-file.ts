@@ -99,13 +99,3 @@ function textOf(value: unknown): string | undefined {
   if (value === undefined || value === null || value === "") return undefined;
   return Array.isArray(value) ? value.join(",") : String(value);
 }
-
-// Forwarding
-
-export {
-  configDirectory,
-  defaultServerBundle,
-  expandHome,
-  expandStoreUrl,
-  knownConfigDirectory,
-} from "../../platform/home-directory.ts";

@@ -196,8 +196,3 @@ function endpoints(
   const parts = each ? listItems([mode.endpoints]) : [mode.endpoints];
   return parts.map((endpoint) => ["server", endpoint]);
 }
-
-// Forwarding
-
-export type { ConnectFlags, ConnectInput, Mode } from "./mode.ts";
-export { clientConfig, selectMode } from "./mode.ts";

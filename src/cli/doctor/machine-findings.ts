@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { reasonOf } from "../../api/usage-error.ts";
 import { shellWord } from "../../platform/text.ts";
-import { abandonedDirectories } from "../work/owned-directories.ts";
+import { abandonedDirectories } from "../../runner/work/payload-directories.ts";
 import { type Finding, failed, okFinding, warnFinding } from "./finding.ts";
 
 /** Tolerated drift between the wall clock and the monotonic clock during the run. */

@@ -4,18 +4,14 @@ import { LockdError } from "../../api/errors.ts";
 import type { AcquireRequest, AcquireResult } from "../../api/keys.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { withoutRetries } from "../../api/transport-call.ts";
+import { reasonOf } from "../../api/usage-error.ts";
+import { txnState } from "../../client/txn/by-id.ts";
 import { firstGiven } from "../../platform/values.ts";
+import { runLeasesVariable } from "../../runner/process/process-tree.ts";
+import type { OnIsland } from "../../runner/txn/keys-file.ts";
+import { ownLease, ownTxnId, recordKey, refuseOwnKeys } from "../../runner/txn/nested-commands.ts";
 import type { Connection } from "../connection/connect.ts";
 import { type FormFlags, note } from "../output/output.ts";
-import {
-  noteOwnKey,
-  type OnIsland,
-  ownLease,
-  ownTxnId,
-  refuseOwnKeys,
-  txnState,
-} from "../run/own-transaction.ts";
-import { runLeasesVariable } from "../run/process-tree.ts";
 import { type Joining, joinTxn } from "../txn/join-txn.ts";
 import { txnLocalOf } from "../txn/txn-locality.ts";
 import { explainingWait, noteShortLease } from "./lease-notes.ts";
@@ -49,7 +45,10 @@ export async function acquireLease(
   }
   // An enclosing command paces its renewals by the time that was granted.
   const ttlSeconds = await noteShortLease(lockd, { ...lease, ttlSeconds: request.ttlSeconds });
-  await noteOwnKey({ ...lease, island }, ttlSeconds, env);
+  // Lets an enclosing `work --transaction` renew the lease while its command runs.
+  await recordKey({ ...lease, island }, ttlSeconds, env).catch((error: unknown) => {
+    note(`the lease of ${lease.key} is not renewed for this command: ${reasonOf(error)}`);
+  });
   return lease;
 }
 

@@ -154,8 +154,3 @@ function wasReleased(
   if (status?.held !== false || status.fencingToken !== lease.fencingToken) return false;
   return (status.updatedAtUnix ?? Infinity) < Number(env.LOCKD_CLIENT_EXPIRES_UNIX);
 }
-
-// Forwarding
-
-export { keyName, sameKey } from "../../api/names.ts";
-export { firstGiven } from "../../platform/values.ts";

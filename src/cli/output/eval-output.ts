@@ -95,7 +95,3 @@ function octalBytes(text: string): string {
 export function unsetLine(name: string): string {
   return `unset ${name}`;
 }
-
-// Forwarding
-
-export { shellWord } from "../../platform/text.ts";

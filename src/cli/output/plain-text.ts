@@ -57,4 +57,4 @@ export function table(head: readonly string[], rows: readonly (readonly string[]
 
 // Forwarding
 
-export { plural as numbered, spanText, withoutSecrets, withoutToken } from "../../platform/text.ts";
+export { plural as numbered, spanText } from "../../platform/text.ts";

@@ -1,4 +1,3 @@
 // Forwarding
 
-export { checkedQueues } from "../../client/queue/bulk-calls.ts";
 export { lostPayloadLines } from "./queue-output.ts";

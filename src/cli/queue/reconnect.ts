@@ -1,8 +1,3 @@
 // Forwarding
 
-export {
-  isRefusal,
-  mayRetry,
-  reconnectPauseMs,
-  refusedPauseMs,
-} from "../../client/queue/reconnect.ts";
+export { isRefusal, refusedPauseMs } from "../../client/queue/reconnect.ts";

@@ -1,1 +1,3 @@
-export { interruption, keepIgnoring, SignalWatch } from "../../runner/process/signals.ts";
+// Forwarding
+
+export { SignalWatch } from "../../runner/process/signals.ts";

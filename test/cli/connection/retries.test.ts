@@ -21,7 +21,7 @@ vi.mock("../../../src/cli/output/output.ts", async (original) => ({
 }));
 
 // The commands run in this process, whose signals are not theirs.
-vi.mock("../../../src/cli/run/signals.ts", async (original) => ({
+vi.mock("../../../src/runner/process/signals.ts", async (original) => ({
   ...(await original<object>()),
   interruption: () => new AbortController().signal,
 }));

@@ -1,3 +1,0 @@
-// Forwarding
-
-export { admissionOf, bundleProblems } from "../../security/inspect-bundle.ts";

@@ -1,3 +1,0 @@
-// Forwarding
-
-export { familyOf, readCa } from "../../security/bundle-file.ts";

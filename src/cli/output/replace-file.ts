@@ -1,3 +1,0 @@
-// Forwarding
-
-export { replaceFile, writing } from "../../platform/replace-file.ts";

@@ -1,1 +1,0 @@
-export { exactWords, refuseBytes } from "../../runner/process/raw-bytes.ts";

@@ -1,1 +1,0 @@
-export { runLeasesVariable } from "../../runner/process/process-tree.ts";

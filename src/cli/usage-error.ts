@@ -1,3 +1,0 @@
-// Forwarding
-
-export { reasonOf, UsageError } from "../api/usage-error.ts";

@@ -1,9 +1,0 @@
-// Forwarding
-
-export {
-  parseDuration,
-  parseSize,
-  parseSwitch,
-  parseTimeLimit,
-  parseWhole,
-} from "../platform/values.ts";

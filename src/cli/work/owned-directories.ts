@@ -1,1 +1,0 @@
-export { abandonedDirectories } from "../../runner/work/payload-directories.ts";
