@@ -1,11 +1,10 @@
-/** Validates correlation ids, which link the log lines of one call across processes. */
 import { LockdConfigError } from "./errors.ts";
 
 const correlationIdLengthMax = 128;
 
 const printable = /^[\x20-\x7e]+$/;
 
-/** True for 1 to 128 printable ASCII characters after trimming. */
+/** True for a valid correlation id: 1 to 128 printable ASCII characters after trimming. */
 export function isValidCorrelationId(text: string): boolean {
   const trimmed = text.trim();
   return trimmed.length <= correlationIdLengthMax && printable.test(trimmed);

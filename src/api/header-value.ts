@@ -1,3 +1,4 @@
+/** Validates the values that travel in HTTP headers. */
 import { LockdConfigError } from "./errors.ts";
 
 /** The trimmed text of a value for the header `name`. @throws LockdConfigError */

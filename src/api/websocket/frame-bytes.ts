@@ -1,6 +1,6 @@
-/** Bytes in JSON: UTF-8 as a string, anything else as `{"base64": "..."}`. */
 import { isUtf8 } from "node:buffer";
 
+/** Bytes in JSON: UTF-8 as a string, anything else as `{"base64": "..."}`. */
 export type FrameBytes = string | { readonly base64: string };
 
 export function frameBytes(bytes: Uint8Array): FrameBytes {

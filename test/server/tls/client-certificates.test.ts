@@ -121,7 +121,9 @@ describe.each([
     });
     for (const bundle of [user, foreigner]) {
       const raw = fixture.http1(as(bundle));
-      raw.socket.on("session", () => Object.assign(raw, { heard: "a ticket" }));
+      raw.socket.on("session", () => {
+        raw.heard = "a ticket";
+      });
       raw.say(health);
       await raw.closed();
       expect(raw.heard).toBe("");
