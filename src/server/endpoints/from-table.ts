@@ -69,7 +69,7 @@ export function plainRoute<Request, Result>(
       await before?.();
       const key = once ? exchange.header("x-idempotency-key") : undefined;
       const run = () => operation.run(lockd, request, exchange);
-      const result = await cache.answer(key, request, run);
+      const result = await cache.getOrRun(key, request, run);
       if (send === undefined) sendResult(exchange, operation, result);
       else send(exchange, result);
     },
@@ -248,15 +248,15 @@ class ResponseCache<Result> {
   readonly #responses = new Map<string, Promise<Result>>();
 
   /** Calls `run` unless the same request with this key has succeeded or is still running. */
-  answer(key: string | undefined, request: unknown, run: () => Promise<Result>): Promise<Result> {
+  getOrRun(key: string | undefined, request: unknown, run: () => Promise<Result>): Promise<Result> {
     if (!key) return run();
     const id = hash("sha256", printJson([key, request]), "base64");
-    const answer = this.#responses.get(id)?.catch(run) ?? run();
-    this.#responses.set(id, answer);
-    answer.catch(() => this.#responses.get(id) === answer && this.#responses.delete(id));
+    const result = this.#responses.get(id)?.catch(run) ?? run();
+    this.#responses.set(id, result);
+    result.catch(() => this.#responses.get(id) === result && this.#responses.delete(id));
     if (this.#responses.size > responsesMax)
       this.#responses.delete(this.#responses.keys().next().value ?? "");
-    return answer;
+    return result;
   }
 }
 
