@@ -17,28 +17,34 @@ describe("import rules", () => {
     ["src/engine/a.ts", 'import { x } from "../storage/open.ts";'],
     ["src/api/a.ts", 'import { x } from "../engine/limits.ts";'],
     ["src/server/a.ts", 'import { x } from "../engine/engine.ts";'],
-    ["src/commands/a.ts", 'import { Engine } from "../engine/engine.ts";'],
+    ["src/cli/a.ts", 'import { Engine } from "../engine/engine.ts";'],
     ["src/client/a.ts", 'import { x } from "../commands/get.ts";'],
+    ["src/runner/a.ts", 'import type { X } from "../cli/flags.ts";'],
+    ["src/server/a.ts", 'import { x } from "../client/client.ts";'],
+    ["src/engine/transactions/apply/a.ts", 'import type { X } from "../route/router.ts";'],
+    ["src/engine/keys/a.ts", 'import type { X } from "../transactions/joining.ts";'],
   ])("%s may not: %s", (file, text) => {
     expect(rulesOf(importFindings([parseModule(file, text)]))).toEqual(["import-direction"]);
   });
 
   test.each([
     ["src/engine/a.ts", 'import { x } from "../api/errors.ts";'],
-    ["src/commands/a.ts", 'const e = await import("../engine/engine.ts");'],
-    ["src/commands/a.ts", 'import type { Engine } from "../engine/engine.ts";'],
+    ["src/cli/a.ts", 'const e = await import("../engine/engine.ts");'],
+    ["src/cli/a.ts", 'import type { Engine } from "../engine/engine.ts";'],
+    ["src/server/node/a.ts", 'import { x } from "../../client/client.ts";'],
+    ["src/engine/transactions/route/a.ts", 'import { x } from "../apply/fan-out.ts";'],
     ["src/storage/a.ts", 'import type { Store } from "../engine/ports/store.ts";'],
   ])("%s may: %s", (file, text) => {
     expect(importFindings([parseModule(file, text)])).toEqual([]);
   });
 
-  test("a run-time cycle is found, a cycle of types is not", () => {
+  test("a cycle is found, also one of types", () => {
     const cycle = (kind: string) => [
       parseModule("src/api/a.ts", `import ${kind}{ B } from "./b.ts";`),
       parseModule("src/api/b.ts", `import ${kind}{ A } from "./a.ts";`),
     ];
     expect(rulesOf(importFindings(cycle("")))).toEqual(["import-cycle"]);
-    expect(importFindings(cycle("type "))).toEqual([]);
+    expect(rulesOf(importFindings(cycle("type ")))).toEqual(["import-cycle"]);
   });
 });
 
