@@ -1,4 +1,4 @@
-/** Types shared by the calls of simulated clients, and their answers reduced for the checkers. */
+/** Types shared by the calls of simulated clients, and their responses reduced for the checkers. */
 import { createHash } from "node:crypto";
 import type { LeaseAddress } from "../../src/api/keys.ts";
 import type { Files } from "./files.ts";
@@ -11,12 +11,12 @@ export interface LeaseRef extends LeaseAddress {
   readonly fencingToken: number;
 }
 
-/** The checkable fields of an answer; those that a verb does not return are absent. */
+/** The checkable fields of a response; those that a verb does not return are absent. */
 export interface Answer {
   readonly token?: number;
   readonly version?: number;
   readonly etag?: string;
-  /** When the lease ends, as exactly as the answer says. */
+  /** When the lease ends, at the precision of the response. */
   readonly expiresAtMs?: number;
   readonly expiresAtUnix?: number;
   readonly removed?: boolean;
@@ -33,9 +33,9 @@ export interface Answer {
 
 export async function wholeBody(body: Uint8Array | AsyncIterable<Uint8Array>): Promise<Uint8Array> {
   if (body instanceof Uint8Array) return body;
-  const parts: Uint8Array[] = [];
-  for await (const part of body) parts.push(part);
-  return Buffer.concat(parts);
+  const chunks: Uint8Array[] = [];
+  for await (const chunk of body) chunks.push(chunk);
+  return Buffer.concat(chunks);
 }
 
 export function sha256(bytes: Uint8Array): string {

@@ -51,11 +51,11 @@ export class Beliefs {
     }
   }
 
-  /** With right clocks no two clients may ever believe at the same time that they hold a key. */
+  /** With correct clocks, no two clients may ever believe at the same time that they hold a key. */
   overlaps(): readonly Violation[] {
     const found: Violation[] = [];
     const last = new Map<string, Belief>();
-    // Ignore grants that had already expired when their answer arrived.
+    // Ignore grants that had already expired when their response arrived.
     const believed = this.spans.filter(({ fromMs, untilMs }) => untilMs > fromMs);
     const sorted = believed.sort((one, other) => one.fromMs - other.fromMs);
     for (const span of sorted) {

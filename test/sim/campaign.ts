@@ -57,7 +57,7 @@ export function* seedsFrom(first: number, count: number): Generator<number> {
 }
 
 /** The seeds of a world that are listed in `seeds.txt` because they once failed. */
-export function keptSeeds(world: string): number[] {
+export function regressionSeeds(world: string): number[] {
   const text = readFileSync(path.join(import.meta.dirname, "seeds.txt"), "utf8");
   const lines = text.split("\n").map((line) => line.split(" "));
   return lines.flatMap(([flag, seed]) => (flag === world ? [Number(seed)] : []));

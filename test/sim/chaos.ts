@@ -5,7 +5,7 @@ import type { SimNode } from "./node.ts";
 import type { Rng } from "./rng.ts";
 import type { Scheduler } from "./scheduler.ts";
 
-export interface ChaosParts {
+export interface ChaosDependencies {
   readonly nodes: readonly SimNode[];
   readonly links: Pick<Links<unknown>, "cut" | "heal">;
   readonly scheduler: Scheduler;
@@ -14,22 +14,22 @@ export interface ChaosParts {
 }
 
 /** Milliseconds between two rounds of fault draws. */
-const lookMs = 1_000;
+const roundMs = 1_000;
 const jumpsMs = [1_000, -1_000, 5_000, -5_000, 60_000, -60_000, 3_600_000, 86_400_000, -86_400_000];
 
 export class Chaos {
-  readonly #parts: ChaosParts;
+  readonly #deps: ChaosDependencies;
   #stopped = false;
 
-  constructor(parts: ChaosParts) {
-    this.#parts = parts;
-    for (const node of parts.nodes) this.#look(node);
+  constructor(deps: ChaosDependencies) {
+    this.#deps = deps;
+    for (const node of deps.nodes) this.#drawFaults(node);
   }
 
   /** Stops the faults: every node runs, is reachable and has the right time. */
   stop(): void {
     this.#stopped = true;
-    const { nodes, links, faults } = this.#parts;
+    const { nodes, links, faults } = this.#deps;
     faults.stop();
     links.heal();
     for (const node of nodes) {
@@ -39,18 +39,18 @@ export class Chaos {
     }
   }
 
-  #look(node: SimNode): void {
-    const { scheduler, rng } = this.#parts;
-    scheduler.after(rng.between(0, lookMs * 2), () => {
+  #drawFaults(node: SimNode): void {
+    const { scheduler, rng } = this.#deps;
+    scheduler.after(rng.between(0, roundMs * 2), () => {
       if (this.#stopped) return;
       this.#strike(node);
       if (node.process.up && rng.chance(0.05)) this.#sweep(node);
-      this.#look(node);
+      this.#drawFaults(node);
     });
   }
 
   #strike(node: SimNode): void {
-    const { faults, rng, links } = this.#parts;
+    const { faults, rng, links } = this.#deps;
     const { process } = node;
     if (process.up && !process.frozen && faults.strikes("node-pause")) {
       node.freeze();
@@ -69,14 +69,14 @@ export class Chaos {
   }
 
   #later(delayMs: number, run: () => unknown): void {
-    this.#parts.scheduler.after(delayMs, () => {
+    this.#deps.scheduler.after(delayMs, () => {
       if (!this.#stopped) run();
     });
   }
 
   /** Starts a server's idle sweep at a random moment, ignoring its failures. */
   #sweep(node: SimNode): void {
-    const opsMax = this.#parts.rng.pick([5, 100]);
+    const opsMax = this.#deps.rng.pick([5, 100]);
     node.engine.sweep({ opsMax, signal: undefined }).catch(() => undefined);
   }
 }

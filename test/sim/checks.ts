@@ -49,17 +49,17 @@ function expiredGrants(
   const acquires = operations.filter(({ call }) => call.verb === "acquire");
   const tokens = acquires.map(tokenOf).filter((token) => token > 0);
   const untold = Math.max(0, ...tokens) - new Set(tokens).size;
-  const unheard = acquires.filter(({ outcome }) => isUnheard(outcome)).length;
+  const indeterminate = acquires.filter(({ outcome }) => isUnheard(outcome)).length;
   const slow = acquires.filter((operation) => {
-    const { call, outcome, invokedMs, answeredMs } = operation;
+    const { call, outcome, invokedMs, returnedMs } = operation;
     const ttlMs = call.verb === "acquire" ? call.ttlSeconds * 1000 : 0;
-    return !isUnheard(outcome) && (clockFaults || answeredMs - invokedMs > ttlMs - 1_000);
+    return !isUnheard(outcome) && (clockFaults || returnedMs - invokedMs > ttlMs - 1_000);
   });
-  return slow.slice(0, Math.max(0, untold === 0 ? 0 : untold + unheard)).map((operation) => ({
+  return slow.slice(0, Math.max(0, untold === 0 ? 0 : untold + indeterminate)).map((operation) => ({
     ...operation,
     outcome: undefined,
-    answeredAt: Number.POSITIVE_INFINITY,
-    answeredMs: Number.POSITIVE_INFINITY,
+    returnedAt: Number.POSITIVE_INFINITY,
+    returnedMs: Number.POSITIVE_INFINITY,
   }));
 }
 
@@ -81,19 +81,19 @@ function reportStuck(
   );
 }
 
-/** P02: a grant that began after another was answered has a higher token; no token repeats. */
+/** P02: a grant that began after another one returned has a higher token; no token repeats. */
 function checkTokens(world: World, key: string, operations: readonly Operation[]): void {
   const grants = operations.filter(
     ({ call, outcome }) => call.verb === "acquire" && outcome?.kind === "ok",
   );
-  const byAnswer = [...grants].sort((one, other) => one.answeredAt - other.answeredAt);
+  const byAnswer = [...grants].sort((one, other) => one.returnedAt - other.returnedAt);
   const byBegin = [...grants].sort((one, other) => one.invokedAt - other.invokedAt);
   const seen = new Map<number, Operation>();
   let answered = 0;
   let highest = 0;
   for (const grant of byBegin) {
     for (let at = byAnswer[answered]; at !== undefined; at = byAnswer[answered]) {
-      if (at.answeredAt > grant.invokedAt) break;
+      if (at.returnedAt > grant.invokedAt) break;
       highest = Math.max(highest, tokenOf(at));
       answered += 1;
     }
@@ -137,7 +137,7 @@ function checkVisibility(world: World, key: string, operations: readonly Operati
       writer?.fusedAt ?? Number.POSITIVE_INFINITY,
       committableFrom.get(writer?.token ?? 0) ?? Number.POSITIVE_INFINITY,
     );
-    if (from < operation.answeredAt) continue;
+    if (from < operation.returnedAt) continue;
     world.violate("P05 visibility", key, `${describeOperation(operation)} was never committed`);
   }
 }

@@ -9,7 +9,7 @@ import type { Rng } from "./rng.ts";
 import type { Scheduler } from "./scheduler.ts";
 import { epochMs } from "./sim-clock.ts";
 
-export interface ClientParts {
+export interface ClientDependencies {
   readonly name: string;
   readonly keys: readonly string[];
   readonly nodes: readonly SimNode[];
@@ -26,10 +26,10 @@ export interface ClientParts {
   readonly pauseMs: number;
 }
 
-/** Milliseconds a client waits for the answer to a non-blocking call. */
+/** Milliseconds a client waits for the response to a non-blocking call. */
 const callTimeoutMs = 8_000;
 /** Milliseconds after which a client gives up on a call that asked to wait forever. */
-const foreverPatienceMs = 15_000;
+const unlimitedWaitTimeoutMs = 15_000;
 
 /** Few names, so that uploads collide. */
 const fileNames = ["a", "b", "c"] as const;
@@ -44,45 +44,45 @@ interface Session {
 }
 
 export class Client {
-  readonly #parts: ClientParts;
+  readonly #deps: ClientDependencies;
   #calls = 0;
   #values = 0;
   #home: SimNode;
 
-  constructor(parts: ClientParts) {
-    this.#parts = parts;
-    this.#home = parts.rng.pick(parts.nodes);
+  constructor(deps: ClientDependencies) {
+    this.#deps = deps;
+    this.#home = deps.rng.pick(deps.nodes);
   }
 
   /** Runs until its calls are used up; terminates because every call has a timeout. */
   async run(): Promise<void> {
-    const { rng, scheduler, pauseMs, callsMax } = this.#parts;
+    const { rng, scheduler, pauseMs, callsMax } = this.#deps;
     while (this.#calls < callsMax) {
       await scheduler.sleep(rng.between(0, pauseMs * 2));
       const what = rng.weighted({ session: 6, read: 2, status: 1 });
-      const key = rng.pick(this.#parts.keys);
+      const key = rng.pick(this.#deps.keys);
       if (what === "session") await this.#session(key);
-      else if (what === "read" && this.#parts.files && rng.chance(0.5)) {
-        await this.#look(key, undefined);
+      else if (what === "read" && this.#deps.files && rng.chance(0.5)) {
+        await this.#readFiles(key, undefined);
       } else if (what === "read") await this.#call({ verb: "get", key, lease: undefined });
       else await this.#call({ verb: "status", key });
     }
   }
 
   async #session(key: string): Promise<void> {
-    const { rng, scheduler, beliefs } = this.#parts;
+    const { rng, scheduler, beliefs } = this.#deps;
     const ttlSeconds = rng.pick([2, 2.3, 5, 4.6, 10, 20]);
     const call: AcquireCall = {
       verb: "acquire",
       key,
-      owner: this.#parts.name,
+      owner: this.#deps.name,
       ttlSeconds,
       blockSeconds: rng.pick([-1, -1, -1, 1, 3, 8, 0]),
       ifNotExists: rng.chance(0.05),
       returnState: rng.chance(0.4),
     };
     const sentMs = scheduler.now;
-    const patienceMs = call.blockSeconds === 0 ? foreverPatienceMs : callTimeoutMs;
+    const patienceMs = call.blockSeconds === 0 ? unlimitedWaitTimeoutMs : callTimeoutMs;
     const outcome = await this.#call(call, patienceMs + Math.max(0, call.blockSeconds) * 1000);
     if (outcome.kind !== "ok" || outcome.answer.lease === undefined) return;
     const { answer } = outcome;
@@ -99,10 +99,10 @@ export class Client {
   }
 
   async #work(session: Session): Promise<void> {
-    const { rng, scheduler } = this.#parts;
+    const { rng, scheduler } = this.#deps;
     const actions = rng.below(5);
     for (let action = 0; action < actions; action += 1) {
-      if (this.#parts.files && rng.chance(0.3)) {
+      if (this.#deps.files && rng.chance(0.3)) {
         await this.#workOnFiles(session);
         continue;
       }
@@ -116,14 +116,15 @@ export class Client {
     }
     this.#write(session);
     const end = rng.weighted({ commit: 5, fused: 3, rollback: 2, vanish: 1 });
-    // From the moment it asks to end the lease a client no longer believes in it.
+    // Once a client has sent the call that ends its lease, it no longer believes that it holds the
+    // key.
     if (end !== "vanish") this.#disbelieve(session);
     if (end === "commit" || end === "rollback") await this.#release(session, end === "rollback");
     if (end === "fused") await this.#update(session, true);
   }
 
   async #update(session: Session, fused: boolean): Promise<void> {
-    const { rng, name } = this.#parts;
+    const { rng, name } = this.#deps;
     this.#values += 1;
     const body = uniqueState(`${name}.${this.#values}`, rng.chance(0.06));
     const { lease } = session;
@@ -131,7 +132,7 @@ export class Client {
     const cas = this.#condition(session);
     const call: Call = { verb: "update", key: lease.key, lease, cas, body, etag, fused };
     let outcome = await this.#call(call);
-    // After a lost answer, retry the same call, perhaps through another node.
+    // After a lost response, retry the same call, perhaps through another node.
     for (let retry = 0; retry < 2 && isUnknown(outcome) && rng.chance(0.6); retry += 1) {
       outcome = await this.#call(call);
     }
@@ -140,7 +141,7 @@ export class Client {
 
   /** A condition that holds as far as the client knows, one that does not, or none. */
   #condition(session: Session): { ifVersion?: number; ifStateEtag?: string } {
-    const { rng } = this.#parts;
+    const { rng } = this.#deps;
     if (rng.chance(0.05)) return { ifVersion: 1_000_000 };
     if (rng.chance(0.03)) return { ifStateEtag: "0".repeat(64) };
     if (session.version !== undefined && rng.chance(0.4)) return { ifVersion: session.version };
@@ -158,12 +159,12 @@ export class Client {
   }
 
   async #workOnFiles(session: Session): Promise<void> {
-    const { rng, name: client } = this.#parts;
+    const { rng, name: client } = this.#deps;
     const { lease } = session;
     const { key } = lease;
     const name = rng.pick(fileNames);
     const what = rng.weighted({ attach: 5, detach: 2, clear: 1, look: 2 });
-    if (what === "look") return this.#look(key, rng.chance(0.3) ? undefined : lease);
+    if (what === "look") return this.#readFiles(key, rng.chance(0.3) ? undefined : lease);
     this.#values += 1;
     const body = Buffer.from(`${client}.${this.#values}.${name}`);
     const preventOverwrite = rng.chance(0.15);
@@ -181,23 +182,23 @@ export class Client {
   }
 
   /** Reads the list or one attachment, as the holder or publicly. */
-  async #look(key: string, lease: LeaseRef | undefined): Promise<void> {
-    const { rng } = this.#parts;
+  async #readFiles(key: string, lease: LeaseRef | undefined): Promise<void> {
+    const { rng } = this.#deps;
     if (rng.chance(0.5)) await this.#call({ verb: "files", key, lease });
     else await this.#call({ verb: "readFile", key, lease, name: rng.pick(fileNames) });
   }
 
   async #readBack(session: Session): Promise<void> {
-    const isPublic = this.#parts.rng.chance(0.3);
+    const isPublic = this.#deps.rng.chance(0.3);
     const { lease } = session;
     await this.#call({ verb: "get", key: lease.key, lease: isPublic ? undefined : lease });
   }
 
   async #keepAlive(session: Session): Promise<void> {
     const { lease, ttlSeconds, belief } = session;
-    const sentMs = this.#parts.scheduler.now;
+    const sentMs = this.#deps.scheduler.now;
     const outcome = await this.#call({ verb: "keepAlive", key: lease.key, lease, ttlSeconds });
-    if (outcome.kind !== "ok" || this.#parts.scheduler.now >= belief.untilMs) return;
+    if (outcome.kind !== "ok" || this.#deps.scheduler.now >= belief.untilMs) return;
     const untilMs = this.#believedUntil(outcome.answer, sentMs, ttlSeconds);
     belief.untilMs = Math.max(belief.untilMs, untilMs);
   }
@@ -205,13 +206,13 @@ export class Client {
   /** The server's expiry if clocks are right; otherwise counted from when the call was sent. */
   #believedUntil(answer: Answer, sentMs: number, ttlSeconds: number): number {
     const { expiresAtUnix = 0, expiresAtMs = 0 } = answer;
-    if (this.#parts.clockFaults) return sentMs + (ttlSeconds - 1) * 1000;
+    if (this.#deps.clockFaults) return sentMs + (ttlSeconds - 1) * 1000;
     // A holder may go by either.
     return Math.max(expiresAtUnix * 1000, expiresAtMs) - epochMs;
   }
 
   async #release(session: Session, rollback: boolean): Promise<void> {
-    const { rng } = this.#parts;
+    const { rng } = this.#deps;
     const { lease } = session;
     const call: Call = { verb: "release", key: lease.key, lease, rollback };
     let outcome = await this.#call(call);
@@ -222,7 +223,7 @@ export class Client {
 
   /** Sends a delayed external write under the lease, only while the client believes it holds it. */
   #write(session: Session): void {
-    const { rng, scheduler, beliefs } = this.#parts;
+    const { rng, scheduler, beliefs } = this.#deps;
     const { belief } = session;
     if (scheduler.now >= belief.untilMs) return;
     const delayMs = rng.chance(0.1) ? rng.between(0, 8_000) : rng.between(0, 5);
@@ -230,11 +231,11 @@ export class Client {
   }
 
   #disbelieve({ belief }: Session): void {
-    belief.untilMs = Math.min(belief.untilMs, this.#parts.scheduler.now);
+    belief.untilMs = Math.min(belief.untilMs, this.#deps.scheduler.now);
   }
 
   async #call(call: Call, timeoutMs = callTimeoutMs): Promise<Outcome> {
-    const { rng, network, nodes } = this.#parts;
+    const { rng, network, nodes } = this.#deps;
     this.#calls += 1;
     if (rng.chance(0.1)) this.#home = rng.pick(nodes);
     const outcome = await network.call(this.#home, call, timeoutMs);

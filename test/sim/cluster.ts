@@ -7,7 +7,7 @@ import { canHappen, type FaultKind, type Faults } from "./faults.ts";
 import { LogCluster, type OnLog } from "./log/log-cluster.ts";
 import type { Mutant } from "./mutant.ts";
 import { SimNode } from "./node.ts";
-import { QueueWire } from "./queue/wire.ts";
+import { QueueNetwork } from "./queue/queue-network.ts";
 import type { Rng } from "./rng.ts";
 import type { Scheduler } from "./scheduler.ts";
 import { StoreTruth } from "./store-truth.ts";
@@ -21,7 +21,7 @@ const sweepMsMax = 60_000;
 /** Extra sweeps that may be needed to finish a round that traffic interrupted. */
 const cutOffRounds = 2;
 
-export interface ClusterParts {
+export interface ClusterDependencies {
   /** The world's own random stream. */
   readonly rng: Rng;
   readonly scheduler: Scheduler;
@@ -29,7 +29,7 @@ export interface ClusterParts {
   readonly trace: Trace;
   readonly exclusive: boolean;
   readonly clockFaults: boolean;
-  /** Drawn unless given. */
+  /** The default is drawn from the seed. */
   readonly nodes?: number;
   readonly mutant: Mutant | undefined;
   readonly log?: OnLog | undefined;
@@ -37,24 +37,24 @@ export interface ClusterParts {
 
 export class Cluster {
   readonly truth = new StoreTruth();
-  readonly wire: QueueWire;
+  readonly network: QueueNetwork;
   readonly nodes: readonly SimNode[];
   readonly violations: Violation[] = [];
-  readonly #parts: ClusterParts;
+  readonly #deps: ClusterDependencies;
   #heal: () => void = () => {};
   #chaos: Chaos | undefined;
 
-  constructor(parts: ClusterParts) {
-    this.#parts = parts;
-    const { rng, scheduler, faults, trace, exclusive, clockFaults, mutant } = parts;
-    this.wire = new QueueWire({ scheduler, faults, rng: rng.fork("network"), trace });
+  constructor(deps: ClusterDependencies) {
+    this.#deps = deps;
+    const { rng, scheduler, faults, trace, exclusive, clockFaults, mutant } = deps;
+    this.network = new QueueNetwork({ scheduler, faults, rng: rng.fork("network"), trace });
     const healed = new Promise<void>((resolve) => {
       this.#heal = resolve;
     });
     const violate = this.violate.bind(this);
     const log =
-      parts.log && new LogCluster(parts.log, { ...parts, truth: this.truth, healed, violate });
-    const length = parts.nodes ?? (exclusive ? 1 : rng.pick([1, 2, 3]));
+      deps.log && new LogCluster(deps.log, { ...deps, truth: this.truth, healed, violate });
+    const length = deps.nodes ?? (exclusive ? 1 : rng.pick([1, 2, 3]));
     this.nodes = Array.from(
       { length },
       (_, number) =>
@@ -67,13 +67,13 @@ export class Cluster {
     );
   }
 
-  /** From now on nodes die and the network breaks. */
-  disturb(): void {
-    const { rng, scheduler, faults } = this.#parts;
-    const { nodes, wire } = this;
+  /** Starts the faults: from now on nodes die and the network breaks. */
+  startFaults(): void {
+    const { rng, scheduler, faults } = this.#deps;
+    const { nodes, network } = this;
     this.#chaos = new Chaos({
       nodes,
-      links: wire.links,
+      links: network.links,
       scheduler,
       faults,
       rng: rng.fork("chaos"),
@@ -81,7 +81,7 @@ export class Cluster {
   }
 
   async runAll(clients: readonly { run(): Promise<void> }[], msMax: number): Promise<void> {
-    const { scheduler } = this.#parts;
+    const { scheduler } = this.#deps;
     let running = clients.length;
     for (const client of clients) {
       void client.run().then(() => {
@@ -93,23 +93,23 @@ export class Cluster {
   }
 
   /** Stops the faults, then waits for hung calls and for true time to catch up with fast clocks. */
-  async peace(settleMs: number): Promise<void> {
+  async stopFaults(settleMs: number): Promise<void> {
     this.#chaos?.stop();
     this.#heal();
     await this.pass(settleMs);
-    const { executing } = this.wire.links;
+    const { executing } = this.network.links;
     if (executing > 0) this.violate("P11 progress", `${executing} calls are never answered`);
-    if (this.#parts.clockFaults) await this.pass(jumpMsMax);
+    if (this.#deps.clockFaults) await this.pass(jumpMsMax);
   }
 
   /** Makes the fault happen at the next opportunity, if it applies to this cluster. */
   provoke(kind: FaultKind): void {
-    if (canHappen(kind, this.#parts)) this.#parts.faults.provoke(kind);
+    if (canHappen(kind, this.#deps)) this.#deps.faults.provoke(kind);
   }
 
   /** Runs the world until the promise settles, for at most a minute. */
   async settled<T>(promise: Promise<T>): Promise<T | undefined> {
-    const { scheduler } = this.#parts;
+    const { scheduler } = this.#deps;
     let result: { readonly value: T } | undefined;
     void promise.then((value) => {
       result = { value };
@@ -119,13 +119,13 @@ export class Cluster {
   }
 
   pass(ms: number): Promise<void> {
-    const { scheduler } = this.#parts;
+    const { scheduler } = this.#deps;
     return scheduler.run(scheduler.now + ms);
   }
 
   /** Runs `rounds` full sweeps on every node, with pauses between them. */
   async sweepAll(rounds: number, pauseMs: number): Promise<void> {
-    const { scheduler } = this.#parts;
+    const { scheduler } = this.#deps;
     for (let round = -cutOffRounds; round < rounds; round += 1) {
       for (const { engine } of this.nodes) {
         let isDone = false;
@@ -150,22 +150,22 @@ export class Cluster {
 
   /** Checks that every failure was a proper lockd error. */
   checkOutcomes(): void {
-    for (const { outcome } of this.wire.operations) {
+    for (const { outcome } of this.network.operations) {
       if (outcome?.kind === "broken") this.violate("P15 error codes", outcome.what);
     }
   }
 
   /** The fields that all reports share. */
-  facts() {
-    const { trace, faults } = this.#parts;
+  summary() {
+    const { trace, faults } = this.#deps;
     return {
       ...{ traceHash: trace.hash, trace: trace.lines, faults: faults.counts },
-      operations: this.wire.operations.length,
+      operations: this.network.operations.length,
       storeCalls: this.nodes.reduce((sum, node) => sum + node.storeCalls, 0),
     };
   }
 
   violate(property: string, text: string): void {
-    this.violations.push({ property, key: "", text, atMs: this.#parts.scheduler.now });
+    this.violations.push({ property, key: "", text, atMs: this.#deps.scheduler.now });
   }
 }

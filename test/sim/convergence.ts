@@ -116,7 +116,7 @@ async function checkWaiters(world: World, key: string, expected: number): Promis
   }
 }
 
-/** Every node answers what the store holds. These reads are part of the checked history too. */
+/** Every node must return what the store holds. These reads are part of the checked history too. */
 async function compareViews(world: World, key: string): Promise<void> {
   const stored = world.truth.durable.get(recordName("default", key));
   const record = stored === undefined ? undefined : decodeRecord(key, stored.bytes).record;

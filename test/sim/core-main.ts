@@ -1,15 +1,15 @@
 /** Leases, states and attachments as `npm run sim` runs them and replays them. */
 import { runCampaign, type Tally } from "./campaign.ts";
 import { describeScenario, type ScenarioOverrides, scenarioOf } from "./scenario.ts";
-import { type SimWorld, Stopwatch, seedsOf, showFailed, showReplayed } from "./seed-plan.ts";
+import { type SimWorld, Stopwatch, seedsOf, showFailed, showReplayed } from "./seed-selection.ts";
 import { runScenario } from "./world.ts";
 
 export function coreWorld(overrides: ScenarioOverrides): SimWorld {
   return {
-    campaign: async (plan) => {
-      const watch = new Stopwatch(plan);
+    campaign: async (selection) => {
+      const watch = new Stopwatch(selection);
       const enough = (): boolean => watch.isOver;
-      const tally = await runCampaign({ seeds: seedsOf(plan), overrides, enough });
+      const tally = await runCampaign({ seeds: seedsOf(selection), overrides, enough });
       show(tally, watch.seconds);
       return tally.failed.length === 0;
     },

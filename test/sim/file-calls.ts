@@ -1,4 +1,4 @@
-/** Calls about attachments, and their answers reduced to what the checkers need. */
+/** Calls about attachments, and their responses reduced to what the checkers need. */
 import type { AttachmentInfo } from "../../src/api/attachments.ts";
 import { LockdError } from "../../src/api/errors.ts";
 import type { Lockd } from "../../src/api/lockd.ts";
@@ -48,7 +48,7 @@ export async function fileAnswer(
     case "attach": {
       const { lease, name, preventOverwrite } = call;
       const request = { ...lease, name, preventOverwrite };
-      const { attachment, noop, version } = await attachments.attach(request, parts(call.body), {
+      const { attachment, noop, version } = await attachments.attach(request, inChunks(call.body), {
         signal,
       });
       if (!noop && attachment.sha256 !== call.sha256)
@@ -74,7 +74,7 @@ export async function fileAnswer(
 }
 
 /** Sent in two chunks, so that a fault can strike in the middle of the upload. */
-async function* parts(body: Uint8Array): AsyncGenerator<Uint8Array> {
+async function* inChunks(body: Uint8Array): AsyncGenerator<Uint8Array> {
   yield body.subarray(0, 3);
   yield body.subarray(3);
 }
@@ -87,7 +87,7 @@ function nameAndSum({ name, sha256: sum }: AttachmentInfo): readonly [string, st
   return [name, sum ?? ""];
 }
 
-/** "There is no such attachment" is an answer too: the model knows whether it is right. */
+/** "There is no such attachment" is a result too: the model knows whether it is right. */
 async function readFile(
   { attachments }: Pick<Lockd, "attachments">,
   call: ReadFileCall,

@@ -27,7 +27,7 @@ function changed(state: KeyState, stagedFiles: Files): KeyState {
   return { ...state, stagedFiles, stagedVersion };
 }
 
-/** The state after an upload took effect, and the sum its answer shows. */
+/** The state after an upload took effect, and the checksum that its response shows. */
 function attached(state: KeyState, call: AttachCall): { next: KeyState; sum: string } {
   const view = sumOf(filesInView(state), call.name);
   const taken = view === "" ? sumOf(state.files, call.name) : view;
@@ -51,7 +51,7 @@ export function afterFileChange(state: KeyState, call: AttachCall | DetachCall):
   return call.verb === "attach" ? attached(state, call).next : detached(state, call).next;
 }
 
-/** The state after a holder's call or a public read; undefined if the answer is impossible. */
+/** The state after a holder's call or a public read; undefined if the response is impossible. */
 export function afterFileCall(
   state: KeyState,
   call: FileCall,

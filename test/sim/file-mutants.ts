@@ -13,9 +13,11 @@ interface Change {
   readonly writeId: string;
 }
 
-/** The change that a plan makes to an existing record; undefined if it creates the record. */
-async function changeOf(store: Store, plan: WriteBatch): Promise<Change | undefined> {
-  const step = plan[0];
+/**
+ * The change that a write batch makes to an existing record; undefined if it creates the record.
+ */
+async function changeOf(store: Store, batch: WriteBatch): Promise<Change | undefined> {
+  const step = batch[0];
   if (step?.kind !== "put") return undefined;
   const stored = await store.get(step.name);
   if (stored === undefined) return undefined;
@@ -26,27 +28,27 @@ async function changeOf(store: Store, plan: WriteBatch): Promise<Change | undefi
 
 /** Deletes dropped objects before writing the record, so a failed write loses them. */
 function deletingEarly(store: Store): Store {
-  return withApply(store, async (plan) => {
-    const change = await changeOf(store, plan);
+  return withApply(store, async (batch) => {
+    const change = await changeOf(store, batch);
     if (change !== undefined) {
       const kept = new Set(referencedObjects(change.after));
       for (const object of referencedObjects(change.before)) {
         if (!kept.has(object)) await store.deleteStream(object);
       }
     }
-    return store.apply(plan);
+    return store.apply(batch);
   });
 }
 
 /** Writes a commit that ignores staged deletions. */
 function forgettingDeletions(store: Store): Store {
-  return withApply(store, async (plan) => {
-    const change = await changeOf(store, plan);
-    const step = plan[0];
+  return withApply(store, async (batch) => {
+    const change = await changeOf(store, batch);
+    const step = batch[0];
     const going = change?.before.staged?.attachments?.deleted ?? [];
     const commits = change !== undefined && change.after.version > change.before.version;
     if (step?.kind !== "put" || !commits || going.length === 0 || change.before.staged?.removed) {
-      return store.apply(plan);
+      return store.apply(batch);
     }
     const forgotten = change.before.attachments.filter(({ name }) => going.includes(name));
     const attachments = [...change.after.attachments, ...forgotten];
@@ -57,12 +59,12 @@ function forgettingDeletions(store: Store): Store {
 
 /** Makes staged attachments publicly visible. */
 function showingStaged(store: Store): Store {
-  return withApply(store, async (plan) => {
-    const change = await changeOf(store, plan);
-    const step = plan[0];
+  return withApply(store, async (batch) => {
+    const change = await changeOf(store, batch);
+    const step = batch[0];
     const upserts = change?.after.staged?.attachments?.upserts ?? [];
     if (step?.kind !== "put" || change === undefined || upserts.length === 0) {
-      return store.apply(plan);
+      return store.apply(batch);
     }
     const names = new Set(upserts.map(({ name }) => name));
     const others = change.after.attachments.filter(({ name }) => !names.has(name));

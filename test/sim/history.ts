@@ -1,5 +1,5 @@
 /**
- * The calls and answers of a run, in order. They are recorded at the nodes, where intervals are
+ * The calls and responses of a run, in order. They are recorded at the nodes, where intervals are
  * narrower than at the clients, so the checks are stricter; a request that the network duplicates
  * is two operations.
  */
@@ -12,10 +12,13 @@ export interface Operation {
   readonly call: Call;
   readonly invokedAt: number;
   readonly invokedMs: number;
-  /** undefined: never answered (the node died); then it may have taken effect at any time later. */
+  /**
+   * undefined: the call never returned (the node died), and may have taken effect at any later
+   * time.
+   */
   outcome: Outcome | undefined;
-  answeredAt: number;
-  answeredMs: number;
+  returnedAt: number;
+  returnedMs: number;
 }
 
 export class History {
@@ -36,8 +39,8 @@ export class History {
       invokedAt: this.#order,
       invokedMs: this.#scheduler.now,
       outcome: undefined,
-      answeredAt: Number.POSITIVE_INFINITY,
-      answeredMs: Number.POSITIVE_INFINITY,
+      returnedAt: Number.POSITIVE_INFINITY,
+      returnedMs: Number.POSITIVE_INFINITY,
     };
     this.operations.push(operation);
     return operation;
@@ -46,8 +49,8 @@ export class History {
   answer(operation: Operation, outcome: Outcome): void {
     this.#order += 1;
     operation.outcome = outcome;
-    operation.answeredAt = this.#order;
-    operation.answeredMs = this.#scheduler.now;
+    operation.returnedAt = this.#order;
+    operation.returnedMs = this.#scheduler.now;
   }
 
   ofKey(key: string): readonly Operation[] {
@@ -56,8 +59,8 @@ export class History {
 }
 
 export function describeOperation(operation: Operation): string {
-  const { id, node, call, invokedMs, answeredMs, outcome } = operation;
-  const until = Number.isFinite(answeredMs) ? answeredMs.toFixed(1) : "...";
+  const { id, node, call, invokedMs, returnedMs, outcome } = operation;
+  const until = Number.isFinite(returnedMs) ? returnedMs.toFixed(1) : "...";
   const span = `[${invokedMs.toFixed(1)}, ${until}]`;
   return `op ${id} ${node} ${span} ${describeCall(call)} -> ${describeOutcome(outcome)}`;
 }

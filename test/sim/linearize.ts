@@ -1,12 +1,12 @@
 /**
  * Searches for an order of one key's operations that respects real time and that the model
- * explains: depth first, caching dead ends (Wing and Gong, with Lowe's cache). "Unheard"
+ * explains: depth first, caching dead ends (Wing and Gong, with Lowe's cache). Indeterminate
  * operations, whose outcome is unknown, may take effect any time after they began, or never.
  */
 import type { Operation } from "./history.ts";
 import { freshKey, KeyModel, type KeyState, type ModelRules, stateText } from "./model.ts";
 
-/** Steps of one search; beyond it the answer is "inconclusive", which is counted. */
+/** Steps of one search; beyond it the verdict is "inconclusive", which is counted. */
 export const searchStepsMax = 60_000;
 
 export type Verdict =
@@ -21,15 +21,15 @@ export type Verdict =
       readonly stuck: readonly Operation[];
     };
 
-export interface Sorted {
-  /** Answered operations that constrain the order, by the time they began. */
-  readonly heard: readonly Operation[];
+export interface SortedOperations {
+  /** Completed operations, which constrain the order, by the time they began. */
+  readonly completed: readonly Operation[];
   /** Operations that may or may not have taken effect, by the time they began. */
-  readonly unheard: readonly Operation[];
+  readonly indeterminate: readonly Operation[];
 }
 
 class Search {
-  readonly #sorted: Sorted;
+  readonly #sorted: SortedOperations;
   readonly #model: KeyModel;
   readonly #done: Uint8Array;
   readonly #used: Buffer;
@@ -40,12 +40,12 @@ class Search {
   best: { state: KeyState; stuck: readonly Operation[] };
   #bestLeft: number;
 
-  constructor(sorted: Sorted, model: KeyModel) {
+  constructor(sorted: SortedOperations, model: KeyModel) {
     this.#sorted = sorted;
     this.#model = model;
-    this.#done = new Uint8Array(sorted.heard.length);
-    this.#used = Buffer.alloc(sorted.unheard.length);
-    this.#left = sorted.heard.length;
+    this.#done = new Uint8Array(sorted.completed.length);
+    this.#used = Buffer.alloc(sorted.indeterminate.length);
+    this.#left = sorted.completed.length;
     this.#bestLeft = this.#left + 1;
     this.best = { state: freshKey, stuck: [] };
   }
@@ -54,26 +54,26 @@ class Search {
   from(state: KeyState): boolean {
     if (this.#left === 0) return true;
     if (this.steps >= searchStepsMax) return false;
-    const place = this.#place(state);
-    if (this.#dead.has(place)) return false;
+    const searchKey = this.#searchKey(state);
+    if (this.#dead.has(searchKey)) return false;
     this.steps += 1;
     const { next, beforeOrder } = this.#candidates();
     if (this.#left < this.#bestLeft) {
       this.#bestLeft = this.#left;
-      this.best = { state, stuck: next.map((at) => this.#sorted.heard[at] as Operation) };
+      this.best = { state, stuck: next.map((at) => this.#sorted.completed[at] as Operation) };
     }
-    for (const at of next) if (this.#tryHeard(at, state)) return true;
-    const { unheard } = this.#sorted;
-    for (let at = 0; at < unheard.length; at += 1) {
-      if ((unheard[at] as Operation).invokedAt > beforeOrder) break;
-      if (this.#used[at] === 0 && this.#tryUnheard(at, state)) return true;
+    for (const at of next) if (this.#tryCompleted(at, state)) return true;
+    const { indeterminate } = this.#sorted;
+    for (let at = 0; at < indeterminate.length; at += 1) {
+      if ((indeterminate[at] as Operation).invokedAt > beforeOrder) break;
+      if (this.#used[at] === 0 && this.#tryIndeterminate(at, state)) return true;
     }
-    this.#dead.add(place);
+    this.#dead.add(searchKey);
     return false;
   }
 
-  #tryHeard(at: number, state: KeyState): boolean {
-    const operation = this.#sorted.heard[at] as Operation;
+  #tryCompleted(at: number, state: KeyState): boolean {
+    const operation = this.#sorted.completed[at] as Operation;
     const first = this.#first;
     this.#done[at] = 1;
     this.#left -= 1;
@@ -85,9 +85,9 @@ class Search {
     return false;
   }
 
-  #tryUnheard(at: number, state: KeyState): boolean {
-    const operation = this.#sorted.unheard[at] as Operation;
-    const after = this.#model.afterUnheard(state, operation);
+  #tryIndeterminate(at: number, state: KeyState): boolean {
+    const operation = this.#sorted.indeterminate[at] as Operation;
+    const after = this.#model.afterIndeterminate(state, operation);
     if (after.length === 0) return false;
     this.#used[at] = 1;
     for (const next of after) {
@@ -97,48 +97,48 @@ class Search {
     return false;
   }
 
-  /** Operations that may be next: those that began before any other of them was answered. */
+  /** Operations that may be next: those that began before any other of them returned. */
   #candidates(): { readonly next: readonly number[]; readonly beforeOrder: number } {
-    const { heard } = this.#sorted;
+    const { completed } = this.#sorted;
     const next: number[] = [];
     let beforeOrder = Number.POSITIVE_INFINITY;
-    for (let at = this.#first; at < heard.length; at += 1) {
-      const operation = heard[at] as Operation;
+    for (let at = this.#first; at < completed.length; at += 1) {
+      const operation = completed[at] as Operation;
       if (operation.invokedAt > beforeOrder) break;
       if (this.#done[at] === 1) continue;
       next.push(at);
-      beforeOrder = Math.min(beforeOrder, operation.answeredAt);
+      beforeOrder = Math.min(beforeOrder, operation.returnedAt);
     }
-    const answeredAt = (at: number): number => (heard[at] as Operation).answeredAt;
-    const inTime = next.filter((at) => (heard[at] as Operation).invokedAt < beforeOrder);
-    inTime.sort((one, other) => answeredAt(one) - answeredAt(other));
+    const returnedAt = (at: number): number => (completed[at] as Operation).returnedAt;
+    const inTime = next.filter((at) => (completed[at] as Operation).invokedAt < beforeOrder);
+    inTime.sort((one, other) => returnedAt(one) - returnedAt(other));
     return { next: inTime, beforeOrder };
   }
 
-  #place(state: KeyState): string {
-    let place = `${this.#first}`;
+  #searchKey(state: KeyState): string {
+    let searchKey = `${this.#first}`;
     for (let at = this.#first + 1; at < this.#done.length; at += 1) {
-      if (this.#done[at] === 1) place += `.${at}`;
-      else if ((this.#sorted.heard[at] as Operation).invokedAt > this.#horizon()) break;
+      if (this.#done[at] === 1) searchKey += `.${at}`;
+      else if ((this.#sorted.completed[at] as Operation).invokedAt > this.#horizon()) break;
     }
-    return `${place}|${this.#used.toString("latin1")}|${stateText(state)}`;
+    return `${searchKey}|${this.#used.toString("latin1")}|${stateText(state)}`;
   }
 
-  /** When the first unexplained operation was answered; operations begun later cannot be next. */
+  /** When the first unexplained operation returned; operations begun later cannot be next. */
   #horizon(): number {
-    return this.#sorted.heard[this.#first]?.answeredAt ?? 0;
+    return this.#sorted.completed[this.#first]?.returnedAt ?? 0;
   }
 }
 
 /** Judges the history of one key. */
-export function checkLinearizable(sorted: Sorted, rules: ModelRules): Verdict {
+export function checkLinearizable(sorted: SortedOperations, rules: ModelRules): Verdict {
   const search = new Search(sorted, new KeyModel(rules));
   if (search.from(freshKey)) return { kind: "linearizable", steps: search.steps };
   if (search.steps >= searchStepsMax) return { kind: "inconclusive", steps: search.steps };
   return { kind: "violation", steps: search.steps, ...search.best };
 }
 
-const refusalsThatTell = new Set([
+const informativeRefusals = new Set([
   "lease_required",
   "lease_expired",
   "fencing_mismatch",
@@ -148,26 +148,26 @@ const refusalsThatTell = new Set([
   "waiting",
 ]);
 
-/** Which operations of a key the search must explain, and which may have happened unheard. */
-export function sortOperations(operations: readonly Operation[]): Sorted {
-  const heard: Operation[] = [];
-  const unheard: Operation[] = [];
+/** Splits a key's operations into those that the search must explain and the indeterminate ones. */
+export function sortOperations(operations: readonly Operation[]): SortedOperations {
+  const completed: Operation[] = [];
+  const indeterminate: Operation[] = [];
   const acquires = operations.filter(({ call }) => call.verb === "acquire");
   for (const operation of operations) {
     const { outcome } = operation;
-    if (outcome?.kind === "ok") heard.push(operation);
+    if (outcome?.kind === "ok") completed.push(operation);
     else if (outcome === undefined || (outcome.kind === "failed" && outcome.unknown)) {
-      if (KeyModel.canTakeEffect(operation)) unheard.push(neverOver(operation));
+      if (KeyModel.canTakeEffect(operation)) indeterminate.push(openEnded(operation));
     } else if (outcome.kind === "failed" && outcome.code === "waiting") {
-      sortWaiting(operation, acquires, { heard, unheard });
-    } else if (hasLeftLine(operation)) {
-      unheard.push(neverOver(operation));
-    } else if (outcome.kind === "failed" && refusalsThatTell.has(outcome.code)) {
-      heard.push(operation);
+      sortWaiting(operation, acquires, { completed, indeterminate });
+    } else if (wasDrained(operation)) {
+      indeterminate.push(openEnded(operation));
+    } else if (outcome.kind === "failed" && informativeRefusals.has(outcome.code)) {
+      completed.push(operation);
     }
     // Any other refusal promises that nothing happened: it is simply left out.
   }
-  return { heard, unheard };
+  return { completed, indeterminate };
 }
 
 /**
@@ -177,38 +177,38 @@ export function sortOperations(operations: readonly Operation[]): Sorted {
 function sortWaiting(
   operation: Operation,
   acquires: readonly Operation[],
-  into: { readonly heard: Operation[]; readonly unheard: Operation[] },
+  into: { readonly completed: Operation[]; readonly indeterminate: Operation[] },
 ): void {
   const { call } = operation;
   if (call.verb !== "acquire") return;
   if (call.blockSeconds >= 0) {
-    into.unheard.push(neverOver(operation));
+    into.indeterminate.push(openEnded(operation));
     return;
   }
-  const inLine = acquires.some(
+  const isBehindWaiter = acquires.some(
     (other) =>
       other !== operation &&
       other.node === operation.node &&
-      other.invokedAt < operation.answeredAt &&
-      (mayLinger(other) || other.answeredAt > operation.invokedAt),
+      other.invokedAt < operation.returnedAt &&
+      (mayLinger(other) || other.returnedAt > operation.invokedAt),
   );
-  if (!inLine) into.heard.push(operation);
+  if (!isBehindWaiter) into.completed.push(operation);
 }
 
 /** A waiter that a drain sends away may be granted the key just then, like one that gives up. */
-function hasLeftLine({ call, outcome }: Operation): boolean {
+function wasDrained({ call, outcome }: Operation): boolean {
   const isDrained = outcome?.kind === "failed" && outcome.code === "shutdown_draining";
   return isDrained && call.verb === "acquire" && call.blockSeconds >= 0;
 }
 
-/** A caller that has left keeps its place in line until the attempt made for it has ended. */
+/** A caller that has left stays in the wait queue until the attempt made for it has ended. */
 function mayLinger({ call, outcome }: Operation): boolean {
   if (outcome?.kind !== "failed" || call.verb !== "acquire") return false;
   return outcome.unknown || (outcome.code === "waiting" && call.blockSeconds >= 0);
 }
 
 /** Marks an operation as open-ended: it may take effect after its caller stopped waiting. */
-function neverOver(operation: Operation): Operation {
+function openEnded(operation: Operation): Operation {
   const ever = Number.POSITIVE_INFINITY;
-  return { ...operation, answeredAt: ever, answeredMs: ever };
+  return { ...operation, returnedAt: ever, returnedMs: ever };
 }

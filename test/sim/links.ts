@@ -7,7 +7,7 @@ import type { SimNode } from "./node.ts";
 import type { Rng } from "./rng.ts";
 import type { Scheduler } from "./scheduler.ts";
 
-export interface LinkParts {
+export interface LinkDependencies {
   readonly scheduler: Scheduler;
   readonly faults: Faults;
   readonly rng: Rng;
@@ -21,34 +21,34 @@ export class CallerGone extends Error {
 /** A call as its node executes it. */
 export interface Execution<Outcome> {
   readonly outcome: Promise<Outcome>;
-  /** Called when the node answers; never when it dies before. */
+  /** Called when the node responds; never if it dies first. */
   readonly answered: (outcome: Outcome) => void;
 }
 
-/** One call as its client sees it: answered once, whoever answers first. */
+/** One call as its client sees it: settled once, by the first response or the timeout. */
 interface Pending<Outcome> {
   /** The client has left: later executions of this call are aborted at once. */
   isAbandoned: boolean;
   /** Abort the executions of this call that are still running. */
   readonly executions: Set<AbortController>;
-  /** False when it was answered before. */
+  /** False if the call was already settled. */
   settle(outcome: Outcome): boolean;
 }
 
 type Execute<Outcome> = (signal: AbortSignal) => Execution<Outcome>;
 
 export class Links<Outcome> {
-  readonly #parts: LinkParts;
-  /** The outcome that a client sees for an unanswered call. */
-  readonly #noAnswer: Outcome;
+  readonly #deps: LinkDependencies;
+  /** The outcome that a client sees for a call without a response. */
+  readonly #timeoutOutcome: Outcome;
   /** Links that are cut, as `to:<node>` and `from:<node>`. */
   readonly #cut = new Set<string>();
   /** Calls being executed, over all nodes. */
   executing = 0;
 
-  constructor(parts: LinkParts, noAnswer: Outcome) {
-    this.#parts = parts;
-    this.#noAnswer = noAnswer;
+  constructor(deps: LinkDependencies, timeoutOutcome: Outcome) {
+    this.#deps = deps;
+    this.#timeoutOutcome = timeoutOutcome;
   }
 
   cut(node: SimNode, direction: "to" | "from"): void {
@@ -62,7 +62,7 @@ export class Links<Outcome> {
 
   /** Calls a node; the client stops listening after `timeoutMs`. Never rejects. */
   call(node: SimNode, execute: Execute<Outcome>, timeoutMs: number): Promise<Outcome> {
-    const { scheduler, faults, rng } = this.#parts;
+    const { scheduler, faults, rng } = this.#deps;
     return new Promise((resolve) => {
       let isSettled = false;
       const pending: Pending<Outcome> = {
@@ -79,26 +79,26 @@ export class Links<Outcome> {
       for (let copy = 0; copy < copies; copy += 1) this.#send(node, execute, pending);
       const patienceMs = faults.strikes("client-gone") ? rng.between(0, timeoutMs) : timeoutMs;
       scheduler.after(patienceMs, () => {
-        pending.settle(this.#noAnswer);
+        pending.settle(this.#timeoutOutcome);
         this.#abandon(node, pending);
       });
     });
   }
 
-  /** Sends one part of a streamed answer; it arrives after a delay unless the link is cut. */
+  /** Sends one part of a streamed response; it arrives after a delay unless the link is cut. */
   push(node: SimNode, arrives: () => void): void {
-    this.#parts.scheduler.after(this.#delay(), () => {
+    this.#deps.scheduler.after(this.#delay(), () => {
       if (!this.#cut.has(`from:${node.name}`)) arrives();
     });
   }
 
   #send(node: SimNode, execute: Execute<Outcome>, pending: Pending<Outcome>): void {
-    const { scheduler, faults } = this.#parts;
+    const { scheduler, faults } = this.#deps;
     if (faults.strikes("net-request-lost")) return;
     scheduler.after(this.#delay(), () => {
       if (this.#cut.has(`to:${node.name}`)) return;
       const { process } = node;
-      if (!process.up) this.#reply(node, pending, this.#noAnswer);
+      if (!process.up) this.#reply(node, pending, this.#timeoutOutcome);
       else process.deliver(process.life, () => this.#execute(node, execute, pending));
     });
   }
@@ -113,7 +113,7 @@ export class Links<Outcome> {
     const alive = process.onDeath(() => {
       this.executing -= 1;
       pending.executions.delete(controller);
-      this.#reply(node, pending, this.#noAnswer);
+      this.#reply(node, pending, this.#timeoutOutcome);
     });
     const { outcome, answered } = execute(controller.signal);
     void outcome.then((result) => {
@@ -127,7 +127,7 @@ export class Links<Outcome> {
   }
 
   #reply(node: SimNode, pending: Pending<Outcome>, outcome: Outcome): void {
-    if (this.#parts.faults.strikes("net-reply-lost")) return;
+    if (this.#deps.faults.strikes("net-reply-lost")) return;
     this.push(node, () => {
       if (pending.settle(outcome)) this.#abandon(node, pending);
     });
@@ -139,14 +139,14 @@ export class Links<Outcome> {
     const { life } = process;
     for (const execution of pending.executions) {
       pending.executions.delete(execution);
-      this.#parts.scheduler.after(this.#delay(), () =>
+      this.#deps.scheduler.after(this.#delay(), () =>
         process.deliver(life, () => execution.abort(new CallerGone("the caller has gone"))),
       );
     }
   }
 
   #delay(): number {
-    const { rng, faults } = this.#parts;
+    const { rng, faults } = this.#deps;
     return faults.strikes("net-slow") ? rng.between(20, 3_000) : rng.between(0.05, 3);
   }
 }

@@ -5,7 +5,7 @@
 import { parseArgs } from "node:util";
 import { seedRange } from "../tiers.ts";
 import { bankCampaign, replayBank } from "./bank/main.ts";
-import { keptSeeds } from "./campaign.ts";
+import { regressionSeeds } from "./campaign.ts";
 import { runClockSeed } from "./clock/world.ts";
 import { coreWorld } from "./core-main.ts";
 import { runIslandsSeed } from "./islands/world.ts";
@@ -13,7 +13,7 @@ import { runEnginesSeed } from "./log/engine-worlds.ts";
 import { runLogSeed } from "./log/world.ts";
 import { plainWorld } from "./plain-world.ts";
 import { queueCampaign, replayQueues } from "./queue/main.ts";
-import type { SimWorld } from "./seed-plan.ts";
+import type { SimWorld } from "./seed-selection.ts";
 import { runTxnSeed } from "./txn/world.ts";
 import { runMoveSeed } from "./txn-move/world.ts";
 
@@ -58,7 +58,7 @@ function whole(text: string | undefined): number | undefined {
 }
 
 /** A world with its command-line options. */
-interface Listed {
+interface WorldEntry {
   readonly flag: string;
   readonly world: SimWorld;
   /** Selected by its flag; the first world is the core, which has no flag. */
@@ -66,7 +66,7 @@ interface Listed {
   readonly seeds: string;
 }
 
-const core: Listed = {
+const core: WorldEntry = {
   flag: "core",
   world: coreWorld({
     nodes: whole(values.nodes),
@@ -77,7 +77,7 @@ const core: Listed = {
   seeds: values.seeds,
 };
 
-const others: readonly Listed[] = [
+const others: readonly WorldEntry[] = [
   {
     flag: "queues",
     world: { campaign: queueCampaign, replay: replayQueues },
@@ -150,12 +150,16 @@ const firstSeed = 10_000;
 const seedsMax = 1_000_000;
 
 /** Runs a number of seeds, or new seeds for a number of minutes. */
-function campaign({ flag, world, seeds }: Listed, minutes: number | undefined) {
+function campaign({ flag, world, seeds }: WorldEntry, minutes: number | undefined) {
   const range =
     minutes === undefined
       ? seedsOfTier({ first: whole(values.first) ?? firstSeed, count: Number(seeds) })
       : { first: Date.now() % 1_000_000_000, count: seedsMax };
-  return world.campaign({ kept: tier === "full" ? [] : keptSeeds(flag), ...range, minutes });
+  return world.campaign({
+    regressions: tier === "full" ? [] : regressionSeeds(flag),
+    ...range,
+    minutes,
+  });
 }
 
 /** Runs the selected worlds, or all; a time limit is split evenly among them. */

@@ -1,5 +1,5 @@
 /**
- * The sequential specification of one key: what each answer says about the state before it, and
+ * The sequential specification of one key: what each response says about the state before it, and
  * what each call does to it. Leases are named by their fencing tokens.
  */
 import type { Answer } from "./answer.ts";
@@ -8,7 +8,7 @@ import { afterFileCall, afterFileChange, hasStaged, versionInView } from "./file
 import type { Files } from "./files.ts";
 import type { Operation } from "./history.ts";
 
-/** The lease of a caller who never got its answer. */
+/** The lease of a caller who never got the response to its acquire. */
 const ghost = -1;
 
 export interface KeyState {
@@ -17,7 +17,7 @@ export interface KeyState {
   readonly loose: boolean;
   /** Token of the lease, {@link ghost}, or 0 for none. */
   readonly lease: number;
-  /** When the lease ends: between these (equal unless a keepalive was never answered). */
+  /** When the lease ends: between these two, which are equal unless a keepalive got no response. */
   readonly endFromMs: number;
   readonly endToMs: number;
   readonly version: number;
@@ -54,7 +54,7 @@ export const freshKey: KeyState = {
 };
 
 export interface ModelRules {
-  /** Virtual time at which the Unix epoch of the answers began. */
+  /** The wall time at virtual time zero, by which the times in responses are converted. */
   readonly epochMs: number;
   /** With wrong clocks a lease may end at any time; then tokens are all the safety there is. */
   readonly clockFaults: boolean;
@@ -70,7 +70,7 @@ export class KeyModel {
     this.#rules = rules;
   }
 
-  /** The states that may follow when this answered operation takes effect in `state`. */
+  /** The states that may follow when this completed operation takes effect in `state`. */
   after(state: KeyState, operation: Operation): readonly KeyState[] {
     const { outcome } = operation;
     if (outcome?.kind === "ok") return this.#afterOk(state, operation, outcome.answer);
@@ -78,8 +78,8 @@ export class KeyModel {
     return [];
   }
 
-  /** The other states that may follow if an unanswered operation took effect. */
-  afterUnheard(state: KeyState, operation: Operation): readonly KeyState[] {
+  /** The other states that may follow if an indeterminate operation took effect. */
+  afterIndeterminate(state: KeyState, operation: Operation): readonly KeyState[] {
     const { call } = operation;
     switch (call.verb) {
       case "acquire":
@@ -111,7 +111,7 @@ export class KeyModel {
     }
   }
 
-  /** True for calls whose effect is worth trying when nobody heard their answer. */
+  /** True for calls whose effect the search must try when their outcome is unknown. */
   static canTakeEffect(operation: Operation): boolean {
     return !readVerbs.has(operation.call.verb);
   }
@@ -244,7 +244,7 @@ export class KeyModel {
   #mayHaveEnded(state: KeyState, operation: Operation): boolean {
     if (state.lease === 0) return false;
     if (this.#rules.clockFaults || state.lease === ghost) return true;
-    return operation.answeredMs >= state.endFromMs;
+    return operation.returnedMs >= state.endFromMs;
   }
 
   #expired(state: KeyState, operation: Operation): KeyState | undefined {

@@ -1,7 +1,7 @@
 /**
- * Tests that a world finds its seeded bugs: each mutant fails within a budget of seeds, and the
- * unmodified engine passes the same seed. Running the engine on many seeds is the job of `npm run
- * sim`, not of these tests.
+ * Tests that a world finds its seeded bugs ("mutants"): each fails within a budget of seeds, and
+ * the unmodified engine passes the same seed. Running the engine on many seeds is the job of `npm
+ * run sim`, not of these tests.
  */
 import { expect, test } from "vitest";
 import { seedsFrom } from "./campaign.ts";

@@ -1,29 +1,29 @@
 /** Calls of the simulated clients over links that fail, noted in the history at their nodes. */
 import { type Call, describeCall, describeOutcome, type Outcome, performCall } from "./calls.ts";
 import type { History } from "./history.ts";
-import { type LinkParts, Links } from "./links.ts";
+import { type LinkDependencies, Links } from "./links.ts";
 import type { SimNode } from "./node.ts";
 import type { Trace } from "./trace.ts";
 
-export interface NetworkParts extends LinkParts {
+export interface NetworkDependencies extends LinkDependencies {
   readonly trace: Trace;
   readonly history: History;
 }
 
 export class Network {
-  readonly #parts: NetworkParts;
+  readonly #deps: NetworkDependencies;
   readonly links: Links<Outcome>;
 
-  constructor(parts: NetworkParts) {
-    this.#parts = parts;
-    this.links = new Links<Outcome>(parts, { kind: "failed", code: "transport", unknown: true });
+  constructor(deps: NetworkDependencies) {
+    this.#deps = deps;
+    this.links = new Links<Outcome>(deps, { kind: "failed", code: "transport", unknown: true });
   }
 
   /** Calls a node; the client stops listening after `timeoutMs`. Never rejects. */
-  call(asked: SimNode, call: Call, timeoutMs: number): Promise<Outcome> {
-    const node = asked.route();
+  call(target: SimNode, call: Call, timeoutMs: number): Promise<Outcome> {
+    const node = target.route();
     const execute = (signal: AbortSignal) => {
-      const { history } = this.#parts;
+      const { history } = this.#deps;
       const operation = history.invoke(node.name, call);
       this.#note(`op ${operation.id} ${node.name} begins ${describeCall(call)}`);
       return {
@@ -38,6 +38,6 @@ export class Network {
   }
 
   #note(text: string): void {
-    this.#parts.trace.note(this.#parts.scheduler.now, text);
+    this.#deps.trace.note(this.#deps.scheduler.now, text);
   }
 }

@@ -1,9 +1,12 @@
-/** A copy of some product files with a few words replaced: so private rules can be broken. */
+/**
+ * Loads a copy of some source files with a few words replaced, so that a seeded bug can break a
+ * rule in private code.
+ */
 import { readFileSync } from "node:fs";
 import { stripTypeScriptTypes } from "node:module";
 import path from "node:path";
 
-/** A file of the folder, a text that it has exactly once, and what stands there instead. */
+/** A file of the folder, a text that occurs in it exactly once, and the replacement. */
 export type Patch = readonly [file: string, from: string, to: string];
 
 type Exports = Record<string, unknown>;

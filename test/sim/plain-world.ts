@@ -1,13 +1,13 @@
 /** A world that runs its seeds one by one and reports a few counts. */
 import {
   type Replayed,
-  type SeedPlan,
+  type SeedSelection,
   type SimWorld,
   Stopwatch,
   seedsOf,
   showFailed,
   showReplayed,
-} from "./seed-plan.ts";
+} from "./seed-selection.ts";
 
 export interface PlainWorld<Report extends Replayed & { readonly seed: number }> {
   readonly flag: string;
@@ -20,20 +20,20 @@ export function plainWorld<Report extends Replayed & { readonly seed: number }>(
   world: PlainWorld<Report>,
 ): SimWorld {
   return {
-    campaign: (plan) => campaign(world, plan),
+    campaign: (selection) => campaign(world, selection),
     replay: async (seed, trace) => showReplayed(await world.run(seed, { trace: true }), trace),
   };
 }
 
 async function campaign<Report extends Replayed & { readonly seed: number }>(
   { flag, run, counts }: PlainWorld<Report>,
-  plan: SeedPlan,
+  selection: SeedSelection,
 ): Promise<boolean> {
-  const watch = new Stopwatch(plan);
+  const watch = new Stopwatch(selection);
   const sums = new Map<string, number>();
   const failed: Report[] = [];
   let seeds = 0;
-  for (const seed of seedsOf(plan)) {
+  for (const seed of seedsOf(selection)) {
     const report = await run(seed, {});
     seeds += 1;
     for (const [name, count] of Object.entries(counts(report))) {
@@ -42,9 +42,9 @@ async function campaign<Report extends Replayed & { readonly seed: number }>(
     if (report.violations.length > 0) failed.push(report);
     if (watch.isOver) break;
   }
-  const told = [...sums].map(([name, count]) => `${count} ${name}`).join(", ");
+  const summary = [...sums].map(([name, count]) => `${count} ${name}`).join(", ");
   const seconds = watch.seconds.toFixed(0);
-  console.log(`sim ${flag}: ${seeds} seeds, ${told} in ${seconds} s; ${failed.length} failed`);
+  console.log(`sim ${flag}: ${seeds} seeds, ${summary} in ${seconds} s; ${failed.length} failed`);
   showFailed(failed, flag);
   return failed.length === 0;
 }

@@ -9,7 +9,10 @@ export class SimProcess {
   #deferred: (() => void)[] = [];
   readonly #onDeath = new Set<() => void>();
 
-  /** Incremented at every death, so that events for an earlier life can be dropped. */
+  /**
+   * A life lasts from one start of the process to its death. Counted, so that events for an earlier
+   * life can be dropped.
+   */
   get life(): number {
     return this.#life;
   }

@@ -63,11 +63,11 @@ export class SimClock implements Clock {
   readonly #life: number;
   #timers = 0;
 
-  constructor(parts: { scheduler: Scheduler; hardware: HardwareClock; process: SimProcess }) {
-    this.#scheduler = parts.scheduler;
-    this.#hardware = parts.hardware;
-    this.#process = parts.process;
-    this.#life = parts.process.life;
+  constructor(deps: { scheduler: Scheduler; hardware: HardwareClock; process: SimProcess }) {
+    this.#scheduler = deps.scheduler;
+    this.#hardware = deps.hardware;
+    this.#process = deps.process;
+    this.#life = deps.process.life;
   }
 
   /** Pending timers; an idle node must have none. */

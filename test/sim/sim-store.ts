@@ -29,7 +29,7 @@ import type { Scheduler } from "./scheduler.ts";
 import type { StoreTruth } from "./store-truth.ts";
 import type { Trace } from "./trace.ts";
 
-export interface SimStoreParts {
+export interface SimStoreDependencies {
   readonly truth: StoreTruth;
   readonly scheduler: Scheduler;
   readonly process: SimProcess;
@@ -37,18 +37,18 @@ export interface SimStoreParts {
   readonly rng: Rng;
   readonly trace: Trace;
   readonly exclusive: boolean;
-  /** No plan overtakes an earlier one on its way to the store. */
+  /** No write batch overtakes an earlier one on its way to the store. */
   readonly inOrder?: boolean;
   /** The name of its user, for the trace. */
   readonly user: string;
   /** Called between the steps of a write; the crash enumeration kills the process here. */
   readonly onPoint: (point: string) => void;
-  /** When hung calls are answered at last. */
+  /** Resolves when the faults stop; hung calls return then. */
   readonly healed: Promise<void>;
 }
 
-/** The fate of one write, drawn when it is sent. */
-type WriteFate =
+/** The fault that one write meets, if any; drawn when it is sent. */
+type WriteFault =
   | "works"
   | "store-full"
   | "store-unavailable"
@@ -58,7 +58,7 @@ type WriteFate =
   | "store-hang"
   | "store-conflict-retry";
 
-const writeFates: readonly Exclude<WriteFate, "works">[] = [
+const writeFaults: readonly Exclude<WriteFault, "works">[] = [
   "store-full",
   "store-unavailable",
   "store-request-lost",
@@ -68,7 +68,7 @@ const writeFates: readonly Exclude<WriteFate, "works">[] = [
   "store-conflict-retry",
 ];
 
-/** Milliseconds after which a caller of the store gives up on an answer. */
+/** Milliseconds after which a call to the store times out. */
 const storeTimeoutMs = 3_000;
 
 const noop = (): void => {};
@@ -76,24 +76,24 @@ const noop = (): void => {};
 export class SimStore implements Store {
   readonly label = "sim";
   readonly capabilities: StoreCapabilities;
-  readonly #parts: SimStoreParts;
+  readonly #deps: SimStoreDependencies;
   readonly #life: number;
   #arrived: Promise<unknown> | undefined;
   /** Calls so far, for the size of a run. */
   calls = 0;
 
-  constructor(parts: SimStoreParts) {
-    this.#parts = parts;
-    this.#life = parts.process.life;
-    const { exclusive } = parts;
+  constructor(deps: SimStoreDependencies) {
+    this.#deps = deps;
+    this.#life = deps.process.life;
+    const { exclusive } = deps;
     this.capabilities = { exclusive, watch: false };
   }
 
   async get(name: string): Promise<StoredObject | undefined> {
     this.calls += 1;
     await this.#travel("store-read-slow");
-    if (this.#parts.faults.strikes("store-read-unavailable")) throw this.#unavailable(name);
-    const object = this.#parts.truth.durable.get(name);
+    if (this.#deps.faults.strikes("store-read-unavailable")) throw this.#unavailable(name);
+    const object = this.#deps.truth.durable.get(name);
     await this.#travel("store-read-slow");
     return object;
   }
@@ -102,12 +102,12 @@ export class SimStore implements Store {
   async getMany(names: readonly string[]): Promise<readonly (StoredObject | undefined)[]> {
     this.calls += 1;
     await this.#travel("store-read-slow");
-    if (this.#parts.faults.strikes("store-read-unavailable")) {
+    if (this.#deps.faults.strikes("store-read-unavailable")) {
       throw this.#unavailable(names[0] ?? "");
     }
     const objects: (StoredObject | undefined)[] = [];
     for (const name of names) {
-      objects.push(this.#parts.truth.durable.get(name));
+      objects.push(this.#deps.truth.durable.get(name));
       if (objects.length < names.length) await this.#travel();
     }
     await this.#travel("store-read-slow");
@@ -117,8 +117,8 @@ export class SimStore implements Store {
   async getStream(name: string): Promise<ObjectStream | undefined> {
     this.calls += 1;
     await this.#travel("store-read-slow");
-    if (this.#parts.faults.strikes("store-read-unavailable")) throw this.#unavailable(name);
-    const bytes = this.#parts.truth.streams.get(name);
+    if (this.#deps.faults.strikes("store-read-unavailable")) throw this.#unavailable(name);
+    const bytes = this.#deps.truth.streams.get(name);
     await this.#travel("store-read-slow");
     if (bytes === undefined) return undefined;
     async function* chunks(): AsyncGenerator<Uint8Array> {
@@ -128,38 +128,38 @@ export class SimStore implements Store {
     return { size: bytes.length, body };
   }
 
-  async apply(plan: WriteBatch): Promise<ApplyResult> {
+  async apply(batch: WriteBatch): Promise<ApplyResult> {
     this.calls += 1;
-    const fate = this.#drawFate();
-    if (fate !== "works") this.#note(`${fate} ${plan[0]?.name ?? ""}`);
+    const fault = this.#drawFault();
+    if (fault !== "works") this.#note(`${fault} ${batch[0]?.name ?? ""}`);
     const way = this.#travel("store-write-slow", "write-sent");
-    if (this.#parts.inOrder === true) this.#arrived = Promise.all([this.#arrived, way]).then(noop);
+    if (this.#deps.inOrder === true) this.#arrived = Promise.all([this.#arrived, way]).then(noop);
     await (this.#arrived ?? way);
-    switch (fate) {
+    switch (fault) {
       case "store-full":
         throw new StoreFailure("full", "no space left in the simulated store");
       case "store-unavailable":
-        throw this.#unavailable(plan[0]?.name ?? "");
+        throw this.#unavailable(batch[0]?.name ?? "");
       case "store-conflict-retry":
         return { kind: "conflict", step: 0 };
       case "store-request-lost":
         await this.#silence();
         return { kind: "unknown", cause: new Error("no answer") };
       case "store-answer-lost":
-        await this.#perform(plan);
+        await this.#perform(batch);
         await this.#silence();
         return { kind: "unknown", cause: new Error("no answer") };
       case "store-write-late":
-        this.#landLate(plan);
-        await this.#wait(storeTimeoutMs * this.#parts.rng.between(0.01, 1));
+        this.#landLate(batch);
+        await this.#wait(storeTimeoutMs * this.#deps.rng.between(0.01, 1));
         return { kind: "unknown", cause: new Error("no answer yet") };
       case "store-hang":
-        if (this.#parts.rng.chance(0.5)) await this.#perform(plan);
-        await this.#parts.healed;
+        if (this.#deps.rng.chance(0.5)) await this.#perform(batch);
+        await this.#deps.healed;
         await this.#travel();
         return { kind: "unknown", cause: new Error("no answer for long") };
       default: {
-        const result = await this.#perform(plan);
+        const result = await this.#perform(batch);
         await this.#travel("store-write-slow", "write-durable");
         return result;
       }
@@ -172,15 +172,15 @@ export class SimStore implements Store {
     signal?: AbortSignal,
   ): Promise<{ readonly size: number }> {
     this.calls += 1;
-    const parts: Uint8Array[] = [];
+    const chunks: Uint8Array[] = [];
     for await (const part of source) {
       signal?.throwIfAborted();
-      parts.push(Uint8Array.prototype.slice.call(part));
+      chunks.push(Uint8Array.prototype.slice.call(part));
       await this.#travel(undefined, "stream-part");
     }
-    if (this.#parts.faults.strikes("store-stream-broken")) throw this.#unavailable(name);
-    const bytes = Buffer.concat(parts);
-    this.#parts.truth.streams.set(name, bytes);
+    if (this.#deps.faults.strikes("store-stream-broken")) throw this.#unavailable(name);
+    const bytes = Buffer.concat(chunks);
+    this.#deps.truth.streams.set(name, bytes);
     this.#note(`put ${name}`);
     await this.#travel(undefined, "stream-durable");
     return { size: bytes.length };
@@ -189,8 +189,8 @@ export class SimStore implements Store {
   async deleteStream(name: string): Promise<void> {
     this.calls += 1;
     await this.#travel(undefined, "delete-sent");
-    if (this.#parts.faults.strikes("store-unavailable")) throw this.#unavailable(name);
-    this.#parts.truth.streams.delete(name);
+    if (this.#deps.faults.strikes("store-unavailable")) throw this.#unavailable(name);
+    this.#deps.truth.streams.delete(name);
     this.#note(`deleted ${name}`);
     await this.#travel(undefined, "deleted");
   }
@@ -203,8 +203,8 @@ export class SimStore implements Store {
   async scan(prefix: string, { after, limit }: PageOptions): Promise<ObjectPage> {
     this.calls += 1;
     await this.#travel();
-    if (this.#parts.faults.strikes("store-read-unavailable")) throw this.#unavailable(prefix);
-    const found = this.#parts.truth
+    if (this.#deps.faults.strikes("store-read-unavailable")) throw this.#unavailable(prefix);
+    const found = this.#deps.truth
       .objects(prefix)
       .filter(({ name }) => after === undefined || name > after);
     await this.#travel();
@@ -214,8 +214,8 @@ export class SimStore implements Store {
   async changesSince(cursor: string | undefined, limit: number): Promise<ChangePage> {
     this.calls += 1;
     await this.#travel();
-    if (this.#parts.faults.strikes("store-read-unavailable")) throw this.#unavailable("changes");
-    const page = this.#parts.truth.changesSince(cursor, limit);
+    if (this.#deps.faults.strikes("store-read-unavailable")) throw this.#unavailable("changes");
+    const page = this.#deps.truth.changesSince(cursor, limit);
     await this.#travel();
     return page;
   }
@@ -223,8 +223,8 @@ export class SimStore implements Store {
   async listStreams(prefix: string, { after, limit }: PageOptions): Promise<StreamPage> {
     this.calls += 1;
     await this.#travel();
-    if (this.#parts.faults.strikes("store-read-unavailable")) throw this.#unavailable(prefix);
-    const found = this.#parts.truth
+    if (this.#deps.faults.strikes("store-read-unavailable")) throw this.#unavailable(prefix);
+    const found = this.#deps.truth
       .streamNames(prefix)
       .filter((name) => after === undefined || name > after);
     const names = found.slice(0, limit);
@@ -234,23 +234,23 @@ export class SimStore implements Store {
   async snapshot(): Promise<Snapshot> {
     this.calls += 1;
     await this.#travel();
-    const { durable, streams } = this.#parts.truth;
+    const { durable, streams } = this.#deps.truth;
     return snapshotOf([...durable], [...streams]);
   }
 
   async close(): Promise<void> {}
 
-  #drawFate(): WriteFate {
-    for (const fate of writeFates) if (this.#parts.faults.strikes(fate)) return fate;
+  #drawFault(): WriteFault {
+    for (const fault of writeFaults) if (this.#deps.faults.strikes(fault)) return fault;
     return "works";
   }
 
-  /** Applies the whole plan atomically, then syncs. */
-  async #perform(plan: WriteBatch): Promise<ApplyResult> {
-    const { truth, exclusive } = this.#parts;
-    const result = truth.stage(plan);
+  /** Applies the whole batch atomically, then syncs. */
+  async #perform(batch: WriteBatch): Promise<ApplyResult> {
+    const { truth, exclusive } = this.#deps;
+    const result = truth.stage(batch);
     if (result.kind === "conflict") return result;
-    for (const [at, { name }] of plan.entries()) {
+    for (const [at, { name }] of batch.entries()) {
       this.#note(`wrote ${name} ${result.tags[at] ?? "deleted"}`);
     }
     if (exclusive) await this.#travel(undefined, "write-unsynced");
@@ -259,34 +259,34 @@ export class SimStore implements Store {
   }
 
   /** The write takes effect some time after its sender got an unknown outcome. */
-  #landLate(plan: WriteBatch): void {
-    const { scheduler, truth, rng } = this.#parts;
+  #landLate(batch: WriteBatch): void {
+    const { scheduler, truth, rng } = this.#deps;
     scheduler.after(rng.between(1, storeTimeoutMs * 2), () => {
-      if (truth.stage(plan).kind === "conflict") return;
+      if (truth.stage(batch).kind === "conflict") return;
       truth.sync();
-      for (const { name } of plan) this.#note(`late ${name}`);
+      for (const { name } of batch) this.#note(`late ${name}`);
     });
   }
 
   /** One trip to or from the store: time passes, and a dead node never resumes. */
   async #travel(slow?: FaultKind, point?: string): Promise<void> {
-    const { faults, rng, onPoint } = this.#parts;
+    const { faults, rng, onPoint } = this.#deps;
     const isSlow = slow !== undefined && faults.strikes(slow);
     await this.#wait(isSlow ? rng.between(50, 2_500) : rng.between(0.05, 1.5));
     if (point === undefined) return;
     onPoint(point);
     // A process that died at this point must not take the next step.
-    if (!this.#parts.process.isAlive(this.#life)) await new Promise(() => {});
+    if (!this.#deps.process.isAlive(this.#life)) await new Promise(() => {});
   }
 
   /** Waits until the caller's timeout, which is sometimes longer than a lease. */
   #silence(): Promise<void> {
-    const { rng } = this.#parts;
+    const { rng } = this.#deps;
     return this.#wait(storeTimeoutMs * (rng.chance(0.4) ? rng.between(0.5, 4) : 0.2));
   }
 
   #wait(delayMs: number): Promise<void> {
-    const { scheduler, process } = this.#parts;
+    const { scheduler, process } = this.#deps;
     return new Promise((resolve) => {
       scheduler.after(delayMs, () => process.deliver(this.#life, resolve));
     });
@@ -297,6 +297,6 @@ export class SimStore implements Store {
   }
 
   #note(text: string): void {
-    this.#parts.trace.note(this.#parts.scheduler.now, `${this.#parts.user} store ${text}`);
+    this.#deps.trace.note(this.#deps.scheduler.now, `${this.#deps.user} store ${text}`);
   }
 }

@@ -23,16 +23,16 @@ export class StoreTruth {
   readonly streams = new Map<string, Uint8Array>();
   /** Called just before each object lands; `object` is undefined for a deletion. */
   onLanding: ((name: string, object: StoredObject | undefined) => void) | undefined;
-  /** Plans in the volatile cache. */
+  /** Write batches in the volatile cache. */
   #pending: (readonly PendingWrite[])[] = [];
   #sequence = 0;
   /** Newest write that is durable. */
   #landed = 0;
 
-  /** Puts a plan into the volatile cache if its preconditions hold there. */
-  stage(plan: WriteBatch): Exclude<ApplyResult, { kind: "unknown" }> {
+  /** Puts a batch into the volatile cache if its preconditions hold there. */
+  stage(batch: WriteBatch): Exclude<ApplyResult, { kind: "unknown" }> {
     const writes: PendingWrite[] = [];
-    for (const [at, step] of plan.entries()) {
+    for (const [at, step] of batch.entries()) {
       const { name, when } = step;
       const earlier = writes.findLast((write) => write.name === name);
       const tag = (earlier === undefined ? this.#latest(name) : earlier.object)?.tag;
@@ -47,20 +47,20 @@ export class StoreTruth {
 
   /** Makes everything staged so far durable. */
   sync(): void {
-    for (const plan of this.#pending) this.#land(plan);
+    for (const batch of this.#pending) this.#land(batch);
     this.#pending = [];
   }
 
   /**
-   * Power loss: each unsynced plan is lost or kept as a whole, and a later plan on the same names
+   * Power loss: each unsynced batch is lost or kept as a whole, and a later batch on the same names
    * never survives the loss of an earlier one. True if any was lost.
    */
   loseUnsynced(rng: Rng): boolean {
     const lost = new Set<string>();
-    for (const plan of this.#pending) {
-      const isKept = !plan.some(({ name }) => lost.has(name)) && rng.chance(0.4);
-      if (isKept) this.#land(plan);
-      else for (const { name } of plan) lost.add(name);
+    for (const batch of this.#pending) {
+      const isKept = !batch.some(({ name }) => lost.has(name)) && rng.chance(0.4);
+      if (isKept) this.#land(batch);
+      else for (const { name } of batch) lost.add(name);
     }
     this.#pending = [];
     return lost.size > 0;
@@ -111,8 +111,8 @@ export class StoreTruth {
     return staged === undefined ? this.durable.get(name) : staged.object;
   }
 
-  #land(plan: readonly PendingWrite[]): void {
-    for (const { name, object } of plan) {
+  #land(batch: readonly PendingWrite[]): void {
+    for (const { name, object } of batch) {
       this.onLanding?.(name, object);
       if (object === undefined) this.durable.delete(name);
       else {

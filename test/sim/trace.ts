@@ -1,4 +1,4 @@
-/** What happened, as one hash (two runs of a seed must agree) and, when asked for, as text. */
+/** The events of a run, as one hash (two runs of a seed must agree) and optionally as text. */
 
 /** Lines kept at most, so that a long replay does not eat the memory of the machine. */
 const traceLinesMax = 200_000;

@@ -9,7 +9,7 @@ import type { AcquireResult, StateResult } from "../../../src/api/keys.ts";
 import type { Lockd } from "../../../src/api/lockd.ts";
 import { wholeBody } from "../answer.ts";
 import { Caller } from "../caller.ts";
-import { type BankParts, type Account, accountOf, bytesOf, statementName } from "./book.ts";
+import { type Account, accountOf, type BankDependencies, bytesOf, statementName } from "./book.ts";
 
 /** How an account is read: under a lease, or publicly. */
 type Address =
@@ -21,37 +21,37 @@ type Address =
       readonly txnId: string;
     };
 
-interface Look {
+interface AccountRead {
   readonly account: Account;
   readonly version: number;
 }
 
 export class Auditor {
-  readonly #parts: BankParts;
+  readonly #deps: BankDependencies;
   readonly #caller: Caller;
   #audits = 0;
 
-  constructor(parts: BankParts) {
-    this.#parts = parts;
-    this.#caller = new Caller(parts);
+  constructor(deps: BankDependencies) {
+    this.#deps = deps;
+    this.#caller = new Caller(deps);
   }
 
   run(): Promise<void> {
     return this.#caller.rounds(() =>
-      this.#parts.rng.chance(0.3) ? this.#leased() : this.#public(),
+      this.#deps.rng.chance(0.3) ? this.#leased() : this.#public(),
     );
   }
 
   async #leased(): Promise<void> {
-    const { accounts, rng, name } = this.#parts;
+    const { accounts, rng, name } = this.#deps;
     const txnId = this.#caller.nextTxnId();
     const held: Exclude<Address, { public: true }>[] = [];
     const ttlSeconds = rng.pick([6, 15]);
     for (const key of accounts) {
-      const asked = { key, owner: name, txnId, ttlSeconds, blockSeconds: 5 };
+      const request = { key, owner: name, txnId, ttlSeconds, blockSeconds: 5 };
       const { leaseId, fencingToken } = await this.#caller.call<AcquireResult>(
         `acquire ${key}`,
-        (lockd, signal) => lockd.acquire(asked, { signal }),
+        (lockd, signal) => lockd.acquire(request, { signal }),
       );
       held.push({ key, leaseId, fencingToken, txnId });
     }
@@ -62,37 +62,37 @@ export class Auditor {
   }
 
   async #public(): Promise<void> {
-    const addresses = this.#parts.accounts.map((key) => ({ key, public: true as const }));
+    const addresses = this.#deps.accounts.map((key) => ({ key, public: true as const }));
     await this.#audit("public", addresses);
   }
 
   /** Reads twice; values that are equal in both rounds held all the time between them. */
   async #audit(kind: "leased" | "public", addresses: readonly Address[]): Promise<void> {
-    const { scheduler, books, name } = this.#parts;
+    const { scheduler, history, name } = this.#deps;
     const beganAt = scheduler.now;
-    const first: Look[] = [];
-    for (const address of addresses) first.push(await this.#look(address));
+    const first: AccountRead[] = [];
+    for (const address of addresses) first.push(await this.#readAccount(address));
     const statements: (string | undefined)[] = [];
     for (const address of addresses) statements.push(await this.#statementOf(address));
     const accounts = new Map<string, Account>();
     for (const [at, address] of addresses.entries()) {
-      const { account, version } = await this.#look(address);
+      const { account, version } = await this.#readAccount(address);
       if (version !== first[at]?.version) continue;
       accounts.set(address.key, account);
       const expected = account.marks.length === 0 ? "" : expectedStatement(account);
       const found = statements[at];
       if (found !== undefined && found !== expected) {
         const seen = `${name} saw "${found}" beside version ${version}, ${expected}`;
-        books.mismatches.push(`${address.key} at ${beganAt}: ${seen}`);
+        history.mismatches.push(`${address.key} at ${beganAt}: ${seen}`);
       }
     }
     if (accounts.size < addresses.length) return;
     this.#audits += 1;
     const mark = `${name}.${this.#audits}`;
-    books.audits.push({ mark, kind, accounts, beganAt, endedAt: scheduler.now });
+    history.audits.push({ mark, kind, accounts, beganAt, endedAt: scheduler.now });
   }
 
-  async #look(address: Address): Promise<Look> {
+  async #readAccount(address: Address): Promise<AccountRead> {
     const read = (lockd: Lockd): Promise<StateResult> => lockd.get(address);
     const { exists, body, version } = await this.#caller.call(`look ${address.key}`, read);
     return { account: accountOf(exists ? body : undefined), version };

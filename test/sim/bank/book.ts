@@ -2,7 +2,7 @@
  * Accounts and orders: the contents of keys, statements and messages, and what the clients of a run
  * know of each transaction.
  */
-import type { CallerParts } from "../caller.ts";
+import type { CallerDependencies } from "../caller.ts";
 import type { Attempt } from "../txn/client.ts";
 
 /** The balance of an account that has no state yet. */
@@ -13,7 +13,7 @@ export const ordersQueue = "orders";
 /** The state of an account. */
 export interface Account {
   readonly balance: number;
-  /** Marks of the transactions that changed it, in their order. */
+  /** The marks (unique labels) of the transactions that changed it, in their order. */
   readonly marks: readonly string[];
 }
 
@@ -32,7 +32,7 @@ export interface BankAttempt extends Attempt {
   /** The token of the message's lease. */
   readonly fencingToken: number;
   readonly deliveredAt: number;
-  /** Virtual milliseconds; as answered. */
+  /** Virtual milliseconds, according to the dequeue's response. */
   readonly leaseEndsAt: number;
   /** When a response confirmed the commit; undefined if none did. */
   settledAt: number | undefined;
@@ -48,7 +48,7 @@ export interface Audit {
 }
 
 /** The clients' records of a run, which the checks compare with the store. */
-export interface Books {
+export interface BankHistory {
   readonly attempts: BankAttempt[];
   readonly audits: Audit[];
   /** Ids of orders whose message was acknowledged, by the ids of their messages. */
@@ -57,7 +57,7 @@ export interface Books {
   readonly mismatches: string[];
 }
 
-export function emptyBooks(): Books {
+export function emptyHistory(): BankHistory {
   return { attempts: [], audits: [], ordered: new Map(), mismatches: [] };
 }
 
@@ -81,7 +81,7 @@ export function bytesOf(account: Account): Buffer {
   return Buffer.from(JSON.stringify(account));
 }
 
-export interface BankParts extends CallerParts {
+export interface BankDependencies extends CallerDependencies {
   readonly accounts: readonly string[];
-  readonly books: Books;
+  readonly history: BankHistory;
 }

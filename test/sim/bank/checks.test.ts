@@ -1,6 +1,12 @@
 /** Shows that each check of the bank can fail. */
 import { expect, test } from "vitest";
-import { type Account, type Audit, type BankAttempt, type Books, emptyBooks } from "./book.ts";
+import {
+  type Account,
+  type Audit,
+  type BankAttempt,
+  type BankHistory,
+  emptyHistory,
+} from "./book.ts";
 import { BankChecks } from "./checks.ts";
 
 /** Transaction `number`, which moved 5 from `a` to `b`. */
@@ -49,17 +55,17 @@ function audit(seen: ReadonlyMap<string, Account>, beganAt: number): Audit {
 const after1 = accounts(95, 105, ["t1"]);
 const after2 = accounts(90, 110, ["t1", "t2"]);
 
-function twoTransfers(change: Partial<Books> = {}): Books {
+function twoTransfers(change: Partial<BankHistory> = {}): BankHistory {
   const attempts = [attempt(1, []), attempt(2, ["t1"])];
   const ordered = new Map([
     ["m1", "o1"],
     ["m2", "o2"],
   ]);
-  return { ...emptyBooks(), attempts, ordered, ...change };
+  return { ...emptyHistory(), attempts, ordered, ...change };
 }
 
-function found(books: Books, end = after2, ackedBy = new Map<string, readonly string[]>()) {
-  const { violations } = new BankChecks(books, {
+function found(history: BankHistory, end = after2, ackedBy = new Map<string, readonly string[]>()) {
+  const { violations } = new BankChecks(history, {
     accounts: end,
     ackedBy,
     rightClocks: true,

@@ -6,13 +6,13 @@
 import { checkLists } from "../txn/checks.ts";
 import { Precedence } from "../txn/precedence.ts";
 import type { Violation } from "../violation.ts";
-import { type Account, type BankAttempt, type Books, startBalance } from "./book.ts";
+import { type Account, type BankAttempt, type BankHistory, startBalance } from "./book.ts";
 
 export interface BankEnd {
   readonly accounts: ReadonlyMap<string, Account>;
   /** Committed transactions according to the markers, by participating message. */
   readonly ackedBy: ReadonlyMap<string, readonly string[]>;
-  /** Clocks were right, so the times of answers and of leases can be compared. */
+  /** Clocks were correct, so the times of responses and of leases can be compared. */
   readonly rightClocks: boolean;
 }
 
@@ -27,7 +27,7 @@ export interface BankVerdict {
 }
 
 export class BankChecks {
-  readonly #books: Books;
+  readonly #books: BankHistory;
   readonly #end: BankEnd;
   readonly #lists: ReadonlyMap<string, readonly string[]>;
   readonly #committed: readonly BankAttempt[];
@@ -35,11 +35,11 @@ export class BankChecks {
   #repeated = 0;
   #unseen = 0;
 
-  constructor(books: Books, end: BankEnd) {
-    this.#books = books;
+  constructor(history: BankHistory, end: BankEnd) {
+    this.#books = history;
     this.#end = end;
     this.#lists = new Map([...end.accounts].map(([key, { marks }]) => [key, marks]));
-    this.#committed = books.attempts.filter(({ mark, keys }) =>
+    this.#committed = history.attempts.filter(({ mark, keys }) =>
       keys.some((key) => this.#lists.get(key)?.includes(mark)),
     );
   }
@@ -118,7 +118,7 @@ export class BankChecks {
 
   /**
    * A dequeue that reaches lockd twice takes two messages for its transaction. Its teller saw one
-   * of them and committed; nothing on the wire tells the two requests apart.
+   * of them and committed; nothing in the protocol tells the two requests apart.
    */
   #isUnseen(messageId: string): boolean {
     const committers = this.#end.ackedBy.get(messageId) ?? [];

@@ -1,16 +1,16 @@
 /** A seeded customer: enqueues transfer orders, and never retries one with an unknown outcome. */
 
 import { Caller } from "../caller.ts";
-import type { BankParts } from "./book.ts";
+import type { BankDependencies } from "./book.ts";
 import { type Order, ordersQueue } from "./book.ts";
 
 export class Customer {
-  readonly #parts: BankParts;
+  readonly #deps: BankDependencies;
   readonly #caller: Caller;
 
-  constructor(parts: BankParts) {
-    this.#parts = parts;
-    this.#caller = new Caller(parts);
+  constructor(deps: BankDependencies) {
+    this.#deps = deps;
+    this.#caller = new Caller(deps);
   }
 
   run(): Promise<void> {
@@ -18,7 +18,7 @@ export class Customer {
   }
 
   async #order(at: number): Promise<void> {
-    const { accounts, rng, name, books } = this.#parts;
+    const { accounts, rng, name, history } = this.#deps;
     const from = rng.below(accounts.length);
     const to = (from + 1 + rng.below(accounts.length - 1)) % accounts.length;
     const order: Order = {
@@ -32,6 +32,6 @@ export class Customer {
     const { messageId } = await this.#caller.call(`order ${order.id}`, ({ queues }, signal) =>
       queues.enqueue(request, bytes, { signal }),
     );
-    books.ordered.set(messageId, order.id);
+    history.ordered.set(messageId, order.id);
   }
 }

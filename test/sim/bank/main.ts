@@ -1,11 +1,17 @@
 /** The bank as `npm run sim` runs it and replays it. */
-import { type SeedPlan, Stopwatch, seedsOf, showFailed, showReplayed } from "../seed-plan.ts";
+import {
+  type SeedSelection,
+  Stopwatch,
+  seedsOf,
+  showFailed,
+  showReplayed,
+} from "../seed-selection.ts";
 import { type BankTally, runBankCampaign } from "./campaign.ts";
 import { runBankSeed } from "./world.ts";
 
-export async function bankCampaign(plan: SeedPlan): Promise<boolean> {
-  const watch = new Stopwatch(plan);
-  const tally = await runBankCampaign({ seeds: seedsOf(plan), enough: () => watch.isOver });
+export async function bankCampaign(selection: SeedSelection): Promise<boolean> {
+  const watch = new Stopwatch(selection);
+  const tally = await runBankCampaign({ seeds: seedsOf(selection), enough: () => watch.isOver });
   show(tally, watch.seconds);
   return tally.failed.length === 0;
 }

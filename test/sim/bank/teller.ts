@@ -8,7 +8,16 @@ import type { Delivery } from "../../../src/api/queues.ts";
 import type { TxnState } from "../../../src/api/transactions.ts";
 import { wholeBody } from "../answer.ts";
 import { Caller, GaveUp, type NodeCall } from "../caller.ts";
-import { type BankParts, accountOf, type BankAttempt, bytesOf, moved, type Order, ordersQueue, statementName } from "./book.ts";
+import {
+  accountOf,
+  type BankAttempt,
+  type BankDependencies,
+  bytesOf,
+  moved,
+  type Order,
+  ordersQueue,
+  statementName,
+} from "./book.ts";
 
 /** Old calls a teller remembers. */
 const oldCallsMax = 8;
@@ -25,24 +34,24 @@ interface Taken {
 }
 
 export class Teller {
-  readonly #parts: BankParts;
+  readonly #deps: BankDependencies;
   readonly #caller: Caller;
   readonly #oldCalls: { readonly what: string; readonly run: NodeCall<unknown> }[] = [];
 
-  constructor(parts: BankParts) {
-    this.#parts = parts;
-    this.#caller = new Caller(parts);
+  constructor(deps: BankDependencies) {
+    this.#deps = deps;
+    this.#caller = new Caller(deps);
   }
 
   run(): Promise<void> {
     return this.#caller.rounds(async () => {
-      if (this.#parts.rng.chance(0.15)) await this.#repeatOldCall();
+      if (this.#deps.rng.chance(0.15)) await this.#repeatOldCall();
       await this.#round();
     });
   }
 
   async #round(): Promise<void> {
-    const { rng } = this.#parts;
+    const { rng } = this.#deps;
     const txnId = this.#caller.nextTxnId();
     const work = await this.#take(txnId);
     await this.#think();
@@ -58,12 +67,12 @@ export class Teller {
 
   /** Pauses, sometimes for longer than a lease. */
   async #think(): Promise<void> {
-    const { scheduler, rng } = this.#parts;
+    const { scheduler, rng } = this.#deps;
     if (rng.chance(0.12)) await scheduler.sleep(rng.between(500, 8_000));
   }
 
   async #take(txnId: string): Promise<{ attempt: BankAttempt; delivery: Delivery }> {
-    const { rng, name, scheduler, books } = this.#parts;
+    const { rng, name, scheduler, history } = this.#deps;
     const request = {
       queue: ordersQueue,
       owner: name,
@@ -95,12 +104,12 @@ export class Teller {
       leaseEndsAt: beganAt + (request.visibilityTimeoutSeconds - 1) * 1000,
       settledAt: undefined,
     };
-    books.attempts.push(attempt);
+    history.attempts.push(attempt);
     return { attempt, delivery };
   }
 
   async #acquire(key: string, txnId: string): Promise<LeaseAddress> {
-    const { rng, name } = this.#parts;
+    const { rng, name } = this.#deps;
     const ttlSeconds = rng.pick([3, 6, 15, 40]);
     const request = { key, owner: name, txnId, ttlSeconds, blockSeconds: 5 };
     const { leaseId, fencingToken } = await this.#caller.call<AcquireResult>(
@@ -112,7 +121,7 @@ export class Teller {
 
   /** State, new statement, old statement: in any order. */
   async #move(lease: LeaseAddress, attempt: BankAttempt): Promise<void> {
-    const { rng } = this.#parts;
+    const { rng } = this.#deps;
     const key = lease.key ?? "";
     const before = await this.#caller.call(`get ${key}`, async (lockd) => {
       const { exists, body } = await lockd.get(lease);
@@ -143,17 +152,17 @@ export class Teller {
   }
 
   async #commit(work: Work): Promise<void> {
-    const { rng } = this.#parts;
+    const { rng } = this.#deps;
     work.attempt.asked = "commit";
     // A coordinator's decision is recorded first, then applied to one participant at a time.
     const isCoordinated = rng.chance(0.25);
     for (let time = 0; time < 3; time += 1) {
       const way = isCoordinated ? "coordinate" : rng.pick(["ack", "decide", "release"] as const);
-      const { what, run, tells } = this.#ending(work, way, "commit");
+      const { what, run, reportsOutcome } = this.#ending(work, way, "commit");
       if (rng.chance(0.2)) this.#remember(what, run);
       try {
         const answer = await this.#caller.call(what, run);
-        this.#ended(work.attempt, tells ? (answer as TxnState) : undefined);
+        this.#ended(work.attempt, reportsOutcome ? (answer as TxnState) : undefined);
         return;
       } catch (error) {
         if (!(error instanceof GaveUp)) throw error;
@@ -162,28 +171,28 @@ export class Teller {
   }
 
   async #rollBack(work: Work): Promise<void> {
-    const { rng } = this.#parts;
+    const { rng } = this.#deps;
     work.attempt.asked = "rollback";
     const way = rng.pick(["nack", "decide", "release"] as const);
-    const { what, run, tells } = this.#ending(work, way, "rollback");
+    const { what, run, reportsOutcome } = this.#ending(work, way, "rollback");
     if (rng.chance(0.2)) this.#remember(what, run);
     const answer = await this.#caller.call(what, run);
-    this.#ended(work.attempt, tells ? (answer as TxnState) : undefined);
+    this.#ended(work.attempt, reportsOutcome ? (answer as TxnState) : undefined);
   }
 
   #ended(attempt: BankAttempt, state: TxnState | undefined): void {
-    const { now } = this.#parts.scheduler;
+    const { now } = this.#deps.scheduler;
     attempt.answered = state;
     attempt.endedAt = now;
     if (state === "commit") attempt.settledAt = now;
   }
 
-  /** `tells`: the call's answer states the outcome of the whole transaction. */
+  /** `reportsOutcome`: the call's response states the outcome of the whole transaction. */
   #ending(
     { attempt, delivery, leases }: Work,
     way: "ack" | "nack" | "decide" | "coordinate" | "release",
     state: "commit" | "rollback",
-  ): { readonly what: string; readonly run: NodeCall<unknown>; readonly tells: boolean } {
+  ): { readonly what: string; readonly run: NodeCall<unknown>; readonly reportsOutcome: boolean } {
     const { txnId } = attempt;
     const what = `${way} ${state} ${txnId}`;
     const { payload: _payload, ...address } = delivery;
@@ -191,7 +200,7 @@ export class Teller {
       case "ack":
         return {
           what,
-          tells: true,
+          reportsOutcome: true,
           run: async ({ queues }) => {
             await queues.ack(address);
             return state;
@@ -200,7 +209,7 @@ export class Teller {
       case "nack":
         return {
           what,
-          tells: true,
+          reportsOutcome: true,
           run: async ({ queues }) => {
             await queues.nack({ ...address, intent: "defer" });
             return state;
@@ -211,13 +220,17 @@ export class Teller {
         const term = way === "coordinate" ? { tcTerm: 1 } : {};
         const run: NodeCall<unknown> = async ({ transactions }) =>
           (await transactions.decide({ txnId, state, ...term })).state;
-        return { what, tells: true, run };
+        return { what, reportsOutcome: true, run };
       }
       default: {
-        const lease = this.#parts.rng.pick(leases);
+        const lease = this.#deps.rng.pick(leases);
         const rollback = state === "rollback";
         // A release confirms that the lease is gone, not how the transaction ended.
-        return { what, tells: false, run: (lockd) => lockd.release({ ...lease, rollback }) };
+        return {
+          what,
+          reportsOutcome: false,
+          run: (lockd) => lockd.release({ ...lease, rollback }),
+        };
       }
     }
   }
@@ -229,7 +242,7 @@ export class Teller {
 
   async #repeatOldCall(): Promise<void> {
     if (this.#oldCalls.length === 0) return;
-    const { what, run } = this.#parts.rng.pick(this.#oldCalls);
+    const { what, run } = this.#deps.rng.pick(this.#oldCalls);
     await this.#caller.call(what, run).catch((error: unknown) => {
       if (!(error instanceof GaveUp)) throw error;
     });

@@ -30,7 +30,7 @@ interface Held {
   /** In true time: until then no other holder may get the key. */
   sureUntilMs: number;
   /** When another owner first asked for the key since the lease was last renewed. */
-  askedAtMs: number | undefined;
+  requestedAtMs: number | undefined;
 }
 
 class ClockWorld {
@@ -53,12 +53,12 @@ class ClockWorld {
   }
 
   private constructor(
-    parts: { readonly rng: Rng; readonly machine: VirtualMachine; readonly trace: Trace },
+    deps: { readonly rng: Rng; readonly machine: VirtualMachine; readonly trace: Trace },
     engine: Engine,
   ) {
-    this.#rng = parts.rng;
-    this.machine = parts.machine;
-    this.trace = parts.trace;
+    this.#rng = deps.rng;
+    this.machine = deps.machine;
+    this.trace = deps.trace;
     this.#engine = engine;
   }
 
@@ -105,7 +105,7 @@ class ClockWorld {
       }
       this.granted += 1;
       const sureUntilMs = nowMs + sureMs(ttlSeconds);
-      this.#held.set(key, { lease, ttlSeconds, sureUntilMs, askedAtMs: undefined });
+      this.#held.set(key, { lease, ttlSeconds, sureUntilMs, requestedAtMs: undefined });
     }
   }
 
@@ -114,9 +114,9 @@ class ClockWorld {
     const nowMs = this.machine.trueMs;
     if (held === undefined) this.#violated("free in time", key, "held by nobody");
     else {
-      held.askedAtMs ??= nowMs;
+      held.requestedAtMs ??= nowMs;
       const ttlMs = held.ttlSeconds * second;
-      const lateMs = nowMs - held.askedAtMs - ttlMs * (1 + toleranceShare) - toleranceMs;
+      const lateMs = nowMs - held.requestedAtMs - ttlMs * (1 + toleranceShare) - toleranceMs;
       if (lateMs > 0) this.#violated("free in time", key, `still held ${lateMs} ms too late`);
     }
   }
@@ -132,7 +132,7 @@ class ClockWorld {
     this.#note(`renew ${key}: ${renewed instanceof Error ? renewed.message : "done"}`);
     if (renewed instanceof Error) this.#violated("one holder", key, `lost: ${renewed.message}`);
     held.sureUntilMs = nowMs + sureMs(ttlSeconds);
-    held.askedAtMs = undefined;
+    held.requestedAtMs = undefined;
   }
 
   async #enqueue(): Promise<void> {
@@ -191,7 +191,7 @@ class ClockWorld {
     await this.machine.advance(this.#rng.between(second, 40 * second));
     this.#engine = await this.machine.start();
     // The downtime cannot be proven, so leases may keep all of their remaining time.
-    for (const held of this.#held.values()) held.askedAtMs = undefined;
+    for (const held of this.#held.values()) held.requestedAtMs = undefined;
   }
 
   #note(text: string): void {

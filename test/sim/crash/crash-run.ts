@@ -1,7 +1,7 @@
 /**
- * One run of the story with crashes. The first process runs the story and dies at a given point of
- * its writes; each later one dies at a point of its recovery; the last one survives. Nothing is
- * random, so the list of deaths replays a run.
+ * One run of the test transaction with crashes. The first process runs the transaction and dies at
+ * a given point of its writes; each later one dies at a point of its recovery; the last one
+ * survives. Nothing is random, so the list of deaths replays a run.
  */
 import { Faults } from "../faults.ts";
 import type { Mutant } from "../mutant.ts";
@@ -10,19 +10,19 @@ import { Rng } from "../rng.ts";
 import { Scheduler } from "../scheduler.ts";
 import { StoreTruth } from "../store-truth.ts";
 import { Trace } from "../trace.ts";
-import { aftermath, fateOf, leftovers, snapshotOf } from "./aftermath.ts";
+import { atomicityViolations, effectsOf, leftovers, snapshotOf } from "./checks.ts";
 import {
   isCommit,
   leaseSeconds,
-  prepareStory,
-  type StoryEnd,
-  type StoryProgress,
-  tellStory,
-} from "./story.ts";
+  prepareData,
+  runTransaction,
+  type TxnEnd,
+  type TxnProgress,
+} from "./transaction.ts";
 
 export interface CrashMode {
   readonly exclusive: boolean;
-  readonly end: StoryEnd;
+  readonly end: TxnEnd;
   /** Downtime after each death. */
   readonly downMs: number;
 }
@@ -44,13 +44,13 @@ export interface CrashReport {
 }
 
 const decisionRetentionSeconds = 3_600;
-/** Longer than the story's leases. */
+/** Longer than the transaction's leases. */
 const leasesOverMs = 2 * 60_000;
 /** Longer than the ages at which the sweepers delete orphans. */
 const orphanMs = 20 * 60_000;
 const queueOrphanMs = 25 * 3_600_000;
 const callMsMax = 60_000;
-/** Time for background work after an answer: finishing, and deleting unreferenced objects. */
+/** Time for background work after a response: finishing, and deleting unreferenced objects. */
 const quietMs = 3_000;
 
 export class CrashRun {
@@ -59,7 +59,7 @@ export class CrashRun {
   readonly #truth = new StoreTruth();
   readonly #node: SimNode;
   readonly #violations: string[] = [];
-  readonly #progress: StoryProgress = { asked: false, answered: false };
+  readonly #progress: TxnProgress = { endRequested: false, endConfirmed: false };
   #counting = false;
   #points = 0;
   #death: Death | undefined;
@@ -88,10 +88,10 @@ export class CrashRun {
   }
 
   async run(deaths: readonly Death[]): Promise<CrashReport> {
-    await this.#live(() => prepareStory(this.#node.engine));
+    await this.#live(() => prepareData(this.#node.engine));
     const before = snapshotOf(this.#truth);
     this.#arm(deaths[0]);
-    await this.#live(() => tellStory(this.#node.engine, this.#mode.end, this.#progress));
+    await this.#live(() => runTransaction(this.#node.engine, this.#mode.end, this.#progress));
     await this.#quiet();
     for (let life = 1; life <= deaths.length; life += 1) {
       if (!this.#died) return this.#report(`death ${life} never came`);
@@ -106,7 +106,7 @@ export class CrashRun {
   }
 
   #report(problem?: string): CrashReport {
-    const { committed } = fateOf(this.#truth);
+    const { committed } = effectsOf(this.#truth);
     if (problem !== undefined) this.#violations.push(problem);
     return { violations: this.#violations, points: this.#points, left: this.#left, committed };
   }
@@ -166,27 +166,27 @@ export class CrashRun {
   }
 
   async #checkEnd(before: ReadonlyMap<string, string>): Promise<void> {
-    this.#violations.push(...aftermath(this.#truth, this.#terms("now"), before));
+    this.#violations.push(...atomicityViolations(this.#truth, this.#options("now"), before));
     const once = snapshotOf(this.#truth);
     this.#node.crash();
     this.#node.restart();
     await this.#recover();
     if (!isSame(once, snapshotOf(this.#truth))) this.#violations.push("recovering again changes");
     await this.#later(leasesOverMs);
-    this.#violations.push(...aftermath(this.#truth, this.#terms("at the end"), before));
+    this.#violations.push(...atomicityViolations(this.#truth, this.#options("at the end"), before));
     await this.#later(orphanMs);
     await this.#later(decisionRetentionSeconds * 1000);
     await this.#later(queueOrphanMs);
     this.#violations.push(...leftovers(this.#truth));
   }
 
-  #terms(when: "now" | "at the end") {
+  #options(when: "now" | "at the end") {
     const { end, downMs } = this.#mode;
     return {
       when,
-      mayCommit: isCommit(end) && this.#progress.asked,
-      mustCommit: isCommit(end) && this.#progress.answered,
-      messageMayStay: downMs >= leaseSeconds * 1000 && !this.#progress.answered,
+      mayCommit: isCommit(end) && this.#progress.endRequested,
+      mustCommit: isCommit(end) && this.#progress.endConfirmed,
+      messageMayStay: downMs >= leaseSeconds * 1000 && !this.#progress.endConfirmed,
     };
   }
 }

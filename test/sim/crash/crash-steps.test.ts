@@ -14,7 +14,7 @@ const stores = [
   ["a shared store", { exclusive: false }],
 ] as const;
 
-/** All leases of the story are over by then. */
+/** All leases of the transaction have expired by then. */
 const lateMs = 60_000;
 
 const timeoutMs = 120_000;

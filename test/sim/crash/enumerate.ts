@@ -1,4 +1,4 @@
-/** Enumerates every point at which the story's process, or its recovery, can crash. */
+/** Enumerates every point at which the test transaction, or its recovery, can crash. */
 import type { Mutant } from "../mutant.ts";
 import { type CrashMode, CrashRun, type Death } from "./crash-run.ts";
 

@@ -4,7 +4,7 @@ import { Engine } from "../../../src/engine/engine.ts";
 import { islandCode } from "../../../src/engine/transactions/island-code.ts";
 import { Chaos } from "../chaos.ts";
 import { Rng } from "../rng.ts";
-import type { Replayed } from "../seed-plan.ts";
+import type { Replayed } from "../seed-selection.ts";
 import { Clients } from "./clients.ts";
 import { Director } from "./director.ts";
 import { injectFaults } from "./fault-injection.ts";

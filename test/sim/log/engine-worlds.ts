@@ -3,7 +3,7 @@ import { runBankSeed } from "../bank/world.ts";
 import { queueScenarioOf } from "../queue/scenario.ts";
 import { runQueueScenario } from "../queue/world.ts";
 import { scenarioOf } from "../scenario.ts";
-import type { Replayed } from "../seed-plan.ts";
+import type { Replayed } from "../seed-selection.ts";
 import { runScenario } from "../world.ts";
 import type { OnLog } from "./log-cluster.ts";
 

@@ -1,7 +1,7 @@
 /** One run of the shared log: servers and commands under faults; then all must make progress. */
 import { Rng } from "../rng.ts";
 import { Scheduler } from "../scheduler.ts";
-import type { Replayed } from "../seed-plan.ts";
+import type { Replayed } from "../seed-selection.ts";
 import { Trace } from "../trace.ts";
 import type { Violation } from "../violation.ts";
 import { Bucket } from "./bucket.ts";

@@ -6,7 +6,7 @@ import type {
 } from "../../../src/api/queues.ts";
 import { wholeBody } from "../answer.ts";
 import { payloadText, type SeenDelivery, seen } from "./delivery.ts";
-import type { QueueCall } from "./wire.ts";
+import type { QueueCall } from "./queue-network.ts";
 
 export function enqueueCall(
   request: EnqueueRequest,
@@ -20,14 +20,14 @@ export function enqueueCall(
   };
 }
 
-export interface DequeueAsk {
+export interface DequeueOptions {
   readonly waitSeconds: number;
   readonly pageSize: number;
   readonly visibilitySeconds: number;
   readonly withState?: boolean;
 }
 
-export function dequeueCall(queue: string, owner: string, ask: DequeueAsk): QueueCall {
+export function dequeueCall(queue: string, owner: string, ask: DequeueOptions): QueueCall {
   const { waitSeconds, pageSize, visibilitySeconds, withState } = ask;
   const request = { queue, owner, waitSeconds, pageSize, withState };
   return {

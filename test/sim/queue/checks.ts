@@ -8,8 +8,8 @@ import { checkDeliveries } from "./delivery-checks.ts";
 import { checkDepartures } from "./departures.ts";
 import { add, type Enqueued, type Handed, type QueueHistory, textOf } from "./history.ts";
 import type { QueueLedger } from "./ledger.ts";
+import type { QueueOperation } from "./queue-network.ts";
 import { StateChecks } from "./state-checks.ts";
-import type { QueueOperation } from "./wire.ts";
 
 export interface FinalState {
   /** Message ids among the dead letters, and still in the queues. */
@@ -24,7 +24,7 @@ export interface Evidence {
   readonly final: FinalState;
   readonly clockFaults: boolean;
   /** True if neither the store nor any node failed or stalled. */
-  readonly calm: boolean;
+  readonly isFaultFree: boolean;
   readonly exclusive: boolean;
 }
 
@@ -75,9 +75,9 @@ export class QueueChecks {
     const { dead, left } = this.#evidence.final;
     const { ledger } = this.#evidence;
     for (const [messageId, [first]] of this.#history.enqueues) {
-      // A duplicate's enqueue, with other options, may be the first or only one answered.
-      const [asked] = this.#history.asked.get(ledger.payloadOf(messageId) ?? "") ?? [];
-      const operation = this.#history.made(messageId) ?? asked ?? first;
+      // A duplicate's enqueue, with other options, may be the first or only one that returned.
+      const [firstCall] = this.#history.enqueueCalls.get(ledger.payloadOf(messageId) ?? "") ?? [];
+      const operation = this.#history.made(messageId) ?? firstCall ?? first;
       if (dead.has(messageId) || left.has(messageId)) continue;
       if (this.#history.maybeAcked(messageId, Number.POSITIVE_INFINITY)) continue;
       if (operation !== undefined && this.#mayGo(messageId, operation)) continue;
@@ -127,21 +127,21 @@ export class QueueChecks {
         const isNewer = fencingToken > token && !this.#clockFaults;
         // A stream on that server also still hands out what it had leased ahead.
         const isAhead = this.#clockFaults && operation.about.window !== undefined;
-        const isLate = operation.invokedAt > ack.answeredAt && !(isAhead && fencingToken <= token);
+        const isLate = operation.invokedAt > ack.returnedAt && !(isAhead && fencingToken <= token);
         if (!isNewer && !isLate) continue;
         this.#report("P08 ack", messageId, `delivered (op ${operation.id}) after ack ${ack.id}`);
       }
     }
   }
 
-  /** Nobody settles with an old token once a newer delivery was answered. */
+  /** Nobody settles with an old token once a newer delivery has been returned. */
   #fence(messageId: string, handed: readonly Handed[]): void {
     for (const settle of this.#history.settles.get(messageId) ?? []) {
       if (settle.outcome?.kind !== "ok") continue;
       const token = Number(settle.about.fencingToken);
       const overtaken = handed.find(
         ({ fencingToken, operation }) =>
-          fencingToken > token && operation.answeredAt < settle.invokedAt,
+          fencingToken > token && operation.returnedAt < settle.invokedAt,
       );
       if (overtaken === undefined) continue;
       const { fencingToken } = overtaken;
@@ -166,7 +166,10 @@ export class QueueChecks {
     }
   }
 
-  /** Of the messages with one dedupe key, only one is ever delivered, answered or not. */
+  /**
+   * Of the messages with one dedupe key, only one is ever delivered, whether or not its enqueue
+   * returned.
+   */
   #oneOfAKey(): void {
     const keys = new Map<string, string>();
     for (const operation of this.#history.operations) {
@@ -213,24 +216,24 @@ export class QueueChecks {
     }
   }
 
-  /** An earlier member of a group must have left the queue before a later one is delivered. */
+  /** An earlier message of a group must have left the queue before a later one is delivered. */
   #order({ group, earlier, later }: { group: string; earlier: string; later: string }): void {
     const before = this.#history.enqueues.get(earlier)?.[0];
     const after = this.#history.enqueues.get(later)?.[0];
     if (before === undefined || after === undefined) return;
-    if (!(before.answeredAt < after.invokedAt)) return;
+    if (!(before.returnedAt < after.invokedAt)) return;
     for (const { operation } of this.#history.handed.get(later) ?? []) {
-      if (this.#evidence.ledger.goneMs(earlier) <= operation.answeredMs) continue;
+      if (this.#evidence.ledger.goneMs(earlier) <= operation.returnedMs) continue;
       const text = `${later} was delivered (op ${operation.id}) before ${earlier} was gone`;
       this.#report("P08 group order", group, text);
       return;
     }
   }
 
-  /** While one member of a group is certainly in flight, no other one is delivered. */
+  /** While one message of a group is certainly in flight, no other one is delivered. */
   #oneInFlight(group: string, one: string, other: string): void {
     for (const held of this.#history.handed.get(one) ?? []) {
-      const from = held.operation.answeredAt;
+      const from = held.operation.returnedAt;
       const ended = (this.#history.settles.get(one) ?? [])
         .filter(({ about, verb }) => about.leaseId === held.leaseId && verb !== "extend")
         .map(({ invokedAt }) => invokedAt);
@@ -240,8 +243,8 @@ export class QueueChecks {
       );
       if (shortened) continue;
       for (const { operation } of this.#history.handed.get(other) ?? []) {
-        const inside = operation.invokedAt > from && operation.answeredAt < until;
-        const alive = operation.answeredMs < held.leaseExpiresAtUnix * 1000 - epochMs;
+        const inside = operation.invokedAt > from && operation.returnedAt < until;
+        const alive = operation.returnedMs < held.leaseExpiresAtUnix * 1000 - epochMs;
         if (!inside || !alive) continue;
         const holder = `${one} (op ${held.operation.id})`;
         const text = `${other} (op ${operation.id}) while ${holder} was held`;

@@ -1,18 +1,18 @@
 /** Seeded producers and consumers of queues. */
 import { dequeueCall, enqueueCall } from "./calls.ts";
 import type { SeenDelivery } from "./delivery.ts";
-import { isUncertain } from "./wire.ts";
-import { type ClientParts, callTimeoutMs, Worker } from "./worker.ts";
+import { isUncertain } from "./queue-network.ts";
+import { type ClientDependencies, callTimeoutMs, Worker } from "./worker.ts";
 
 export class Producer {
-  readonly #parts: ClientParts;
+  readonly #deps: ClientDependencies;
 
-  constructor(parts: ClientParts) {
-    this.#parts = parts;
+  constructor(deps: ClientDependencies) {
+    this.#deps = deps;
   }
 
   async run(): Promise<void> {
-    const { scenario, scheduler, rng, name } = this.#parts;
+    const { scenario, scheduler, rng, name } = this.#deps;
     for (let at = 0; at < scenario.messagesEach; at += 1) {
       await scheduler.sleep(rng.between(0, scenario.pauseMs * 2));
       await this.#produce(`${name}.${at}`);
@@ -20,7 +20,7 @@ export class Producer {
   }
 
   async #produce(payload: string): Promise<void> {
-    const { scenario, wire, rng, nodes } = this.#parts;
+    const { scenario, network, rng, nodes } = this.#deps;
     const queue = `q${rng.below(scenario.queues)}`;
     const grouped = scenario.groups > 0 && rng.chance(0.6);
     const group = grouped ? `g${rng.below(scenario.groups)}` : undefined;
@@ -41,16 +41,16 @@ export class Producer {
     };
     const bytes = rng.chance(0.1) ? Buffer.from(`${payload}|`.repeat(1_000)) : Buffer.from(payload);
     const call = enqueueCall(options, payload, bytes);
-    let outcome = await wire.call(rng.pick(nodes), call, callTimeoutMs);
+    let outcome = await network.call(rng.pick(nodes), call, callTimeoutMs);
     const retries = dedupeKey === undefined ? 0 : 3;
     for (let retry = 0; retry < retries && isUncertain(outcome); retry += 1) {
-      outcome = await wire.call(rng.pick(nodes), call, callTimeoutMs);
+      outcome = await network.call(rng.pick(nodes), call, callTimeoutMs);
     }
   }
 
   /** Draws a message's TTL and delivery limit. */
   #limits(): { ttlSeconds?: number; maxDeliveries?: number } {
-    const { scenario, rng } = this.#parts;
+    const { scenario, rng } = this.#deps;
     const { ttlShare, limitShare } = scenario.extras;
     return {
       ...(rng.chance(ttlShare) ? { ttlSeconds: rng.pick([1, 2, 4, 8, 20]) } : {}),
@@ -60,16 +60,16 @@ export class Producer {
 }
 
 export class Consumer {
-  readonly #parts: ClientParts;
+  readonly #deps: ClientDependencies;
   readonly #worker: Worker;
 
-  constructor(parts: ClientParts) {
-    this.#parts = parts;
-    this.#worker = new Worker(parts);
+  constructor(deps: ClientDependencies) {
+    this.#deps = deps;
+    this.#worker = new Worker(deps);
   }
 
   async run(): Promise<void> {
-    const { scenario, scheduler, rng, name, nodes } = this.#parts;
+    const { scenario, scheduler, rng, name, nodes } = this.#deps;
     while (this.#worker.calls < scenario.callsEach) {
       await scheduler.sleep(rng.between(0, scenario.pauseMs * 2));
       const ask = {

@@ -2,7 +2,7 @@
 import { epochMs } from "../sim-clock.ts";
 import type { Evidence, Report } from "./checks.ts";
 import { add, type Handed, numberOf, textOf } from "./history.ts";
-import { isUncertain, type QueueOperation } from "./wire.ts";
+import { isUncertain, type QueueOperation } from "./queue-network.ts";
 
 export function checkDeliveries(evidence: Evidence, report: Report): void {
   for (const [messageId, handed] of evidence.history.handed) {
@@ -13,17 +13,18 @@ export function checkDeliveries(evidence: Evidence, report: Report): void {
     if (!evidence.clockFaults) checkHolder(evidence, messageId, report);
   }
   if (!evidence.clockFaults) checkWindows(evidence, report);
-  // Elsewhere a node knows only a part of the queue, and not for long.
-  if (evidence.exclusive && evidence.calm) checkPriority(evidence, report);
+  // On a shared store a node's view of the queue is partial and soon stale, so priority is not
+  // checked.
+  if (evidence.exclusive && evidence.isFaultFree) checkPriority(evidence, report);
 }
 
 /** A message is not delivered beyond its limits on deliveries and failures. */
 function checkLimits({ history }: Evidence, delivery: Handed, report: Report): void {
   const { messageId, attempts, failureAttempts, payload, operation } = delivery;
-  const [asked] = history.asked.get(payload) ?? [];
-  if (asked === undefined) return;
-  const maxDeliveries = numberOf(asked, "maxDeliveries") ?? 0;
-  const maxAttempts = numberOf(asked, "maxAttempts") ?? 0;
+  const [firstCall] = history.enqueueCalls.get(payload) ?? [];
+  if (firstCall === undefined) return;
+  const maxDeliveries = numberOf(firstCall, "maxDeliveries") ?? 0;
+  const maxAttempts = numberOf(firstCall, "maxAttempts") ?? 0;
   if (maxDeliveries > 0 && attempts > maxDeliveries) {
     report("P08 limit", messageId, `delivery ${attempts} (op ${operation.id}) of ${maxDeliveries}`);
   }
@@ -39,11 +40,11 @@ function checkOutlived({ history, ledger }: Evidence, delivery: Handed, report: 
   // A redriven message (under a new id, if in a group) has no TTL.
   const ids = [messageId, ...ledger.idsOf(payload)];
   if (ids.some((id) => history.changesOf("redrive", { queue, id }).length > 0)) return;
-  const ends = (history.asked.get(payload) ?? []).map((asked) => {
-    const ttlSeconds = numberOf(asked, "ttlSeconds");
+  const ends = (history.enqueueCalls.get(payload) ?? []).map((call) => {
+    const ttlSeconds = numberOf(call, "ttlSeconds");
     return ttlSeconds === undefined
       ? Number.POSITIVE_INFINITY
-      : Math.ceil(asked.answeredMs) + ttlSeconds * 1000;
+      : Math.ceil(call.returnedMs) + ttlSeconds * 1000;
   });
   // A lease's end is rounded up; this is the start of the second in which it was granted.
   const givenUnix = delivery.leaseExpiresAtUnix - delivery.visibilityTimeoutSeconds - 1;
@@ -63,7 +64,7 @@ function checkHolder({ history }: Evidence, messageId: string, report: Report): 
     if (!/lease|not_found/.test(outcome.code)) continue;
     if (settles.some((other) => other !== ack && other.about.leaseId === about.leaseId)) continue;
     const held = history.handed.get(messageId)?.find(({ leaseId }) => leaseId === about.leaseId);
-    if (held === undefined || !isLive(held, ack.answeredMs)) continue;
+    if (held === undefined || !isLive(held, ack.returnedMs)) continue;
     report("P08 holder", messageId, `ack ${ack.id} in time was answered ${outcome.code}`);
   }
 }
@@ -82,16 +83,16 @@ function checkWindows({ history }: Evidence, report: Report): void {
     }
   }
   for (const [owner, deliveries] of streams) {
-    deliveries.sort((one, other) => one.operation.answeredAt - other.operation.answeredAt);
+    deliveries.sort((one, other) => one.operation.returnedAt - other.operation.returnedAt);
     for (const [at, { operation }] of deliveries.entries()) {
       const window = numberOf(operation, "window") ?? 0;
       const open = deliveries.slice(0, at + 1).filter((one) => {
         const ended = (history.settles.get(one.messageId) ?? []).some(
           // An extension may have made it shorter.
           ({ about, invokedAt }) =>
-            about.leaseId === one.leaseId && invokedAt <= operation.answeredAt,
+            about.leaseId === one.leaseId && invokedAt <= operation.returnedAt,
         );
-        return !ended && isLive(one, operation.answeredMs);
+        return !ended && isLive(one, operation.returnedMs);
       });
       if (open.length <= window) continue;
       const text = `${open.length} in flight at op ${operation.id}, window ${window}`;
@@ -123,8 +124,8 @@ function checkPriority({ history }: Evidence, report: Report): void {
         ({ made, first, priority }) =>
           made.about.queue === operation.about.queue &&
           priority > lower &&
-          made.answeredAt < operation.invokedAt &&
-          first.operation.invokedAt > operation.answeredAt,
+          made.returnedAt < operation.invokedAt &&
+          first.operation.invokedAt > operation.returnedAt,
       );
       if (overtaken === undefined) continue;
       const text = `${messageId} (op ${operation.id}) overtook ${overtaken.first.messageId}`;

@@ -17,15 +17,15 @@ export interface SeenDelivery {
 }
 
 export async function seen(delivery: Delivery): Promise<SeenDelivery> {
-  const parts: Uint8Array[] = [];
-  if (delivery.payload instanceof Uint8Array) parts.push(delivery.payload);
-  else for await (const part of delivery.payload) parts.push(part);
+  const chunks: Uint8Array[] = [];
+  if (delivery.payload instanceof Uint8Array) chunks.push(delivery.payload);
+  else for await (const chunk of delivery.payload) chunks.push(chunk);
   const { queue, messageId, leaseId, fencingToken, txnId, metaEtag, attempts } = delivery;
   const { failureAttempts, leaseExpiresAtUnix, visibilityTimeoutSeconds, state } = delivery;
   return {
     ...{ queue, messageId, leaseId, fencingToken, txnId, metaEtag, attempts, failureAttempts },
     ...{ leaseExpiresAtUnix, visibilityTimeoutSeconds, state },
-    payload: payloadText(Buffer.concat(parts)),
+    payload: payloadText(Buffer.concat(chunks)),
   };
 }
 

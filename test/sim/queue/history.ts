@@ -1,6 +1,6 @@
 /** The operations of a run, indexed by message and payload. */
 import type { SeenDelivery } from "./delivery.ts";
-import { isUncertain, type QueueOperation } from "./wire.ts";
+import { isUncertain, type QueueOperation } from "./queue-network.ts";
 
 export interface Enqueued {
   readonly messageId: string;
@@ -36,8 +36,8 @@ export class QueueHistory {
   readonly enqueues = new Map<string, QueueOperation[]>();
   readonly handed = new Map<string, Handed[]>();
   readonly settles = new Map<string, QueueOperation[]>();
-  /** Every call that enqueued it, answered or not, by payload. */
-  readonly asked = new Map<string, QueueOperation[]>();
+  /** By payload: every call that enqueued it, whether or not it returned. */
+  readonly enqueueCalls = new Map<string, QueueOperation[]>();
   /** Redrives and purges. */
   readonly changes: QueueOperation[] = [];
 
@@ -49,7 +49,7 @@ export class QueueHistory {
   #sort(operation: QueueOperation): void {
     const { verb, outcome } = operation;
     if (verb === "enqueue") {
-      add(this.asked, textOf(operation, "payload") ?? "", operation);
+      add(this.enqueueCalls, textOf(operation, "payload") ?? "", operation);
       if (outcome?.kind !== "ok") return;
       add(this.enqueues, (outcome.answer as Enqueued).messageId, operation);
     }
@@ -63,7 +63,7 @@ export class QueueHistory {
     if (changing.has(verb)) this.changes.push(operation);
   }
 
-  /** The enqueue that created the message, if its answer said so. */
+  /** The enqueue that created the message, if its response said so. */
   made(messageId: string): QueueOperation | undefined {
     return this.enqueues
       .get(messageId)

@@ -1,6 +1,6 @@
 /**
  * Tracks every message in the store itself: when its record was created, when it was deleted, and
- * its last content. It needs no answer from any node, so it is exact under every fault.
+ * its last content. It depends on no response from any node, so it is exact under every fault.
  */
 
 import type { StoredObject } from "../../../src/engine/ports/store.ts";

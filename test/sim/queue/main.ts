@@ -1,12 +1,18 @@
 /** The queues as `npm run sim` runs them and replays them. */
-import { type SeedPlan, Stopwatch, seedsOf, showFailed, showReplayed } from "../seed-plan.ts";
+import {
+  type SeedSelection,
+  Stopwatch,
+  seedsOf,
+  showFailed,
+  showReplayed,
+} from "../seed-selection.ts";
 import { runQueueCampaign } from "./campaign.ts";
 import { describeQueueScenario, queueScenarioOf } from "./scenario.ts";
 import { runQueueScenario } from "./world.ts";
 
-export async function queueCampaign(plan: SeedPlan): Promise<boolean> {
-  const watch = new Stopwatch(plan);
-  const seeds = seedsOf(plan);
+export async function queueCampaign(selection: SeedSelection): Promise<boolean> {
+  const watch = new Stopwatch(selection);
+  const seeds = seedsOf(selection);
   const tally = await runQueueCampaign({ seeds, enough: () => watch.isOver });
   const { operations, storeCalls, delivered, failed } = tally;
   console.log(

@@ -7,7 +7,7 @@ import { epochMs } from "../sim-clock.ts";
 import type { SeenState } from "./calls.ts";
 import type { Evidence, Report } from "./checks.ts";
 import { add, type Handed, textOf } from "./history.ts";
-import type { QueueOperation } from "./wire.ts";
+import type { QueueOperation } from "./queue-network.ts";
 
 type Value = string | undefined;
 
@@ -54,7 +54,7 @@ export class StateChecks {
       leases.set(token, leaseId);
       for (const write of this.#writes.get(leaseId) ?? []) {
         const newer = stateful.find(
-          (one) => tokenOf(one) > token && one.operation.answeredAt < write.invokedAt,
+          (one) => tokenOf(one) > token && one.operation.returnedAt < write.invokedAt,
         );
         if (newer === undefined || write.outcome?.kind !== "ok") continue;
         const text = `state written (op ${write.id}) with token ${token} after ${tokenOf(newer)}`;
@@ -92,16 +92,16 @@ export class StateChecks {
     );
     if (nacks.length === 0 || work.writes.length === 0) return published;
     const staged = valuesAt(work, undefined);
-    const { calm, clockFaults } = this.#evidence;
+    const { isFaultFree, clockFaults } = this.#evidence;
     const endMs = delivery.leaseExpiresAtUnix * 1000 - epochMs;
     const isCertain = nacks.some(
-      ({ outcome, answeredMs }) => outcome?.kind === "ok" && answeredMs < endMs,
+      ({ outcome, returnedMs }) => outcome?.kind === "ok" && returnedMs < endMs,
     );
     const isExtended = settles.some(
       ({ verb, about }) => verb === "extend" && about.leaseId === delivery.leaseId,
     );
     const isWritten = !isBare(work, undefined);
-    if (calm && !clockFaults && isCertain && !isExtended && isWritten) return staged;
+    if (isFaultFree && !clockFaults && isCertain && !isExtended && isWritten) return staged;
     return union(staged, published);
   }
 }
@@ -115,18 +115,18 @@ function isBare({ writes }: Work, by: QueueOperation | undefined): boolean {
   return !writes.some((write) => isDone(write, by));
 }
 
-function isDone({ outcome, answeredAt }: QueueOperation, by: QueueOperation | undefined): boolean {
-  return outcome?.kind === "ok" && answeredAt < (by?.invokedAt ?? Number.POSITIVE_INFINITY);
+function isDone({ outcome, returnedAt }: QueueOperation, by: QueueOperation | undefined): boolean {
+  return outcome?.kind === "ok" && returnedAt < (by?.invokedAt ?? Number.POSITIVE_INFINITY);
 }
 
 /** Values that may be staged at `by`: the last completed write, and any that may have followed. */
 function valuesAt({ writes }: Work, by: QueueOperation | undefined): ReadonlySet<Value> {
   const done = writes.filter((write) => isDone(write, by));
   const lastBegan = Math.max(-1, ...done.map(({ invokedAt }) => invokedAt));
-  const possible = writes.filter(({ invokedAt, answeredAt, outcome }) => {
-    const isBefore = by === undefined || invokedAt < by.answeredAt;
+  const possible = writes.filter(({ invokedAt, returnedAt, outcome }) => {
+    const isBefore = by === undefined || invokedAt < by.returnedAt;
     const isRefused = outcome?.kind === "failed" && !outcome.unknown;
-    return isBefore && !isRefused && answeredAt > lastBegan;
+    return isBefore && !isRefused && returnedAt > lastBegan;
   });
   return new Set(possible.map((write) => textOf(write, "value")));
 }

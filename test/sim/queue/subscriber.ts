@@ -5,8 +5,8 @@
 import type { DeliveryStream, ServedQueues } from "../../../src/api/queues.ts";
 import type { SimNode } from "../node.ts";
 import { type SeenDelivery, seen } from "./delivery.ts";
-import type { QueueCall } from "./wire.ts";
-import { type ClientParts, Worker } from "./worker.ts";
+import type { QueueCall } from "./queue-network.ts";
+import { type ClientDependencies, Worker } from "./worker.ts";
 
 /** A stream as the node that serves it knows it, once it is closed there. */
 export interface ClosedStream {
@@ -19,7 +19,7 @@ export interface ClosedStream {
   readonly handed: ReadonlySet<string>;
 }
 
-export interface SubscriberParts extends ClientParts {
+export interface SubscriberDependencies extends ClientDependencies {
   readonly closed: (stream: ClosedStream) => void;
 }
 
@@ -35,20 +35,20 @@ interface Session {
 }
 
 /** Milliseconds between polls for new deliveries. */
-const lookMs = 40;
+const pollMs = 40;
 
 export class Subscriber {
-  readonly #parts: SubscriberParts;
+  readonly #deps: SubscriberDependencies;
   readonly #worker: Worker;
   #streams = 0;
 
-  constructor(parts: SubscriberParts) {
-    this.#parts = parts;
-    this.#worker = new Worker(parts);
+  constructor(deps: SubscriberDependencies) {
+    this.#deps = deps;
+    this.#worker = new Worker(deps);
   }
 
   async run(): Promise<void> {
-    const { scenario, scheduler, rng, nodes } = this.#parts;
+    const { scenario, scheduler, rng, nodes } = this.#deps;
     while (this.#worker.calls < scenario.callsEach) {
       await scheduler.sleep(rng.between(0, scenario.pauseMs * 2));
       const ask = {
@@ -62,19 +62,21 @@ export class Subscriber {
   }
 
   async #session(session: Session): Promise<void> {
-    const { rng, scheduler } = this.#parts;
+    const { rng, scheduler } = this.#deps;
     let isOver = false;
     // A stream has no end of its own: this is when its client goes away.
-    const patienceMs = rng.between(500, 20_000);
+    const disconnectAfterMs = rng.between(500, 20_000);
     const about = { queue: session.queue, ...session.ask };
     const run: QueueCall["run"] = (queues, signal) => this.#serve(session, queues, signal);
-    void this.#worker.call(session.node, { verb: "subscribe", about, run }, patienceMs).then(() => {
-      isOver = true;
-    });
+    void this.#worker
+      .call(session.node, { verb: "subscribe", about, run }, disconnectAfterMs)
+      .then(() => {
+        isOver = true;
+      });
     const leavesRest = rng.chance(0.5);
     while (!isOver || (session.arrived.length > 0 && !leavesRest)) {
       const delivery = session.arrived.shift();
-      if (delivery === undefined) await scheduler.sleep(lookMs);
+      if (delivery === undefined) await scheduler.sleep(pollMs);
       else if (rng.chance(0.05)) await scheduler.sleep(rng.between(2_000, 15_000));
       else await this.#worker.work(delivery);
     }
@@ -82,7 +84,7 @@ export class Subscriber {
 
   /** The stream at its node: each delivery is an operation of its own. */
   async #serve(session: Session, queues: ServedQueues, signal: AbortSignal): Promise<unknown> {
-    const { name } = this.#parts;
+    const { name } = this.#deps;
     const { node, queue, ask } = session;
     const { life } = node.process;
     this.#streams += 1;
@@ -93,7 +95,7 @@ export class Subscriber {
       await this.#pump(session, { owner, stream, handed });
     } finally {
       await stream.close();
-      this.#parts.closed({ node, life, owner, handed });
+      this.#deps.closed({ node, life, owner, handed });
     }
     return handed.size;
   }
@@ -102,28 +104,28 @@ export class Subscriber {
     { node, queue, ask, arrived }: Session,
     from: { owner: string; stream: DeliveryStream; handed: Set<string> },
   ): Promise<void> {
-    const { wire } = this.#parts;
+    const { network } = this.#deps;
     const { owner } = from;
     const about = { queue, owner, window: ask.pageSize };
     const deliveries = from.stream[Symbol.asyncIterator]();
     for (;;) {
-      const operation = wire.begin(node.name, { verb: "dequeue", about });
+      const operation = network.begin(node.name, { verb: "dequeue", about });
       const next = await deliveries.next();
       if (next.done === true) {
-        wire.end(operation, { kind: "failed", code: "end of stream", unknown: false });
+        network.end(operation, { kind: "failed", code: "end of stream", unknown: false });
         return;
       }
       const delivery = await seen(next.value);
       from.handed.add(delivery.leaseId);
-      wire.end(operation, { kind: "ok", answer: [delivery] });
-      wire.links.push(node, () => arrived.push(delivery));
+      network.end(operation, { kind: "ok", answer: [delivery] });
+      network.links.push(node, () => arrived.push(delivery));
       await this.#written(node);
     }
   }
 
   /** Simulates a client that sometimes reads slowly, which delays messages leased ahead. */
   async #written({ process }: SimNode): Promise<void> {
-    const { rng, scheduler } = this.#parts;
+    const { rng, scheduler } = this.#deps;
     if (!rng.chance(0.6)) return;
     const { life } = process;
     await new Promise<void>((resolve) => {

@@ -5,14 +5,19 @@ import type { Rng } from "../rng.ts";
 import type { Scheduler } from "../scheduler.ts";
 import { readStateCall, settleCall, writeStateCall } from "./calls.ts";
 import type { SeenDelivery } from "./delivery.ts";
+import {
+  isUncertain,
+  type QueueCall,
+  type QueueNetwork,
+  type QueueOutcome,
+} from "./queue-network.ts";
 import type { QueueScenario } from "./scenario.ts";
-import { isUncertain, type QueueCall, type QueueOutcome, type QueueWire } from "./wire.ts";
 
-export interface ClientParts {
+export interface ClientDependencies {
   readonly name: string;
   readonly scenario: QueueScenario;
   readonly nodes: readonly SimNode[];
-  readonly wire: QueueWire;
+  readonly network: QueueNetwork;
   readonly scheduler: Scheduler;
   readonly rng: Rng;
 }
@@ -20,12 +25,12 @@ export interface ClientParts {
 export const callTimeoutMs = 8_000;
 
 export class Worker {
-  readonly #parts: ClientParts;
+  readonly #deps: ClientDependencies;
   #calls = 0;
   #values = 0;
 
-  constructor(parts: ClientParts) {
-    this.#parts = parts;
+  constructor(deps: ClientDependencies) {
+    this.#deps = deps;
   }
 
   /** Calls made so far. */
@@ -35,11 +40,11 @@ export class Worker {
 
   call(node: SimNode, call: QueueCall, timeoutMs: number): Promise<QueueOutcome> {
     this.#calls += 1;
-    return this.#parts.wire.call(node, call, timeoutMs);
+    return this.#deps.network.call(node, call, timeoutMs);
   }
 
   async work(delivery: SeenDelivery): Promise<void> {
-    const { rng, scheduler } = this.#parts;
+    const { rng, scheduler } = this.#deps;
     await scheduler.sleep(rng.chance(0.15) ? rng.between(0, 8_000) : rng.between(0, 100));
     const { state } = delivery;
     if (state !== undefined) await this.#workOnState(delivery, state);
@@ -63,11 +68,11 @@ export class Worker {
 
   /** More failures in runs with dead-letter operators, so that they have work. */
   get #failures(): number {
-    return this.#parts.scenario.extras.keepers > 0 ? 5 : 2;
+    return this.#deps.scenario.extras.operators > 0 ? 5 : 2;
   }
 
   async #workOnState(delivery: SeenDelivery, state: DeliveredState): Promise<void> {
-    const { rng, name } = this.#parts;
+    const { rng, name } = this.#deps;
     const held = { delivery, state };
     if (rng.chance(0.8)) await this.#anywhere(readStateCall(held));
     for (let write = 0; write < rng.pick([0, 1, 1, 2]); write += 1) {
@@ -79,7 +84,7 @@ export class Worker {
   }
 
   #anywhere(call: QueueCall): Promise<QueueOutcome> {
-    const { rng, nodes } = this.#parts;
+    const { rng, nodes } = this.#deps;
     return this.call(rng.pick(nodes), call, callTimeoutMs);
   }
 }

@@ -7,16 +7,16 @@ import { Rng } from "../rng.ts";
 import { Scheduler } from "../scheduler.ts";
 import { Trace } from "../trace.ts";
 import type { Violation } from "../violation.ts";
-import { Aftermath } from "./aftermath.ts";
 import { type FinalState, QueueChecks } from "./checks.ts";
 import { Consumer, Producer } from "./clients.ts";
+import { Convergence } from "./convergence.ts";
 import { QueueHistory } from "./history.ts";
-import { Keeper } from "./keeper.ts";
 import { QueueLedger } from "./ledger.ts";
-import { isCalm, type QueueScenario } from "./scenario.ts";
+import { Operator } from "./operator.ts";
+import { hasNoServerFaults, type QueueScenario } from "./scenario.ts";
 import { StreamWatch } from "./stream-watch.ts";
 import { Subscriber } from "./subscriber.ts";
-import type { ClientParts } from "./worker.ts";
+import type { ClientDependencies } from "./worker.ts";
 
 export interface QueueReport {
   readonly seed: number;
@@ -45,7 +45,7 @@ export class QueueWorld {
   readonly #scheduler: Scheduler;
   readonly #cluster: Cluster;
   readonly #ledger: QueueLedger;
-  readonly #aftermath: Aftermath;
+  readonly #aftermath: Convergence;
   #final: FinalState = { dead: new Set(), left: new Set() };
 
   constructor(scenario: QueueScenario, options: QueueOptions) {
@@ -61,40 +61,40 @@ export class QueueWorld {
     this.#cluster = new Cluster({ rng, scheduler, faults, trace, ...kind });
     this.#ledger = new QueueLedger(this.#cluster.truth, scheduler);
     const queues = Array.from({ length: scenario.queues }, (_, queue) => `q${queue}`);
-    this.#aftermath = new Aftermath(this.#cluster, queues);
+    this.#aftermath = new Convergence(this.#cluster, queues);
   }
 
   async work(): Promise<void> {
     const cluster = this.#cluster;
-    cluster.disturb();
+    cluster.startFaults();
     const { producers, consumers, extras } = this.#scenario;
     const streams = new StreamWatch(
       { truth: cluster.truth, scheduler: this.#scheduler },
-      (text) => isCalm(this.#scenario) && cluster.violate("P08 given back", text),
+      (text) => hasNoServerFaults(this.#scenario) && cluster.violate("P08 given back", text),
     );
     const closed = streams.closed.bind(streams);
     await cluster.runAll(
       [
-        ...this.#started("p", producers, (parts) => new Producer(parts)),
-        ...this.#started("c", consumers, (parts) => new Consumer(parts)),
-        ...this.#started("s", extras.subscribers, (parts) => new Subscriber({ ...parts, closed })),
-        ...this.#started("k", extras.keepers, (parts) => new Keeper(parts)),
+        ...this.#started("p", producers, (deps) => new Producer(deps)),
+        ...this.#started("c", consumers, (deps) => new Consumer(deps)),
+        ...this.#started("s", extras.subscribers, (deps) => new Subscriber({ ...deps, closed })),
+        ...this.#started("k", extras.operators, (deps) => new Operator(deps)),
       ],
       workMsMax,
     );
-    await cluster.peace(settleMs);
+    await cluster.stopFaults(settleMs);
   }
 
   #started<Client>(
     letter: string,
     count: number,
-    make: (parts: ClientParts) => Client,
+    make: (deps: ClientDependencies) => Client,
   ): readonly Client[] {
     const [scenario, scheduler] = [this.#scenario, this.#scheduler];
-    const { nodes, wire } = this.#cluster;
+    const { nodes, network } = this.#cluster;
     return Array.from({ length: count }, (_, at) => {
       const name = `${letter}${at}`;
-      return make({ name, scenario, nodes, wire, scheduler, rng: this.#rng.fork(name) });
+      return make({ name, scenario, nodes, network, scheduler, rng: this.#rng.fork(name) });
     });
   }
 
@@ -110,18 +110,18 @@ export class QueueWorld {
 
   report(): QueueReport {
     const cluster = this.#cluster;
-    const { operations } = cluster.wire;
+    const { operations } = cluster.network;
     const { clockFaults, exclusive, seed } = this.#scenario;
     const checks = new QueueChecks({
       history: new QueueHistory(operations),
       ledger: this.#ledger,
       final: this.#final,
-      ...{ clockFaults, exclusive, calm: isCalm(this.#scenario) },
+      ...{ clockFaults, exclusive, isFaultFree: hasNoServerFaults(this.#scenario) },
     });
     return {
       seed,
       violations: [...cluster.violations, ...checks.run()],
-      ...cluster.facts(),
+      ...cluster.summary(),
       delivered: operations.filter(
         ({ verb, outcome }) => verb === "dequeue" && outcome?.kind === "ok",
       ).length,

@@ -2,7 +2,7 @@
 import type { Delivery, EnqueueResult } from "../../../src/api/queues.ts";
 import type { TxnState } from "../../../src/api/transactions.ts";
 import { identityOf } from "../../conformance/queue-story.ts";
-import { Caller, type CallerParts, GaveUp } from "../caller.ts";
+import { Caller, type CallerDependencies, GaveUp } from "../caller.ts";
 
 /** One transaction as its client saw it. */
 export interface Move {
@@ -15,16 +15,16 @@ export interface Move {
   answered: TxnState | undefined;
 }
 
-export interface MoveClientParts extends CallerParts {
+export interface MoveClientDependencies extends CallerDependencies {
   readonly queues: readonly string[];
   readonly moves: Move[];
 }
 
 export class MoveClient {
-  readonly #parts: MoveClientParts;
+  readonly #parts: MoveClientDependencies;
   readonly #caller: Caller;
 
-  constructor(parts: MoveClientParts) {
+  constructor(parts: MoveClientDependencies) {
     this.#parts = parts;
     this.#caller = new Caller(parts);
   }

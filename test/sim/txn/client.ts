@@ -1,7 +1,7 @@
 /** A seeded client that appends its mark to the lists of several keys, in one transaction. */
 import type { AcquireResult, LeaseAddress } from "../../../src/api/lockd.ts";
 import type { TxnState } from "../../../src/api/transactions.ts";
-import { Caller, type CallerParts, GaveUp } from "../caller.ts";
+import { Caller, type CallerDependencies, GaveUp } from "../caller.ts";
 
 /** One transaction as its client saw it. */
 export interface Attempt {
@@ -16,16 +16,16 @@ export interface Attempt {
   endedAt: number;
 }
 
-export interface TxnClientParts extends CallerParts {
+export interface TxnClientDependencies extends CallerDependencies {
   readonly keys: readonly string[];
   readonly attempts: Attempt[];
 }
 
 export class TxnClient {
-  readonly #parts: TxnClientParts;
+  readonly #parts: TxnClientDependencies;
   readonly #caller: Caller;
 
-  constructor(parts: TxnClientParts) {
+  constructor(parts: TxnClientDependencies) {
     this.#parts = parts;
     this.#caller = new Caller(parts);
   }

@@ -2,9 +2,9 @@
 import { seedsFrom } from "./campaign.ts";
 import type { Violation } from "./violation.ts";
 
-export interface SeedPlan {
-  /** Seeds that ever failed. */
-  readonly kept: readonly number[];
+export interface SeedSelection {
+  /** Seeds that once failed, from `seeds.txt`. */
+  readonly regressions: readonly number[];
   readonly first: number;
   readonly count: number;
   /** Time limit; undefined: stop after `count` seeds. */
@@ -14,22 +14,22 @@ export interface SeedPlan {
 /** A world as the command line knows it. */
 export interface SimWorld {
   /** True when every seed passed; prints a summary and how to replay the failures. */
-  readonly campaign: (plan: SeedPlan) => Promise<boolean>;
+  readonly campaign: (selection: SeedSelection) => Promise<boolean>;
   /** True when the seed passed; prints its violations, and with `trace` every event. */
   readonly replay: (seed: number, trace: boolean) => Promise<boolean>;
 }
 
-/** The seeds of a plan in their order; those that failed once come first. */
-export function seedsOf({ kept, first, count }: SeedPlan): readonly number[] {
-  return [...kept, ...seedsFrom(first, count)];
+/** The selected seeds in their order; those that once failed come first. */
+export function seedsOf({ regressions, first, count }: SeedSelection): readonly number[] {
+  return [...regressions, ...seedsFrom(first, count)];
 }
 
-/** How long something takes, and whether the plan's time is over. */
+/** How long a campaign has run, and whether its time limit is reached. */
 export class Stopwatch {
   readonly #from = performance.now();
   readonly #minutes: number | undefined;
 
-  constructor({ minutes }: Pick<SeedPlan, "minutes">) {
+  constructor({ minutes }: Pick<SeedSelection, "minutes">) {
     this.#minutes = minutes;
   }
 

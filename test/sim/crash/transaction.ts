@@ -1,31 +1,31 @@
 /**
- * The "story": the transaction that is crashed at every step. It changes two keys and metadata,
- * adds one attachment, deletes another and acks a message.
+ * The transaction that is crashed at every step. It changes two keys and metadata, adds one
+ * attachment, deletes another and acks a message.
  */
 import type { LeaseAddress } from "../../../src/api/keys.ts";
 import type { Delivery } from "../../../src/api/queues.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
 
-export const storyTxnId = "000000000000000000v0";
-export const storyKeys = ["a", "b"] as const;
-export const storyQueue = "orders";
+export const testTxnId = "000000000000000000v0";
+export const testKeys = ["a", "b"] as const;
+export const testQueue = "orders";
 
 /** Too long to be inlined in a record, so it becomes a separate object. */
 const longBytes = 10_000;
-/** TTL of all the story's leases. */
+/** The TTL of all its leases. */
 export const leaseSeconds = 40;
 
-/** How the story's client ends it. */
-export type StoryEnd = "ack" | "release" | "decide" | "term" | "rollback" | "nack";
+/** How the client ends the transaction. */
+export type TxnEnd = "ack" | "release" | "decide" | "term" | "rollback" | "nack";
 
-export function isCommit(end: StoryEnd): boolean {
+export function isCommit(end: TxnEnd): boolean {
   return end !== "rollback" && end !== "nack";
 }
 
-/** What the client of the story knows. */
-export interface StoryProgress {
-  asked: boolean;
-  answered: boolean;
+/** How far the client got with the call that ends the transaction. */
+export interface TxnProgress {
+  endRequested: boolean;
+  endConfirmed: boolean;
 }
 
 function long(text: string): Buffer {
@@ -33,25 +33,25 @@ function long(text: string): Buffer {
 }
 
 /** The initial data: both keys committed, `a` with an attachment, and one message. */
-export async function prepareStory(engine: Engine): Promise<void> {
-  for (const key of storyKeys) {
+export async function prepareData(engine: Engine): Promise<void> {
+  for (const key of testKeys) {
     const lease = { ...(await engine.acquire({ key, owner: "before", ttlSeconds: 20 })), key };
     await engine.update(lease, long(`${key} before`));
     if (key === "a") await engine.attachments.attach({ ...lease, name: "old" }, Buffer.from("old"));
     await engine.release(lease);
   }
-  await engine.queues.enqueue({ queue: storyQueue }, long("m"));
+  await engine.queues.enqueue({ queue: testQueue }, long("m"));
 }
 
-/** The transaction itself, up to its answer. */
-export async function tellStory(
+/** Runs the transaction until its last call returns. */
+export async function runTransaction(
   engine: Engine,
-  end: StoryEnd,
-  progress: StoryProgress,
+  end: TxnEnd,
+  progress: TxnProgress,
 ): Promise<void> {
-  const txnId = storyTxnId;
+  const txnId = testTxnId;
   const [delivery] = await engine.queues.dequeue({
-    queue: storyQueue,
+    queue: testQueue,
     owner: "teller",
     txnId,
     visibilityTimeoutSeconds: leaseSeconds,
@@ -59,9 +59,9 @@ export async function tellStory(
   if (delivery === undefined) throw new Error("no message");
   if (!(delivery.payload instanceof Uint8Array)) await delivery.payload.close();
   const leases: LeaseAddress[] = [];
-  for (const key of storyKeys) {
-    const asked = { key, owner: "teller", txnId, ttlSeconds: leaseSeconds };
-    leases.push({ ...(await engine.acquire(asked)), key });
+  for (const key of testKeys) {
+    const request = { key, owner: "teller", txnId, ttlSeconds: leaseSeconds };
+    leases.push({ ...(await engine.acquire(request)), key });
   }
   const [a, b] = leases;
   if (a === undefined || b === undefined) throw new Error("no leases");
@@ -70,14 +70,14 @@ export async function tellStory(
   await engine.attachments.delete({ ...a, name: "old" });
   await engine.update(b, long("b after"));
   await engine.updateMetadata({ ...b, queryHidden: true });
-  progress.asked = true;
-  await endStory(engine, end, { delivery, lease: a });
-  progress.answered = true;
+  progress.endRequested = true;
+  await endTransaction(engine, end, { delivery, lease: a });
+  progress.endConfirmed = true;
 }
 
-async function endStory(
+async function endTransaction(
   engine: Engine,
-  end: StoryEnd,
+  end: TxnEnd,
   { delivery, lease }: { readonly delivery: Delivery; readonly lease: LeaseAddress },
 ): Promise<unknown> {
   switch (end) {
@@ -88,11 +88,11 @@ async function endStory(
     case "release":
       return engine.release(lease);
     case "decide":
-      return engine.transactions.decide({ txnId: storyTxnId, state: "commit" });
+      return engine.transactions.decide({ txnId: testTxnId, state: "commit" });
     case "term":
       // A coordinator's decision is recorded first, then applied to one participant at a time.
-      return engine.transactions.decide({ txnId: storyTxnId, state: "commit", tcTerm: 1 });
+      return engine.transactions.decide({ txnId: testTxnId, state: "commit", tcTerm: 1 });
     default:
-      return engine.transactions.decide({ txnId: storyTxnId, state: "rollback" });
+      return engine.transactions.decide({ txnId: testTxnId, state: "rollback" });
   }
 }

@@ -1,12 +1,12 @@
-/** Checks the store after the story, however often it was interrupted. */
+/** Checks the store after the test transaction, however often it was interrupted. */
 import type { KeyRecord } from "../../../src/engine/keys/key-record.ts";
 import { recordName } from "../../../src/engine/keys/key-record.ts";
 import { decodeRecord } from "../../../src/engine/keys/record-codec.ts";
 import { leftoversIn, type StoreContent } from "../leftovers.ts";
 import type { StoreTruth } from "../store-truth.ts";
-import { storyKeys } from "./story.ts";
+import { testKeys } from "./transaction.ts";
 
-export interface AftermathTerms {
+export interface Expectation {
   readonly when: string;
   readonly mayCommit: boolean;
   /** The client received a commit confirmation. */
@@ -16,17 +16,17 @@ export interface AftermathTerms {
 }
 
 /** Whether each part of the transaction took effect. */
-interface Fate {
-  readonly parts: ReadonlyMap<string, boolean>;
+interface TxnEffects {
+  readonly effects: ReadonlyMap<string, boolean>;
   readonly messageGone: boolean;
   readonly committed: boolean;
 }
 
-export function fateOf(truth: StoreTruth): Fate {
+export function effectsOf(truth: StoreTruth): TxnEffects {
   const a = recordOf(truth, "a");
   const b = recordOf(truth, "b");
   const names = a?.attachments.map(({ name }) => name) ?? [];
-  const parts = new Map([
+  const effects = new Map([
     ["a's state", a?.version === 2 && a.state?.place.kind === "inline"],
     ["a's new attachment", names.includes("new")],
     ["a's old attachment gone", !names.includes("old")],
@@ -34,24 +34,25 @@ export function fateOf(truth: StoreTruth): Fate {
     ["b's metadata", b?.queryHidden === true],
   ]);
   const messageGone = truth.objects("m/").length === 0;
-  return { parts, messageGone, committed: [...parts.values()].some((one) => one) };
+  return { effects, messageGone, committed: [...effects.values()].some((one) => one) };
 }
 
-/** Checks that the transaction is atomic and agrees with the client's answer. */
-export function aftermath(
+/** Checks that the transaction is atomic and agrees with the response that the client got. */
+export function atomicityViolations(
   truth: StoreTruth,
-  terms: AftermathTerms,
+  expected: Expectation,
   before: ReadonlyMap<string, string>,
 ): readonly string[] {
   const found: string[] = [];
-  const { parts, messageGone, committed } = fateOf(truth);
-  const told = [...parts].map(([part, done]) => `${part}: ${done}`).join(", ");
-  if (committed && [...parts.values()].includes(false)) found.push(`half of it: ${told}`);
-  if (committed && !terms.mayCommit) found.push("committed, and nobody asked for it");
-  if (!committed && terms.mustCommit) found.push("its commit was answered, and it is not there");
+  const { effects, messageGone, committed } = effectsOf(truth);
+  const summary = [...effects].map(([effect, done]) => `${effect}: ${done}`).join(", ");
+  if (committed && [...effects.values()].includes(false)) found.push(`half of it: ${summary}`);
+  if (committed && !expected.mayCommit) found.push("committed, and nobody asked for it");
+  if (!committed && expected.mustCommit) found.push("its commit was answered, and it is not there");
   if (messageGone && !committed) found.push("its message is gone, and nothing else happened");
-  if (committed && !messageGone && !terms.messageMayStay) found.push("its message is still there");
-  for (const key of storyKeys) {
+  if (committed && !messageGone && !expected.messageMayStay)
+    found.push("its message is still there");
+  for (const key of testKeys) {
     const record = recordOf(truth, key);
     if (record === undefined) found.push(`${key} is gone`);
     else found.push(...missingBytes(truth, key, record));
@@ -61,7 +62,7 @@ export function aftermath(
       found.push(`${name} is lost`);
     }
   }
-  return found.map((text) => `${terms.when}: ${text}`);
+  return found.map((text) => `${expected.when}: ${text}`);
 }
 
 /** Leftovers in the store once all work has ended and every retention has passed. */

@@ -1,18 +1,18 @@
 /** Seeded operators: they browse dead letters, put them back into their queues, or delete them. */
 import { changeCall, letterCall, lettersCall, type SeenLetter } from "./calls.ts";
-import { isUncertain, type QueueCall, type QueueOutcome } from "./wire.ts";
-import { type ClientParts, callTimeoutMs } from "./worker.ts";
+import { isUncertain, type QueueCall, type QueueOutcome } from "./queue-network.ts";
+import { type ClientDependencies, callTimeoutMs } from "./worker.ts";
 
-export class Keeper {
-  readonly #parts: ClientParts;
+export class Operator {
+  readonly #deps: ClientDependencies;
   #calls = 0;
 
-  constructor(parts: ClientParts) {
-    this.#parts = parts;
+  constructor(deps: ClientDependencies) {
+    this.#deps = deps;
   }
 
   async run(): Promise<void> {
-    const { scenario, scheduler, rng } = this.#parts;
+    const { scenario, scheduler, rng } = this.#deps;
     while (this.#calls < scenario.callsEach) {
       await scheduler.sleep(rng.between(0, scenario.pauseMs * 6));
       const queue = `q${rng.below(scenario.queues)}`;
@@ -28,7 +28,7 @@ export class Keeper {
   }
 
   async #treat(queue: string, letters: readonly SeenLetter[]): Promise<void> {
-    const { rng } = this.#parts;
+    const { rng } = this.#deps;
     const { messageId } = rng.pick(letters);
     const what = rng.weighted({ look: 1, redrive: 4, purge: 2, both: 3 });
     if (what === "look") await this.#call(letterCall(queue, messageId));
@@ -57,8 +57,8 @@ export class Keeper {
   }
 
   #call(call: QueueCall): Promise<QueueOutcome> {
-    const { wire, rng, nodes } = this.#parts;
+    const { network, rng, nodes } = this.#deps;
     this.#calls += 1;
-    return wire.call(rng.pick(nodes), call, callTimeoutMs);
+    return network.call(rng.pick(nodes), call, callTimeoutMs);
   }
 }

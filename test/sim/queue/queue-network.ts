@@ -5,7 +5,7 @@
 import { LockdError } from "../../../src/api/errors.ts";
 import type { ServedLockd } from "../../../src/api/lockd.ts";
 import type { ServedQueues } from "../../../src/api/queues.ts";
-import { CallerGone, type LinkParts, Links } from "../links.ts";
+import { CallerGone, type LinkDependencies, Links } from "../links.ts";
 import type { SimNode } from "../node.ts";
 import type { Trace } from "../trace.ts";
 
@@ -44,13 +44,13 @@ export interface QueueOperation {
   readonly about: QueueCall["about"];
   readonly invokedAt: number;
   readonly invokedMs: number;
-  /** undefined: never answered. */
+  /** undefined: the call never returned. */
   outcome: QueueOutcome | undefined;
-  answeredAt: number;
-  answeredMs: number;
+  returnedAt: number;
+  returnedMs: number;
 }
 
-export interface WireParts extends LinkParts {
+export interface QueueNetworkDependencies extends LinkDependencies {
   readonly trace: Trace;
 }
 
@@ -74,15 +74,15 @@ async function perform(
   }
 }
 
-export class QueueWire {
+export class QueueNetwork {
   readonly operations: QueueOperation[] = [];
   readonly links: Links<QueueOutcome>;
-  readonly #parts: WireParts;
+  readonly #deps: QueueNetworkDependencies;
   #order = 0;
 
-  constructor(parts: WireParts) {
-    this.#parts = parts;
-    this.links = new Links<QueueOutcome>(parts, {
+  constructor(deps: QueueNetworkDependencies) {
+    this.#deps = deps;
+    this.links = new Links<QueueOutcome>(deps, {
       kind: "failed",
       code: "transport",
       unknown: true,
@@ -90,9 +90,9 @@ export class QueueWire {
   }
 
   /** Calls a node; the client stops listening after `timeoutMs`. Never rejects. */
-  call(asked: SimNode, call: QueueCall, timeoutMs: number): Promise<QueueOutcome> {
+  call(target: SimNode, call: QueueCall, timeoutMs: number): Promise<QueueOutcome> {
     // A subscriber has found its node already.
-    const node = call.verb === "subscribe" ? asked : asked.route();
+    const node = call.verb === "subscribe" ? target : target.route();
     const execute = (signal: AbortSignal) => {
       const operation = this.begin(node.name, call);
       return {
@@ -112,10 +112,10 @@ export class QueueWire {
       verb,
       about,
       invokedAt: this.#order,
-      invokedMs: this.#parts.scheduler.now,
+      invokedMs: this.#deps.scheduler.now,
       outcome: undefined,
-      answeredAt: Number.POSITIVE_INFINITY,
-      answeredMs: Number.POSITIVE_INFINITY,
+      returnedAt: Number.POSITIVE_INFINITY,
+      returnedMs: Number.POSITIVE_INFINITY,
     };
     this.operations.push(operation);
     this.#note(`op ${operation.id} ${node} begins ${verb} ${JSON.stringify(about)}`);
@@ -125,13 +125,13 @@ export class QueueWire {
   end(operation: QueueOperation, outcome: QueueOutcome): void {
     this.#order += 1;
     operation.outcome = outcome;
-    operation.answeredAt = this.#order;
-    operation.answeredMs = this.#parts.scheduler.now;
+    operation.returnedAt = this.#order;
+    operation.returnedMs = this.#deps.scheduler.now;
     const { id, node } = operation;
     this.#note(`op ${id} ${node} answers ${JSON.stringify(outcome).slice(0, 400)}`);
   }
 
   #note(text: string): void {
-    this.#parts.trace.note(this.#parts.scheduler.now, text);
+    this.#deps.trace.note(this.#deps.scheduler.now, text);
   }
 }

@@ -17,7 +17,7 @@ import { changeCall, dequeueCall, enqueueCall, settleCall } from "./calls.ts";
 import type { FinalState } from "./checks.ts";
 import { type SeenDelivery, seen } from "./delivery.ts";
 import type { QueueLedger } from "./ledger.ts";
-import type { QueueCall } from "./wire.ts";
+import type { QueueCall } from "./queue-network.ts";
 
 const drainMsMax = 10 * 60_000;
 /** Milliseconds within which a waiting consumer gets a message enqueued at the same server. */
@@ -25,7 +25,7 @@ const servedMsMax = 500;
 /** Two such pauses exceed the age at which orphaned payloads and states are deleted. */
 const sweepPauseMs = 13 * 3_600_000;
 
-export class Aftermath {
+export class Convergence {
   readonly #cluster: Cluster;
   readonly #queues: readonly string[];
 
@@ -62,8 +62,8 @@ export class Aftermath {
   }
 
   /**
-   * An ack never reaches the store, and its node gets no answer for longer than the lease lasts.
-   * Meanwhile another consumer gets the message and acks it.
+   * An ack never reaches the store, and its node waits for the store for longer than the lease
+   * lasts. Meanwhile another consumer gets the message and acks it.
    */
   async loseAck(): Promise<void> {
     const cluster = this.#cluster;
@@ -95,7 +95,9 @@ export class Aftermath {
       }
       return stream.close();
     };
-    await cluster.settled(cluster.wire.call(node, { verb: "subscribe", about: ask, run }, 10_000));
+    await cluster.settled(
+      cluster.network.call(node, { verb: "subscribe", about: ask, run }, 10_000),
+    );
     let isServed = false;
     const waiting = this.#take(node, 10).then((delivery) => {
       isServed = true;
@@ -109,19 +111,19 @@ export class Aftermath {
 
   #put(node: SimNode, payload: string): Promise<unknown> {
     const request = { queue: this.#queues[0] ?? "", maxAttempts: 9, delaySeconds: 0 };
-    return this.#cluster.wire.call(node, enqueueCall(request, payload), 10_000);
+    return this.#cluster.network.call(node, enqueueCall(request, payload), 10_000);
   }
 
   async #take(node: SimNode, visibilitySeconds: number): Promise<SeenDelivery | undefined> {
     const ask = { waitSeconds: 20, pageSize: 1, visibilitySeconds };
     const call = dequeueCall(this.#queues[0] ?? "", "last", ask);
-    const outcome = await this.#cluster.wire.call(node, call, 60_000);
+    const outcome = await this.#cluster.network.call(node, call, 60_000);
     return outcome.kind === "ok" ? (outcome.answer as readonly SeenDelivery[])[0] : undefined;
   }
 
   async #ack(node: SimNode, delivery: SeenDelivery | undefined): Promise<void> {
     if (delivery === undefined) return;
-    await this.#cluster.wire.call(node, settleCall("ack", delivery, {}), 30_000);
+    await this.#cluster.network.call(node, settleCall("ack", delivery, {}), 30_000);
   }
 
   /** Lists the dead letters and the messages still queued; each queued one is a violation. */
@@ -138,7 +140,7 @@ export class Aftermath {
 
   /** Redrives every dead letter, and checks that each is delivered once. */
   async redriveAll(ledger: QueueLedger): Promise<void> {
-    const { truth, wire } = this.#cluster;
+    const { truth, network } = this.#cluster;
     // How often each payload is still to be delivered.
     const expected = new Map<string, number>();
     for (const { name } of truth.objects(deadLetterPrefix)) {
@@ -146,7 +148,7 @@ export class Aftermath {
       expected.set(payload, (expected.get(payload) ?? 0) + 1);
     }
     if (expected.size === 0) return;
-    const from = wire.operations.length;
+    const from = network.operations.length;
     const [node] = this.#cluster.nodes;
     this.#cluster.provoke("store-conflict-retry");
     await this.#cluster.runAll(
@@ -154,7 +156,7 @@ export class Aftermath {
       drainMsMax,
     );
     await this.drain();
-    for (const { verb, outcome } of wire.operations.slice(from)) {
+    for (const { verb, outcome } of network.operations.slice(from)) {
       if (verb !== "dequeue" || outcome?.kind !== "ok") continue;
       for (const { payload } of outcome.answer as readonly SeenDelivery[]) {
         const count = expected.get(payload);
@@ -192,7 +194,7 @@ export class Aftermath {
     if (node === undefined) return;
     for (let more = true; more; ) {
       const call = changeCall("redrive", queue, undefined);
-      const outcome = await this.#cluster.wire.call(node, call, 60_000);
+      const outcome = await this.#cluster.network.call(node, call, 60_000);
       if (outcome.kind !== "ok") {
         this.#cluster.violate("P08 redrive", `of all of ${queue}: ${JSON.stringify(outcome)}`);
         return;
@@ -204,14 +206,18 @@ export class Aftermath {
   async #drainAt(node: SimNode, queue: string): Promise<void> {
     const ask = { waitSeconds: 30, pageSize: 5, visibilitySeconds: 10 };
     for (;;) {
-      const outcome = await this.#cluster.wire.call(node, dequeueCall(queue, "drain", ask), 60_000);
+      const outcome = await this.#cluster.network.call(
+        node,
+        dequeueCall(queue, "drain", ask),
+        60_000,
+      );
       if (outcome.kind !== "ok") {
         if (outcome.kind === "failed" && outcome.code === "waiting") return;
         this.#cluster.violate("P11 progress", `draining ${queue}: ${JSON.stringify(outcome)}`);
         return;
       }
       for (const delivery of outcome.answer as readonly SeenDelivery[]) {
-        await this.#cluster.wire.call(node, settleCall("ack", delivery, {}), 10_000);
+        await this.#cluster.network.call(node, settleCall("ack", delivery, {}), 10_000);
       }
     }
   }
