@@ -54,7 +54,7 @@ async function putDocuments(store: Store, count: number, version: number): Promi
     const bytes = Buffer.from(documentOf(n + version - 1));
     const etag = `${n}-${version}`.padStart(64, "0");
     const state = { etag, size: bytes.length, place: { kind: "inline" as const, bytes } };
-    const record = { ...absentRecord, version, fencingToken: version, updatedAtUnix: 1, state };
+    const record = { ...absentRecord, version, fencingToken: version, updatedAtMs: 1_000, state };
     const name = recordName("default", `key-${n.toString().padStart(8, "0")}`);
     steps.push({ kind: "put", name, bytes: encodeRecord(record, etag), when: { kind: "any" } });
     if (steps.length === 200 || n === count - 1) await store.apply(steps.splice(0));

@@ -123,7 +123,7 @@ function putOf({ n, key, document }: ReturnType<typeof rowOf>) {
     size: bytes.length,
     place: { kind: "inline" as const, bytes },
   };
-  const record = { ...absentRecord, version: 1, fencingToken: 1, updatedAtUnix: 1, state };
+  const record = { ...absentRecord, version: 1, fencingToken: 1, updatedAtMs: 1_000, state };
   return {
     kind: "put" as const,
     name: recordName("default", key),
