@@ -153,7 +153,8 @@ export type InsideClient = LockdClient & ClientBase;
 
 /**
  * Gives access to a client's internals. Avoids `instanceof`, as the client may come from another
- * copy of this library. @throws LockdConfigError for any other object
+ * copy of this library; the members of `ClientBase` must therefore keep their names.
+ * @throws LockdConfigError for any other object
  */
 export function insideOf(client: LockdClient, caller: string): InsideClient {
   if ("carrierCall" in Object(client)) return client as InsideClient;

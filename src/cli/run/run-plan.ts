@@ -98,9 +98,9 @@ export function splitCommand(
   if (command.length > 0) return { own: words.slice(0, end), command };
   const [name = "", ...rest] = words;
   const plain = rest.length > 0 && !words.some((word) => word.startsWith("-"));
-  const [name_, placeholder] = verb.split(" ");
+  const [commandName, placeholder] = verb.split(" ");
   const subject = name === "" || name.startsWith("-") ? placeholder : name;
-  const example = `${name_} ${subject} -- ${plain ? rest.join(" ") : "./backup.sh --all"}`;
+  const example = `${commandName} ${subject} -- ${plain ? rest.join(" ") : "./backup.sh --all"}`;
   throw new UsageError(
     `there is no command to run; write lockd ${verb} -- COMMAND [ARGUMENTS], for example ` +
       `lockd ${example}`,

@@ -43,7 +43,7 @@ export abstract class DecideCommand extends BaseCommand {
     if (!isDry && state === "rollback") await noteRollback(txnId, process.env);
     const call = this.interruptibleCall();
     const target = { input, connection: await this.connect(input) };
-    const request = await withIslands(target, typed);
+    const request = await resolveIslands(target, typed);
     if (!isDry) return await decide(target, request, call, flags);
     const would = await wouldDecide(target.connection.lockd, request, call);
     const { already, participants } = would;
@@ -58,10 +58,10 @@ export abstract class DecideCommand extends BaseCommand {
 }
 
 /**
- * Checks that the store can decide it, and turns the islands that participants name into hashes.
- * @throws not_one_cluster, UsageError
+ * Checks that the store can decide the transaction, and replaces the island names of its
+ * participants with backend hashes. @throws not_one_cluster, UsageError
  */
-export async function withIslands(
+export async function resolveIslands(
   target: TxnTarget,
   typed: TxnDecisionRequest,
 ): Promise<TxnDecisionRequest> {

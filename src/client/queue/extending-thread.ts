@@ -34,7 +34,7 @@ export type ExtendingTransport =
 
 export interface ExtendingData {
   readonly carrier: ExtendingTransport;
-  /** The memory of `OfferedRuns`. */
+  /** The shared memory in which the main thread offers extensions. */
   readonly offers: SharedArrayBuffer;
 }
 

@@ -1,3 +1,4 @@
+/** A transaction's keys and messages on one store, and the time that its acquires may wait. */
 import { LeaseLostError, LockdConfigError } from "../../api/errors.ts";
 import type { Outcome } from "../../api/islands.ts";
 import { normalizeKey, normalizeNamespace } from "../../api/names.ts";

@@ -1,7 +1,7 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags } from "../../cli/flags.ts";
 import { msUntil } from "../../cli/moments.ts";
-import { decide, withIslands } from "../../cli/txn/decide.ts";
+import { decide, resolveIslands } from "../../cli/txn/decide.ts";
 import {
   participantFlags,
   participantsInput,
@@ -41,7 +41,7 @@ export default class TxnPrepare extends BaseCommand {
     };
     const call = this.interruptibleCall();
     const target = { input, connection: await this.connect(input) };
-    await decide(target, await withIslands(target, request), call, flags);
+    await decide(target, await resolveIslands(target, request), call, flags);
   }
 }
 

@@ -84,7 +84,7 @@ interface Run extends RunOptions, RunDependencies {
 /** @returns the exit code @throws when an acquire fails or the command cannot be started */
 export async function runUnderLease(options: RunOptions, deps: RunDependencies): Promise<number> {
   const { lockd, islands } = deps;
-  const keys = islands ? await withIslands(options.keys, islands, deps.call) : options.keys;
+  const keys = islands ? await assignIslands(options.keys, islands, deps.call) : options.keys;
   const sortedKeys = inLockOrder(keys);
   for (const key of sortedKeys) await refuseEnclosingKey(key, options.acquire, deps);
   const relay = new SignalRelay();
@@ -111,7 +111,7 @@ export async function runUnderLease(options: RunOptions, deps: RunDependencies):
 }
 
 /** The keys, each with its island. @throws UsageError for an unknown name, not_one_cluster */
-async function withIslands(keys: readonly RunKey[], islands: TxnIslands, call: LockdCall) {
+async function assignIslands(keys: readonly RunKey[], islands: TxnIslands, call: LockdCall) {
   const names = keys.flatMap(({ islandName }) => islandName ?? []);
   const named = await islands.admit(names, call);
   return keys.map((key): RunKey => {

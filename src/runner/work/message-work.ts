@@ -34,7 +34,8 @@ export class MessageWork {
   readonly #deps: MessageWorkDependencies;
   readonly #held: FencedMessage;
   /**
-   * The error with which our certificate was refused an ack or nack; every later one would be, too.
+   * The error with which the server refused our certificate an ack or nack. It would refuse those
+   * of all later messages too.
    */
   #refusal: unknown;
   #command: MessageCommand | undefined;
