@@ -1,6 +1,6 @@
 /**
- * The dashboard: time to its first frame against a bare Ink program, and its CPU while nothing
- * happens. Both in a pseudo-terminal made by `script` (util-linux).
+ * The dashboard: the time to its first screen against a bare Ink program, and its CPU while nothing
+ * happens. Both run in a pseudo-terminal made by `script` (util-linux).
  */
 
 import { spawn } from "node:child_process";

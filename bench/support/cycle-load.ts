@@ -9,7 +9,7 @@ import { drive } from "./load.ts";
 import type { NamedLoad } from "./load-in-child.ts";
 import { namedCycles } from "./named-cycles.ts";
 
-const [pid, url = "", given = ""] = process.argv.slice(2);
-const options = JSON.parse(given) as NamedLoad;
+const [pid, url = "", optionsJson = ""] = process.argv.slice(2);
+const options = JSON.parse(optionsJson) as NamedLoad;
 const server = measuredAt(Number(pid), url);
 console.log(JSON.stringify(await drive(server, namedCycles[options.cycle], options)));

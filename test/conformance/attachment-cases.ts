@@ -116,8 +116,8 @@ export function uploadCases(fixture: LockdFixture): void {
     expect(second.attachment.createdAtUnix).toBe(first.attachment.createdAtUnix);
     await fixture.lockd.release(lease);
     const again = await files.held(lease.key);
-    const kept = await files.put(again, "f", "three", { preventOverwrite: true });
-    expect(kept).toMatchObject({ noop: true, version: 1, attachment: second.attachment });
+    const existing = await files.put(again, "f", "three", { preventOverwrite: true });
+    expect(existing).toMatchObject({ noop: true, version: 1, attachment: second.attachment });
     const fresh = await files.put(again, "g", "new", { preventOverwrite: true });
     expect(fresh).toMatchObject({ noop: false, version: 2 });
     const third = await files.put(again, "f", "three");
@@ -131,8 +131,8 @@ export function uploadCases(fixture: LockdFixture): void {
     const key = await files.committed("f");
     const lease = await files.held(key);
     await files.remove(lease, "f");
-    const kept = await files.put(lease, "f", "other", { preventOverwrite: true });
-    expect(kept).toMatchObject({ noop: true, version: 2 });
+    const existing = await files.put(lease, "f", "other", { preventOverwrite: true });
+    expect(existing).toMatchObject({ noop: true, version: 2 });
     await fixture.lockd.release(lease);
     expect(await files.publicNames(key)).toEqual([]);
   });
@@ -190,8 +190,8 @@ export function uploadCases(fixture: LockdFixture): void {
       await work();
       yield randomBytes(70_000);
     }
-    const kept = during(() => fixture.lockd.keepAlive({ ...lease, ttlSeconds: 60 }));
-    await expect(files.put(lease, "f", kept)).resolves.toMatchObject({ noop: false });
+    const renewal = during(() => fixture.lockd.keepAlive({ ...lease, ttlSeconds: 60 }));
+    await expect(files.put(lease, "f", renewal)).resolves.toMatchObject({ noop: false });
     const ended = during(() => fixture.lockd.release(lease));
     const refused = files.put(lease, "g", ended);
     await expect(refused).rejects.toMatchObject({ code: "lease_required" });

@@ -22,8 +22,8 @@ export async function addQueueStates({ namespace, lockd }: Dataset): Promise<voi
       stateFencingToken: state.fencingToken,
     });
     // The state can be read by its key, but no query finds it.
-    const kept = await lockd.get({ namespace, key, public: true });
-    if (queue === "alive") expect(kept.exists).toBe(true);
+    const stored = await lockd.get({ namespace, key, public: true });
+    if (queue === "alive") expect(stored.exists).toBe(true);
   }
   await lockd.queues.dequeue({ namespace, queue: "dead", owner: "w", waitSeconds: -1 }).then(
     () => expect.unreachable("a dead letter was delivered"),

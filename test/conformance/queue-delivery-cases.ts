@@ -186,9 +186,9 @@ export function dequeueCases(fixture: LockdFixture): void {
 
   test("visibility is the consumer's, else the message's, else the server's", async () => {
     const queue = new QueueFixture(fixture);
-    const lengthOf = async (own: number, asked: number): Promise<number> => {
+    const lengthOf = async (own: number, requested: number): Promise<number> => {
       await queue.put("x", { visibilityTimeoutSeconds: own });
-      const request = { visibilityTimeoutSeconds: asked };
+      const request = { visibilityTimeoutSeconds: requested };
       return (await queue.take(request)).visibilityTimeoutSeconds;
     };
     expect(await lengthOf(60, 7)).toBe(7);

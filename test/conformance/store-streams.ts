@@ -22,9 +22,9 @@ export async function streamBytes(
 ): Promise<Buffer | undefined> {
   const opened = await store.getStream(name);
   if (opened === undefined) return undefined;
-  const parts: Uint8Array[] = [];
-  for await (const part of opened.body) parts.push(Buffer.from(part));
-  const whole = Buffer.concat(parts);
+  const chunks: Uint8Array[] = [];
+  for await (const chunk of opened.body) chunks.push(Buffer.from(chunk));
+  const whole = Buffer.concat(chunks);
   expect(whole.length).toBe(opened.size);
   return whole;
 }

@@ -71,7 +71,7 @@ export function txnApplyCases(fixture: LockdFixture): void {
     const pending = { txnId, state: "pending", participants: [{ ...elsewhere, key: "more" }] };
     // Without a term, the recorded decision is returned.
     expect(await transactions.decide(pending)).toEqual({ txnId, state: "commit" });
-    const names = (told: typeof before) => told.participants.map(({ key }) => key);
+    const names = (explanation: typeof before) => explanation.participants.map(({ key }) => key);
     expect(names(await transactions.explain({ txnId }))).toEqual(names(before));
     expect(await fixture.publicText(late.key)).toBeUndefined();
   });

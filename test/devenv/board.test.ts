@@ -43,8 +43,8 @@ beforeAll(async () => {
   server = await startObservedServer();
   page = await server.scrape();
   for (const [, name = "", type] of page.matchAll(/^# TYPE (\S+) (\S+)$/gm)) {
-    const parts = type === "histogram" ? ["_bucket", "_sum", "_count"] : [""];
-    for (const part of parts) names.add(name + part);
+    const suffixes = type === "histogram" ? ["_bucket", "_sum", "_count"] : [""];
+    for (const part of suffixes) names.add(name + part);
   }
 });
 afterAll(() => server.stop());
@@ -57,11 +57,11 @@ function metricsOf(expression: string): string[] {
 
 test("every metric of the board and of the alerts is on the page of a server", () => {
   const variables = board.templating.list.map(({ query }) => JSON.stringify(query));
-  const asked = [...expressions, ...conditions, ...variables].flatMap((text) =>
+  const referenced = [...expressions, ...conditions, ...variables].flatMap((text) =>
     metricsOf(text.replaceAll(/label_values\((\w+), \w+\)/g, "$1")),
   );
-  expect(asked.length).toBeGreaterThan(40);
-  expect(asked.filter((name) => !names.has(name))).toEqual([]);
+  expect(referenced.length).toBeGreaterThan(40);
+  expect(referenced.filter((name) => !names.has(name))).toEqual([]);
 });
 
 test("the board is complete: a data source of the viewer's choice, panels that fit", () => {

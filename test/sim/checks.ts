@@ -86,16 +86,16 @@ function checkTokens(world: World, key: string, operations: readonly Operation[]
   const grants = operations.filter(
     ({ call, outcome }) => call.verb === "acquire" && outcome?.kind === "ok",
   );
-  const byAnswer = [...grants].sort((one, other) => one.returnedAt - other.returnedAt);
+  const byReturn = [...grants].sort((one, other) => one.returnedAt - other.returnedAt);
   const byBegin = [...grants].sort((one, other) => one.invokedAt - other.invokedAt);
   const seen = new Map<number, Operation>();
-  let answered = 0;
+  let returned = 0;
   let highest = 0;
   for (const grant of byBegin) {
-    for (let at = byAnswer[answered]; at !== undefined; at = byAnswer[answered]) {
+    for (let at = byReturn[returned]; at !== undefined; at = byReturn[returned]) {
       if (at.returnedAt > grant.invokedAt) break;
       highest = Math.max(highest, tokenOf(at));
-      answered += 1;
+      returned += 1;
     }
     const token = tokenOf(grant);
     const twin = seen.get(token);

@@ -82,8 +82,8 @@ export class Client {
       returnState: rng.chance(0.4),
     };
     const sentMs = scheduler.now;
-    const patienceMs = call.blockSeconds === 0 ? unlimitedWaitTimeoutMs : callTimeoutMs;
-    const outcome = await this.#call(call, patienceMs + Math.max(0, call.blockSeconds) * 1000);
+    const giveUpAfterMs = call.blockSeconds === 0 ? unlimitedWaitTimeoutMs : callTimeoutMs;
+    const outcome = await this.#call(call, giveUpAfterMs + Math.max(0, call.blockSeconds) * 1000);
     if (outcome.kind !== "ok" || outcome.answer.lease === undefined) return;
     const { answer } = outcome;
     const { lease } = outcome.answer;

@@ -77,8 +77,8 @@ export class Links<Outcome> {
       };
       const copies = faults.strikes("net-duplicate") ? 2 : 1;
       for (let copy = 0; copy < copies; copy += 1) this.#send(node, execute, pending);
-      const patienceMs = faults.strikes("client-gone") ? rng.between(0, timeoutMs) : timeoutMs;
-      scheduler.after(patienceMs, () => {
+      const giveUpAfterMs = faults.strikes("client-gone") ? rng.between(0, timeoutMs) : timeoutMs;
+      scheduler.after(giveUpAfterMs, () => {
         pending.settle(this.#timeoutOutcome);
         this.#abandon(node, pending);
       });

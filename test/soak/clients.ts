@@ -70,8 +70,8 @@ export class SoakClients {
   /** Consumes the messages that departed clients left in the queue. */
   async drain(visibilityMs: number): Promise<void> {
     for (;;) {
-      const asked = { owner: "drain", waitMs: visibilityMs + 1_000 };
-      const message = await this.#client.dequeue(ordersQueue, asked);
+      const callOptions = { owner: "drain", waitMs: visibilityMs + 1_000 };
+      const message = await this.#client.dequeue(ordersQueue, callOptions);
       if (message === null) return;
       await message.ack();
     }
@@ -134,8 +134,8 @@ export class SoakClients {
     const owner = "abandoning";
     for (const at of [number, number + 1].map((one) => one % keysOfKind).sort((a, b) => a - b)) {
       const key = sharedKey("abandoned", at);
-      const asked = { key, owner, txnId, ttlSeconds: 1, blockSeconds: 3 };
-      const lease = { ...(await this.#lockd.acquire(asked)), key };
+      const callOptions = { key, owner, txnId, ttlSeconds: 1, blockSeconds: 3 };
+      const lease = { ...(await this.#lockd.acquire(callOptions)), key };
       const text = this.#body(number).toString();
       await this.#lockd.update(lease, Buffer.from(JSON.stringify({ text })));
       await this.#lockd.attachments.attach({ ...lease, name: "left" }, this.#body(number));
@@ -149,8 +149,8 @@ export class SoakClients {
   async #expire(): Promise<void> {
     const number = this.#next();
     const key = sharedKey("expired", number);
-    const asked = { key, owner: "expiring", ttlSeconds: 1, blockSeconds: -1 };
-    const lease = { ...(await this.#lockd.acquire(asked)), key };
+    const callOptions = { key, owner: "expiring", ttlSeconds: 1, blockSeconds: -1 };
+    const lease = { ...(await this.#lockd.acquire(callOptions)), key };
     await this.#lockd.attachments.attach({ ...lease, name: "left" }, this.#body(number));
     this.counts.expired += 1;
   }
@@ -163,8 +163,8 @@ export class SoakClients {
   }
 
   async #consume(): Promise<void> {
-    const asked = { owner: "consumer", waitMs: 500, visibilityMs: 2_000 };
-    const message = await this.#client.dequeue(ordersQueue, asked);
+    const callOptions = { owner: "consumer", waitMs: 500, visibilityMs: 2_000 };
+    const message = await this.#client.dequeue(ordersQueue, callOptions);
     if (message === null) return;
     const chance = Math.random();
     // Some deliveries are left to expire, some are nacked.

@@ -87,8 +87,8 @@ export abstract class IslandNetwork {
     };
   }
 
-  #timed<Answer>(response: Promise<Answer>, { timeoutMs, signal }: PeerCall): Promise<Answer> {
-    const { promise, resolve, reject } = Promise.withResolvers<Answer>();
+  #timed<Result>(response: Promise<Result>, { timeoutMs, signal }: PeerCall): Promise<Result> {
+    const { promise, resolve, reject } = Promise.withResolvers<Result>();
     const aborted = (): void => reject(new Error("aborted"));
     const timer = this.clock.schedule(timeoutMs, () => reject(new Error("timed out")));
     if (signal?.aborted) aborted();
@@ -100,12 +100,12 @@ export abstract class IslandNetwork {
     });
   }
 
-  async #deliver<Request, Answer>(
+  async #deliver<Request, Result>(
     from: string,
     to: string,
-    operation: PlainOperation<Request, Answer>,
+    operation: PlainOperation<Request, Result>,
     request: Request,
-  ): Promise<Answer> {
+  ): Promise<Result> {
     const sent = { from, to, name: operation.name, atMs: this.clock.wallMs(), request };
     this.calls.push(sent);
     await this.#travel(from, to);

@@ -238,8 +238,8 @@ export class S3Server {
     const [from = 0, to = 0] = range.slice("bytes=".length).split("-").map(Number);
     if (from >= bytes.length) return { status: 416, code: "InvalidRange" };
     const body = bytes.subarray(from, to + 1);
-    const given = `bytes ${from}-${from + body.length - 1}/${bytes.length}`;
-    return { status: 206, headers: { ...headers, "content-range": given }, body };
+    const contentRange = `bytes ${from}-${from + body.length - 1}/${bytes.length}`;
+    return { status: 206, headers: { ...headers, "content-range": contentRange }, body };
   }
 
   #page(prefix: string, after: string): Reply {

@@ -62,8 +62,8 @@ export function httpEnqueueCases(http: HttpFixture): void {
     expect(await send("nonsense")).toBe("400 invalid_body");
     expect(await send({ queue: "q", payload_content_type: "a\u0001b" })).toBe("400 invalid_body");
     const loud = queue.queue.toUpperCase();
-    const asked = await queue.send(queue.form({ unknown: [1] }, "x"), {}, `?queue=${loud}`);
-    expect(asked.json).toMatchObject({ queue: queue.queue });
+    const inUrl = await queue.send(queue.form({ unknown: [1] }, "x"), {}, `?queue=${loud}`);
+    expect(inUrl.json).toMatchObject({ queue: queue.queue });
     expect((await queue.take({ queue: ` ${loud} ` })).message.queue).toBe(queue.queue);
   });
 
@@ -184,9 +184,9 @@ export function httpDequeueCases(http: HttpFixture): void {
   test("a lease's length, and 99999 seconds of it", async () => {
     const queue = new HttpQueueFixture(http);
     await queue.put("x", { visibility_timeout_seconds: 60 });
-    const asked = await queue.take({ visibility_timeout_seconds: 300, page_size: 0 });
-    expect(asked.message.visibility_timeout_seconds).toBe(300);
-    await queue.post("nack", identityIn(asked));
+    const explicit = await queue.take({ visibility_timeout_seconds: 300, page_size: 0 });
+    expect(explicit.message.visibility_timeout_seconds).toBe(300);
+    await queue.post("nack", identityIn(explicit));
     const own = await queue.take({ visibility_timeout_seconds: 0 });
     expect(own.message.visibility_timeout_seconds).toBe(60);
     await queue.post("nack", identityIn(own));

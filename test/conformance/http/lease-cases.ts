@@ -143,10 +143,10 @@ export function httpHoldingCases(http: HttpFixture): void {
   test("keepalive reports no version, a staged state, or a staged removal", async () => {
     const lease = await http.lease();
     const from = Date.now();
-    const kept = await keepalive(lease, { ttl_seconds: 60, fencing_token: 9 });
-    expect(kept.json).toEqual({ expires_at_unix: expect.any(Number) });
-    expect(lasts(60, Number(kept.json.expires_at_unix), from)).toBe(true);
-    expect(kept.headers["x-fencing-token"]).toBe("1");
+    const renewed = await keepalive(lease, { ttl_seconds: 60, fencing_token: 9 });
+    expect(renewed.json).toEqual({ expires_at_unix: expect.any(Number) });
+    expect(lasts(60, Number(renewed.json.expires_at_unix), from)).toBe(true);
+    expect(renewed.headers["x-fencing-token"]).toBe("1");
     await http.update(lease, "[1]");
     const staged = await keepalive(lease);
     expect(staged.json).toEqual({
@@ -188,14 +188,14 @@ export function httpHoldingCases(http: HttpFixture): void {
 
   test("expired once, then not held; releasing it succeeds", async () => {
     const leases = [await http.lease(), await http.lease()];
-    const [kept, released] = leases as [HttpLease, HttpLease];
+    const [held, released] = leases as [HttpLease, HttpLease];
     for (const lease of leases) expect((await http.update(lease, "1")).status).toBe(200);
     for (const lease of leases) {
       const { json } = await keepalive(lease, { ttl_seconds: 1 });
       await sleep(1_000 * Number(json.expires_at_unix) - Date.now() + 50);
     }
-    expect(await http.refused(keepalive(kept))).toBe("403 lease_expired");
-    expect(await http.refused(keepalive(kept))).toBe("403 lease_required");
+    expect(await http.refused(keepalive(held))).toBe("403 lease_expired");
+    expect(await http.refused(keepalive(held))).toBe("403 lease_required");
     const response = await http.release(released);
     expect([response.status, response.text.trim()]).toEqual([200, '{"released":true,"lost":true}']);
     expect((await http.describe(released.key)).json).not.toHaveProperty("lease_id");

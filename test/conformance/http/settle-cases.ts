@@ -265,8 +265,8 @@ export function httpStateCases(http: HttpFixture): void {
     const { query, headers } = stateOf(queue, delivery);
     const key = query.slice("?key=".length);
     const { state_lease_id: lease_id, state_txn_id: txn_id } = delivery.message;
-    const kept = http.post("/v1/keepalive", { key, lease_id, txn_id }, headers);
-    expect(await http.refused(kept)).toBe("403 queue_state_keepalive_unsupported");
+    const renewal = http.post("/v1/keepalive", { key, lease_id, txn_id }, headers);
+    expect(await http.refused(renewal)).toBe("403 queue_state_keepalive_unsupported");
     const wrong = { ...identityIn(delivery), state_fencing_token: 9 };
     expect(await http.refused(queue.post("extend", wrong))).toBe("403 fencing_mismatch");
     const other = { ...identityIn(delivery), state_lease_id: longAgo };

@@ -196,16 +196,16 @@ export class QueueChecks {
   }
 
   #groups(): void {
-    const members = new Map<string, string[]>();
+    const messageIds = new Map<string, string[]>();
     for (const [messageId, [operation]] of this.#history.enqueues) {
       const group = operation === undefined ? undefined : textOf(operation, "group");
       if (operation === undefined || group === undefined) continue;
       // A duplicate's producer may have named another group than the first message has.
       const outcome = operation.outcome;
       if (outcome?.kind === "ok" && (outcome.answer as Enqueued).duplicate) continue;
-      add(members, `${textOf(operation, "queue")}/${group}`, messageId);
+      add(messageIds, `${textOf(operation, "queue")}/${group}`, messageId);
     }
-    for (const [group, ids] of members) {
+    for (const [group, ids] of messageIds) {
       for (const later of ids) {
         for (const earlier of ids) {
           if (later === earlier) continue;

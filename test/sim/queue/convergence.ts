@@ -85,13 +85,13 @@ export class Convergence {
     if (node === undefined) return;
     for (let at = 0; at < 3; at += 1) await cluster.settled(this.#put(node, `ahead ${at}`));
     const ask = { queue, owner: "leaver", pageSize: 3, waitSeconds: 0 };
-    const given: SeenDelivery[] = [];
+    const delivered: SeenDelivery[] = [];
     // The first comes alone, the others together.
     const run: QueueCall["run"] = async (queues, signal) => {
       const stream = await queues.subscribe(ask, { signal });
       for await (const delivery of stream) {
-        given.push(await seen(delivery));
-        if (given.length === 2) break;
+        delivered.push(await seen(delivery));
+        if (delivered.length === 2) break;
       }
       return stream.close();
     };
@@ -105,7 +105,7 @@ export class Convergence {
     });
     await cluster.pass(servedMsMax);
     if (!isServed) cluster.violate("P08 given back", "a closed stream keeps what it leased ahead");
-    for (const delivery of given) await cluster.settled(this.#ack(node, delivery));
+    for (const delivery of delivered) await cluster.settled(this.#ack(node, delivery));
     await cluster.settled(this.#ack(node, await cluster.settled(waiting)));
   }
 
