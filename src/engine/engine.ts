@@ -234,7 +234,7 @@ export class Engine implements api.ServedLockd {
   }
 
   get(request: api.GetRequest): Promise<api.StateResult> {
-    this.#transactions.made?.recovery.traffic();
+    this.#transactions.made?.recovery.onRequest();
     return readState(this.#deps, request);
   }
 

@@ -14,8 +14,8 @@ import { holderView, type LeaseClaim, leaseEnd } from "../../src/engine/keys/lea
 import { keepLeaseAlive, releaseLease } from "../../src/engine/keys/leases/release.ts";
 import { decodeRecord, encodeRecord } from "../../src/engine/keys/record-codec.ts";
 import { stageMetadata, stageRemoval, stageState } from "../../src/engine/keys/state/stage.ts";
+import type { KeyDecision } from "../../src/engine/keys/transition.ts";
 import { ttlInSeconds } from "../../src/engine/time/seconds.ts";
-import type { Decision } from "../../src/engine/transition.ts";
 import { describeTranscripts, type Interpreter, parseCommand } from "../support/transcript.ts";
 
 const namespace = "default" as Namespace;
@@ -71,7 +71,7 @@ function shownResult(answer: unknown): string {
 function newInterpreter(): Interpreter {
   let record = absentRecord;
   let leases = 0;
-  function carryOut(decision: Decision<unknown>): string[] {
+  function carryOut(decision: KeyDecision<unknown>): string[] {
     const next = decision.kind === "keep" ? undefined : decision.next;
     const lines: string[] = [];
     if (decision.kind === "refuse") {
@@ -80,7 +80,7 @@ function newInterpreter(): Interpreter {
         error instanceof LockdApiError ? ` (current version ${error.currentVersion})` : "";
       lines.push(`  refused ${error.code}${seen}`);
     } else {
-      lines.push(`  ${decision.kind} ${shownResult(decision.answer)}`);
+      lines.push(`  ${decision.kind} ${shownResult(decision.result)}`);
     }
     if (next !== undefined) record = decodeRecord("k", encodeRecord(next, `w${leases}`)).record;
     lines.push(shownRecord(record));

@@ -172,19 +172,19 @@ export class Acceptor {
       if (!isOurs) throw votersChanged(acceptorState, "belongs to another cluster");
       const error = this.#refusal(acceptorState, request);
       const known = entries.filter(({ txnId }) => !isOlder(txnId, acceptorState.votesFrom));
-      this.votes.lookAll(
+      this.votes.readAll(
         view,
         known.map(({ txnId }) => txnId),
       );
       const batch = new BatchBuilder(view);
-      const answer: api.TxnVote[] = [];
+      const result: api.TxnVote[] = [];
       for (const entry of known) {
         const vote = this.votes.vote(batch, acceptorState, entry.txnId);
         let next = vote;
         if (!("ballot" in entry)) next = vote.told ? vote : { ...vote, told: entry.state };
         else if (error === undefined) {
           next = vote.told ? vote : { ...vote, ...castVote(vote, entry) };
-          answer.push(next);
+          result.push(next);
         }
         batch.add(this.#voteWrites(acceptorState, vote, next));
       }
@@ -193,7 +193,7 @@ export class Acceptor {
       const hasProposals = entries.some((entry) => "ballot" in entry);
       return error && hasProposals
         ? { kind: "refuse", error, writes }
-        : { kind: "write", writes, answer };
+        : { kind: "write", writes, result };
     });
   }
 
@@ -210,7 +210,7 @@ export class Acceptor {
         throw votersChanged(acceptorState, "takes no votes from before its recovery");
       }
       const known = imported.filter(({ txnId }) => !isOlder(txnId, acceptorState.votesFrom));
-      this.votes.lookAll(
+      this.votes.readAll(
         view,
         known.map(({ txnId }) => txnId),
       );
@@ -221,7 +221,7 @@ export class Acceptor {
       }
       const writes =
         batch.writes.length === 0 ? [] : [...batch.writes, ...this.votes.guard(acceptorState)];
-      return { kind: "write", writes, answer: undefined };
+      return { kind: "write", writes, result: undefined };
     });
   }
 

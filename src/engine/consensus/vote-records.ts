@@ -9,7 +9,7 @@
 import type { Outcome, TxnVote } from "../../api/islands.ts";
 import { batchStepsMax, listLimitMax, type Store } from "../ports/store.ts";
 import { put, remove, type View, type Write } from "../records/decision.ts";
-import { jsonCodec } from "../records/frame.ts";
+import { jsonCodec } from "../records/envelope.ts";
 import { RecordKind, type Ref } from "../records/record-kind.ts";
 import type { Records } from "../records/records.ts";
 import { scanPages } from "../store-failure.ts";
@@ -36,9 +36,9 @@ export const votesPerBatchMax = batchStepsMax - 1;
 export class VoteRecords {
   readonly records: Records;
   readonly #store: Store;
-  readonly #votes = new RecordKind(voteCodec, { bytesMax: 8 * 1024 * 1024, isLasting: true });
+  readonly #votes = new RecordKind(voteCodec, { bytesMax: 8 * 1024 * 1024, isPermanent: true });
   readonly #stateRef: Ref<AcceptorState> = {
-    kind: new RecordKind(acceptorStateCodec, { bytesMax: 1024 * 1024, isLasting: true }),
+    kind: new RecordKind(acceptorStateCodec, { bytesMax: 1024 * 1024, isPermanent: true }),
     name: acceptorStateName,
   };
   /** The acceptor state of an exclusive store, once it has been read. */
@@ -52,11 +52,11 @@ export class VoteRecords {
   /** Undefined on a store that no server with `--self` has served. */
   acceptorState(view: View): AcceptorState | undefined {
     if (this.#cached !== undefined) return this.#cached.acceptorState;
-    return this.#cache(view.look(this.#stateRef));
+    return this.#cache(view.read(this.#stateRef));
   }
 
   read(): Promise<AcceptorState | undefined> {
-    return this.records.change((view) => ({ kind: "keep", answer: this.acceptorState(view) }));
+    return this.records.change((view) => ({ kind: "keep", result: this.acceptorState(view) }));
   }
 
   /** The write that makes a batch of votes conditional on the acceptor state that it has seen. */
@@ -71,9 +71,9 @@ export class VoteRecords {
     change: (stored: AcceptorState | undefined) => AcceptorState,
   ): Promise<AcceptorState> {
     const acceptorState = await this.records.change<AcceptorState>((view) => {
-      const stored = view.look(this.#stateRef);
+      const stored = view.read(this.#stateRef);
       const next = change(this.#cache(stored));
-      if (next === stored) return { kind: "keep", answer: next };
+      if (next === stored) return { kind: "keep", result: next };
       const done = (): void => void this.#cache(next);
       const unsure = (): void => {
         this.#cached = undefined;
@@ -81,7 +81,7 @@ export class VoteRecords {
       return {
         kind: "write",
         writes: [{ ...put(this.#stateRef, next, done), unsure }],
-        answer: next,
+        result: next,
       };
     });
     await this.settled();
@@ -94,12 +94,12 @@ export class VoteRecords {
   }
 
   /** Prefetches the votes that are not in memory, in one read. */
-  lookAll(view: View, txnIds: readonly string[]): void {
-    view.lookAll(txnIds.map((txnId) => this.#ref(txnId)));
+  readAll(view: View, txnIds: readonly string[]): void {
+    view.readAll(txnIds.map((txnId) => this.#ref(txnId)));
   }
 
   vote(view: View, { voidBefore }: AcceptorState, txnId: string): TxnVote {
-    const stored = view.look(this.#ref(txnId));
+    const stored = view.read(this.#ref(txnId));
     return stored === undefined || stored.pass < voidBefore ? { txnId, ...noVote } : stored;
   }
 
@@ -127,7 +127,7 @@ export class VoteRecords {
       const acceptorState = this.acceptorState(view);
       if (acceptorState !== undefined && isOlder(txnId, acceptorState.votesFrom))
         throw txnForgotten(txnId);
-      return { kind: "keep", answer: acceptorState && this.vote(view, acceptorState, txnId).told };
+      return { kind: "keep", result: acceptorState && this.vote(view, acceptorState, txnId).told };
     });
   }
 
@@ -146,9 +146,9 @@ export class VoteRecords {
       for (let at = 0; at < old.length && !signal?.aborted; at += votesPerBatchMax) {
         const refs = old.slice(at, at + votesPerBatchMax).map(({ txnId }) => this.#ref(txnId));
         await this.records.change((view) => {
-          const present = view.lookAll(refs);
+          const present = view.readAll(refs);
           const writes = refs.filter((_, index) => present[index]).map((ref) => remove(ref));
-          return { kind: "write", writes, answer: undefined };
+          return { kind: "write", writes, result: undefined };
         });
       }
       if (old.length < page.length || signal?.aborted) return;

@@ -223,7 +223,7 @@ export function checkOwner(owner: string, caller: Caller | undefined): string {
 }
 
 /** Whether a call declares its transaction distributed; undefined if it does not say. */
-export function saysShared({ txnLocal }: { readonly txnLocal?: boolean | undefined }) {
+export function declaresDistributed({ txnLocal }: { readonly txnLocal?: boolean | undefined }) {
   return txnLocal === undefined ? undefined : !txnLocal;
 }
 

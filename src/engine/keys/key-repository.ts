@@ -13,17 +13,17 @@ import {
 import { RecordKind, type Ref } from "../records/record-kind.ts";
 import { Records } from "../records/records.ts";
 import { unlessDamaged } from "../store-failure.ts";
+import { absentRecord, type KeyRecord, referencedObjects } from "./key-record.ts";
+import type { TtlLimits } from "./leases/lease-rules.ts";
+import { committedOf, isUndecided, redateFutureLease } from "./leases/lease-rules.ts";
+import { keyCodec } from "./record-codec.ts";
 import type {
   ChangeExtras,
   Cleaned,
   KeyObserver,
   Transition,
   ViewTransition,
-} from "../transition.ts";
-import { absentRecord, type KeyRecord, referencedObjects } from "./key-record.ts";
-import type { TtlLimits } from "./leases/lease-rules.ts";
-import { committedOf, isUndecided, redateFutureLease } from "./leases/lease-rules.ts";
-import { keyCodec } from "./record-codec.ts";
+} from "./transition.ts";
 
 /**
  * Thrown for an expired lease of an explicit transaction, whose outcome must be known before its
@@ -57,7 +57,7 @@ export class KeyRepository {
   readonly records: Records;
   readonly #ports: RepositoryDependencies;
   readonly #observer: KeyObserver;
-  readonly #keys = new RecordKind(keyCodec, { bytesMax: cachedBytesMax, isLasting: true });
+  readonly #keys = new RecordKind(keyCodec, { bytesMax: cachedBytesMax, isPermanent: true });
 
   constructor(ports: RepositoryDependencies, observer: KeyObserver) {
     this.#ports = ports;
@@ -86,9 +86,9 @@ export class KeyRepository {
    * Runs a read-only transition without locking the record. Falls back to `transact` if the
    * transition refuses or has to write, for example to clear an expired lease. @throws as transact
    */
-  async look<Result>(name: string, decide: Transition<Result>): Promise<Result> {
+  async inspect<Result>(name: string, decide: Transition<Result>): Promise<Result> {
     const decision = decide((await this.read(name)) ?? absentRecord, this.nowMs());
-    return decision.kind === "keep" ? decision.answer : this.transact(name, decide);
+    return decision.kind === "keep" ? decision.result : this.transact(name, decide);
   }
 
   /**
@@ -105,8 +105,8 @@ export class KeyRepository {
       try {
         return await this.records.change((view) => this.decide(view, name, decide, extras));
       } catch (error) {
-        if (error instanceof BatchTooLarge && extras.sequel !== undefined) {
-          return this.transact(name, decide, { ...extras, sequel: undefined });
+        if (error instanceof BatchTooLarge && extras.finalWrites !== undefined) {
+          return this.transact(name, decide, { ...extras, finalWrites: undefined });
         }
         if (!(error instanceof InDoubt) || attempt >= resolveAttemptsMax) throw error;
         await this.#observer.resolve(name, error.record);
@@ -119,32 +119,32 @@ export class KeyRepository {
     view: View,
     name: string,
     decide: ViewTransition<Result>,
-    { object, asks, also, sequel }: ChangeExtras = {},
+    { object, skipsInDoubtCheck, also, finalWrites }: ChangeExtras = {},
   ): Decision<Result> {
     const { nowMs } = view;
-    const record = this.#redate(view.look(this.ref(name)), nowMs);
+    const record = this.#redate(view.read(this.ref(name)), nowMs);
     const isSeen = object === undefined || !view.isOvertaken || isReferenced(record, object);
     // Another writer may have replaced and deleted the object since.
     if (!isSeen) throw failure("cas_mismatch", `${name}: ${object} may be gone`);
-    if (asks !== "never" && isUndecided(name, record, nowMs)) throw new InDoubt(name, record);
+    if (!skipsInDoubtCheck && isUndecided(name, record, nowMs)) throw new InDoubt(name, record);
     const decision = decide(record ?? absentRecord, nowMs, view);
     if (decision.kind === "keep") {
       const stored = this.#keys.peek(name)?.value;
       if (record === undefined || record === stored) return decision;
       // The lease was re-dated: persist that, so that it is done once and all processes agree.
       const writes = [this.put(name, stored, { record, garbage: [] })];
-      return { kind: "write", answer: decision.answer, writes };
+      return { kind: "write", result: decision.result, writes };
     }
     const { next, garbage } = decision;
     const writes = next === undefined ? [] : [this.put(name, record, { record: next, garbage })];
     if (decision.kind === "refuse") return { kind: "refuse", error: decision.error, writes };
     if (also !== undefined) writes.push(...also(view, decision.next));
-    const hasSequel = sequel !== undefined && decision.next.lease !== undefined;
-    if (!hasSequel) return { kind: "write", answer: decision.answer, writes };
+    const hasFinalWrites = finalWrites !== undefined && decision.next.lease !== undefined;
+    if (!hasFinalWrites) return { kind: "write", result: decision.result, writes };
     const batch = new BatchBuilder(view);
     batch.add(writes);
-    batch.add(sequel(batch));
-    return { kind: "write", answer: decision.answer, writes: batch.writes };
+    batch.add(finalWrites(batch));
+    return { kind: "write", result: decision.result, writes: batch.writes };
   }
 
   #redate(record: KeyRecord | undefined, nowMs: number): KeyRecord | undefined {
@@ -166,7 +166,7 @@ export class KeyRepository {
    */
   erased(view: View, name: string): readonly Write[] {
     const ref = this.ref(name);
-    const known = unlessDamaged(() => view.look(ref));
+    const known = unlessDamaged(() => view.read(ref));
     const last = "value" in known ? known.value : undefined;
     if (last === undefined && "value" in known) return [];
     return [remove(ref, () => this.#observer.erased(name, last))];

@@ -1,13 +1,13 @@
 /** What keys need from transactions. `../transactions/` implements it, one layer above. */
 import type { Caller } from "../../api/operations/operation.ts";
 import type { View } from "../records/decision.ts";
-import type { ChangeExtras, ViewTransition } from "../transition.ts";
 import type { Lease } from "./key-record.ts";
 import type { LeaseClaim } from "./leases/lease-rules.ts";
+import type { ChangeExtras, ViewTransition } from "./transition.ts";
 
 type Outcome = "commit" | "rollback";
 
-interface StagingOptions extends Pick<ChangeExtras, "object" | "sequel"> {
+interface StagingOptions extends Pick<ChangeExtras, "object" | "finalWrites"> {
   /** The change renews the lease, and with it the lease's transaction. */
   readonly renewal?: boolean | undefined;
   readonly caller?: Caller | undefined;
@@ -28,7 +28,7 @@ export interface KeyTransactions {
     openness(
       view: View,
       txnId: string,
-      says: boolean | undefined,
+      declared: boolean | undefined,
     ): { readonly openness: "open" | "overdue" | "over"; readonly shared: boolean };
     /**
      * Checks that the caller may join the transaction. @throws namespace_forbidden, txn_conflict
@@ -44,7 +44,7 @@ export interface KeyTransactions {
   /** Runs `stage`, the last change under a lease, and commits the lease's transaction. */
   stageLast<Result extends { readonly released: boolean }>(
     claim: LeaseClaim,
-    stage: (sequel: ChangeExtras["sequel"]) => Promise<Result>,
+    stage: (finalWrites: ChangeExtras["finalWrites"]) => Promise<Result>,
     caller: Caller | undefined,
   ): Promise<Result>;
 }

@@ -1,5 +1,5 @@
 /**
- * Bytes of a key record, format 1, in the common envelope (`../records/frame.ts`):
+ * Bytes of a key record, format 1, in the common envelope (`../records/envelope.ts`):
  *
  *     8  header length (u32 LE)
  *    12  header: compact JSON, then the inline bytes of the committed and of the staged state
@@ -7,7 +7,7 @@
 
 import { strict as assert } from "node:assert";
 import { StoreFailure } from "../ports/store.ts";
-import { newRecord, opened, sealed } from "../records/frame.ts";
+import { checkEnvelope, newRecord, writeEnvelope } from "../records/envelope.ts";
 import type { Codec } from "../records/record-kind.ts";
 import { ceilToSecond, toSeconds, toSecondsUp } from "../time/seconds.ts";
 import {
@@ -22,7 +22,7 @@ import {
 import { shiftLeaseTimes } from "./leases/lease-rules.ts";
 
 const headerAt = 12;
-const frame = { letter: "K", noun: "record", bytesMin: headerAt };
+const envelope = { letter: "K", noun: "record", bytesMin: headerAt };
 
 /** [etag, size, object name or 0 when inline] */
 type StateHeader = [string, number, string | 0];
@@ -115,7 +115,7 @@ export function encodeRecord(record: KeyRecord, writeId: string): Uint8Array {
     at += state.length;
   }
   if (staged !== undefined) bytes.set(staged, at);
-  return sealed(frame, bytes);
+  return writeEnvelope(envelope, bytes);
 }
 
 /**
@@ -179,7 +179,7 @@ function openRecord(
   name: string,
   stored: Uint8Array,
 ): { readonly text: string; readonly bytes: Buffer; readonly inlineAt: number } {
-  const bytes = opened(name, frame, stored);
+  const bytes = checkEnvelope(name, envelope, stored);
   const headerEnd = headerAt + bytes.readUInt32LE(8);
   if (headerEnd > bytes.length) throw new StoreFailure("corrupt", `${name}: header too long`);
   return { text: bytes.toString("utf8", headerAt, headerEnd), bytes, inlineAt: headerEnd };

@@ -12,7 +12,6 @@ import type { Meter } from "../ports/metrics.ts";
 import type { Store } from "../ports/store.ts";
 import { callStore } from "../store-failure.ts";
 import type { Orphans, PageMemory, SweepPhase } from "../sweep/sweeper.ts";
-import { keep, write } from "../transition.ts";
 import {
   type KeyRecord,
   keyOfRecordName,
@@ -26,6 +25,7 @@ import { InDoubt } from "./key-repository.ts";
 import type { TtlLimits } from "./leases/lease-rules.ts";
 import { cleanedIfExpired } from "./leases/lease-rules.ts";
 import { decodeRecord } from "./record-codec.ts";
+import { keep, write } from "./transition.ts";
 
 interface KeySweepDependencies extends Pick<EnginePorts, "store">, Pick<TtlLimits, "maxTtlMs"> {
   readonly keys: KeyRepository;

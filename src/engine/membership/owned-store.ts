@@ -7,7 +7,7 @@ import type { Registry } from "../../api/cluster.ts";
 import { failure } from "../../api/errors.ts";
 import type { ActiveIsland } from "../ports/peers.ts";
 import { put } from "../records/decision.ts";
-import { jsonCodec } from "../records/frame.ts";
+import { jsonCodec } from "../records/envelope.ts";
 import { RecordKind, type Ref } from "../records/record-kind.ts";
 
 export interface Member {
@@ -36,7 +36,7 @@ const codec = jsonCodec<ClusterRecords[Name]>({ letter: "C", noun: "cluster reco
 /** The store while this server owns it. A new engine gets a new cache. */
 export class OwnedStore {
   readonly island: ActiveIsland;
-  readonly #kind = new RecordKind(codec, { bytesMax: 4 * 1024 * 1024, isLasting: true });
+  readonly #kind = new RecordKind(codec, { bytesMax: 4 * 1024 * 1024, isPermanent: true });
 
   constructor(island: ActiveIsland) {
     this.island = island;
@@ -49,10 +49,10 @@ export class OwnedStore {
   ): Promise<ClusterRecords[Which]> {
     const ref: Ref<ClusterRecords[Name]> = { kind: this.#kind, name: `.lockd/tc/${name}` };
     return this.island.records.change<ClusterRecords[Which]>((view) => {
-      const stored = (view.look(ref) ?? nothing[name]) as ClusterRecords[Which];
-      const answer = change(stored);
-      if (JSON.stringify(answer) === JSON.stringify(stored)) return { kind: "keep", answer };
-      return { kind: "write", writes: [put(ref, answer)], answer };
+      const stored = (view.read(ref) ?? nothing[name]) as ClusterRecords[Which];
+      const result = change(stored);
+      if (JSON.stringify(result) === JSON.stringify(stored)) return { kind: "keep", result };
+      return { kind: "write", writes: [put(ref, result)], result };
     });
   }
 }

@@ -99,10 +99,10 @@ function redrive(deps: DeadLetterDependencies, letter: Letter): Promise<boolean>
   const { records } = deps;
   return takeLetter(deps, letter, (view) => {
     const next = resetCounters(letter.message, view.nowMs);
-    return records.toWrites(view, records.look(view, letter.at), {
+    return records.toWrites(view, records.readIn(view, letter.at), {
       kind: "put",
       next,
-      answer: true,
+      result: true,
     });
   });
 }
@@ -118,10 +118,10 @@ async function redriveInGroup(deps: DeadLetterDependencies, letter: Letter): Pro
       const next = { ...resetCounters(message, view.nowMs), payload, stateEtag: undefined };
       const decision = records.enqueue(view, at, next);
       if (decision.kind !== "write") return nothingToDo;
-      return { ...also(decision, stateErasure(deps, view, letter)), answer: true };
+      return { ...also(decision, stateErasure(deps, view, letter)), result: true };
     });
   const copy = payload.place.kind === "object" ? payload.place.name : undefined;
-  const isBack = await writeOrDiscard(deps, copy, take, (answer) => answer);
+  const isBack = await writeOrDiscard(deps, copy, take, (result) => result);
   if (isBack) discard(payloadObjects(message));
   return isBack;
 }
@@ -129,7 +129,7 @@ async function redriveInGroup(deps: DeadLetterDependencies, letter: Letter): Pro
 /** Deletes a letter with its payload and state. False if another call was faster. */
 async function purge(deps: DeadLetterDependencies, letter: Letter): Promise<boolean> {
   const isOurs = await takeLetter(deps, letter, (view) => {
-    return { kind: "write", writes: stateErasure(deps, view, letter), answer: true };
+    return { kind: "write", writes: stateErasure(deps, view, letter), result: true };
   });
   if (isOurs) deps.discard(payloadObjects(letter.message));
   return isOurs;
@@ -143,7 +143,7 @@ function stateErasure(
   return message.stateEtag === undefined ? [] : records.stateErasure(view, at);
 }
 
-const nothingToDo: Decision<boolean> = { kind: "keep", answer: false };
+const nothingToDo: Decision<boolean> = { kind: "keep", result: false };
 
 /** Deletes the letter in one write batch with `others`, unless it has changed since it was read. */
 function takeLetter(
@@ -153,7 +153,7 @@ function takeLetter(
 ): Promise<boolean> {
   const ref = records.letter(at);
   return records.change((view) => {
-    if (view.look(ref)?.etag === etag) return also(others(view), [remove(ref)]);
+    if (view.read(ref)?.etag === etag) return also(others(view), [remove(ref)]);
     if (!view.isOvertaken) return nothingToDo;
     // An earlier attempt of this same change may have deleted it.
     throw failure("cas_mismatch", `dead letter ${at.messageId} is gone`);

@@ -21,11 +21,11 @@ import {
   type HeldByOther,
 } from "../keys/leases/grant.ts";
 import type { TtlLimits } from "../keys/leases/lease-rules.ts";
+import type { Transition } from "../keys/transition.ts";
 import type { EnginePorts } from "../ports/engine-ports.ts";
 import { also, type Decision, type View, type Write } from "../records/decision.ts";
 import { openUnlessLost } from "../store-failure.ts";
 import { toSeconds } from "../time/seconds.ts";
-import type { Transition } from "../transition.ts";
 import { candidateRetryMs } from "./live-queue.ts";
 import { describeMessage, isLeaseOver, type MessageLocator, stateLeaseEnd } from "./message.ts";
 import type { MessageTransactions } from "./message-transactions.ts";
@@ -102,7 +102,9 @@ export async function deliverTo(
       changeWithLookups(deps, at, lookups, (view, seen) =>
         leaseMessage(deps, view, seen, { options, lookups, caller }),
       );
-    const result = await (explicit ? deps.transactions().joining.announcing(attempt) : attempt());
+    const result = await (explicit
+      ? deps.transactions().joining.withEnlistment(attempt)
+      : attempt());
     if (result.kind !== "delivered") return result;
     const { message } = result;
     // If the lease expired while it was being written, there is nothing to deliver.
@@ -141,20 +143,20 @@ async function changeWithLookups<Result extends NewDelivery | Obstacle>(
 ): Promise<Result | Obstacle> {
   for (let count = 0; count < candidateAttemptsMax; count += 1) {
     const result = await deps.records.change<Result | MissingLookup>((view) => {
-      const seen = deps.records.look(view, at);
+      const seen = deps.records.readIn(view, at);
       const decision = decide(view, seen);
       const message = seen.current?.message;
       if (decision.kind !== "write" || message?.lease?.explicit !== true) return decision;
       const { id, txnId } = message.lease;
       // Redelivery in the same transaction joins it, which also proves that it is undecided.
-      const joins = decision.answer.kind === "delivered" && lookups.txnId === txnId;
+      const joins = decision.result.kind === "delivered" && lookups.txnId === txnId;
       if (lookups.resolvedLeaseId === id || joins) return decision;
       // A write over an expired delivery must be conditional on its transaction still being
       // undecided: a commit may be durable before it has been applied to its messages.
-      const open = deps.transactions().joining.stillOpen(view, txnId);
+      const open = deps.transactions().joining.undecidedGuard(view, txnId);
       if (open !== undefined) return also(decision, open);
-      const answer: MissingLookup = { kind: "missing", what: "transaction outcome", message };
-      return { kind: "keep", answer };
+      const missing: MissingLookup = { kind: "missing", what: "transaction outcome", message };
+      return { kind: "keep", result: missing };
     });
     if (result.kind !== "missing") return result;
     const obstacle = await lookUp(deps, at, result, lookups);
@@ -173,7 +175,7 @@ async function lookUp(
   lookups: Lookups,
 ): Promise<Obstacle | undefined> {
   if (what === "transaction outcome") {
-    const decided = await deps.transactions().finishLapsed(message.lease?.txnId ?? "");
+    const decided = await deps.transactions().resolveExpiredDelivery(message.lease?.txnId ?? "");
     if (decided === "in doubt") {
       return { kind: "held", untilMs: deps.clock.wallMs() + inDoubtRetryMs };
     }
@@ -225,40 +227,40 @@ function leaseMessage(
   { options, lookups, caller }: DeliveryContext,
 ): Decision<NewDelivery | Obstacle | MissingLookup> {
   const alone = records.toWrites(view, seen, deliver(seen.current, options, lookups, view));
-  if (alone.kind !== "write" || alone.answer.kind !== "delivered") return alone;
-  let { answer } = alone;
+  if (alone.kind !== "write" || alone.result.kind !== "delivered") return alone;
+  let { result } = alone;
   const { at } = seen;
-  const { lease } = answer;
+  const { lease } = result;
   const { namespace } = at;
-  const places = [{ namespace, key: messageKeyOf(at) }];
+  const addresses = [{ namespace, key: messageKeyOf(at) }];
   const otherWrites: Write[] = [];
   const joining = lease.explicit ? transactions().joining : undefined;
   joining?.admit(view, lease.txnId, caller);
-  const shared = joining?.isShared(view, lease.txnId, options.shared) === true;
+  const shared = joining?.isDistributed(view, lease.txnId, options.shared) === true;
   if (options.state !== undefined) {
     const granted = keys.decide(
       view,
       stateName(at),
-      leaseState(at, answer, { ...options.state, shared }),
+      leaseState(at, result, { ...options.state, shared }),
     );
     if (granted.kind === "refuse") return granted;
-    const { lease: stateLease } = granted.answer;
-    if (granted.kind !== "write" || granted.answer.kind === "held") {
-      return { kind: "keep", answer: { kind: "held", untilMs: stateLease.expiresAtMs } };
+    const { lease: stateLease } = granted.result;
+    if (granted.kind !== "write" || granted.result.kind === "held") {
+      return { kind: "keep", result: { kind: "held", untilMs: stateLease.expiresAtMs } };
     }
-    answer = { ...answer, stateLease };
-    places.push({ namespace, key: stateKeyOf(at) });
+    result = { ...result, stateLease };
+    addresses.push({ namespace, key: stateKeyOf(at) });
     otherWrites.push(...granted.writes);
   }
   if (joining !== undefined) {
     // A distributed transaction may commit elsewhere at any moment, and this island cannot see what
     // it has enqueued there. So the transaction must be resolved before the message is redelivered.
     const sends = options.txnBound || shared ? { sends: true as const } : {};
-    const expiresAtMs = answer.message.notVisibleUntilMs;
-    const joined = { places, expiresAtMs, shared, caller, ...sends };
-    otherWrites.push(...joining.joined(view, lease.txnId, joined));
+    const expiresAtMs = result.message.notVisibleUntilMs;
+    const joined = { addresses, expiresAtMs, shared, caller, ...sends };
+    otherWrites.push(...joining.joinWrites(view, lease.txnId, joined));
   }
-  return also({ ...alone, answer }, otherWrites);
+  return also({ ...alone, result }, otherWrites);
 }
 
 /** Leases a message's state until the same time as the message itself. */

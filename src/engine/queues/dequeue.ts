@@ -61,7 +61,7 @@ export async function withConsumer<Result>(
 ): Promise<Result> {
   const checked = checkDequeue(request, deps.defaultNamespace, caller);
   if (checked.txnId !== undefined && caller !== undefined) await deps.loadLeases();
-  await deps.transactions().recovery.messageTraffic();
+  await deps.transactions().recovery.beforeDequeue();
   deps.refuseWhenDraining();
   return deps.directory.with(checked.target, (queue) =>
     use({ deps, queue, request: checked, caller, payloadBytesMax }),

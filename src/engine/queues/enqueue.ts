@@ -232,14 +232,14 @@ async function stage(
   const staged: Decide<EnqueueOutcome> = (view) => {
     // A staged message has no lease, so it keeps its transaction open for the default lease TTL.
     const expiresAtMs = floorToSecond(view.nowMs) + deps.defaultTtlMs;
-    const places = [{ namespace: at.namespace, key: messageKeyOf(at), staged: true } as const];
-    const options = { places, expiresAtMs, shared, caller, sends: true } as const;
+    const addresses = [{ namespace: at.namespace, key: messageKeyOf(at), staged: true } as const];
+    const options = { addresses, expiresAtMs, shared, caller, sends: true } as const;
     joining.admit(view, txnId, caller);
-    const enlisted = joining.joined(view, txnId, options);
+    const enlisted = joining.joinWrites(view, txnId, options);
     const writes = [records.created(view, at, message), ...enlisted];
-    return { kind: "write", writes, answer: { kind: "new", message } };
+    return { kind: "write", writes, result: { kind: "new", message } };
   };
-  return joining.announcing(() => records.change(staged));
+  return joining.withEnlistment(() => records.change(staged));
 }
 
 /**

@@ -9,7 +9,7 @@
  */
 
 import { hash } from "../../platform/bytes/checksums.ts";
-import { openedJson, sealedJson } from "../records/frame.ts";
+import { decodeJsonRecord, encodeJsonRecord } from "../records/envelope.ts";
 import type { Codec } from "../records/record-kind.ts";
 import { toSeconds } from "../time/seconds.ts";
 import {
@@ -112,13 +112,13 @@ export function dedupeName(target: QueueId, key: string): string {
   return nameOf(dedupePrefix, target, hash("sha256", key));
 }
 
-const frame = { letter: "X", noun: "queue record" };
+const envelope = { letter: "X", noun: "queue record" };
 
 function queueRecordCodec<Value extends GroupRecord | DedupeRecord>(): Codec<Value> {
   return {
-    encode: (record, writeId) => sealedJson(frame, { ...record, writeId }),
+    encode: (record, writeId) => encodeJsonRecord(envelope, { ...record, writeId }),
     decode(name, bytes) {
-      const value = openedJson(name, frame, bytes) as Value;
+      const value = decodeJsonRecord(name, envelope, bytes) as Value;
       return { value, writeId: value.writeId };
     },
   };

@@ -1,5 +1,5 @@
 /**
- * Encoding of a message record, format 1, inside the common envelope (`../records/frame.ts`):
+ * Encoding of a message record, format 1, inside the common envelope (`../records/envelope.ts`):
  *
  *     8  header length (u32 LE)
  *    12  not visible until (f64 LE, ms)    20  expires at (f64 LE, ms; 0 = never)
@@ -12,7 +12,7 @@
 
 import { JsonText, parseJson, printJson } from "../../api/json-text.ts";
 import { StoreFailure } from "../ports/store.ts";
-import { newRecord, opened, sealed } from "../records/frame.ts";
+import { checkEnvelope, newRecord, writeEnvelope } from "../records/envelope.ts";
 import type { Codec } from "../records/record-kind.ts";
 import { toSeconds, toSecondsUp } from "../time/seconds.ts";
 import {
@@ -32,7 +32,7 @@ const expiresAt = 20;
 const priorityAt = 28;
 const flagsAt = 29;
 const headerAt = 32;
-const frame = { letter: "Q", noun: "message", bytesMin: headerAt };
+const envelope = { letter: "Q", noun: "message", bytesMin: headerAt };
 
 const leasedFlag = 1;
 const exhaustedFlag = 2;
@@ -137,7 +137,7 @@ export function encodeMessage(message: Message, etag: string): Uint8Array {
   bytes.writeUInt16LE(0, flagsAt + 1);
   bytes.write(header, headerAt, "utf8");
   if (inline !== undefined) bytes.set(inline, headerAt + headerLength);
-  return sealed(frame, bytes);
+  return writeEnvelope(envelope, bytes);
 }
 
 /** Header fields that hold caller-supplied JSON, which is preserved as written. */
@@ -155,7 +155,7 @@ function headerIn(name: string, bytes: Buffer): { header: Header; inline: Buffer
  * @throws StoreFailure "corrupt"
  */
 export function readSchedule(name: string, stored: Uint8Array): ScheduleInfo {
-  const bytes = opened(name, frame, stored);
+  const bytes = checkEnvelope(name, envelope, stored);
   const flags = bytes[flagsAt] ?? 0;
   const inlineBytes = bytes.length - headerAt - bytes.readUInt32LE(8);
   const isPlain = (flags & groupFlag) === 0 && inlineBytes > 0;
@@ -174,7 +174,7 @@ export function readSchedule(name: string, stored: Uint8Array): ScheduleInfo {
 
 /** `name` is used only in error messages. @throws StoreFailure "corrupt" */
 export function decodeMessage(name: string, stored: Uint8Array): StoredMessage {
-  const bytes = opened(name, frame, stored);
+  const bytes = checkEnvelope(name, envelope, stored);
   const { header, inline } = headerIn(name, bytes);
   const expires = bytes.readDoubleLE(expiresAt);
   const [enqueuedAtMs, maxAttempts, maxDeliveries, defaultVisibility] = header.n;

@@ -7,9 +7,9 @@ import { failure } from "../../api/errors.ts";
 import type { Namespace } from "../../api/names.ts";
 import type { KeyRepository } from "../keys/key-repository.ts";
 import { rolledBack } from "../keys/leases/lease-rules.ts";
+import { keep as keepKey, write as writeKey } from "../keys/transition.ts";
 import type { Decision, View } from "../records/decision.ts";
 import { toSeconds } from "../time/seconds.ts";
-import { keep as keepKey, write as writeKey } from "../transition.ts";
 import {
   describeMessage,
   isLeased,
@@ -45,8 +45,8 @@ interface MessageStatus {
   readonly fencingToken?: number;
 }
 
-const answer = undefined;
-const nothingToDo: Decision<undefined> = { kind: "keep", answer };
+const result = undefined;
+const nothingToDo: Decision<undefined> = { kind: "keep", result };
 
 export class MessageParticipants {
   readonly #deps: ParticipantDependencies;
@@ -55,7 +55,11 @@ export class MessageParticipants {
     this.#deps = deps;
   }
 
-  applied(view: View, participant: ParticipantAddress, decided: TxnDecision): Decision<undefined> {
+  applyOutcome(
+    view: View,
+    participant: ParticipantAddress,
+    decided: TxnDecision,
+  ): Decision<undefined> {
     const found = parseParticipant(participant);
     if (found === undefined) return nothingToDo;
     const { at, isMessage } = found;
@@ -63,11 +67,11 @@ export class MessageParticipants {
   }
 
   /** A message's status in a transaction, in the terms used for keys. */
-  standing(view: View, participant: ParticipantAddress, txnId: string): MessageStatus | undefined {
+  statusOf(view: View, participant: ParticipantAddress, txnId: string): MessageStatus | undefined {
     const found = parseParticipant(participant);
     // The state of a message is a key like any other.
     if (found === undefined || !found.isMessage) return undefined;
-    const message = this.#deps.records.look(view, found.at).current?.message;
+    const message = this.#deps.records.readIn(view, found.at).current?.message;
     if (message === undefined) return { now: "gone" };
     const { staged, lease } = message;
     if (staged !== undefined) {
@@ -84,7 +88,7 @@ export class MessageParticipants {
 
   #message(view: View, at: MessageLocator, decided: TxnDecision): Decision<undefined> {
     const { records } = this.#deps;
-    const seen = records.look(view, at);
+    const seen = records.readIn(view, at);
     const message = seen.current?.message;
     // Idempotent: a message that is gone has been settled.
     if (message === undefined) return nothingToDo;
@@ -95,23 +99,23 @@ export class MessageParticipants {
     if (staged.txnId !== decided.txnId) throw mismatch(at, "another transaction enqueued it");
     return decided.state === "commit"
       ? records.makeVisible(view, at, decided)
-      : records.toWrites(view, seen, { kind: "delete", answer });
+      : records.toWrites(view, seen, { kind: "delete", result });
   }
 
   /** A commit deletes the state along with its message; a rollback keeps the published state. */
   #state(view: View, at: MessageLocator, { txnId, state }: TxnDecision): Decision<undefined> {
     const { records, keys } = this.#deps;
     const name = stateName(at);
-    const lease = view.look(keys.ref(name))?.lease;
+    const lease = view.read(keys.ref(name))?.lease;
     if (lease !== undefined && lease.txnId !== txnId) {
       throw mismatch(at, "its state is held under another transaction");
     }
     if (state === "commit")
-      return { kind: "write", writes: records.stateErasure(view, at), answer };
+      return { kind: "write", writes: records.stateErasure(view, at), result };
     return keys.decide(view, name, (record, nowMs) => {
-      if (record.lease === undefined && record.staged === undefined) return keepKey(answer);
+      if (record.lease === undefined && record.staged === undefined) return keepKey(result);
       const ended = rolledBack(record, nowMs);
-      return writeKey(ended.record, answer, ended.garbage);
+      return writeKey(ended.record, result, ended.garbage);
     });
   }
 }
@@ -132,15 +136,15 @@ export function settleByOutcome(
   const isOurs = lease?.txnId === txnId;
   if (state === "rollback") {
     // Without a lease it is already back in the queue.
-    if (lease === undefined) return keep(answer);
+    if (lease === undefined) return keep(result);
     const next = { ...requeued(message, nowMs), lastError: { reason: "txn_rollback" } };
-    if (isOurs) return { kind: "put", next, answer };
+    if (isOurs) return { kind: "put", next, result };
   } else {
     // A replay of the commit that enqueued it: any later delivery is legitimate.
-    if (!isOurs && message.committedBy === txnId) return keep(answer);
+    if (!isOurs && message.committedBy === txnId) return keep(result);
     // With `sends`, redelivery checks the transaction first, so an expired lease still counts.
     const isHeld = sends === true || isLeased(message, Math.min(nowMs, decidedAtMs));
-    if (isOurs && isHeld) return { kind: "delete", answer };
+    if (isOurs && isHeld) return { kind: "delete", result };
   }
   throw mismatch(at, `it is not held by transaction ${txnId}`, correlationId);
 }

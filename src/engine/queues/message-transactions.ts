@@ -11,7 +11,7 @@ export interface ParticipantAddress {
 }
 
 interface JoinRequest {
-  readonly places: readonly ParticipantAddress[];
+  readonly addresses: readonly ParticipantAddress[];
   /** The transaction stays open at least until then. */
   readonly expiresAtMs: number;
   /** If a delivery of the transaction expires, the transaction must roll back. */
@@ -27,36 +27,36 @@ interface JoinRequest {
 type Membership =
   | { readonly kind: "member" }
   | { readonly kind: "rolled back" }
-  | { readonly kind: "stranger" }
+  | { readonly kind: "not a member" }
   /** The transaction committed, but the commit was never applied to this message. */
   | { readonly kind: "missed commit"; readonly decidedAtMs: number };
 
 export interface MessageTransactions {
   readonly joining: {
-    /** Wraps every change that calls `joined`. */
-    announcing<Result>(change: () => Promise<Result>): Promise<Result>;
+    /** Wraps every change that calls `joinWrites`. */
+    withEnlistment<Result>(change: () => Promise<Result>): Promise<Result>;
     /**
      * Checks that the caller may join the transaction. @throws namespace_forbidden, txn_conflict
      */
     admit(view: View, txnId: string, caller: Caller | undefined): void;
     /** Whether the transaction is a distributed one. */
-    isShared(view: View, txnId: string, says: boolean | undefined): boolean;
+    isDistributed(view: View, txnId: string, declared: boolean | undefined): boolean;
     /** The writes that add participants to the transaction. @throws txn_conflict */
-    joined(view: View, txnId: string, request: JoinRequest): readonly Write[];
-    /** Like `joined`, in a write batch of its own. */
+    joinWrites(view: View, txnId: string, request: JoinRequest): readonly Write[];
+    /** Like `joinWrites`, in a write batch of its own. */
     enlist(txnId: string, request: JoinRequest): Promise<void>;
     /**
      * The writes that make a batch conditional on the transaction staying undecided. Undefined if
      * the transaction must be resolved first.
      */
-    stillOpen(view: View, txnId: string): readonly Write[] | undefined;
+    undecidedGuard(view: View, txnId: string): readonly Write[] | undefined;
     /** @throws txn_conflict if the transaction is decided already */
     participants(txnId: string): Promise<readonly Omit<ParticipantAddress, "staged">[]>;
     membership(txnId: string, address: ParticipantAddress): Promise<Membership>;
   };
   readonly recovery: {
     /** Awaited before a dequeue, so that a message whose ack has committed is not redelivered. */
-    messageTraffic(): Promise<void> | undefined;
+    beforeDequeue(): Promise<void> | undefined;
   };
   /** Decides the transaction of a delivery that is acked or nacked. @throws txn_conflict */
   settleDelivery(
@@ -68,5 +68,5 @@ export interface MessageTransactions {
    * Resolves the transaction of an expired delivery. Returns its record if it had been decided, and
    * "in doubt" if the message must not be redelivered yet.
    */
-  finishLapsed(txnId: string): Promise<object | "in doubt" | undefined>;
+  resolveExpiredDelivery(txnId: string): Promise<object | "in doubt" | undefined>;
 }

@@ -7,6 +7,7 @@ import type { Delivery } from "../../api/queues.ts";
 import { recordName } from "../keys/key-record.ts";
 import type { KeyRepository } from "../keys/key-repository.ts";
 import { withdrawGrant } from "../keys/leases/grant.ts";
+import type { Transition } from "../keys/transition.ts";
 import type { EnginePorts, Publish } from "../ports/engine-ports.ts";
 import {
   also,
@@ -20,7 +21,6 @@ import {
 } from "../records/decision.ts";
 import type { Discard } from "../records/garbage.ts";
 import { RecordKind, type Ref } from "../records/record-kind.ts";
-import type { Transition } from "../transition.ts";
 import type { ExpiredKeys } from "./expired-keys.ts";
 import {
   type DedupeRecord,
@@ -77,10 +77,13 @@ export class QueueRecords {
   readonly #deps: QueueRecordsDependencies;
   readonly #directory: QueueDirectory;
   readonly #expiredKeys: ExpiredKeys;
-  readonly #messages = new RecordKind(messageCodec, { bytesMax: cachedBytesMax, isLasting: false });
-  readonly #letters = new RecordKind(messageCodec, { bytesMax: 0, isLasting: false });
-  readonly #groups = new RecordKind(groupCodec, { bytesMax: 0, isLasting: true });
-  readonly #dedupeKeys = new RecordKind(dedupeCodec, { bytesMax: 0, isLasting: true });
+  readonly #messages = new RecordKind(messageCodec, {
+    bytesMax: cachedBytesMax,
+    isPermanent: false,
+  });
+  readonly #letters = new RecordKind(messageCodec, { bytesMax: 0, isPermanent: false });
+  readonly #groups = new RecordKind(groupCodec, { bytesMax: 0, isPermanent: true });
+  readonly #dedupeKeys = new RecordKind(dedupeCodec, { bytesMax: 0, isPermanent: true });
 
   constructor(deps: QueueRecordsDependencies, directory: QueueDirectory, expiredKeys: ExpiredKeys) {
     this.#deps = deps;
@@ -102,8 +105,8 @@ export class QueueRecords {
     return (await this.read(at)) === undefined;
   }
 
-  look(view: View, at: MessageLocator): MessageRead {
-    return { at, current: view.look(this.#message(at)) };
+  readIn(view: View, at: MessageLocator): MessageRead {
+    return { at, current: view.read(this.#message(at)) };
   }
 
   /** @throws the error of a refusal, cas_mismatch, store errors */
@@ -118,13 +121,13 @@ export class QueueRecords {
   transact<Result>(
     at: MessageLocator,
     step: (current: StoredMessage | undefined, view: View) => MessageDecision<Result>,
-    others?: (view: View, answer: Result) => readonly Write[],
+    others?: (view: View, result: Result) => readonly Write[],
   ): Promise<Result> {
     return this.change((view) => {
-      const seen = this.look(view, at);
+      const seen = this.readIn(view, at);
       const decision = this.toWrites(view, seen, step(seen.current, view));
       if (others === undefined || decision.kind !== "write") return decision;
-      return also(decision, others(view, decision.answer));
+      return also(decision, others(view, decision.result));
     });
   }
 
@@ -152,7 +155,7 @@ export class QueueRecords {
     decision: MessageDecision<Result>,
   ): Decision<Result> {
     if (decision.kind === "keep") return decision;
-    const { answer } = decision;
+    const { result } = decision;
     const ref = this.#message(at);
     const before = current?.message;
     const etag = view.writeId;
@@ -160,7 +163,7 @@ export class QueueRecords {
     if (decision.kind === "put") {
       const write = put(ref, { message: decision.next, etag }, done);
       const isNew = before === undefined || before.staged !== undefined;
-      return { kind: "write", writes: [isNew ? this.#reloadIfUnknown(at, write) : write], answer };
+      return { kind: "write", writes: [isNew ? this.#reloadIfUnknown(at, write) : write], result };
     }
     // While the lease runs, only its holder can have deleted the message. A delete without a lease
     // is cleanup, and it does not matter who did it.
@@ -172,7 +175,7 @@ export class QueueRecords {
     } else if (before?.stateEtag !== undefined) {
       for (const write of this.stateErasure(view, at)) writes.push({ ...write, oursUntilMs });
     }
-    return { kind: "write", writes, answer };
+    return { kind: "write", writes, result };
   }
 
   /** The writes that delete a message's state and everything it refers to. */
@@ -188,13 +191,13 @@ export class QueueRecords {
   /** Creates a message, appends it to its group and takes its dedupe key, if it has them. */
   enqueue(view: View, at: MessageLocator, message: Message): Decision<EnqueueOutcome> {
     const ref = message.dedupe && this.#key(at, message.dedupe.key);
-    const key = ref && view.look(ref);
-    if (isTaken(key, view.nowMs)) return { kind: "keep", answer: { kind: "duplicate", of: key } };
+    const key = ref && view.read(ref);
+    if (isTaken(key, view.nowMs)) return { kind: "keep", result: { kind: "duplicate", of: key } };
     const next = this.#linkToTail(view, at, message);
     const writes = [this.created(view, at, next)];
     if (ref !== undefined) writes.push(this.#dedupeWrite(view, ref, at, next));
     if (next.group !== undefined) writes.push(this.#tailWrite(at, next.group));
-    return { kind: "write", writes, answer: { kind: "new", message: next } };
+    return { kind: "write", writes, result: { kind: "new", message: next } };
   }
 
   /** The write that creates a message, without group or dedupe records. */
@@ -215,30 +218,30 @@ export class QueueRecords {
     at: MessageLocator,
     { txnId, decidedAtMs }: { readonly txnId: string; readonly decidedAtMs: number },
   ): Decision<undefined> {
-    const answer = undefined;
-    const seen = this.look(view, at);
+    const result = undefined;
+    const seen = this.readIn(view, at);
     const staged = seen.current?.message;
-    if (!isStagedBy(staged, txnId)) return { kind: "keep", answer };
+    if (!isStagedBy(staged, txnId)) return { kind: "keep", result };
     const message = makeVisible(staged, decidedAtMs);
     const { dedupe, group } = message;
     const otherWrites: Write[] = [];
     if (dedupe !== undefined) {
       const times = { decidedAtMs, windowEndMs: dedupe.untilMs };
       const ref = this.#key(at, dedupe.key);
-      const verdict = keyVerdict(view.look(ref), times);
-      if (verdict === "second") return this.toWrites(view, seen, { kind: "delete", answer });
+      const verdict = keyVerdict(view.read(ref), times);
+      if (verdict === "second") return this.toWrites(view, seen, { kind: "delete", result });
       if (verdict === "enter") otherWrites.push(this.#dedupeWrite(view, ref, at, message));
     }
     const next = this.#linkToTail(view, at, message);
     if (group !== undefined) otherWrites.push(this.#tailWrite(at, group));
-    return also(this.toWrites(view, seen, { kind: "put", next, answer }), otherWrites);
+    return also(this.toWrites(view, seen, { kind: "put", next, result }), otherWrites);
   }
 
   /** The message that currently holds a dedupe key. @throws store errors */
   async keyHolder(target: QueueId, key: string): Promise<DedupeRecord | undefined> {
     return this.change((view) => {
-      const held = view.look(this.#key(target, key));
-      return { kind: "keep", answer: isTaken(held, view.nowMs) ? held : undefined };
+      const held = view.read(this.#key(target, key));
+      return { kind: "keep", result: isTaken(held, view.nowMs) ? held : undefined };
     });
   }
 
@@ -264,7 +267,7 @@ export class QueueRecords {
 
   #linkToTail(view: View, at: QueueId, message: Message): Message {
     if (message.group === undefined) return message;
-    return { ...message, previous: view.look(this.#group(at, message.group))?.tail };
+    return { ...message, previous: view.read(this.#group(at, message.group))?.tail };
   }
 
   #tailWrite(at: MessageLocator, group: string): Write {

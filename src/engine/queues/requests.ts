@@ -13,7 +13,7 @@ import { stateKeyOf } from "../../api/message-keys.ts";
 import { type Key, normalizeNamespace, normalizeQueue } from "../../api/names.ts";
 import type { Caller } from "../../api/operations/operation.ts";
 import type * as api from "../../api/queues.ts";
-import { checkOwner, chosenTxnId, present, saysShared } from "../keys/checked-requests.ts";
+import { checkOwner, chosenTxnId, declaresDistributed, present } from "../keys/checked-requests.ts";
 import type { LeaseClaim } from "../keys/leases/lease-rules.ts";
 import { ceilToSecond, requestedTtl, type Ttl } from "../time/seconds.ts";
 import {
@@ -107,7 +107,7 @@ export function checkDequeue(
     owner,
     caller,
     txnId,
-    shared: saysShared(request),
+    shared: declaresDistributed(request),
     /** If the delivery is lost, its transaction must roll back. */
     txnBound: request.txnBound === true,
     visibility: visibilityOf(
@@ -254,7 +254,7 @@ export function checkEnqueue(request: api.EnqueueRequest, defaultNamespace: stri
     target,
     /** If set, the message is staged until this transaction commits. */
     txnId: chosenTxnId(request.txnId),
-    shared: saysShared(request),
+    shared: declaresDistributed(request),
     delayMs: durationMs(secondsOf(request, request.delaySeconds, "delay_seconds")),
     /** 0: lives until it is settled. */
     ttlMs: durationMs(ttl),

@@ -10,9 +10,9 @@ import type * as api from "../../api/queues.ts";
 import { exists } from "../keys/key-record.ts";
 import { claimError, endingAt, type LeaseClaim } from "../keys/leases/lease-rules.ts";
 import { committed } from "../keys/leases/release.ts";
+import { keep, refuse, type Transition, write } from "../keys/transition.ts";
 import type { Write } from "../records/decision.ts";
 import { floorToSecond, toSeconds } from "../time/seconds.ts";
-import { keep, refuse, type Transition, write } from "../transition.ts";
 import type { RemovalDependencies } from "./deliver.ts";
 import { remove } from "./deliver.ts";
 import {
@@ -100,11 +100,11 @@ export async function extendDelivery(
   );
   const expiresAtMs = message.notVisibleUntilMs;
   if (lease.explicit) {
-    const places = [{ namespace: claim.namespace, key: messageKeyOf(claim) }];
+    const addresses = [{ namespace: claim.namespace, key: messageKeyOf(claim) }];
     // The extension stands even if the transaction cannot be extended.
     await bestEffort(
       deps,
-      transactions().joining.enlist(lease.txnId, { places, expiresAtMs, renewal: true }),
+      transactions().joining.enlist(lease.txnId, { addresses, expiresAtMs, renewal: true }),
     );
   }
   const endUnix = toSeconds(expiresAtMs);
@@ -125,9 +125,9 @@ function decideTransaction(
   outcome: "commit" | "rollback",
 ): Promise<void> {
   const { namespace } = claim;
-  const places = [{ namespace, key: messageKeyOf(claim) }];
-  if (state !== undefined) places.push({ namespace, key: stateKeyOf(claim) });
-  return transactions().settleDelivery(txnId, outcome, { places, expiresAtMs, caller });
+  const addresses = [{ namespace, key: messageKeyOf(claim) }];
+  if (state !== undefined) addresses.push({ namespace, key: stateKeyOf(claim) });
+  return transactions().settleDelivery(txnId, outcome, { addresses, expiresAtMs, caller });
 }
 
 /** Sets the expiry of the state's lease. Refuses as for any key, or with state_not_found. */

@@ -53,7 +53,7 @@ export class QueueSweeper {
     if (!(await this.#isOrphan(recordName, at))) return;
     const { records } = this.#deps;
     await records.change((view) => {
-      return { kind: "write", writes: records.stateErasure(view, at), answer: undefined };
+      return { kind: "write", writes: records.stateErasure(view, at), result: undefined };
     });
     this.#orphans.forget(recordName);
   }
@@ -95,7 +95,7 @@ export class QueueSweeper {
     if (membership.kind !== "rolled back" && !this.#orphans.isOld(name, queueOrphanAgeMs)) return;
     this.#orphans.forget(name);
     const isGone = await this.#deps.records.transact<boolean>(at, (current) =>
-      current?.etag === etag ? { kind: "delete", answer: true } : keep(false),
+      current?.etag === etag ? { kind: "delete", result: true } : keep(false),
     );
     if (isGone) run.orphansDeleted += 1;
   }

@@ -41,15 +41,15 @@ import type { CheckedExtend, CheckedNack, CheckedSettle, DeliveryClaim } from ".
 
 export type MessageDecision<Result> =
   /** Nothing to write. */
-  | { readonly kind: "keep"; readonly answer: Result }
-  | { readonly kind: "put"; readonly next: Message; readonly answer: Result }
+  | { readonly kind: "keep"; readonly result: Result }
+  | { readonly kind: "put"; readonly next: Message; readonly result: Result }
   /** Delete it with everything that belongs to it. */
-  | { readonly kind: "delete"; readonly answer: Result }
+  | { readonly kind: "delete"; readonly result: Result }
   /** Write the dead letter and delete the message. Payload and state are kept. */
-  | { readonly kind: "dead letter"; readonly letter: Message; readonly answer: Result };
+  | { readonly kind: "dead letter"; readonly letter: Message; readonly result: Result };
 
-export function keep<Result>(answer: Result): MessageDecision<Result> {
-  return { kind: "keep", answer };
+export function keep<Result>(result: Result): MessageDecision<Result> {
+  return { kind: "keep", result };
 }
 
 /** A message that is leased to a consumer. */
@@ -144,8 +144,8 @@ export function deliver(
     stateEtag: message.stateEtag ?? options.state?.etag,
     committedBy: isOwnAgain ? undefined : message.committedBy,
   };
-  const answer = { kind: "delivered", message: next, lease, etag: view.writeId } as const;
-  return { kind: "put", next, answer };
+  const result = { kind: "delivered", message: next, lease, etag: view.writeId } as const;
+  return { kind: "put", next, result };
 }
 
 /**
@@ -171,7 +171,7 @@ export function retire(
   if (previous !== undefined && lookups.gonePredecessor !== previous) {
     return keep({ kind: "missing", what: "predecessor", message });
   }
-  if (isPastTtl(message, nowMs)) return { kind: "delete", answer: { kind: "gone" } };
+  if (isPastTtl(message, nowMs)) return { kind: "delete", result: { kind: "gone" } };
   if (!isExhausted(message)) return undefined;
   const isFailed = message.failureAttempts >= message.maxAttempts;
   return toDeadLetter(
@@ -187,7 +187,7 @@ function toDeadLetter(message: Message, reason: string, nowMs: number): MessageD
   const previous = message.lastError === undefined ? {} : { previous: message.lastError };
   const lastError = { reason, time_rfc3339: time, ...previous };
   const letter = { ...message, lease: undefined, lastError, diedAtMs: nowMs };
-  return { kind: "dead letter", letter, answer: { kind: "gone" } };
+  return { kind: "dead letter", letter, result: { kind: "gone" } };
 }
 
 function deliveryEndMs(nowMs: number, ttl: Ttl): number {
@@ -220,7 +220,7 @@ export function ack(
   if (stateEtag !== "" && message.stateEtag !== undefined && message.stateEtag !== stateEtag) {
     throw staleTag(message, claim, "state_etag");
   }
-  return lease.explicit ? keep(held) : { kind: "delete", answer: held };
+  return lease.explicit ? keep(held) : { kind: "delete", result: held };
 }
 
 /** Puts the message back; a failure counts against its budget, a deferral does not. */
@@ -232,7 +232,7 @@ export function nack(
   const held = heldMessage(current, request.claim, view.nowMs, request.metaEtag);
   if (held.lease.explicit) return keep(held);
   const next = applyNack(held.message, request, view.nowMs + request.delayMs);
-  return { kind: "put", next, answer: { message: next, etag: view.writeId, lease: held.lease } };
+  return { kind: "put", next, result: { message: next, etag: view.writeId, lease: held.lease } };
 }
 
 /** Applies a nack to a message that a rollback has requeued, unless it was redelivered since. */
@@ -245,7 +245,7 @@ export function nackAfterRollback(
   const { message } = current;
   const dueMs = request.delayMs > 0 ? view.nowMs + request.delayMs : message.notVisibleUntilMs;
   const next = applyNack(message, request, dueMs);
-  return { kind: "put", next, answer: { message: next, etag: view.writeId } };
+  return { kind: "put", next, result: { message: next, etag: view.writeId } };
 }
 
 function applyNack(
@@ -268,7 +268,7 @@ export function extend(
   const ttl = visibility ?? ttlInSeconds(message.visibilityMs);
   const notVisibleUntilMs = deliveryEndMs(view.nowMs, ttl);
   const next = { ...message, visibilityMs: ceilToSecond(ttl.ms), notVisibleUntilMs };
-  return { kind: "put", next, answer: { message: next, lease, etag: view.writeId } };
+  return { kind: "put", next, result: { message: next, lease, etag: view.writeId } };
 }
 
 /** Requeues a delivery that never reached its consumer, unless that lease has ended. */
@@ -280,7 +280,7 @@ export function giveBack(
   if (current?.message.lease?.id !== leaseId || !isLeased(current.message, nowMs)) {
     return keep(false);
   }
-  return { kind: "put", next: requeued(current.message, nowMs), answer: true };
+  return { kind: "put", next: requeued(current.message, nowMs), result: true };
 }
 
 /** The message without a lease, visible from `dueMs`; counters and visibility settings are kept. */

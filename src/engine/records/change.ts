@@ -49,7 +49,7 @@ interface Attempt<Result> {
 }
 
 interface Completion<Result> {
-  readonly answer: Result;
+  readonly result: Result;
 }
 
 /** What reading back showed about an attempt of unknown outcome: the four cases above. */
@@ -83,16 +83,16 @@ export class Change<Result> implements View {
     return this.#writeId;
   }
 
-  look<T>(ref: Ref<T>): T | undefined {
+  read<T>(ref: Ref<T>): T | undefined {
     const entry = this.#lock(ref);
     if (!entry.loaded) throw notYet;
     if (entry.damage !== undefined) throw entry.damage;
-    return ref.kind.byClock(entry.value, this.#ports.clock);
+    return ref.kind.afterClockSteps(entry.value, this.#ports.clock);
   }
 
-  lookAll<T>(refs: readonly Ref<T>[]): readonly (T | undefined)[] {
+  readAll<T>(refs: readonly Ref<T>[]): readonly (T | undefined)[] {
     for (const ref of refs) this.#lock(ref);
-    return refs.map((ref) => this.look(ref));
+    return refs.map((ref) => this.read(ref));
   }
 
   async run(decide: Decide<Result>): Promise<Result> {
@@ -100,7 +100,7 @@ export class Change<Result> implements View {
       for (let attempt = 0; attempt < attemptsMax; attempt += 1) {
         const next = this.#prepare(decide) ?? (await this.#loadAndPrepare(decide));
         const completion = "steps" in next ? await this.#apply(next) : next;
-        if (completion !== undefined) return completion.answer;
+        if (completion !== undefined) return completion.result;
       }
       const detail = `${this.#names()}: other writers won ${attemptsMax} times in a row`;
       throw failure("cas_mismatch", detail);
@@ -306,7 +306,9 @@ function isUntouched(
   step?: BatchStep,
 ): boolean {
   if (step?.when.kind === "tag") return step.when.tag === tag;
-  return step?.kind === "put" && step.when.kind === "absent" && tag === undefined && kind.isLasting;
+  return (
+    step?.kind === "put" && step.when.kind === "absent" && tag === undefined && kind.isPermanent
+  );
 }
 
 /** True if at most one of the batches can be applied: both require the same version of a record. */
@@ -314,7 +316,7 @@ function excludes(one: Attempt<unknown>, other: Attempt<unknown>): boolean {
   return other.steps.some(({ name, when }, at) => {
     const same = one.steps.find((step) => step.name === name)?.when;
     if (when.kind === "tag") return same?.kind === "tag" && same.tag === when.tag;
-    return when.kind === "absent" && same === when && other.entries[at]?.kind.isLasting === true;
+    return when.kind === "absent" && same === when && other.entries[at]?.kind.isPermanent === true;
   });
 }
 

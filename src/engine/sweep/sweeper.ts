@@ -27,6 +27,7 @@ export interface SweepBudget {
 
 /** What a run has done so far. */
 export interface SweepRun {
+  /** Records and objects examined. The name is a field of the log event. */
   looked: number;
   expiredCleared: number;
   orphansDeleted: number;

@@ -8,7 +8,7 @@ import type {
   TxnParticipant,
 } from "../../api/transactions.ts";
 import { checkTxnId } from "../consensus/txn-ids.ts";
-import { saysShared } from "../keys/checked-requests.ts";
+import { declaresDistributed } from "../keys/checked-requests.ts";
 import { tooManyParticipants, txnParticipantsMax } from "./decide/decide-txn.ts";
 import type { ApiRequest } from "./route/router.ts";
 import { messagePart, type Outcome, type Participant, type TxnState } from "./txn-record.ts";
@@ -59,8 +59,14 @@ function checkCommonFields(request: DecideRequest) {
   const { participants: named = [] } = request;
   if (named.length > txnParticipantsMax) throw tooManyParticipants(checkTxnId(request.txnId));
   const participants = named.map(checkParticipant);
-  const declaresDistributed = saysShared(request);
-  return { participants, expiresAtMs, tcTerm, declaresDistributed, trigger: "client" } as const;
+  const declared = declaresDistributed(request);
+  return {
+    participants,
+    expiresAtMs,
+    tcTerm,
+    declaresDistributed: declared,
+    trigger: "client",
+  } as const;
 }
 
 /** A non-negative whole number; 0 when absent. */

@@ -55,9 +55,9 @@ export interface MessageApplier {
    * because applying is repeated after a crash.
    * @throws queue_message_lease_mismatch when the message no longer belongs to the transaction
    */
-  applied(view: View, participant: Participant, outcome: DecidedOutcome): Decision<undefined>;
+  applyOutcome(view: View, participant: Participant, outcome: DecidedOutcome): Decision<undefined>;
   /** A message's status in the transaction; undefined if the participant is a key or a state. */
-  standing(view: View, participant: Participant, txnId: string): ParticipantStatus | undefined;
+  statusOf(view: View, participant: Participant, txnId: string): ParticipantStatus | undefined;
 }
 
 export interface TxnServices {

@@ -19,11 +19,11 @@ import {
   recordName,
 } from "../keys/key-record.ts";
 import type { LeaseClaim } from "../keys/leases/lease-rules.ts";
+import { type ChangeExtras, keep, write } from "../keys/transition.ts";
 import type { Meter } from "../ports/metrics.ts";
 import type { LogFields } from "../ports/telemetry.ts";
 import type { View, Write } from "../records/decision.ts";
 import { ceilToSecond, floorToSecond, toSeconds } from "../time/seconds.ts";
-import { type ChangeExtras, keep, write } from "../transition.ts";
 import { stateOrThrow } from "./apply/outcome-applier.ts";
 import { assembleLayers, type TxnDependencies, type TxnLayers } from "./assemble.ts";
 import { checkApply, checkDecide } from "./checked-txn.ts";
@@ -184,7 +184,7 @@ export class EngineTransactions implements api.Transactions {
    */
   release(claim: LeaseClaim, outcome: Outcome, lease: Lease, caller?: Caller): Promise<Outcome> {
     const { expiresAtMs, shared } = lease;
-    const deciding = { places: [claim], expiresAtMs, shared: shared === true, caller };
+    const deciding = { addresses: [claim], expiresAtMs, shared: shared === true, caller };
     return this.#decideForLease(claim.txnId ?? "", outcome, deciding);
   }
 
@@ -194,14 +194,14 @@ export class EngineTransactions implements api.Transactions {
    */
   async stageLast<Result extends { readonly released: boolean }>(
     claim: LeaseClaim,
-    stage: (sequel: ChangeExtras["sequel"]) => Promise<Result>,
+    stage: (finalWrites: ChangeExtras["finalWrites"]) => Promise<Result>,
     caller: Caller | undefined,
   ): Promise<Result> {
     const { keys, router } = this.#layers;
     const name = recordName(claim.namespace, claim.key);
     let isCommitted = false;
     const commitWrites = (batch: View): readonly Write[] => {
-      const lease = batch.look(keys.ref(name))?.lease;
+      const lease = batch.read(keys.ref(name))?.lease;
       const [first, ...rest] = (lease && router.commitWrites(batch, lease.txnId)) ?? [];
       if (first === undefined) return [];
       const done = (): void => {
@@ -214,7 +214,7 @@ export class EngineTransactions implements api.Transactions {
     if (staged.released) return staged;
     if (!isCommitted) {
       const expiresAtMs = (await keys.read(name))?.lease?.expiresAtMs ?? 0;
-      const deciding = { places: [claim], expiresAtMs, caller };
+      const deciding = { addresses: [claim], expiresAtMs, caller };
       await this.settleDelivery(claim.txnId ?? "", "commit", deciding);
     }
     return { ...staged, released: true };
@@ -257,7 +257,7 @@ export class EngineTransactions implements api.Transactions {
    * open, unless it has `sends`: then it is durably rolled back first. Returns the record if the
    * transaction was already decided, and "in doubt" if the message must stay where it is.
    */
-  async finishLapsed(txnId: string): Promise<DecidedRecord | "in doubt" | undefined> {
+  async resolveExpiredDelivery(txnId: string): Promise<DecidedRecord | "in doubt" | undefined> {
     const { log, router } = this.#layers;
     const record = await log.find(txnId);
     if (record === undefined) return undefined;
@@ -305,7 +305,7 @@ export class EngineTransactions implements api.Transactions {
       const { lease, staged } = (await keys.read(first)) ?? {};
       if (lease === undefined || staged === undefined) return;
       const { expiresAtMs } = lease;
-      const options = { places: [addressOf(first)], expiresAtMs, shared: shared === true };
+      const options = { addresses: [addressOf(first)], expiresAtMs, shared: shared === true };
       await this.joining.enlist(lease.txnId, options);
     } catch (error) {
       meter.log("warn", "txn.join.failed", { txn_id: txnId, error: String(error) });
@@ -315,10 +315,10 @@ export class EngineTransactions implements api.Transactions {
   async #decideForLease(
     txnId: string,
     outcome: Outcome,
-    { places, expiresAtMs, shared, caller }: DecidingLease,
+    { addresses, expiresAtMs, shared, caller }: DecidingLease,
   ): Promise<Outcome> {
     const { settings, router } = this.#layers;
-    const participants = places.map((address) => localParticipant(settings, address));
+    const participants = addresses.map((address) => localParticipant(settings, address));
     const request = {
       txnId,
       state: outcome,

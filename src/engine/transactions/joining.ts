@@ -6,10 +6,10 @@
 import type { Caller } from "../../api/operations/operation.ts";
 import { type KeyRecord, recordName } from "../keys/key-record.ts";
 import type { LeaseClaim } from "../keys/leases/lease-rules.ts";
+import type { ChangeExtras, ViewTransition } from "../keys/transition.ts";
 import { put, type View, type Write } from "../records/decision.ts";
 import { unlessDamaged } from "../store-failure.ts";
 import { ceilToSecond } from "../time/seconds.ts";
-import type { ChangeExtras, ViewTransition } from "../transition.ts";
 import { decideTxn } from "./decide/decide-txn.ts";
 import type { PaxosDecider } from "./decide/paxos-decider.ts";
 import { type TxnServices, timesOf } from "./dependencies.ts";
@@ -26,7 +26,7 @@ import {
 import { type RequiredRight, requireRights, rightsFor } from "./txn-rights.ts";
 import type { LeasedTxns, TxnScope } from "./txn-scope.ts";
 
-interface StagingExtras extends Pick<ChangeExtras, "object" | "sequel"> {
+interface StagingExtras extends Pick<ChangeExtras, "object" | "finalWrites"> {
   /**
    * The change renews the lease, and with it the transaction if that is recorded and still open.
    * The lease is renewed even if the transaction is already decided.
@@ -36,7 +36,7 @@ interface StagingExtras extends Pick<ChangeExtras, "object" | "sequel"> {
 }
 
 export interface JoinOptions {
-  readonly places: readonly ParticipantAddress[];
+  readonly addresses: readonly ParticipantAddress[];
   /** The transaction stays open at least until then. */
   readonly expiresAtMs: number;
   /** Sets `TxnRecord.sends`: the participant is a staged message or a bound delivery. */
@@ -53,7 +53,7 @@ export interface JoinOptions {
 type Membership =
   | { readonly kind: "member" }
   | { readonly kind: "rolled back" }
-  | { readonly kind: "stranger" }
+  | { readonly kind: "not a member" }
   /** The commit was abandoned before it reached this participant, and its marker remains. */
   | { readonly kind: "missed commit"; readonly decidedAtMs: number };
 
@@ -80,13 +80,13 @@ export class Joining {
   transact<Result>(
     claim: LeaseClaim,
     decide: ViewTransition<Result>,
-    { object, renewal, sequel, caller }: StagingExtras = {},
+    { object, renewal, finalWrites, caller }: StagingExtras = {},
   ): Promise<Result> {
     const { keys, log } = this.#deps;
     const also = (view: View, { lease, staged }: KeyRecord): readonly Write[] => {
       if (lease?.explicit !== true) return [];
       const { txnId, expiresAtMs } = lease;
-      const record = renewal === true ? view.look(log.ref(txnId)) : undefined;
+      const record = renewal === true ? view.read(log.ref(txnId)) : undefined;
       const isOpen = record !== undefined && !isDecided(record);
       if (renewal === true ? !isOpen : staged === undefined) return [];
       // A key without staged changes is no participant, but keeps the transaction open.
@@ -94,24 +94,24 @@ export class Joining {
       const address: ParticipantAddress = isKey(claim)
         ? { namespace, key }
         : { namespace, key, staged: true };
-      const places = staged === undefined ? [] : [address];
+      const addresses = staged === undefined ? [] : [address];
       const shared = renewal === true ? undefined : lease.shared === true;
-      return this.joined(view, txnId, { places, expiresAtMs, shared, renewal, caller });
+      return this.joinWrites(view, txnId, { addresses, expiresAtMs, shared, renewal, caller });
     };
     const name = recordName(claim.namespace, claim.key);
-    return this.announcing(() => keys.transact(name, decide, { object, also, sequel }));
+    return this.withEnlistment(() => keys.transact(name, decide, { object, also, finalWrites }));
   }
 
-  /** Every change that calls `joined` runs inside this. */
-  announcing<Result>(change: () => Promise<Result>): Promise<Result> {
+  /** Every change that calls `joinWrites` runs inside this. */
+  withEnlistment<Result>(change: () => Promise<Result>): Promise<Result> {
     return this.#deps.enlister.run(change);
   }
 
-  /** Writes `joined` as a write batch of its own, for what is already staged or delivered. */
+  /** Writes `joinWrites` as a write batch of its own, for what is already staged or delivered. */
   enlist(txnId: string, options: JoinOptions): Promise<void> {
-    return this.announcing(() =>
+    return this.withEnlistment(() =>
       this.#deps.keys.records.change((view) => {
-        return { kind: "write", writes: this.joined(view, txnId, options), answer: undefined };
+        return { kind: "write", writes: this.joinWrites(view, txnId, options), result: undefined };
       }),
     );
   }
@@ -128,9 +128,9 @@ export class Joining {
   }
 
   /** See `TxnScope.isDistributed`. */
-  isShared(view: View, txnId: string, declared: boolean | undefined): boolean {
+  isDistributed(view: View, txnId: string, declared: boolean | undefined): boolean {
     const { scope, log } = this.#deps;
-    return scope.isDistributed(view, txnId, log.look(view, txnId), declared);
+    return scope.isDistributed(view, txnId, log.readIn(view, txnId), declared);
   }
 
   /**
@@ -142,7 +142,7 @@ export class Joining {
     const { log, scope, leased } = this.#deps;
     scope.refuseForeignId(view, txnId);
     if (caller === undefined) return;
-    const read = unlessDamaged(() => view.look(log.ref(txnId)));
+    const read = unlessDamaged(() => view.read(log.ref(txnId)));
     const record = "value" in read ? read.value : undefined;
     const participants = record?.state === "pending" ? record.participants : [];
     const rights = [...this.#rightsFor(txnId, participants), ...leased.requiredRights(txnId)];
@@ -171,7 +171,7 @@ export class Joining {
   ): { readonly openness: "open" | "overdue" | "over"; readonly shared: boolean } {
     const { log, scope, leased, votes } = this.#deps;
     const { nowMs } = view;
-    const read = unlessDamaged(() => log.look(view, txnId));
+    const read = unlessDamaged(() => log.readIn(view, txnId));
     const known = "value" in read ? read.value : { record: undefined, marker: undefined };
     const { record, marker } = known;
     const isDistributed = (): boolean => scope.isDistributed(view, txnId, known, declared);
@@ -202,13 +202,13 @@ export class Joining {
     const isOwn = (one: Participant): boolean => isSameParticipant(one, own);
     if (record?.participants.some(isOwn) === true) return { kind: "member" };
     if (record !== undefined) {
-      return { kind: record.state === "rollback" ? "rolled back" : "stranger" };
+      return { kind: record.state === "rollback" ? "rolled back" : "not a member" };
     }
     const marker = await log.findMarker(txnId);
-    if (marker === undefined) return { kind: "stranger" };
+    if (marker === undefined) return { kind: "not a member" };
     if (marker.state === "rollback") return { kind: "rolled back" };
     const isMissed = marker.participants.some((one) => !one.applied && isOwn(one));
-    if (!isMissed) return { kind: "stranger" };
+    if (!isMissed) return { kind: "not a member" };
     return { kind: "missed commit", decidedAtMs: marker.decidedAtMs };
   }
 
@@ -216,9 +216,9 @@ export class Joining {
    * The writes that make a write batch conditional on the transaction staying undecided, for taking
    * over one of its expired deliveries. Undefined if the transaction must be resolved first.
    */
-  stillOpen(view: View, txnId: string): readonly Write[] | undefined {
+  undecidedGuard(view: View, txnId: string): readonly Write[] | undefined {
     const { log } = this.#deps;
-    const record = view.look(log.ref(txnId));
+    const record = view.read(log.ref(txnId));
     if (record === undefined) return [];
     if (isDecided(record) || record.sends === true) return undefined;
     return [put(log.ref(txnId), record)];
@@ -228,11 +228,11 @@ export class Joining {
    * The writes that add keys and messages to a transaction, for the write batch that stages or
    * delivers them. @throws txn_conflict when it is decided already, namespace_forbidden
    */
-  joined(view: View, txnId: string, { places, ...options }: JoinOptions): readonly Write[] {
+  joinWrites(view: View, txnId: string, { addresses, ...options }: JoinOptions): readonly Write[] {
     const { log, meter, leased, scope, enlister } = this.#deps;
-    const participants = places.map((address) => localParticipant(this.#deps.settings, address));
+    const participants = addresses.map((address) => localParticipant(this.#deps.settings, address));
     const expiresAtMs = Math.max(ceilToSecond(options.expiresAtMs), leased.expiresAtMs(txnId));
-    const known = log.look(view, txnId);
+    const known = log.readIn(view, txnId);
     const shared = scope.isDistributed(view, txnId, known, options.shared);
     const request = {
       ...options,

@@ -108,17 +108,17 @@ export class Recovery {
   }
 
   /** Called on requests; occasionally scans a page of records in the background. */
-  traffic(): void {
+  onRequest(): void {
     const { store, log } = this.#deps;
     // Most transactions leave no record: on a shared store, scan only if this process uses them.
     if (store.capabilities.exclusive || log.isUsed) void this.#scanIfDue();
   }
 
   /**
-   * As `traffic`, but before every dequeue, even in a process that uses no transactions: a
+   * As `onRequest`, but before every dequeue, even in a process that uses no transactions: a
    * committed message must not be redelivered. Undefined when there is nothing to wait for.
    */
-  messageTraffic(): Promise<void> | undefined {
+  beforeDequeue(): Promise<void> | undefined {
     const { clock } = this.#deps;
     // Apply the decisions of a crashed process before delivering the first message.
     if (this.#isStarting) return within(clock, txnReplayRunMsMax, this.started);

@@ -1,18 +1,18 @@
 /** Encoding of transaction records and decision markers: compact JSON in the common envelope. */
 
-import { openedJson, sealedJson } from "../records/frame.ts";
+import { decodeJsonRecord, encodeJsonRecord } from "../records/envelope.ts";
 import type { Codec } from "../records/record-kind.ts";
 import { shiftInSeconds } from "../time/clock-steps.ts";
 import { toSeconds } from "../time/seconds.ts";
 import type { DecisionMarker, Participant, TxnRecord } from "./txn-record.ts";
 
-const txnFrame = { letter: "T", noun: "transaction" };
+const txnEnvelope = { letter: "T", noun: "transaction" };
 /**
  * Distributed transactions have their own envelope letter, so that a version of lockd without votes
  * never decides one.
  */
-const sharedFrame = { letter: "S", noun: "transaction" };
-const markerFrame = { letter: "D", noun: "transaction" };
+const distributedEnvelope = { letter: "S", noun: "transaction" };
+const markerEnvelope = { letter: "D", noun: "transaction" };
 
 /** [hash, namespace, key, applied, staged] */
 type ParticipantFields = [string, string, string, 0 | 1, 1?];
@@ -54,13 +54,16 @@ export const txnCodec: Codec<TxnRecord> = {
       n: numbers,
       ...(sends === true ? { q: 1 } : {}),
     };
-    return sealedJson(record.shared === true ? sharedFrame : txnFrame, fields);
+    return encodeJsonRecord(record.shared === true ? distributedEnvelope : txnEnvelope, fields);
   },
 
   decode(name, stored) {
-    const isShared = stored[1] === sharedFrame.letter.charCodeAt(0);
-    const frame = isShared ? sharedFrame : txnFrame;
-    const fields = openedJson(name, frame, stored) as Fields<TxnRecord["state"], TxnNumbers>;
+    const isShared = stored[1] === distributedEnvelope.letter.charCodeAt(0);
+    const envelope = isShared ? distributedEnvelope : txnEnvelope;
+    const fields = decodeJsonRecord(name, envelope, stored) as Fields<
+      TxnRecord["state"],
+      TxnNumbers
+    >;
     const { i: txnId, s: state, p, n, q } = fields;
     const [expiresAtUnix, tcTerm, createdAtUnix, updatedAtUnix, decidedAtMs = 0] = n;
     const value: TxnRecord = {
@@ -97,11 +100,11 @@ export const markerCodec: Codec<DecisionMarker> = {
       n: [toSeconds(expiresAtMs), tcTerm, toSeconds(createdAtMs), toSeconds(decidedAtMs)],
       ...(marker.shared === true ? { x: 1 } : {}),
     };
-    return sealedJson(markerFrame, fields);
+    return encodeJsonRecord(markerEnvelope, fields);
   },
 
   decode(name, stored) {
-    const { w, i, s, p, n, x } = openedJson(name, markerFrame, stored) as Fields<
+    const { w, i, s, p, n, x } = decodeJsonRecord(name, markerEnvelope, stored) as Fields<
       DecisionMarker["state"],
       MarkerNumbers
     >;

@@ -31,8 +31,8 @@ const txnLoadPageSize = 1_000;
 export class TxnLog {
   readonly #store: Store;
   readonly #keys: KeyRepository;
-  readonly #txns = new RecordKind(txnCodec, { bytesMax: cachedBytesMax, isLasting: false });
-  readonly #markers = new RecordKind(markerCodec, { bytesMax: 0, isLasting: false });
+  readonly #txns = new RecordKind(txnCodec, { bytesMax: cachedBytesMax, isPermanent: false });
+  readonly #markers = new RecordKind(markerCodec, { bytesMax: 0, isPermanent: false });
   /** True once this process has used an explicit transaction. */
   isUsed = false;
   #unreadable = 0;
@@ -51,10 +51,10 @@ export class TxnLog {
   }
 
   /** The marker is read only if there is no record. */
-  look(view: View, txnId: string): StoredTxn {
+  readIn(view: View, txnId: string): StoredTxn {
     this.isUsed = true;
-    const record = view.look(this.ref(txnId));
-    const marker = record === undefined ? view.look(this.markerRef(txnId)) : undefined;
+    const record = view.read(this.ref(txnId));
+    const marker = record === undefined ? view.read(this.markerRef(txnId)) : undefined;
     return { record, marker };
   }
 
@@ -63,7 +63,7 @@ export class TxnLog {
    * transaction that was rolled back and finished meanwhile would start again.
    */
   recordWrites(view: View, next: TxnRecord, done?: () => void): readonly Write[] {
-    const { record, marker } = this.look(view, next.txnId);
+    const { record, marker } = this.readIn(view, next.txnId);
     const own = put(this.ref(next.txnId), next, done);
     if (record !== undefined) return [own];
     return [{ ref: this.markerRef(next.txnId), next: marker }, own];
@@ -74,7 +74,7 @@ export class TxnLog {
    * conditional, because another process may have decided meanwhile.
    */
   finishWrites(view: View, marker: DecisionMarker, done?: () => void): readonly Write[] {
-    const isRecorded = this.look(view, marker.txnId).record !== undefined;
+    const isRecorded = this.readIn(view, marker.txnId).record !== undefined;
     const ref = this.markerRef(marker.txnId);
     const own = remove(this.ref(marker.txnId), done);
     return [isRecorded ? overwrite(ref, marker) : put(ref, marker), own];

@@ -50,7 +50,7 @@ export class TxnScope {
   readIsDistributed(txnId: string): Promise<boolean> {
     const { keys, log } = this.#deps;
     return keys.records.change((view) => {
-      return { kind: "keep", answer: this.isDistributed(view, txnId, log.look(view, txnId)) };
+      return { kind: "keep", result: this.isDistributed(view, txnId, log.readIn(view, txnId)) };
     });
   }
 

@@ -11,7 +11,7 @@ import {
   readRestoreMark,
   unfinished,
 } from "../../../src/engine/backup/restore-mark.ts";
-import { sealedJson } from "../../../src/engine/records/frame.ts";
+import { encodeJsonRecord } from "../../../src/engine/records/envelope.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { fc } from "../../support/seeded-fc.ts";
@@ -121,7 +121,7 @@ describe("malformed content under correct checksums", () => {
   test("a malformed record in the store is named, and the others are saved", async () => {
     const { engine, store } = testEngine();
     await engine.acquire({ key: "a", owner });
-    const bytes = sealedJson({ letter: "T", noun: "transaction" }, {});
+    const bytes = encodeJsonRecord({ letter: "T", noun: "transaction" }, {});
     await store.apply([{ kind: "put", name: "t/x", bytes, when: { kind: "any" } }]);
     for (const namespaces of [undefined, ["default"]]) {
       const { result } = await restored(await backupOf(engine, namespaces));

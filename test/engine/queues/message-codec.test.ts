@@ -88,7 +88,7 @@ function plainJson<Value>(value: Value): Value {
 }
 
 describe("message codec", () => {
-  test("any message round-trips, and `readFacts` agrees with it", () => {
+  test("any message round-trips, and `readSchedule` agrees with it", () => {
     fc.assert(
       fc.property(messages, (message) => {
         const bytes = encodeMessage(message, "00000000000000000040");

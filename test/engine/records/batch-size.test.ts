@@ -18,11 +18,11 @@ async function written(...sizes: readonly number[]): Promise<unknown> {
       encode: (size) => new Uint8Array(size),
       decode: (_, { length }) => ({ value: length, writeId: "" }),
     },
-    { bytesMax: 0, isLasting: true },
+    { bytesMax: 0, isPermanent: true },
   );
   const writes = sizes.map((size, at) => put({ kind, name: `r${at}` }, size));
   const refusal = await records
-    .change(() => ({ kind: "write", writes, answer: undefined }))
+    .change(() => ({ kind: "write", writes, result: undefined }))
     .catch(({ code, status }) => `${status} ${code}`);
   return [refusal, (await store.get("r0")) !== undefined];
 }

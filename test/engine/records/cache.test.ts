@@ -1,14 +1,14 @@
 /** The record cache is limited by bytes, not by the number of records. */
 import { expect, test } from "vitest";
 import { put } from "../../../src/engine/records/decision.ts";
-import { openedJson, sealedJson } from "../../../src/engine/records/frame.ts";
+import { decodeJsonRecord, encodeJsonRecord } from "../../../src/engine/records/envelope.ts";
 import { RecordKind, type Ref } from "../../../src/engine/records/record-kind.ts";
 import { Records } from "../../../src/engine/records/records.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { countingRandom, testEngine } from "../../support/test-engine.ts";
 
-const frame = { letter: "Z", noun: "text" };
+const envelope = { letter: "Z", noun: "text" };
 const bytesMax = 100_000;
 
 function open() {
@@ -16,19 +16,19 @@ function open() {
   const records = new Records({ store, clock: new ManualClock(), random: countingRandom() });
   const kind = new RecordKind<string>(
     {
-      encode: (value, writeId) => sealedJson(frame, [value, writeId]),
+      encode: (value, writeId) => encodeJsonRecord(envelope, [value, writeId]),
       decode(name, bytes) {
-        const [value, writeId] = openedJson(name, frame, bytes) as [string, string];
+        const [value, writeId] = decodeJsonRecord(name, envelope, bytes) as [string, string];
         return { value, writeId };
       },
     },
-    { bytesMax, isLasting: true },
+    { bytesMax, isPermanent: true },
   );
   const ref = (name: string): Ref<string> => ({ kind, name });
   const write = (name: string, next: string): Promise<void> =>
     records.change((view) => {
-      view.look(ref(name));
-      return { kind: "write", writes: [put(ref(name), next)], answer: undefined };
+      view.read(ref(name));
+      return { kind: "write", writes: [put(ref(name), next)], result: undefined };
     });
   /** Names that are answered without a read. */
   const remembered = async (names: readonly string[]): Promise<string[]> => {

@@ -23,18 +23,18 @@ const codec = {
 test("a waiting change gets a record whose creation is acknowledged late", async () => {
   const store = new ScriptedStore({ exclusive: false });
   const records = new Records({ store, clock: new ManualClock(), random: countingRandom() });
-  const kind = new RecordKind(codec, { bytesMax: 10_000, isLasting: false });
+  const kind = new RecordKind(codec, { bytesMax: 10_000, isPermanent: false });
   const ref = { kind, name: "r" };
   const countUp = () =>
     records.change((view) => {
-      const count = (view.look(ref)?.count ?? 0) + 1;
-      return { kind: "write", writes: [put(ref, { count, writeId: "" })], answer: count };
+      const count = (view.read(ref)?.count ?? 0) + 1;
+      return { kind: "write", writes: [put(ref, { count, writeId: "" })], result: count };
     });
   const [made, changed, changedAgain] = [1, 2, 3].map(() => Promise.withResolvers<void>());
   store.scripts.push({ kind: "answer-late", until: made?.promise ?? settled(), isLost: true });
   const making = records.change(() => {
     const writes = [create(ref, { count: 1, writeId: "" })];
-    return { kind: "write", writes, answer: "made" };
+    return { kind: "write", writes, result: "made" };
   });
   await settled();
   expect(await countUp()).toBe(2);

@@ -10,7 +10,7 @@ import {
   remove,
   type View,
 } from "../../../src/engine/records/decision.ts";
-import { openedJson, sealedJson } from "../../../src/engine/records/frame.ts";
+import { decodeJsonRecord, encodeJsonRecord } from "../../../src/engine/records/envelope.ts";
 import { RecordKind, type Ref } from "../../../src/engine/records/record-kind.ts";
 import { Records } from "../../../src/engine/records/records.ts";
 import { unlessDamaged } from "../../../src/engine/store-failure.ts";
@@ -18,36 +18,36 @@ import { ManualClock, settled } from "../../support/manual-clock.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { countingRandom } from "../../support/test-engine.ts";
 
-const frame = { letter: "Z", noun: "counter" };
+const envelope = { letter: "Z", noun: "counter" };
 
 /** Numbers as records. */
-function counters(isLasting = true): RecordKind<number> {
+function counters(isPermanent = true): RecordKind<number> {
   return new RecordKind<number>(
     {
-      encode: (value, writeId) => sealedJson(frame, [value, writeId]),
+      encode: (value, writeId) => encodeJsonRecord(envelope, [value, writeId]),
       decode(name, bytes) {
-        const [value, writeId] = openedJson(name, frame, bytes) as [number, string];
+        const [value, writeId] = decodeJsonRecord(name, envelope, bytes) as [number, string];
         return { value, writeId };
       },
     },
-    { bytesMax: 100_000, isLasting },
+    { bytesMax: 100_000, isPermanent },
   );
 }
 
 function open({
   exclusive = true,
-  isLasting = true,
+  isPermanent = true,
   store = new ScriptedStore({ exclusive }),
   random = countingRandom(),
 } = {}) {
   const clock = new ManualClock();
   const records = new Records({ store, clock, random });
-  const kind = counters(isLasting);
+  const kind = counters(isPermanent);
   const ref = (name: string): Ref<number> => ({ kind, name });
   const add = (name: string, more = 1): Promise<number> =>
     records.change((view) => {
-      const next = (view.look(ref(name)) ?? 0) + more;
-      return { kind: "write", writes: [put(ref(name), next)], answer: next };
+      const next = (view.read(ref(name)) ?? 0) + more;
+      return { kind: "write", writes: [put(ref(name), next)], result: next };
     });
   return { store, clock, records, ref, add };
 }
@@ -77,10 +77,10 @@ describe.each([
     await add("b", 100);
     const move = (from: string, to: string): Promise<void> =>
       records.change((view) => {
-        const less = (view.look(ref(from)) ?? 0) - 1;
-        const more = (view.look(ref(to)) ?? 0) + 1;
+        const less = (view.read(ref(from)) ?? 0) - 1;
+        const more = (view.read(ref(to)) ?? 0) + 1;
         const writes = [put(ref(from), less), put(ref(to), more)];
-        return { kind: "write", writes, answer: undefined };
+        return { kind: "write", writes, result: undefined };
       });
     const moves = Array.from({ length: 20 }, (_, at) => (at % 2 ? move("a", "b") : move("b", "a")));
     await Promise.all(moves);
@@ -92,7 +92,7 @@ describe.each([
     const names = ["a", "b", "c", "d"];
     const look = (view: View): Decision<number> => ({
       kind: "keep",
-      answer: view.lookAll(names.map(ref)).length,
+      result: view.readAll(names.map(ref)).length,
     });
     expect(await records.change(look)).toBe(4);
     expect(store.gets).toBe(1);
@@ -102,17 +102,17 @@ describe.each([
     const { records, ref, add, store } = open({ exclusive });
     await add("a");
     store.scripts.push({ kind: "lose-answer" });
-    let told = 0;
-    const answer = await records.change((view) => {
+    let notified = 0;
+    const result = await records.change((view) => {
       const writes = [
         remove(ref("a")),
-        put(ref("b"), (view.look(ref("a")) ?? 0) + 6, () => {
-          told += 1;
+        put(ref("b"), (view.read(ref("a")) ?? 0) + 6, () => {
+          notified += 1;
         }),
       ];
-      return { kind: "write", writes, answer: "moved" };
+      return { kind: "write", writes, result: "moved" };
     });
-    expect([answer, told, store.applies]).toEqual(["moved", 1, 2]);
+    expect([result, notified, store.applies]).toEqual(["moved", 1, 2]);
     expect([await records.read(ref("a")), await records.read(ref("b"))]).toEqual([undefined, 7]);
   });
 
@@ -133,7 +133,7 @@ describe.each([
     const { records, ref, clock, store } = open({ exclusive });
     store.scripts.push({ kind: "lose-request" });
     const made = records.change(() => {
-      return { kind: "write", writes: [create(ref("new"), 1)], answer: undefined };
+      return { kind: "write", writes: [create(ref("new"), 1)], result: undefined };
     });
     await expect(withTime(clock, made)).rejects.toMatchObject({ outcomeUnknown: true });
     expect(store.applies).toBe(1);
@@ -143,7 +143,7 @@ describe.each([
     const { records, ref, store } = open({ exclusive });
     store.scripts.push({ kind: "lose-answer" });
     const made = records.change(() => {
-      return { kind: "write", writes: [create(ref("new"), 1)], answer: "made" };
+      return { kind: "write", writes: [create(ref("new"), 1)], result: "made" };
     });
     await expect(made).resolves.toBe("made");
   });
@@ -164,23 +164,23 @@ describe.each([
       return get(name);
     };
     const takeOnce = records.change<string>((view) => {
-      if (view.look(ref("a")) !== undefined) {
+      if (view.read(ref("a")) !== undefined) {
         return { kind: "refuse", error: new Error("taken already") };
       }
-      return { kind: "write", writes: [put(ref("a"), 1)], answer: "taken" };
+      return { kind: "write", writes: [put(ref("a"), 1)], result: "taken" };
     });
     await expect(takeOnce).rejects.toMatchObject({ outcomeUnknown: true });
   });
 
   test("a deletion somebody else may have made is not claimed", async () => {
-    const { records, ref, add, store, clock } = open({ exclusive, isLasting: false });
+    const { records, ref, add, store, clock } = open({ exclusive, isPermanent: false });
     await add("a");
     store.scripts.push({ kind: "lose-answer" });
     const take = (oursUntilMs: number | undefined) =>
       records.change<string>((view) => {
-        if (view.look(ref("a")) === undefined) return { kind: "keep", answer: "nothing there" };
+        if (view.read(ref("a")) === undefined) return { kind: "keep", result: "nothing there" };
         const gone = { ...remove(ref("a")), oursUntilMs };
-        return { kind: "write", writes: [gone], answer: "mine" };
+        return { kind: "write", writes: [gone], result: "mine" };
       });
     expect(await take(undefined)).toBe("nothing there");
     await add("a");
@@ -197,9 +197,9 @@ describe.each([
     let tries = 0;
     const wandering = records.change((view) => {
       tries += 1;
-      const names = [view.look(ref("a")), view.look(ref("b"))];
+      const names = [view.read(ref("a")), view.read(ref("b"))];
       const target = store.applies > applied ? "b" : "a";
-      return { kind: "write", writes: [put(ref(target), names.length + tries)], answer: target };
+      return { kind: "write", writes: [put(ref(target), names.length + tries)], result: target };
     });
     await expect(wandering).rejects.toMatchObject({ outcomeUnknown: true });
     expect(store.applies).toBe(applied + 1);
@@ -213,8 +213,8 @@ describe.each([
     await expect(add("a")).rejects.toMatchObject({ code: "store_corrupt" });
     await expect(records.known(ref("a"))).rejects.toMatchObject({ code: "store_corrupt" });
     await records.change((view) => {
-      expect(unlessDamaged(() => view.look(ref("a")))).toHaveProperty("damage");
-      return { kind: "write", writes: [remove(ref("a"))], answer: undefined };
+      expect(unlessDamaged(() => view.read(ref("a")))).toHaveProperty("damage");
+      return { kind: "write", writes: [remove(ref("a"))], result: undefined };
     });
     expect(await add("a")).toBe(1);
   });
@@ -241,9 +241,9 @@ describe.each([
 
 test("others can find a new record before its write is acknowledged", async () => {
   const { records, ref, store } = open();
-  let answer = (): void => undefined;
+  let respond = (): void => undefined;
   const until = new Promise<void>((resolve) => {
-    answer = resolve;
+    respond = resolve;
   });
   const apply = store.apply.bind(store);
   store.apply = async (plan) => {
@@ -252,15 +252,15 @@ test("others can find a new record before its write is acknowledged", async () =
     return result;
   };
   const made = records.change(() => {
-    return { kind: "write", writes: [create(ref("new"), 1)], answer: undefined };
+    return { kind: "write", writes: [create(ref("new"), 1)], result: undefined };
   });
   await settled();
   const taken = await records.change((view) => {
-    const value = view.look(ref("new"));
-    return { kind: "write", writes: [remove(ref("new"))], answer: value };
+    const value = view.read(ref("new"));
+    return { kind: "write", writes: [remove(ref("new"))], result: value };
   });
   expect(taken).toBe(1);
-  answer();
+  respond();
   await made;
   // The late response does not bring it back.
   expect(await records.known(ref("new"))).toBeUndefined();
@@ -269,17 +269,17 @@ test("others can find a new record before its write is acknowledged", async () =
 test("steps of one batch see the earlier steps' writes, and write each record once", async () => {
   const { records, ref, add, store } = open();
   await add("tail", 1);
-  const told: string[] = [];
+  const notified: string[] = [];
   await records.change((view) => {
     const parts = new BatchBuilder(view);
     for (const name of ["first", "second"]) {
-      const before = parts.look(ref("tail")) ?? 0;
-      parts.add([put(ref(name), before), put(ref("tail"), before + 1, () => told.push(name))]);
+      const before = parts.read(ref("tail")) ?? 0;
+      parts.add([put(ref(name), before), put(ref("tail"), before + 1, () => notified.push(name))]);
     }
-    return { kind: "write", writes: parts.writes, answer: undefined };
+    return { kind: "write", writes: parts.writes, result: undefined };
   });
   const values = ["first", "second", "tail"].map((name) => records.read(ref(name)));
   expect(await Promise.all(values)).toEqual([1, 2, 3]);
-  expect(told).toEqual(["first", "second"]);
+  expect(notified).toEqual(["first", "second"]);
   expect(store.applies).toBe(2);
 });

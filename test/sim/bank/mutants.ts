@@ -77,7 +77,7 @@ export const bankMutants: readonly Mutant[] = [
     install: () =>
       replaced(
         MessageParticipants.prototype,
-        "applied",
+        "applyOutcome",
         (original) =>
           function (this: MessageParticipants, view, participant, decided) {
             const state = isMessage(participant) ? ("commit" as const) : decided.state;

@@ -17,6 +17,6 @@ export const clockMutants: readonly Mutant[] = [
   {
     name: "a step ends leases",
     bug: "leases that were running when the clock was set are judged by the new time",
-    install: () => replaced(RecordKind.prototype, "byClock", () => (value) => value),
+    install: () => replaced(RecordKind.prototype, "afterClockSteps", () => (value) => value),
   },
 ];

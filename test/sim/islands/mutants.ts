@@ -58,7 +58,7 @@ export const islandMutants: readonly IslandMutant[] = [
     patches: [[ballots, "if (order < 0)", "if (order < 0 && !state)"]],
   },
   {
-    name: "onePlan",
+    name: "atomicVote",
     bug: "a vote is read in one step and written in another",
     play: plays.race,
     patches: [
@@ -67,7 +67,7 @@ export const islandMutants: readonly IslandMutant[] = [
         "const votes: api.TxnVote[] = [];\n    for (const some",
         `const read = (view) => ({ txnId }) =>
           this.votes.vote(view, this.#acceptorState(view), txnId);
-        const keep = (view) => ({ kind: "keep", answer: entries.map(read(view)) });
+        const keep = (view) => ({ kind: "keep", result: entries.map(read(view)) });
         request = { ...request, seen: await this.votes.records.change(keep) };
         const votes = []; for (const some`,
       ],
@@ -98,7 +98,7 @@ export const islandMutants: readonly IslandMutant[] = [
     patches: [[state, "storeId: newId, place", "storeId: place, place"]],
   },
   {
-    name: "place",
+    name: "location",
     bug: "a copy of a store keeps the vote",
     play: plays.restoredVoter,
     patches: [[state, "stored?.place === place", "stored !== undefined"]],
@@ -118,13 +118,13 @@ export const islandMutants: readonly IslandMutant[] = [
     patches: [[state, "epoch === state.config?.epoch && isVoting(state)", "state.votedEpoch > 0"]],
   },
   {
-    name: "closeBook",
+    name: "stopOldVoters",
     bug: "a voter goes on after it was read for its successors",
     play: plays.staleVoters,
     patches: [[acceptor, "now : applyConfig(now, config)", "now : now"]],
   },
   {
-    name: "takeBooks",
+    name: "copyMajority",
     bug: "new voters begin with the votes of one earlier voter",
     play: plays.commitHandedOver,
     patches: [
@@ -133,19 +133,19 @@ export const islandMutants: readonly IslandMutant[] = [
     ],
   },
   {
-    name: "takePromises",
+    name: "copyPromises",
     bug: "new voters take over what was accepted, and no promises",
     play: plays.rollbackHandedOver,
     patches: [[ballots, "([own, other])", "([own, { ...other, promised: firstBallot }])"]],
   },
   {
-    name: "founding",
+    name: "bootstrap",
     bug: "a first configuration counts although one of its voters has another",
     play: plays.rivalFounders,
     patches: [[reconfiguration, "if (failures.length > 0)", "if (false)"]],
   },
   {
-    name: "mark",
+    name: "watermark",
     bug: "a voter takes what it has forgotten for something new",
     play: plays.lateQuestion,
     patches: [
@@ -159,7 +159,7 @@ export const islandMutants: readonly IslandMutant[] = [
     patches: [[watermarks, "open === 0", "true"]],
   },
   {
-    name: "markVote",
+    name: "watermarkVote",
     bug: "a mark counts without the voters, who know of more islands",
     play: plays.staleForgetting,
     patches: [[watermarks, "await proposer.acceptWatermark(config, watermark);", ""]],
@@ -203,7 +203,7 @@ export const islandMutants: readonly IslandMutant[] = [
     patches: [[admission, ".map(decideAgain)", ""]],
   },
   {
-    name: "marks",
+    name: "joinWatermarks",
     bug: "an island comes over with a transaction that is older than the marks",
     play: plays.lateArrival,
     patches: [[admission, "isOlder(txnId, joinsFrom)", "false"]],

@@ -41,7 +41,7 @@ export const moveMutants: readonly Mutant[] = [
     install: () => {
       const unasked = replaced(
         EngineTransactions.prototype,
-        "finishLapsed",
+        "resolveExpiredDelivery",
         () => async () => undefined,
       );
       const unchecked = replaced(ParticipantApplier.prototype, "firstLost", () => () => undefined);

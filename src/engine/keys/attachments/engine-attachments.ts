@@ -13,7 +13,6 @@ import { stateOpenAttemptsMax } from "../../limits.ts";
 import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { type Discard, writeOrDiscard } from "../../records/garbage.ts";
 import { callStore } from "../../store-failure.ts";
-import type { Transition } from "../../transition.ts";
 import {
   type CheckedKey,
   type CheckedRead,
@@ -29,6 +28,7 @@ import { type AttachmentEntry, recordName, stateObjectName } from "../key-record
 import type { KeyRepository } from "../key-repository.ts";
 import type { KeyTransactions } from "../key-transactions.ts";
 import type { LeaseClaim } from "../leases/lease-rules.ts";
+import type { Transition } from "../transition.ts";
 import {
   admitUpload,
   type EntrySelector,
@@ -83,7 +83,7 @@ export class EngineAttachments implements api.Attachments {
     const { random, clock, keys, transactions } = this.#deps;
     const checked = checkAttach(request, this.#deps);
     const { claim } = checked;
-    const taken = await keys.look(nameOf(claim), (record, nowMs) =>
+    const taken = await keys.inspect(nameOf(claim), (record, nowMs) =>
       admitUpload(record, checked, nowMs),
     );
     if (taken !== undefined) return responseOf(taken, claim);
@@ -190,7 +190,7 @@ export class EngineAttachments implements api.Attachments {
     const { keys } = this.#deps;
     const { target, claim } = read;
     if (claim === undefined) return (await keys.read(nameOf(target)))?.attachments ?? [];
-    return keys.look(nameOf(target), (record, nowMs) => findLeased(record, claim, nowMs));
+    return keys.inspect(nameOf(target), (record, nowMs) => findLeased(record, claim, nowMs));
   }
 }
 

@@ -2,7 +2,6 @@
 
 import { failure } from "../../../api/errors.ts";
 import { toSeconds } from "../../time/seconds.ts";
-import { type Decision, keep, refuse, write } from "../../transition.ts";
 import {
   type AttachmentEntry,
   holderAttachments,
@@ -14,6 +13,7 @@ import {
 } from "../key-record.ts";
 import { cleanedIfExpired, holderView, type LeaseClaim } from "../leases/lease-rules.ts";
 import { stagingError, withStaged } from "../state/stage.ts";
+import { type KeyDecision, keep, refuse, write } from "../transition.ts";
 
 /** Max attachments per key: all are listed in its record, which every write rewrites. */
 export const attachmentsPerKeyMax = 1_000;
@@ -51,7 +51,7 @@ export function admitUpload(
   record: KeyRecord,
   intent: UploadIntent,
   nowMs: number,
-): Decision<StagedUpload | undefined> {
+): KeyDecision<StagedUpload | undefined> {
   const error = stagingError(record, intent.claim, nowMs);
   if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowMs));
   const isNamed = ({ name }: AttachmentEntry): boolean => name === intent.name;
@@ -76,14 +76,14 @@ export function stageUpload(
   record: KeyRecord,
   upload: StoredUpload,
   nowMs: number,
-): Decision<StagedUpload> {
+): KeyDecision<StagedUpload> {
   const admitted = admitUpload(record, upload, nowMs);
   if (admitted.kind === "refuse") return admitted;
   const own = record.staged?.attachments?.upserts.find(({ object }) => object === upload.object);
   if (own !== undefined) {
     return keep({ entry: own, version: holderView(record).version, noop: false });
   }
-  if (admitted.answer !== undefined) return keep(admitted.answer);
+  if (admitted.result !== undefined) return keep(admitted.result);
   const { name, size, sha256, contentType, object } = upload;
   const known = knownAttachment(record, name);
   const entry: AttachmentEntry = {
@@ -105,8 +105,8 @@ export function stageUpload(
     upserts: sortedByName([...others, entry]),
   };
   const next = withStaged(record, upload.claim, { attachments }, nowMs);
-  const answer = { entry, version: next.staged.version, noop: false };
-  return write(next, answer, payloadObjects(replaced));
+  const result = { entry, version: next.staged.version, noop: false };
+  return write(next, result, payloadObjects(replaced));
 }
 
 /** Selects an attachment; an undefined field matches every one. */
@@ -130,7 +130,7 @@ export function stageDeletion(
   claim: LeaseClaim,
   selector: EntrySelector,
   nowMs: number,
-): Decision<StagedDeletion> {
+): KeyDecision<StagedDeletion> {
   const error = stagingError(record, claim, nowMs);
   if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowMs));
   const entry = holderAttachments(record).find((one) => isSelected(selector, one));
@@ -155,7 +155,7 @@ export function stageClearing(
   record: KeyRecord,
   claim: LeaseClaim,
   nowMs: number,
-): Decision<StagedDeletion> {
+): KeyDecision<StagedDeletion> {
   const error = stagingError(record, claim, nowMs);
   if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowMs));
   if (record.staged?.removed === true) {
@@ -173,7 +173,7 @@ export function findLeased(
   record: KeyRecord,
   claim: LeaseClaim,
   nowMs: number,
-): Decision<readonly AttachmentEntry[]> {
+): KeyDecision<readonly AttachmentEntry[]> {
   const error = stagingError(record, claim, nowMs);
   if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowMs));
   return keep(holderAttachments(record));

@@ -8,13 +8,13 @@ import { acquiredKeyText, normalizeKey, normalizeNamespace } from "../../../api/
 import type { TokenFloor } from "../../backup/restore-mark.ts";
 import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { type Ttl, toSeconds, toSecondsUp } from "../../time/seconds.ts";
-import { keep } from "../../transition.ts";
-import { checkOwner, checkTtl, chosenTxnId, saysShared } from "../checked-requests.ts";
+import { checkOwner, checkTtl, chosenTxnId, declaresDistributed } from "../checked-requests.ts";
 import { recordName } from "../key-record.ts";
 import type { KeyRepository } from "../key-repository.ts";
 import { InDoubt } from "../key-repository.ts";
 import type { KeyTransactions } from "../key-transactions.ts";
 import { inlineState } from "../state/read-state.ts";
+import { keep } from "../transition.ts";
 import { type Grant, grantLease, type HeldByOther, withdrawGrant } from "./grant.ts";
 import { bindingOf, derivedKey, earlierAttempt } from "./idempotency.ts";
 import type { TtlLimits } from "./lease-rules.ts";
@@ -115,7 +115,7 @@ function checkAcquire(deps: AcquireDependencies, raw: AcquireRequest, { caller }
     ifNotExists: raw.ifNotExists ?? false,
     txnId: chosen ?? deps.mintTxnId(),
     explicit: chosen !== undefined,
-    saysShared: saysShared(raw),
+    declaresDistributed: declaresDistributed(raw),
     binding,
     caller,
   };
@@ -178,7 +178,7 @@ async function attempt(
         const granted = grantLease(record, grantRequest, nowMs);
         if (granted.kind !== "write" || !explicit) return granted;
         const { joining } = transactions();
-        const { openness, shared } = joining.openness(view, txnId, request.saysShared);
+        const { openness, shared } = joining.openness(view, txnId, request.declaresDistributed);
         // The transaction is past its deadline and must be rolled back first.
         if (openness === "overdue") return keep({ kind: "overdue" });
         if (openness === "open") joining.admit(view, txnId, request.caller);

@@ -3,8 +3,8 @@
 import { failure } from "../../../api/errors.ts";
 import type { Key, Namespace } from "../../../api/names.ts";
 import { floorToSecond } from "../../time/seconds.ts";
-import { type Decision, keep, refuse, write } from "../../transition.ts";
 import { exists, type KeyRecord, type Lease } from "../key-record.ts";
+import { type KeyDecision, keep, refuse, write } from "../transition.ts";
 import { earlierAttempt, type RequestBinding } from "./idempotency.ts";
 import { cleanedIfExpired, committedOf, type LeaseEnd, runningLease } from "./lease-rules.ts";
 
@@ -49,7 +49,7 @@ export function grantLease(
   record: KeyRecord,
   request: GrantRequest,
   nowMs: number,
-): Decision<Grant | HeldByOther> {
+): KeyDecision<Grant | HeldByOther> {
   const earlier = earlierAttempt(record, request.binding, nowMs);
   if (earlier.kind === "granted") {
     return keep({ kind: "granted", lease: earlier.lease, record, isReplay: true });
@@ -99,7 +99,11 @@ export function grantLease(
  * Withdraws a grant whose caller has gone: the lease ends, its token is not reused. Does nothing if
  * the key no longer has that lease.
  */
-export function withdrawGrant(record: KeyRecord, leaseId: string, nowMs: number): Decision<void> {
+export function withdrawGrant(
+  record: KeyRecord,
+  leaseId: string,
+  nowMs: number,
+): KeyDecision<void> {
   if (record.lease?.id !== leaseId) return keep(undefined);
   return write({ ...record, lease: undefined, updatedAtMs: floorToSecond(nowMs) }, undefined);
 }

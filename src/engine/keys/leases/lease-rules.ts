@@ -7,7 +7,6 @@ import { failure, type LockdApiError } from "../../../api/errors.ts";
 import { isQueueStateKey, type Key, type Namespace } from "../../../api/names.ts";
 import { type Shift, shiftInSeconds } from "../../time/clock-steps.ts";
 import { ceilToSecond, expiryOf, floorToSecond, type Ttl } from "../../time/seconds.ts";
-import type { Cleaned } from "../../transition.ts";
 import {
   type KeyRecord,
   keyOfRecordName,
@@ -15,6 +14,7 @@ import {
   type StoredState,
   stagedObjects,
 } from "../key-record.ts";
+import type { Cleaned } from "../transition.ts";
 
 /** A lease-bound request after validation of its form. */
 export interface LeaseClaim {

@@ -2,7 +2,6 @@
 
 import assert from "node:assert";
 import { floorToSecond } from "../../time/seconds.ts";
-import { type Cleaned, type Decision, keep, refuse, write } from "../../transition.ts";
 import {
   droppedObjects,
   holderAttachments,
@@ -11,6 +10,7 @@ import {
   payloadObjects,
   stateObjects,
 } from "../key-record.ts";
+import { type Cleaned, type KeyDecision, keep, refuse, write } from "../transition.ts";
 import {
   claimError,
   cleanedIfExpired,
@@ -90,7 +90,7 @@ export function releaseLease(
     readonly isJoined: boolean;
   },
   nowMs: number,
-): Decision<ReleaseStep> {
+): KeyDecision<ReleaseStep> {
   const { claim } = request;
   const cleaned = cleanedIfExpired(record, nowMs);
   const { lostLeases } = cleaned?.record ?? record;
@@ -116,7 +116,7 @@ export function keepLeaseAlive(
   claim: LeaseClaim,
   end: LeaseEnd,
   nowMs: number,
-): Decision<{ readonly lease: Lease; readonly view: HolderView }> {
+): KeyDecision<{ readonly lease: Lease; readonly view: HolderView }> {
   const error = claimError(record, claim, nowMs) ?? txnError(record, claim);
   if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowMs));
   assert(record.lease !== undefined, "a claim holds only against a lease");

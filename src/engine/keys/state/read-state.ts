@@ -4,7 +4,6 @@ import type { GetRequest, StateResult } from "../../../api/lockd.ts";
 import { stateOpenAttemptsMax } from "../../limits.ts";
 import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { callStore } from "../../store-failure.ts";
-import { type Decision, keep, refuse } from "../../transition.ts";
 import { type CheckedRead, checkGet } from "../checked-requests.ts";
 import { absentRecord, type KeyRecord, recordName, type StoredState } from "../key-record.ts";
 import type { KeyRepository } from "../key-repository.ts";
@@ -14,6 +13,7 @@ import {
   holderView,
   type LeaseClaim,
 } from "../leases/lease-rules.ts";
+import { type KeyDecision, keep, refuse } from "../transition.ts";
 
 interface ReadDependencies extends Pick<EnginePorts, "store"> {
   readonly defaultNamespace: string;
@@ -67,14 +67,18 @@ async function find(
 ): Promise<VisibleState> {
   const name = recordName(target.namespace, target.key);
   if (claim !== undefined) {
-    return keys.look(name, (record, nowMs) => findLeased(record, claim, nowMs));
+    return keys.inspect(name, (record, nowMs) => findLeased(record, claim, nowMs));
   }
   const { state, version } = (await keys.read(name)) ?? absentRecord;
   return { state, version, staged: false };
 }
 
 /** The state as the lease holder sees it; clears an expired lease. */
-function findLeased(record: KeyRecord, claim: LeaseClaim, nowMs: number): Decision<VisibleState> {
+function findLeased(
+  record: KeyRecord,
+  claim: LeaseClaim,
+  nowMs: number,
+): KeyDecision<VisibleState> {
   const error = claimError(record, claim, nowMs);
   if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowMs));
   const { state, version, stagedState: staged } = holderView(record);

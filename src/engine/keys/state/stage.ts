@@ -2,7 +2,6 @@
 
 import type { LockdApiError } from "../../../api/errors.ts";
 import { floorToSecond } from "../../time/seconds.ts";
-import { type Decision, keep, refuse, write } from "../../transition.ts";
 import {
   type KeyRecord,
   type StagedChanges,
@@ -19,6 +18,7 @@ import {
   txnError,
 } from "../leases/lease-rules.ts";
 import { committed } from "../leases/release.ts";
+import { type KeyDecision, keep, refuse, write } from "../transition.ts";
 
 export interface StagedState {
   readonly version: number;
@@ -78,7 +78,7 @@ export function stageState(
   record: KeyRecord,
   request: StageStateRequest,
   nowMs: number,
-): Decision<StagedState> {
+): KeyDecision<StagedState> {
   const { claim, state } = request;
   if (request.release) {
     const repeated = repeatedCommit(record, claim, state);
@@ -90,7 +90,7 @@ export function stageState(
   const next = withStaged(record, claim, { state, removed: false, queryHidden }, nowMs);
   // An explicit transaction is committed by its decision, not key by key.
   const release = request.release && record.lease?.explicit !== true;
-  const answer: StagedState = {
+  const result: StagedState = {
     version: next.staged.version,
     etag: state.etag,
     bytes: state.size,
@@ -99,9 +99,9 @@ export function stageState(
     usesBytes: true,
   };
   const replaced = stateObjects(record.staged?.state);
-  if (!release) return write(next, answer, replaced);
+  if (!release) return write(next, result, replaced);
   const ended = committed(next, nowMs);
-  return write(ended.record, answer, [...replaced, ...ended.garbage]);
+  return write(ended.record, result, [...replaced, ...ended.garbage]);
 }
 
 /**
@@ -141,7 +141,7 @@ export function stageRemoval(
   claim: LeaseClaim,
   cas: CasClaim,
   nowMs: number,
-): Decision<{ readonly removed: boolean; readonly version: number }> {
+): KeyDecision<{ readonly removed: boolean; readonly version: number }> {
   const error =
     stagingError(record, claim, nowMs) ?? casError(record, claim, { ...cas, isRemoval: true });
   if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowMs));
@@ -165,7 +165,7 @@ export function stageMetadata(
     readonly queryHidden: boolean;
   },
   nowMs: number,
-): Decision<{ readonly version: number; readonly queryHidden: boolean }> {
+): KeyDecision<{ readonly version: number; readonly queryHidden: boolean }> {
   const { claim } = request;
   const cas: CasClaim = { ifVersion: request.ifVersion, ifStateEtag: undefined };
   const error =

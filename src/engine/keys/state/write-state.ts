@@ -14,13 +14,6 @@ import type { Discard } from "../../records/garbage.ts";
 import { writeOrDiscard } from "../../records/garbage.ts";
 import { callStore } from "../../store-failure.ts";
 import {
-  type ChangeExtras,
-  type Decision,
-  keep,
-  refuse,
-  type Transition,
-} from "../../transition.ts";
-import {
   type CheckedMutate,
   checkCas,
   checkMutate,
@@ -40,6 +33,13 @@ import {
   type LeaseClaim,
   txnError,
 } from "../leases/lease-rules.ts";
+import {
+  type ChangeExtras,
+  type KeyDecision,
+  keep,
+  refuse,
+  type Transition,
+} from "../transition.ts";
 import type { IntakeDependencies } from "./body-intake.ts";
 import { inlineBody, isSmall, storeBody } from "./body-intake.ts";
 import {
@@ -204,11 +204,11 @@ export class StateWriter {
   ): Promise<StagedState> {
     const { transactions } = this.#deps;
     const object = objectOf(state);
-    const staged = (sequel?: ChangeExtras["sequel"]): Promise<StagedState> =>
+    const staged = (finalWrites?: ChangeExtras["finalWrites"]): Promise<StagedState> =>
       writeOrDiscard(
         this.#deps,
         object,
-        () => transactions().joining.transact(claim, decide, { object, sequel, caller }),
+        () => transactions().joining.transact(claim, decide, { object, finalWrites, caller }),
         ({ usesBytes }) => usesBytes,
       );
     return release ? transactions().stageLast(claim, staged, caller) : staged();
@@ -268,7 +268,7 @@ export class StateWriter {
   /** Validates the lease and returns the holder's view; clears an expired lease. */
   #holderView(claim: LeaseClaim): Promise<HolderView> {
     const name = recordName(claim.namespace, claim.key);
-    return this.#deps.keys.look(name, (record, nowMs) => {
+    return this.#deps.keys.inspect(name, (record, nowMs) => {
       const error = leaseError(record, claim, nowMs);
       if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowMs));
       return keep(holderView(record));
@@ -315,7 +315,11 @@ interface StageOnRequest extends CheckedMutate {
  * view is a refusal rather than a result: after an attempt of unknown outcome the change may be our
  * own, and starting over would apply the mutation twice.
  */
-function stageOn(record: KeyRecord, request: StageOnRequest, nowMs: number): Decision<StagedState> {
+function stageOn(
+  record: KeyRecord,
+  request: StageOnRequest,
+  nowMs: number,
+): KeyDecision<StagedState> {
   const held = leaseError(record, request.claim, nowMs) === undefined;
   if (held && !isSameView(holderView(record), request.seen)) return refuse(request.changed);
   return stageState(record, request, nowMs);

@@ -26,7 +26,7 @@ import {
 /** Transactions being finished concurrently; any more are left to recovery. */
 const txnFinishingMax = 10_000;
 
-const nothing: Decision<undefined> = { kind: "keep", answer: undefined };
+const nothing: Decision<undefined> = { kind: "keep", result: undefined };
 
 type Dependencies = Pick<TxnServices, "store" | "clock" | "settings" | "keys" | "log" | "meter">;
 
@@ -63,7 +63,7 @@ export class Finisher {
   async abandon({ txnId }: DecidedRecord, mode: SweepMode): Promise<void> {
     const { log, meter, keys } = this.#deps;
     await keys.records.change((view) => {
-      const record = view.look(log.ref(txnId));
+      const record = view.read(log.ref(txnId));
       const times = timesOf(this.#deps);
       if (record === undefined || !isDecided(record)) return nothing;
       const { state, expiresAtMs } = record;
@@ -81,7 +81,7 @@ export class Finisher {
         });
       };
       const writes = log.finishWrites(view, abandonedMarkerOf(record, times), done);
-      return { kind: "write", writes, answer: undefined };
+      return { kind: "write", writes, result: undefined };
     });
   }
 
@@ -92,7 +92,7 @@ export class Finisher {
   ): Promise<void> {
     const { log, meter, keys } = this.#deps;
     await keys.records.change((view) => {
-      const record = view.look(log.ref(txnId));
+      const record = view.read(log.ref(txnId));
       if (record === undefined || !isDecided(record)) return nothing;
       const isNew = (one: Participant): boolean =>
         !one.applied && done.some((other) => isSameParticipant(one, other));
@@ -104,12 +104,12 @@ export class Finisher {
           if (mode !== undefined) meter.count("txn.sweep.cleanup_deleted", [mode]);
         };
         const writes = log.finishWrites(view, markerOf(record, timesOf(this.#deps)), count);
-        return { kind: "write", writes, answer: undefined };
+        return { kind: "write", writes, result: undefined };
       }
       if (!record.participants.some(isNew)) return nothing;
       // Record the progress, so that those participants are not applied again.
       const writes = log.recordWrites(view, { ...record, participants });
-      return { kind: "write", writes, answer: undefined };
+      return { kind: "write", writes, result: undefined };
     });
   }
 }

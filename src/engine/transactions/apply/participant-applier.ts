@@ -7,6 +7,7 @@ import { LockdError } from "../../../api/errors.ts";
 import { type KeyRecord, recordName } from "../../keys/key-record.ts";
 import { discarded } from "../../keys/leases/lease-rules.ts";
 import { committed } from "../../keys/leases/release.ts";
+import type { Cleaned } from "../../keys/transition.ts";
 import { pause } from "../../ports/clock.ts";
 import {
   BatchBuilder,
@@ -16,7 +17,6 @@ import {
   writesOf,
 } from "../../records/decision.ts";
 import { isDamage } from "../../store-failure.ts";
-import type { Cleaned } from "../../transition.ts";
 import type { ParticipantStatus, TxnServices } from "../dependencies.ts";
 import type { Trigger } from "../txn-meter.ts";
 import {
@@ -64,7 +64,7 @@ export class ParticipantApplier {
     const keys = participants.filter(isKey);
     const names = keys.map(({ namespace, key }) => recordName(namespace, key));
     const { nowMs } = view;
-    const records = batch.lookAll(names.map((name) => repository.ref(name)));
+    const records = batch.readAll(names.map((name) => repository.ref(name)));
     for (const [at, record] of records.entries()) {
       const next = applyToKey(record, outcome, nowMs);
       if (next !== undefined) batch.add([repository.put(names[at] ?? "", record, next)]);
@@ -72,7 +72,7 @@ export class ParticipantApplier {
     // Messages after keys: a consumer woken by a message must see the keys committed with it.
     for (const participant of participants) {
       if (isKey(participant)) continue;
-      batch.add(writesOf(this.#deps.messages().applied(batch, participant, outcome)));
+      batch.add(writesOf(this.#deps.messages().applyOutcome(batch, participant, outcome)));
     }
     return batch.writes;
   }
@@ -113,7 +113,7 @@ export class ParticipantApplier {
     txnId: string,
   ): ParticipantStatus | undefined {
     if (isKey(participant)) return undefined;
-    return this.#deps.messages().standing(view, participant, txnId);
+    return this.#deps.messages().statusOf(view, participant, txnId);
   }
 
   async #applyTogether(
@@ -152,7 +152,7 @@ export class ParticipantApplier {
       try {
         await keys.records.change((view) => {
           const writes = this.writes(view, outcome, participants);
-          return { kind: "write", writes, answer: undefined };
+          return { kind: "write", writes, result: undefined };
         });
         return undefined;
       } catch (error) {

@@ -105,7 +105,7 @@ export class DecisionRecorder {
         participants: mergedParticipants([], next.again),
         trigger,
       } as const;
-      return { kind: "keep", answer: { state, unapplied } };
+      return { kind: "keep", result: { state, unapplied } };
     }
     const { record, changed } = next;
     const { state } = record;
@@ -116,13 +116,13 @@ export class DecisionRecorder {
     const recordOnly = () => (changed ? log.recordWrites(view, record, done) : []);
     // A "pending" request only joins; it never applies an outcome, even an existing one.
     if (request.state === "pending" || !isDecided(record)) {
-      return { kind: "write", writes: recordOnly(), answer: { state } };
+      return { kind: "write", writes: recordOnly(), result: { state } };
     }
     const batch = hasRoomToApply ? applier.batch(view, record, trigger, done) : undefined;
     const { writes, record: remaining } = batch ?? { writes: recordOnly(), record };
-    if (remaining === undefined) return { kind: "write", writes, answer: { state } };
+    if (remaining === undefined) return { kind: "write", writes, result: { state } };
     const unapplied = { kind: "record", record: remaining, trigger } as const;
-    return { kind: "write", writes, answer: { state, unapplied } };
+    return { kind: "write", writes, result: { state, unapplied } };
   }
 
   /** Records this island's participants of a distributed transaction. @throws txn_conflict */
@@ -169,12 +169,12 @@ export class DecisionRecorder {
     const { log, scope, meter, settings } = this.#deps;
     const { view } = attempt;
     const { txnId } = request;
-    const stored = log.look(view, txnId);
+    const stored = log.readIn(view, txnId);
     const { state, writes } = vote(view);
     const own = stored.record ?? stored.marker;
     if (own !== undefined && !scope.isDistributed(view, txnId, stored)) {
       // A local transaction that happens to have the same id is a different transaction.
-      return { kind: "write", writes, answer: { state } };
+      return { kind: "write", writes, result: { state } };
     }
     if (state === "pending") scope.refuseClosed(view, txnId);
     else if (own?.shared === true && own.state !== "pending" && own.state !== state) {
@@ -189,7 +189,7 @@ export class DecisionRecorder {
     const participants = (request.participants ?? []).filter(takesPart);
     const update = { ...request, state, participants, shared: true } as const;
     const decision = this.record(attempt, stored, update);
-    if (decision.kind === "keep") return { kind: "write", writes, answer: decision.answer };
+    if (decision.kind === "keep") return { kind: "write", writes, result: decision.result };
     return also(decision, writes);
   }
 

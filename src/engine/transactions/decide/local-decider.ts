@@ -45,13 +45,13 @@ export class LocalDecider {
     }
     const decision = recorder.record(attempt, stored, request);
     if (decision.kind === "refuse" || request.state !== "commit") return decision;
-    const { state, unapplied } = decision.answer;
+    const { state, unapplied } = decision.result;
     if (state !== "rollback" || unapplied?.kind !== "record") return decision;
     // The client's error must be about the rollback, and not about a participant that is gone by
     // now.
     const error = hasTerms(unapplied.record, request) ? conflict(txnId, state) : undefined;
     const cleanup = { ...unapplied, trigger: "cleanup" } as const;
-    return { ...decision, answer: { state, error, unapplied: cleanup } };
+    return { ...decision, result: { state, error, unapplied: cleanup } };
   }
 
   /** The writes that commit, apply and finish the transaction, if one batch can do all that. */
@@ -59,7 +59,7 @@ export class LocalDecider {
     const attempt = { view, startedAtMs: this.#deps.clock.monotonicMs(), hasRoomToApply: true };
     const decision = this.decide(attempt, stored, { txnId, state: "commit", trigger: "client" });
     if (decision.kind !== "write") return undefined;
-    const { state, unapplied } = decision.answer;
+    const { state, unapplied } = decision.result;
     return state === "commit" && unapplied === undefined ? decision.writes : undefined;
   }
 

@@ -173,7 +173,7 @@ export class PaxosDecider {
     const { keys, settings, scope } = this.#deps;
     await this.#check(request);
     await keys.records.change((view) => {
-      return { kind: "keep", answer: scope.refuseClosed(view, txnId) };
+      return { kind: "keep", result: scope.refuseClosed(view, txnId) };
     });
     const remote = participants.filter((one) => !isLocal(settings, one));
     const before = this.#enlistments.get(txnId);

@@ -192,7 +192,7 @@ export class TxnViews {
     const { keys } = this.#deps;
     const status = await keys.records.change((view) => ({
       kind: "keep",
-      answer: this.#deps.participants.messageStatus(view, participant, txnId),
+      result: this.#deps.participants.messageStatus(view, participant, txnId),
     }));
     if (status !== undefined) return describeParticipant(participant, status);
     const record = await keys.read(recordName(participant.namespace, participant.key));

@@ -198,8 +198,8 @@ export class DistributedRouter {
     if (island === undefined || record === undefined) return false;
     const hasOnlyStagedMessages = await keys.records.change((view) => {
       const isStaged = (one: Participant): boolean =>
-        messages().standing(view, one, txnId)?.now === "staged";
-      return { kind: "keep", answer: record.participants.every(isStaged) };
+        messages().statusOf(view, one, txnId)?.now === "staged";
+      return { kind: "keep", result: record.participants.every(isStaged) };
     });
     if (!hasOnlyStagedMessages) return false;
     const { term, leader } = routeOf(island);

@@ -146,7 +146,7 @@ export class TxnRouter {
   /** The writes that commit, apply and finish a local transaction, if one batch can do all that. */
   commitWrites(view: View, txnId: string): readonly Write[] | undefined {
     const { log, scope, local } = this.#deps;
-    const stored = log.look(view, txnId);
+    const stored = log.readIn(view, txnId);
     if (scope.isDistributed(view, txnId, stored)) return undefined;
     return local.commitWrites(view, txnId, stored);
   }
@@ -185,14 +185,14 @@ export class TxnRouter {
     const { log, recorder, local } = this.#deps;
     const { txnId, state, caller } = request;
     return recorder.change((attempt): Decision<DurableDecision | ToLeader> => {
-      const stored = log.look(attempt.view, txnId);
+      const stored = log.readIn(attempt.view, txnId);
       const isLocal = !isDistributed(attempt.view, stored);
       if (caller !== undefined && stored.record?.state === "pending") {
         requireRights(caller, txnId, rightsFor(stored.record.participants));
       }
       if (isLocal) return local.decide(attempt, stored, request);
       const hasLost = local.lostDelivery(attempt.view, stored, state) !== undefined;
-      return { kind: "keep", answer: { wanted: hasLost ? "rollback" : state } };
+      return { kind: "keep", result: { wanted: hasLost ? "rollback" : state } };
     });
   }
 
@@ -206,13 +206,13 @@ export class TxnRouter {
   async #finish(request: OutcomeRequest, apply: Apply): Promise<TxnStatus> {
     const { log, keys, recorder, distributed } = this.#deps;
     const routed = await recorder.change((attempt): Decision<DurableDecision | ToLeader> => {
-      const stored = log.look(attempt.view, request.txnId);
+      const stored = log.readIn(attempt.view, request.txnId);
       const { record } = stored;
-      if (record === undefined) return { kind: "keep", answer: { state: request.state } };
+      if (record === undefined) return { kind: "keep", result: { state: request.state } };
       const state = dueOutcome(record, keys.nowMs());
-      if (state === undefined) return { kind: "keep", answer: { state: "pending" } };
+      if (state === undefined) return { kind: "keep", result: { state: "pending" } };
       const { tcTerm, shared } = record;
-      if (shared === true && !isDecided(record)) return { kind: "keep", answer: { wanted: state } };
+      if (shared === true && !isDecided(record)) return { kind: "keep", result: { wanted: state } };
       return recorder.record(attempt, stored, { ...request, state, tcTerm, shared });
     });
     if (!("wanted" in routed)) return apply(routed);

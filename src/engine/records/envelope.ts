@@ -15,7 +15,7 @@ const bodyAt = 8;
 const formatVersion = 1;
 
 /** A kind's letter in the envelope, its noun in error messages, and its minimum length. */
-interface Frame {
+interface Envelope {
   readonly letter: string;
   readonly noun: string;
   readonly bytesMin?: number;
@@ -27,7 +27,7 @@ export function newRecord(length: number): Buffer {
 }
 
 /** Writes the header and checksum into the first bytes of an encoded record. */
-export function sealed({ letter }: Frame, bytes: Buffer): Uint8Array {
+export function writeEnvelope({ letter }: Envelope, bytes: Buffer): Uint8Array {
   bytes[0] = 0x4c;
   bytes[1] = letter.charCodeAt(0);
   bytes[2] = formatVersion;
@@ -37,8 +37,8 @@ export function sealed({ letter }: Frame, bytes: Buffer): Uint8Array {
 }
 
 /** Verifies the envelope and returns the same bytes. @throws StoreFailure "corrupt" */
-export function opened(name: string, frame: Frame, stored: Uint8Array): Buffer {
-  const { letter, noun, bytesMin = bodyAt } = frame;
+export function checkEnvelope(name: string, envelope: Envelope, stored: Uint8Array): Buffer {
+  const { letter, noun, bytesMin = bodyAt } = envelope;
   const bytes = Buffer.isBuffer(stored)
     ? stored
     : Buffer.from(stored.buffer, stored.byteOffset, stored.length);
@@ -56,24 +56,24 @@ export function opened(name: string, frame: Frame, stored: Uint8Array): Buffer {
   return bytes;
 }
 
-export function sealedJson(frame: Frame, fields: unknown): Uint8Array {
+export function encodeJsonRecord(envelope: Envelope, fields: unknown): Uint8Array {
   const text = JSON.stringify(fields);
   const bytes = newRecord(bodyAt + Buffer.byteLength(text));
   bytes.write(text, bodyAt, "utf8");
-  return sealed(frame, bytes);
+  return writeEnvelope(envelope, bytes);
 }
 
 /** @throws StoreFailure "corrupt" */
-export function openedJson(name: string, frame: Frame, stored: Uint8Array): unknown {
-  return JSON.parse(opened(name, frame, stored).toString("utf8", bodyAt));
+export function decodeJsonRecord(name: string, envelope: Envelope, stored: Uint8Array): unknown {
+  return JSON.parse(checkEnvelope(name, envelope, stored).toString("utf8", bodyAt));
 }
 
 /** Stores a value as its JSON, so the names of its fields are part of the format. */
-export function jsonCodec<T>(frame: Frame): Codec<T> {
+export function jsonCodec<T>(envelope: Envelope): Codec<T> {
   return {
-    encode: (v, w) => sealedJson(frame, { w, v }),
+    encode: (v, w) => encodeJsonRecord(envelope, { w, v }),
     decode(name, stored) {
-      const { w, v } = openedJson(name, frame, stored) as { w: string; v: T };
+      const { w, v } = decodeJsonRecord(name, envelope, stored) as { w: string; v: T };
       return { value: v, writeId: w };
     },
   };

@@ -1,18 +1,18 @@
 /** Transitions of a key: pure functions from its record to the next one. */
-import type { LockdApiError } from "../api/errors.ts";
-import type { KeyRecord } from "./keys/key-record.ts";
-import type { View, Write } from "./records/decision.ts";
+import type { LockdApiError } from "../../api/errors.ts";
+import type { View, Write } from "../records/decision.ts";
+import type { KeyRecord } from "./key-record.ts";
 
 /**
  * What a transition wants done. `KeyRepository` carries it out: it writes `next` with
  * compare-and-swap, and runs the transition again on the fresh record if another writer was faster.
  */
-export type Decision<Result> =
-  | { readonly kind: "keep"; readonly answer: Result }
+export type KeyDecision<Result> =
+  | { readonly kind: "keep"; readonly result: Result }
   | {
       readonly kind: "write";
       readonly next: KeyRecord;
-      readonly answer: Result;
+      readonly result: Result;
       /** State objects that nothing points at once `next` is durable. */
       readonly garbage: readonly string[];
     }
@@ -26,19 +26,19 @@ export type Decision<Result> =
 
 const noGarbage: readonly string[] = [];
 
-export function keep<Result>(answer: Result): Decision<Result> {
-  return { kind: "keep", answer };
+export function keep<Result>(result: Result): KeyDecision<Result> {
+  return { kind: "keep", result };
 }
 
 export function write<Result>(
   next: KeyRecord,
-  answer: Result,
+  result: Result,
   garbage: readonly string[] = noGarbage,
-): Decision<Result> {
-  return { kind: "write", next, answer, garbage };
+): KeyDecision<Result> {
+  return { kind: "write", next, result, garbage };
 }
 
-export function refuse(error: LockdApiError, cleaned?: Cleaned): Decision<never> {
+export function refuse(error: LockdApiError, cleaned?: Cleaned): KeyDecision<never> {
   return { kind: "refuse", error, next: cleaned?.record, garbage: cleaned?.garbage ?? noGarbage };
 }
 
@@ -49,13 +49,13 @@ export interface Cleaned {
 }
 
 /** A pure transition of a record at the time `nowMs`; a key that is new has `absentRecord`. */
-export type Transition<Result> = (record: KeyRecord, nowMs: number) => Decision<Result>;
+export type Transition<Result> = (record: KeyRecord, nowMs: number) => KeyDecision<Result>;
 
 export type ViewTransition<Result> = (
   record: KeyRecord,
   nowMs: number,
   view: View,
-) => Decision<Result>;
+) => KeyDecision<Result>;
 
 export interface KeyObserver {
   /** A record changed from `before` to `after`, consecutive versions as this process saw them. */
@@ -84,7 +84,7 @@ export interface ChangeExtras {
    * Writes at the end of the same batch, computed from a view that includes its earlier writes.
    * They are left out if the key's lease has ended, or if the batch would become too large.
    */
-  readonly sequel?: ((batch: View) => readonly Write[]) | undefined;
-  /** "never" skips the in-doubt check. Only the simulator sets it, to seed a bug. */
-  readonly asks?: "never" | undefined;
+  readonly finalWrites?: ((batch: View) => readonly Write[]) | undefined;
+  /** Only the simulator sets it, to seed a bug. */
+  readonly skipsInDoubtCheck?: true | undefined;
 }
