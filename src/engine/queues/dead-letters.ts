@@ -55,9 +55,9 @@ export async function showLetter(
 ): Promise<api.DeadLetterContent> {
   const found = await readLetter(deps, request);
   const letter = describeLetter(found);
-  const { place } = found.message.payload;
-  if (place.kind === "inline") return { letter, payload: place.bytes };
-  return { letter, payload: (await openPayload(deps, found, place.name)).body };
+  const { location } = found.message.payload;
+  if (location.kind === "inline") return { letter, payload: location.bytes };
+  return { letter, payload: (await openPayload(deps, found, location.name)).body };
 }
 
 export function redriveLetters(
@@ -120,7 +120,7 @@ async function redriveInGroup(deps: DeadLetterDependencies, letter: Letter): Pro
       if (decision.kind !== "write") return nothingToDo;
       return { ...also(decision, stateErasure(deps, view, letter)), result: true };
     });
-  const copy = payload.place.kind === "object" ? payload.place.name : undefined;
+  const copy = payload.location.kind === "object" ? payload.location.name : undefined;
   const isBack = await writeOrDiscard(deps, copy, take, (result) => result);
   if (isBack) discard(payloadObjects(message));
   return isBack;
@@ -167,11 +167,11 @@ async function copyPayload(
   to: MessageLocator,
 ): Promise<Message["payload"]> {
   const { payload } = letter.message;
-  if (payload.place.kind !== "object") return payload;
+  if (payload.location.kind !== "object") return payload;
   const name = nameOf(payloadPrefix, to, to.messageId);
-  const { body } = await openPayload(deps, letter, payload.place.name);
+  const { body } = await openPayload(deps, letter, payload.location.name);
   await callStore(() => deps.store.putStream(name, body.lent?.() ?? body));
-  return { ...payload, place: { kind: "object", name } };
+  return { ...payload, location: { kind: "object", name } };
 }
 
 async function openPayload(

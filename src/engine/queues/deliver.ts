@@ -195,8 +195,8 @@ async function lookUp(
     return undefined;
   }
   const { store, telemetry } = deps;
-  const { place, size } = message.payload;
-  const name = place.kind === "object" ? place.name : "";
+  const { location, size } = message.payload;
+  const name = location.kind === "object" ? location.name : "";
   const opened = await openUnlessLost(store, name);
   if (opened?.size === size) {
     lookups.payload = opened;
@@ -313,6 +313,6 @@ function deliveryOf(
       fencingToken: stateLease.fencingToken,
       txnId: stateLease.txnId,
     },
-    payload: payload.place.kind === "inline" ? payload.place.bytes : body,
+    payload: payload.location.kind === "inline" ? payload.location.bytes : body,
   };
 }

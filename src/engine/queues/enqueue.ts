@@ -71,11 +71,11 @@ export async function enqueue(
   const at: MessageLocator = { ...target, messageId: ids.next(stagedMessageIds.at(-1)) };
   // Only a stream needs the signal, and reading `call.signal` may allocate one.
   const signal = body instanceof Uint8Array ? undefined : call.signal;
-  const { size, place } = await storePayload(deps.store, at, body, signal);
+  const { size, location } = await storePayload(deps.store, at, body, signal);
   const correlationId = correlationOf(call.correlationId, () => deps.random.uuid());
-  const payload = { size, contentType, place };
+  const payload = { size, contentType, location };
   const message = messageOf(request, payload, { correlationId, nowMs: deps.clock.wallMs() });
-  const object = place.kind === "object" ? place.name : undefined;
+  const object = location.kind === "object" ? location.name : undefined;
   const record = (): Promise<EnqueueOutcome> =>
     txnId === undefined
       ? records.change((view) => records.enqueue(view, at, message))
@@ -112,7 +112,7 @@ async function storePayload(
   at: MessageLocator,
   body: BodyIn,
   signal: AbortSignal | undefined,
-): Promise<Pick<Payload, "size" | "place">> {
+): Promise<Pick<Payload, "size" | "location">> {
   const isWhole = body instanceof Uint8Array;
   if (isWhole && body.length <= inlinePayloadBytesMax) return inline([body]);
   const head: Uint8Array[] = [];
@@ -137,16 +137,16 @@ async function storePayload(
       yield* { [Symbol.asyncIterator]: () => source };
     }
     const { size } = await callStore(() => store.putStream(name, whole(), signal));
-    return { size, place: { kind: "object", name } };
+    return { size, location: { kind: "object", name } };
   } finally {
     if (!isDone) await source.return?.().catch(() => undefined);
   }
 }
 
 /** Copies the bytes: the caller may reuse its buffer. */
-function inline(chunks: readonly Uint8Array[]): Pick<Payload, "size" | "place"> {
+function inline(chunks: readonly Uint8Array[]): Pick<Payload, "size" | "location"> {
   const bytes = ownedBytes(chunks);
-  return { size: bytes.length, place: { kind: "inline", bytes } };
+  return { size: bytes.length, location: { kind: "inline", bytes } };
 }
 
 /**

@@ -309,9 +309,9 @@ async function lostPayloads(store: Store, target: QueueId): Promise<number> {
 }
 
 async function hasPayload(store: Store, { payload }: Message): Promise<boolean> {
-  const { place, size } = payload;
-  if (place.kind === "inline") return true;
-  const opened = await openUnlessLost(store, place.name);
+  const { location, size } = payload;
+  if (location.kind === "inline") return true;
+  const opened = await openUnlessLost(store, location.name);
   await opened?.body.close();
   return opened?.size === size;
 }
@@ -342,8 +342,9 @@ export async function queuedMessages(
     const stored = await store.get(prefix + messageId);
     const message = stored && decodeMessage(prefix + messageId, stored.bytes).message;
     if (message === undefined || message.staged !== undefined) return { messages: [], more: false };
-    const { place } = message.payload;
-    const body = place.kind === "inline" ? place.bytes : (await store.getStream(place.name))?.body;
+    const { location } = message.payload;
+    const body =
+      location.kind === "inline" ? location.bytes : (await store.getStream(location.name))?.body;
     const beginning = body && (await beginningOfBody(body, observation.shownBytesMax));
     const payloadBase64 = beginning?.toString("base64");
     return {

@@ -82,7 +82,7 @@ function headerText(message: Message, etag: string): string {
     `"c":[${message.attempts},${message.failureAttempts},${message.fencingToken},` +
     `${toSeconds(message.visibilityMs)}],` +
     `"p":[${payload.size},${JSON.stringify(payload.contentType)},` +
-    `${payload.place.kind === "object" ? JSON.stringify(payload.place.name) : 0}]`;
+    `${payload.location.kind === "object" ? JSON.stringify(payload.location.name) : 0}]`;
   if (lease !== undefined) {
     text +=
       `,"l":["${lease.id}",${JSON.stringify(lease.owner)},"${lease.txnId}",` +
@@ -125,8 +125,8 @@ function flagsOf(message: Message): number {
 /** The bytes of a record; `etag` must be unique, so that no two writes are alike. */
 export function encodeMessage(message: Message, etag: string): Uint8Array {
   const header = headerText(message, etag);
-  const { place } = message.payload;
-  const inline = place.kind === "inline" ? place.bytes : undefined;
+  const { location } = message.payload;
+  const inline = location.kind === "inline" ? location.bytes : undefined;
   const headerLength = Buffer.byteLength(header);
   const bytes = newRecord(headerAt + headerLength + (inline?.length ?? 0));
   bytes.writeUInt32LE(headerLength, 8);
@@ -228,10 +228,10 @@ function lastErrorIn(field: Header["e"]): unknown {
 }
 
 function payloadOf([size, contentType, object]: Header["p"], inline: Buffer): Payload {
-  if (object !== 0) return { size, contentType, place: { kind: "object", name: object } };
+  if (object !== 0) return { size, contentType, location: { kind: "object", name: object } };
   // Copied: a view would keep the whole record alive as long as the payload.
   const bytes = Uint8Array.prototype.slice.call(inline, 0, size);
-  return { size, contentType, place: { kind: "inline", bytes } };
+  return { size, contentType, location: { kind: "inline", bytes } };
 }
 
 function leaseOf(fields: NonNullable<Header["l"]>): MessageLease {
@@ -252,5 +252,5 @@ function isConsistent(message: Message): boolean {
   if (lease !== undefined && (lease.fencingToken !== fencingToken || staged !== undefined)) {
     return false;
   }
-  return payload.place.kind !== "inline" || payload.place.bytes.length === payload.size;
+  return payload.location.kind !== "inline" || payload.location.bytes.length === payload.size;
 }

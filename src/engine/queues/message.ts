@@ -35,7 +35,7 @@ export interface MessageLocator extends QueueId {
 export interface Payload {
   readonly size: number;
   readonly contentType: string;
-  readonly place:
+  readonly location:
     | { readonly kind: "inline"; readonly bytes: Uint8Array }
     | { readonly kind: "object"; readonly name: string };
 }
@@ -178,7 +178,7 @@ export function describeMessage({ namespace, queue, messageId }: MessageLocator)
 
 /** The object that holds the payload, if it is not inside the record. */
 export function payloadObjects(message: Message): readonly string[] {
-  return message.payload.place.kind === "object" ? [message.payload.place.name] : [];
+  return message.payload.location.kind === "object" ? [message.payload.location.name] : [];
 }
 
 /** Prefixes of the store names that queues use. */

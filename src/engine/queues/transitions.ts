@@ -123,7 +123,7 @@ export function deliver(
   if (message.notVisibleUntilMs > nowMs) {
     return keep({ kind: "later", untilMs: message.notVisibleUntilMs });
   }
-  if (message.payload.place.kind === "object") {
+  if (message.payload.location.kind === "object") {
     if (lookups.payload === undefined) return keep({ kind: "missing", what: "payload", message });
     if (lookups.payload === "lost") return toDeadLetter(message, "payload_lost", nowMs);
   }

@@ -12,7 +12,7 @@ const others = "00000000000000000020";
 const base: Message = {
   enqueuedAtMs: nowMs - 5_000,
   correlationId: "c",
-  payload: { size: 0, contentType: "text/plain", place: { kind: "inline", bytes: Buffer.of() } },
+  payload: { size: 0, contentType: "text/plain", location: { kind: "inline", bytes: Buffer.of() } },
   attributes: undefined,
   maxAttempts: 5,
   maxDeliveries: 0,

@@ -66,7 +66,7 @@ const messages: fc.Arbitrary<Message> = fc
     payload: {
       size: object === undefined ? bytes.length : 70_000,
       contentType,
-      place:
+      location:
         object === undefined
           ? { kind: "inline" as const, bytes: Buffer.from(bytes) }
           : { kind: "object" as const, name: object },

@@ -130,7 +130,7 @@ async function holdingsOf({ node, disk }: Server): Promise<Holdings> {
     for (const { name } of attachments) holdings.receipts.add(`${key} ${name}`);
   }
   for (const { name, bytes } of disk.truth.objects(messagePrefix)) {
-    const { place } = decodeMessage(name, bytes).message.payload;
+    const { location: place } = decodeMessage(name, bytes).message.payload;
     const amount = place.kind === "inline" ? Number(Buffer.from(place.bytes)) : Number.NaN;
     holdings.amounts.set(name.slice(name.lastIndexOf("/") + 1), amount);
   }

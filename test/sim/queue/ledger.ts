@@ -106,7 +106,7 @@ export class QueueLedger {
     });
   }
 
-  #payloadOf({ payload: { place } }: Message): string {
+  #payloadOf({ payload: { location: place } }: Message): string {
     const bytes = place.kind === "inline" ? place.bytes : this.#truth.streams.get(place.name);
     return payloadText(bytes ?? new Uint8Array(0));
   }
