@@ -87,7 +87,7 @@ test("every conformance set-up runs in exactly one tier, and every suite in the 
 test("every exported group of conformance cases belongs to a suite", () => {
   const files = globSync("test/conformance/*-cases.ts", { cwd: root });
   const exported = files.flatMap((file) =>
-    [...read(file).matchAll(/^export function (\w+Cases)\(story/gm)].map(([, name]) => name),
+    [...read(file).matchAll(/^export function (\w+Cases)\(fixture/gm)].map(([, name]) => name),
   );
   const listed = Object.values(suites).flatMap((groups) => groups.map(({ name }) => name));
   expect(new Set(listed)).toEqual(new Set(exported));
