@@ -10,12 +10,12 @@ const shortEscapes: Readonly<Record<string, string>> = { "\n": "\\n", "\r": "\\r
 /**
  * Writes control characters as JSON escapes. Everything that lockd prints or logs as text passes
  * through here. Compact JSON stays valid and keeps its value, so a writer need not know the format.
- * @param kept control characters that belong to the layout
+ * @param allowed control characters that belong to the layout
  * @example escapeControls("a\n\u001b[2J") // a\n\u001b[2J, with the backslashes
  */
-export function escapeControls(text: string, kept = ""): string {
+export function escapeControls(text: string, allowed = ""): string {
   return text.replace(controlCharacters, (control) => {
-    if (kept.includes(control)) return control;
+    if (allowed.includes(control)) return control;
     return shortEscapes[control] ?? `\\u${control.charCodeAt(0).toString(16).padStart(4, "0")}`;
   });
 }

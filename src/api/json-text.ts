@@ -31,10 +31,10 @@ export function isJsonObject(value: unknown): value is Record<string, unknown> {
 
 /** One JSON value: plain, or `JsonText` where JavaScript would change it. @throws SyntaxError */
 export function keptJson(text: string): unknown {
-  return kept(valueAt(text, 0).compact);
+  return parseOrKeepText(valueAt(text, 0).compact);
 }
 
-function kept(compact: string): unknown {
+function parseOrKeepText(compact: string): unknown {
   const value: unknown = JSON.parse(compact);
   // How a string is escaped does not matter.
   return typeof value === "string" || printsAs(value, compact) ? value : new JsonText(compact);
@@ -68,7 +68,7 @@ export function parseJson(text: string, names: readonly string[]): unknown {
   for (let found = named.exec(text); found !== null; found = named.exec(text)) {
     const begin = named.lastIndex;
     const { compact, end } = valueAt(text, begin);
-    if (!values.has(compact)) values.set(compact, kept(compact));
+    if (!values.has(compact)) values.set(compact, parseOrKeepText(compact));
     quoted += text.slice(from, begin) + JSON.stringify(compact);
     from = end;
     named.lastIndex = end;
@@ -101,7 +101,7 @@ export function fieldTexts(json: string): ReadonlyMap<string, string> {
 /** The value that begins at `from` in valid JSON, and where it ends. */
 function valueAt(text: string, from: number): { readonly compact: string; readonly end: number } {
   let compact = "";
-  let kept = from;
+  let copyFrom = from;
   let depth = 0;
   let at = from;
   for (; at < text.length; at += 1) {
@@ -111,11 +111,11 @@ function valueAt(text: string, from: number): { readonly compact: string; readon
     else if (depth === 0 && (character === "," || character === "}" || character === "]")) break;
     else if (character === "}" || character === "]") depth -= 1;
     else if (character <= " ") {
-      if (at > kept) compact += text.slice(kept, at);
-      kept = at + 1;
+      if (at > copyFrom) compact += text.slice(copyFrom, at);
+      copyFrom = at + 1;
     }
   }
-  return { compact: compact + text.slice(kept, at), end: at };
+  return { compact: compact + text.slice(copyFrom, at), end: at };
 }
 
 /** Index after the closing quote of the string that begins at `from`. */

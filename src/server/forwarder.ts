@@ -99,9 +99,9 @@ export class Forwarder {
       if (!(await this.#waitForConnection(outgoing))) return "unsent";
       sendBody(exchange.request, outgoing, over.signal);
       const ownerResponse = await upstream;
-      if (ownerResponse === undefined) return "unanswered";
+      if (ownerResponse === undefined) return "no response";
       await relay(ownerResponse, exchange, owner);
-      return "answered";
+      return "relayed";
     } finally {
       exchange.response.off("close", cut);
       over.abort();

@@ -22,7 +22,7 @@ export interface KnownOwner {
 }
 
 /** The result of forwarding a request; `unsent` if none of it was sent or read. */
-export type ForwardResult = "answered" | "unanswered" | "unsent";
+export type ForwardResult = "relayed" | "no response" | "unsent";
 
 /** Decides for each request whether this server may serve it. Its promises never reject. */
 export interface OwnershipGate {

@@ -1,4 +1,4 @@
-/** `lockd serve` from its flags: bootstrap if asked, read the settings, run the server. */
+/** `lockd serve` from its flags: bootstrap if requested, read the settings, run the server. */
 
 import { isatty } from "node:tty";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";

@@ -155,7 +155,7 @@ export class StreamResponse extends EventEmitter implements HttpResponse {
 
   destroy(): void {
     // Not `close`, which first ends the body as if it were complete.
-    if (!this.#isOver) this.#stream.destroy(new Error("the response was broken off"));
+    if (!this.#isOver) this.#stream.destroy(new Error("the response was aborted"));
   }
 
   #finish(isSent: boolean): void {

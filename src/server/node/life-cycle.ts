@@ -1,4 +1,4 @@
-/** Runs a node as the main job of its process: start, serve until told to stop, drain, close. */
+/** Runs a node as the main job of its process: start, serve until it is stopped, drain, close. */
 import { AssertionError } from "node:assert";
 import { once } from "node:events";
 import { statSync } from "node:fs";

@@ -99,18 +99,18 @@ class Node {
       (await (await import("./served-island.ts")).openIsland(deps, options.island));
     this.#island = servedIsland;
     const standby = await openServedStandby(deps);
-    const { place } = standby;
+    const location = standby.place;
     const island = servedIsland && {
-      options: () => servedIsland.options(place),
+      options: () => servedIsland.options(location),
       started: () => servedIsland.started(),
     };
     // Leases survive in a shared log, so a drain would only keep a standby waiting.
-    this.#drains = place.kind !== "log" || options.ha.mode === "single";
+    this.#drains = location.kind !== "log" || options.ha.mode === "single";
     const ownership = new Ownership({
       ...deps,
       standby,
       telemetry,
-      ha: effectiveHaOptions(place, options, telemetry),
+      ha: effectiveHaOptions(location, options, telemetry),
       // A server may take the store at once from an owner with its own name. Process ids repeat in
       // containers, so the default name has a random part; only `--self` gives a stable one.
       node: options.ha.self ?? `${hostname()}/${process.pid}-${random.uuid().slice(-6)}`,
@@ -118,7 +118,7 @@ class Node {
       openEngine: (store) => openServedEngine({ ...deps, island }, store),
       onChange: (isActive) => {
         measures?.count("lockd.ha.changes", 1, { lockd_ha_state: isActive ? "active" : "passive" });
-        if (isActive) void this.#listenOnOwnerSocket(place);
+        if (isActive) void this.#listenOnOwnerSocket(location);
       },
     });
     this.#ownership = ownership;
@@ -168,7 +168,8 @@ class Node {
     if (left !== undefined) await within(this.#deps.clock, leaveBeforeHandOverMs, left);
   }
 
-  async #listen(ownership: Ownership, { place, writer }: Standby): Promise<RunningServer> {
+  async #listen(ownership: Ownership, standby: Standby): Promise<RunningServer> {
+    const { place: location, writer } = standby;
     const { options, clock, random, observers, certificates, defaultNamespace, onBug } = this.#deps;
     const { telemetry, measures } = observers;
     await observers.listen({
@@ -179,7 +180,8 @@ class Node {
       certificates: certificates && (() => certificates.summary()),
       encryption: () => ownership.served?.keys,
     });
-    const ownerSockets = ownership.served === undefined ? [] : await ownerSocket(place, telemetry);
+    const ownerSockets =
+      ownership.served === undefined ? [] : await ownerSocket(location, telemetry);
     const { startServer } = await import("../server.ts");
     const { noCluster } = await import("../../engine/consensus/no-island.ts");
     return await startServer({
@@ -206,11 +208,11 @@ class Node {
   }
 
   /** After a takeover, listens on the socket in the store directory, which only the owner binds. */
-  async #listenOnOwnerSocket(place: StoreLocation): Promise<void> {
+  async #listenOnOwnerSocket(location: StoreLocation): Promise<void> {
     const { telemetry } = this.#deps.observers;
     const server = this.#server;
     if (server === undefined) return;
-    for (const address of await ownerSocket(place, telemetry)) {
+    for (const address of await ownerSocket(location, telemetry)) {
       server.listenOn(address).catch((error: unknown) => {
         telemetry.warn("server.lifecycle.core", "owner_socket.failed", { error: reasonOf(error) });
       });
@@ -220,23 +222,26 @@ class Node {
 
 /** A local store does not record its owner's address, so `concurrent` becomes `failover`. */
 function effectiveHaOptions(
-  place: StoreLocation,
+  location: StoreLocation,
   { ha }: NodeOptions,
   telemetry: Telemetry,
 ): HaOptions {
-  if (place.kind === "log" || ha.mode !== "concurrent") return ha;
+  if (location.kind === "log" || ha.mode !== "concurrent") return ha;
   const fields = { requested: ha.mode, mode: "failover", reason: "the store is local" };
   telemetry.warn("server.lifecycle.init", "ha.mode.override", fields);
   return { ...ha, mode: "failover" };
 }
 
-async function ownerSocket(place: StoreLocation, telemetry: Telemetry): Promise<ListenerAddress[]> {
-  if (place.kind !== "sqlite") return [];
+async function ownerSocket(
+  location: StoreLocation,
+  telemetry: Telemetry,
+): Promise<ListenerAddress[]> {
+  if (location.kind !== "sqlite") return [];
   const { accessIn } = await import("../../storage/inherited-access.ts");
-  const path = `${place.directory}/${socketName}`;
+  const path = `${location.directory}/${socketName}`;
   if (isLinkedSocket(path)) rmSync(path, { force: true });
   const via = usableSocketPath(path);
-  if (via !== undefined) return [{ proto: "unix", path, via, ...accessIn(place.directory) }];
+  if (via !== undefined) return [{ proto: "unix", path, via, ...accessIn(location.directory) }];
   telemetry.warn("server.lifecycle.init", "owner_socket.path_too_long", { path });
   return [];
 }

@@ -68,7 +68,7 @@ export class Ownership implements OwnershipGate {
     this.#deps = deps;
   }
 
-  /** Undefined while this server is passive. */
+  /** Undefined while this server is a standby. */
   get served(): ServedEngine | undefined {
     return this.#served;
   }

@@ -81,7 +81,7 @@ export class ServedIsland {
   }
 
   /** The island options for a new engine; the store must be open. */
-  async options(place: StoreLocation): Promise<IslandOptions> {
+  async options(location: StoreLocation): Promise<IslandOptions> {
     const { votingPlace } = await import("../../storage/voting-place.ts");
     const { options, observers } = this.#deps;
     const { fanOut, fanOutGate } = this.#settings;
@@ -92,7 +92,7 @@ export class ServedIsland {
       peers: this.#peers,
       openWitness: async (url) =>
         (await import("../../storage/open-witness.ts")).openWitness(url, witnesses),
-      place: await votingPlace(place, options.blobs),
+      place: await votingPlace(location, options.blobs),
       isRestored: this.#isRestored,
       fanOut,
       forgetIntervalMs: options.sweep.intervalMs,
