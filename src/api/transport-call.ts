@@ -17,9 +17,9 @@ export interface AcquireBackoff {
 export interface TransportCall extends LockdCall {
   /** URL of the endpoint to try first: the one that granted the lease. */
   readonly preferEndpoint?: string | undefined;
-  /** Called with the endpoint that gave the answer. */
+  /** Called with the endpoint that gave the response. */
   readonly onEndpoint?: ((endpoint: string) => void) | undefined;
-  /** Called for each request that got no answer from lockd, and so may still arrive there. */
+  /** Called for each request that got no response from lockd, and so may still arrive there. */
   readonly onLostAnswer?: (() => void) | undefined;
   /** Dedupe key for an enqueue that has none; used only where responses can get lost. */
   readonly repeatKey?: string | undefined;
@@ -32,7 +32,7 @@ export function closedError(): LockdConfigError {
   return new LockdConfigError("invalid_option", "this client was closed");
 }
 
-/** For a look that may fail: the call that follows it does the retrying. */
+/** For a preliminary read that may fail: the call that follows it does the retrying. */
 export function withoutRetries(call: LockdCall): TransportCall {
   return { ...call, backoff: { failureRetries: 0 } };
 }

@@ -84,7 +84,7 @@ class HandlerContext extends StateCalls implements UpdateContext {
     this.#callerSignal = signal;
   }
 
-  /** Made on demand: a signal is costly, and short handlers do not look at it. */
+  /** Created on demand: a signal is costly, and short handlers do not use it. */
   get signal(): AbortSignal {
     this.#signal ??= anySignal(this.#callerSignal, this.session.signal);
     return this.#signal;
@@ -104,7 +104,7 @@ export async function startForUpdate(
   return session;
 }
 
-/** The error for work that blocked the event loop until its lease expired, as a retry would. */
+/** The error for work that blocked the event loop until its lease expired. A retry would too. */
 export function tooBusy({ facts, dirty }: HeldLease, cause: unknown): LeaseLostError {
   const message =
     `the lease of "${facts.key}" ended while its work kept this process too busy to renew ` +
@@ -162,7 +162,10 @@ async function rollBack(session: Session): Promise<boolean> {
   }
 }
 
-/** Repeats a rollback that reached no server, or the acquire would wait out that lease. */
+/**
+ * Retries a rollback that reached no server while the next acquire runs, which would otherwise wait
+ * for that lease to expire.
+ */
 async function rollBackDuring(acquiring: Promise<unknown>, lease: HeldLease): Promise<void> {
   const { clock, backoff, random, closeTimeoutMs: timeoutMs } = lease.options;
   const settled = new AbortController();

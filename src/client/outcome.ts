@@ -27,14 +27,14 @@ export function statedOutcome(error: unknown): Outcome | undefined {
 /** Codes with which a server declines a request before it begins. */
 const declinedCodes: ReadonlySet<string> = new Set(["node_passive", "shutdown_draining"]);
 
-/** True if the answer was lost, or the server failed after it may have recorded the commit. */
+/** True if the response was lost, or the server failed after it may have recorded the commit. */
 export function mayHaveTakenEffect(error: unknown): boolean {
   if (!(error instanceof LockdError)) return false;
   if (error.outcomeUnknown || error.code === "txn_pending") return true;
   return error instanceof LockdApiError && error.status >= 500 && !declinedCodes.has(error.code);
 }
 
-/** The same failure with `outcomeUnknown`. Other values, such as an abort's reason, stay. */
+/** Returns the error with `outcomeUnknown` set. Other values, such as an abort's reason, pass. */
 export function asUnknown(error: unknown): unknown {
   if (!(error instanceof LockdError) || error.outcomeUnknown) return error;
   if (error instanceof LockdApiError) return withDetails(error, { outcomeUnknown: true });

@@ -13,14 +13,14 @@ import { asUnknown, mayHaveTakenEffect, statedOutcome } from "./outcome.ts";
 import { CallLimit } from "./retry/call-limit.ts";
 import { giveUp, type RetryPolicy, retry, retryAfter } from "./retry/retry.ts";
 
-/** Retries of a release whose answer was lost, and the first pause, which doubles each time. */
+/** Retries of a release whose response was lost, and the first pause, which doubles each time. */
 export const lostReleaseRetries = 3;
 const lostReleasePauseMs = 50;
 
 interface ReleaseAttempt {
   readonly limit: CallLimit;
   readonly rollback: boolean;
-  /** True when an earlier try had an unknown outcome. */
+  /** True if an earlier attempt had an unknown outcome. */
   readonly triedBefore: boolean;
 }
 
@@ -71,7 +71,7 @@ async function releaseOnce(
       throw committed === false ? stagedLostError(lease, error) : maybeLostError(lease, error);
     }
     if (rollback) throw error;
-    // The transaction is committed, although one of its islands has not followed yet.
+    // An error that states a commit is a success: only some island has not applied it yet.
     if (statedOutcome(error) !== "commit") throw isInDoubt ? asUnknown(error) : error;
   }
   lease.end();
@@ -91,9 +91,9 @@ async function hasExpiredUncommitted(lease: HeldLease, limit: CallLimit): Promis
 }
 
 /**
- * Whether the last staged change is in the committed state. Undefined if none is known, if later
- * commits hide it, or if our certificate may write but not read. `isGone`: the lease has ended, and
- * not by a rollback of ours.
+ * Whether the last staged change is in the committed state. Undefined if no staged change is known,
+ * if later commits hide it, or if our certificate may write but not read. `isGone`: the lease has
+ * ended, and not by our rollback.
  */
 export function wasCommitted(
   lease: HeldLease,

@@ -1,3 +1,4 @@
+/** Pauses, and waits that end with a signal. */
 import { pause as endOfPause } from "../engine/ports/clock.ts";
 import type { ClientClock } from "./client-ports.ts";
 

@@ -137,7 +137,7 @@ export async function handleAll(
 type HandlerResult =
   | { readonly kind: "done" }
   | { readonly kind: "failed"; readonly error: unknown }
-  /** Its lease was lost, or its consumer stopped: no fault of the message. */
+  /** The lease was lost, or the consumer stopped: the message is not at fault. */
   | { readonly kind: "stopped"; readonly error: unknown };
 
 /**
@@ -154,7 +154,7 @@ export async function handleMessage(
   let lost: { readonly error: unknown } | undefined;
   let abort: AbortController | undefined;
   let either: AbortSignal | undefined;
-  // Made when it is first asked for: it costs more than the rest of a short handler's run.
+  // Created on demand: a signal costs more than the rest of a short handler's run.
   const signal = (): AbortSignal => {
     abort ??= new AbortController();
     if (lost !== undefined) abort.abort(lost.error);

@@ -1,3 +1,4 @@
+/** How long to pause between attempts. */
 import type { AcquireBackoff } from "../../api/transport-call.ts";
 import type { ClientRandom } from "../../platform/client-ports.ts";
 

@@ -45,7 +45,8 @@ export function isEndpointFailure({ kind, serverError }: AttemptFailure): boolea
 export function withFailure(round: Round, failure: AttemptFailure, isFinal: boolean): Round {
   const { remaining, tried, reported, hasPassive, hintMs } = round;
   const isPassive = failure.serverError?.code === "node_passive";
-  // A response says more than a failed connection, and the owner's more than a passive server's.
+  // The caller gets the most useful failure: a response rather than a failed connection, and the
+  // owner's response rather than a passive server's.
   const saysLess = failure.kind === "response" ? isPassive && !hasPassive : !isFinal;
   return {
     remaining: remaining.slice(1),

@@ -33,7 +33,10 @@ const proxyRestartPauseMs = doublingPauses(100, 5_000);
 /** Pause of a waiting acquire while the store changes hands, whatever the servers' hint says. */
 const successorPollMs = 250;
 
-/** The end of the wait. That of an acquire comes early enough to report the held key in time. */
+/**
+ * The end of the wait. An acquire stops waiting at the caller's timeout too, so that it can report
+ * the held key.
+ */
 export function waitEndsMs({ longPoll, startedMs, deadlineMs }: ServerCallInfo): number {
   const endsMs = startedMs + (longPoll?.seconds || Infinity) * 1_000;
   return longPoll?.waitsFor === "lease" ? Math.min(endsMs, deadlineMs ?? Infinity) : endsMs;
@@ -50,7 +53,7 @@ export function newPoll(input: RuleInput, longPoll: LongPollInfo): Poll {
   return { startedMs: current.nowMs, seconds: isShortened ? secondsMax : seconds, isShortened };
 }
 
-/** As a request says it: 0 is for ever, -1 not at all. */
+/** Converts to the protocol's seconds: 0 is for ever, -1 is no wait. */
 function secondsIn(ms: number): number {
   if (ms === Infinity) return 0;
   return ms > 0 ? Math.ceil(ms) / 1_000 : -1;
@@ -92,7 +95,7 @@ export function pollAgain(input: RuleInput, error: Error): RetryDecision | undef
   // After a cut we know of a proxy, so a refused connection may be its restart too.
   const wasCut = history.wasCut || longPoll.isReopened === true;
   const isProxyAway = wasCut ? isUnreachable(error) : isGatewayFailure(error);
-  // Commands and acquires have their own rule for that.
+  // Commands and acquires have their own rules for a proxy that is down.
   const awaitsProxy = isProxyAway && !settings.command && longPoll.waitsFor === "messages";
   if (!(isOver || isCut || awaitsProxy) || poll.seconds === -1) return undefined;
   history.pollFailures = isOver || isCut ? 0 : history.pollFailures + 1;

@@ -3,9 +3,9 @@ import type { AcquireRequest } from "../../api/lockd.ts";
 import type { EnqueueRequest } from "../../api/queues.ts";
 
 /**
- * A key by which a server recognises a repeated request, for callers that name none. It is used
- * where a successor may get the request after the first server has carried it out. Unguessable, so
- * it proves that a repeated request comes from the same caller.
+ * A key by which a server recognises a repeated request, for callers that provide none. It is
+ * needed where a successor may get the request after the first server has carried it out. The key
+ * cannot be guessed, so it also proves that both requests come from the same caller.
  */
 export function mintRepeatKey(): string {
   return process.getBuiltinModule("node:crypto").randomUUID();
@@ -20,7 +20,9 @@ export function withIdempotencyKey(request: AcquireRequest): AcquireRequest {
 /** Seconds a server remembers the key of an enqueue that may be repeated. */
 const repeatWindowSeconds = 120;
 
-/** How long such an enqueue is repeated; the rest of the window is for its way to the server. */
+/**
+ * How long such an enqueue is retried. The rest of the window is left for the request to travel.
+ */
 export const repeatMsMax = (repeatWindowSeconds - 30) * 1_000;
 
 /** Adds the dedupe key that makes an enqueue safe to retry, unless it already has one. */

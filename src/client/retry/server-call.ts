@@ -16,7 +16,7 @@ export interface RetrySettings {
   readonly backoff: AcquireBackoff;
   /** True if another server may take the place of one that leaves. */
   readonly hasSuccessor: boolean;
-  /** False for the owner of a store: no proxy stands before it that could end a long poll. */
+  /** False for the owner of a store, which is called directly: no proxy can end a long poll. */
   readonly mayBeProxied: boolean;
   /** Set for commands, which outlast a server's restart; `explicit`: `--retries` was given. */
   readonly command: "default" | "explicit" | undefined;
@@ -27,14 +27,14 @@ export interface LongPollInfo {
   readonly waitsFor: "lease" | "messages" | "messages-in-transaction";
   /** 0 or undefined: for ever. */
   readonly seconds: number | undefined;
-  /** It takes the place of a stream that was cut. */
+  /** The call replaces a stream that was cut. */
   readonly isReopened?: boolean | undefined;
 }
 
 /** What stays the same for all attempts of a call. All times are monotonic. */
 export interface ServerCallInfo {
   readonly settings: RetrySettings;
-  /** These four are explained in `Operation`. */
+  /** This and the next three fields come from the operation table; see `Operation`. */
   readonly changes: boolean;
   readonly repeatable: boolean;
   readonly persistent: boolean;
@@ -52,7 +52,7 @@ export interface ServerCallInfo {
   readonly backoff: Partial<AcquireBackoff> | undefined;
 }
 
-/** How an endpoint met the last request. Endpoints are tried in this order. */
+/** What the last request has shown about an endpoint. Endpoints are tried in this order. */
 export const endpointStatuses = ["serving", "passive", "failed"] as const;
 
 export type EndpointStatus = (typeof endpointStatuses)[number];
@@ -68,7 +68,7 @@ export interface CurrentState {
   readonly random: ClientRandom;
   readonly health: {
     statusOf(endpoint: string): EndpointStatus;
-    /** True if it has served a request just now. */
+    /** True if the endpoint has served a request just now. */
     isServing(endpoint: string): boolean;
   };
 }
@@ -90,7 +90,7 @@ export interface Poll {
   readonly startedMs: number;
   /** How long the server is to wait. 0 or undefined: for ever; -1: not at all. */
   readonly seconds: number | undefined;
-  /** It is shorter than the rest of the wait, to stay within a proxy's timeout. */
+  /** The poll is shorter than the rest of the wait, to stay within a proxy's timeout. */
   readonly isShortened: boolean;
 }
 
@@ -104,10 +104,10 @@ export interface CallHistory {
   /** Requests that were sent and to which lockd did not respond. */
   lostResponses: number;
 
-  // Failover.
+  // Failover. `isLostIn…` means that a response was lost since its group was last reset.
   round: Round | undefined;
   rounds: number;
-  /** The response that the round before has reported. */
+  /** The error response of the previous round, for the caller if this round gets none. */
   earlierResponse: AttemptFailure | undefined;
   failoverStartedMs: number | undefined;
   isLostInFailover: boolean;
@@ -128,18 +128,18 @@ export interface CallHistory {
   pollSecondsMax: number | undefined;
 
   // The wait for a lease.
-  /** Set by the wait for a takeover, which happens once for each try to acquire. */
+  /** The end of the wait for a takeover. `acquireAgain` resets it. */
   takeoverEndsMs: number | undefined;
   /** How far the order of endpoints is rotated, so that a failing server is tried last. */
   rotation: number;
   acquireFailures: number;
   acquirePauses: number;
   isLostInAcquire: boolean;
-  /** Tries in a row that may have been granted the lease without our knowing. */
+  /** Consecutive acquires that may have been granted although no response came. */
   lostAcquires: number;
-  /** The error of the last try, for the caller if the wait ends during the pause. */
+  /** The error of the last acquire, for the caller if the wait ends during the pause. */
   acquireError: Error | undefined;
-  /** The wait is over; one more try finds out whether the lease is ours. */
+  /** The wait is over; one more acquire finds out whether the lease is ours. */
   isLastAcquire: boolean;
 }
 

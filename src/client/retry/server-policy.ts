@@ -33,10 +33,10 @@ import {
 /** A command's pauses: five retries take five seconds. */
 const commandPauseMs = doublingPauses(200, 2_000);
 
-/** A server that asks a command for a longer pause gets this one. */
+/** A command follows a server's `Retry-After` only up to this. */
 const commandHintMsMax = 5_000;
 
-/** Two servers take the longest to replace a leader: 45 s. */
+/** An election takes at most 45 s, in a cluster of two servers. */
 const election = { msMax: 60_000, pollMs: 1_000 };
 
 export type NextAttempt =
@@ -121,7 +121,7 @@ export interface PolicyResult {
 /** @returns undefined if the rule sees no reason for another attempt */
 type Rule = (input: RuleInput, error: Error) => RetryDecision | undefined;
 
-/** After failover. Each rule comes with what its retry starts afresh. */
+/** The rules after failover, each with the function that resets the history for its retry. */
 const rules: readonly (readonly [Rule, (history: CallHistory) => void])[] = [
   [retryChange, resetFailover],
   [retryCommand, resetFailover],
@@ -227,7 +227,7 @@ function retryCommand(input: RuleInput, error: Error): RetryDecision | undefined
   // A server error may follow a write, so whatever the next attempt gets is reported as uncertain.
   const mayHaveWritten = isFailing && error.status !== 429 && !isLeaving(error);
   history.outcomeUnknown ||= call.changes && mayHaveWritten;
-  // After a wait for a takeover, the time for a restart is over too.
+  // A wait for a takeover that has run out was also long enough for a restart.
   const isOver = (history.takeoverEndsMs ?? Infinity) - current.nowMs < 1_000;
   history.retries += 1;
   const retriesMax = call.backoff?.failureRetries ?? failureRetries;
@@ -237,7 +237,10 @@ function retryCommand(input: RuleInput, error: Error): RetryDecision | undefined
   return hasTimeFor(input, pauseMs) ? retryAfter(pauseMs) : undefined;
 }
 
-/** An overloaded or failing server, or a proxy without it. Islands have their own waits. */
+/**
+ * True for an overloaded or failing server, and for a proxy that cannot reach it. Errors of
+ * distributed transactions are left to `awaitLeader` and to the caller.
+ */
 function isTransientResponse(error: unknown): error is LockdApiError {
   if (!(error instanceof LockdApiError) || /^(tc|txn)_/.test(error.code)) return false;
   if (![429, 500, 502, 503, 504].includes(error.status)) return false;

@@ -1,6 +1,6 @@
 /**
  * Ids and decisions for transactions that this process coordinates. A recorded decision never
- * changes, so it is safe to repeat: after a lost answer, while the server is unavailable, and while
+ * changes, so it is safe to repeat: after a lost response, while the server is unavailable, and while
  * the decision is recorded but not yet applied everywhere.
  */
 
@@ -21,7 +21,7 @@ import type { ClusterMember } from "./one-cluster.ts";
 /** Milliseconds for a commit over islands, which may have to wait for a new leader. */
 export const islandsCommitMsMax = 90_000;
 
-/** Milliseconds without an answer after which the other islands are asked too. */
+/** How long the first island has to respond before the request goes to the others too. */
 const headStartMs = 2_000;
 
 export interface SureDecision {
@@ -29,14 +29,14 @@ export interface SureDecision {
   readonly clock: ClientClock;
   readonly request: DecideRequest & { readonly txnId: string; readonly state: string };
   readonly call: TransportCall;
-  /** Milliseconds for all tries together. */
+  /** Timeout of all attempts together. */
   readonly msMax: number;
 }
 
 /**
  * Decides and returns the recorded state. Ignores aborts: the caller must learn the outcome.
- * @throws errors with `outcomeUnknown` when no server answered in time, or one refused after an
- * earlier try that may have decided
+ * @throws errors with `outcomeUnknown` if no server responded in time, or if one refused after an
+ *   earlier attempt that may have decided
  */
 export async function decideSurely(decision: SureDecision): Promise<TxnState> {
   const { transactions, clock, request, call } = decision;
@@ -84,21 +84,22 @@ export interface IslandPart {
   readonly transactions: Pick<Transactions, "decide">;
   /** From `OneCluster.admit`. */
   readonly member: ClusterMember;
-  /** At least one of those that have something staged, and all keys that are to be released. */
+  /** All keys that are to be released, and at least one participant with staged changes. */
   readonly participants: readonly KeyAddress[];
 }
 
 export interface IslandsDecision extends Pick<SureDecision, "clock" | "call" | "msMax"> {
   readonly txnId: string;
   readonly state: Outcome;
-  /** The first one is asked first. */
+  /** The request goes to the first of these first. */
   readonly parts: readonly IslandPart[];
 }
 
 /**
- * As `decideSurely`, for a transaction over islands. A request that has no answer yet is left open
- * while other islands are asked: it may be waiting for a participant that is away.
- * @throws LockdTransportError with `outcomeUnknown`; any other error means that all refused to ask
+ * As `decideSurely`, for a distributed transaction. A request without a response stays open while
+ * other islands are tried: it may be waiting for a participant that is down.
+ * @throws LockdTransportError with `outcomeUnknown`. Any other error means that every island
+ *   refused the request before it reached the voters.
  */
 export async function decideOverIslands(decision: IslandsDecision): Promise<Outcome> {
   const { clock, parts, txnId, state } = decision;
@@ -141,7 +142,7 @@ async function decideAtIsland(
   const participants = parts.flatMap(({ participants, member: { backendHash } }) =>
     participants.map(({ namespace, key }) => ({ namespace, key, backendHash })),
   );
-  // The cluster's id keeps a store that was emptied or replaced meanwhile from answering alone.
+  // The cluster's id keeps a store that was emptied or replaced meanwhile from deciding alone.
   const request = { txnId, participants, txnLocal: false, clusterId: member.clusterId };
   const limited = { ...call, signal, timeoutMs: msMax };
   const decide = async (wanted: Outcome): Promise<TxnState> =>
@@ -161,9 +162,10 @@ async function decideAtIsland(
 }
 
 /**
- * The outcome that a failed decision names. A conflict names the island's own record, which a
+ * The outcome that a failed decision states. A conflict states the island's own record, which a
  * restore or an operator may have set against the votes. Such an island refuses both outcomes, so
- * the named one is asked for too. @throws if the island's answer does not tell the outcome
+ * the stated one is requested too, as a check.
+ * @throws if the island's response does not show the outcome
  */
 async function confirmedOutcome(
   error: unknown,
@@ -174,7 +176,7 @@ async function confirmedOutcome(
   if (!isConflict(error)) return stated;
   return await decide(stated).catch((second: unknown) => {
     if (isRefusal(second) || isConflict(second)) throw error;
-    // A participant that cannot follow yet does not change the outcome.
+    // A participant that cannot apply the outcome yet does not change it.
     const isOfParticipant = second instanceof LockdApiError && second.code === lostMessageCode;
     if (isOfParticipant || statedOutcome(second) === stated) return stated;
     throw second;
@@ -193,7 +195,7 @@ export function isRefusal(error: unknown): boolean {
   return error instanceof LockdApiError && [400, 401, 403].includes(error.status);
 }
 
-/** True for failures after which a decision is asked for again. */
+/** True for failures after which a decision is requested again. */
 export function mayPass(error: unknown): boolean {
   return isTransient(error) || (error instanceof LockdApiError && openCodes.has(error.code));
 }

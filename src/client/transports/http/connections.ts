@@ -23,12 +23,12 @@ const connectTimeoutMsMax = 10_000;
 const idleMsDefault = 4_000;
 const idleMsMax = 300_000;
 
-/** How long a failed call waits to learn whether its connection broke because we are refused. */
+/** How long a failed call waits to learn whether its connection broke because of a TLS refusal. */
 const explainMsMax = 2_000;
 
 const hangUpCodes = new Set(["ECONNRESET", "EPIPE"]);
 
-/** Connections to the endpoints, made when first needed and kept while they are used. */
+/** The HTTP and WebSocket connections to the endpoints, made when they are first needed. */
 export class Connections {
   readonly #options: ResolvedHttpOptions;
   readonly #connectTimeoutMs: number;
@@ -36,9 +36,9 @@ export class Connections {
   readonly #opened = new Map<string, Promise<RequestDispatcher>>();
   readonly #tls = new Map<string, MutualTls>();
   readonly #webSockets = new Map<Endpoint, WebSocketTransport>();
-  /** The connections that undici is still making; to destroy its pool does not end them. */
+  /** The sockets that undici is still connecting; destroying its pool does not close them. */
   readonly #connecting = new Set<Socket>();
-  /** Ends the probes. */
+  /** Ends the TLS probes. */
   readonly #destroyed = new AbortController();
   #isDestroyed = false;
 
@@ -63,13 +63,13 @@ export class Connections {
     return opened;
   }
 
-  /** What stands before the path of every request. */
+  /** The prefix of every request path. */
   prefixAt({ basePath }: Endpoint): string {
     const { owner } = this.#options;
     return owner === undefined ? basePath : basePath + ownerPath(owner.writer);
   }
 
-  /** The wire to an endpoint; undefined if this client uses only HTTP. */
+  /** The WebSocket transport to an endpoint; undefined if this client uses only HTTP. */
   webSocketTo(endpoint: Endpoint): WebSocketTransport | undefined {
     let webSocket = this.#webSockets.get(endpoint);
     const { wire, clock } = this.#options;
@@ -93,7 +93,7 @@ export class Connections {
     return webSocket;
   }
 
-  /** The fault with a `TlsRefusal` as its cause, if that is what lies behind it. */
+  /** Returns the fault, with a `TlsRefusal` as its cause if a refusal broke the connection. */
   async explain(
     endpoint: Endpoint,
     fault: TransportFault,
@@ -114,7 +114,7 @@ export class Connections {
   /** Lets running requests finish and closes everything. */
   async drain(): Promise<void> {
     await Promise.all([...this.#webSockets.values()].map((webSocket) => webSocket.close()));
-    // The calls that the wire has not taken go on over HTTP.
+    // Calls that the WebSocket has not taken continue over HTTP; let them start first.
     await new Promise((resolve) => setImmediate(resolve));
     if (this.#isDestroyed) return;
     await Promise.all([...this.#opened.values()].map(async (opened) => (await opened).close()));
@@ -206,7 +206,7 @@ function plainSocket(endpoint: Endpoint): Socket {
   return process.getBuiltinModule("node:tls").connect(addressOf(endpoint));
 }
 
-/** Its `ca` replaces the system's CAs. @throws LockdConfigError, as for a key that is too weak */
+/** The bundle's CA replaces the system's. @throws LockdConfigError, as for a weak key */
 function secureContextOf({ tls, source }: Credentials): SecureContext {
   const { createSecureContext } = process.getBuiltinModule("node:tls");
   try {
@@ -218,8 +218,8 @@ function secureContextOf({ tls, source }: Credentials): SecureContext {
 }
 
 /**
- * Loading undici replaces the dispatcher behind the global `fetch` of Node.js 22 and 24. That would
- * take the program's own requests past its proxy, so the former one is put back.
+ * Loading undici replaces the dispatcher behind the global `fetch` of Node.js 22 and 24. The
+ * program's own requests would then bypass its proxy, so the previous dispatcher is restored.
  */
 async function loadUndici(): Promise<typeof import("undici")> {
   const key = Symbol.for("undici.globalDispatcher.1");

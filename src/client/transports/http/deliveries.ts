@@ -4,7 +4,7 @@ import type { Delivery, DeliveryStream } from "../../../api/queues.ts";
 import type { PairReader } from "./pair-reader.ts";
 import { jsonObject, readMembers } from "./read-response.ts";
 
-/** The members of a delivery that are needed to return it to the queue. */
+/** The fields of a delivery that are needed to return it to the queue. */
 export type UnreadDelivery = Omit<Delivery, "payload">;
 
 export type GiveBack = (unread: readonly UnreadDelivery[]) => Promise<void>;
@@ -80,7 +80,7 @@ export class HttpDeliveries implements DeliveryStream {
   }
 }
 
-/** The metadata of a delivery; its payload follows. */
+/** Parses the metadata part of a delivery, which precedes its payload. */
 export function deliveryInfoOf(meta: Uint8Array): UnreadDelivery {
   const { message } = jsonObject(meta) as { readonly message?: Readonly<Record<string, unknown>> };
   if (message === undefined) {

@@ -1,16 +1,16 @@
 /**
- * What a client has learnt about its endpoints. A frozen server keeps its connections open and says
- * nothing, so a call without a time limit would wait there for ever while another server has long
- * taken over. Hence an endpoint with open calls is probed while it is silent.
+ * What a client knows about the health of its endpoints. A frozen server keeps its connections open
+ * and sends nothing, so a call without a timeout would wait there for ever while another server has
+ * long taken over. Therefore an endpoint with open calls is probed while it is silent.
  */
 import { BusySet } from "../../../platform/bytes/busy-map.ts";
 import type { ClientClock } from "../../../platform/client-ports.ts";
 import type { EndpointStatus } from "../../retry/server-call.ts";
 
-/** An endpoint with open calls is probed after this long without an answer. */
+/** An endpoint with open calls is probed after this long without a response. */
 const quietMs = 1_500;
 
-/** Unanswered probes before calls are cut: a single one may be due to a pause of this process. */
+/** Missed probes before calls are cut. A single miss may be due to a pause of this process. */
 const missesMin = 2;
 
 interface HealthDependencies {
@@ -45,7 +45,7 @@ export class EndpointHealth {
     return this.#stateOf(endpoint).status;
   }
 
-  /** True if it has served a request just now. */
+  /** True if the endpoint has served a request just now. */
   isServing(endpoint: string): boolean {
     const state = this.#stateOf(endpoint);
     return state.status === "serving" && !this.#isQuiet(state);
@@ -80,7 +80,7 @@ export class EndpointHealth {
   #watch(endpoint: string, state: EndpointState): void {
     state.isWatched = state.open.size > 0;
     if (!state.isWatched) return;
-    // A miss has taken its time already.
+    // A missed probe has already taken `quietMs`, so the next check comes sooner.
     this.#dependencies.clock.schedule(state.misses > 0 ? quietMs / 5 : quietMs, () => {
       void this.#check(endpoint, state).then(() => this.#watch(endpoint, state));
     });

@@ -1,3 +1,4 @@
+/** Parses the addresses of servers. */
 import { LockdConfigError } from "../../../api/errors.ts";
 
 /** Port of an endpoint that names none. */
@@ -113,7 +114,7 @@ export function socketEndpoint(socketPath: string, basePath = ""): Endpoint {
   return { url, origin: "http://unix", socketPath, basePath };
 }
 
-/** Where a TCP or TLS connection to the endpoint goes. An IP address is no name for TLS. */
+/** Where a TCP or TLS connection to the endpoint goes. An IP address is not sent as a TLS name. */
 export function addressOf({ origin }: Endpoint): {
   host: string;
   port: number;

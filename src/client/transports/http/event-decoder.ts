@@ -9,7 +9,7 @@ export interface ServerEvent {
   readonly data: string;
 }
 
-/** Decodes an event stream from chunks that may be cut anywhere. Comments are dropped. */
+/** Decodes server-sent events from chunks that may be cut anywhere. Comments are dropped. */
 export class EventDecoder {
   readonly #text = new TextDecoder();
   #line = "";

@@ -30,7 +30,7 @@ export interface ResponseHandler {
   onResponseError(controller: ResponseController, cause: Error): void;
 }
 
-/** Connections to one endpoint; a waiting request keeps one busy, and there is no cap. */
+/** The connections to one endpoint. A waiting request occupies one, and there is no cap. */
 export interface RequestDispatcher {
   /** Never throws for network failures; they go to `onResponseError`. */
   dispatch(request: OutgoingRequest, handler: ResponseHandler): unknown;
@@ -46,7 +46,7 @@ export interface HttpLimits extends AttemptLimits {
   readonly mayStream: boolean | "always";
 }
 
-/** Resolves with the answer or a fault; rejects with the signal's reason or a protocol error. */
+/** Resolves with the response or a fault; rejects with the signal's reason or a protocol error. */
 export function exchange(
   dispatcher: RequestDispatcher,
   request: OutgoingRequest,
@@ -58,7 +58,7 @@ export function exchange(
   return running.outcome.promise;
 }
 
-/** Where the answer goes: nowhere yet, into memory, or into a stream that was handed out. */
+/** Where the response goes: nowhere yet, into memory, or into a stream that the caller has. */
 type Mode =
   | { readonly kind: "waiting" }
   | { readonly kind: "collecting"; readonly status: number; readonly headers: ResponseHeaders }

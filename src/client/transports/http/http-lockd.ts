@@ -42,7 +42,7 @@ import { collectedStateBytesMax, jsonResponseBytesMax } from "./outgoing-call.ts
 import { readMembers, readResponse, smallBody } from "./read-response.ts";
 import { RemoteCaller } from "./remote-caller.ts";
 
-/** A lease that is found again later than this after its acquire began is renewed. */
+/** A lease that a retry finds later than this after the start of its acquire is renewed. */
 const freshMsMax = 1_000;
 
 const haProbe: Operation<object, HaStatus> = {
@@ -121,7 +121,7 @@ export class HttpLockd implements Lockd {
     }
   };
 
-  /** A lease that was on its way when its acquire was given up. If this fails, it expires. */
+  /** Releases a lease that arrived after its acquire was given up. If that fails, it expires. */
   #giveBack(grant: Record<string, unknown>): void {
     const release = async () => await this.release(readMembers(keyCalls.acquire.answer, grant));
     release().catch(() => {});
@@ -148,11 +148,11 @@ export class HttpLockd implements Lockd {
       mayStream: true,
     });
 
-  /** Repeated after a lost answer when the body can be read again (bytes, `ReplayableBody`). */
+  /** Repeated after a lost response when the body can be read again (bytes, `ReplayableBody`). */
   readonly update: Lockd["update"] = (request, state, call) =>
     this.#caller.call(keyCalls.update, request, call, { body: new OutgoingBody(state) });
 
-  /** Repeated after a lost answer only when it cannot apply twice. */
+  /** Repeated after a lost response only when it cannot apply twice. */
   readonly mutate: Lockd["mutate"] = (request, call) =>
     this.#caller.call(keyCalls.mutate, request, call, {
       repeatable: isRepeatableMutate(request),
@@ -193,7 +193,7 @@ export class HttpLockd implements Lockd {
     return this.#caller.call(readiness, {}, call, { read });
   }
 
-  /** Like `ready`, with the number of a frame that the owner of a shared log has just written. */
+  /** Like `ready`, but makes the owner of a shared log write a frame, and returns its number. */
   renewedFrame(call: TransportCall): Promise<number | undefined> {
     const read = (response: RawResponse): number | undefined =>
       smallBody(response).byteLength === 0
@@ -274,7 +274,7 @@ function statusOfDescription(description: DescribeResult, wallMs: number): Statu
   };
 }
 
-/** Attachments over HTTP; bodies are streamed both ways and never kept. */
+/** Attachments over HTTP. Bodies are streamed in both directions. */
 function httpAttachments(caller: RemoteCaller): Attachments {
   const { attach, retrieve } = attachmentCalls;
   return {

@@ -18,8 +18,8 @@ import type { RemoteCaller } from "./remote-caller.ts";
 const changeSilenceMsMax = 60_000;
 
 /**
- * Servers without the monitoring endpoints answer `not_found`. A request for all namespaces, which
- * few certificates allow, asks for those that ours may read.
+ * Servers without the monitoring endpoints respond with `not_found`. Few certificates may read all
+ * namespaces, so a request for all is narrowed to those that our certificate may read.
  */
 export function httpObservation(caller: RemoteCaller): Observation {
   const readable = caller.options.credentials?.readable;

@@ -17,7 +17,7 @@ import { type Endpoint, parseEndpoints, socketEndpoint } from "./endpoints.ts";
 /** Timeout of one attempt of an ordinary request when there is only one endpoint. */
 const httpTimeoutMsDefault = 15_000;
 
-/** The same with several endpoints: the next one may answer sooner than a slow one. */
+/** The same with several endpoints, where the next one may respond sooner than a slow one. */
 const httpTimeoutMsSeveral = 3_000;
 
 /**
@@ -29,20 +29,20 @@ export type HttpLibrary = "undici" | "node";
 /** The one server process that calls are meant for: the owner that a shared log names. */
 export interface NamedOwner {
   readonly writer: string;
-  /** Asked while it is silent; true ends the open calls. Never rejects. */
+  /** Called while the owner is silent; true ends the open calls. Never rejects. */
   readonly isReplaced: () => Promise<boolean>;
 }
 
 /** Selects the retry rule for commands, which outlasts the restart of a server. */
 interface CommandRetries {
-  /** A person chose `failureRetries`: timeouts are retried too, and a waiting acquire counts. */
+  /** The user gave `--retries`: timeouts are retried too, and a waiting acquire uses up retries. */
   readonly isAsked: boolean;
   readonly onRetry?: ((error: unknown, retry: number, pauseMs: number) => void) | undefined;
 }
 
 /** Everything but the endpoints has a default. */
 export interface HttpLockdOptions extends CommonOptions, ServerOptions {
-  /** Path of a unix socket, taken as it is, in place of endpoints. */
+  /** Path of a unix socket, used literally, in place of endpoints. */
   readonly socketPath?: string | undefined;
   /** For mutual TLS with `https://` endpoints; without them the system's CAs are trusted. */
   readonly credentials?: Credentials | undefined;
@@ -52,7 +52,7 @@ export interface HttpLockdOptions extends CommonOptions, ServerOptions {
   readonly httpLibrary?: HttpLibrary | undefined;
   /** Pauses of a waiting acquire. */
   readonly backoff?: Partial<AcquireBackoff> | undefined;
-  /** Called with an endpoint whose answer announces its shutdown. */
+  /** Called with an endpoint whose response announces its shutdown. */
   readonly onDraining?: ((endpoint: string) => void) | undefined;
   /** Any other server at the endpoint, and this one once it is passive, counts as unreachable. */
   readonly owner?: NamedOwner | undefined;
@@ -68,7 +68,7 @@ export interface ResolvedHttpOptions
     >,
     Pick<HttpLockdOptions, "onDraining" | "traceContext" | "credentials" | "owner" | "insistence"> {
   readonly endpoints: readonly Endpoint[];
-  /** The server was found through its store; after a failure the caller asks the store again. */
+  /** The server was found through its store. After a failure `StoreCaller` chooses a new route. */
   readonly isStoreOwner: boolean;
 }
 

@@ -26,7 +26,7 @@ export function httpQueries(caller: RemoteCaller): Queries {
     const sameKeys = () => keys({ ...request, returnMode: "keys" }, call);
     return await caller.call(queryCalls.keys, asked, call, {
       mayStream: "always",
-      // Proxies drop trailers, and may pass a page that broke off for a whole one.
+      // Ask for an end line: proxies drop trailers, and may end a truncated page like a whole one.
       headers: [queryEndHeader, "line"],
       read: (response) => new HttpDocuments(response, request.namespace ?? "", sameKeys),
     });
@@ -67,7 +67,9 @@ function queryEnd(fields: ResponseHeaders): QueryEnd {
   return { cursor, indexSeq, metadata: texts(given) };
 }
 
-/** @throws LockdTransportError without the line, LockdProtocolError */
+/**
+ * Parses the end line of a page. @throws LockdTransportError if it is missing, LockdProtocolError
+ */
 function endIn(line: Uint8Array | undefined): QueryEnd {
   if (line !== undefined) return queryEnd(texts({ ...(jsonObject(line).end as object) }));
   throw new LockdTransportError("truncated", "the answer ended before the end of its page");
@@ -90,7 +92,7 @@ class HttpDocuments implements QueryDocuments {
   #end: QueryEnd | undefined;
   #closed = false;
 
-  /** `namespace` is the one asked for; `keys` asks for the keys of the same page. */
+  /** `namespace` is the requested one; `keys` fetches the keys of the same page. */
   constructor({ headers, body }: RawResponse, namespace: string, keys: () => Promise<QueryKeys>) {
     this.namespace = namespace;
     this.#body = body;

@@ -45,7 +45,7 @@ export type HttpQueues = Queues & StreamedCalls;
 
 export function httpQueues(caller: RemoteCaller): HttpQueues {
   const plain = carried(queueCalls, (operation, request, call) => {
-    // Commands know nothing of a lease but its id, so the server must recognize a repetition.
+    // A command knows only the id of its lease, so the server must recognise a repeated request.
     const isKeyed = operation.changes && caller.options.insistence !== undefined;
     const details = isKeyed ? { headers: ["x-idempotency-key", mintRepeatKey()] } : {};
     return caller.call(operation, request, call, details);
@@ -221,7 +221,7 @@ class StreamedCalls {
     return { letter: readMembers(deadLetter.answer, { ...letter }), payload: pair.payload };
   };
 
-  /** Messages that were on their way when their call was given up. */
+  /** Returns messages to the queue that arrived after their call was given up. */
   #deferUnwanted(items: unknown): void {
     const defer = async () => await this.#deferAll((items as Json[]).map(deliveryIn));
     defer().catch(() => {});
@@ -282,7 +282,10 @@ function longPollOf(
   };
 }
 
-/** Each connection begins with the current state; `seen` has the last one of those before it. */
+/**
+ * Each connection begins with the queue's current state. That event is dropped if it equals `seen`,
+ * the last state from the previous connection.
+ */
 async function* watchEvents(
   events: AsyncIterable<Json>,
   seen: { state: string },
@@ -296,7 +299,7 @@ async function* watchEvents(
       before = undefined;
     }
   } catch (error) {
-    // After a failure of the server a watch just ends, on the wire as over HTTP.
+    // When the server fails, a watch ends without an error, as it does over HTTP.
     if (serverErrorCodeOf(error) === undefined) throw error;
   }
 }

@@ -2,8 +2,8 @@
  * Mutual TLS to one endpoint: the options with which Node.js and undici make their connections, and
  * the reason when a server refuses them. No connection waits for another.
  *
- * With TLS 1.3 a client's handshake is complete before the server has looked at its certificate,
- * so a refusal looks like a server that died. After a connection broke, a probe tells them apart.
+ * With TLS 1.3 a client's handshake is complete before the server has checked its certificate, so a
+ * refusal looks like a server that died. After a connection broke, a probe tells them apart.
  */
 import type { ConnectionOptions, SecureContext, TLSSocket } from "node:tls";
 import type { Credentials } from "../../../api/credentials.ts";
@@ -47,9 +47,9 @@ export class MutualTls {
     this.options = {
       secureContext: dependencies.secureContext,
       ALPNProtocols: ["http/1.1"],
-      // Whatever NODE_TLS_REJECT_UNAUTHORIZED says.
+      // Also if NODE_TLS_REJECT_UNAUTHORIZED turns the check off.
       rejectUnauthorized: true,
-      // The CA vouches for its servers under any name.
+      // Any server with a certificate of the bundle's CA is trusted, whatever its host name.
       checkServerIdentity: (_host, { raw }) =>
         dependencies.credentials.wantsServerRole === true ? lackOfRole(raw) : undefined,
     };
@@ -67,7 +67,7 @@ export class MutualTls {
     return outOfDate(credentials, clock.wallMs());
   }
 
-  /** Notes whether the server accepts or refuses a connection that is still being made. */
+  /** Records whether the server accepts or refuses a connection that is still being made. */
   watch(socket: TLSSocket): TLSSocket {
     socket.setNoDelay(true).setKeepAlive(true, tcpKeepAliveMs);
     socket.once("error", (error) => this.#noteFailure(error));
@@ -159,7 +159,7 @@ export class MutualTls {
 function onAccepted(socket: TLSSocket, accept: () => void): void {
   // A server sends session tickets only after it has checked the certificate.
   socket.once("session", accept);
-  // Before TLS 1.3 the server had the last word in the handshake.
+  // Before TLS 1.3, a complete handshake means that the server has checked the certificate.
   if (socket.getProtocol() !== "TLSv1.3") accept();
   socket.once("close", () => socket.bytesRead > 0 && accept());
 }

@@ -109,13 +109,13 @@ function headersOf({ headers, body, method }: OutgoingRequest, host: string): st
   return all;
 }
 
-/** One request from its connection to the end of its answer. */
+/** One request from its connection to the end of its response. */
 class RunningRequest implements ResponseController {
   readonly #request: ClientRequest;
   readonly #handler: ResponseHandler;
   #response: IncomingMessage | undefined;
   #connecting: NodeJS.Timeout | undefined;
-  /** Is not read until connected, so that it can still go to another endpoint. */
+  /** The body is not read before the connection is made, so it can still go to another endpoint. */
   #body: OutgoingRequest["body"] = null;
   #settled = false;
 

@@ -14,7 +14,7 @@ export interface BodyWrapper {
 
 /** A request body that tracks whether reading has begun and whether its source failed. */
 export class OutgoingBody {
-  /** True when it can be sent any number of times. */
+  /** True if the body can be sent any number of times. */
   readonly replayable: boolean;
   /** Bytes, when known beforehand. */
   readonly size: number | undefined;
@@ -22,7 +22,7 @@ export class OutgoingBody {
   failure: { readonly cause: unknown } | undefined;
   readonly #source: BodyIn;
   #isOpened = false;
-  /** All of a short stream that was read to its end. */
+  /** A copy of a short stream that was read to its end. */
   #copy: Uint8Array | undefined;
 
   constructor(source: BodyIn) {
@@ -36,7 +36,7 @@ export class OutgoingBody {
     return !this.#isOpened || this.#copy !== undefined ? "intact" : "consumed";
   }
 
-  /** Its bytes, if they are in memory. */
+  /** The body's bytes, if they are in memory. */
   get whole(): Uint8Array | undefined {
     return this.#source instanceof Uint8Array ? this.#source : this.#copy;
   }

@@ -1,4 +1,4 @@
-/** Calls as they leave the client, written as the operation table describes them. */
+/** Encodes a call as an HTTP request or a WebSocket packet, as the operation table describes it. */
 import { exactHeader, splitExact } from "../../../api/exact-seconds.ts";
 import { headerValue } from "../../../api/header-value.ts";
 import { printJson } from "../../../api/json-text.ts";
@@ -26,7 +26,7 @@ import type { BodyWrapper, OutgoingBody } from "./outgoing-body.ts";
 export interface CallDetails extends Partial<Pick<HttpLimits, "collectBytesMax" | "mayStream">> {
   /** Added to the headers of the request. */
   readonly headers?: string[];
-  /** Bytes in place of the request's JSON; in a frame, beside it. */
+  /** Over HTTP these bytes replace the request's JSON; in a packet they accompany it. */
   readonly body?: OutgoingBody | undefined;
   /** The type of `body`, if the table does not give it. */
   readonly contentType?: string;
@@ -37,7 +37,7 @@ export interface CallDetails extends Partial<Pick<HttpLimits, "collectBytesMax" 
   /** Retry after all endpoints have failed; default: as in the operation table. */
   readonly persistent?: boolean;
   readonly attemptLimitMs?: number | undefined;
-  /** Items of a stream on the wire that may come ahead of their reader. */
+  /** How many items of a WebSocket stream the server may send ahead of their reader. */
   readonly window?: number | undefined;
   readonly unwanted?: OutgoingPacket["unwanted"];
   /** For a long poll: the request for one poll that waits this long. */
@@ -56,8 +56,8 @@ const jsonType = "application/json";
 type Entry = Operation<Json, unknown>;
 
 /**
- * A call, whichever endpoint takes it. It is written for HTTP or as a frame only once that is
- * known; its members are not validated.
+ * A call, independent of the endpoint that takes it. It is encoded for each attempt, once the
+ * transport is known. Its fields are not validated.
  */
 export class OutgoingCall {
   /** The verb, for messages. */
@@ -67,15 +67,15 @@ export class OutgoingCall {
   /** True when the same request may simply be sent again after an unknown outcome. */
   readonly repeatable: boolean;
   readonly persistent: boolean;
-  /** True when it can change something, so that a lost answer leaves the outcome unknown. */
+  /** True if the call can change something, so that a lost response leaves the outcome unknown. */
   readonly changes: boolean;
-  /** Milliseconds for one try; undefined for no limit. */
+  /** Timeout of one attempt; undefined for none. */
   readonly attemptLimitMs: number | undefined;
   readonly collectBytesMax: number;
   readonly mayStream: HttpLimits["mayStream"];
   /** Undefined if only HTTP carries this kind of call. */
   readonly form: FrameForm | undefined;
-  /** Headers of the trace that it belongs to: a flat list of names and values. */
+  /** The headers of the call's trace, as a flat list of names and values. */
   trace: readonly string[] = [];
   readonly #entry: Entry;
   #request: Json;
@@ -97,7 +97,7 @@ export class OutgoingCall {
     this.form = details.onlyByHttp === true ? undefined : frameFormOf(entry);
   }
 
-  /** False for a change that also commits, which may be refused after it was staged. */
+  /** True if the call stages a change and does not commit it; a commit may fail after staging. */
   get onlyStages(): boolean {
     return this.#entry.stages === true && this.#request.release === undefined;
   }
@@ -107,7 +107,7 @@ export class OutgoingCall {
     this.#request = (this.#details.withWait?.(seconds) ?? this.#request) as Json;
   }
 
-  /** Takes what was waited already off a limited wait for messages. */
+  /** Subtracts the time already waited from a limited wait for messages. */
   shortenWait(waitedMs: number): void {
     const { waitSeconds } = this.#request;
     if (typeof waitSeconds !== "number" || waitSeconds <= 0) return;
@@ -115,7 +115,7 @@ export class OutgoingCall {
     this.#request = { ...this.#request, waitSeconds: left };
   }
 
-  /** Begins to read the body. `prefix` stands before the path. @throws LockdConfigError */
+  /** Begins to read the body. `prefix` precedes the path. @throws LockdConfigError */
   asHttp(prefix: string, correlationId: string | undefined): OutgoingRequest {
     const { method = "POST", path, sends = jsonType } = this.#entry;
     const wrapper = this.#details.wrapper?.();
@@ -137,7 +137,7 @@ export class OutgoingCall {
     return { method, path: prefix + path + query, headers, body };
   }
 
-  /** Undefined if a frame cannot hold it. @throws LockdConfigError */
+  /** Undefined if the call does not fit into a packet. @throws LockdConfigError */
   asPacket(correlationId: string | undefined): OutgoingPacket | undefined {
     const { form, body, trace } = this;
     const bytes = body?.whole;
@@ -161,7 +161,7 @@ export class OutgoingCall {
   }
 }
 
-/** Distributes the members of a request over headers, query string and JSON body. */
+/** Distributes the fields of a request over headers, query string and JSON body. */
 function spread<Request>(
   { method, request: fields }: Pick<Operation<Request, never>, "method" | "request">,
   request: Request,

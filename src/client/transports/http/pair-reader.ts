@@ -43,14 +43,14 @@ class ResponseMultipartReader extends MultipartReader {
 }
 
 /**
- * Reads the meta and payload pairs of a `multipart/related` answer. A payload ends at its announced
+ * Reads the meta and payload pairs of a `multipart/related` response. A payload ends at its announced
  * length, so that a complete message never waits for the bytes that follow it.
  */
 export class PairReader {
   readonly #body: BodyOut;
   readonly #decoder: MultipartDecoder;
   readonly #parts: ResponseMultipartReader;
-  /** The payload that was handed out as a stream and not read to its end yet. */
+  /** The payload that was returned as a stream and is not yet read to its end. */
   #open: PartStream | undefined;
 
   /** @throws LockdProtocolError if the response is not multipart */
@@ -67,7 +67,7 @@ export class PairReader {
 
   /**
    * Skips the rest of the previous payload and returns the next pair; undefined at the end.
-   * @throws LockdTransportError when the answer breaks off, LockdProtocolError
+   * @throws LockdTransportError when the response breaks off, LockdProtocolError
    */
   async next(): Promise<Pair | undefined> {
     const open = this.#open;
@@ -93,7 +93,7 @@ export class PairReader {
     yield* this.#parts.rest();
   }
 
-  /** Frees the connection; cuts it when the answer was not read to its end. */
+  /** Frees the connection; cuts it when the response was not read to its end. */
   async close(): Promise<void> {
     if (!(this.#body instanceof Uint8Array)) await this.#body.close();
   }
@@ -152,7 +152,7 @@ async function spooled(payload: BodyOut): Promise<BodyOut> {
   };
 }
 
-/** The only pair of an answer: reading or closing its payload frees the connection. */
+/** The only pair of a response: reading or closing its payload frees the connection. */
 export async function onlyPair(reader: PairReader): Promise<Pair | undefined> {
   let pair: Pair | undefined;
   try {

@@ -1,4 +1,4 @@
-/** Answers that a proxy gives in lockd's place, or has changed on their way. */
+/** Recognises and describes responses that a proxy has made, or has altered. */
 import { headerText, type ResponseHeaders } from "../attempt.ts";
 
 interface Head {
@@ -22,7 +22,7 @@ const meanings: Readonly<Record<number, string>> = {
   504: "it stopped waiting for lockd (nginx: proxy_read_timeout)",
 };
 
-/** One line on an answer that is not lockd's: who gave it, and what to do about it. */
+/** One line about a response that is not lockd's: who sent it, and what to do about it. */
 export function describeProxyResponse({ status, headers }: Head, body: string): string {
   const name = headerText(headers, "server");
   const who = name === undefined ? "a proxy or web server" : `a proxy (${shortened(name)})`;
@@ -41,14 +41,14 @@ function shortened(text: string): string {
   return text.replaceAll(/\s+/g, " ").trim().slice(0, 120);
 }
 
-/** Why a successful answer must not be read; undefined if it may. */
+/** Why a successful response must not be read; undefined if it may. */
 export function reasonNotToRead(head: Head, body: unknown): string | undefined {
   const { headers } = head;
   const coding = headerText(headers, "content-encoding")?.trim().toLowerCase();
   if (coding && coding !== "identity") {
     return `a proxy has compressed the answer with ${shortened(coding)}, which was not asked for`;
   }
-  // An attachment may be a web page too, but lockd's answers all have a correlation id.
+  // An attachment may be a web page too, but lockd's responses all have a correlation id.
   if (headers["x-correlation-id"] !== undefined) return undefined;
   if (!/^text\/html/i.test(headerText(headers, "content-type") ?? "")) return undefined;
   return describeProxyResponse(head, body instanceof Buffer ? body.toString("utf8", 0, 4_096) : "");

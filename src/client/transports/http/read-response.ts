@@ -1,4 +1,4 @@
-/** Parses responses as the operation table describes them; unknown members are ignored. */
+/** Parses responses as the operation table describes them; unknown fields are ignored. */
 import { acceptedCorrelationId } from "../../../api/correlation-id.ts";
 import { LockdProtocolError } from "../../../api/errors.ts";
 import { isJsonObject, JsonText, parseJson } from "../../../api/json-text.ts";
@@ -30,7 +30,7 @@ export function jsonObject(bytes: Uint8Array): Json {
   throw new LockdProtocolError("protocol", "the answer is not a JSON object");
 }
 
-/** The result in a frame; of a stream, its items. @throws LockdProtocolError */
+/** Parses the result in a packet; a stream is returned as it is. @throws LockdProtocolError */
 export function readPacket({ answer, streams }: FrameForm, frame: unknown): unknown {
   if (frame instanceof PacketStream) return frame;
   if (isJsonObject(frame) && !streams) return readMembers(answer, frame);
@@ -73,7 +73,7 @@ function inHeader(
   return kind === "true" ? isSo || absent : isSo;
 }
 
-/** The members of `fields` in a JSON object. @throws LockdProtocolError */
+/** The fields of `fields` in a JSON object. @throws LockdProtocolError */
 export function readMembers<Type>(fields: Fields<Type>, json: Json): Type {
   const value: Record<string, unknown> = {};
   for (const { name, wire, header, field } of rowsOf(fields)) {
@@ -92,7 +92,7 @@ const anyObject: Field<unknown> = { kind: "object" };
 const isInteger = { wanted: "an integer up to 2^53 - 1", is: Number.isSafeInteger };
 const isFlag = { wanted: "true or false", is: (value: unknown) => typeof value === "boolean" };
 
-/** The type check for each kind of member. */
+/** The type check for each kind of field. */
 const forms: Readonly<
   Record<Field<unknown>["kind"], { readonly wanted: string; is(value: unknown): boolean }>
 > = {

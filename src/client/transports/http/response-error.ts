@@ -1,3 +1,4 @@
+/** Turns a response with an error status into the error that callers see. */
 import { acceptedCorrelationId } from "../../../api/correlation-id.ts";
 import { apiErrorOf, type LockdApiError, type LockdErrorDetails } from "../../../api/errors.ts";
 import { isJsonObject } from "../../../api/json-text.ts";
@@ -5,7 +6,7 @@ import { utf8Text } from "../../../platform/bytes/utf8-text.ts";
 import { headerText, type RawResponse, type ResponseHeaders } from "../attempt.ts";
 import { describeProxyResponse } from "./proxy-response.ts";
 
-/** Bytes of a non-JSON error answer kept for the caller. */
+/** How many bytes of an error response that is not JSON are passed to the caller. */
 const errorBodyBytesMax = 64 * 1024;
 
 interface ErrorResponse {
@@ -14,7 +15,7 @@ interface ErrorResponse {
   readonly body: Uint8Array;
 }
 
-/** The error envelope; undefined when the body is something else. */
+/** The JSON of a lockd error; undefined if the body is something else. */
 function errorEnvelope(body: Uint8Array): Readonly<Record<string, unknown>> | undefined {
   if (body.byteLength === 0 || body.byteLength > errorBodyBytesMax) return undefined;
   try {

@@ -13,7 +13,7 @@ const nothing = new Uint8Array(0);
 
 /** Parses rows from a byte stream: short ones whole, the documents of longer ones as streams. */
 export class RowReader {
-  /** The line that stands for the trailers, once it has come. */
+  /** The last line of a page, which replaces the trailers, once it has arrived. */
   endLine: Uint8Array | undefined;
   readonly #chunks: AsyncIterator<Uint8Array>;
   /** Bytes that arrived and are not taken yet. */
@@ -40,7 +40,7 @@ export class RowReader {
       return this.#wholeRow(end);
     }
     this.endLine = this.#rest.subarray(0, end);
-    // Read to its end, the answer leaves its connection open for the next page.
+    // A response that is read to its end leaves its connection open for the next page.
     while (await this.#more());
     return undefined;
   }
@@ -95,7 +95,7 @@ export class RowReader {
   }
 }
 
-/** Parses the members that precede the document. */
+/** Parses the fields that precede the document. */
 function rowHead(line: Uint8Array): Omit<DocumentRow, "doc"> & { readonly docAt: number } {
   const bytes = Buffer.from(line.buffer, line.byteOffset, line.length);
   const at = bytes.indexOf(docMember);

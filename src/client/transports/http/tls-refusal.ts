@@ -1,7 +1,7 @@
 /** Recognises the ways in which TLS is refused, and says for each what to do about it. */
 import type { Credentials } from "../../../api/credentials.ts";
 
-/** A refusal that neither a retry nor another endpoint can mend. */
+/** A refusal that neither a retry nor another endpoint can fix. */
 export class TlsRefusal extends Error {
   override readonly name = "TlsRefusal";
   /** The side that does not trust the other, if that is the reason. */
@@ -42,8 +42,8 @@ const serverFaults = new Map([
 const alertCode = /^ERR_SSL_.*ALERT_(.*(?:CERTIFICATE|UNKNOWN_CA|ACCESS_DENIED|HANDSHAKE_F).*)$/;
 
 /**
- * The refusal that an error of a socket stands for, if it is one. `held` is what the client
- * presented, or else the advice for a client without a bundle.
+ * The refusal that a socket's error stands for, if it is one. `presented` is the client's
+ * credentials, or else the advice for a client without a bundle.
  */
 export function tlsRefusal(error: unknown, held: Credentials | string): TlsRefusal | undefined {
   if (error instanceof TlsRefusal) return error;
@@ -77,7 +77,10 @@ function refusalText(error: Error, held: Credentials | string): string | undefin
     : `the server does not accept ${named(held)} (${alert}); ${askForAnother}`;
 }
 
-/** Among CAs of one name, OpenSSL tries only the first for a certificate that names no key. */
+/**
+ * Advice for trusted CAs that share a name: OpenSSL tries only the first of them for a certificate
+ * without an authority key identifier.
+ */
 export function namesakeAdvice(error: unknown): string {
   const isMeant =
     error instanceof Error && "code" in error && error.code === "CERT_SIGNATURE_FAILURE";

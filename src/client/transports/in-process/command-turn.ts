@@ -1,10 +1,12 @@
 /**
- * Commands on one machine open a shared log a few at a time, in the order in which they came. While
- * a command has the log open it reads every frame of all others, and a machine that does so fifty
- * times over has no time left to write. One that has waited here reads a checkpoint instead.
+ * A semaphore that lets the commands of one machine open a shared log a few at a time, in the order
+ * of their arrival. While a command has the log open it reads every frame of all others, and a
+ * machine that does so for fifty commands has no time left to write. A command that has waited here
+ * reads a checkpoint instead.
  *
- * The queue is a directory with an empty file for each command. It only ever delays: whatever goes
- * wrong with it, the command goes ahead, and the log's own rules decide who writes.
+ * The wait queue is a directory with an empty file for each command. It can only delay a command:
+ * if anything goes wrong with it, the command goes ahead, and the log's own rules decide who
+ * writes.
  */
 import { randomUUID } from "node:crypto";
 import { lstatSync, lutimesSync, readdirSync, rmSync, writeFileSync } from "node:fs";
@@ -15,23 +17,23 @@ import type { ClientClock } from "../../../platform/client-ports.ts";
 import { pause } from "../../../platform/pause.ts";
 import type { LogUrl } from "../../../storage/store-url.ts";
 
-/** Commands that have their turn at once, for each core: most of them wait for the store. */
+/** Permits for each core. Most commands that hold one are waiting for the store. */
 export const turnsPerCore = 3;
 
-/** A waiting command looks again after this long for each turn that has to end before its own. */
+/** A waiting command polls again after this long for each permit that it still waits for. */
 const lookMsPerTurn = 25;
 const lookMsMax = 500;
 
-/** A file that was not touched for this long is that of a command that died or stands still. */
+/** A file that was not touched for this long belongs to a command that died or is paused. */
 const deadMs = 2_000;
 
 /** A wait of this length shows a crowded store. */
 const crowdedMs = 3_000;
 
-/** After this long a command goes ahead, whoever is before it. Fifty take 25 s on two cores. */
+/** After this long a command goes ahead without a permit. Fifty take 25 s on two cores. */
 const waitMsMax = 30_000;
 
-/** A turn ends when its command leaves the log alone for a while, or has had it for too long. */
+/** A permit is released when its command stops using the log, or has held it for too long. */
 const idleMs = 300;
 const turnMsMax = 3_000;
 const checkEveryMs = 100;
@@ -40,7 +42,7 @@ const checkEveryMs = 100;
 const queuedName = /^[0-9a-f]+-[0-9]+-[0-9a-f-]+$/;
 
 interface Queue {
-  /** The same for all stores, so that none leaves anything behind. */
+  /** One directory serves all stores, so that no store leaves one behind. */
   readonly directory: string;
   readonly store: string;
 }
@@ -57,7 +59,7 @@ interface UsedLog {
   status(): { readonly behindMs: number };
 }
 
-/** Lies in the user's cache; undefined if there is none. Never fails. */
+/** The wait queue in the user's cache directory; undefined if there is none. Never fails. */
 export async function queueOf(url: LogUrl, env: NodeJS.ProcessEnv): Promise<Queue | undefined> {
   const [{ cacheRoot, storeDirectory }, { makeDirectory }] = await Promise.all([
     import("../../../storage/log/cache/cache-place.ts"),
@@ -70,7 +72,7 @@ export async function queueOf(url: LogUrl, env: NodeJS.ProcessEnv): Promise<Queu
   return { directory, store: path.basename(storeDirectory(root, url)) };
 }
 
-/** Calls `open` when it is this command's turn. @throws what `open` throws */
+/** Calls `open` once this command has a permit. @throws what `open` throws */
 export async function openInTurn<Opened extends { readonly log: UsedLog | undefined }>(
   { queue, clock, signal }: TurnParts,
   open: (isCrowded: boolean) => Promise<Opened>,
@@ -103,7 +105,7 @@ class Turn {
     this.#name = `${store}-${Math.floor(clock.wallMs())}-${randomUUID()}`;
   }
 
-  /** Never fails. @returns the time that it has waited */
+  /** Waits for the permit; never fails. @returns the milliseconds waited */
   async take(signal: AbortSignal): Promise<number> {
     const clock = this.#clock;
     const beganMs = clock.monotonicMs();
@@ -118,7 +120,7 @@ class Turn {
     return clock.monotonicMs() - beganMs;
   }
 
-  /** Ends the turn when the log is closed or left alone. */
+  /** Releases the permit when the log is closed or no longer used. */
   endWith(log: UsedLog | undefined): void {
     this.#log = log;
     log?.ended.addEventListener("abort", () => this.end());
@@ -138,7 +140,7 @@ class Turn {
     });
   }
 
-  /** Checks only the head of the queue for life: a dead command further back will get there. */
+  /** Only the head of the queue is checked for dead commands; the others reach it in time. */
   #turnsToWait(): number {
     const atOnce = turnsPerCore * availableParallelism();
     const isAhead = (name: string): boolean => name.startsWith(this.#store) && name < this.#name;
@@ -146,7 +148,7 @@ class Turn {
     return ahead.length - this.#removeDead(ahead.slice(0, atOnce)) - atOnce + 1;
   }
 
-  /** @returns how many there were */
+  /** @returns how many files were removed */
   #removeDead(names: readonly string[]): number {
     const dead = names.filter((name) => queuedName.test(name) && this.#isDead(name));
     for (const name of dead) this.#remove(name);
@@ -159,7 +161,7 @@ class Turn {
     return found === undefined || Math.abs(this.#clock.wallMs() - found.mtimeMs) > deadMs;
   }
 
-  /** Also makes the file again, if others have taken this command for dead. */
+  /** Also recreates the file, if other commands have removed it as dead. */
   #touch(): void {
     const file = path.join(this.#directory, this.#name);
     const now = new Date(this.#clock.wallMs());

@@ -1,4 +1,4 @@
-/** The thread that extends the leases of messages while their handlers keep the loop busy. */
+/** The thread that extends the leases of messages while their handlers block the event loop. */
 
 import { parentPort, workerData } from "node:worker_threads";
 import { LockdApiError, LockdError } from "../../../api/errors.ts";

@@ -1,3 +1,4 @@
+/** Opens a store, and an engine over it, in this process. */
 import { type LockdApiError, LockdError } from "../../../api/errors.ts";
 import type { Engine } from "../../../engine/engine.ts";
 import type { EngineOptions } from "../../../engine/options.ts";
@@ -60,7 +61,7 @@ export async function openInlineEngine(
   }
 }
 
-/** Loaded before the store is opened: what was read of a shared log is fresh only briefly. */
+/** Loaded before the store is opened, as what is read from a shared log is soon out of date. */
 async function engineCode() {
   const urls = await import("../../../storage/store-url.ts");
   const [engine, clocks, limits, stores, random, indexing, marks, failures] = await Promise.all([
@@ -116,7 +117,7 @@ async function engineOver(
         const place = { storeUrl: store, encryption, log: options.log, isNew };
         return await restoreInline(place, source, call);
       } finally {
-        // If the restore has encrypted the store, this engine's next call gets it replaced.
+        // If the restore has encrypted the store, the next call replaces this engine.
         mark = await readRestoreMark(opened).catch((error: unknown) => {
           if (!isRekeyed(error)) throw error;
           return undefined;
@@ -130,7 +131,10 @@ async function engineOver(
   );
 }
 
-/** Only a directory has one: in a bucket each post would cost a request. */
+/**
+ * The wait board, which shows waiters to other processes. Only a directory has one: in a bucket
+ * each post would cost a request.
+ */
 function boardOf(url: StoreUrl, opened: Store, clock: Clock): EngineOptions["waitBoard"] {
   if (url.kind !== "disk") return undefined;
   const options = { root: url.directory, clock, hidesOwners: opened.encryption !== undefined };

@@ -5,7 +5,7 @@ import {
   storeFailureIn,
 } from "./inline-engine.ts";
 
-/** While something waits, a shared log is read at least this often, to see an owner come. */
+/** While a call waits, a shared log is read at least this often, to notice a new owner. */
 const logWatchMs = 1_000;
 
 /** The engine of this process: opened when it is needed, and replaced when its store has ended. */
@@ -26,7 +26,7 @@ export class InlineEngines {
     this.#openEngine = openEngine;
   }
 
-  /** An engine that has seen all that anybody was told before this call. */
+  /** An engine that has seen every write that was acknowledged before this call. */
   async current(): Promise<InlineEngine> {
     // Opening reads to the end of the log; an opening that began earlier may have missed a write.
     const opens = this.#opening === undefined;
@@ -37,7 +37,7 @@ export class InlineEngines {
     return engine;
   }
 
-  /** False once calls have to move on from this engine. May read the log; never rejects. */
+  /** False once calls must leave this engine. May read the log; never rejects. */
   async isCurrent(engine: InlineEngine): Promise<boolean> {
     const { log } = engine;
     if (log === undefined) return true;
@@ -47,7 +47,7 @@ export class InlineEngines {
     return engine === this.#current;
   }
 
-  /** Gives the engine up if the error shows that it is of no more use. */
+  /** Discards the engine if the error shows that it can no longer be used. */
   failed(engine: InlineEngine, error: unknown): void {
     const { log } = engine;
     const isOver =
@@ -81,7 +81,7 @@ export class InlineEngines {
     }
   }
 
-  /** What it cannot tidy up any more is left to the next process. */
+  /** Closes an engine in the background. What it cannot clean up is left to the next process. */
   #retire({ lockd }: InlineEngine): void {
     const closing = lockd.close().catch(() => {});
     this.#closing.add(closing);

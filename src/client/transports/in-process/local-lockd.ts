@@ -44,7 +44,7 @@ export class LocalLockd implements Lockd {
   declare readonly status: Lockd["status"];
   readonly #caller: StoreCaller;
 
-  /** Opens nothing yet; a wrong URL shows with the first call. */
+  /** Opens nothing yet; the first call reports a wrong URL. */
   constructor(options: LocalLockdOptions) {
     const caller = new StoreCaller(options);
     this.#caller = caller;

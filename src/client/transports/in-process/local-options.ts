@@ -1,4 +1,4 @@
-/** What a store without a named server is opened with, and the way to its owner that follows. */
+/** The options of `LocalLockd`, and the link to the store's owner that they lead to. */
 import type { ClientClock } from "../../../platform/client-ports.ts";
 import { type InlineEngine, type InlineOptions, openInlineEngine } from "./inline-engine.ts";
 import type { OwnerAccess } from "./owner-approach.ts";
@@ -10,13 +10,13 @@ export interface LocalLockdOptions extends InlineOptions {
   readonly store: string;
   /** Called whenever calls switch between the in-process engine and the owner. */
   readonly onCarrier?: ((carrier: "inline" | "owner") => void) | undefined;
-  /** Called with each step towards the owner or the store, for those who want details. */
+  /** Called with a description of each change of route, for verbose output. */
   readonly onRoute?: ((text: string) => void) | undefined;
   /** How to talk to a server that owns the store. */
   readonly owner?: OwnerOptions | undefined;
-  /** More of that, for the owner of a shared log. */
+  /** Further options for the owner of a shared log, by its endpoint. */
   readonly ownerAccess?: OwnerAccess | undefined;
-  /** Queues with the other commands of this machine before a shared log is opened. */
+  /** Waits for a permit, as the other commands of this machine do, before opening a shared log. */
   readonly takesTurn?: boolean | undefined;
   readonly clock?: ClientClock | undefined;
 }

@@ -16,7 +16,7 @@ import {
 } from "../../retry/retry.ts";
 import type { StoreCaller } from "./store-caller.ts";
 
-/** The queues of one store on this machine: through its owner, or in this process. */
+/** The queues of one store: through its owner, or in this process. */
 export function localQueues(caller: StoreCaller): Queues {
   return {
     ...carried(queueCalls, caller.sendCall),

@@ -1,7 +1,8 @@
 /**
- * The way to the owner of a shared log. No call asks who that is: this process works by itself
- * until the store refuses, and through the owner until that fails. Then it searches, once for all
- * calls, until an owner answers, the log is free, or the owner is seen to live beyond reach.
+ * The link to the owner of a shared log. Calls do not look the owner up: this process uses the
+ * store itself until the store refuses, and then the owner until that fails. After either event one
+ * search runs for all calls, until an owner responds, the log is free, or the owner turns out to be
+ * alive but unreachable.
  */
 
 import {
@@ -24,22 +25,25 @@ import { storeFailureIn } from "./inline-engine.ts";
 import { type OwnerAccess, OwnerApproach } from "./owner-approach.ts";
 import type { OwnerFailure, OwnerLink } from "./owner-link.ts";
 
-/** Pause between two looks at the log, and the shorter one when it is about to be free. */
+/** Pause between two polls of the log, and the shorter one when the log is about to be free. */
 const lookEveryMs = 500;
 const lookSoonMs = 150;
 const soonMs = 1_000;
 
-/** An owner that writes and cannot be reached may be stopping, for this long. */
+/** How long to wait for an owner that still writes but is unreachable: it may be stopping. */
 const stoppingMs = 3_000;
 
-/** One that writes and answers as passive may be starting, for this long. */
+/** How long to wait for an owner that writes but responds as passive: it may be starting. */
 const startingMs = 30_000;
 
-/** How long a process without the store's key waits for a claim: after a lost owner, or else. */
+/**
+ * How long a process without the store's key waits for a server to claim a free log: after an owner
+ * has gone, and if there was none.
+ */
 const successorMs = 8_000;
 const standbyMs = 1_500;
 
-/** The user is told of a wait that may be longer than the usual lease. */
+/** The user gets a notice about a wait that may be longer than this, the usual owner's lease. */
 const quietWaitMsMax = 15_000;
 
 const noServer = "no server runs on the store, through which a command would need no key";
@@ -54,7 +58,7 @@ export interface LogLinkOptions {
   readonly onNotice: (text: string) => void;
 }
 
-/** Since when an owner has not been reached, and its last frame then. */
+/** Since when an owner has been unreachable, and the last frame that it had written by then. */
 interface Missed {
   readonly approach: OwnerApproach;
   readonly sinceMs: number;
@@ -100,7 +104,10 @@ export class LogOwnerLink implements OwnerLink {
     return 0;
   }
 
-  /** Only a server can help then, and a free log may be about to be claimed by a standby. */
+  /**
+   * Without the store's key only a server can make the call, so wait a while: a standby may be
+   * about to claim the free log.
+   */
   #withoutKey(error: LockdApiError, elapsedMs: number): number | LockdError {
     if (this.lockd !== undefined) return 0;
     const { sinceMs = 0, atMs = -Infinity } = this.#seenFree ?? {};
@@ -109,7 +116,7 @@ export class LogOwnerLink implements OwnerLink {
       this.#begin(undefined);
       return lookSoonMs;
     }
-    // As on a disk, a missing bundle is a mistake of usage: waiting does not mend it.
+    // As with a directory, a missing bundle is a usage error that waiting does not fix.
     if (!this.#hadOwner) return withDetails(error, { detail: `${error.detail}; ${noServer}` });
     const detail = "the store's server has gone and none has taken over; start one";
     const message = `${detail}, or name a server bundle: ${error.message}`;
@@ -128,7 +135,7 @@ export class LogOwnerLink implements OwnerLink {
     this.search = this.#find(owner).finally(() => {
       this.search = undefined;
     });
-    // Its calls may all have given up by then.
+    // The calls that wait for the search may all have given up before it fails.
     this.search.catch(() => {});
   }
 
@@ -213,7 +220,7 @@ export class LogOwnerLink implements OwnerLink {
     throw failure("store_owned", `${detail}: ${reasonsOf(approach)}`);
   }
 
-  /** The log below its encryption: no key is needed to see who owns it. */
+  /** Opens the log without decrypting it: no key is needed to see who owns it. */
   async #opened(known: Store | undefined): Promise<Store> {
     this.#closing.signal.throwIfAborted();
     if (known?.log?.ended.aborted === false) return known;
@@ -233,7 +240,7 @@ export class LogOwnerLink implements OwnerLink {
   }
 }
 
-/** Undefined if the log is free, or if this reading of it has ended. @throws StoreFailure */
+/** Undefined if the log is free, or if this handle of the log has ended. @throws StoreFailure */
 async function ownerOf({ log }: Store): Promise<LogOwned | undefined> {
   try {
     await log?.catchUp();

@@ -1,14 +1,14 @@
-/** Attempts to reach one owner of a shared log, at the endpoints that it has left there. */
+/** Probes one owner of a shared log, at the endpoints that it has published in the log. */
 import { LockdTransportError, NodePassiveError } from "../../../api/errors.ts";
 import type { LogOwner } from "../../../engine/ports/shared-log.ts";
 import type { HttpLockd } from "../http/http-lockd.ts";
 import type { NamedOwner } from "../http/http-options.ts";
 import type { OwnerOptions } from "./owner-link.ts";
 
-/** Time limit of one attempt. */
+/** Timeout of one probe. */
 const reachMsMax = 5_000;
 
-/** The options for an endpoint; asked only when there is an owner, as it may read bundles. */
+/** The options for an endpoint. Called only when there is an owner, as it may read bundles. */
 export type OwnerAccess = (endpoint: string) => Promise<OwnerOptions>;
 
 export interface ReachedOwner {
@@ -30,7 +30,7 @@ class OwnsAnotherCopy extends Error {
 
 export class OwnerApproach {
   readonly owner: LogOwner;
-  /** Set when an endpoint has answered as this very owner. */
+  /** Set once an endpoint has proved to be this owner. */
   reached: ReachedOwner | undefined;
   /** The last error of each endpoint. */
   readonly failures = new Map<string, unknown>();
@@ -51,19 +51,19 @@ export class OwnerApproach {
     return this.owner.endpoints.every((endpoint) => this.failures.has(endpoint));
   }
 
-  /** True if it answers, but not yet or no longer as the owner. */
+  /** True if the server responds, but is not yet or no longer the owner. */
   get isPassive(): boolean {
     const causes = [...this.failures.values()].map((error) => (error as Error).cause);
     return causes.some((cause) => cause instanceof NodePassiveError);
   }
 
-  /** Forgets that it was reached. */
+  /** Forgets the results of earlier probes. */
   doubt(): void {
     this.reached = undefined;
     this.failures.clear();
   }
 
-  /** Asks all endpoints at once. Resolves when one has answered, or all have failed. */
+  /** Probes all endpoints at once. Resolves when one has responded, or all have failed. */
   async ask(): Promise<void> {
     const asked = this.owner.endpoints.filter((endpoint) => !this.#refusesUs(endpoint));
     const answered = asked.map(async (endpoint) => {
@@ -74,7 +74,7 @@ export class OwnerApproach {
     await Promise.any(answered).catch(() => {});
   }
 
-  /** Ends the attempts. Calls that are under way go on until they end by themselves. */
+  /** Ends the probes. Calls that are under way continue. */
   leave(): void {
     this.#over.abort();
   }
@@ -84,7 +84,7 @@ export class OwnerApproach {
     await Promise.all([...this.#carriers.values()].map((lockd) => lockd.close()));
   }
 
-  /** Such an endpoint is not asked again. Servers block addresses whose handshakes keep failing. */
+  /** An endpoint that refuses us is not probed again: servers block addresses that keep failing. */
   #refusesUs(endpoint: string): boolean {
     const error = this.failures.get(endpoint);
     return (

@@ -12,17 +12,19 @@ export type OwnerOptions = Omit<HttpLockdOptions, "endpoints" | "socketPath" | "
  */
 export type OwnerFailure = "moved" | "connection-broken";
 
-/** The way to the server that owns a store, if there is one. It makes no retries of its own. */
+/** The link to the server that owns a store, if there is one. It makes no retries of its own. */
 export interface OwnerLink {
   /** Undefined while calls are made in this process. Read for every call, before `search`. */
   readonly lockd: HttpLockd | undefined;
-  /** Set while it is being found out who owns the store; calls wait for it. */
+  /** Set while the link searches for the owner; calls wait for it. */
   readonly search?: Promise<void> | undefined;
-  /** Undefined if the error has nothing to do with the way to the owner. */
+  /**
+   * Classifies the failure of a call; undefined if it has nothing to do with reaching the owner.
+   */
   onOwnerFailure(error: unknown, at: HttpLockd): OwnerFailure | undefined;
   /**
-   * The store refused a call of this process, `elapsedMs` after that began.
-   * @returns the pause before it is routed anew, or the error for the caller
+   * Handles the store's refusal of an in-process call, `elapsedMs` after that call began.
+   * @returns the pause before the call is routed anew, or the error for the caller
    */
   onStoreRefusal(error: LockdError, elapsedMs: number): number | LockdError;
   close(): Promise<void>;

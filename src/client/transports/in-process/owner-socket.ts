@@ -44,7 +44,7 @@ export class OwnerSocket implements OwnerLink {
   readonly path: string;
   readonly #options: OwnerOptions;
   readonly #onDied: () => void;
-  /** Loads the HTTP client once `lockd` has seen a socket; until then that stays undefined. */
+  /** Pending while the HTTP client loads, which happens only once `lockd` has found a socket. */
   search: Promise<void> | undefined;
   #client: typeof HttpLockd | undefined;
   #lockd: HttpLockd | undefined;
@@ -57,7 +57,7 @@ export class OwnerSocket implements OwnerLink {
     this.#onDied = onDied;
   }
 
-  /** The carrier through the socket; undefined when certainly nobody listens. One `stat` a call. */
+  /** The client for the socket; undefined if certainly nobody listens. Costs one `stat` a call. */
   get lockd(): HttpLockd | undefined {
     const identity = this.#identity();
     if (identity === undefined || identity === this.#dead) return undefined;
@@ -67,7 +67,7 @@ export class OwnerSocket implements OwnerLink {
       });
       return undefined;
     }
-    // No retries here: LocalCarrier makes them, as it knows whether the owner is still there.
+    // `StoreCaller` makes the retries, as it knows whether the owner is still there.
     this.#lockd ??= new this.#client({
       ...this.#options,
       socketPath: usableSocketPath(this.path) ?? this.path,

@@ -67,8 +67,9 @@ export async function restoreInline(
 }
 
 /**
- * A plaintext store that was made only for an encrypted backup would be served as it is: empty and
- * in plaintext. Marked as unfinished, it accepts nothing but another restore.
+ * Marks the store as an unfinished restore, so that it accepts nothing but another restore.
+ * Otherwise a store that was created only for an encrypted backup would be served empty and in
+ * plaintext.
  */
 async function keepUnused(store: Store, { createdAtMs }: BackupHeader): Promise<void> {
   const { markStep } = await import("../../../engine/backup/restore-mark.ts");

@@ -51,7 +51,7 @@ interface StoreCallOptions {
   readonly waits?: (Exact & { readonly seconds: number | undefined }) | undefined;
 }
 
-/** Items that come over time; a stream of deliveries or changes has to be closed. */
+/** A stream of items. One of deliveries or changes has to be closed. */
 type Source<T> = AsyncIterable<T> & { readonly close?: () => Promise<void> };
 
 /** A call that is under way. */
@@ -83,12 +83,12 @@ export class StoreCaller {
   readonly #engines: InlineEngines;
   #linking: Promise<OpenedLink> | undefined;
   #linked: OpenedLink | undefined;
-  /** Where each open stream comes from. */
+  /** The route of each open stream. */
   readonly #routes = new WeakMap<object, Route>();
   #routeKind: "inline" | "owner" | undefined;
   #closed: Promise<void> | undefined;
 
-  /** Opens nothing yet; a wrong URL shows with the first call. */
+  /** Opens nothing yet; the first call reports a wrong URL. */
   constructor(options: LocalLockdOptions) {
     this.#options = options;
     this.clock = options.clock ?? new SystemClock();
@@ -97,7 +97,7 @@ export class StoreCaller {
   }
 
   /**
-   * Opens what the first call would need: the way to the server that owns the store, or the engine.
+   * Opens what the first call would need: the link to the store's owner, or the engine.
    * @throws invalid_store, store_unusable, store_version_unknown, store_owned
    */
   open(): Promise<void> {

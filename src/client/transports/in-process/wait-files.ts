@@ -1,6 +1,7 @@
 /**
- * The wait board of a directory store: `waiting/` has a file for each process in which somebody
- * waits. A file that is not rewritten belongs to a process that was killed or stopped.
+ * The wait board of a directory store, on which processes show their waiters to each other.
+ * `waiting/` has one file, a post, for each process with waiters. A post that is not rewritten
+ * belongs to a process that was killed or stopped.
  */
 import { randomUUID } from "node:crypto";
 import * as fs from "node:fs/promises";
@@ -12,10 +13,10 @@ import { type PostedWaiter, repostMs, type WaitBoard } from "../../../engine/por
 /** An older post is not shown. */
 const freshMs = 5 * repostMs;
 
-/** An older file is deleted by whoever reads the board, or takes a post down. */
+/** An older file is deleted by any process that reads the board or removes its own post. */
 const leftoverMs = 60_000;
 
-/** Files that a process looks at when it leaves, so that a crowd does not read each other's. */
+/** How many posts a process checks when it leaves, so that many do not all read each other's. */
 const sweptMax = 16;
 
 /** A post or its draft. Nothing else in the directory is read or deleted. */
@@ -95,12 +96,12 @@ export class WaitFiles implements WaitBoard {
       const isShown = post !== undefined && ageMs <= freshMs && file.endsWith(".json");
       return isShown ? post.waiters.filter(isWaiter) : [];
     } catch {
-      // It was taken down meanwhile.
+      // The post was removed meanwhile.
       return [];
     }
   }
 
-  /** Also clears up after killed processes: on many stores nobody ever reads the board. */
+  /** Removes this post, and those of killed processes: on many stores nobody reads the board. */
   async #takeDown(): Promise<void> {
     await this.#remove(this.#file).catch(async () => {
       const names = (await fs.readdir(this.#directory)).filter((name) => postName.test(name));
@@ -109,7 +110,7 @@ export class WaitFiles implements WaitBoard {
     });
   }
 
-  /** The last one to leave removes the directory. */
+  /** Also removes the directory; that fails unless this was its last file. */
   async #remove(file: string): Promise<void> {
     await fs.rm(file, { force: true });
     await fs.rmdir(this.#directory);

@@ -9,7 +9,7 @@ interface StreamControl {
 
 export class PacketStream implements AsyncIterable<Item> {
   readonly #control: StreamControl;
-  /** Room is reported in halves of the window, so that the server seldom has to stop. */
+  /** Credit is granted in halves of the window, so that the server seldom has to stop. */
   readonly #step: number;
   readonly #items: Item[] = [];
   readonly #ended = Promise.withResolvers<void>();
@@ -28,7 +28,7 @@ export class PacketStream implements AsyncIterable<Item> {
     this.#wake?.();
   }
 
-  /** Nothing more comes. The reader gets what has arrived, and then the failure, if any. */
+  /** Ends the stream. The reader gets what has arrived, and then the failure, if any. */
   end(failure?: unknown): void {
     this.#end ??= { failure };
     this.#ended.resolve();
@@ -42,7 +42,7 @@ export class PacketStream implements AsyncIterable<Item> {
     this.#wake?.();
   }
 
-  /** Ends the reading and tells the server. Idempotent. */
+  /** Ends the reading and cancels the call at the server. Idempotent. */
   close(): void {
     if (this.#end === undefined) this.#control.cancel();
     this.fail(undefined);
@@ -53,7 +53,7 @@ export class PacketStream implements AsyncIterable<Item> {
     return this.#ended.promise;
   }
 
-  /** Takes what has arrived and nobody has read. */
+  /** Removes and returns the items that have arrived and are unread. */
   unread(): readonly Item[] {
     return this.#items.splice(0);
   }

@@ -1,4 +1,4 @@
-/** One try of a call over the wire, from its frame to its last answer. */
+/** One attempt of a call over the WebSocket, from its request to the server's last packet. */
 
 import { LockdTransportError } from "../../../api/errors.ts";
 import { isJsonObject } from "../../../api/json-text.ts";
@@ -23,16 +23,16 @@ export interface CallChannel {
   grantCredit(exchange: WebSocketCall, count: number): void;
 }
 
-/** A call as a frame, all but its id. */
+/** A call's packet, except for its id. */
 export interface OutgoingPacket {
   /** The JSON text of name, arguments and context, joined by commas. */
   readonly text: string;
   readonly changes: boolean;
-  /** It renews or ends a lease, and so must not wait behind the bodies of other calls. */
+  /** The call renews or ends a lease, and so must not wait behind the bodies of other calls. */
   readonly isUrgent: boolean;
   /** For a stream: how many items may come ahead of their reader. */
   readonly window: number | undefined;
-  /** Gets the result, or the items, that arrive after the call was given up unanswered. */
+  /** Gets the result, or the items, that arrive after the caller has given the call up. */
   readonly unwanted: ((json: Record<string, unknown>) => void) | undefined;
 }
 
@@ -60,7 +60,7 @@ export class WebSocketCall implements Interruptible {
     this.#watch = new LimitWatch(limits, this);
   }
 
-  /** Takes a frame from the server; true if it is the call's last. */
+  /** Takes a packet from the server; true if it is the call's last. */
   take([, value, error]: WebSocketMessage): boolean {
     const window = this.#window;
     const isLast = window === undefined || value === undefined || error !== undefined;
@@ -92,7 +92,7 @@ export class WebSocketCall implements Interruptible {
     this.#watch.release();
     this.#stream?.end(truncatedError(cause));
     const fault = { kind: "fault", sent: true, reason: "connection", cause } as const;
-    // A proxy may cut the wire and let HTTP through; reading again does no harm.
+    // A proxy may cut the WebSocket and let HTTP through, and repeating a read does no harm.
     this.outcome.resolve(begun && this.#changes ? fault : undefined);
   }
 
@@ -115,7 +115,7 @@ export class WebSocketCall implements Interruptible {
     return { status: 200, headers, body: noBody, packet };
   }
 
-  /** As HTTP would have said it, so that one piece of code reads all errors. */
+  /** Gives an error the form of an HTTP response, so that the same code parses all errors. */
   #errorResponse({
     status,
     correlation_id,

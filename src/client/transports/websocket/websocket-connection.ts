@@ -24,22 +24,25 @@ import {
 /** How often a connection is checked for silence. Proxies cut an idle one after a minute. */
 const pingMs = 10_000;
 
-/** Checks in a row that find silence: with open calls the server is gone, without them unneeded. */
+/**
+ * Consecutive checks without traffic after which the connection ends: with open calls the server is
+ * gone, and without them the connection is not needed.
+ */
 const silentChecksMax = { busy: 3, idle: 5 };
 
 /**
- * Answers that are handed out in one turn of the event loop. The calls that follow from them leave
- * before the next ones are looked at, so client and server work at the same time, not in turns.
+ * Packets that are dispatched in one iteration of the event loop. The calls that they lead to are
+ * sent before the next packets are dispatched, so that client and server work in parallel.
  */
 const packetsPerTick = 32;
 
 /** With more bytes than this still to be sent, an urgent call is quicker over HTTP. */
 const backlogBytesMax = 256 * 1024;
 
-/** Above the longest JSON answer. */
+/** More than the longest JSON response. */
 const messageBytesMax = 64 * 1024 * 1024;
 
-/** `unneeded`: by our wish; `retired`: by the server's; `lost`: refused, cut or silent. */
+/** `unneeded`: closed by the client; `retired`: by the server; `lost`: refused, cut or silent. */
 export type CloseReason = "unneeded" | "retired" | "lost";
 
 export interface ConnectionDependencies {
@@ -52,24 +55,26 @@ export interface ConnectionDependencies {
 
 export class WebSocketConnection implements CallChannel {
   isDraining = false;
-  /** Resolves when the server has greeted, or with the reason why the connection ended before. */
+  /**
+   * Resolves with the server's first notice, or with the reason why the connection ended before.
+   */
   readonly opened: Promise<Error | undefined>;
   readonly ended: Promise<CloseReason>;
   readonly #dependencies: ConnectionDependencies;
   readonly #webSocket: WebSocket;
   readonly #outbox = new Outbox((message) => this.#webSocket.send(message));
-  /** Until their last frame, which a cancelled call gets too. */
+  /** The calls whose last packet has not arrived; a cancelled call gets one too. */
   readonly #open = new BusyMap<number, WebSocketCall>();
   readonly #cancelled = new Set<number>();
   readonly #opening = Promise.withResolvers<Error | undefined>();
   readonly #end = Promise.withResolvers<CloseReason>();
   #arrived: WebSocketMessage[] = [];
   #lastId = 0;
-  /** The last call that was sent before the server was last heard. */
+  /** The last call that was sent before the most recent traffic from the server. */
   #confirmedId = 0;
   #callsMax = 0;
   #closing: CloseReason | undefined;
-  /** A call was given up, and nothing has come since it was sent: the line may be dead. */
+  /** A call was given up, and nothing has arrived since it was sent: the connection may be dead. */
   #isSuspect = false;
   #silentChecks = 0;
   #check: { cancel(): void };
@@ -92,18 +97,18 @@ export class WebSocketConnection implements CallChannel {
       .on("error", (error) => {
         this.#cause ??= error;
       })
-      // After a failure, answers may have been skipped on the way to the close code.
+      // After an error, responses before the close code may have been lost.
       .on("close", (code) => this.#closed(code === closedInOrder && this.#cause === undefined));
     this.#check = clock.schedule(pingMs, () => this.#checkSilence());
   }
 
-  /** False where HTTP is the better way for the next call. */
+  /** False if the next call should go over HTTP. */
   get takesCalls(): boolean {
     if (this.#webSocket.readyState !== WebSocket.OPEN) return false;
     return this.#open.size < this.#callsMax && !this.#closing && !this.#isSuspect;
   }
 
-  /** Resolves as `exchange` does. Only while it `takesCalls`. */
+  /** Makes one attempt. Allowed only while `takesCalls` is true. */
   call(packet: OutgoingPacket, limits: AttemptLimits): Promise<WebSocketOutcome> {
     if (limits.signal?.aborted === true) return Promise.reject(limits.signal.reason);
     if (packet.isUrgent && this.#webSocket.bufferedAmount > backlogBytesMax) {
@@ -130,7 +135,7 @@ export class WebSocketConnection implements CallChannel {
     this.#outbox.add(`[${id},${count}]`);
   }
 
-  /** Takes no more calls, and ends once nobody waits for an answer. */
+  /** Takes no more calls, and ends once nobody waits for a response. */
   close(): void {
     this.#closing ??= "unneeded";
     this.#releaseIfIdle();
@@ -183,7 +188,7 @@ export class WebSocketConnection implements CallChannel {
     if (this.#open.size > this.#cancelled.size) return;
     if (this.#closing === undefined) this.#dependencies.socket.unref();
     else {
-      // The server ends what is still open when it sees the connection go.
+      // The server cancels the calls that are still open when the connection closes.
       this.#dependencies.socket.ref();
       this.#webSocket.terminate();
     }

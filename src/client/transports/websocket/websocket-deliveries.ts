@@ -7,7 +7,7 @@ import type { GiveBack } from "../http/deliveries.ts";
 import { readMembers } from "../http/read-response.ts";
 import type { PacketStream } from "./packet-stream.ts";
 
-/** How long closing waits for the deliveries that the server sent before it heard of that. */
+/** How long closing waits for deliveries that the server sent before it got the cancellation. */
 const lastDeliveriesMsMax = 1_000;
 
 interface DeliveriesDependencies {
@@ -18,8 +18,8 @@ interface DeliveriesDependencies {
 }
 
 /**
- * The deliveries of a subscription on the wire. From the first message that is too long for a frame
- * they come over HTTP. Closing returns the unread ones to the queue.
+ * The deliveries of a subscription over the WebSocket. From the first message that is too large for
+ * a packet, they come over HTTP. Closing returns the unread ones to the queue.
  */
 export class WebSocketDeliveries implements DeliveryStream {
   readonly #packets: PacketStream;
@@ -73,7 +73,7 @@ export class WebSocketDeliveries implements DeliveryStream {
   }
 }
 
-/** A frame leaves out the state of a message that was delivered without it. */
+/** Adds `state: undefined`, which a packet omits for a message without a state. */
 export function withStateField(delivery: Delivery): Delivery {
   return "state" in delivery ? delivery : Object.assign(delivery, { state: undefined });
 }

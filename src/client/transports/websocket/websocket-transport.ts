@@ -1,4 +1,4 @@
-/** The wire to one endpoint: when it is opened, and when HTTP is used without trying. */
+/** The WebSocket transport to one endpoint: when it connects, and when HTTP is used instead. */
 
 import type { Socket } from "node:net";
 import type { ClientClock } from "../../../platform/client-ports.ts";
@@ -21,9 +21,9 @@ interface WebSocketDependencies {
   readonly isExpected: boolean;
   readonly host: string;
   readonly path: string;
-  /** Loads what connecting needs. Its result begins a connection, or throws a refusal by TLS. */
+  /** Loads the TLS code. The returned function begins a connection, or throws a TLS refusal. */
   readonly connector: () => Promise<() => Socket>;
-  /** The refusal by TLS that is behind a failure to connect, if any. */
+  /** The TLS refusal that caused a failure to connect, if any. */
   readonly refusalIn: (failure: Error) => Promise<Error | undefined>;
 }
 
@@ -34,13 +34,13 @@ interface Opening {
 }
 
 export class WebSocketTransport {
-  /** True once the server is known, or expected, to have the wire. */
+  /** True once the server is known, or expected, to support the WebSocket protocol. */
   isAnnounced: boolean;
   readonly #dependencies: WebSocketDependencies;
   #connection: WebSocketConnection | undefined;
   /** While a connection is being opened. */
   #opening: Opening | undefined;
-  /** From the first step of a connection to its end. */
+  /** Pending from the start of a connection to its end. */
   #lifetime: Promise<void> | undefined;
   #cooldownEndsMs = -Infinity;
   #isClosed = false;
@@ -56,8 +56,8 @@ export class WebSocketTransport {
   }
 
   /**
-   * Opens a connection where one is worth trying, and waits a short time for it.
-   * @returns a refusal by TLS, which HTTP need not repeat
+   * Opens a connection if that is worth trying, and waits a short time for it.
+   * @returns a TLS refusal, which HTTP need not run into again
    */
   async open(isStream: boolean, limits: AttemptLimits): Promise<Error | undefined> {
     const nowMs = this.#dependencies.clock.monotonicMs();
@@ -70,7 +70,7 @@ export class WebSocketTransport {
 
   /** Resolves when the open calls are over and the connection has ended. */
   async close(): Promise<void> {
-    // Older servers count a connection against us that ends before its first byte.
+    // Older servers count a connection that ends before its first byte as a failed handshake.
     if (this.#opening !== undefined) await this.#waitFor(this.#opening, {});
     this.#isClosed = true;
     this.#connection?.close();

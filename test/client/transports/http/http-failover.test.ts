@@ -291,7 +291,7 @@ describe("limits", () => {
   });
 });
 
-describe("answers that break the protocol", () => {
+describe("responses that break the protocol", () => {
   it.each([
     ["not JSON", "<html>", {}],
     ["an array", "[1]", {}],

@@ -20,7 +20,7 @@ export async function serve(script: Script): Promise<ScriptedServer> {
   return server;
 }
 
-/** A carrier with fixed endpoint order, closed after the test. */
+/** A transport with fixed endpoint order, closed after the test. */
 export function carrier(
   endpoints: string | string[],
   options: Omit<Partial<HttpLockdOptions>, "endpoints"> = {},

@@ -24,7 +24,7 @@ afterEach(async () => {
   await server.stop();
 });
 
-describe("an answer that got lost", () => {
+describe("a response that got lost", () => {
   test("of an acquire: the retry gets the same lease, long before it expires", async () => {
     way.loseNext();
     const session = await client.acquire(request);

@@ -18,7 +18,7 @@ export class MockProxy {
   loses: { readonly path: string; readonly after?: Promise<void> } | undefined;
   /** The next request for this path gets its 502 without being passed on. */
   drops: string | undefined;
-  /** Passes on only this many lines of an answer, as if that were all. */
+  /** Passes on only this many lines of a response, as if that were all. */
   linesMax: number | undefined;
   /** So many of the next requests have their connection closed at once. */
   downFor = 0;

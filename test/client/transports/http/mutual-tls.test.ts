@@ -68,7 +68,7 @@ describe.each(["undici", "node"] as const)("with %s", (httpLibrary) => {
     expect(await lockd.status(key)).toMatchObject({ held: false });
   });
 
-  test("closing the client ends a handshake that gets no answer", async () => {
+  test("closing the client ends a handshake that gets no response", async () => {
     const line = await stallingLine(backend.url);
     const connect = vi.spyOn(tls, "connect");
     onTestFinished(() => connect.mockRestore());
@@ -169,7 +169,7 @@ describe.each(["undici", "node"] as const)("with %s", (httpLibrary) => {
     async (wire) => {
       const front = await tlsFront(server, backend.url);
       front.revoke();
-      // On this clock the call waits for the wire, however long that takes.
+      // On this clock the call waits for the WebSocket, however long that takes.
       const lockd = client(front.url, user, { wire, clock: new TodaysClock() });
       expect(await failureOf(lockd.acquire(waiting()))).toMatchObject(refused("it is revoked"));
       expect(front.seen.failed).toBe(2);

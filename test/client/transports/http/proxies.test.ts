@@ -273,7 +273,7 @@ test.each(["undici", "node"] as const)("%s goes past HTTP_PROXY", async (httpLib
 
 test("an enqueue is not repeated once the server may have forgotten it", async () => {
   const { proxy, clock } = await behindProxy();
-  // The answer is lost, and the server is then away for a minute at a time.
+  // The response is lost, and the server is then away for a minute at a time.
   const insistence = { isAsked: true, onRetry: () => clock.work(60_000) };
   const lockd = carrier(proxy.url, { clock, failureRetries: 100, insistence });
   const after = Promise.withResolvers<void>();

@@ -1,4 +1,4 @@
-/** When the client takes the wire, and how it gets on without it. */
+/** When the client takes the WebSocket, and how it gets on without it. */
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
@@ -15,7 +15,7 @@ import { Front } from "./front.ts";
 const key = { key: "k" };
 const taking = { key: "k", owner: "w", ttlSeconds: 600, blockSeconds: 0 };
 
-/** The client's clock stands still, so no wait for the wire runs out by itself. */
+/** The client's clock stands still, so no wait for the WebSocket runs out by itself. */
 async function behindFront(wire: WireUse = "first") {
   const shut = Promise.withResolvers<undefined>();
   const gate = {
@@ -89,7 +89,7 @@ describe("which way calls go", () => {
     expect(front.paths).toEqual(["/v1/keepalive"]);
   });
 
-  test("a value that no header can carry is refused on the wire too", async () => {
+  test("a value that no header can carry is refused over the WebSocket too", async () => {
     const { lockd } = await behindFront();
     await lockd.status(key);
     const error = await failureOf(lockd.get({ ...key, leaseId: "ü" }));
@@ -122,7 +122,7 @@ describe("a proxy in the way", () => {
     expect([masks.size, front.framed.includes('"status"')]).toEqual([3, false]);
   });
 
-  test("the time spent on a wire that is lost counts against the call's limit", async () => {
+  test("the time spent on a WebSocket that is lost counts against the call's limit", async () => {
     const { front, lockd, clock, gate } = await behindFront();
     await lockd.status(key);
     gate.isShut = true;
@@ -234,7 +234,7 @@ test.each(["first", "never"] as const)("wire %s: a watch that fails just ends", 
   expect(await Array.fromAsync(await lockd.queues.watch({ queue: "q" }))).toEqual([]);
 });
 
-test("closing while the wire opens leaves no connection without a byte", async () => {
+test("closing while the WebSocket opens leaves no connection without a byte", async () => {
   const { front, lockd } = await behindFront();
   const reading = lockd.status(key);
   await lockd.close();
@@ -244,7 +244,7 @@ test("closing while the wire opens leaves no connection without a byte", async (
   );
 });
 
-test("answers that have arrived count, however soon the server closes after them", async () => {
+test("responses that have arrived count, however soon the server closes after them", async () => {
   const server = await startRealServer({});
   const lockd = carrier(server.url, { wire: "first", clock: new ManualClock() });
   await lockd.acquire(taking);
@@ -256,7 +256,7 @@ test("answers that have arrived count, however soon the server closes after them
   expect(new Set(codes)).toEqual(new Set(["shutdown_draining"]));
 });
 
-describe("an idle wire", () => {
+describe("an idle WebSocket", () => {
   test("is closed within a minute, and the next call opens another", async () => {
     const { front, lockd, clock } = await behindFront();
     await lockd.status(key);
@@ -318,7 +318,7 @@ describe("with mutual TLS", async () => {
     expect(framed).toMatchObject({ code: "namespace_forbidden", message: plain?.message });
   });
 
-  test("a handshake that has failed for the wire is not repeated for HTTP", async () => {
+  test("a handshake that has failed for the WebSocket is not repeated for HTTP", async () => {
     const { server } = await secure();
     const front = await Front.before(server.url);
     const distrusting = carrier(front.url.replace("http:", "https:"), { wire: "first" });

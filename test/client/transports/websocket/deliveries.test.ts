@@ -1,4 +1,4 @@
-/** Messages on the wire: long ones, windows, and consumers that leave. */
+/** Messages over the WebSocket: long ones, windows, and consumers that leave. */
 import { describe, expect, onTestFinished, test } from "vitest";
 import { JsonText } from "../../../../src/api/json-text.ts";
 import type { Delivery, DeliveryStream } from "../../../../src/api/queues.ts";
@@ -14,7 +14,7 @@ const queue = { queue: "q" };
 const ask = { ...queue, owner: "w", visibilityTimeoutSeconds: 1_800 };
 const long = 65_537;
 
-/** The client's clock stands still, so no wait for the wire runs out by itself. */
+/** The client's clock stands still, so no wait for the WebSocket runs out by itself. */
 async function served() {
   const server = await startRealServer({});
   const front = await Front.before(server.url);
