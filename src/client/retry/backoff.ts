@@ -2,27 +2,6 @@
 import type { AcquireBackoff } from "../../api/transport-call.ts";
 import type { ClientRandom } from "../../platform/client-ports.ts";
 
-/** Pauses of a waiting acquire: growing, jittered, and never below what the server asks for. */
-export class AcquirePauses {
-  readonly #backoff: AcquireBackoff;
-  readonly #random: ClientRandom;
-  #nextMs: number;
-
-  constructor(backoff: AcquireBackoff, random: ClientRandom) {
-    this.#backoff = backoff;
-    this.#random = random;
-    this.#nextMs = backoff.baseMs;
-  }
-
-  next(hintMs: number | undefined): number {
-    const { multiplier, maxMs, jitterMs } = this.#backoff;
-    const jitter = (this.#random.fraction() * 2 - 1) * jitterMs;
-    const pauseMs = Math.max(0, Math.min(this.#nextMs, maxMs) + jitter);
-    this.#nextMs = Math.min(this.#nextMs * multiplier, maxMs);
-    return Math.max(pauseMs, Math.min(hintMs ?? 0, retryHintMsMax));
-  }
-}
-
 /** The pause before retry number `retry` (from 1): growing, jittered, and at least the hint. */
 export function backoffPauseMs(
   { baseMs, multiplier, maxMs, jitterMs }: AcquireBackoff,

@@ -1,7 +1,7 @@
 /**
  * Ids and decisions for transactions that this process coordinates. A recorded decision never
- * changes, so it is safe to repeat: after a lost response, while the server is unavailable, and while
- * the decision is recorded but not yet applied everywhere.
+ * changes, so it is safe to repeat: after a lost response, while the server is unavailable, and
+ * while the decision is recorded but not yet applied everywhere.
  */
 
 import { LockdApiError, LockdError, LockdTransportError } from "../../api/errors.ts";

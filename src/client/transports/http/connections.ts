@@ -33,7 +33,7 @@ export class Connections {
   readonly #options: ResolvedHttpOptions;
   readonly #connectTimeoutMs: number;
   readonly #secureContext: SecureContext | undefined;
-  readonly #opened = new Map<string, Promise<RequestDispatcher>>();
+  readonly #dispatchers = new Map<string, Promise<RequestDispatcher>>();
   readonly #tls = new Map<string, MutualTls>();
   readonly #webSockets = new Map<Endpoint, WebSocketTransport>();
   /** The sockets that undici is still connecting; destroying its pool does not close them. */
@@ -53,14 +53,15 @@ export class Connections {
   /** The connections to an endpoint; loads the HTTP library on its first use. */
   to(endpoint: Endpoint): Promise<RequestDispatcher> {
     if (this.#isDestroyed) return Promise.reject(closedError());
-    let opened = this.#opened.get(endpoint.url);
-    if (opened === undefined) {
-      opened = this.#options.httpLibrary === "node" ? this.#node(endpoint) : this.#pool(endpoint);
-      this.#opened.set(endpoint.url, opened);
+    let dispatcher = this.#dispatchers.get(endpoint.url);
+    if (dispatcher === undefined) {
+      dispatcher =
+        this.#options.httpLibrary === "node" ? this.#node(endpoint) : this.#pool(endpoint);
+      this.#dispatchers.set(endpoint.url, dispatcher);
       // If the library failed to load, there is nothing to close later.
-      opened.catch(() => this.#opened.delete(endpoint.url));
+      dispatcher.catch(() => this.#dispatchers.delete(endpoint.url));
     }
-    return opened;
+    return dispatcher;
   }
 
   /** The prefix of every request path. */
@@ -117,13 +118,17 @@ export class Connections {
     // Calls that the WebSocket has not taken continue over HTTP; let them start first.
     await new Promise((resolve) => setImmediate(resolve));
     if (this.#isDestroyed) return;
-    await Promise.all([...this.#opened.values()].map(async (opened) => (await opened).close()));
+    await Promise.all(
+      [...this.#dispatchers.values()].map(async (dispatcher) => (await dispatcher).close()),
+    );
   }
 
   async destroy(): Promise<void> {
     this.#isDestroyed = true;
     for (const webSocket of this.#webSockets.values()) webSocket.destroy();
-    await Promise.all([...this.#opened.values()].map(async (opened) => (await opened).destroy()));
+    await Promise.all(
+      [...this.#dispatchers.values()].map(async (dispatcher) => (await dispatcher).destroy()),
+    );
     for (const socket of this.#connecting) socket.destroy(closedError());
     this.#destroyed.abort();
   }
@@ -165,7 +170,7 @@ export class Connections {
       timeout: this.#connectTimeoutMs,
     } as buildConnector.BuildOptions);
     const pool: Pool = new undici.Pool(endpoint.origin, {
-      connect: this.#watched(connect, tls),
+      connect: this.#watchConnector(connect, tls),
       // A waiting acquire keeps its connection busy for as long as it waits: never cap them.
       connections: null,
       pipelining: 1,
@@ -180,7 +185,7 @@ export class Connections {
     return pool as RequestDispatcher;
   }
 
-  #watched(
+  #watchConnector(
     connect: buildConnector.connector,
     tls: MutualTls | undefined,
   ): buildConnector.connector {

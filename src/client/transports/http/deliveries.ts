@@ -63,16 +63,16 @@ export class HttpDeliveries implements DeliveryStream {
 
   async #close(): Promise<void> {
     const next = this.#next;
-    const unread = this.#arrived();
+    const unread = this.#unread();
     await this.#reader.close();
     // A pending read fails with the connection; a completed one is the first unread delivery.
     const pending = await next?.catch(() => undefined);
     await this.#giveBack(pending === undefined ? unread : [pending, ...unread]);
   }
 
-  #arrived(): UnreadDelivery[] {
+  #unread(): UnreadDelivery[] {
     try {
-      return this.#reader.arrived().map(deliveryInfoOf);
+      return this.#reader.unreadMetadata().map(deliveryInfoOf);
     } catch {
       // Malformed data: those leases are left to expire.
       return [];
@@ -86,8 +86,8 @@ export function deliveryInfoOf(meta: Uint8Array): UnreadDelivery {
   if (message === undefined) {
     throw new LockdProtocolError("protocol", "a delivery's metadata have no message");
   }
-  const facts = readMembers(queueCalls.dequeue.answer, message);
-  if (!message.state_lease_id) return { ...facts, state: undefined };
+  const info = readMembers(queueCalls.dequeue.answer, message);
+  if (!message.state_lease_id) return { ...info, state: undefined };
   const state = readMembers(deliveredState, message);
-  return { ...facts, state: { ...state, txnId: state.txnId || facts.txnId } };
+  return { ...info, state: { ...state, txnId: state.txnId || info.txnId } };
 }

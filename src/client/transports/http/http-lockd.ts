@@ -184,7 +184,7 @@ export class HttpLockd implements Lockd {
     return statusOfDescription(description, this.#caller.options.clock.wallMs());
   };
 
-  /** Resolves if a lockd that takes calls answers in time. @throws as any call */
+  /** Resolves if a lockd that takes calls responds in time. @throws as any call */
   ready(call: TransportCall): Promise<void> {
     const read = ({ body }: RawResponse): void => {
       if (body instanceof Uint8Array && body.byteLength === 0) return;
@@ -202,7 +202,7 @@ export class HttpLockd implements Lockd {
     return this.#caller.call(renewalProbe, {}, call, { read });
   }
 
-  /** Who owns the server's store; a standby answers too. @throws as any call */
+  /** Who owns the server's store; a standby responds too. @throws as any call */
   haStatus(call?: TransportCall): Promise<HaStatus> {
     return this.#caller.call(haProbe, {}, call);
   }
@@ -286,12 +286,12 @@ function httpAttachments(caller: RemoteCaller): Attachments {
       caller.call(retrieve, request, call, {
         mayStream: true,
         collectBytesMax: collectedStateBytesMax,
-        read: (response) => retrieved(response, request),
+        read: (response) => attachmentResult(response, request),
       }),
   };
 }
 
-function retrieved(
+function attachmentResult(
   { headers, body }: RawResponse,
   request: RetrieveAttachmentRequest,
 ): RetrievedAttachment {

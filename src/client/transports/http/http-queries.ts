@@ -18,13 +18,13 @@ import { RowReader } from "./row-reader.ts";
 
 export function httpQueries(caller: RemoteCaller): Queries {
   const keys: Queries["keys"] = async (request, call) => {
-    const asked = { ...request, returnMode: request.returnMode ?? "keys" };
-    return await caller.call(queryCalls.keys, asked, call, { read: keysResult });
+    const requested = { ...request, returnMode: request.returnMode ?? "keys" };
+    return await caller.call(queryCalls.keys, requested, call, { read: keysResult });
   };
   const documents: Queries["documents"] = async (request, call) => {
-    const asked = { ...request, returnMode: request.returnMode ?? "documents" };
+    const requested = { ...request, returnMode: request.returnMode ?? "documents" };
     const sameKeys = () => keys({ ...request, returnMode: "keys" }, call);
-    return await caller.call(queryCalls.keys, asked, call, {
+    return await caller.call(queryCalls.keys, requested, call, {
       mayStream: "always",
       // Ask for an end line: proxies drop trailers, and may end a truncated page like a whole one.
       headers: [queryEndHeader, "line"],
@@ -35,13 +35,13 @@ export function httpQueries(caller: RemoteCaller): Queries {
 }
 
 /** Checks the return mode, by its header or else the content type. @throws LockdProtocolError */
-function checkMode(headers: ResponseHeaders, asked: "keys" | "documents"): void {
+function checkMode(headers: ResponseHeaders, requested: "keys" | "documents"): void {
   const mode = headerText(headers, "x-lockd-query-return")?.trim().toLowerCase();
   const type = headerText(headers, "content-type") ?? "";
   const isNamed = mode === "keys" || mode === "documents";
   const found = isNamed ? mode : type.includes("ndjson") ? "documents" : "keys";
-  if (found === asked) return;
-  const message = `the answer has ${found} where ${asked} were asked for`;
+  if (found === requested) return;
+  const message = `the answer has ${found} where ${requested} were asked for`;
   throw new LockdProtocolError("protocol", message);
 }
 
@@ -54,7 +54,7 @@ function keysResult(response: RawResponse): QueryKeys {
     ...found,
     cursor: cursor ?? end.cursor,
     indexSeq: (indexSeq ?? end.indexSeq) || undefined,
-    metadata: { ...end.metadata, ...texts(metadata) },
+    metadata: { ...end.metadata, ...stringFields(metadata) },
   };
 }
 
@@ -63,23 +63,23 @@ function queryEnd(fields: ResponseHeaders): QueryEnd {
   const cursor = headerText(fields, "x-lockd-query-cursor")?.trim() || undefined;
   const indexSeq = headerDecimal(fields, "x-lockd-query-index-seq") || undefined;
   const metadata = headerText(fields, "x-lockd-query-metadata");
-  const given = metadata === undefined ? {} : jsonObject(Buffer.from(metadata));
-  return { cursor, indexSeq, metadata: texts(given) };
+  const parsed = metadata === undefined ? {} : jsonObject(Buffer.from(metadata));
+  return { cursor, indexSeq, metadata: stringFields(parsed) };
 }
 
 /**
  * Parses the end line of a page. @throws LockdTransportError if it is missing, LockdProtocolError
  */
-function endIn(line: Uint8Array | undefined): QueryEnd {
-  if (line !== undefined) return queryEnd(texts({ ...(jsonObject(line).end as object) }));
+function parseEndLine(line: Uint8Array | undefined): QueryEnd {
+  if (line !== undefined) return queryEnd(stringFields({ ...(jsonObject(line).end as object) }));
   throw new LockdTransportError("truncated", "the answer ended before the end of its page");
 }
 
-function texts(members: Readonly<Record<string, unknown>>): Readonly<Record<string, string>> {
-  const known = Object.entries(members).filter(
-    (member): member is [string, string] => typeof member[1] === "string",
+function stringFields(fields: Readonly<Record<string, unknown>>): Readonly<Record<string, string>> {
+  const entries = Object.entries(fields).filter(
+    (entry): entry is [string, string] => typeof entry[1] === "string",
   );
-  return Object.fromEntries(known);
+  return Object.fromEntries(entries);
 }
 
 /** The rows of a response as they arrive. Stopping early closes the connection. */
@@ -120,7 +120,9 @@ class HttpDocuments implements QueryDocuments {
         lastKey = row.key;
         yield row;
       }
-      this.#end = this.#hasEndLine ? endIn(rows.endLine) : await this.#trailedEnd(lastKey);
+      this.#end = this.#hasEndLine
+        ? parseEndLine(rows.endLine)
+        : await this.#endFromTrailers(lastKey);
     } finally {
       await this.close();
     }
@@ -131,7 +133,7 @@ class HttpDocuments implements QueryDocuments {
    * fetched as keys, where the cursor is a header.
    * @throws LockdProtocolError if the page has changed meanwhile
    */
-  async #trailedEnd(lastKey: string | undefined): Promise<QueryEnd> {
+  async #endFromTrailers(lastKey: string | undefined): Promise<QueryEnd> {
     const trailers = (this.#body instanceof ResponseStream && this.#body.trailers) || {};
     const isLost = !this.#isEndComing && Object.keys(trailers).length === 0;
     if (!isLost || lastKey === undefined) return queryEnd(trailers);

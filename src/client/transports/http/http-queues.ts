@@ -333,8 +333,8 @@ function enqueueForm(request: EnqueueRequest): BodyWrapper {
   const fields = queueCalls.enqueue.request;
   const meta = printJson(writeFields(fields, splitExact(fields, request).whole));
   // Informational only: the server uses the type in the meta part. It must not contain CR or LF.
-  const { payloadContentType: given = "" } = request;
-  const partType = /^[\x20-\x7e]+$/.test(given) ? given : "application/octet-stream";
+  const { payloadContentType: provided = "" } = request;
+  const partType = /^[\x20-\x7e]+$/.test(provided) ? provided : "application/octet-stream";
   const head = Buffer.from(
     `--${boundary}\r\nContent-Disposition: form-data; name="meta"\r\n` +
       `Content-Type: application/json\r\n\r\n${meta}\r\n--${boundary}\r\n` +

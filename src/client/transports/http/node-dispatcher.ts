@@ -180,7 +180,7 @@ class RunningRequest implements ResponseController {
     if (this.#settled) return;
     this.#settled = true;
     this.#handler.onResponseEnd(this, trailers);
-    // The server answered before the body was fully sent, so the connection cannot be reused.
+    // The server responded before the body was fully sent, so the connection cannot be reused.
     if (!this.#request.writableFinished) this.#request.destroy();
   }
 

@@ -176,16 +176,16 @@ function spread<Request>(
       addHeader(headers, header, flagOrValue(row, value));
       continue;
     }
-    const member = written(field, value);
+    const encoded = written(field, value);
     if (method !== undefined || field.inQuery) {
-      query += parameter(query, wire, member ?? field.absent);
+      query += parameter(query, wire, encoded ?? field.absent);
       continue;
     }
     json ??= {};
     // A flag that is given as text can be sent only in a header, not in the JSON.
-    const inHeader = typeof member === "string" || field.headerOnly === true;
-    if (field.orHeader !== undefined && inHeader) addHeader(headers, field.orHeader, member);
-    json[wire] = field.kind === "boolean" && inHeader ? undefined : member;
+    const inHeader = typeof encoded === "string" || field.headerOnly === true;
+    if (field.orHeader !== undefined && inHeader) addHeader(headers, field.orHeader, encoded);
+    json[wire] = field.kind === "boolean" && inHeader ? undefined : encoded;
   }
   return { headers, query, json };
 }

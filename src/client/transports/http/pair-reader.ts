@@ -43,8 +43,8 @@ class ResponseMultipartReader extends MultipartReader {
 }
 
 /**
- * Reads the meta and payload pairs of a `multipart/related` response. A payload ends at its announced
- * length, so that a complete message never waits for the bytes that follow it.
+ * Reads the meta and payload pairs of a `multipart/related` response. A payload ends at its
+ * announced length, so that a complete message never waits for the bytes that follow it.
  */
 export class PairReader {
   readonly #body: BodyOut;
@@ -99,7 +99,7 @@ export class PairReader {
   }
 
   /** Metadata of the pairs that are buffered but unread. */
-  arrived(): Uint8Array[] {
+  unreadMetadata(): Uint8Array[] {
     if (!(this.#body instanceof ResponseStream)) return [];
     const metas: Buffer[] = [];
     let meta: Buffer[] | undefined;
@@ -125,7 +125,7 @@ export async function allPairs(reader: PairReader): Promise<Pair[]> {
   const pairs: Pair[] = [];
   try {
     for (let pair = await reader.next(); pair !== undefined; pair = await reader.next()) {
-      pairs.push({ meta: pair.meta, payload: await spooled(pair.payload) });
+      pairs.push({ meta: pair.meta, payload: await spool(pair.payload) });
     }
   } catch (error) {
     for (const { payload } of pairs) if (!(payload instanceof Uint8Array)) await payload.close();
@@ -136,7 +136,7 @@ export async function allPairs(reader: PairReader): Promise<Pair[]> {
   return pairs;
 }
 
-async function spooled(payload: BodyOut): Promise<BodyOut> {
+async function spool(payload: BodyOut): Promise<BodyOut> {
   if (payload instanceof Uint8Array) return payload;
   const { body, dispose } = await keepBody(payload, batchPayloadBytesMax);
   if (body instanceof Uint8Array) return body;

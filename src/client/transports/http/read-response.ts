@@ -31,30 +31,30 @@ export function jsonObject(bytes: Uint8Array): Json {
 }
 
 /** Parses the result in a packet; a stream is returned as it is. @throws LockdProtocolError */
-export function readPacket({ answer, streams }: FrameForm, frame: unknown): unknown {
-  if (frame instanceof PacketStream) return frame;
-  if (isJsonObject(frame) && !streams) return readMembers(answer, frame);
+export function readPacket({ answer, streams }: FrameForm, packet: unknown): unknown {
+  if (packet instanceof PacketStream) return packet;
+  if (isJsonObject(packet) && !streams) return readMembers(answer, packet);
   throw new LockdProtocolError("protocol", "the answer is not a JSON object");
 }
 
 /** Parses body and headers; a missing numeric header defaults to the request's value. */
-export function readResponse<Answer>(
-  fields: Fields<Answer>,
+export function readResponse<Response>(
+  fields: Fields<Response>,
   response: RawResponse,
   request: unknown = {},
-): Answer {
+): Response {
   const value = readMembers(fields, jsonObject(smallBody(response))) as Record<string, unknown>;
   for (const { name, header, field } of rowsOf(fields)) {
     if (header === undefined) continue;
-    const said = inHeader(response.headers, header, field, (request as Json)[name]);
-    if (said !== undefined || !field.optional) value[name] = said;
+    const headerValue = inHeader(response.headers, header, field, (request as Json)[name]);
+    if (headerValue !== undefined || !field.optional) value[name] = headerValue;
   }
   if ("correlationId" in fields) {
     // Fall back to the header if the body has no correlation id.
     const header = acceptedCorrelationId(headerText(response.headers, "x-correlation-id"));
     value.correlationId ||= header ?? "";
   }
-  return value as Answer;
+  return value as Response;
 }
 
 function inHeader(
@@ -69,8 +69,8 @@ function inHeader(
   }
   const text = headerText(headers, header);
   if (kind === "string") return text?.replace(/^"|"$/g, "");
-  const isSo = words?.includes(text?.trim().toLowerCase() ?? "") === true;
-  return kind === "true" ? isSo || absent : isSo;
+  const isSet = words?.includes(text?.trim().toLowerCase() ?? "") === true;
+  return kind === "true" ? isSet || absent : isSet;
 }
 
 /** The fields of `fields` in a JSON object. @throws LockdProtocolError */
@@ -79,10 +79,10 @@ export function readMembers<Type>(fields: Fields<Type>, json: Json): Type {
   for (const { name, wire, header, field } of rowsOf(fields)) {
     if (header !== undefined) continue;
     const { within, omitEmpty, absent, optional } = field;
-    const place = within === undefined ? json : (member(json, within, anyObject) as Json);
-    const read = member(place, wire, field);
-    const known = omitEmpty && read === 0 ? absent : read;
-    if (known !== undefined || !optional) value[name] = known;
+    const source = within === undefined ? json : (readField(json, within, anyObject) as Json);
+    const read = readField(source, wire, field);
+    const result = omitEmpty && read === 0 ? absent : read;
+    if (result !== undefined || !optional) value[name] = result;
   }
   return value as Type;
 }
@@ -93,7 +93,7 @@ const isInteger = { wanted: "an integer up to 2^53 - 1", is: Number.isSafeIntege
 const isFlag = { wanted: "true or false", is: (value: unknown) => typeof value === "boolean" };
 
 /** The type check for each kind of field. */
-const forms: Readonly<
+const typeChecks: Readonly<
   Record<Field<unknown>["kind"], { readonly wanted: string; is(value: unknown): boolean }>
 > = {
   string: { wanted: "a text", is: (value) => typeof value === "string" },
@@ -116,7 +116,7 @@ const forms: Readonly<
   list: { wanted: "a list", is: Array.isArray },
 };
 
-function member(json: Json, wire: string, field: Field<unknown>): unknown {
+function readField(json: Json, wire: string, field: Field<unknown>): unknown {
   const { kind, must, absent, words, of } = field;
   const value = json[wire];
   const isAbsent = value === undefined || value === null || (value === "" && kind === "string");
@@ -124,8 +124,8 @@ function member(json: Json, wire: string, field: Field<unknown>): unknown {
     if (kind === "object" && !field.optional) return of === undefined ? {} : readMembers(of, {});
     return kind === "list" && !field.optional ? [] : absent;
   }
-  const { wanted, is } = forms[kind];
-  if (!is(value)) throw wrong(wire, wanted, value);
+  const { wanted, is } = typeChecks[kind];
+  if (!is(value)) throw wrongType(wire, wanted, value);
   switch (kind) {
     case "string":
       return words === undefined ? value : oneOf(value as string, wire, field);
@@ -144,7 +144,7 @@ function member(json: Json, wire: string, field: Field<unknown>): unknown {
     case "list":
       return (value as unknown[]).map((item) => {
         if (isJsonObject(item)) return readMembers(of ?? {}, item);
-        throw wrong(wire, "a list of objects", item);
+        throw wrongType(wire, "a list of objects", item);
       });
     default:
       return value;
@@ -158,7 +158,7 @@ function oneOf(text: string, wire: string, { words, absent }: Field<unknown>): u
   throw new LockdProtocolError("protocol", `the answer names an unknown ${wire}: ${text}`);
 }
 
-function wrong(name: string, wanted: string, value: unknown): LockdProtocolError {
+function wrongType(name: string, wanted: string, value: unknown): LockdProtocolError {
   const found = value === undefined ? "nothing" : typeof value;
   return new LockdProtocolError("protocol", `the answer's ${name} is not ${wanted} but ${found}`);
 }

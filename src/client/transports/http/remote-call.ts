@@ -16,8 +16,8 @@ import { failureOf, noTimeLeft } from "./attempt-failure.ts";
 import type { CallScope, EndpointSender } from "./endpoint-sender.ts";
 import type { ResolvedHttpOptions } from "./http-options.ts";
 import type { CallDetails, OutgoingCall } from "./outgoing-call.ts";
-import { reasonNotToRead } from "./proxy-response.ts";
 import { readPacket } from "./read-response.ts";
+import { reasonNotToRead } from "./response-error.ts";
 
 /** How to send one call, and how to read its response. */
 export interface SendOptions<Result> extends CallDetails {

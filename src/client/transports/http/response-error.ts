@@ -1,10 +1,9 @@
-/** Turns a response with an error status into the error that callers see. */
+/** Turns an error response of lockd, or any response of a proxy, into the caller's error. */
 import { acceptedCorrelationId } from "../../../api/correlation-id.ts";
 import { apiErrorOf, type LockdApiError, type LockdErrorDetails } from "../../../api/errors.ts";
 import { isJsonObject } from "../../../api/json-text.ts";
 import { utf8Text } from "../../../platform/bytes/utf8-text.ts";
 import { headerText, type RawResponse, type ResponseHeaders } from "../attempt.ts";
-import { describeProxyResponse } from "./proxy-response.ts";
 
 /** How many bytes of an error response that is not JSON are passed to the caller. */
 const errorBodyBytesMax = 64 * 1024;
@@ -99,4 +98,57 @@ function text(value: unknown): string | undefined {
 
 function integer(value: unknown): number | undefined {
   return Number.isSafeInteger(value) ? (value as number) : undefined;
+}
+
+interface ResponseHead {
+  readonly status: number;
+  readonly headers: ResponseHeaders;
+}
+
+const cannotLogIn = "it wants a login, which lockd's clients do not have";
+const cannotReach = "it cannot reach lockd, or lost the connection";
+
+/** What a status means when it comes from a proxy. */
+const meanings: Readonly<Record<number, string>> = {
+  200: "if that is a login page, exempt lockd's paths from the login",
+  401: cannotLogIn,
+  403: "its rules forbid the request",
+  404: "check the path in the server's address",
+  407: cannotLogIn,
+  413: "raise its limit on request bodies (nginx: client_max_body_size)",
+  502: cannotReach,
+  503: "it cannot reach lockd, or limits requests",
+  504: "it stopped waiting for lockd (nginx: proxy_read_timeout)",
+};
+
+/** One line about a response that is not lockd's: who sent it, and what to do about it. */
+export function describeProxyResponse({ status, headers }: ResponseHead, body: string): string {
+  const name = headerText(headers, "server");
+  const who = name === undefined ? "a proxy or web server" : `a proxy (${shorten(name)})`;
+  const title = /<(?:title|h1)[^>]*>([^<]+)/i.exec(body)?.[1] ?? body.replaceAll(/<[^<>]*>/g, " ");
+  const summary = shorten(title).replace(`${status} `, "");
+  const what = status === 200 ? "a web page" : status;
+  const location = status >= 300 && status < 400 ? headerText(headers, "location") : undefined;
+  const advice = location
+    ? `it redirects to ${shorten(location.split("?", 1)[0] ?? "")}, and clients do not follow`
+    : meanings[status];
+  const description = `${who} answered in lockd's place with ${what}${summary && ` "${summary}"`}`;
+  return advice === undefined ? description : `${description}; ${advice}`;
+}
+
+function shorten(text: string): string {
+  return text.replaceAll(/\s+/g, " ").trim().slice(0, 120);
+}
+
+/** Why a successful response must not be read; undefined if it may. */
+export function reasonNotToRead(head: ResponseHead, body: unknown): string | undefined {
+  const { headers } = head;
+  const coding = headerText(headers, "content-encoding")?.trim().toLowerCase();
+  if (coding && coding !== "identity") {
+    return `a proxy has compressed the answer with ${shorten(coding)}, which was not asked for`;
+  }
+  // An attachment may be a web page too, but lockd's responses all have a correlation id.
+  if (headers["x-correlation-id"] !== undefined) return undefined;
+  if (!/^text\/html/i.test(headerText(headers, "content-type") ?? "")) return undefined;
+  return describeProxyResponse(head, body instanceof Buffer ? body.toString("utf8", 0, 4_096) : "");
 }

@@ -7,7 +7,7 @@ export const collectedRowBytesMax = 64 * 1024;
 
 const newline = 0x0a;
 const closingBrace = 0x7d;
-const docMember = Buffer.from('"doc":');
+const docField = Buffer.from('"doc":');
 const endLine = Buffer.from('{"end":');
 const nothing = new Uint8Array(0);
 
@@ -30,18 +30,18 @@ export class RowReader {
     await this.#open?.finish();
     this.#open = undefined;
     let end = this.#rest.indexOf(newline);
-    while (end === -1 && this.#rest.length < collectedRowBytesMax && (await this.#more())) {
+    while (end === -1 && this.#rest.length < collectedRowBytesMax && (await this.#readChunk())) {
       end = this.#rest.indexOf(newline);
     }
     if (this.#rest.length === 0) return undefined;
-    if (end === -1 && this.#ended) throw broken();
+    if (end === -1 && this.#ended) throw truncatedError();
     if (end === -1) return this.#longRow();
     if (endLine.compare(this.#rest, 0, Math.min(end, endLine.length)) !== 0) {
       return this.#wholeRow(end);
     }
     this.endLine = this.#rest.subarray(0, end);
     // A response that is read to its end leaves its connection open for the next page.
-    while (await this.#more());
+    while (await this.#readChunk());
     return undefined;
   }
 
@@ -67,7 +67,7 @@ export class RowReader {
     let held = first;
     for (;;) {
       const { done, value } = await this.#chunks.next();
-      if (done === true) throw broken();
+      if (done === true) throw truncatedError();
       const end = value.indexOf(newline);
       if (end > 0) yield held;
       const last = end > 0 ? value.subarray(0, end) : held;
@@ -84,7 +84,7 @@ export class RowReader {
   }
 
   /** Reads one more chunk; false at the end of the stream. */
-  async #more(): Promise<boolean> {
+  async #readChunk(): Promise<boolean> {
     const { done, value } = await this.#chunks.next();
     if (done === true) {
       this.#ended = true;
@@ -98,18 +98,18 @@ export class RowReader {
 /** Parses the fields that precede the document. */
 function rowHead(line: Uint8Array): Omit<DocumentRow, "doc"> & { readonly docAt: number } {
   const bytes = Buffer.from(line.buffer, line.byteOffset, line.length);
-  const at = bytes.indexOf(docMember);
+  const at = bytes.indexOf(docField);
   if (at === -1) throw notARow();
-  const docAt = at + docMember.length;
-  const { ns, key, ver = 0 } = parsedHead(`${bytes.toString("utf8", 0, docAt)}null}`);
+  const docAt = at + docField.length;
+  const { ns, key, ver = 0 } = parseHead(`${bytes.toString("utf8", 0, docAt)}null}`);
   const isRow = typeof ns === "string" && typeof key === "string" && Number.isSafeInteger(ver);
   if (!isRow) throw notARow();
   return { namespace: ns, key, version: ver as number, docAt };
 }
 
-function parsedHead(text: string): { ns?: unknown; key?: unknown; ver?: unknown } {
+function parseHead(text: string): { ns?: unknown; key?: unknown; ver?: unknown } {
   try {
-    return JSON.parse(text) as ReturnType<typeof parsedHead>;
+    return JSON.parse(text) as ReturnType<typeof parseHead>;
   } catch {
     throw notARow();
   }
@@ -119,6 +119,6 @@ function notARow(): LockdProtocolError {
   return new LockdProtocolError("protocol", "the answer has a line that is not a query row");
 }
 
-function broken(): LockdTransportError {
+function truncatedError(): LockdTransportError {
   return new LockdTransportError("truncated", "the answer ended in the middle of a row");
 }

@@ -45,12 +45,15 @@ const alertCode = /^ERR_SSL_.*ALERT_(.*(?:CERTIFICATE|UNKNOWN_CA|ACCESS_DENIED|H
  * The refusal that a socket's error stands for, if it is one. `presented` is the client's
  * credentials, or else the advice for a client without a bundle.
  */
-export function tlsRefusal(error: unknown, held: Credentials | string): TlsRefusal | undefined {
+export function tlsRefusal(
+  error: unknown,
+  presented: Credentials | string,
+): TlsRefusal | undefined {
   if (error instanceof TlsRefusal) return error;
   if (!(error instanceof Error)) return undefined;
-  const text = refusalText(error, held);
+  const text = refusalText(error, presented);
   return text === undefined
-    ? tlsRefusal(error.cause, held)
+    ? tlsRefusal(error.cause, presented)
     : new TlsRefusal(text, { cause: error, by: distrustIn(error) });
 }
 
@@ -60,21 +63,21 @@ function distrustIn(error: Error): TlsRefusal["by"] {
   return alertCode.test(code) ? "them" : undefined;
 }
 
-function refusalText(error: Error, held: Credentials | string): string | undefined {
+function refusalText(error: Error, presented: Credentials | string): string | undefined {
   const code = "code" in error ? String(error.code) : "";
   const advice = serverFaults.get(code);
   if (advice !== undefined) return `the server's certificate is unfit (${error.message})${advice}`;
   if (untrustedCodes.has(code)) {
-    return typeof held === "string"
-      ? `this system does not trust the server's certificate (${error.message}); ${held}`
-      : `the server's certificate is not from the CA in ${held.source}; ` +
+    return typeof presented === "string"
+      ? `this system does not trust the server's certificate (${error.message}); ${presented}`
+      : `the server's certificate is not from the CA in ${presented.source}; ` +
           `use a bundle made with that server's CA, or check the address${namesakeAdvice(error)}`;
   }
   const alert = alertCode.exec(code)?.[1]?.toLowerCase().replaceAll("_", " ");
   if (alert === undefined) return undefined;
-  return typeof held === "string"
-    ? `the server wants a client certificate (${alert}); ${held}`
-    : `the server does not accept ${named(held)} (${alert}); ${askForAnother}`;
+  return typeof presented === "string"
+    ? `the server wants a client certificate (${alert}); ${presented}`
+    : `the server does not accept ${certificateText(presented)} (${alert}); ${askForAnother}`;
 }
 
 /**
@@ -91,14 +94,14 @@ export function namesakeAdvice(error: unknown): string {
 
 const askForAnother = "`lockd auth verify client` on the server says why";
 
-function named({ identity, source }: Credentials): string {
+function certificateText({ identity, source }: Credentials): string {
   return `the certificate ${identity} in ${source}`;
 }
 
 /** The server completes the handshake and then hangs up, without an alert. */
 export function closedOnUs(credentials: Credentials): TlsRefusal {
   const why = "it is revoked, or not trusted there";
-  const message = `the server hangs up on ${named(credentials)}: ${why}; ${askForAnother}`;
+  const message = `the server hangs up on ${certificateText(credentials)}: ${why}; ${askForAnother}`;
   return new TlsRefusal(message, { by: "them" });
 }
 
@@ -108,11 +111,13 @@ export function outOfDate(credentials: Credentials, nowMs: number): TlsRefusal |
   const text = (date: Date) => date.toISOString().replace(".000", "");
   if (nowMs > notAfter.getTime()) {
     const next = "have a new one made with `lockd auth new client`";
-    return new TlsRefusal(`${named(credentials)} expired at ${text(notAfter)}; ${next}`);
+    return new TlsRefusal(`${certificateText(credentials)} expired at ${text(notAfter)}; ${next}`);
   }
   if (!(nowMs < notBefore.getTime())) return undefined;
   const next = "check the clock of this machine";
-  return new TlsRefusal(`${named(credentials)} is not valid before ${text(notBefore)}; ${next}`);
+  return new TlsRefusal(
+    `${certificateText(credentials)} is not valid before ${text(notBefore)}; ${next}`,
+  );
 }
 
 /** Recognises what lockd servers answer to plain HTTP on a TLS port. */

@@ -16,19 +16,19 @@ import { isNotOurs, visibilityOf, withNewestTag } from "../../queue/queue-terms.
 import { HttpLockd } from "../http/http-lockd.ts";
 import { LocalLockd } from "./local-lockd.ts";
 
-function carrierOf(data: ExtendingTransport): Lockd {
+function lockdOf(data: ExtendingTransport): Lockd {
   if (data.kind === "http") return new HttpLockd(data);
   // The thread that started this one has warned already.
   return new LocalLockd({ ...data, log: { settings: { ...data.log?.settings, onEndpoint() {} } } });
 }
 
 const { carrier, offers } = workerData as ExtendingData;
-const lockd = carrierOf(carrier);
+const lockd = lockdOf(carrier);
 const clock = new SystemClock();
 const keepers = new Map<number, LeaseKeeper>();
 
-function tell(news: ExtendingNews): void {
-  parentPort?.postMessage(news);
+function post(event: ExtendingNews): void {
+  parentPort?.postMessage(event);
 }
 
 function start({ id, request, hold, correlationId }: ExtendingOrder & { kind: "start" }): void {
@@ -40,11 +40,11 @@ function start({ id, request, hold, correlationId }: ExtendingOrder & { kind: "s
     renew: async (timeoutMs) => {
       const sentAt = clock.monotonicMs();
       const call = { timeoutMs, correlationId };
-      const result = await withNewestTag({ ...request, metaEtag }, (asked) =>
-        lockd.queues.extend(asked, call),
+      const result = await withNewestTag({ ...request, metaEtag }, (tagged) =>
+        lockd.queues.extend(tagged, call),
       );
       if (result.metaEtag !== "") metaEtag = result.metaEtag;
-      tell({ kind: "extended", id, sentAt, result });
+      post({ kind: "extended", id, sentAt, result });
       return heldSince(sentAt, visibilityOf(result).visibilityMs || hold.ttlMs);
     },
     isLost: isNotOurs,
@@ -53,7 +53,7 @@ function start({ id, request, hold, correlationId }: ExtendingOrder & { kind: "s
       const code = error instanceof LockdError ? error.code : "internal_error";
       const isApi = error instanceof LockdApiError;
       const message = isApi ? error.detail : String(error);
-      tell({ kind: "lost", id, code, message, status: isApi ? error.status : undefined });
+      post({ kind: "lost", id, code, message, status: isApi ? error.status : undefined });
     },
   });
   keepers.set(id, keeper);
@@ -63,7 +63,7 @@ function start({ id, request, hold, correlationId }: ExtendingOrder & { kind: "s
 async function stop(id: number): Promise<void> {
   await keepers.get(id)?.stop();
   keepers.delete(id);
-  tell({ kind: "stopped", id });
+  post({ kind: "stopped", id });
 }
 
 void new OfferedRuns(offers).takeAll((order) => start(JSON.parse(order)));

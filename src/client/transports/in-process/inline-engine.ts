@@ -39,8 +39,8 @@ export async function openInlineEngine(
   store: string,
   options: InlineOptions,
 ): Promise<InlineEngine> {
-  const parts = await engineCode();
-  const { openStore, networkNotice } = parts.stores;
+  const code = await loadEngineCode();
+  const { openStore, networkNotice } = code.stores;
   const { onNotice } = options;
   const notice = await networkNotice(store);
   if (notice !== undefined && onNotice !== undefined) onNotice(notice.message, notice.isUnsafe);
@@ -52,9 +52,9 @@ export async function openInlineEngine(
     ...(onNotice && { onNotice: (_event, { message }) => message && onNotice(String(message)) }),
   });
   try {
-    const lockd = await engineOver({ store, opened }, options, parts);
+    const lockd = await createEngine({ store, opened }, options, code);
     const { log } = opened;
-    return { lockd, log, catchUp: () => parts.failures.callStore(async () => log?.catchUp()) };
+    return { lockd, log, catchUp: () => code.failures.callStore(async () => log?.catchUp()) };
   } catch (error) {
     await opened.close();
     throw error;
@@ -62,7 +62,7 @@ export async function openInlineEngine(
 }
 
 /** Loaded before the store is opened, as what is read from a shared log is soon out of date. */
-async function engineCode() {
+async function loadEngineCode() {
   const urls = await import("../../../storage/store-url.ts");
   const [engine, clocks, limits, stores, random, indexing, marks, failures] = await Promise.all([
     import("../../../engine/engine.ts"),
@@ -77,10 +77,10 @@ async function engineCode() {
   return { engine, clocks, limits, stores, random, indexing, marks, failures, urls };
 }
 
-async function engineOver(
+async function createEngine(
   { store, opened }: { readonly store: string; readonly opened: Store },
   options: InlineOptions,
-  code: Awaited<ReturnType<typeof engineCode>>,
+  code: Awaited<ReturnType<typeof loadEngineCode>>,
 ): Promise<Engine> {
   const { engine, limits, indexing } = code;
   const { onlyRestorable, readRestoreMark, unfinished } = code.marks;
@@ -97,7 +97,7 @@ async function engineOver(
     telemetry: silentTelemetry,
     publishes: false,
   };
-  const made = new engine.Engine({
+  const created = new engine.Engine({
     store: opened,
     clock,
     random,
@@ -114,8 +114,8 @@ async function engineOver(
     async restore(source, call) {
       const { restoreInline } = await import("./restore-inline.ts");
       try {
-        const place = { storeUrl: store, encryption, log: options.log, isNew };
-        return await restoreInline(place, source, call);
+        const target = { storeUrl: store, encryption, log: options.log, isNew };
+        return await restoreInline(target, source, call);
       } finally {
         // If the restore has encrypted the store, the next call replaces this engine.
         mark = await readRestoreMark(opened).catch((error: unknown) => {
@@ -126,7 +126,7 @@ async function engineOver(
     },
   });
   let mark = await readRestoreMark(opened);
-  return onlyRestorable(made, () =>
+  return onlyRestorable(created, () =>
     mark?.isWhole === false ? unfinished(opened.label, mark) : undefined,
   );
 }

@@ -48,7 +48,7 @@ export class InlineEngines {
   }
 
   /** Discards the engine if the error shows that it can no longer be used. */
-  failed(engine: InlineEngine, error: unknown): void {
+  discardIfEnded(engine: InlineEngine, error: unknown): void {
     const { log } = engine;
     const isOver =
       log === undefined
@@ -76,7 +76,7 @@ export class InlineEngines {
     try {
       await engine.catchUp();
     } catch (error) {
-      this.failed(engine, error);
+      this.discardIfEnded(engine, error);
       throw error;
     }
   }

@@ -1,8 +1,8 @@
 /** The options of `LocalLockd`, and the link to the store's owner that they lead to. */
 import type { ClientClock } from "../../../platform/client-ports.ts";
 import { type InlineEngine, type InlineOptions, openInlineEngine } from "./inline-engine.ts";
-import type { OwnerAccess } from "./owner-approach.ts";
 import type { OwnerLink, OwnerOptions } from "./owner-link.ts";
+import type { OwnerAccess } from "./owner-prober.ts";
 import { OwnerSocket } from "./owner-socket.ts";
 
 export interface LocalLockdOptions extends InlineOptions {
@@ -21,7 +21,7 @@ export interface LocalLockdOptions extends InlineOptions {
   readonly clock?: ClientClock | undefined;
 }
 
-export interface OpenedLink {
+export interface StoreLink {
   /** Undefined for a store that no server can own. */
   readonly link: OwnerLink | undefined;
   readonly isLog: boolean;
@@ -33,14 +33,14 @@ export async function openLink(
   options: LocalLockdOptions,
   clock: ClientClock,
   onDied: () => void,
-): Promise<OpenedLink> {
+): Promise<StoreLink> {
   const { locationOf } = await import("../../../storage/store-place.ts");
   const { store, log = {}, onRoute = () => {}, onNotice = () => {} } = options;
-  const place = await locationOf(store);
+  const location = await locationOf(store);
   const owner = { ...options.owner, clock };
-  if (place.kind !== "log") {
+  if (location.kind !== "log") {
     const link =
-      place.kind === "sqlite" ? new OwnerSocket(place.directory, owner, onDied) : undefined;
+      location.kind === "sqlite" ? new OwnerSocket(location.directory, owner, onDied) : undefined;
     return { link, isLog: false, openEngine: () => openInlineEngine(store, options) };
   }
   const { LogOwnerLink } = await import("./log-owner-link.ts");
@@ -48,7 +48,15 @@ export async function openLink(
     ...owner,
     ...(await options.ownerAccess?.(endpoint)),
   });
-  const link = new LogOwnerLink({ store, url: place.url, log, clock, access, onRoute, onNotice });
+  const link = new LogOwnerLink({
+    store,
+    url: location.url,
+    log,
+    clock,
+    access,
+    onRoute,
+    onNotice,
+  });
   let { takesTurn = false } = options;
   const open = (isCrowded: boolean): Promise<InlineEngine> =>
     openInlineEngine(store, {
@@ -59,9 +67,9 @@ export async function openLink(
     if (!takesTurn) return await open(false);
     // A later opening may be for a renewal, which must not wait.
     takesTurn = false;
-    const { openInTurn, queueOf } = await import("./command-turn.ts");
-    const queue = await queueOf(place.url, log.settings?.env ?? process.env);
-    return await openInTurn({ queue, clock, signal: link.closing }, open);
+    const { openWithPermit, waitQueueOf } = await import("./command-permit.ts");
+    const queue = await waitQueueOf(location.url, log.settings?.env ?? process.env);
+    return await openWithPermit({ queue, clock, signal: link.closing }, open);
   };
   return { link, isLog: true, openEngine };
 }

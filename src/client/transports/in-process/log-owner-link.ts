@@ -22,12 +22,12 @@ import type { LogOptions } from "../../../storage/lasting-store.ts";
 import type { LogUrl } from "../../../storage/store-url.ts";
 import type { HttpLockd } from "../http/http-lockd.ts";
 import { storeFailureIn } from "./inline-engine.ts";
-import { type OwnerAccess, OwnerApproach } from "./owner-approach.ts";
 import type { OwnerFailure, OwnerLink } from "./owner-link.ts";
+import { type OwnerAccess, OwnerProber } from "./owner-prober.ts";
 
 /** Pause between two polls of the log, and the shorter one when the log is about to be free. */
-const lookEveryMs = 500;
-const lookSoonMs = 150;
+const pollMs = 500;
+const fastPollMs = 150;
 const soonMs = 1_000;
 
 /** How long to wait for an owner that still writes but is unreachable: it may be stopping. */
@@ -59,8 +59,8 @@ export interface LogLinkOptions {
 }
 
 /** Since when an owner has been unreachable, and the last frame that it had written by then. */
-interface Missed {
-  readonly approach: OwnerApproach;
+interface UnreachableOwner {
+  readonly prober: OwnerProber;
   readonly sinceMs: number;
   readonly frame: number | undefined;
 }
@@ -71,7 +71,7 @@ export class LogOwnerLink implements OwnerLink {
   wasFree = false;
   readonly #options: LogLinkOptions;
   readonly #closing = new AbortController();
-  #approach: OwnerApproach | undefined;
+  #prober: OwnerProber | undefined;
   #hadOwner = false;
   /** When the log was first and last seen free, since it last had an owner. */
   #seenFree: { readonly sinceMs: number; readonly atMs: number } | undefined;
@@ -85,22 +85,22 @@ export class LogOwnerLink implements OwnerLink {
   }
 
   get lockd(): HttpLockd | undefined {
-    return this.#approach?.reached?.lockd;
+    return this.#prober?.reached?.lockd;
   }
 
   onOwnerFailure(error: unknown, at: HttpLockd): OwnerFailure | undefined {
     if (!(error instanceof LockdTransportError || error instanceof LockdTimeoutError)) return;
     if (at !== this.lockd) return "moved";
-    this.#begin(this.#approach?.owner);
+    this.#startSearch(this.#prober?.owner);
     return "connection-broken";
   }
 
   onStoreRefusal(error: LockdError, elapsedMs: number): number | LockdError {
     const lacksKey = error instanceof LockdApiError && error.code === "store_encrypted";
-    if (lacksKey) return this.#withoutKey(error, elapsedMs);
+    if (lacksKey) return this.#onMissingKey(error, elapsedMs);
     const owned = storeFailureIn(error);
     if (!(owned instanceof LogOwned)) return error;
-    if (this.lockd === undefined) this.#begin(owned.owner);
+    if (this.lockd === undefined) this.#startSearch(owned.owner);
     return 0;
   }
 
@@ -108,13 +108,13 @@ export class LogOwnerLink implements OwnerLink {
    * Without the store's key only a server can make the call, so wait a while: a standby may be
    * about to claim the free log.
    */
-  #withoutKey(error: LockdApiError, elapsedMs: number): number | LockdError {
+  #onMissingKey(error: LockdApiError, elapsedMs: number): number | LockdError {
     if (this.lockd !== undefined) return 0;
     const { sinceMs = 0, atMs = -Infinity } = this.#seenFree ?? {};
     const isRecent = this.#options.clock.monotonicMs() - atMs <= elapsedMs;
     if (!isRecent || atMs - sinceMs < (this.#hadOwner ? successorMs : standbyMs)) {
-      this.#begin(undefined);
-      return lookSoonMs;
+      this.#startSearch(undefined);
+      return fastPollMs;
     }
     // As with a directory, a missing bundle is a usage error that waiting does not fix.
     if (!this.#hadOwner) return withDetails(error, { detail: `${error.detail}; ${noServer}` });
@@ -126,12 +126,12 @@ export class LogOwnerLink implements OwnerLink {
   async close(): Promise<void> {
     this.#closing.abort(closedError());
     await this.search?.catch(() => {});
-    await this.#approach?.close();
+    await this.#prober?.close();
   }
 
-  #begin(owner: LogOwner | undefined): void {
+  #startSearch(owner: LogOwner | undefined): void {
     if (this.search !== undefined || this.#closing.signal.aborted) return;
-    this.#approach?.doubt();
+    this.#prober?.reset();
     this.search = this.#find(owner).finally(() => {
       this.search = undefined;
     });
@@ -142,89 +142,89 @@ export class LogOwnerLink implements OwnerLink {
   /** @throws store_owned, store errors */
   async #find(named: LogOwner | undefined): Promise<void> {
     let log: Store | undefined;
-    let missed: Missed | undefined;
+    let unreachable: UnreachableOwner | undefined;
     try {
-      if (named !== undefined) await this.#within(lookEveryMs, this.#approachTo(named).ask());
+      if (named !== undefined) await this.#waitAtMost(pollMs, this.#proberFor(named).probe());
       while (this.lockd === undefined) {
-        log = await this.#opened(log);
+        log = await this.#openLog(log);
         const owned = await ownerOf(log);
         if (log.log?.ended.aborted === true) continue;
-        if (owned === undefined) return this.#free();
-        const approach = this.#approachTo(owned.owner);
+        if (owned === undefined) return this.#noteFree();
+        const prober = this.#proberFor(owned.owner);
         const isSoon = (owned.seen?.freeInMs ?? 0) <= soonMs;
-        const reached = approach.ask().then(() => approach.reached ?? new Promise(() => {}));
-        await this.#within(isSoon ? lookSoonMs : lookEveryMs, reached);
-        if (this.lockd !== undefined || !approach.hasFailed) continue;
-        if (missed?.approach !== approach) missed = this.#missed(approach, owned);
-        else this.#refuseWhenAlive(missed, owned);
+        const reached = prober.probe().then(() => prober.reached ?? new Promise(() => {}));
+        await this.#waitAtMost(isSoon ? fastPollMs : pollMs, reached);
+        if (this.lockd !== undefined || !prober.hasFailed) continue;
+        if (unreachable?.prober !== prober) unreachable = this.#noteUnreachable(prober, owned);
+        else this.#refuseWhenAlive(unreachable, owned);
       }
-      const { owner, endpoint } = this.#approach?.reached ?? {};
+      const { owner, endpoint } = this.#prober?.reached ?? {};
       this.#options.onRoute(`through the owner ${owner?.node} at ${endpoint}`);
     } catch (error) {
-      // An endpoint that answers later must not decide the route of the next call.
-      this.#leave();
+      // An endpoint that responds later must not decide the route of the next call.
+      this.#stopProber();
       throw (await import("../../../engine/store-failure.ts")).engineErrorOf(error);
     } finally {
       await log?.close();
     }
   }
 
-  #free(): void {
-    this.#leave();
+  #noteFree(): void {
+    this.#stopProber();
     this.wasFree = true;
     const atMs = this.#options.clock.monotonicMs();
     this.#seenFree = { sinceMs: this.#seenFree?.sinceMs ?? atMs, atMs };
   }
 
-  #leave(): void {
-    this.#approach?.leave();
-    this.#approach = undefined;
+  #stopProber(): void {
+    this.#prober?.stop();
+    this.#prober = undefined;
   }
 
-  #approachTo(owner: LogOwner): OwnerApproach {
-    if (this.#approach?.owner.writer === owner.writer) return this.#approach;
-    this.#leave();
+  #proberFor(owner: LogOwner): OwnerProber {
+    if (this.#prober?.owner.writer === owner.writer) return this.#prober;
+    this.#stopProber();
     const { url, log, access } = this.#options;
-    const approach: OwnerApproach = new OwnerApproach(owner, {
+    const prober: OwnerProber = new OwnerProber(owner, {
       access,
       isReplaced: async () => {
-        if (this.#approach === approach) this.#begin(owner);
+        if (this.#prober === prober) this.#startSearch(owner);
         await this.search?.catch(() => {});
-        return this.#approach !== approach;
+        return this.#prober !== prober;
       },
       async hasFrame(number, signal) {
         const { logHasFrame } = await import("../../../storage/log/open-log.ts");
         return await logHasFrame(url, log, { number, writer: owner.writer }, signal);
       },
     });
-    this.#approach = approach;
+    this.#prober = prober;
     this.#hadOwner = true;
     this.#seenFree = undefined;
-    return approach;
+    return prober;
   }
 
-  #missed(approach: OwnerApproach, { seen }: LogOwned): Missed {
+  #noteUnreachable(prober: OwnerProber, { seen }: LogOwned): UnreachableOwner {
     const { clock, onNotice, onRoute } = this.#options;
     const waitMs = seen?.freeInMs ?? 0;
     const wait = `waiting up to ${Math.ceil(waitMs / 1_000) + 1} s for its lease to end`;
-    const tell = waitMs > quietWaitMsMax ? onNotice : onRoute;
-    tell(`the owner ${approach.owner.node} cannot be reached (${reasonsOf(approach)}); ${wait}`);
-    return { approach, sinceMs: clock.monotonicMs(), frame: seen?.frame };
+    const notify = waitMs > quietWaitMsMax ? onNotice : onRoute;
+    notify(`the owner ${prober.owner.node} cannot be reached (${reasonsOf(prober)}); ${wait}`);
+    return { prober, sinceMs: clock.monotonicMs(), frame: seen?.frame };
   }
 
-  #refuseWhenAlive({ approach, sinceMs, frame }: Missed, owned: LogOwned): void {
-    const patienceMs = approach.isPassive ? startingMs : stoppingMs;
-    const isOver = this.#options.clock.monotonicMs() - sinceMs >= patienceMs;
+  #refuseWhenAlive({ prober, sinceMs, frame }: UnreachableOwner, owned: LogOwned): void {
+    const waitMsMax = prober.isPassive ? startingMs : stoppingMs;
+    const isOver = this.#options.clock.monotonicMs() - sinceMs >= waitMsMax;
     if (!isOver || owned.seen?.frame === frame) return;
     const detail = `${owned.message}, which is running but cannot be reached`;
-    throw failure("store_owned", `${detail}: ${reasonsOf(approach)}`);
+    throw failure("store_owned", `${detail}: ${reasonsOf(prober)}`);
   }
 
   /** Opens the log without decrypting it: no key is needed to see who owns it. */
-  async #opened(known: Store | undefined): Promise<Store> {
+  async #openLog(cached: Store | undefined): Promise<Store> {
     this.#closing.signal.throwIfAborted();
-    if (known?.log?.ended.aborted === false) return known;
-    await known?.close();
+    if (cached?.log?.ended.aborted === false) return cached;
+    await cached?.close();
     const { store, log } = this.#options;
     const { openLastingStore } = await import("../../../storage/open.ts");
     const gone = new StoreFailure("corrupt", "the store was deleted while in use");
@@ -232,7 +232,7 @@ export class LogOwnerLink implements OwnerLink {
     return await openLastingStore(store, { gear: "shared", log, foundingNote });
   }
 
-  async #within(limitMs: number, work: Promise<unknown>): Promise<void> {
+  async #waitAtMost(limitMs: number, work: Promise<unknown>): Promise<void> {
     const done = new AbortController();
     void work.then(() => done.abort());
     const signal = AbortSignal.any([done.signal, this.#closing.signal]);
@@ -252,7 +252,7 @@ async function ownerOf({ log }: Store): Promise<LogOwned | undefined> {
   return undefined;
 }
 
-function reasonsOf({ failures }: OwnerApproach): string {
+function reasonsOf({ failures }: OwnerProber): string {
   const reasons = [...failures.values()].map((error) =>
     (error as Error).message.replace(/^probe at /, ""),
   );

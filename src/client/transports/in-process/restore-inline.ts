@@ -10,7 +10,7 @@ import { systemRandom } from "../../../platform/random.ts";
 import type { EncryptionOptions } from "../../../storage/encryption/encryption-options.ts";
 import type { LogOptions } from "../../../storage/lasting-store.ts";
 
-interface RestorePlace {
+interface RestoreTarget {
   readonly storeUrl: string;
   readonly encryption: EncryptionOptions | undefined;
   readonly log?: LogOptions | undefined;
@@ -20,11 +20,11 @@ interface RestorePlace {
 
 /** @throws invalid_store, store_owned, store_not_empty, backup_damaged, store_encrypted */
 export async function restoreInline(
-  place: RestorePlace,
+  target: RestoreTarget,
   source: AsyncIterable<Uint8Array>,
   { signal }: LockdCall,
 ): Promise<RestoreResult> {
-  const { storeUrl, encryption = {}, log } = place;
+  const { storeUrl, encryption = {}, log } = target;
   const [{ parseStoreUrl }, { openStore }, restore, format, { openClock }] = await Promise.all([
     import("../../../storage/store-url.ts"),
     import("../../../storage/open.ts"),
@@ -46,14 +46,15 @@ export async function restoreInline(
     try {
       if (header.keyId !== undefined) frames.cipher = await backupCipher(header.keyId, encryption);
     } catch (error) {
-      if (place.isNew === true && store.encryption === undefined) await keepUnused(store, header);
+      if (target.isNew === true && store.encryption === undefined)
+        await markUnfinished(store, header);
       throw error;
     }
-    const staysPlain = header.keyId === undefined || encryption.decryptsBackups === true;
-    if (store.encryption === undefined && !staysPlain) {
+    const remainsPlain = header.keyId === undefined || encryption.decryptsBackups === true;
+    if (store.encryption === undefined && !remainsPlain) {
       // The store is empty, and was probably created by this very command.
       await store.close();
-      await encryptEmpty(place);
+      await encryptEmpty(target);
       store = await open();
       await restore.refuseFilled(store);
     }
@@ -71,7 +72,7 @@ export async function restoreInline(
  * Otherwise a store that was created only for an encrypted backup would be served empty and in
  * plaintext.
  */
-async function keepUnused(store: Store, { createdAtMs }: BackupHeader): Promise<void> {
+async function markUnfinished(store: Store, { createdAtMs }: BackupHeader): Promise<void> {
   const { markStep } = await import("../../../engine/backup/restore-mark.ts");
   const mark = { isWhole: false, tokenFloor: 0, createdAtMs, restoredAtMs: Date.now() };
   // The missing key is the error to report.
@@ -91,7 +92,7 @@ export async function backupCipher(keyId: string, encryption: EncryptionOptions)
 }
 
 /** @throws store errors */
-async function encryptEmpty({ storeUrl, encryption = {}, log }: RestorePlace): Promise<void> {
+async function encryptEmpty({ storeUrl, encryption = {}, log }: RestoreTarget): Promise<void> {
   const { encryptStore } = await import("../../../storage/encryption/encrypt-store.ts");
   const { callStore } = await import("../../../engine/store-failure.ts");
   await callStore(() => encryptStore(storeUrl, { encryption, log, isEmpty: true }));

@@ -24,7 +24,7 @@ import { OutgoingBody } from "../http/outgoing-body.ts";
 import { InProcessTransport } from "./in-process-transport.ts";
 import { type InlineEngine, storeFailureIn } from "./inline-engine.ts";
 import { InlineEngines } from "./inline-engines.ts";
-import { type LocalLockdOptions, type OpenedLink, openLink } from "./local-options.ts";
+import { type LocalLockdOptions, openLink, type StoreLink } from "./local-options.ts";
 
 /** Milliseconds that a stream gets to yield an item already in flight when the owner changes. */
 const inFlightMs = 50;
@@ -81,8 +81,8 @@ export class StoreCaller {
   readonly clock: ClientClock;
   readonly inline: InProcessTransport;
   readonly #engines: InlineEngines;
-  #linking: Promise<OpenedLink> | undefined;
-  #linked: OpenedLink | undefined;
+  #linking: Promise<StoreLink> | undefined;
+  #linked: StoreLink | undefined;
   /** The route of each open stream. */
   readonly #routes = new WeakMap<object, Route>();
   #routeKind: "inline" | "owner" | undefined;
@@ -147,7 +147,7 @@ export class StoreCaller {
 
   #hasMoved(route: Route, error: unknown): boolean {
     if (isInline(route)) {
-      this.#engines.failed(route, error);
+      this.#engines.discardIfEnded(route, error);
       return isOwned(error) || this.#isReplaced(route, error);
     }
     return (error instanceof LockdTransportError && !error.fatal) || isLeaving(error);
@@ -307,7 +307,7 @@ export class StoreCaller {
   /** The same for the engine. A call that the store refused has changed nothing. */
   #inlineFailure(error: unknown, engine: InlineEngine | undefined, call: StoreCall): RouteFailure {
     if (error instanceof RouteChanged) return { kind: "moved", error };
-    if (engine !== undefined) this.#engines.failed(engine, error);
+    if (engine !== undefined) this.#engines.discardIfEnded(engine, error);
     if (!(error instanceof LockdError) || error.outcomeUnknown) return { kind: "final", error };
     if (this.#isReplaced(engine, error)) return { kind: "engine-replaced", error };
     if (this.#linked?.isLog === false && storeFailureIn(error) instanceof LogOwned) {
@@ -349,7 +349,7 @@ export class StoreCaller {
     else if (!this.#linked?.isLog) this.#options.onRoute?.("through the socket of the owner");
   }
 
-  #link(): Promise<OpenedLink> {
+  #link(): Promise<StoreLink> {
     this.#linking ??= openLink(this.#options, this.clock, () => this.#engines.ownerDied());
     return this.#linking;
   }

@@ -48,7 +48,7 @@ export class WaitFiles implements WaitBoard {
 
   async post(waiters: readonly PostedWaiter[]): Promise<void> {
     // After a failure the next post tries again.
-    await (waiters.length === 0 ? this.#takeDown() : this.#write(waiters)).catch(() => {});
+    await (waiters.length === 0 ? this.#removeOwnPost() : this.#write(waiters)).catch(() => {});
   }
 
   async others(): Promise<readonly PostedWaiter[] | undefined> {
@@ -63,10 +63,10 @@ export class WaitFiles implements WaitBoard {
     }
   }
 
-  async #write(given: readonly PostedWaiter[]): Promise<void> {
+  async #write(provided: readonly PostedWaiter[]): Promise<void> {
     const { root, clock, hidesOwners } = this.#options;
     const owner = `process ${process.pid}`;
-    const waiters = hidesOwners ? given.map((one) => ({ ...one, owner })) : given;
+    const waiters = hidesOwners ? provided.map((one) => ({ ...one, owner })) : provided;
     const { inherit } = await import("../../../storage/inherited-access.ts");
     const { makeStorePart } = await import("../../../storage/make-directory.ts");
     // A store that was deleted is not made again.
@@ -102,7 +102,7 @@ export class WaitFiles implements WaitBoard {
   }
 
   /** Removes this post, and those of killed processes: on many stores nobody reads the board. */
-  async #takeDown(): Promise<void> {
+  async #removeOwnPost(): Promise<void> {
     await this.#remove(this.#file).catch(async () => {
       const names = (await fs.readdir(this.#directory)).filter((name) => postName.test(name));
       for (const name of names.slice(0, sweptMax))

@@ -64,7 +64,7 @@ export class PacketStream implements AsyncIterable<Item> {
         const item = this.#items.shift();
         if (item !== undefined) {
           yield item;
-          this.#took();
+          this.#onItemRead();
         } else if (this.#end !== undefined) break;
         else await new Promise<void>((resolve) => (this.#wake = resolve));
       }
@@ -74,7 +74,7 @@ export class PacketStream implements AsyncIterable<Item> {
     }
   }
 
-  #took(): void {
+  #onItemRead(): void {
     this.#taken += 1;
     if (this.#taken < this.#step || this.#end !== undefined) return;
     this.#control.grantCredit(this.#taken);

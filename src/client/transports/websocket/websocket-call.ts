@@ -18,9 +18,9 @@ export type WebSocketOutcome = RawResponse | TransportFault | undefined;
 /** The connection, as one of its calls sees it. */
 export interface CallChannel {
   readonly isDraining: boolean;
-  cancel(exchange: WebSocketCall): void;
+  cancel(call: WebSocketCall): void;
   /** Tells the server that there is room for `count` more items. */
-  grantCredit(exchange: WebSocketCall, count: number): void;
+  grantCredit(call: WebSocketCall, count: number): void;
 }
 
 /** A call's packet, except for its id. */

@@ -98,7 +98,7 @@ export class WebSocketConnection implements CallChannel {
         this.#cause ??= error;
       })
       // After an error, responses before the close code may have been lost.
-      .on("close", (code) => this.#closed(code === closedInOrder && this.#cause === undefined));
+      .on("close", (code) => this.#onClose(code === closedInOrder && this.#cause === undefined));
     this.#check = clock.schedule(pingMs, () => this.#checkSilence());
   }
 
@@ -116,11 +116,11 @@ export class WebSocketConnection implements CallChannel {
     }
     if (this.#open.size === 0) this.#silentChecks = 0;
     this.#lastId += 1;
-    const exchange = new WebSocketCall(this.#lastId, packet, limits, this);
-    this.#open.set(exchange.id, exchange);
-    this.#outbox.add(`[${exchange.id},${packet.text}]`);
+    const call = new WebSocketCall(this.#lastId, packet, limits, this);
+    this.#open.set(call.id, call);
+    this.#outbox.add(`[${call.id},${packet.text}]`);
     this.#dependencies.socket.ref();
-    return exchange.outcome.promise;
+    return call.outcome.promise;
   }
 
   cancel({ id }: WebSocketCall): void {
@@ -204,15 +204,15 @@ export class WebSocketConnection implements CallChannel {
     } else if (this.#webSocket.readyState === WebSocket.OPEN) this.#webSocket.ping();
   }
 
-  #closed(isInOrder: boolean): void {
+  #onClose(isOrderly: boolean): void {
     this.#dispatch(Infinity);
     this.#check.cancel();
     this.#dependencies.socket.destroy();
     const cause = this.#cause ?? new Error("the connection was closed");
     this.#end.resolve(this.#closing ?? "lost");
-    for (const exchange of [...this.#open.values()]) {
-      this.#open.delete(exchange.id);
-      exchange.lose(cause, !isInOrder);
+    for (const call of [...this.#open.values()]) {
+      this.#open.delete(call.id);
+      call.lose(cause, !isOrderly);
     }
     this.#opening.resolve(cause);
   }

@@ -72,8 +72,8 @@ describe("failover", () => {
     const call: TransportCall = { preferEndpoint: b.url };
     await preferring.describe({ key: "k" }, call);
     expect(b.requests).toHaveLength(1);
-    const places = [0.7, 0.2];
-    const random = { fraction: () => places.shift() ?? 0 };
+    const positions = [0.7, 0.2];
+    const random = { fraction: () => positions.shift() ?? 0 };
     const shuffled = carrier([a.url, b.url], { shuffle: true, random });
     await shuffled.describe({ key: "k" });
     expect(b.requests).toHaveLength(2);

@@ -8,7 +8,7 @@ import { type Script, ScriptedServer } from "../../../support/scripted-server.ts
 
 let httpLibrary: HttpLibrary = "undici";
 
-/** Selects the HTTP library for the carriers of this test file. */
+/** Selects the HTTP library for the clients of this test file. */
 export function useHttpLibrary(used: HttpLibrary): void {
   httpLibrary = used;
 }
@@ -20,7 +20,7 @@ export async function serve(script: Script): Promise<ScriptedServer> {
   return server;
 }
 
-/** A transport with fixed endpoint order, closed after the test. */
+/** A client with fixed endpoint order, closed after the test. */
 export function carrier(
   endpoints: string | string[],
   options: Omit<Partial<HttpLockdOptions>, "endpoints"> = {},

@@ -26,14 +26,16 @@ export class MockProxy {
 
   static async before(target: string): Promise<MockProxy> {
     const proxy = new MockProxy();
-    const server = createServer((asked, response) => void proxy.#pass(target, asked, response));
+    const server = createServer(
+      (incoming, response) => void proxy.#pass(target, incoming, response),
+    );
     await once(server.listen(0, "127.0.0.1"), "listening");
     onTestFinished(() => server.close().closeAllConnections());
     proxy.url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/lockd`;
     return proxy;
   }
 
-  /** Answers the open requests with 504, or cuts them if their answer has begun. */
+  /** Answers the open requests with 504, or cuts them if their response has begun. */
   timeOut(): void {
     for (const response of this.#open) {
       if (response.headersSent) response.destroy();
@@ -45,9 +47,9 @@ export class MockProxy {
     for (const response of this.#open) response.destroy();
   }
 
-  async #pass(target: string, asked: IncomingMessage, response: ServerResponse): Promise<void> {
-    const url = asked.url?.replace(/^\/lockd/, "") ?? "";
-    const body = await buffer(asked);
+  async #pass(target: string, incoming: IncomingMessage, response: ServerResponse): Promise<void> {
+    const url = incoming.url?.replace(/^\/lockd/, "") ?? "";
+    const body = await buffer(incoming);
     const [path = ""] = url.split("?");
     this.requests.push({ path, body: String(body) });
     if (this.downFor-- > 0) return void response.destroy();
@@ -57,8 +59,8 @@ export class MockProxy {
     }
     const lost = this.loses?.path === path ? this.loses : undefined;
     if (lost !== undefined) this.loses = undefined;
-    const { "transfer-encoding": _chunked, host: _host, ...headers } = asked.headers;
-    const options = { method: asked.method, headers, agent: false };
+    const { "transfer-encoding": _chunked, host: _host, ...headers } = incoming.headers;
+    const options = { method: incoming.method, headers, agent: false };
     const sent = request(target + url, options, async (answer) => {
       const { "transfer-encoding": _chunks, connection: _closes, ...passed } = answer.headers;
       if (lost !== undefined) {

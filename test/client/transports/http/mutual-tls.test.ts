@@ -79,7 +79,7 @@ describe.each(["undici", "node"] as const)("with %s", (httpLibrary) => {
     expect(connect.mock.results.map(({ value }) => value.destroyed)).toEqual([true]);
   });
 
-  test("a server of another CA costs one connection, whatever Node is told", async () => {
+  test("a server of another CA costs one connection, even with checks turned off", async () => {
     vi.stubEnv("NODE_TLS_REJECT_UNAUTHORIZED", "0");
     const warnings = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
     onTestFinished(() => void [vi.unstubAllEnvs(), warnings.mockRestore()]);
@@ -176,7 +176,7 @@ describe.each(["undici", "node"] as const)("with %s", (httpLibrary) => {
     },
   );
 
-  test("a line that breaks twice in a row is not taken for a refusal", async () => {
+  test("a connection that breaks twice in a row is not taken for a refusal", async () => {
     const front = await tlsFront(server, backend.url);
     const lockd = client(front.url, user, { backoff: { baseMs: 5, failureRetries: -1 } });
     const request = waiting();

@@ -1,4 +1,4 @@
-/** The client behind a proxy that times out, loses answers, and answers in lockd's place. */
+/** The client behind a proxy that times out, loses responses, and responds in lockd's place. */
 import { gzipSync } from "node:zlib";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { ManualClock } from "../../../support/manual-clock.ts";
@@ -87,16 +87,16 @@ describe.each(["timeOut", "cut"] as const)("%s: without a single retry", (how) =
 
 test("after a 504, waits for messages are short enough for the server to end them", async () => {
   const clock = new HastyClock();
-  const asked: number[] = [];
+  const requestedSeconds: number[] = [];
   const server = await serve(({ body }) => {
     const seconds: number = JSON.parse(String(body)).wait_seconds;
-    asked.push(seconds);
+    requestedSeconds.push(seconds);
     clock.work(Math.min(seconds, 60) * 1_000);
     return seconds < 60 ? failed(409, "waiting") : { kind: "answer", status: 504, body: "late" };
   });
   const waiting = carrier(server.url, { clock }).queues.dequeue({ ...ask, waitSeconds: 170 });
   expect(await failureOf(waiting)).toMatchObject({ code: "waiting" });
-  expect(asked).toEqual([170, 48, 48, 14]);
+  expect(requestedSeconds).toEqual([170, 48, 48, 14]);
 });
 
 describe("a stream that is cut", () => {

@@ -58,7 +58,7 @@ export async function tlsFront(bundle: TestBundle, backend: string, more: TlsOpt
   };
 }
 
-/** A line to `url` on which the connections that begin while it `isStalled` never get a byte. */
+/** A relay to `url`. Connections that begin while it `isStalled` never get a byte. */
 export async function stallingLine(url: string) {
   const line = { url: "", isStalled: true, stalled: [] as Socket[] };
   const sockets: Socket[] = [];

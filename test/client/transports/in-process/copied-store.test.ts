@@ -75,18 +75,18 @@ test.for([
 
     const onCopy = localLockd(copy);
     await onCopy.lockd.acquire(request);
-    expect(onCopy.carriers).toEqual(["inline"]);
+    expect(onCopy.routes).toEqual(["inline"]);
     expect((await server.lockd.status(request)).held).toBe(false);
 
     const alias = path.join(await storeDirectory(), "alias");
     symlinkSync(directory, alias);
     const onOriginal = localLockd(alias);
     await onOriginal.lockd.status(request);
-    expect(onOriginal.carriers).toEqual(["owner"]);
+    expect(onOriginal.routes).toEqual(["owner"]);
 
     const second = await fleet.start({ store: `disk://${copy}` });
     expect((await onCopy.lockd.status(request)).held).toBe(true);
-    expect(onCopy.carriers).toEqual(["inline", "owner"]);
+    expect(onCopy.routes).toEqual(["inline", "owner"]);
     await Promise.all([server.stop(), second.stop()]);
   },
 );

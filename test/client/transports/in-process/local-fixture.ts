@@ -14,14 +14,14 @@ export async function storeDirectory(): Promise<string> {
 }
 
 /** A `Lockd` of that directory, closed after the test, and the carriers it has used. */
-export function localLockd(directory: string): { lockd: LocalLockd; carriers: string[] } {
-  const carriers: string[] = [];
+export function localLockd(directory: string): { lockd: LocalLockd; routes: string[] } {
+  const routes: string[] = [];
   const lockd = new LocalLockd({
     store: `disk://${directory}`,
-    onCarrier: (carrier) => carriers.push(carrier),
+    onCarrier: (carrier) => routes.push(carrier),
     // Limits a keepalive too: enough for a busy machine.
     owner: { closeTimeoutMs: 30_000 },
   });
   onTestFinished(() => lockd.close());
-  return { lockd, carriers };
+  return { lockd, routes };
 }

@@ -11,12 +11,12 @@ const request = { ...waiting, blockSeconds: -1 };
 
 let directory: string;
 let lockd: LocalLockd;
-let carriers: string[];
+let routes: string[];
 const servers: ScriptedServer[] = [];
 
 beforeEach(async () => {
   directory = await storeDirectory();
-  ({ lockd, carriers } = localLockd(directory));
+  ({ lockd, routes } = localLockd(directory));
 });
 
 afterEach(async () => {
@@ -45,7 +45,7 @@ describe("LocalLockd", () => {
     });
     const state = await lockd.get({ key: "orders/1", public: true });
     expect(Buffer.from(state.body as Uint8Array).toString()).toBe('{"n":1}');
-    expect(carriers).toEqual(["inline"]);
+    expect(routes).toEqual(["inline"]);
   });
 
   it("goes through the owner's socket without opening the store", async () => {
@@ -54,7 +54,7 @@ describe("LocalLockd", () => {
     expect(leaseId).toBe(leaseAnswer.lease_id);
     await lockd.release({ key: "orders/1", leaseId, fencingToken: 7 });
     expect(server.requests).toHaveLength(2);
-    expect(carriers).toEqual(["owner"]);
+    expect(routes).toEqual(["owner"]);
   });
 
   it("finds an owner that came later, and works by itself after it left", async () => {
@@ -64,7 +64,7 @@ describe("LocalLockd", () => {
     await kill(server);
     const other = await lockd.acquire({ ...request, key: "orders/2" });
     expect(other.fencingToken).toBe(1);
-    expect(carriers).toEqual(["inline", "owner", "inline"]);
+    expect(routes).toEqual(["inline", "owner", "inline"]);
   });
 
   it("treats a socket that nobody listens on as no owner", async () => {

@@ -8,7 +8,7 @@ import { localLockd, request, storeDirectory } from "./local-fixture.ts";
 
 it("increments apply once: inline, through an owner, and inline again", async () => {
   const directory = await storeDirectory();
-  const { lockd, carriers } = localLockd(directory);
+  const { lockd, routes } = localLockd(directory);
   const lease = await lockd.acquire(request);
   const step = () => lockd.mutate({ ...lease, mutations: ["/n++"] });
   await step();
@@ -18,7 +18,7 @@ it("increments apply once: inline, through an owner, and inline again", async ()
   await step();
   const { body } = await lockd.get(lease);
   expect(Buffer.from(body as Uint8Array).toString()).toBe('{"n":3}');
-  expect(carriers).toEqual(["inline", "owner", "inline"]);
+  expect(routes).toEqual(["inline", "owner", "inline"]);
 });
 
 it("an increment after the owner was killed applies once, inline", async () => {

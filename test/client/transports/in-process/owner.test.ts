@@ -11,11 +11,11 @@ import { localLockd, request, storeDirectory } from "./local-fixture.ts";
 
 let directory: string;
 let lockd: LocalLockd;
-let carriers: string[];
+let routes: string[];
 
 beforeEach(async () => {
   directory = await storeDirectory();
-  ({ lockd, carriers } = localLockd(directory));
+  ({ lockd, routes } = localLockd(directory));
 });
 
 it("a lease lives on while a server takes the store over and gives it back", async () => {
@@ -30,7 +30,7 @@ it("a lease lives on while a server takes the store over and gives it back", asy
   await lockd.release(lease);
   const state = await lockd.get({ key: "orders/1", public: true });
   expect(Buffer.from(state.body as Uint8Array).toString()).toBe("2");
-  expect(carriers).toEqual(["inline", "owner", "inline"]);
+  expect(routes).toEqual(["inline", "owner", "inline"]);
 });
 
 it("a waiting acquire follows the store to a server and back", async () => {
@@ -59,7 +59,7 @@ it("sees what an owner acknowledged before it was killed", async () => {
   const state = await lockd.get({ key: "orders/1", public: true });
   expect(Buffer.from(state.body as Uint8Array).toString()).toBe('"acknowledged"');
   expect(await lockd.acquire({ ...request, blockSeconds: -1 })).toMatchObject({ fencingToken: 2 });
-  expect(carriers).toEqual(["inline", "owner", "inline"]);
+  expect(routes).toEqual(["inline", "owner", "inline"]);
 });
 
 it("an owner without a socket refuses writes with a hint and allows reads", async () => {

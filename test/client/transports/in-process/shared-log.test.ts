@@ -22,7 +22,7 @@ import { failed, hang, refusingUrl, ScriptedServer } from "../../../support/scri
 import { until } from "../../../support/until.ts";
 
 const store = "aws://never-asked";
-const terms = { key: "k", owner: "w1", ttlSeconds: 1_800, blockSeconds: -1 };
+const acquireRequest = { key: "k", owner: "w1", ttlSeconds: 1_800, blockSeconds: -1 };
 
 function program(context: TestContext, blobs: Blobs, more: Partial<LocalLockdOptions> = {}) {
   const routes: string[] = [];
@@ -81,21 +81,21 @@ async function kill(member: Member): Promise<void> {
   await member.stop();
 }
 
-test.concurrent("each call sees what others were told before it", async (context) => {
+test.concurrent("each call sees every write that was acknowledged before it", async (context) => {
   const { blobs } = new Fleet(context);
   const [{ lockd: a }, { lockd: b }] = [program(context, blobs), program(context, blobs)];
-  for (let turn = 0; turn < 5; turn += 1) {
-    const lease = await a.acquire(terms);
-    expect((await b.status(terms)).leaseId).toBe(lease.leaseId);
+  for (let permit = 0; permit < 5; permit += 1) {
+    const lease = await a.acquire(acquireRequest);
+    expect((await b.status(acquireRequest)).leaseId).toBe(lease.leaseId);
     await a.release(addressOf(lease));
-    expect((await b.status(terms)).held).toBe(false);
+    expect((await b.status(acquireRequest)).held).toBe(false);
   }
 });
 
 test.concurrent("a cold acquire makes at most six round trips", async (context) => {
   const { blobs } = new Fleet(context);
   const first = program(context, blobs).lockd;
-  for (let key = 0; key < 100; key += 1) await first.acquire({ ...terms, key: `k${key}` });
+  for (let key = 0; key < 100; key += 1) await first.acquire({ ...acquireRequest, key: `k${key}` });
   await first.close();
   let [trips, open] = [0, 0];
   const counting = new Proxy(blobs, {
@@ -116,25 +116,25 @@ test.concurrent("a cold acquire makes at most six round trips", async (context) 
     read: () => ({ upMs: 0, wallMs: Date.now(), boot: "" }),
   });
   const log = { ports: { blobs: counting, machine } };
-  await program(context, counting, { log }).lockd.acquire(terms);
+  await program(context, counting, { log }).lockd.acquire(acquireRequest);
   expect(trips).toBeLessThanOrEqual(6);
 });
 
 test.concurrent("a program that has not read the log for hours opens it anew", async (context) => {
   const fleet = new Fleet(context);
   const { lockd } = program(context, fleet.blobs);
-  await lockd.acquire(terms);
+  await lockd.acquire(acquireRequest);
   fleet.skip(2 * 3_600_000);
-  expect((await lockd.acquire(terms)).fencingToken).toBe(2);
+  expect((await lockd.acquire(acquireRequest)).fencingToken).toBe(2);
 });
 
 test.concurrent("a lease and a waiter outlast owners that come, stop and die", async (context) => {
   const fleet = new Fleet(context);
   const [holder, other] = [program(context, fleet.blobs), program(context, fleet.blobs)];
-  const lease = { ...addressOf(await holder.lockd.acquire(terms)), ttlSeconds: 1_800 };
-  const waiting = other.lockd.acquire({ ...terms, owner: "w2", blockSeconds: 0 });
+  const lease = { ...addressOf(await holder.lockd.acquire(acquireRequest)), ttlSeconds: 1_800 };
+  const waiting = other.lockd.acquire({ ...acquireRequest, owner: "w2", blockSeconds: 0 });
   const a = await fleet.start();
-  await until(async () => (await a.lockd.status(terms)).waiters === 1);
+  await until(async () => (await a.lockd.status(acquireRequest)).waiters === 1);
   await holder.lockd.keepAlive(lease);
   expect(holder.routes.at(-1)).toContain(a.url);
 
@@ -157,7 +157,7 @@ test.concurrent("a program without the key waits for the owner's successor", asy
   const fleet = new Fleet(context);
   const a = await fleet.start();
   const { lockd, routes } = program(context, fleet.blobs);
-  const lease = addressOf(await lockd.acquire(terms));
+  const lease = addressOf(await lockd.acquire(acquireRequest));
   await a.stop();
   // From here on the store counts as encrypted, and the next owner is a server over memory.
   await encrypt(context, fleet.blobs);
@@ -180,7 +180,7 @@ test.concurrent("a program without the key waits for the owner's successor", asy
 test.concurrent("without key and server, a program ends with a usage error", async (context) => {
   const [{ blobs }, clock] = [new Fleet(context), new ManualClock()];
   await encrypt(context, blobs);
-  const asking = program(context, blobs, { clock }).lockd.status(terms);
+  const asking = program(context, blobs, { clock }).lockd.status(acquireRequest);
   const error = await hurried(clock, asking).catch((thrown) => thrown);
   expect([error.code, exitCodeOf(error)]).toEqual(["store_encrypted", 2]);
   expect(error.message).toMatch(/needs storage key 0123456789abcdef.*no server runs on the store/);
@@ -192,7 +192,7 @@ test.concurrent("a waiter leaves a frozen owner when the log shows it gone", asy
   context.onTestFinished(() => frozen.close());
   await claimed(context, fleet.blobs, [frozen.url]);
   const { lockd, routes } = program(context, fleet.blobs, { clock });
-  const waiting = lockd.acquire({ ...terms, blockSeconds: 0 });
+  const waiting = lockd.acquire({ ...acquireRequest, blockSeconds: 0 });
   await frozen.received(1);
   frozen.readiness = hang;
   await hurried(
@@ -214,10 +214,10 @@ test.concurrent("a program that keeps losing to others advises a server, once", 
   let [losses, keys] = [0, 0];
   const create: Blobs["create"] = async (name, body) => {
     if (name.startsWith("log/") && losses-- > 0)
-      await rival.acquire({ ...terms, key: `r${keys++}` });
+      await rival.acquire({ ...acquireRequest, key: `r${keys++}` });
     return blobs.create(name, body);
   };
-  await rival.status(terms);
+  await rival.status(acquireRequest);
   const crowded: Blobs = {
     label: blobs.label,
     create,
@@ -232,7 +232,7 @@ test.concurrent("a program that keeps losing to others advises a server, once", 
   const counts: number[] = [];
   for (const lost of [3, 12, 12]) {
     losses = lost;
-    await lockd.acquire({ ...terms, key: `k${counts.length}` });
+    await lockd.acquire({ ...acquireRequest, key: `k${counts.length}` });
     counts.push(notices.length);
   }
   expect(counts).toEqual([0, 1, 1]);
@@ -242,7 +242,7 @@ test.concurrent("a program that keeps losing to others advises a server, once", 
 test.concurrent("a program advises a server for more than 100,000 keys", async (context) => {
   const { blobs } = new Fleet(context);
   const first = program(context, blobs);
-  await first.lockd.acquire(terms);
+  await first.lockd.acquire(acquireRequest);
   expect(first.routes.join()).not.toContain("lockd serve");
   const url = parseStoreUrl(store) as LogUrl;
   const filling = await openLogStore(url, { gear: "shared", log: { ports: { blobs } } });
@@ -254,23 +254,23 @@ test.concurrent("a program advises a server for more than 100,000 keys", async (
   await filling.apply(plan);
   await filling.close();
   const { lockd, routes } = program(context, blobs);
-  await lockd.status(terms);
+  await lockd.status(acquireRequest);
   expect(routes[0]).toMatch(/more than 100,000 keys.*start 'lockd serve' on it/);
 });
 
 test.concurrent("another server at the owner's address gets nothing to do", async (context) => {
   const fleet = new Fleet(context);
-  const stranger = await startRealServer({});
-  context.onTestFinished(stranger.stop);
-  const owner = await claimed(context, fleet.blobs, [stranger.url]);
+  const outsider = await startRealServer({});
+  context.onTestFinished(outsider.stop);
+  const owner = await claimed(context, fleet.blobs, [outsider.url]);
   const { lockd, routes } = program(context, fleet.blobs);
-  const acquiring = lockd.acquire(terms);
+  const acquiring = lockd.acquire(acquireRequest);
   await until(() => routes.length > 0);
   expect(routes[0]).toContain("another server answers at this address");
   await owner.close();
   await acquiring;
-  expect((await stranger.lockd.status(terms)).held).toBe(false);
-  expect((await lockd.status(terms)).held).toBe(true);
+  expect((await outsider.lockd.status(acquireRequest)).held).toBe(false);
+  expect((await lockd.status(acquireRequest)).held).toBe(true);
 });
 
 test.concurrent("an owner that lives beyond reach is named", async (context) => {
@@ -278,9 +278,9 @@ test.concurrent("an owner that lives beyond reach is named", async (context) => 
   const endpoint = await refusingUrl();
   const owner = await claimed(context, blobs, [endpoint]);
   const { lockd } = program(context, blobs);
-  expect(await refusal(lockd.status(terms, { timeoutMs: 50 }))).toBe("timeout");
+  expect(await refusal(lockd.status(acquireRequest, { timeoutMs: 50 }))).toBe("timeout");
   let error: unknown;
-  lockd.status(terms).catch((thrown: unknown) => {
+  lockd.status(acquireRequest).catch((thrown: unknown) => {
     error = thrown;
   });
   const step = { kind: "put", name: "x", bytes: Buffer.of(1), when: { kind: "any" } } as const;

@@ -8,7 +8,7 @@ import { startRealServer } from "../../../support/real-server.ts";
 import { until } from "../../../support/until.ts";
 import { localLockd, storeDirectory } from "./local-fixture.ts";
 
-interface Place {
+interface TestStore {
   readonly directory: string;
   readonly client: LockdClient;
   /** Messages that went into the queue, and those that came out, in order. */
@@ -18,7 +18,7 @@ interface Place {
   arrived(): Promise<void>;
 }
 
-async function place(): Promise<Place> {
+async function openTestStore(): Promise<TestStore> {
   const directory = await storeDirectory();
   const client = clientOver(() => localLockd(directory).lockd, {});
   const producer = clientOver(() => localLockd(directory).lockd, {});
@@ -36,7 +36,7 @@ async function place(): Promise<Place> {
 }
 
 /** Sends before, while and after a server owns the directory. */
-async function whileServersComeAndGo(at: Place): Promise<void> {
+async function whileServersComeAndGo(at: TestStore): Promise<void> {
   await at.send(3);
   await at.arrived();
   const server = await startRealServer({ directory: at.directory });
@@ -51,7 +51,7 @@ async function whileServersComeAndGo(at: Place): Promise<void> {
 }
 
 it.each([1, 5])("consumers with a prefetch of %i follow the owner", async (prefetch) => {
-  const at = await place();
+  const at = await openTestStore();
   const errors: unknown[] = [];
   const group = startConsumers(at.client, [
     {
@@ -67,7 +67,7 @@ it.each([1, 5])("consumers with a prefetch of %i follow the owner", async (prefe
 });
 
 it("a subscription follows the owner", async () => {
-  const at = await place();
+  const at = await openTestStore();
   const stop = new AbortController();
   const reading = (async () => {
     for await (const message of at.client.subscribe("q", { owner: "w", signal: stop.signal })) {
@@ -81,7 +81,7 @@ it("a subscription follows the owner", async () => {
 });
 
 it("a waiting dequeue follows the owner", async () => {
-  const at = await place();
+  const at = await openTestStore();
   const server = await startRealServer({ directory: at.directory });
   const waiting = at.client.dequeue("q", { owner: "w" });
   await until(async () => expect((await at.client.queueStats("q")).waitingConsumers).toBe(1));
@@ -91,7 +91,7 @@ it("a waiting dequeue follows the owner", async () => {
 });
 
 it("a watch follows the owner", async () => {
-  const at = await place();
+  const at = await openTestStore();
   const seen: boolean[] = [];
   const stop = new AbortController();
   const reading = (async () => {

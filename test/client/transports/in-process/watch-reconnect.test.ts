@@ -40,12 +40,12 @@ async function commit(lockd: LocalLockd, key: string): Promise<void> {
 /** Reads until an event matches; remembers the newest version of every key and the last id. */
 async function readUntil(
   stream: ChangeStream,
-  seen: { readonly told: Map<string, number>; last: string | undefined },
+  seen: { readonly notices: Map<string, number>; last: string | undefined },
   isLast: (event: ChangeEvent) => boolean,
 ): Promise<void> {
   for await (const event of stream) {
     seen.last = event.id;
-    if (event.kind === "state_committed") seen.told.set(event.key ?? "", event.version ?? 0);
+    if (event.kind === "state_committed") seen.notices.set(event.key ?? "", event.version ?? 0);
     if (isLast(event)) break;
   }
   await stream.close();
@@ -55,12 +55,12 @@ test("commits between two streams are reported by the second", async () => {
   const directory = await mkdtemp(path.join(tmpdir(), "lockd-reconnect-"));
   const store = `disk://${directory}`;
   const [watcher, beside] = [new LocalLockd({ store }), new LocalLockd({ store })];
-  const seen = { told: new Map<string, number>(), last: undefined as string | undefined };
+  const seen = { notices: new Map<string, number>(), last: undefined as string | undefined };
   try {
     await commit(beside, "jobs/a");
     const first = await watcher.observation.changes({ prefix: "jobs/", fromVersion: 0 });
     await readUntil(first, seen, ({ kind }) => kind === "ready");
-    expect(Object.fromEntries(seen.told)).toEqual({ "jobs/a": 1 });
+    expect(Object.fromEntries(seen.notices)).toEqual({ "jobs/a": 1 });
     // Nobody watches: two processes at once, many versions of one key and a new one.
     await Promise.all([
       commitsElsewhere(store, "jobs/a", 5),
@@ -69,13 +69,13 @@ test("commits between two streams are reported by the second", async () => {
     ]);
     const second = await watcher.observation.changes({ prefix: "jobs/", after: seen.last });
     await readUntil(second, seen, ({ kind }) => kind === "ready");
-    expect(Object.fromEntries(seen.told)).toEqual({ "jobs/a": 6, "jobs/b": 3 });
+    expect(Object.fromEntries(seen.notices)).toEqual({ "jobs/a": 6, "jobs/b": 3 });
     // And while one watches, each newest version comes by itself.
     const third = await watcher.observation.changes({ prefix: "jobs/", after: seen.last });
     const reading = readUntil(third, seen, ({ key, version }) => key === "jobs/b" && version === 4);
     await commit(beside, "jobs/b");
     await reading;
-    expect(seen.told.get("jobs/b")).toBe(4);
+    expect(seen.notices.get("jobs/b")).toBe(4);
   } finally {
     await Promise.all([watcher.close(), beside.close()]);
     await rm(directory, { recursive: true, force: true });

@@ -115,11 +115,11 @@ describe("a proxy in the way", () => {
     for (let call = 0; call < 3; call += 1) await lockd.status(key);
     // Messages below 126 bytes: opcode, length, four bytes of mask, payload.
     const masks = new Set<string>();
-    for (let rest = Buffer.from(front.framed, "latin1"); rest.length > 0; ) {
+    for (let rest = Buffer.from(front.sentOverWebSocket, "latin1"); rest.length > 0; ) {
       masks.add(rest.toString("hex", 2, 6));
       rest = rest.subarray(6 + (rest.readUInt8(1) & 0x7f));
     }
-    expect([masks.size, front.framed.includes('"status"')]).toEqual([3, false]);
+    expect([masks.size, front.sentOverWebSocket.includes('"status"')]).toEqual([3, false]);
   });
 
   test("the time spent on a WebSocket that is lost counts against the call's limit", async () => {
@@ -262,9 +262,9 @@ describe("an idle WebSocket", () => {
     await lockd.status(key);
     await clock.advance(30_000);
     await lockd.status(key);
-    expect([front.upgrades, front.openWires]).toEqual([1, 1]);
+    expect([front.upgrades, front.openWebSockets]).toEqual([1, 1]);
     await clock.advance(60_000);
-    await until(() => front.openWires === 0);
+    await until(() => front.openWebSockets === 0);
     await until(() => lockd.status(key).then(() => front.upgrades === 2));
   });
 
@@ -272,7 +272,7 @@ describe("an idle WebSocket", () => {
     const { front, engine } = await behindFront();
     const held = await engine.acquire(taking);
     const library = new URL("../../../../dist/index.js", import.meta.url);
-    // A wire that kept the program alive would do so for as long as this clock stands still.
+    // A WebSocket that kept the program alive would do so for as long as this clock stands still.
     const program = `
       const { connect } = await import("${library}");
       const clock = { wallMs: Date.now, monotonicMs: () => 0, schedule: () => ({ cancel() {} }) };
@@ -314,8 +314,8 @@ describe("with mutual TLS", async () => {
     const lease = await lockd.acquire({ ...taking, namespace: "other" });
     expect(lease.owner).toBe(owner);
     const refusals = [lockd, http].map((one) => failureOf(one.update(lease, Buffer.from("1"))));
-    const [framed, plain] = (await Promise.all(refusals)) as Error[];
-    expect(framed).toMatchObject({ code: "namespace_forbidden", message: plain?.message });
+    const [overWebSocket, plain] = (await Promise.all(refusals)) as Error[];
+    expect(overWebSocket).toMatchObject({ code: "namespace_forbidden", message: plain?.message });
   });
 
   test("a handshake that has failed for the WebSocket is not repeated for HTTP", async () => {

@@ -15,7 +15,7 @@ export class Front {
   /** The paths of the HTTP requests that have passed. */
   readonly paths: string[] = [];
   /** What clients have sent since the last request, as Latin-1. */
-  framed = "";
+  sentOverWebSocket = "";
   readonly #wires: (readonly [client: Socket, server: Socket])[] = [];
 
   static async before(target: string): Promise<Front> {
@@ -35,12 +35,14 @@ export class Front {
     return front;
   }
 
-  /** From now on the client gets nothing over its wires; the server still hears it. */
+  /** From now on the client gets nothing over its WebSockets; the server still hears it. */
   mute(): void {
     for (const [client, server] of this.#wires) server.unpipe(client).resume();
   }
 
-  /** What the server sends over its wires is kept back until the returned function is called. */
+  /**
+   * What the server sends over its WebSockets is held back until the returned function is called.
+   */
   hold(): () => void {
     for (const [client, server] of this.#wires) server.unpipe(client);
     return () => {
@@ -48,7 +50,7 @@ export class Front {
     };
   }
 
-  get openWires(): number {
+  get openWebSockets(): number {
     return this.#wires.filter(([client]) => !client.destroyed).length;
   }
 
@@ -69,7 +71,8 @@ export class Front {
     server.pipe(client);
     client.on("data", (chunk: Buffer) => {
       const path = /^[A-Z]+ (\/[^ ?]*)\S* HTTP/.exec(chunk.toString("latin1", 0, 500))?.[1];
-      this.framed = path === undefined ? this.framed + chunk.toString("latin1") : "";
+      this.sentOverWebSocket =
+        path === undefined ? this.sentOverWebSocket + chunk.toString("latin1") : "";
       const isUpgrade = path === "/v1/wire";
       if (isUpgrade) {
         this.upgrades += 1;

@@ -5,16 +5,16 @@ import path from "node:path";
 import { expect, type TestContext, test } from "vitest";
 import { sharedStore } from "../../../../src/cli/connection/shared-store.ts";
 import {
-  openInTurn,
-  queueOf,
-  turnsPerCore,
-} from "../../../../src/client/transports/in-process/command-turn.ts";
+  openWithPermit,
+  permitsPerCore,
+  waitQueueOf,
+} from "../../../../src/client/transports/in-process/command-permit.ts";
 import { LocalLockd } from "../../../../src/client/transports/in-process/local-lockd.ts";
 import { type LogUrl, parseStoreUrl } from "../../../../src/storage/store-url.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
 import { until } from "../../../support/until.ts";
 
-const atOnce = turnsPerCore * availableParallelism();
+const atOnce = permitsPerCore * availableParallelism();
 
 function machine(context: TestContext) {
   const root = mkdtempSync(path.join(tmpdir(), "lockd-turns-"));
@@ -25,8 +25,8 @@ function machine(context: TestContext) {
     const [stop, closed] = [new AbortController(), new AbortController()];
     const command = { stop, closed, isIn: false, isCrowded: false, behindMs: 0 };
     const url = parseStoreUrl(where.store ?? store) as LogUrl;
-    const queue = await queueOf(url, { LOCKD_CACHE_DIR: where.root ?? root });
-    openInTurn({ queue, clock, signal: stop.signal }, async (isCrowded) => {
+    const queue = await waitQueueOf(url, { LOCKD_CACHE_DIR: where.root ?? root });
+    openWithPermit({ queue, clock, signal: stop.signal }, async (isCrowded) => {
       Object.assign(command, { isIn: true, isCrowded });
       if (where.fails === true) throw new Error("a server owns the store");
       return { log: { ended: closed.signal, status: () => command } };
@@ -60,7 +60,7 @@ test("commands of one store go a few at a time, in the order of their coming", a
   expect(files()).toEqual([]);
 });
 
-test("a turn ends when the opening fails, the log is left alone, or after 3 s", async (context) => {
+test("a permit ends when the opening fails, the log is idle, or after 3 s", async (context) => {
   const { clock, come, crowd, files } = machine(context);
   await come({ fails: true });
   expect(files()).toEqual([]);
@@ -101,7 +101,7 @@ test("nobody waits beyond 30 s, after an abort, or for a queue that fails", asyn
   expect(last).toMatchObject({ isIn: true, isCrowded: true });
 });
 
-test("a program waits for its turn, says so if that took long, and can close", async (context) => {
+test("a program waits for a permit, says so if that took long, and can close", async (context) => {
   const { root, store, clock, crowd, files } = machine(context);
   await crowd(2 * atOnce);
   const notices: string[] = [];

@@ -26,14 +26,14 @@ test("the newest version of every key is reported, at most once and in order", a
     onInterruption: (error: unknown) => interruptions.push(error),
   };
   const newest = new Map<string, number>();
-  const told = new Map<string, number>();
+  const notices = new Map<string, number>();
   const watching = (async () => {
     const request = { prefix: "jobs/", fromVersion: 0 };
     for await (const event of followChanges(watcher.observation, request, options)) {
       events.push(event);
       if (event.kind !== "state_committed") continue;
-      expect(event.version).toBeGreaterThan(told.get(event.key ?? "") ?? 0);
-      told.set(event.key ?? "", event.version ?? 0);
+      expect(event.version).toBeGreaterThan(notices.get(event.key ?? "") ?? 0);
+      notices.set(event.key ?? "", event.version ?? 0);
     }
   })();
   const commit = async (key: string): Promise<void> => {
@@ -43,7 +43,7 @@ test("the newest version of every key is reported, at most once and in order", a
     newest.set(key, newVersion);
   };
   const caughtUp = () =>
-    until(() => expect(Object.fromEntries(told)).toEqual(Object.fromEntries(newest)));
+    until(() => expect(Object.fromEntries(notices)).toEqual(Object.fromEntries(newest)));
   try {
     for (let round = 0; round < 3; round += 1) {
       for (const key of keys) await commit(key);

@@ -18,11 +18,11 @@ import { pause } from "../../../platform/pause.ts";
 import type { LogUrl } from "../../../storage/store-url.ts";
 
 /** Permits for each core. Most commands that hold one are waiting for the store. */
-export const turnsPerCore = 3;
+export const permitsPerCore = 3;
 
 /** A waiting command polls again after this long for each permit that it still waits for. */
-const lookMsPerTurn = 25;
-const lookMsMax = 500;
+const pollMsPerPermit = 25;
+const pollMsMax = 500;
 
 /** A file that was not touched for this long belongs to a command that died or is paused. */
 const deadMs = 2_000;
@@ -35,32 +35,35 @@ const waitMsMax = 30_000;
 
 /** A permit is released when its command stops using the log, or has held it for too long. */
 const idleMs = 300;
-const turnMsMax = 3_000;
+const permitMsMax = 3_000;
 const checkEveryMs = 100;
 
 /** Store, time of arrival and a random id. Nothing else in the directory is ever deleted. */
 const queuedName = /^[0-9a-f]+-[0-9]+-[0-9a-f-]+$/;
 
-interface Queue {
+interface WaitQueue {
   /** One directory serves all stores, so that no store leaves one behind. */
   readonly directory: string;
   readonly store: string;
 }
 
-interface TurnParts {
-  readonly queue: Queue | undefined;
+interface PermitDependencies {
+  readonly queue: WaitQueue | undefined;
   readonly clock: ClientClock;
   /** Ends the wait. */
   readonly signal: AbortSignal;
 }
 
-interface UsedLog {
+interface OpenLog {
   readonly ended: AbortSignal;
   status(): { readonly behindMs: number };
 }
 
 /** The wait queue in the user's cache directory; undefined if there is none. Never fails. */
-export async function queueOf(url: LogUrl, env: NodeJS.ProcessEnv): Promise<Queue | undefined> {
+export async function waitQueueOf(
+  url: LogUrl,
+  env: NodeJS.ProcessEnv,
+): Promise<WaitQueue | undefined> {
   const [{ cacheRoot, storeDirectory }, { makeDirectory }] = await Promise.all([
     import("../../../storage/log/cache/cache-place.ts"),
     import("../../../storage/make-directory.ts"),
@@ -73,32 +76,32 @@ export async function queueOf(url: LogUrl, env: NodeJS.ProcessEnv): Promise<Queu
 }
 
 /** Calls `open` once this command has a permit. @throws what `open` throws */
-export async function openInTurn<Opened extends { readonly log: UsedLog | undefined }>(
-  { queue, clock, signal }: TurnParts,
-  open: (isCrowded: boolean) => Promise<Opened>,
-): Promise<Opened> {
+export async function openWithPermit<Result extends { readonly log: OpenLog | undefined }>(
+  { queue, clock, signal }: PermitDependencies,
+  open: (isCrowded: boolean) => Promise<Result>,
+): Promise<Result> {
   if (queue === undefined) return await open(false);
-  const turn = new Turn(queue, clock);
-  const waitedMs = await turn.take(signal);
+  const permit = new Permit(queue, clock);
+  const waitedMs = await permit.acquire(signal);
   try {
     const opened = await open(waitedMs >= crowdedMs);
-    turn.endWith(opened.log);
+    permit.releaseWith(opened.log);
     return opened;
   } catch (error) {
-    turn.end();
+    permit.release();
     throw error;
   }
 }
 
-class Turn {
+class Permit {
   readonly #directory: string;
   readonly #store: string;
   readonly #clock: ClientClock;
   readonly #name: string;
-  #log: UsedLog | undefined;
+  #log: OpenLog | undefined;
   #timer: { cancel(): void } | undefined;
 
-  constructor({ directory, store }: Queue, clock: ClientClock) {
+  constructor({ directory, store }: WaitQueue, clock: ClientClock) {
     this.#directory = directory;
     this.#store = store;
     this.#clock = clock;
@@ -106,27 +109,27 @@ class Turn {
   }
 
   /** Waits for the permit; never fails. @returns the milliseconds waited */
-  async take(signal: AbortSignal): Promise<number> {
+  async acquire(signal: AbortSignal): Promise<number> {
     const clock = this.#clock;
-    const beganMs = clock.monotonicMs();
+    const startedMs = clock.monotonicMs();
     orUndefined(() => this.#removeDead(readdirSync(this.#directory)));
-    while (!signal.aborted && clock.monotonicMs() - beganMs < waitMsMax) {
+    while (!signal.aborted && clock.monotonicMs() - startedMs < waitMsMax) {
       this.#touch();
-      const turns = orUndefined(() => this.#turnsToWait()) ?? 0;
-      if (turns <= 0) break;
-      await pause(clock, Math.min(turns * lookMsPerTurn, lookMsMax), signal).catch(() => {});
+      const permits = orUndefined(() => this.#permitsToWait()) ?? 0;
+      if (permits <= 0) break;
+      await pause(clock, Math.min(permits * pollMsPerPermit, pollMsMax), signal).catch(() => {});
     }
-    this.#hold(clock.monotonicMs() + turnMsMax);
-    return clock.monotonicMs() - beganMs;
+    this.#hold(clock.monotonicMs() + permitMsMax);
+    return clock.monotonicMs() - startedMs;
   }
 
   /** Releases the permit when the log is closed or no longer used. */
-  endWith(log: UsedLog | undefined): void {
+  releaseWith(log: OpenLog | undefined): void {
     this.#log = log;
-    log?.ended.addEventListener("abort", () => this.end());
+    log?.ended.addEventListener("abort", () => this.release());
   }
 
-  end(): void {
+  release(): void {
     this.#timer?.cancel();
     this.#remove(this.#name);
   }
@@ -134,15 +137,15 @@ class Turn {
   #hold(untilMs: number): void {
     this.#timer = this.#clock.schedule(checkEveryMs, () => {
       const isIdle = (this.#log?.status().behindMs ?? 0) >= idleMs;
-      if (isIdle || this.#clock.monotonicMs() >= untilMs) return this.end();
+      if (isIdle || this.#clock.monotonicMs() >= untilMs) return this.release();
       this.#touch();
       this.#hold(untilMs);
     });
   }
 
   /** Only the head of the queue is checked for dead commands; the others reach it in time. */
-  #turnsToWait(): number {
-    const atOnce = turnsPerCore * availableParallelism();
+  #permitsToWait(): number {
+    const atOnce = permitsPerCore * availableParallelism();
     const isAhead = (name: string): boolean => name.startsWith(this.#store) && name < this.#name;
     const ahead = readdirSync(this.#directory).filter(isAhead).sort();
     return ahead.length - this.#removeDead(ahead.slice(0, atOnce)) - atOnce + 1;

@@ -17,7 +17,7 @@ export interface ReachedOwner {
   readonly lockd: HttpLockd;
 }
 
-export interface ApproachParts extends Pick<NamedOwner, "isReplaced"> {
+export interface ProberDependencies extends Pick<NamedOwner, "isReplaced"> {
   readonly access: OwnerAccess;
   /** True if the store that the user named holds a frame of the owner under this number. */
   hasFrame(number: number, signal: AbortSignal): Promise<boolean>;
@@ -28,22 +28,22 @@ class OwnsAnotherCopy extends Error {
   override readonly name = "OwnsAnotherCopy";
 }
 
-export class OwnerApproach {
+export class OwnerProber {
   readonly owner: LogOwner;
   /** Set once an endpoint has proved to be this owner. */
   reached: ReachedOwner | undefined;
   /** The last error of each endpoint. */
   readonly failures = new Map<string, unknown>();
-  readonly #parts: ApproachParts;
-  readonly #carriers = new Map<string, HttpLockd>();
-  readonly #asking = new Map<string, Promise<void>>();
-  readonly #over = new AbortController();
+  readonly #dependencies: ProberDependencies;
+  readonly #clients = new Map<string, HttpLockd>();
+  readonly #probing = new Map<string, Promise<void>>();
+  readonly #stopped = new AbortController();
   /** True once the owner was seen to write to this store. */
   #isConfirmed = false;
 
-  constructor(owner: LogOwner, parts: ApproachParts) {
+  constructor(owner: LogOwner, dependencies: ProberDependencies) {
     this.owner = owner;
-    this.#parts = parts;
+    this.#dependencies = dependencies;
   }
 
   /** True if every endpoint has failed. */
@@ -58,30 +58,30 @@ export class OwnerApproach {
   }
 
   /** Forgets the results of earlier probes. */
-  doubt(): void {
+  reset(): void {
     this.reached = undefined;
     this.failures.clear();
   }
 
   /** Probes all endpoints at once. Resolves when one has responded, or all have failed. */
-  async ask(): Promise<void> {
-    const asked = this.owner.endpoints.filter((endpoint) => !this.#refusesUs(endpoint));
-    const answered = asked.map(async (endpoint) => {
-      if (!this.#asking.has(endpoint)) this.#asking.set(endpoint, this.#askAt(endpoint));
-      await this.#asking.get(endpoint);
+  async probe(): Promise<void> {
+    const endpointsLeft = this.owner.endpoints.filter((endpoint) => !this.#refusesUs(endpoint));
+    const responses = endpointsLeft.map(async (endpoint) => {
+      if (!this.#probing.has(endpoint)) this.#probing.set(endpoint, this.#probeAt(endpoint));
+      await this.#probing.get(endpoint);
       if (this.reached === undefined) throw this.failures.get(endpoint);
     });
-    await Promise.any(answered).catch(() => {});
+    await Promise.any(responses).catch(() => {});
   }
 
   /** Ends the probes. Calls that are under way continue. */
-  leave(): void {
-    this.#over.abort();
+  stop(): void {
+    this.#stopped.abort();
   }
 
   async close(): Promise<void> {
-    this.leave();
-    await Promise.all([...this.#carriers.values()].map((lockd) => lockd.close()));
+    this.stop();
+    await Promise.all([...this.#clients.values()].map((lockd) => lockd.close()));
   }
 
   /** An endpoint that refuses us is not probed again: servers block addresses that keep failing. */
@@ -92,12 +92,12 @@ export class OwnerApproach {
     );
   }
 
-  async #askAt(endpoint: string): Promise<void> {
+  async #probeAt(endpoint: string): Promise<void> {
     try {
-      const lockd = await this.#carrierTo(endpoint);
-      const call = { timeoutMs: reachMsMax, signal: this.#over.signal };
+      const lockd = await this.#clientFor(endpoint);
+      const call = { timeoutMs: reachMsMax, signal: this.#stopped.signal };
       const frame = this.#isConfirmed ? await lockd.ready(call) : await lockd.renewedFrame(call);
-      if (typeof frame === "number" && !(await this.#parts.hasFrame(frame, call.signal))) {
+      if (typeof frame === "number" && !(await this.#dependencies.hasFrame(frame, call.signal))) {
         throw new OwnsAnotherCopy(`${endpoint} serves another copy of this store`);
       }
       this.#isConfirmed = true;
@@ -105,18 +105,18 @@ export class OwnerApproach {
     } catch (error) {
       this.failures.set(endpoint, error);
     } finally {
-      this.#asking.delete(endpoint);
+      this.#probing.delete(endpoint);
     }
   }
 
-  async #carrierTo(endpoint: string): Promise<HttpLockd> {
-    const known = this.#carriers.get(endpoint);
-    if (known !== undefined) return known;
+  async #clientFor(endpoint: string): Promise<HttpLockd> {
+    const cached = this.#clients.get(endpoint);
+    if (cached !== undefined) return cached;
     const { HttpLockd } = await import("../http/http-lockd.ts");
-    const options = await this.#parts.access(endpoint);
-    const owner = { writer: this.owner.writer, isReplaced: this.#parts.isReplaced };
+    const options = await this.#dependencies.access(endpoint);
+    const owner = { writer: this.owner.writer, isReplaced: this.#dependencies.isReplaced };
     const lockd = new HttpLockd({ ...options, endpoints: endpoint, owner, failureRetries: 0 });
-    this.#carriers.set(endpoint, lockd);
+    this.#clients.set(endpoint, lockd);
     return lockd;
   }
 }
