@@ -236,7 +236,8 @@ describe("other verbs", () => {
 
   it("sends only the lease's address when it is given a whole acquire result", async () => {
     const server = await serve([ok({ expires_at_unix: 5 }), ok({ released: true })]);
-    const lockd = carrier(server.url);
+    // The fixture's short `closeTimeoutMs` would also be the timeout of the keepalive.
+    const lockd = carrier(server.url, { closeTimeoutMs: 5_000 });
     const answer = { ...lease, namespace: "default", owner: "w1", version: 3, expiresAtUnix: 1 };
     await lockd.keepAlive(answer);
     await lockd.release(answer);
