@@ -77,7 +77,7 @@ function refusalText(error: Error, presented: Credentials | string): string | un
   if (alert === undefined) return undefined;
   return typeof presented === "string"
     ? `the server wants a client certificate (${alert}); ${presented}`
-    : `the server does not accept ${certificateText(presented)} (${alert}); ${askForAnother}`;
+    : `the server does not accept ${certificateText(presented)} (${alert}); ${verifyAdvice}`;
 }
 
 /**
@@ -92,7 +92,7 @@ export function namesakeAdvice(error: unknown): string {
     : "";
 }
 
-const askForAnother = "`lockd auth verify client` on the server says why";
+const verifyAdvice = "`lockd auth verify client` on the server says why";
 
 function certificateText({ identity, source }: Credentials): string {
   return `the certificate ${identity} in ${source}`;
@@ -101,7 +101,7 @@ function certificateText({ identity, source }: Credentials): string {
 /** The server completes the handshake and then hangs up, without an alert. */
 export function closedOnUs(credentials: Credentials): TlsRefusal {
   const why = "it is revoked, or not trusted there";
-  const message = `the server hangs up on ${certificateText(credentials)}: ${why}; ${askForAnother}`;
+  const message = `the server hangs up on ${certificateText(credentials)}: ${why}; ${verifyAdvice}`;
   return new TlsRefusal(message, { by: "them" });
 }
 
