@@ -13,7 +13,7 @@ export const closeTimeoutMsDefault = 5_000;
 
 /** Backoff between two attempts of an acquire, and retries after a transport failure. */
 const backoffDefault = { baseMs: 1_000, maxMs: 5_000, multiplier: 1.2, jitterMs: 100 };
-export const failureRetriesDefault = 5;
+const failureRetriesDefault = 5;
 
 export interface ResolvedCommonOptions extends Complete<CommonOptions> {
   readonly backoff: AcquireBackoff;

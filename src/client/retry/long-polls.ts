@@ -46,7 +46,8 @@ export function waitEndsMs({ longPoll, startedMs, deadlineMs }: ServerCallInfo):
 export function newPoll(input: RuleInput, longPoll: LongPollInfo): Poll {
   const { call, history, current } = input;
   const endsMs = waitEndsMs(call);
-  const isWhole = history.polls === 0 && endsMs !== call.deadlineMs;
+  const isWhole = !history.hasPolled && endsMs !== call.deadlineMs;
+  history.hasPolled = true;
   const seconds = isWhole ? longPoll.seconds : secondsIn(endsMs - current.nowMs);
   const secondsMax = pollSecondsMax(input, longPoll);
   const isShortened = (seconds || Infinity) > secondsMax;

@@ -96,7 +96,7 @@ export interface Poll {
 
 /**
  * What the attempts of a call have shown so far. The fields are grouped by the rule that uses
- * them; a retry by one rule resets the groups above its own. The policy changes only copies.
+ * them; `resets` says which of them a retry starts afresh. The policy changes only copies.
  */
 export interface CallHistory {
   /** A request that can change something may have been carried out. Errors report this. */
@@ -120,7 +120,7 @@ export interface CallHistory {
 
   // Long polls.
   poll: Poll | undefined;
-  polls: number;
+  hasPolled: boolean;
   isLostInPoll: boolean;
   pollFailures: number;
   wasCut: boolean;
@@ -143,27 +143,34 @@ export interface CallHistory {
   isLastAcquire: boolean;
 }
 
-export const emptyHistory: Readonly<CallHistory> = {
-  outcomeUnknown: false,
-  lostResponses: 0,
+// What a retry resets, by the rule that asks for it.
+const failover = {
   round: undefined,
   rounds: 0,
   earlierResponse: undefined,
   failoverStartedMs: undefined,
   isLostInFailover: false,
-  retries: 0,
-  electionEndsMs: undefined,
-  poll: undefined,
-  polls: 0,
-  isLostInPoll: false,
+};
+const retries = { ...failover, retries: 0 };
+const poll = { ...retries, electionEndsMs: undefined, poll: undefined, isLostInPoll: false };
+const acquire = {
+  ...poll,
   pollFailures: 0,
   wasCut: false,
-  pollSecondsMax: undefined,
   takeoverEndsMs: undefined,
+  isLostInAcquire: false,
+};
+export const resets = { failover, retries, poll, acquire };
+
+export const emptyHistory: Readonly<CallHistory> = {
+  ...acquire,
+  outcomeUnknown: false,
+  lostResponses: 0,
+  hasPolled: false,
+  pollSecondsMax: undefined,
   rotation: 0,
   acquireFailures: 0,
   acquirePauses: 0,
-  isLostInAcquire: false,
   lostAcquires: 0,
   acquireError: undefined,
   isLastAcquire: false,

@@ -27,6 +27,7 @@ import {
   type CurrentState,
   hasTimeFor,
   type RuleInput,
+  resets,
   type ServerCallInfo,
 } from "./server-call.ts";
 
@@ -121,13 +122,13 @@ export interface PolicyResult {
 /** @returns undefined if the rule sees no reason for another attempt */
 type Rule = (input: RuleInput, error: Error) => RetryDecision | undefined;
 
-/** The rules after failover, each with the function that resets the history for its retry. */
-const rules: readonly (readonly [Rule, (history: CallHistory) => void])[] = [
-  [retryChange, resetFailover],
-  [retryCommand, resetFailover],
-  [awaitLeader, resetRetries],
-  [pollAgain, resetPoll],
-  [acquireAgain, resetAcquire],
+/** The rules after failover, each with the part of the history that its retry resets. */
+const rules: readonly (readonly [Rule, Partial<CallHistory>])[] = [
+  [retryChange, resets.failover],
+  [retryCommand, resets.failover],
+  [awaitLeader, resets.retries],
+  [pollAgain, resets.poll],
+  [acquireAgain, resets.acquire],
 ];
 
 /** Once a response has begun, the call has reached its server: only a new poll can help. */
@@ -157,7 +158,7 @@ export function afterFailure(
     const decision = rule(input, error);
     if (decision?.kind !== "retry") continue;
     if (!isSafe(input, failure, decision.pauseMs ?? 0)) continue;
-    reset(history);
+    Object.assign(history, reset);
     const retriedError = history.retries > before.retries ? error : undefined;
     return { history, decision, skipped, retriedError };
   }
@@ -255,33 +256,4 @@ function awaitLeader(input: RuleInput, error: Error): RetryDecision | undefined 
   history.electionEndsMs ??= current.nowMs + election.msMax;
   const isInTime = current.nowMs + election.pollMs < history.electionEndsMs;
   return isInTime && hasTimeFor(input, election.pollMs) ? retryAfter(election.pollMs) : undefined;
-}
-
-function resetFailover(history: CallHistory): void {
-  history.round = undefined;
-  history.rounds = 0;
-  history.earlierResponse = undefined;
-  history.failoverStartedMs = undefined;
-  history.isLostInFailover = false;
-}
-
-function resetRetries(history: CallHistory): void {
-  resetFailover(history);
-  history.retries = 0;
-}
-
-function resetPoll(history: CallHistory): void {
-  resetRetries(history);
-  history.electionEndsMs = undefined;
-  history.poll = undefined;
-  history.polls += 1;
-  history.isLostInPoll = false;
-}
-
-function resetAcquire(history: CallHistory): void {
-  resetPoll(history);
-  history.pollFailures = 0;
-  history.wasCut = false;
-  history.takeoverEndsMs = undefined;
-  history.isLostInAcquire = false;
 }

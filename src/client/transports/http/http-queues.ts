@@ -22,14 +22,16 @@ import { mintRepeatKey, repeatMsMax, withRepeatKey } from "../../retry/repeats.t
 import { giveUp, type RetryPolicy, retry, retryAtOnce } from "../../retry/retry.ts";
 import type { LongPollInfo } from "../../retry/server-call.ts";
 import type { RawResponse } from "../attempt.ts";
-import type { PacketStream } from "../websocket/packet-stream.ts";
 import {
   deliveryIn,
+  deliveryInfoOf,
+  HttpDeliveries,
   serverErrorCodeOf,
+  type UnreadDelivery,
   WebSocketDeliveries,
   withStateField,
-} from "../websocket/websocket-deliveries.ts";
-import { deliveryInfoOf, HttpDeliveries, type UnreadDelivery } from "./deliveries.ts";
+} from "../deliveries.ts";
+import type { PacketStream } from "../websocket/packet-stream.ts";
 import type { CallScope } from "./endpoint-sender.ts";
 import { EventDecoder } from "./event-decoder.ts";
 import { type BodyWrapper, OutgoingBody } from "./outgoing-body.ts";

@@ -28,8 +28,6 @@ export interface CallDetails extends Partial<Pick<HttpLimits, "collectBytesMax" 
   readonly headers?: string[];
   /** Over HTTP these bytes replace the request's JSON; in a packet they accompany it. */
   readonly body?: OutgoingBody | undefined;
-  /** The type of `body`, if the table does not give it. */
-  readonly contentType?: string;
   /** Called only if `body` goes by HTTP. */
   readonly wrapper?: () => BodyWrapper;
   readonly onlyByHttp?: boolean;
@@ -119,7 +117,7 @@ export class OutgoingCall {
   asHttp(prefix: string, correlationId: string | undefined): OutgoingRequest {
     const { method = "POST", path, sends = jsonType } = this.#entry;
     const wrapper = this.#details.wrapper?.();
-    const { contentType = wrapper?.contentType ?? sends, headers: more = [] } = this.#details;
+    const contentType = wrapper?.contentType ?? sends;
     const { whole, exact } = splitExact(this.#entry.request, this.#request);
     const { headers, query, json } = spread(this.#entry, whole);
     if (exact !== undefined) headers.push(exactHeader, exact);
@@ -131,7 +129,7 @@ export class OutgoingCall {
       const added = wrapper === undefined ? 0 : wrapper.head.length + wrapper.tail.length;
       if (size !== undefined) headers.push("content-length", String(size + added));
     }
-    headers.push(...more);
+    headers.push(...(this.#details.headers ?? []));
     if (correlationId !== undefined) headers.push("x-correlation-id", correlationId);
     headers.push(...this.trace);
     return { method, path: prefix + path + query, headers, body };

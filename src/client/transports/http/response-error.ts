@@ -122,7 +122,7 @@ const meanings: Readonly<Record<number, string>> = {
 };
 
 /** One line about a response that is not lockd's: who sent it, and what to do about it. */
-export function describeProxyResponse({ status, headers }: ResponseHead, body: string): string {
+function describeProxyResponse({ status, headers }: ResponseHead, body: string): string {
   const name = headerText(headers, "server");
   const who = name === undefined ? "a proxy or web server" : `a proxy (${shorten(name)})`;
   const title = /<(?:title|h1)[^>]*>([^<]+)/i.exec(body)?.[1] ?? body.replaceAll(/<[^<>]*>/g, " ");

@@ -79,7 +79,7 @@ export class LocalLockd implements Lockd {
     const request = (await this.#caller.isLog()) ? withIdempotencyKey(provided) : provided;
     const { blockSeconds: seconds, exact } = request;
     const waits = seconds === -1 ? undefined : { seconds, exact };
-    return await this.#caller.callWith(
+    return await this.#caller.call(
       keyCalls.acquire,
       request,
       { call, waits },
@@ -89,7 +89,9 @@ export class LocalLockd implements Lockd {
   };
 
   readonly get: Lockd["get"] = (request, call) =>
-    this.#caller.call(keyCalls.get, request, call, (lockd, limited) => lockd.get(request, limited));
+    this.#caller.call(keyCalls.get, request, { call }, (lockd, limited) =>
+      lockd.get(request, limited),
+    );
 
   readonly update: Lockd["update"] = (request, content, call) =>
     this.#caller.upload(keyCalls.update, request, { content, call }, (lockd, body, limited) =>
@@ -99,7 +101,7 @@ export class LocalLockd implements Lockd {
   readonly mutate: Lockd["mutate"] = async (request, call) => {
     const { isRepeatableMutate } = await import("../../../lql/mutation/repeatable.ts");
     const options = { call, isRepeatable: () => isRepeatableMutate(request) };
-    return await this.#caller.callWith(keyCalls.mutate, request, options, (lockd, limited) =>
+    return await this.#caller.call(keyCalls.mutate, request, options, (lockd, limited) =>
       lockd.mutate(request, limited),
     );
   };
@@ -117,7 +119,7 @@ function localAttachments(caller: StoreCaller): Attachments {
         lockd.attachments.attach(request, body, limited),
       ),
     retrieve: (request, call) =>
-      caller.call(attachmentCalls.retrieve, request, call, ({ attachments }, limited) =>
+      caller.call(attachmentCalls.retrieve, request, { call }, ({ attachments }, limited) =>
         attachments.retrieve(request, limited),
       ),
   };
@@ -126,7 +128,7 @@ function localAttachments(caller: StoreCaller): Attachments {
 function localBackups(caller: StoreCaller): Backups {
   return {
     save: (request, call) =>
-      caller.call(backupCalls.save, request, call, ({ backups }, limited) =>
+      caller.call(backupCalls.save, request, { call }, ({ backups }, limited) =>
         backups.save(request, limited),
       ),
     restore: (request, content, call) =>
@@ -144,7 +146,7 @@ function localObservation(caller: StoreCaller): Observation {
       const stream = await caller.call(
         observationCalls.changes,
         request,
-        call,
+        { call },
         ({ observation }, limited) => observation.changes(request, limited),
       );
       const events = caller.untilRouteChanges(stream);
@@ -157,12 +159,15 @@ function localQueries(caller: StoreCaller): Queries {
   return {
     ...carried(queryCalls, caller.sendCall),
     keys: (request, call) =>
-      caller.call(queryCalls.keys, request, call, ({ queries }, limited) =>
+      caller.call(queryCalls.keys, request, { call }, ({ queries }, limited) =>
         queries.keys(request, limited),
       ),
     async documents(request, call) {
-      const documents = await caller.call(queryCalls.keys, request, call, ({ queries }, limited) =>
-        queries.documents(request, limited),
+      const documents = await caller.call(
+        queryCalls.keys,
+        request,
+        { call },
+        ({ queries }, limited) => queries.documents(request, limited),
       );
       const rows = awakeRows(caller, documents);
       return {
@@ -228,15 +233,18 @@ function localQueues(caller: StoreCaller): Queues {
 
     /** Ends when a server takes the store over or leaves it; call again to continue. */
     async watch(request, call) {
-      const events = await caller.call(queueCalls.watch, request, call, ({ queues }, limited) =>
+      const events = await caller.call(queueCalls.watch, request, { call }, ({ queues }, limited) =>
         queues.watch(request, limited),
       );
       return { [Symbol.asyncIterator]: () => caller.untilRouteChanges(events) };
     },
 
     deadLetter: (request, call) =>
-      caller.call({ name: "dead letter", changes: false }, request, call, ({ queues }, limited) =>
-        queues.deadLetter(request, limited),
+      caller.call(
+        { name: "dead letter", changes: false },
+        request,
+        { call },
+        ({ queues }, limited) => queues.deadLetter(request, limited),
       ),
   };
 }
@@ -287,7 +295,7 @@ function take<Operation extends "dequeue" | "subscribe">(
   const entry = queueCalls[operation];
   const { waitSeconds: seconds, exact } = request;
   const waits = entry.waits?.(request) === true ? { seconds, exact } : undefined;
-  const taking = caller.callWith(
+  const taking = caller.call(
     entry,
     request,
     { call, waits },

@@ -44,9 +44,10 @@ type StoreOperation<Request> = Pick<
 type Attempt<T> = (lockd: Lockd, call: LockdCall, waitSeconds: number | undefined) => Promise<T>;
 
 interface StoreCallOptions {
+  readonly call?: LockdCall | undefined;
   /** Default: as the operation table says. */
   readonly isRepeatable?: () => boolean;
-  readonly body?: OutgoingBody;
+  readonly body?: OutgoingBody | undefined;
   /** Set for a call that may wait: for this many seconds; 0 or undefined means for ever. */
   readonly waits?: (Exact & { readonly seconds: number | undefined }) | undefined;
 }
@@ -55,14 +56,12 @@ interface StoreCallOptions {
 type Source<T> = AsyncIterable<T> & { readonly close?: () => Promise<void> };
 
 /** A call that is under way. */
-interface StoreCall {
+interface StoreCall extends Pick<StoreCallOptions, "body" | "waits"> {
   /** The verb, for messages. */
   readonly operation: string;
   readonly changes: boolean;
   /** Called only after a failure: for a mutate it is costly. */
   readonly isRepeatable: () => boolean;
-  readonly body: OutgoingBody | undefined;
-  readonly waits: StoreCallOptions["waits"];
   readonly options: LockdCall;
   readonly startedMs: number;
   history: StoreCallHistory;
@@ -101,7 +100,7 @@ export class StoreCaller {
    * @throws invalid_store, store_unusable, store_version_unknown, store_owned
    */
   open(): Promise<void> {
-    return this.call({ name: "open", changes: false }, {}, undefined, async () => {});
+    return this.call({ name: "open", changes: false }, {}, {}, async () => {});
   }
 
   /** True for a store that several machines share. @throws invalid_store */
@@ -178,16 +177,9 @@ export class StoreCaller {
 
   /** Makes any JSON call of the operation table. */
   readonly sendCall: Carry = (operation, request, call) =>
-    this.call(operation, request, call, (lockd, limited) => operation.run(lockd, request, limited));
-
-  call<Request, T>(
-    operation: StoreOperation<Request>,
-    request: Request,
-    call: LockdCall | undefined,
-    attempt: Attempt<T>,
-  ): Promise<T> {
-    return this.callWith(operation, request, { call }, attempt);
-  }
+    this.call(operation, request, { call }, (lockd, limited) =>
+      operation.run(lockd, request, limited),
+    );
 
   /** A call with a body, which is sent again only while it can be read from its start. */
   upload<Request, T>(
@@ -197,15 +189,15 @@ export class StoreCaller {
     attempt: (lockd: Lockd, content: BodyIn, call: LockdCall) => Promise<T>,
   ): Promise<T> {
     const body = new OutgoingBody(content);
-    return this.callWith(operation, request, { call, body }, (lockd, limited) =>
+    return this.call(operation, request, { call, body }, (lockd, limited) =>
       attempt(lockd, body.replayable ? content : body.open(), limited),
     );
   }
 
-  callWith<Request, T>(
+  call<Request, T>(
     operation: StoreOperation<Request>,
     request: Request,
-    options: StoreCallOptions & { readonly call: LockdCall | undefined },
+    options: StoreCallOptions,
     attempt: Attempt<T>,
   ): Promise<T> {
     const { body, waits } = options;
