@@ -112,11 +112,8 @@ export class Acceptor {
     if (isOlder(txnId, acceptorState.votesFrom)) throw txnForgotten(txnId);
     const { told, accepted } = this.votes.vote(view, acceptorState, txnId);
     const state = told ?? accepted?.state ?? wanted;
-    const writes = [
-      ...this.votes.learnWrites(view, acceptorState, txnId, state),
-      ...this.votes.guard(acceptorState),
-    ];
-    return { state, writes };
+    const writes = this.votes.learnWrites(view, acceptorState, txnId, state);
+    return { state, writes: [...writes, ...this.votes.guard(acceptorState)] };
   }
 
   async book(request: api.BookRequest): Promise<api.BookPage> {
@@ -172,10 +169,7 @@ export class Acceptor {
       if (!isOurs) throw votersChanged(acceptorState, "belongs to another cluster");
       const error = this.#refusal(acceptorState, request);
       const known = entries.filter(({ txnId }) => !isOlder(txnId, acceptorState.votesFrom));
-      this.votes.readAll(
-        view,
-        known.map(({ txnId }) => txnId),
-      );
+      this.votes.readAll(view, known);
       const batch = new BatchBuilder(view);
       const result: api.TxnVote[] = [];
       for (const entry of known) {
@@ -210,10 +204,7 @@ export class Acceptor {
         throw votersChanged(acceptorState, "takes no votes from before its recovery");
       }
       const known = imported.filter(({ txnId }) => !isOlder(txnId, acceptorState.votesFrom));
-      this.votes.readAll(
-        view,
-        known.map(({ txnId }) => txnId),
-      );
+      this.votes.readAll(view, known);
       const batch = new BatchBuilder(view);
       for (const vote of known) {
         const own = this.votes.vote(batch, acceptorState, vote.txnId);

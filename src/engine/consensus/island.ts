@@ -9,20 +9,20 @@ import type { Meter } from "../ports/metrics.ts";
 import type { IslandOptions } from "../ports/peers.ts";
 import type { Random } from "../ports/random.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
+import { toSeconds } from "../time/seconds.ts";
 import { Acceptor, reportOf, UnlearnedVotes } from "./acceptor.ts";
 import { type AcceptorState, openState, raiseWatermarks } from "./acceptor-state.ts";
 import { Admission, checkInvitation } from "./admission.ts";
 import { checkConfig } from "./checked-votes.ts";
 import type { IslandServices } from "./dependencies.ts";
-import { Directory } from "./directory.ts";
-import { islandsStatus } from "./islands-status.ts";
+import { Directory, type PeerStatus } from "./directory.ts";
 import { MembershipReconciler } from "./membership-reconciler.ts";
 import { OperatorChanges } from "./operator-changes.ts";
 import { Proposer } from "./proposer.ts";
 import { Reconfigurer } from "./reconfiguration.ts";
 import { isOlder } from "./txn-ids.ts";
 import type { VoteRecords } from "./vote-records.ts";
-import { isVoting } from "./voters.ts";
+import { isAlone, isVoting } from "./voters.ts";
 import { latestWatermark } from "./watermarks.ts";
 
 /** What consensus needs to know of the island's transactions. */
@@ -138,7 +138,7 @@ export class Island implements api.Islands {
       backendHash,
       records: acceptor.votes.records,
       storeId: () => this.#services.acceptorState().storeId,
-      status: () => this.#status(),
+      status: () => islandsStatus(this.#services, this),
     };
     const onChange = (): void => {
       this.#reconciler.wake();
@@ -156,7 +156,7 @@ export class Island implements api.Islands {
   }
 
   async status(): Promise<api.IslandsStatus> {
-    return this.#status();
+    return islandsStatus(this.#services, this);
   }
 
   vote(request: api.VoteRequest): Promise<api.VoteResult> {
@@ -207,12 +207,75 @@ export class Island implements api.Islands {
   async recover(request: api.RecoverRequest): Promise<api.RecoverResult> {
     return this.#operator.recover(request);
   }
-
-  #status(): api.IslandsStatus {
-    return islandsStatus({ ...this.#services, directory: this.directory, proposer: this.proposer });
-  }
 }
 
 function notStarted(): never {
   throw failure("txn_coordinator_unavailable", "this island has not started");
+}
+
+/** The status of the cluster (`lockd tc list`), from this server's last polls. */
+function islandsStatus(deps: IslandServices, { directory, proposer }: Island): api.IslandsStatus {
+  const { node, backendHash: own } = deps;
+  const { config, joinsFrom, votesFrom } = deps.acceptorState();
+  const leader = node.liveLeader();
+  const reachable = [...directory.islands].filter(([, seen]) => seen.isReachable);
+  const hashes = new Set([...(config?.islands ?? []), ...reachable.map(([hash]) => hash)]);
+  const islands = [...hashes].map((backendHash): api.IslandSighting => {
+    const seen = directory.islands.get(backendHash);
+    const voter = config?.voters.find((one) => one.backendHash === backendHash);
+    const { open = 0, inDoubt = 0 } = seen?.report ?? {};
+    const [endpoint] = directory.endpointsOf(backendHash);
+    const lag = proposer.lagOf(backendHash);
+    return { backendHash, endpoint, ...sightingOf(config, voter, seen), open, inDoubt, lag };
+  });
+  const witnesses = (config?.voters ?? []).flatMap((voter): api.WitnessSighting[] => {
+    const { store } = voter;
+    if (!store) return [];
+    const silentTo = reachable
+      .filter(([hash, { report }]) => hash !== own && report.silentWitnesses?.includes(store))
+      .map(([hash]) => hash);
+    const seen = sightingOf(config, voter, directory.statusOf(voter));
+    return [{ store, ...seen, ...(silentTo.length > 0 ? { silentTo } : {}) }];
+  });
+  return {
+    backendHash: own,
+    selfEndpoint: node.self,
+    ...{ config, joinsFrom, votesFrom },
+    leaderEndpoint: leader?.endpoint,
+    term: leader?.term,
+    leaderExpiresAtMs: leader?.expiresAtMs,
+    members: node.liveMembers(),
+    awaited: directory.awaited,
+    retentionSeconds: toSeconds(deps.retentionMs),
+    islands,
+    witnesses,
+  };
+}
+
+function sightingOf(
+  config: api.VoterConfig | undefined,
+  voter: api.Voter | undefined,
+  seen: PeerStatus | undefined,
+): api.VoterSighting {
+  return {
+    role: roleOf(config, voter, seen?.report),
+    reachable: seen?.isReachable ?? false,
+    seenAtMs: seen?.seenAtMs,
+    epoch: seen?.report.config?.epoch ?? 0,
+  };
+}
+
+function roleOf(
+  config: api.VoterConfig | undefined,
+  voter: api.Voter | undefined,
+  seen: api.StoreStanding | undefined,
+): api.IslandRole {
+  if (seen === undefined) return voter === undefined ? "member" : "voter";
+  if (seen.config === undefined || seen.config.clusterId !== config?.clusterId) {
+    const isFree = [seen.config, config].some((one) => one === undefined || isAlone(one));
+    return isFree ? "joining" : "foreign";
+  }
+  if (voter === undefined) return "member";
+  const hasBegun = seen.storeId === voter.storeId && seen.votedEpoch >= config.epoch;
+  return hasBegun ? "voter" : "catching up";
 }

@@ -94,8 +94,8 @@ export class VoteRecords {
   }
 
   /** Prefetches the votes that are not in memory, in one read. */
-  readAll(view: View, txnIds: readonly string[]): void {
-    view.readAll(txnIds.map((txnId) => this.#ref(txnId)));
+  readAll(view: View, txns: readonly { readonly txnId: string }[]): void {
+    view.readAll(txns.map(({ txnId }) => this.#ref(txnId)));
   }
 
   vote(view: View, { voidBefore }: AcceptorState, txnId: string): TxnVote {

@@ -8,6 +8,7 @@
  */
 import type * as api from "../../api/cluster.ts";
 import { LockdApiError } from "../../api/errors.ts";
+import { majorityOf } from "../../api/island-health.ts";
 import { clusterCalls } from "../../api/operations/cluster.ts";
 import type { PlainOperation } from "../../api/operations/operation.ts";
 import type { Leader } from "../ports/peers.ts";
@@ -173,7 +174,7 @@ export class Election {
     const { telemetry, random, leaseMs } = this.#deps;
     const startMs = this.#nowMs;
     const request = this.#candidacy(term);
-    const quorum = quorumOf(peers);
+    const quorum = majorityOf(peers);
     try {
       this.grantor.acquire(request);
       const { grants, failures } = await this.#round(peers, (endpoint) =>
@@ -205,7 +206,7 @@ export class Election {
   async #resume(term: number, peers: readonly string[]): Promise<number> {
     const { telemetry, leaseMs } = this.#deps;
     const startMs = this.#nowMs;
-    const quorum = quorumOf(peers);
+    const quorum = majorityOf(peers);
     const { grants } = this.#isEligible ? await this.#renew(term, peers) : { grants: 0 };
     if (grants < quorum) {
       void this.#release(term, peers);
@@ -236,7 +237,7 @@ export class Election {
       const startMs = this.#nowMs;
       const { grants, failures } = await this.#renew(term, peers);
       if (this.#lead !== lead) return 0;
-      const quorum = quorumOf(peers);
+      const quorum = majorityOf(peers);
       if (grants >= quorum) {
         this.#lead = { term, untilMs: startMs + leaseMs, peers, renewAtMs: startMs + leaseMs / 3 };
       } else {
@@ -274,7 +275,7 @@ export class Election {
       // Step down now, because waiting for the lease to expire would help in neither case: a server
       // that has seen a higher term never follows this one, even while all others do.
       const isOutdated = !isCandidate && (info.term ?? 0) > term;
-      if (this.#lead?.term === term && (isOutdated || peers.length - rivals < quorumOf(peers))) {
+      if (this.#lead?.term === term && (isOutdated || peers.length - rivals < majorityOf(peers))) {
         void this.stepDown(`${endpoint} has seen another leader, in term ${info.term}`);
       }
       throw new Error(`refused, in term ${info.term}`);
@@ -291,8 +292,8 @@ export class Election {
     const failures: string[] = [];
     let grants = 1;
     const count = (): void => {
-      const isLost = peers.length - failures.length < quorumOf(peers);
-      if (isLost || grants >= quorumOf(peers)) resolve({ grants, failures: failures.join("; ") });
+      const isLost = peers.length - failures.length < majorityOf(peers);
+      if (isLost || grants >= majorityOf(peers)) resolve({ grants, failures: failures.join("; ") });
     };
     for (const endpoint of this.#others(peers)) {
       const asked = ask(endpoint).then(
@@ -361,10 +362,6 @@ export class Election {
 interface Tally {
   readonly grants: number;
   readonly failures: string;
-}
-
-function quorumOf(peers: readonly string[]): number {
-  return Math.floor(peers.length / 2) + 1;
 }
 
 function falseIfRefused(error: unknown): false {

@@ -1,13 +1,16 @@
 /**
  * The voter's side of the leader election: the lease that this server has granted, and the calls
  * that change it.
+ *
+ * A grant is "observed" once its holder has renewed it, which shows that the holder won the
+ * election. Only then does its term count permanently, so that failed candidates do not drive the
+ * terms up.
  */
 import type * as api from "../../api/cluster.ts";
 import { parseDecimal } from "../../api/decimals.ts";
 import { endpointRule, normalEndpoint } from "../../api/endpoints.ts";
 import { failure } from "../../api/errors.ts";
 import type { Decimal } from "../../api/lockd.ts";
-import * as table from "./grants.ts";
 import type { NodeServices } from "./node-parts.ts";
 
 type Dependencies = Pick<NodeServices, "clock" | "leaseMs">;
@@ -15,21 +18,21 @@ type Dependencies = Pick<NodeServices, "clock" | "leaseMs">;
 export class Grantor {
   readonly #deps: Dependencies;
   readonly #changed: () => void;
-  #grant = table.noGrant();
+  #grant = noGrant();
   /**
    * The last lease that its holder released. Servers that have not learned of the release still
    * name that leader, for up to one lease time. If they do so for longer, the release was a delayed
    * message, and its sender leads again.
    */
-  #released: (table.Claim & { readonly untilMs: number }) | undefined;
+  #released: (Claim & { readonly untilMs: number }) | undefined;
 
   constructor(deps: Dependencies, changed: () => void) {
     this.#deps = deps;
     this.#changed = changed;
   }
 
-  get grant(): table.Grant {
-    return table.current(this.#grant, this.#nowMs);
+  get grant(): Grant {
+    return current(this.#grant, this.#nowMs);
   }
 
   /** Milliseconds for which the grant still lasts; 0 without a live one. */
@@ -61,19 +64,19 @@ export class Grantor {
       throw failure("invalid_endpoint", `candidate_endpoint must be ${endpointRule}`);
     }
     const claim = { id, endpoint, term: termOf(request.term), ttlMs: ttlOf(request.ttlMs) };
-    this.#applyVerdict(table.acquire(this.#grant, claim, this.#nowMs), claim);
+    this.#applyVerdict(acquire(this.#grant, claim, this.#nowMs), claim);
     return { granted: true, ...this.info(), leaderId: id, leaderEndpoint: endpoint };
   }
 
   renew(request: api.LeaderRenewRequest): api.LeaderGrant {
     const claim = { ...claimOf(request), ttlMs: ttlOf(request.ttlMs) };
-    this.#applyVerdict(table.renew(this.#grant, claim, this.#nowMs), claim);
+    this.#applyVerdict(renew(this.#grant, claim, this.#nowMs), claim);
     return { granted: true, renewed: true, ...this.info() };
   }
 
   release(request: api.LeaderReleaseRequest): { released: true } {
     const claim = claimOf(request);
-    const verdict = table.release(this.#grant, claim, this.#nowMs);
+    const verdict = release(this.#grant, claim, this.#nowMs);
     if (verdict.refusal === undefined && verdict.next.isObserved) {
       this.#released = { ...claim, untilMs: this.#nowMs + this.#deps.leaseMs };
     }
@@ -95,19 +98,19 @@ export class Grantor {
     const leastMs = endpoint === source ? leaseMs / 2 : 0;
     const remainingMs = Math.max(leastMs, Math.min(leaseMs, expiresAtMs - clock.wallMs()));
     const untilMs = this.#nowMs + remainingMs;
-    this.#set(table.follow(this.#grant, { id, endpoint, term, untilMs }, this.#nowMs));
+    this.#set(follow(this.#grant, { id, endpoint, term, untilMs }, this.#nowMs));
     return this.remainingMs > 0 && this.#grant.isObserved;
   }
 
   raise(term: number): void {
-    this.#set(table.raise(this.grant, term));
+    this.#set(raise(this.grant, term));
   }
 
   get #nowMs(): number {
     return this.#deps.clock.monotonicMs();
   }
 
-  #applyVerdict({ next, refusal }: table.Verdict, { term }: table.Claim): void {
+  #applyVerdict({ next, refusal }: Verdict, { term }: Claim): void {
     this.#set(next);
     if (refusal === undefined) return;
     const { leaderEndpoint } = this.info();
@@ -116,7 +119,7 @@ export class Grantor {
     throw failure(refusal, detail, { leaderEndpoint });
   }
 
-  #set(next: table.Grant): void {
+  #set(next: Grant): void {
     const before = this.#grant;
     this.#grant = next;
     const isSame = before.holder?.id === next.holder?.id && before.term === next.term;
@@ -134,7 +137,7 @@ function required(
   return trimmed;
 }
 
-function claimOf({ leaderId, term }: api.LeaderReleaseRequest): table.Claim {
+function claimOf({ leaderId, term }: api.LeaderReleaseRequest): Claim {
   return { id: required(leaderId, "leader_id"), term: termOf(term) };
 }
 
@@ -148,4 +151,108 @@ function termOf(raw: Decimal | undefined): number {
 function ttlOf(ttlMs = 0): number {
   if (ttlMs > 0) return ttlMs;
   throw failure("invalid_ttl", "ttl_ms must be positive");
+}
+
+interface Holder {
+  readonly id: string;
+  readonly endpoint: string;
+}
+
+/** Times are those of the monotonic clock. */
+export interface Grant {
+  readonly holder: Holder | undefined;
+  readonly term: number;
+  readonly untilMs: number | undefined;
+  readonly isObserved: boolean;
+  readonly observedTerm: number;
+}
+
+type Refusal = "tc_term_stale" | "tc_lease_active" | "invalid_ttl";
+
+export interface Verdict {
+  readonly next: Grant;
+  readonly refusal?: Refusal;
+}
+
+interface Claim {
+  readonly id: string;
+  readonly term: number;
+}
+
+/** No lease is granted, and the terms up to `term` are used up. */
+export function noGrant(term = 0): Grant {
+  return { holder: undefined, term, untilMs: undefined, isObserved: false, observedTerm: term };
+}
+
+function isLive({ holder, untilMs = -Infinity }: Grant, nowMs: number): boolean {
+  return holder !== undefined && untilMs > nowMs;
+}
+
+/**
+ * The grant as of `nowMs`. An observed grant keeps its term after it expires; an unobserved one
+ * leaves no trace.
+ */
+function current(grant: Grant, nowMs: number): Grant {
+  return grant.isObserved || isLive(grant, nowMs) ? grant : noGrant(grant.observedTerm);
+}
+
+export function acquire(
+  before: Grant,
+  { id, endpoint, term, ttlMs }: Claim & Holder & { readonly ttlMs: number },
+  nowMs: number,
+): Verdict {
+  const next = current(before, nowMs);
+  if (term < next.term) return { next, refusal: "tc_term_stale" };
+  if (ttlMs <= 0) return { next, refusal: "invalid_ttl" };
+  const lease = { holder: { id, endpoint }, term, untilMs: nowMs + ttlMs };
+  if (isLive(next, nowMs)) {
+    if (!isHeldBy(next, { id, term })) return { next, refusal: "tc_lease_active" };
+    return { next: { ...next, ...lease } };
+  }
+  if (term === next.term) return { next, refusal: "tc_term_stale" };
+  return { next: { ...next, ...lease, isObserved: false } };
+}
+
+export function renew(
+  before: Grant,
+  claim: Claim & { readonly ttlMs: number },
+  nowMs: number,
+): Verdict {
+  const next = current(before, nowMs);
+  const { term, ttlMs } = claim;
+  if (term < next.term) return { next, refusal: "tc_term_stale" };
+  if (ttlMs <= 0) return { next, refusal: "invalid_ttl" };
+  if (!isHeldBy(next, claim) || !isLive(next, nowMs)) return { next, refusal: "tc_lease_active" };
+  return { next: { ...next, untilMs: nowMs + ttlMs, isObserved: true, observedTerm: term } };
+}
+
+export function release(before: Grant, claim: Claim, nowMs: number): Verdict {
+  const next = current(before, nowMs);
+  if (claim.term < next.term) return { next, refusal: "tc_term_stale" };
+  if (!isHeldBy(next, claim)) return { next, refusal: "tc_lease_active" };
+  if (!next.isObserved) return { next: noGrant(next.observedTerm) };
+  return { next: { ...next, holder: undefined, untilMs: nowMs } };
+}
+
+/** Adopts a leader that another server has named. */
+export function follow(
+  before: Grant,
+  { id, endpoint, term, untilMs }: Claim & Holder & { readonly untilMs: number },
+  nowMs: number,
+): Grant {
+  const grant = current(before, nowMs);
+  const isVoid = id === "" || endpoint === "" || term === 0 || untilMs <= nowMs;
+  const hasRival = isLive(grant, nowMs) && grant.term === term && grant.holder?.id !== id;
+  if (isVoid || term < grant.term || hasRival) return grant;
+  return { holder: { id, endpoint }, term, untilMs, isObserved: true, observedTerm: term };
+}
+
+/** Adopts the highest term that a store has recorded. */
+export function raise(grant: Grant, term: number): Grant {
+  if (term > grant.term) return noGrant(term);
+  return { ...grant, observedTerm: Math.max(grant.observedTerm, term) };
+}
+
+function isHeldBy({ holder, term }: Grant, claim: Claim): boolean {
+  return holder?.id === claim.id && term === claim.term;
 }

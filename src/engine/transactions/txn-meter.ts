@@ -49,31 +49,26 @@ interface Dependencies {
 
 /** Counts, times and logs what happens to transactions. */
 export class TxnMeter {
-  readonly #clock: Clock;
-  readonly #telemetry: Telemetry;
-  readonly #meter: Meter;
-  readonly #node: ClusterNode | undefined;
+  readonly #deps: Dependencies;
 
-  constructor({ clock, telemetry, meter, node }: Dependencies) {
-    this.#clock = clock;
-    this.#telemetry = telemetry;
-    this.#meter = meter;
-    this.#node = node;
+  constructor(deps: Dependencies) {
+    this.#deps = deps;
   }
 
   count(counter: EngineCounter, values: readonly string[] = [], by = 1): void {
-    this.#meter.count(counter, values, by);
+    this.#deps.meter.count(counter, values, by);
   }
 
   observe(histogram: EngineHistogram, values: readonly string[], ms: number): void {
-    this.#meter.observe(histogram, values, ms);
+    this.#deps.meter.observe(histogram, values, ms);
   }
 
   /** On an island, a line about a transaction gets the current term, unless it names one. */
   log(level: "debug" | "info" | "warn" | "error", event: string, fields: LogFields): void {
-    const lacksTerm = this.#node !== undefined && fields.txn_id !== undefined && !fields.tc_term;
-    const all = lacksTerm ? { ...fields, tc_term: this.#node?.liveLeader()?.term ?? 0 } : fields;
-    this.#telemetry[level](sys, event, all);
+    const { node, telemetry } = this.#deps;
+    const lacksTerm = node !== undefined && fields.txn_id !== undefined && !fields.tc_term;
+    const all = lacksTerm ? { ...fields, tc_term: node?.liveLeader()?.term ?? 0 } : fields;
+    telemetry[level](sys, event, all);
   }
 
   /** Reports a record or marker that is skipped because it cannot be read. */
@@ -92,13 +87,14 @@ export class TxnMeter {
     label: (result?: T) => string,
     work: () => Promise<T>,
   ): Promise<T> {
-    const startedAt = this.#clock.monotonicMs();
+    const { clock } = this.#deps;
+    const startedAt = clock.monotonicMs();
     const report = (event: "watchdog" | "slow", ms: number): void => {
       const limit = { elapsed_ms: ms, threshold_ms: txnWatchdogMs };
       this.log("warn", `txn.${operation}.${event}`, { ...fields, ...limit });
     };
-    const watchdog = this.#clock.schedule(txnWatchdogMs, () =>
-      report("watchdog", this.#clock.monotonicMs() - startedAt),
+    const watchdog = clock.schedule(txnWatchdogMs, () =>
+      report("watchdog", clock.monotonicMs() - startedAt),
     );
     let result: T | undefined;
     try {
@@ -106,7 +102,7 @@ export class TxnMeter {
       return result;
     } finally {
       watchdog.cancel();
-      const ms = this.#clock.monotonicMs() - startedAt;
+      const ms = clock.monotonicMs() - startedAt;
       if (ms > txnWatchdogMs) report("slow", ms);
       this.observe(timed[operation], [label(result)], ms);
     }

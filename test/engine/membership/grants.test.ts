@@ -1,6 +1,6 @@
 /** The lease that one server grants, step by step. */
 import { expect, test } from "vitest";
-import * as table from "../../../src/engine/membership/grants.ts";
+import * as table from "../../../src/engine/membership/grantor.ts";
 
 /**
  * Plays steps such as "acquire a 3 @5" (who, term, time; leases last 10) on a store whose highest

@@ -1,10 +1,10 @@
 /** Sends an outcome to the participants on other islands, and waits until they have applied it. */
 
 import { failure, LockdApiError, type LockdError } from "../../../api/errors.ts";
-import type { VoterConfig } from "../../../api/islands.ts";
 import { txnCalls } from "../../../api/operations/transactions.ts";
+import type { Island } from "../../consensus/island.ts";
 import { pause } from "../../ports/clock.ts";
-import { type FanOutSettings, fanOutDelayMs, type IslandOptions } from "../../ports/peers.ts";
+import { type FanOutSettings, fanOutDelayMs } from "../../ports/peers.ts";
 import { toSeconds } from "../../time/seconds.ts";
 import type { TxnServices } from "../dependencies.ts";
 import type { DecidedRecord, Participant } from "../txn-record.ts";
@@ -21,12 +21,7 @@ export interface FanOutResult {
 }
 
 /** What it takes to reach the other islands. */
-interface ClusterAccess {
-  readonly options: Pick<IslandOptions, "node" | "peers" | "fanOut" | "beforeFanOut">;
-  readonly directory: { endpointsOf(backendHash: string): readonly string[] };
-  readonly config: VoterConfig | undefined;
-  readonly ended: AbortSignal;
-}
+type ClusterAccess = Pick<Island, "options" | "directory" | "config" | "ended">;
 
 interface Dependencies extends Pick<TxnServices, "clock" | "meter"> {
   /** Undefined except in a server with `--self`. */

@@ -2,13 +2,12 @@
 
 import { failure } from "../../../api/errors.ts";
 import { islandProblems, voterName } from "../../../api/island-health.ts";
-import type { Islands, VoterConfig } from "../../../api/islands.ts";
+import type { Islands } from "../../../api/islands.ts";
 import type { LockdCall } from "../../../api/lockd.ts";
 import { isAllowed } from "../../../api/operations/operation.ts";
 import { toCoordinate } from "../../../api/operations/transactions.ts";
 import type * as api from "../../../api/transactions.ts";
 import { readRestoreMark } from "../../backup/restore-mark.ts";
-import type { Island } from "../../consensus/island.ts";
 import { birthOf, checkTxnId } from "../../consensus/txn-ids.ts";
 import { isAlone } from "../../consensus/voters.ts";
 import { recordName } from "../../keys/key-record.ts";
@@ -18,6 +17,7 @@ import { toSeconds } from "../../time/seconds.ts";
 import type { ParticipantApplier } from "../apply/participant-applier.ts";
 import { checkList } from "../checked-txn.ts";
 import type { TxnServices } from "../dependencies.ts";
+import type { ServedIsland } from "../island-code.ts";
 import type { DistributedRouter } from "../route/distributed-router.ts";
 import { decodeTxn } from "../txn-codec.ts";
 import {
@@ -38,20 +38,13 @@ import {
   keyStatusIn,
   summaryOf,
 } from "./explain-txn.ts";
-import type { ClusterReport } from "./poll-cluster.ts";
-
-/** What a server with `--self` adds to the views. */
-interface ClusterView {
-  readonly island: Pick<Island, "unlearned">;
-  pollCluster(config: VoterConfig, txnId: string, own?: api.TxnExplanation): Promise<ClusterReport>;
-}
 
 interface Dependencies extends Pick<TxnServices, "store" | "settings" | "keys" | "log"> {
   readonly participants: Pick<ParticipantApplier, "messageStatus">;
   readonly distributed: Pick<DistributedRouter, "checkCluster">;
   readonly leased: LeasedTxns;
   readonly islands: () => Pick<Islands, "status">;
-  readonly served: () => ClusterView | undefined;
+  readonly served: () => ServedIsland | undefined;
 }
 
 export class TxnViews {
