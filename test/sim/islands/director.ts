@@ -22,7 +22,7 @@ const kinds = {
   decision: ({ name }) => name === "txn.decide",
   outcome: ({ name, request }) =>
     /^txn\.(commit|rollback)/.test(name) || /"told":\[\{/.test(request),
-  membership: ({ name }) => !/^(txn\.|tc\.(acceptorState|book|vote|admit)$)/.test(name),
+  membership: ({ name }) => !/^(txn\.|tc\.(standing|book|vote|admit)$)/.test(name),
 } satisfies Record<string, Match>;
 
 type Kind = keyof typeof kinds;
