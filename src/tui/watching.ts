@@ -3,7 +3,7 @@
 import { LockdError } from "../api/errors.ts";
 import { describeFailure } from "../cli/output/failure-report.ts";
 import { pauseOrAbort } from "../cli/pause.ts";
-import { isRefusal, refusedPauseMs } from "../cli/queue/reconnect.ts";
+import { isRefusal, refusedPauseMs } from "../client/queue/reconnect.ts";
 import { type RetryPolicy, retry, retryAfter, StreamEnded } from "../client/retry/retry.ts";
 import { SystemClock } from "../platform/clock.ts";
 import type { Dashboard } from "./dashboard.ts";

@@ -14,7 +14,7 @@ import { plainText } from "../../platform/text.ts";
 import { noteRollback, refuseToDecide } from "../../runner/txn/nested-commands.ts";
 import { BaseCommand } from "../base-command.ts";
 import { type ConnectInput, clientConfig } from "../connection/mode.ts";
-import { retriesOf } from "../connection/retries.ts";
+import { retriesOf } from "../connection/server-options.ts";
 import { destructiveFlags } from "../flags.ts";
 import { type FormFlags, formOf, note, writeResult } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";

@@ -2,7 +2,7 @@
 import type { Credentials } from "../../api/credentials.ts";
 import { apiErrorOf, LockdApiError, LockdTransportError } from "../../api/errors.ts";
 import { type PlainOperation, permissionsFor } from "../../api/operations/operation.ts";
-import { HttpTransport } from "../../client/transports/http/http-transport.ts";
+import { RemoteCaller } from "../../client/transports/http/remote-caller.ts";
 import { namesakeAdvice, TlsRefusal } from "../../client/transports/http/tls-refusal.ts";
 import type { PeerCall, Peers } from "../../engine/ports/peers.ts";
 
@@ -86,13 +86,13 @@ export class HttpPeers implements Peers {
 class Link {
   readonly #endpoint: string;
   readonly #credentials: PeerCredentials | undefined;
-  readonly #transports: Readonly<Record<keyof PeerCredentials, HttpTransport>>;
+  readonly #transports: Readonly<Record<keyof PeerCredentials, RemoteCaller>>;
   #hasResponded = false;
   #refusal: { readonly error: Error; readonly untilMs: number } | undefined;
 
   constructor(endpoint: string, credentials: PeerCredentials | undefined, httpTimeoutMs: number) {
     const transport = (role: keyof PeerCredentials) =>
-      new HttpTransport({
+      new RemoteCaller({
         wire: "never",
         endpoints: endpoint,
         credentials: credentials?.[role],
@@ -108,7 +108,7 @@ class Link {
   async call<Result>(
     role: keyof PeerCredentials,
     { timeoutMs, signal }: PeerCall,
-    send: (transport: HttpTransport, call: PeerCall) => Promise<Result>,
+    send: (transport: RemoteCaller, call: PeerCall) => Promise<Result>,
   ): Promise<Result> {
     const transport = this.#transports[role];
     const { clock } = transport.options;

@@ -15,7 +15,7 @@ import type { Endpoint } from "../../../src/client/transports/http/endpoints.ts"
 import type {
   OutgoingRequest,
   ResponseHandler,
-} from "../../../src/client/transports/http/exchange.ts";
+} from "../../../src/client/transports/http/http-transport.ts";
 import { WebSocketCall } from "../../../src/client/transports/websocket/websocket-call.ts";
 import type { WebSocketTransport } from "../../../src/client/transports/websocket/websocket-transport.ts";
 import type { ClientClock } from "../../../src/platform/client-ports.ts";

@@ -11,8 +11,8 @@ import { pause, untilAborted } from "../../../platform/pause.ts";
 import type { AttemptLimits, TransportFault } from "../attempt.ts";
 import { WebSocketTransport } from "../websocket/websocket-transport.ts";
 import { addressOf, type Endpoint } from "./endpoints.ts";
-import type { RequestDispatcher } from "./exchange.ts";
 import type { ResolvedHttpOptions } from "./http-options.ts";
+import type { RequestDispatcher } from "./http-transport.ts";
 import type { MutualTls } from "./mutual-tls.ts";
 import { type TlsRefusal, tlsRefusal } from "./tls-refusal.ts";
 

@@ -14,8 +14,8 @@ import { endpointStatusOf, notTheOwner, refusalIn } from "./attempt-failure.ts";
 import { Connections } from "./connections.ts";
 import { EndpointHealth } from "./endpoint-health.ts";
 import type { Endpoint } from "./endpoints.ts";
-import { exchange, type HttpLimits } from "./exchange.ts";
 import type { ResolvedHttpOptions } from "./http-options.ts";
+import { exchange, type HttpLimits } from "./http-transport.ts";
 import { OutgoingCall } from "./outgoing-call.ts";
 import { plainHttpRefusal } from "./tls-refusal.ts";
 

@@ -9,7 +9,7 @@ import { pipeline } from "node:stream";
 import type { TLSSocket } from "node:tls";
 import type { ResponseHeaders } from "../attempt.ts";
 import type { Endpoint } from "./endpoints.ts";
-import type { OutgoingRequest, RequestDispatcher, ResponseHandler } from "./exchange.ts";
+import type { OutgoingRequest, RequestDispatcher, ResponseHandler } from "./http-transport.ts";
 import type { MutualTls } from "./mutual-tls.ts";
 import type { ResponseController } from "./response-stream.ts";
 

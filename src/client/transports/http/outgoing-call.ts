@@ -19,7 +19,7 @@ import {
 } from "../../../api/websocket/protocol.ts";
 import { isRepeatable } from "../../retry/may-resend.ts";
 import type { OutgoingPacket } from "../websocket/websocket-call.ts";
-import type { HttpLimits, OutgoingRequest } from "./exchange.ts";
+import type { HttpLimits, OutgoingRequest } from "./http-transport.ts";
 import type { BodyWrapper, OutgoingBody } from "./outgoing-body.ts";
 
 /** Additions to, and overrides of, the operation table for one call. */

@@ -1,3 +1,0 @@
-// Forwarding
-
-export { retriesOf } from "./server-options.ts";

@@ -1,3 +1,0 @@
-// Forwarding
-
-export { isRefusal, refusedPauseMs } from "../../client/queue/reconnect.ts";
