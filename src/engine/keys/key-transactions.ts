@@ -1,14 +1,19 @@
 /** What keys need from transactions. `../transactions/` implements it, one layer above. */
+
 import type { Caller } from "../../api/operations/operation.ts";
 import type { View } from "../records/decision.ts";
 import type { Lease } from "./key-record.ts";
+import type { KeyRepository } from "./key-repository.ts";
 import type { LeaseClaim } from "./leases/lease-rules.ts";
 import type { ChangeExtras, ViewTransition } from "./transition.ts";
 
 type Outcome = "commit" | "rollback";
 
-interface StagingOptions extends Pick<ChangeExtras, "object" | "finalWrites"> {
-  /** The change renews the lease, and with it the lease's transaction. */
+export interface StagingOptions extends Pick<ChangeExtras, "object" | "finalWrites"> {
+  /**
+   * The change renews the lease, and with it the transaction if that is recorded and still open.
+   * The lease is renewed even if the transaction is already decided.
+   */
   readonly renewal?: boolean | undefined;
   readonly caller?: Caller | undefined;
 }
@@ -47,4 +52,11 @@ export interface KeyTransactions {
     stage: (finalWrites: ChangeExtras["finalWrites"]) => Promise<Result>,
     caller: Caller | undefined,
   ): Promise<Result>;
+}
+
+/** What every call that changes a key depends on. */
+export interface KeyDependencies {
+  readonly defaultNamespace: string;
+  readonly keys: KeyRepository;
+  readonly transactions: () => KeyTransactions;
 }

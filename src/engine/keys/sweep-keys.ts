@@ -20,10 +20,8 @@ import {
   referencedObjects,
   stateObjectPrefix,
 } from "./key-record.ts";
-import type { KeyRepository } from "./key-repository.ts";
-import { InDoubt } from "./key-repository.ts";
-import type { TtlLimits } from "./leases/lease-rules.ts";
-import { cleanedIfExpired } from "./leases/lease-rules.ts";
+import { InDoubt, type KeyRepository } from "./key-repository.ts";
+import { cleanedIfExpired, type TtlLimits } from "./leases/lease-rules.ts";
 import { decodeRecord } from "./record-codec.ts";
 import { keep, write } from "./transition.ts";
 

@@ -17,8 +17,7 @@ import {
 } from "../../api/observation.ts";
 import type { Queues } from "../../api/queues.ts";
 import type { Transactions } from "../../api/transactions.ts";
-import type { DescribeDependencies } from "../keys/describe-key.ts";
-import { keyStatus } from "../keys/describe-key.ts";
+import { type DescribeDependencies, keyStatus } from "../keys/describe-key.ts";
 import { recordName } from "../keys/key-record.ts";
 import type { WaitersByKey } from "../keys/leases/wait-queues.ts";
 import type { Monotonic } from "../ports/clock.ts";

@@ -1,8 +1,7 @@
 /** Derives change events from two versions of a key's record. Pure. */
 
 import type { ChangeKind } from "../../api/observation.ts";
-import type { KeyRecord, Lease } from "../keys/key-record.ts";
-import { leaseEventFields } from "../keys/key-record.ts";
+import { type KeyRecord, type Lease, leaseEventFields } from "../keys/key-record.ts";
 import type { ChangeDraft } from "../ports/engine-ports.ts";
 import { ceilToSecond, toSeconds } from "../time/seconds.ts";
 

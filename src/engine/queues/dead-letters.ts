@@ -11,14 +11,13 @@ import type * as api from "../../api/queues.ts";
 import type { EnginePorts } from "../ports/engine-ports.ts";
 import { listLimitMax, type NamedObject, type ObjectStream } from "../ports/store.ts";
 import { also, type Decision, remove, type View, type Write } from "../records/decision.ts";
-import type { Discard } from "../records/garbage.ts";
-import { writeOrDiscard } from "../records/garbage.ts";
+import { type Discard, writeOrDiscard } from "../records/garbage.ts";
 import { callStore, unlessDamaged } from "../store-failure.ts";
 import { toSeconds } from "../time/seconds.ts";
-import type { MessageIds } from "./message.ts";
 import {
   deadLetterPrefix,
   type Message,
+  type MessageIds,
   type MessageLocator,
   nameOf,
   payloadObjects,

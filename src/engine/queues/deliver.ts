@@ -30,8 +30,7 @@ import { candidateRetryMs } from "./live-queue.ts";
 import { describeMessage, isLeaseOver, type MessageLocator, stateLeaseEnd } from "./message.ts";
 import type { MessageTransactions } from "./message-transactions.ts";
 import type { QueueDirectory } from "./queue-directory.ts";
-import type { QueueRecords } from "./queue-records.ts";
-import { type MessageRead, stateName } from "./queue-records.ts";
+import { type MessageRead, type QueueRecords, stateName } from "./queue-records.ts";
 import type { CheckedDequeue } from "./requests.ts";
 import {
   type DeliveryOptions,
@@ -77,8 +76,7 @@ export async function deliverTo(
   at: MessageLocator,
 ): Promise<Delivery | Obstacle> {
   const { random, clock, defaultTtlMs, maxTtlMs } = deps;
-  const { owner, txnId = deps.mintTxnId(), visibility } = request;
-  const { txnBound, shared, caller } = request;
+  const { owner, txnId = deps.mintTxnId(), visibility, txnBound, shared, caller } = request;
   const explicit = request.txnId !== undefined;
   let state: DeliveryOptions["state"];
   if (request.withState) {
@@ -86,15 +84,7 @@ export async function deliverTo(
     state = { leaseId: random.secretXid(), etag: random.xid(), tokenFloor };
   }
   const lease = { id: random.secretXid(), owner, txnId, explicit };
-  const options = {
-    lease,
-    state,
-    visibility,
-    txnBound,
-    shared,
-    defaultTtlMs,
-    maxTtlMs,
-  };
+  const options = { lease, state, visibility, txnBound, shared, defaultTtlMs, maxTtlMs };
   const lookups: Lookups = { txnId };
   let delivery: Delivery | undefined;
   try {

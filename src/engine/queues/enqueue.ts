@@ -12,17 +12,16 @@ import { oneChunk } from "../keys/state/body-intake.ts";
 import type { EnginePorts, Publish } from "../ports/engine-ports.ts";
 import type { Store } from "../ports/store.ts";
 import type { Decide } from "../records/decision.ts";
-import type { Discard } from "../records/garbage.ts";
-import { writeOrDiscard } from "../records/garbage.ts";
+import { type Discard, writeOrDiscard } from "../records/garbage.ts";
 import { callStore } from "../store-failure.ts";
 import { floorToSecond, toSeconds } from "../time/seconds.ts";
 import { type DedupeRecord, dedupeRecordOf } from "./groups-and-dedupe.ts";
-import type { MessageIds } from "./message.ts";
 import {
   instantMsMax,
   isMessageId,
   isStagedBy,
   type Message,
+  type MessageIds,
   type MessageLocator,
   makeVisible,
   nameOf,
@@ -30,9 +29,8 @@ import {
   payloadPrefix,
   type QueueId,
 } from "./message.ts";
-import { messageEvent } from "./message-events.ts";
-import type { MessageTransactions } from "./message-transactions.ts";
-import type { EnqueueOutcome, QueueRecords } from "./queue-records.ts";
+import type { JoinOptions, MessageTransactions } from "./message-transactions.ts";
+import { type EnqueueOutcome, messageEvent, type QueueRecords } from "./queue-records.ts";
 import { type CheckedEnqueue, checkEnqueue, correlationOf } from "./requests.ts";
 
 export interface EnqueueDependencies
@@ -216,12 +214,7 @@ async function stage(
   deps: EnqueueDependencies,
   at: MessageLocator,
   message: Message,
-  {
-    txnId,
-    stagedMessageIds,
-    shared,
-    caller,
-  }: Staging & Pick<CheckedEnqueue, "shared"> & Pick<LockdCall, "caller">,
+  { txnId, stagedMessageIds, shared, caller }: Staging & Pick<JoinOptions, "shared" | "caller">,
 ): Promise<EnqueueOutcome> {
   const { transactions, records } = deps;
   const { dedupe } = message;

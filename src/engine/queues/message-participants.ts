@@ -17,9 +17,8 @@ import {
   type MessageLocator,
   type QueueName,
 } from "./message.ts";
-import type { ParticipantAddress } from "./message-transactions.ts";
-import type { QueueRecords } from "./queue-records.ts";
-import { stateName } from "./queue-records.ts";
+import type { ParticipantAddress, ParticipantStatus } from "./message-transactions.ts";
+import { type QueueRecords, stateName } from "./queue-records.ts";
 import { keep, type MessageDecision, requeued } from "./transitions.ts";
 
 interface ParticipantDependencies {
@@ -35,14 +34,6 @@ interface TxnDecision {
   readonly decidedAtMs: number;
   /** The transaction is rolled back before any of its expired deliveries is delivered again. */
   readonly sends?: true;
-}
-
-/** A message's row in `lockd txn explain`. */
-interface MessageStatus {
-  readonly now: string;
-  readonly owner?: string;
-  readonly leaseExpiresAtUnix?: number;
-  readonly fencingToken?: number;
 }
 
 const result = undefined;
@@ -67,7 +58,11 @@ export class MessageParticipants {
   }
 
   /** A message's status in a transaction, in the terms used for keys. */
-  statusOf(view: View, participant: ParticipantAddress, txnId: string): MessageStatus | undefined {
+  statusOf(
+    view: View,
+    participant: ParticipantAddress,
+    txnId: string,
+  ): ParticipantStatus | undefined {
     const found = parseParticipant(participant);
     // The state of a message is a key like any other.
     if (found === undefined || !found.isMessage) return undefined;

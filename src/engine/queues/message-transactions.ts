@@ -2,34 +2,43 @@
 import type { Caller } from "../../api/operations/operation.ts";
 import type { View, Write } from "../records/decision.ts";
 
-/** A message, or its state, under the key that stands for it in a transaction. */
+/** Names a participant on this island: a key, or the key that stands for a message. */
 export interface ParticipantAddress {
   readonly namespace: string;
   readonly key: string;
-  /** The message was enqueued in the transaction. */
+  /** Set for a message that the transaction enqueued, and for a state that it has changed. */
   readonly staged?: true;
 }
 
-interface JoinRequest {
+export interface JoinOptions {
   readonly addresses: readonly ParticipantAddress[];
   /** The transaction stays open at least until then. */
   readonly expiresAtMs: number;
-  /** If a delivery of the transaction expires, the transaction must roll back. */
+  /** Sets `TxnRecord.sends`: the participant is a staged message or a bound delivery. */
   readonly sends?: true;
-  /** Whether the call says that the transaction is a distributed one. */
+  /** Whether the transaction may span islands, if the call or its lease says so. */
   readonly shared?: boolean | undefined;
-  /** The participants have joined before, and only extend the deadline. */
+  /** The participants have joined before; only the deadline is extended. */
   readonly renewal?: boolean | undefined;
+  /** The client's certificate, if there is one: it needs rights for the existing participants. */
   readonly caller?: Caller | undefined;
 }
 
-/** How a staged message relates to the transaction that it names. */
-type Membership =
+/** How a staged participant relates to the transaction that it names. */
+export type Membership =
   | { readonly kind: "member" }
   | { readonly kind: "rolled back" }
   | { readonly kind: "not a member" }
-  /** The transaction committed, but the commit was never applied to this message. */
+  /** The commit was abandoned before it reached this participant, and its marker remains. */
   | { readonly kind: "missed commit"; readonly decidedAtMs: number };
+
+/** A participant's current status, as `explain` shows it. */
+export interface ParticipantStatus {
+  readonly now: string;
+  readonly owner?: string | undefined;
+  readonly leaseExpiresAtUnix?: number | undefined;
+  readonly fencingToken?: number | undefined;
+}
 
 export interface MessageTransactions {
   readonly joining: {
@@ -42,9 +51,9 @@ export interface MessageTransactions {
     /** Whether the transaction is a distributed one. */
     isDistributed(view: View, txnId: string, declared: boolean | undefined): boolean;
     /** The writes that add participants to the transaction. @throws txn_conflict */
-    joinWrites(view: View, txnId: string, request: JoinRequest): readonly Write[];
+    joinWrites(view: View, txnId: string, request: JoinOptions): readonly Write[];
     /** Like `joinWrites`, in a write batch of its own. */
-    enlist(txnId: string, request: JoinRequest): Promise<void>;
+    enlist(txnId: string, request: JoinOptions): Promise<void>;
     /**
      * The writes that make a batch conditional on the transaction staying undecided. Undefined if
      * the transaction must be resolved first.
@@ -62,7 +71,7 @@ export interface MessageTransactions {
   settleDelivery(
     txnId: string,
     outcome: "commit" | "rollback",
-    request: JoinRequest,
+    request: JoinOptions,
   ): Promise<void>;
   /**
    * Resolves the transaction of an expired delivery. Returns its record if it had been decided, and

@@ -3,12 +3,13 @@
  * change atomically, in one write batch.
  */
 import { stateKeyOf } from "../../api/message-keys.ts";
+import type { ChangeKind } from "../../api/observation.ts";
 import type { Delivery } from "../../api/queues.ts";
-import { recordName } from "../keys/key-record.ts";
+import { leaseEventFields, recordName } from "../keys/key-record.ts";
 import type { KeyRepository } from "../keys/key-repository.ts";
 import { withdrawGrant } from "../keys/leases/grant.ts";
 import type { Transition } from "../keys/transition.ts";
-import type { EnginePorts, Publish } from "../ports/engine-ports.ts";
+import type { ChangeDraft, EnginePorts, Publish } from "../ports/engine-ports.ts";
 import {
   also,
   create,
@@ -21,6 +22,7 @@ import {
 } from "../records/decision.ts";
 import type { Discard } from "../records/garbage.ts";
 import { RecordKind, type Ref } from "../records/record-kind.ts";
+import { toSeconds } from "../time/seconds.ts";
 import type { ExpiredKeys } from "./expired-keys.ts";
 import {
   type DedupeRecord,
@@ -37,6 +39,7 @@ import {
   isLeased,
   isStagedBy,
   type Message,
+  type MessageLease,
   type MessageLocator,
   makeVisible,
   messagePrefix,
@@ -46,7 +49,6 @@ import {
   type StoredMessage,
 } from "./message.ts";
 import { messageCodec } from "./message-codec.ts";
-import { messageChange } from "./message-events.ts";
 import type { QueueDirectory } from "./queue-directory.ts";
 import { giveBack, type MessageDecision } from "./transitions.ts";
 
@@ -295,4 +297,50 @@ export class QueueRecords {
   #key(at: QueueId, key: string): Ref<DedupeRecord> {
     return { kind: this.#dedupeKeys, name: dedupeName(at, key) };
   }
+}
+
+/** A change of a message's record that became durable. */
+interface MessageStep {
+  readonly kind: "put" | "delete" | "dead letter";
+  readonly before: Message;
+  /** undefined when the record is gone. */
+  readonly after: Message | undefined;
+}
+
+/**
+ * The change event between two versions of a message. There is none for an extension, a group link,
+ * or a change to a staged message: that is reported as enqueued when its transaction commits.
+ */
+function messageChange(
+  at: MessageLocator,
+  { kind, before, after }: MessageStep,
+  nowMs: number,
+): ChangeDraft | undefined {
+  const { staged, lease: held } = before;
+  if (staged !== undefined) {
+    if (after === undefined || after.staged !== undefined) return undefined;
+    return { ...messageEvent(at, "queue_enqueued", nowMs), txnId: staged.txnId };
+  }
+  if (kind === "dead letter") return messageEvent(at, "queue_dead", nowMs, held);
+  if (after?.lease !== undefined) {
+    const { lease } = after;
+    if (lease.id === held?.id) return undefined;
+    const expiresAtUnix = toSeconds(after.notVisibleUntilMs);
+    return { ...messageEvent(at, "queue_delivered", nowMs, lease), expiresAtUnix };
+  }
+  let outcome = held === undefined ? "expired" : "ack";
+  if (after !== undefined) {
+    if (held === undefined) return undefined;
+    outcome = after.failureAttempts > before.failureAttempts ? "nack" : "defer";
+  }
+  return { ...messageEvent(at, "queue_settled", nowMs, held), outcome };
+}
+
+export function messageEvent(
+  { namespace, queue, messageId }: MessageLocator,
+  kind: ChangeKind,
+  atUnixMs: number,
+  lease?: MessageLease,
+): ChangeDraft {
+  return { kind, atUnixMs, namespace, queue, messageId, ...leaseEventFields(lease) };
 }

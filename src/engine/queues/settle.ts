@@ -13,8 +13,7 @@ import { committed } from "../keys/leases/release.ts";
 import { keep, refuse, type Transition, write } from "../keys/transition.ts";
 import type { Write } from "../records/decision.ts";
 import { floorToSecond, toSeconds } from "../time/seconds.ts";
-import type { RemovalDependencies } from "./deliver.ts";
-import { remove } from "./deliver.ts";
+import { type RemovalDependencies, remove } from "./deliver.ts";
 import {
   describeMessage,
   isExhausted,

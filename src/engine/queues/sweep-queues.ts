@@ -9,8 +9,7 @@ import { messageKeyOf } from "../../api/message-keys.ts";
 import type { NamedObject } from "../ports/store.ts";
 import { callStore, deleteUnchanged } from "../store-failure.ts";
 import type { Orphans, SweepPhase, SweepRun } from "../sweep/sweeper.ts";
-import type { RemovalDependencies } from "./deliver.ts";
-import { remove } from "./deliver.ts";
+import { type RemovalDependencies, remove } from "./deliver.ts";
 import { dedupeCodec, groupCodec, isForgettable } from "./groups-and-dedupe.ts";
 import {
   deadLetterPrefix,

@@ -9,6 +9,7 @@ import type { TtlLimits } from "../keys/leases/lease-rules.ts";
 import { txnReplayIntervalMs } from "../limits.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Store } from "../ports/store.ts";
+import type { ParticipantStatus } from "../queues/message-transactions.ts";
 import type { Decision, View } from "../records/decision.ts";
 import type { TxnLog } from "./txn-log.ts";
 import type { TxnMeter } from "./txn-meter.ts";
@@ -38,14 +39,6 @@ export function txnSettings(options: TxnOptions = {}): TxnSettings {
     retentionMs: (options.retentionSeconds ?? decisionRetentionSecondsDefault) * 1000,
     replayIntervalMs: options.replayIntervalMs ?? txnReplayIntervalMs,
   };
-}
-
-/** A participant's current status, as `explain` shows it. */
-export interface ParticipantStatus {
-  readonly now: string;
-  readonly owner?: string | undefined;
-  readonly leaseExpiresAtUnix?: number | undefined;
-  readonly fencingToken?: number | undefined;
 }
 
 /** What transactions need of the queues. */

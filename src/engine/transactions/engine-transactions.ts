@@ -22,6 +22,7 @@ import type { LeaseClaim } from "../keys/leases/lease-rules.ts";
 import { type ChangeExtras, keep, write } from "../keys/transition.ts";
 import type { Meter } from "../ports/metrics.ts";
 import type { LogFields } from "../ports/telemetry.ts";
+import type { JoinOptions } from "../queues/message-transactions.ts";
 import type { View, Write } from "../records/decision.ts";
 import { ceilToSecond, floorToSecond, toSeconds } from "../time/seconds.ts";
 import { stateOrThrow } from "./apply/outcome-applier.ts";
@@ -29,7 +30,7 @@ import { assembleLayers, type TxnDependencies, type TxnLayers } from "./assemble
 import { checkApply, checkDecide } from "./checked-txn.ts";
 import { TxnViews } from "./explain/txn-views.ts";
 import type { IslandCode, ServedIsland } from "./island-code.ts";
-import type { Joining, JoinOptions } from "./joining.ts";
+import type { Joining } from "./joining.ts";
 import type { Recovery } from "./recovery.ts";
 import type { Authorizer } from "./route/router.ts";
 import {

@@ -5,8 +5,10 @@
 
 import type { Caller } from "../../api/operations/operation.ts";
 import { type KeyRecord, recordName } from "../keys/key-record.ts";
+import type { StagingOptions } from "../keys/key-transactions.ts";
 import type { LeaseClaim } from "../keys/leases/lease-rules.ts";
-import type { ChangeExtras, ViewTransition } from "../keys/transition.ts";
+import type { ViewTransition } from "../keys/transition.ts";
+import type { JoinOptions, Membership } from "../queues/message-transactions.ts";
 import { put, type View, type Write } from "../records/decision.ts";
 import { unlessDamaged } from "../store-failure.ts";
 import { ceilToSecond } from "../time/seconds.ts";
@@ -25,37 +27,6 @@ import {
 } from "./txn-record.ts";
 import { type RequiredRight, requireRights, rightsFor } from "./txn-rights.ts";
 import type { LeasedTxns, TxnScope } from "./txn-scope.ts";
-
-interface StagingExtras extends Pick<ChangeExtras, "object" | "finalWrites"> {
-  /**
-   * The change renews the lease, and with it the transaction if that is recorded and still open.
-   * The lease is renewed even if the transaction is already decided.
-   */
-  readonly renewal?: boolean | undefined;
-  readonly caller?: Caller | undefined;
-}
-
-export interface JoinOptions {
-  readonly addresses: readonly ParticipantAddress[];
-  /** The transaction stays open at least until then. */
-  readonly expiresAtMs: number;
-  /** Sets `TxnRecord.sends`: the participant is a staged message or a bound delivery. */
-  readonly sends?: true;
-  /** Whether the transaction may span islands, if the call or its lease says so. */
-  readonly shared?: boolean | undefined;
-  /** The participants have joined before; only the deadline is extended. */
-  readonly renewal?: boolean | undefined;
-  /** The client's certificate, if there is one: it needs rights for the existing participants. */
-  readonly caller?: Caller | undefined;
-}
-
-/** How a staged participant relates to the transaction that it names. */
-type Membership =
-  | { readonly kind: "member" }
-  | { readonly kind: "rolled back" }
-  | { readonly kind: "not a member" }
-  /** The commit was abandoned before it reached this participant, and its marker remains. */
-  | { readonly kind: "missed commit"; readonly decidedAtMs: number };
 
 interface Dependencies
   extends Pick<TxnServices, "clock" | "settings" | "keys" | "log" | "votes" | "meter"> {
@@ -80,7 +51,7 @@ export class Joining {
   transact<Result>(
     claim: LeaseClaim,
     decide: ViewTransition<Result>,
-    { object, renewal, finalWrites, caller }: StagingExtras = {},
+    { object, renewal, finalWrites, caller }: StagingOptions = {},
   ): Promise<Result> {
     const { keys, log } = this.#deps;
     const also = (view: View, { lease, staged }: KeyRecord): readonly Write[] => {

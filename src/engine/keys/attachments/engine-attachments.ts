@@ -1,10 +1,5 @@
 import { createHash } from "node:crypto";
 import type * as api from "../../../api/attachments.ts";
-import type {
-  AttachmentSelector,
-  AttachRequest,
-  ListAttachmentsRequest,
-} from "../../../api/attachments.ts";
 import { parseDecimal } from "../../../api/decimals.ts";
 import { failure } from "../../../api/errors.ts";
 import type { BodyIn, LeaseAddress, LockdCall } from "../../../api/lockd.ts";
@@ -25,8 +20,7 @@ import {
   requireTxnId,
 } from "../checked-requests.ts";
 import { type AttachmentEntry, recordName, stateObjectName } from "../key-record.ts";
-import type { KeyRepository } from "../key-repository.ts";
-import type { KeyTransactions } from "../key-transactions.ts";
+import type { KeyDependencies } from "../key-transactions.ts";
 import type { LeaseClaim } from "../leases/lease-rules.ts";
 import type { Transition } from "../transition.ts";
 import {
@@ -42,9 +36,8 @@ import {
 
 interface AttachmentDependencies
   extends Pick<EnginePorts, "store" | "clock" | "random">,
-    AttachmentOptions {
-  readonly keys: KeyRepository;
-  readonly transactions: () => KeyTransactions;
+    KeyDependencies {
+  readonly attachmentBytesMax?: number | undefined;
   readonly discard: Discard;
 }
 
@@ -209,11 +202,6 @@ function tooLate(name: string): Error {
   return failure("store_unavailable", detail);
 }
 
-interface AttachmentOptions {
-  readonly defaultNamespace: string;
-  readonly attachmentBytesMax?: number | undefined;
-}
-
 /** Longest attachment name in UTF-8 bytes: it goes into the record and into one HTTP header. */
 const attachmentNameBytesMax = 1_024;
 
@@ -230,7 +218,7 @@ const typeDefault = "application/octet-stream";
 /** Printable ASCII: the content type must fit into an HTTP header. */
 const typePattern = /^[\x20-\x7e]+$/;
 
-function checkAttach(request: AttachRequest, options: AttachmentOptions) {
+function checkAttach(request: api.AttachRequest, options: AttachmentDependencies) {
   requireKeyText(request);
   const name = present(request.name);
   if (name === "") throw failure("missing_attachment", "no attachment name given");
@@ -255,7 +243,7 @@ function checkAttach(request: AttachRequest, options: AttachmentOptions) {
   };
 }
 
-function checkBytesMax(request: AttachRequest, byDefault = attachmentBytesMaxDefault): number {
+function checkBytesMax(request: api.AttachRequest, byDefault = attachmentBytesMaxDefault): number {
   const bytesMax = parseDecimal(request.maxBytes, "invalid_max_bytes", "max_bytes") ?? byDefault;
   if (bytesMax < 0) {
     throw failure("invalid_max_bytes", `max_bytes must be at least 0, not ${bytesMax}`);
@@ -282,7 +270,7 @@ function shown(name: string): string {
 }
 
 /** Checks a list or a download, which is public if it asks for that and names no lease. */
-function checkRead(request: ListAttachmentsRequest, defaultNamespace: string): CheckedRead {
+function checkRead(request: api.ListAttachmentsRequest, defaultNamespace: string): CheckedRead {
   const text = requireKeyText(request);
   const open = publicTarget(request, text, defaultNamespace);
   if (open !== undefined) return { target: open, claim: undefined };
@@ -293,7 +281,7 @@ function checkRead(request: ListAttachmentsRequest, defaultNamespace: string): C
   return { target, claim: { ...target, leaseId: requireLeaseId(request), txnId, fencingToken } };
 }
 
-export function checkSelector(request: AttachmentSelector): EntrySelector {
+export function checkSelector(request: api.AttachmentSelector): EntrySelector {
   const id = present(request.id);
   const name = present(request.name);
   if (id === "" && name === "") {

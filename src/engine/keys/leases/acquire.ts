@@ -10,25 +10,30 @@ import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { type Ttl, toSeconds, toSecondsUp } from "../../time/seconds.ts";
 import { checkOwner, checkTtl, chosenTxnId, declaresDistributed } from "../checked-requests.ts";
 import { recordName } from "../key-record.ts";
-import type { KeyRepository } from "../key-repository.ts";
 import { InDoubt } from "../key-repository.ts";
-import type { KeyTransactions } from "../key-transactions.ts";
+import type { KeyDependencies } from "../key-transactions.ts";
 import { inlineState } from "../state/read-state.ts";
 import { keep } from "../transition.ts";
-import { type Grant, grantLease, type HeldByOther, withdrawGrant } from "./grant.ts";
-import { bindingOf, derivedKey, earlierAttempt } from "./idempotency.ts";
-import type { TtlLimits } from "./lease-rules.ts";
-import { committedOf, type LeaseEnd, leaseEnd } from "./lease-rules.ts";
+import {
+  bindingOf,
+  derivedKey,
+  earlierAttempt,
+  type Grant,
+  grantLease,
+  type HeldByOther,
+  withdrawGrant,
+} from "./grant.ts";
+import { committedOf, type LeaseEnd, leaseEnd, type TtlLimits } from "./lease-rules.ts";
 import type { Waiter, WaitQueues } from "./wait-queues.ts";
 
-export interface AcquireDependencies extends Pick<EnginePorts, "clock" | "random">, TtlLimits {
-  readonly defaultNamespace: string;
+export interface AcquireDependencies
+  extends Pick<EnginePorts, "clock" | "random">,
+    KeyDependencies,
+    TtlLimits {
   /** How long a request waits that asks for the server's default. */
   readonly acquireWaitMs: number;
-  readonly keys: KeyRepository;
   readonly tokenFloor: TokenFloor;
   readonly waitQueues: () => WaitQueues;
-  readonly transactions: () => KeyTransactions;
   /** An id for the transaction of a call that names none. */
   readonly mintTxnId: () => string;
   /** Awaited before a certificate joins a transaction, whose leases may predate this process. */

@@ -4,18 +4,12 @@ import type * as api from "../../../api/lockd.ts";
 import type { Caller } from "../../../api/operations/operation.ts";
 import { toSeconds } from "../../time/seconds.ts";
 import { checkKeepAlive, checkRelease, checkTtl } from "../checked-requests.ts";
-import type { KeyRecord } from "../key-record.ts";
-import { recordName } from "../key-record.ts";
-import type { KeyRepository } from "../key-repository.ts";
-import type { KeyTransactions } from "../key-transactions.ts";
-import type { LeaseClaim, TtlLimits } from "./lease-rules.ts";
-import { leaseEnd } from "./lease-rules.ts";
+import { type KeyRecord, recordName } from "../key-record.ts";
+import type { KeyDependencies } from "../key-transactions.ts";
+import { type LeaseClaim, leaseEnd, type TtlLimits } from "./lease-rules.ts";
 import { keepLeaseAlive, releaseLease } from "./release.ts";
 
-interface HolderDependencies extends TtlLimits {
-  readonly defaultNamespace: string;
-  readonly keys: KeyRepository;
-  readonly transactions: () => KeyTransactions;
+interface HolderDependencies extends KeyDependencies, TtlLimits {
   /** True if another key is known to have joined the transaction of an implicit lease. */
   readonly isJoined: (txnId: string) => boolean;
 }

@@ -10,8 +10,7 @@ import { failure, type LockdApiError, LqlSyntaxError } from "../../../api/errors
 import type * as api from "../../../api/lockd.ts";
 import type { EnginePorts } from "../../ports/engine-ports.ts";
 import type * as lql from "../../ports/lql.ts";
-import type { Discard } from "../../records/garbage.ts";
-import { writeOrDiscard } from "../../records/garbage.ts";
+import { type Discard, writeOrDiscard } from "../../records/garbage.ts";
 import { callStore } from "../../store-failure.ts";
 import {
   type CheckedMutate,
@@ -23,8 +22,7 @@ import {
 } from "../checked-requests.ts";
 import { metadataOf } from "../describe-key.ts";
 import { type KeyRecord, recordName, type StoredState } from "../key-record.ts";
-import type { KeyRepository } from "../key-repository.ts";
-import type { KeyTransactions } from "../key-transactions.ts";
+import type { KeyDependencies } from "../key-transactions.ts";
 import {
   claimError,
   cleanedIfExpired,
@@ -40,8 +38,7 @@ import {
   refuse,
   type Transition,
 } from "../transition.ts";
-import type { IntakeDependencies } from "./body-intake.ts";
-import { inlineBody, isSmall, storeBody } from "./body-intake.ts";
+import { type IntakeDependencies, inlineBody, isSmall, storeBody } from "./body-intake.ts";
 import {
   type StagedState,
   type StageStateRequest,
@@ -50,10 +47,10 @@ import {
   stageState,
 } from "./stage.ts";
 
-interface WriteDependencies extends IntakeDependencies, Pick<EnginePorts, "clock"> {
-  readonly defaultNamespace: string;
-  readonly keys: KeyRepository;
-  readonly transactions: () => KeyTransactions;
+interface WriteDependencies
+  extends KeyDependencies,
+    IntakeDependencies,
+    Pick<EnginePorts, "clock"> {
   readonly discard: Discard;
   readonly lql: () => Promise<typeof lql>;
 }

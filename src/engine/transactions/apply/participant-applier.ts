@@ -9,6 +9,7 @@ import { discarded } from "../../keys/leases/lease-rules.ts";
 import { committed } from "../../keys/leases/release.ts";
 import type { Cleaned } from "../../keys/transition.ts";
 import { pause } from "../../ports/clock.ts";
+import type { ParticipantStatus } from "../../queues/message-transactions.ts";
 import {
   BatchBuilder,
   BatchTooLarge,
@@ -17,7 +18,7 @@ import {
   writesOf,
 } from "../../records/decision.ts";
 import { isDamage } from "../../store-failure.ts";
-import type { ParticipantStatus, TxnServices } from "../dependencies.ts";
+import type { TxnServices } from "../dependencies.ts";
 import type { Trigger } from "../txn-meter.ts";
 import {
   type DecidedOutcome,

@@ -4,8 +4,8 @@ import type { TxnExplanation, TxnParticipantStory, TxnSummary } from "../../../a
 import type { RestoreMark } from "../../backup/restore-mark.ts";
 import { birthOf } from "../../consensus/txn-ids.ts";
 import type { KeyRecord } from "../../keys/key-record.ts";
+import type { ParticipantStatus } from "../../queues/message-transactions.ts";
 import { toSeconds } from "../../time/seconds.ts";
-import type { ParticipantStatus } from "../dependencies.ts";
 import { type DecisionMarker, isDecided, type Participant, type TxnRecord } from "../txn-record.ts";
 
 /** True if it needs attention: pending past its deadline, or decided but not fully applied. */
