@@ -60,9 +60,7 @@ describe("with bundles", () => {
   test("inspect shows a bare certificate, and what it lacks", async () => {
     rewrite("client.pem", (blocks) => blocks.slice(1, 2));
     const { stdout } = await run("auth:inspect", "client", "--in", at("client.pem"));
-    expect(stdout).toMatch(
-      /Subject: +CN=lockd-client\n.*BundleProblem: +it has no CA certificate/s,
-    );
+    expect(stdout).toMatch(/Subject: +CN=lockd-client\n.*Problem: +it has no CA certificate/s);
   });
 
   test("good bundles are verified", async () => {
