@@ -144,7 +144,11 @@ test("tui --once loads neither Ink nor React", () => {
 test("a server that nobody observes loads neither metrics nor traces", async () => {
   const files = await loadedByServer(["serve", "--store", "mem://", "--listen", "127.0.0.1:0"]);
   expect(files.some((file) => file.includes("src/server/server"))).toBe(true);
-  const own = under("src/server/metrics", "src/server/observe", "src/platform/otlp/otlp-tracing");
+  const own = under(
+    "src/server/metrics",
+    "src/server/request-observer",
+    "src/platform/otlp/otlp-tracing",
+  );
   expect(among(files, [observing, own, under("src/platform/otlp/grpc-exporter")])).toEqual([]);
 });
 
