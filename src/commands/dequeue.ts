@@ -8,7 +8,7 @@ import { clusterLine, deliveryJson, deliveryLines } from "../cli/queue/queue-out
 import { endEmpty, newPayloadPath, takeMessage } from "../cli/queue/receive.ts";
 import { joinTxn } from "../cli/txn/join-txn.ts";
 import { waitFlags, waitSecondsOf } from "../cli/wait-flags.ts";
-import { isEmptyQueue } from "../client/queue/deliveries.ts";
+import { isEmptyQueue } from "../client/queue/reconnect.ts";
 import { firstGiven } from "../platform/values.ts";
 import { noteIsland } from "../runner/txn/nested-commands.ts";
 

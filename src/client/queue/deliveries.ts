@@ -1,7 +1,7 @@
 /** Taking and returning deliveries, for callers that use the `Queues` interface directly. */
 import { open } from "node:fs/promises";
 import { chunksOf } from "../../api/bodies.ts";
-import { failure, LockdError } from "../../api/errors.ts";
+import { failure } from "../../api/errors.ts";
 import type { BodyOut, LockdCall } from "../../api/lockd.ts";
 import type { Delivery, DequeueRequest, Queues } from "../../api/queues.ts";
 import { reasonOf } from "../../api/usage-error.ts";
@@ -80,7 +80,6 @@ export async function closePayload(payload: BodyOut): Promise<void> {
   if (!(payload instanceof Uint8Array)) await payload.close();
 }
 
-/** True when the error only means that no message arrived in time. */
-export function isEmptyQueue(error: unknown): boolean {
-  return error instanceof LockdError && error.code === "waiting";
-}
+// Forwarding
+
+export { isEmptyQueue } from "./reconnect.ts";

@@ -6,7 +6,6 @@ import { exitCodeOf } from "../../api/usage-error.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { doublingPauses } from "../retry/backoff.ts";
 import { giveUp, type RetryPolicy, retryAfter, retryStream, StreamEnded } from "../retry/retry.ts";
-import { isEmptyQueue } from "./deliveries.ts";
 
 /** The pause doubles with each consecutive failure, up to the maximum. */
 const pauseMs = doublingPauses(250, 30_000);
@@ -16,6 +15,11 @@ const transientExits: ReadonlySet<number> = new Set([
   exitCodes.throttled,
   exitCodes.timeout,
 ]);
+
+/** True when the error only means that no message arrived in time. */
+export function isEmptyQueue(error: unknown): boolean {
+  return error instanceof LockdError && error.code === "waiting";
+}
 
 /** True for transient errors, after which the same request may succeed. */
 export function mayRetry(error: unknown): boolean {
