@@ -43,12 +43,9 @@ export default class Bench extends BaseCommand {
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(Bench);
     const options = benchOptionsOf(flags);
-    const config = await clientConfig(this.input);
-    const mode = selectMode(this.input, config);
-    requireYesForRemote(mode, flags.yes);
-    const { logOptionsOf } = await import("../cli/store/store-options.ts");
-    const log =
-      mode.kind === "inline" ? await logOptionsOf(mode.storeUrl, config, process.env) : undefined;
+    requireYesForRemote(selectMode(this.input, await clientConfig(this.input)), flags.yes);
+    const { inlineStoreOf } = await import("../cli/store/store-options.ts");
+    const log = (await inlineStoreOf(this.input))?.log;
     const signal = this.interruptible();
     const connection = await this.connect();
     const result = await benchmark(connection, { ...options, log }, signal);

@@ -34,8 +34,8 @@ export default class Restore extends BaseCommand {
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(Restore);
     const call = this.interruptibleCall();
-    const { lockd, mode } = await this.connect(await withOwnerAccess(this.input, "write"));
-    const created = await newStore(this.input, mode);
+    const { lockd } = await this.connect(await withOwnerAccess(this.input, "write"));
+    const created = await newStore(this.input);
     const { body, size: total, close } = await openFileBody(args.source);
     const result = await restoreBackup(lockd.backups, body, {
       tap: (label) => (bytes) => new Progress({ label, total }, progressMode(flags)).of(bytes),

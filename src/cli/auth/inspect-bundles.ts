@@ -133,7 +133,7 @@ function verifiedLine(file: string, family: BundleFamily): string {
   return asLines(`${titles[family]} bundle ${plainText(file)} verified OK (${serials})`);
 }
 
-export function infoText(info: BundleInfo, problems: readonly string[]): string {
+function infoText(info: BundleInfo, problems: readonly string[]): string {
   const claims = Object.entries(info.claims).map(([name, perm]) => `${name}=${perm}`);
   const denylist = info.kind === "server" ? [info.denylist.join(", ") || "(empty)"] : [];
   const lines: readonly (readonly [string, readonly string[]])[] = [

@@ -134,10 +134,7 @@ export function namedBundle(input: ConnectInput, config: LoadedConfig, mode: Mod
  * CA tools issue them, counts only if there is none with the role.
  * @throws UsageError if several fit
  */
-export function discoverBundle(
-  directory: string | undefined,
-  roles: readonly ClientRole[],
-): FoundBundle {
+function discoverBundle(directory: string | undefined, roles: readonly ClientRole[]): FoundBundle {
   const names = (directory === undefined ? [] : orUndefined(() => readdirSync(directory))) ?? [];
   const problems: string[] = [];
   const read = (name: string): Credentials[] => {
@@ -172,7 +169,7 @@ export function isTcBundle({ uris }: Credentials): boolean {
  * Finds the single TC client bundle that has the same CA as `client`, beside that file or else in
  * `directory`. A bundle of another CA would be meant for another island.
  */
-export function tcBundleFor(client: Credentials, directory?: string): Credentials | undefined {
+function tcBundleFor(client: Credentials, directory?: string): Credentials | undefined {
   for (const folder of [path.dirname(client.source), ...(directory ? [directory] : [])]) {
     const found = (orUndefined(() => bundleFilesIn(folder, "tc-client")) ?? [])
       .flatMap((file) => orUndefined(() => readCredentials(file)) ?? [])

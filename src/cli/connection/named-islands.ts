@@ -45,7 +45,7 @@ export function namedIslands(config: LoadedConfig, env: NodeJS.ProcessEnv): read
 }
 
 /** @throws UsageError for an unknown name, suggesting the closest one */
-export function knownIsland(all: readonly NamedIsland[], name: string): NamedIsland {
+function knownIsland(all: readonly NamedIsland[], name: string): NamedIsland {
   const found = all.find((one) => one.name === name);
   if (found !== undefined) return found;
   const near = nearest(
@@ -60,7 +60,7 @@ export function knownIsland(all: readonly NamedIsland[], name: string): NamedIsl
 }
 
 /** The flags that say where a command connects. */
-export const targetFlags = ["server", "island", "context", "store", "inline"] as const;
+const targetFlags = ["server", "island", "context", "store", "inline"] as const;
 
 /**
  * `input` with that island as its target. `--bundle` still applies if the island has no bundle of

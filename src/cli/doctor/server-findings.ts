@@ -77,7 +77,7 @@ async function clusterFindings({ label, lockd }: ServerToCheck): Promise<Finding
 }
 
 /** Returns no findings for a store that is not an island. */
-export function islandFindings(label: string, status: IslandsStatus): Finding[] {
+function islandFindings(label: string, status: IslandsStatus): Finding[] {
   const problems = islandProblems(status).map(({ blocks, text, fix }) =>
     (blocks ? failed : warnFinding)("islands", `${label}: ${text}`, fix),
   );

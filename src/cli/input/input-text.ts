@@ -25,7 +25,7 @@ export function textChunks(source: AsyncIterable<Uint8Array>, name: string) {
 }
 
 /** As {@link textChunks}, but the caller checks each line by itself, with `lineText`. */
-export function utf8Chunks(source: AsyncIterable<Uint8Array>, name: string) {
+function utf8Chunks(source: AsyncIterable<Uint8Array>, name: string) {
   return refusedAsUsage(toUtf8Chunks(source, name));
 }
 

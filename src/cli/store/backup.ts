@@ -11,9 +11,9 @@ import { requireStore } from "../../client/admin/existing-store.ts";
 import type { BackupHeader } from "../../engine/backup/backup-format.ts";
 import { plural } from "../../platform/text.ts";
 import { inlineKeys } from "../connection/inline-keys.ts";
-import { type ConnectInput, clientConfig, type Mode, selectMode } from "../connection/mode.ts";
+import type { ConnectInput } from "../connection/mode.ts";
 import { sizeText } from "../output/progress.ts";
-import { logOptionsOf } from "./store-options.ts";
+import { inlineStoreOf } from "./store-options.ts";
 
 /** Damaged records named in the error; the JSON output lists all. */
 const namedMax = 5;
@@ -84,10 +84,8 @@ export function countsJson(result: RestoreResult): Record<string, unknown> {
 
 /** Opening a store creates it, and the backup would then be empty. @throws not_found */
 export async function refuseMissingStore(input: ConnectInput): Promise<void> {
-  const config = await clientConfig(input);
-  const mode = selectMode(input, config);
-  if (mode.kind !== "inline") return;
-  await requireStore(mode.storeUrl, await logOptionsOf(mode.storeUrl, config, input.env));
+  const inline = await inlineStoreOf(input);
+  if (inline !== undefined) await requireStore(inline.store, inline.log);
 }
 
 /**
@@ -100,10 +98,9 @@ export async function withOwnerAccess(
   input: ConnectInput,
   access: "read" | "write",
 ): Promise<ConnectInput> {
-  const config = await clientConfig(input);
-  const mode = selectMode(input, config);
-  if (mode.kind !== "inline" || !(await logOptionsOf(mode.storeUrl, config, input.env)))
-    return input;
+  const inline = await inlineStoreOf(input);
+  if (inline?.log === undefined) return input;
+  const { config, mode } = inline;
   const { encryption, ignored } = await inlineKeys(input, config);
   const { findClientBundle, namedBundle } = await import("../connection/client-bundle.ts");
   const { grants, wildcard } = await import("../../security/claims.ts");
@@ -126,15 +123,15 @@ export async function withOwnerAccess(
 /**
  * Describes the store that the restore is about to create; undefined if it exists or is a server's.
  */
-export async function newStore(input: ConnectInput, mode: Mode) {
-  if (mode.kind !== "inline") return undefined;
-  const config = await clientConfig(input);
-  const log = await logOptionsOf(mode.storeUrl, config, input.env);
+export async function newStore(input: ConnectInput) {
+  const inline = await inlineStoreOf(input);
+  if (inline === undefined) return undefined;
+  const { config, store, log } = inline;
   const { storeExists } = await import("../../storage/open.ts");
-  if (await storeExists(mode.storeUrl, log)) return undefined;
+  if (await storeExists(store, log)) return undefined;
   const { encryption } = await inlineKeys(input, config);
   return {
-    store: mode.storeUrl,
+    store,
     encryption,
     log,
     /**

@@ -3,6 +3,7 @@
 import type { StoreTarget } from "../../client/admin/existing-store.ts";
 import type { LogOptions } from "../../storage/lasting-store.ts";
 import { type LoadedConfig, loadConfig } from "../connection/config-file.ts";
+import { type ConnectInput, clientConfig, selectMode } from "../connection/mode.ts";
 import { commandEncryption } from "../serve/encryption-plan.ts";
 import { serverStore, typedSettings } from "../serve/settings.ts";
 
@@ -34,4 +35,13 @@ export async function serverStoreTarget(
   const { bundle, "disable-storage-encryption": disabled } = flags;
   const encryption = commandEncryption({ bundle, disabled, env, config });
   return { store, encryption, log: await logOptionsOf(store, config, env, flags) };
+}
+
+/** The store that a command opens itself; undefined if it connects to a server instead. */
+export async function inlineStoreOf(input: ConnectInput) {
+  const config = await clientConfig(input);
+  const mode = selectMode(input, config);
+  if (mode.kind !== "inline") return undefined;
+  const store = mode.storeUrl;
+  return { config, mode, store, log: await logOptionsOf(store, config, input.env) };
 }

@@ -1,26 +1,30 @@
-/** What the commands about members, leader and voters have in common. */
-
+/** What the `tc` commands about members, leader and voters share: flags, base classes and calls. */
 import { failure, LockdApiError } from "../../api/errors.ts";
 import type { IslandsStatus } from "../../api/islands.ts";
 import type { Lockd } from "../../api/lockd.ts";
+import { UsageError } from "../../api/usage-error.ts";
 import {
   callLeader,
   checkIsIsland,
+  joinCluster,
   statusOf,
   type WaitOptions,
 } from "../../client/admin/cluster.ts";
 import { SystemClock } from "../../platform/clock.ts";
 import { plainText } from "../../platform/text.ts";
+import { loadServerPaths } from "../auth/bundle-places.ts";
 import { BaseCommand } from "../base-command.ts";
 import {
   type ClusterServerFlags,
   clusterInput,
   connectPeer,
+  endpointInput,
+  serverInput,
 } from "../connection/cluster-servers.ts";
-import type { Connection } from "../connection/connect.ts";
+import { type Connection, connect } from "../connection/connect.ts";
 import { IslandNames } from "../connection/island-names.ts";
 import { type ConnectInput, inputAt } from "../connection/mode.ts";
-import { Flags, type Given, trustFlags } from "../flags.ts";
+import { Flags, type Given, serverBundleFlag, trustFlags } from "../flags.ts";
 import { note } from "../output/output.ts";
 import { waitFlags, waitMsOf } from "../wait-flags.ts";
 
@@ -122,4 +126,44 @@ function withNames(error: unknown, names: IslandNames): unknown {
   // Replace only the hashes; the endpoints in these messages are useful as they are.
   const named = detail.replace(/island [\da-f]{12}\b/g, (hash) => names.inText(hash));
   return failure(code, named, { cause: error });
+}
+
+export const announceFlags = {
+  self: Flags.string({ description: "the server that joins; default its self setting" }),
+  "server-bundle": serverBundleFlag,
+  ...clusterFlags,
+};
+
+export interface Announcement {
+  readonly self: string;
+  /** Connects to the server that receives the announcement. */
+  readonly input: ConnectInput;
+}
+
+/** @throws UsageError */
+export async function announcement(
+  provided: ConnectInput,
+  flags: Given<typeof announceFlags>,
+): Promise<Announcement> {
+  const text = flags.self ?? (await loadServerPaths(provided.flags, provided.env)).self();
+  if (text === undefined) throw new UsageError("--self is required: the URL of the joining server");
+  const self = endpointInput(text, "--self");
+  const input = await serverInput(provided, flags);
+  if (input.flags["disable-mtls"] === true && input.flags.server !== self) {
+    throw new UsageError("joining another server needs mutual TLS; leave out --disable-mtls");
+  }
+  return { self, input };
+}
+
+/** Resolves when both servers are in one cluster. @throws tc_not_joined, with the reason */
+export async function join(
+  { self, input }: Announcement,
+  other: Lockd,
+  wait: Omit<WaitOptions, "clock">,
+) {
+  const { lockd: own } = await connect(inputAt(input, [self]));
+  const withNames = async (text: string, status: IslandsStatus) =>
+    (await IslandNames.of(input, { status })).inText(text);
+  const options = { ...wait, self, withNames, clock: new SystemClock() };
+  return await joinCluster(own, other, options).finally(() => own.close());
 }

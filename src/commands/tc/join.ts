@@ -1,8 +1,8 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { IslandNames } from "../../cli/connection/island-names.ts";
 import { formOf, note } from "../../cli/output/output.ts";
+import { announceFlags, announcement, join } from "../../cli/tc/cluster-command.ts";
 import { adviceOf, writeEndpoints } from "../../cli/tc/cluster-output.ts";
-import { announceFlags, announcement, join } from "../../cli/tc/join.ts";
 import { waitFlags, waitMsOf } from "../../cli/wait-flags.ts";
 import { plainText, plural } from "../../platform/text.ts";
 
