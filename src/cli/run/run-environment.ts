@@ -8,10 +8,10 @@ import { printJson } from "../../api/json-text.ts";
 import { stateKeyOf } from "../../api/message-keys.ts";
 import type { Delivery } from "../../api/queues.ts";
 import type { CommandLease } from "../../runner/run/run-under-lease.ts";
-import { queuePlaceNames } from "../connection/kept-place.ts";
+import { queuePlaceNames } from "../connection/hand-off.ts";
 import type { ConnectFlags, Mode } from "../connection/mode.ts";
 import { leaseEntry, leasesVariable } from "../lease/listed-leases.ts";
-import { deliveryVariables } from "../queue/delivery-output.ts";
+import { deliveryVariables } from "../queue/queue-output.ts";
 import { txnClusterVariable, txnIslandsVariable } from "../txn/txn-locality.ts";
 
 type Env = NodeJS.ProcessEnv;

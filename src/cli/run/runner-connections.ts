@@ -9,6 +9,9 @@ export interface RunnerInput {
   /** For the connections to other islands. */
   readonly input: ConnectInput;
   readonly overIslands: boolean;
+  /** The base of the command's environment. */
+  readonly env: NodeJS.ProcessEnv;
+  readonly say: (text: string) => void;
 }
 
 /**
@@ -20,7 +23,10 @@ export async function withIslands<T>(
   { connection, input, overIslands }: RunnerInput,
   use: (islands: TxnIslands | undefined, modes: ReadonlyMap<string, Mode>) => Promise<T>,
 ): Promise<T> {
-  refuseMemoryStore(connection.mode);
+  const { mode } = connection;
+  if (mode.kind === "inline" && /^mem/i.test(mode.storeUrl)) {
+    throw new UsageError("nobody but this process sees a memory store; name another with --store");
+  }
   const modes = new Map<string, Mode>();
   if (!overIslands) return await use(undefined, modes);
   const { TxnIslands } = await import("../../runner/txn/txn-islands.ts");
@@ -63,10 +69,4 @@ function withAddress(input: ConnectInput, address: StoreConnection["address"]): 
   const { server, store, bundle, ...others } = input.flags;
   const flags = { ...others, ...Object.fromEntries(entries), inline: address.server === undefined };
   return { ...input, flags, typed: new Set(entries.map(([name]) => name)) };
-}
-
-/** @throws UsageError */
-function refuseMemoryStore(mode: Mode): void {
-  if (mode.kind !== "inline" || !/^mem/i.test(mode.storeUrl)) return;
-  throw new UsageError("nobody but this process sees a memory store; name another with --store");
 }

@@ -1,16 +1,12 @@
 /** Connects the runner of `lockd run` to the command line's configuration and output. */
 import type { LockdCall } from "../../api/lockd.ts";
 import { type RunOptions, runUnderLease } from "../../runner/run/run-under-lease.ts";
-import { shortLeaseText } from "../lease/short-lease.ts";
-import { explainingWait } from "../lease/waiting.ts";
+import { explainingWait, shortLeaseText } from "../lease/lease-notes.ts";
 import { runEnvironment } from "./run-environment.ts";
 import { type RunnerInput, withIslands } from "./runner-connections.ts";
 
 interface RunInput extends RunnerInput {
   readonly call: LockdCall;
-  /** The base of the command's environment. */
-  readonly env: NodeJS.ProcessEnv;
-  readonly say: (text: string) => void;
   /** For messages before the command starts, which must not precede a failure in JSON. */
   readonly sayWaiting: (text: string) => void;
 }

@@ -2,10 +2,10 @@
 import { LockdError } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import type { DecideRequest, TxnParticipant, TxnResult } from "../../api/transactions.ts";
+import { connectPeer } from "../connection/cluster-servers.ts";
 import type { Connection } from "../connection/connect.ts";
+import { IslandNames, islandsByName } from "../connection/island-names.ts";
 import type { ConnectInput } from "../connection/mode.ts";
-import { IslandNames, islandsByName } from "../tc/island-names.ts";
-import { connectPeer } from "../tc/reach.ts";
 
 /** The connection of a `txn` command, and the flags that chose it. */
 export interface TxnTarget {

@@ -3,7 +3,7 @@ import { isXidText } from "../../api/names.ts";
 import type { TxnParticipant } from "../../api/transactions.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { firstGiven, listItems } from "../../platform/values.ts";
-import { atTxnPlace } from "../connection/kept-place.ts";
+import { atTxnPlace } from "../connection/hand-off.ts";
 import type { ConnectInput } from "../connection/mode.ts";
 import { Flags, type Given, optionalArg, outputIn } from "../flags.ts";
 import { txnLocalOf } from "./txn-locality.ts";

@@ -1,24 +1,16 @@
 /** Connects the runner's worker to the command line's configuration and output. */
 import type { DequeueRequest } from "../../api/queues.ts";
 import { runWorker as runMessages } from "../../runner/work/worker.ts";
-import type { Connection } from "../connection/connect.ts";
-import type { ConnectInput } from "../connection/mode.ts";
-import { noteShortDelivery } from "../lease/short-lease.ts";
+import { noteShortDelivery } from "../lease/lease-notes.ts";
 import { note } from "../output/output.ts";
-import { lostPayloadLines } from "../queue/queue-summary.ts";
+import { lostPayloadLines } from "../queue/queue-output.ts";
 import { workEnvironment } from "../run/run-environment.ts";
-import { withIslands } from "../run/runner-connections.ts";
+import { type RunnerInput, withIslands } from "../run/runner-connections.ts";
 import type { workTerms } from "./work-plan.ts";
 
-interface WorkInput extends ReturnType<typeof workTerms> {
-  readonly connection: Connection;
-  /** For the connections to other islands. */
-  readonly input: ConnectInput;
+interface WorkInput extends Omit<ReturnType<typeof workTerms>, "overIslands">, RunnerInput {
   readonly take: DequeueRequest;
   readonly command: readonly string[];
-  /** The base of the command's environment. */
-  readonly env: NodeJS.ProcessEnv;
-  readonly say: (text: string) => void;
 }
 
 /** @returns the exit code @throws errors that would hit every message */

@@ -138,14 +138,11 @@ function isWorthRerun(error: unknown): boolean {
 const commitMsMax = 30_000;
 
 /** The options of one run of a transaction, with defaults filled in. */
-interface RunOptions {
-  readonly txnId: string;
+interface RunOptions
+  extends Pick<TransactionContext, "txnId" | "owner" | "ttlMs" | "correlationId"> {
   readonly attempt: number;
-  readonly owner: string;
-  readonly ttlMs: number;
   readonly waitMs: AcquireRequest["waitMs"];
   readonly islands: boolean;
-  readonly correlationId: string | undefined;
   /** The caller's signal and the limit of the whole call. */
   readonly signal: AbortSignal | undefined;
 }

@@ -24,14 +24,20 @@ import type { EnqueuedInTransaction, TransactionDequeue, TransactionEnqueue } fr
 /** A delivery older than this fraction of its lease time is extended before a commit. */
 const staleFraction = 0.5;
 
-interface MessagesContext {
+/** What all stores of one run of a transaction have in common. */
+export interface RunContext {
   readonly txnId: string;
   readonly owner: string;
-  readonly signal: AbortSignal;
-  /** How far each renewal moves the transaction's deadline. */
+  /** The TTL of its keys, and how far each renewal moves its deadline. */
   readonly ttlMs: number;
-  /** True once the body has ended. */
+  readonly signal: AbortSignal;
+  /** True from the commit or rollback on; a key that is granted then is released at once. */
   readonly isOver: () => boolean;
+  /** Called when a key, a delivery or the transaction itself cannot be kept alive. */
+  readonly lost: (error: unknown) => void;
+}
+
+interface MessagesContext extends RunContext {
   /** Set in a distributed transaction. It refuses a store that is no island of the cluster. */
   readonly admit: ((call: TransportCall) => Promise<void>) | undefined;
 }
@@ -42,7 +48,6 @@ type TxnDequeueOptions = DequeueOptions & CallOptions & { readonly signal: Abort
 export class TransactionMessages {
   readonly #client: QueueCalls;
   readonly #context: MessagesContext;
-  readonly #lost: (error: unknown) => void;
   readonly #held: Message[] = [];
   /** A failed dequeue that may have taken a message which the body never saw. */
   #unconfirmed: { readonly queue: string; readonly cause: unknown } | undefined;
@@ -59,11 +64,9 @@ export class TransactionMessages {
   /** A server refused to bind the transaction to a delivery. */
   #isUnbound = false;
 
-  /** `lost` is called when a delivery, or the transaction itself, cannot be kept alive. */
-  constructor(client: QueueCalls, context: MessagesContext, lost: (error: unknown) => void) {
+  constructor(client: QueueCalls, context: MessagesContext) {
     this.#client = client;
     this.#context = context;
-    this.#lost = lost;
   }
 
   /** True when messages take part, so that the transaction needs a decision. */
@@ -207,7 +210,7 @@ export class TransactionMessages {
     } catch (cause) {
       if (signal.aborted || !tookNothing(cause)) {
         this.#unconfirmed = { queue, cause };
-        this.#lost(lostDequeueError(txnId, this.#unconfirmed));
+        this.#context.lost(lostDequeueError(txnId, this.#unconfirmed));
       }
       throw cause;
     } finally {
@@ -223,7 +226,7 @@ export class TransactionMessages {
       throw failure("txn_conflict", detail, { operation: "dequeue" });
     }
     this.#held.push(message);
-    message.extender = loopExtender(message, this.#client.options.clock, this.#lost);
+    message.extender = loopExtender(message, this.#client.options.clock, this.#context.lost);
     message.extender.start();
     return message;
   }
@@ -267,7 +270,7 @@ export class TransactionMessages {
       hold: heldSince(clock.monotonicMs(), openMs),
       what: `transaction ${txnId}`,
       renew: (limitMs) => this.#postpone(openMs, limitMs),
-      lost: this.#lost,
+      lost: this.#context.lost,
       isLost: (error) => error instanceof LockdApiError && error.code === "txn_conflict",
     });
     this.#deadlineKeeper.start();

@@ -17,23 +17,18 @@ import { Session } from "../session.ts";
 import { checkNamespace } from "../with-lease.ts";
 import type { Holdings } from "./decision.ts";
 import type { ClusterMember, OneCluster } from "./one-cluster.ts";
-import { TransactionMessages, transactionOverError } from "./transaction-messages.ts";
+import {
+  type RunContext,
+  TransactionMessages,
+  transactionOverError,
+} from "./transaction-messages.ts";
 import type { TransactionAcquire, TransactionCalls, TransactionKey } from "./txn-types.ts";
 
-/** What all parts of one run of a transaction have in common. */
-export interface TransactionContext {
-  readonly txnId: string;
-  readonly owner: string;
-  readonly ttlMs: number;
+export interface TransactionContext extends RunContext {
   readonly correlationId: string | undefined;
-  readonly signal: AbortSignal;
   readonly budget: WaitBudget;
   /** Undefined if the transaction is local. */
   readonly cluster: OneCluster | undefined;
-  /** True from the commit or rollback on; a key that is granted then is released at once. */
-  readonly isOver: () => boolean;
-  /** Called when a key or message cannot be kept. */
-  readonly lost: (error: unknown) => void;
 }
 
 type KeyRequest = TransactionAcquire & { readonly namespace: string };
@@ -57,7 +52,7 @@ export class TransactionPart implements TransactionCalls {
     this.client = client;
     this.#context = context;
     const admit = context.cluster && ((call: TransportCall) => this.#admit(call));
-    this.messages = new TransactionMessages(client, { ...context, admit }, context.lost);
+    this.messages = new TransactionMessages(client, { ...context, admit });
     guard<TransactionPart>(this, transactionSignatures);
   }
 

@@ -1,6 +1,5 @@
 import { BaseCommand } from "../../cli/base-command.ts";
-import { namesPlace } from "../../cli/connection/hand-off.ts";
-import { keptPlaceLines } from "../../cli/connection/kept-place.ts";
+import { keptPlaceLines, namesPlace } from "../../cli/connection/hand-off.ts";
 import { clientConfig, selectMode } from "../../cli/connection/mode.ts";
 import { Flags, outputIn } from "../../cli/flags.ts";
 import { exportLine, unsetLine } from "../../cli/output/eval-output.ts";

@@ -56,10 +56,11 @@ export function inLockOrder(keys: readonly RunKey[]): readonly RunKey[] {
   return [...byName].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, key]) => key);
 }
 
-interface Acquisition {
+export interface Acquisition {
   readonly lockd: Lockd;
   readonly clock: RunClock;
   readonly transaction: CommandTransaction;
+  /** In the order in which they are acquired. */
   readonly sortedKeys: readonly RunKey[];
   readonly acquire: AcquireFields;
   readonly timing: LeaseTiming;

@@ -16,7 +16,7 @@ const overLimitExitCode = 124;
 /** A commit is retried for this many times the close timeout, but only while the lease lasts. */
 const closeTimeoutsPerCommit = 3;
 
-interface EndedRun {
+export interface EndedRun {
   readonly transaction: CommandTransaction;
   readonly leases: LeaseSet;
   readonly clock: RunClock;

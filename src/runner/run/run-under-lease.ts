@@ -7,9 +7,9 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { exitCodes } from "../../api/error-registry.ts";
 import { failure } from "../../api/errors.ts";
-import type { Lockd, LockdCall } from "../../api/lockd.ts";
+import type { LockdCall } from "../../api/lockd.ts";
 import { abortLater } from "../../platform/pause.ts";
-import { killAt, type LeaseTiming, RunClock, renewForStart, termAt } from "../fencing/deadlines.ts";
+import { killAt, RunClock, renewForStart, termAt } from "../fencing/deadlines.ts";
 import { type HaltReason, supervise } from "../fencing/supervisor.ts";
 import { type Guard, orphanRenewalsOf, Watchdog } from "../fencing/watchdog.ts";
 import { childScope, markedEnvironment, RunningChild } from "../process/child-process.ts";
@@ -20,25 +20,22 @@ import { refuseOwnKeys, runKeysVariable } from "../txn/nested-commands.ts";
 import type { TxnIslands } from "../txn/txn-islands.ts";
 import {
   type AcquireFields,
+  type Acquisition,
   acquireKeys,
   inLockOrder,
   type RunKey,
-  type WaitReporter,
 } from "./acquire-keys.ts";
-import { concludeRun, outcomeText } from "./conclude-run.ts";
+import { concludeRun, type EndedRun, outcomeText } from "./conclude-run.ts";
 import type { LastRun, Period } from "./last-run.ts";
 import type { LeaseSet, RunGrant } from "./lease-set.ts";
 import type { TimeLimit } from "./time-limit.ts";
 
-export interface RunOptions {
+export interface RunOptions
+  extends Pick<Acquisition, "acquire" | "timing">,
+    Pick<EndedRun, "commits" | "closeTimeoutMs"> {
   readonly command: readonly string[];
   /** The first is the main key, which the command's environment is about. */
   readonly keys: readonly RunKey[];
-  readonly acquire: AcquireFields;
-  readonly timing: LeaseTiming;
-  /** True for the exit codes that commit. */
-  readonly commits: (exitCode: number) => boolean;
-  readonly closeTimeoutMs: number;
   readonly limit: TimeLimit | undefined;
   /** The run is skipped if the last one started less than this ago. */
   readonly period: Period | undefined;
@@ -49,11 +46,9 @@ export interface RunOptions {
 /** A granted key, as the command's environment describes it. */
 export type CommandLease = RunGrant["result"] & Pick<RunKey, "islandName">;
 
-export interface RunDependencies {
-  readonly lockd: Lockd;
-  /** True if another server, or this process, may take over when a server is lost. */
-  readonly mayFailOver?: boolean;
-  readonly failureRetries?: number | undefined;
+export interface RunDependencies
+  extends Pick<Acquisition, "lockd" | "failureRetries" | "reportWait">,
+    Pick<EndedRun, "mayFailOver" | "say"> {
   /** Set for a distributed transaction. */
   readonly islands: TxnIslands | undefined;
   readonly call: LockdCall;
@@ -65,19 +60,12 @@ export interface RunDependencies {
     leases: readonly CommandLease[],
     clusterId: string | undefined,
   ) => NodeJS.ProcessEnv;
-  readonly say: (text: string) => void;
-  readonly reportWait: WaitReporter;
   /** Called when the server has granted a shorter TTL than the requested one. */
   readonly reportShortLease: (keys: string, grantedSeconds: number) => void;
 }
 
-interface Run extends RunOptions, RunDependencies {
-  /** `keys` in the order in which they are acquired. */
-  readonly sortedKeys: readonly RunKey[];
-  readonly clock: RunClock;
+interface Run extends RunOptions, RunDependencies, Acquisition {
   readonly relay: SignalRelay;
-  /** Covers all the leases, and what the command does under them. */
-  readonly transaction: CommandTransaction;
   readonly lastRun: LastRun | undefined;
 }
 

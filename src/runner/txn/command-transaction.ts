@@ -4,18 +4,25 @@
  * this class knows which keys take part, and on which islands.
  */
 
+import { rm } from "node:fs/promises";
 import path from "node:path";
+import { failure, type LockdError } from "../../api/errors.ts";
 import type { Lockd } from "../../api/lockd.ts";
-import type { HeldLease } from "../../client/held-lease.ts";
-import type { LeaseKeeper } from "../../client/lease-keeper.ts";
+import { HeldLease } from "../../client/held-lease.ts";
+import { type Hold, heldSince, LeaseKeeper, saysLost } from "../../client/lease-keeper.ts";
 import {
   type CommitOptions,
   DelegatedTransaction,
   type HeldKeys,
 } from "../../client/txn/delegated-transaction.ts";
-import { type FencedLease, keeperOf, type RunClock } from "../fencing/deadlines.ts";
-import { type IslandAddress, keysFileName, type OnIsland } from "./keys-file.ts";
-import { NestedKeys } from "./nested-keys.ts";
+import { type FencedLease, keeperOf, leaseHost, type RunClock } from "../fencing/deadlines.ts";
+import {
+  type IslandAddress,
+  keysFileName,
+  type NestedKey,
+  type OnIsland,
+  readKeysFile,
+} from "./keys-file.ts";
 import type { TxnIslands } from "./txn-islands.ts";
 
 export interface TransactionDependencies {
@@ -124,5 +131,129 @@ export class CommandTransaction extends DelegatedTransaction {
 
   async #clientOf({ island }: OnIsland): Promise<Lockd> {
     return (island && (await this.#deps.islands?.clientOf(island))) ?? this.#deps.lockd;
+  }
+}
+
+/** Milliseconds between reads of the keys file. */
+const pollMs = 500;
+
+/** Timeout of the last renewal before a commit. */
+const lastRenewalMsMax = 5_000;
+
+interface NestedKeysDependencies {
+  readonly clientOf: (where: OnIsland) => Promise<Lockd>;
+  readonly clock: RunClock;
+  readonly txnId: string;
+  /** The path of the keys file. */
+  readonly file: string;
+}
+
+/**
+ * Renews the keys that nested commands acquired in the transaction, and checks before a commit that
+ * all are still held: the store rejects changes made under an expired lease, but cannot protect a
+ * key that was only read. It renews from `start` to `stop`; its lists are complete after `stop`.
+ */
+export class NestedKeys {
+  /** The islands on which nested commands have joined, with repetitions. */
+  islands: readonly IslandAddress[] = [];
+  /** True when a nested command has sent or taken a message in a distributed transaction. */
+  hasMessages = false;
+  /** True when a nested command has rolled the transaction back on purpose. */
+  rolledBack = false;
+  readonly #deps: NestedKeysDependencies;
+  /** By lease id. */
+  readonly #held = new Map<string, { readonly key: NestedKey; readonly keeper: LeaseKeeper }>();
+  #timer: NodeJS.Timeout | undefined;
+  #reading: Promise<void> = Promise.resolve();
+  #onLost: ((error: LockdError) => void) | undefined;
+  #lost: LockdError | undefined;
+
+  constructor(deps: NestedKeysDependencies) {
+    this.#deps = deps;
+  }
+
+  /** The keys that were acquired so far and not released. */
+  get keys(): readonly NestedKey[] {
+    return [...this.#held.values()].map(({ key }) => key);
+  }
+
+  /** The lease of one of `keys`. @throws when there is no connection to its island */
+  async leaseOf(key: NestedKey): Promise<HeldLease> {
+    const { clientOf, clock } = this.#deps;
+    return new HeldLease(leaseHost(await clientOf(key), clock), { ...key, wholeSeconds: true });
+  }
+
+  /** `onLost` is called once, when a key is gone that the command believes it holds. */
+  start(onLost: (error: LockdError) => void): void {
+    this.#onLost = onLost;
+    this.#timer = setInterval(() => void this.#read(), pollMs);
+  }
+
+  /** Resolves when no renewal is in flight, all keys are known, and the file is deleted. */
+  async stop(): Promise<void> {
+    clearInterval(this.#timer);
+    this.#onLost = undefined;
+    await this.#read();
+    await Promise.all([...this.#held.values()].map(({ keeper }) => keeper.stop()));
+    await rm(this.#deps.file, { force: true });
+  }
+
+  /** Renews every key now. @throws when one is lost or cannot be renewed */
+  async assertHeld(): Promise<void> {
+    if (this.#lost !== undefined) throw this.#lost;
+    await Promise.all(this.keys.map((key) => this.#renew(key, lastRenewalMsMax)));
+  }
+
+  /** Reads the keys file; calls run one at a time. Never rejects. */
+  #read(): Promise<void> {
+    this.#reading = this.#reading.then(async () => {
+      const content = await readKeysFile(this.#deps.file, this.#deps.txnId);
+      this.hasMessages ||= content.hasMessages;
+      this.rolledBack ||= content.rolledBack;
+      if (content.islands.length > 0) this.islands = content.islands;
+      // Only an explicit entry releases a key; a missing or unreadable file does not.
+      for (const leaseId of content.released) {
+        void this.#held.get(leaseId)?.keeper.stop();
+        this.#held.delete(leaseId);
+      }
+      for (const key of content.keys) if (!this.#held.has(key.leaseId)) this.#add(key);
+    });
+    return this.#reading;
+  }
+
+  #add(key: NestedKey): void {
+    const { clock } = this.#deps;
+    const keeper = new LeaseKeeper({
+      clock,
+      // The key was acquired at some time since the previous read.
+      hold: heldSince(clock.nowMs() - pollMs, key.ttlSeconds * 1000),
+      what: `the lease of ${key.key}`,
+      isEndless: true,
+      renew: (limitMs) => this.#renew(key, limitMs),
+      lost: (error) => void this.#reportLost(key, error as LockdError),
+    });
+    this.#held.set(key.leaseId, { key, keeper });
+    if (this.#onLost !== undefined) keeper.start();
+  }
+
+  async #reportLost(key: NestedKey, error: LockdError): Promise<void> {
+    // The key may have been released on purpose; a command records that beforehand.
+    await this.#read();
+    if (!this.#held.has(key.leaseId) || this.#lost !== undefined) return;
+    this.#lost = error;
+    this.#onLost?.(error);
+  }
+
+  /** @throws what keepAlive throws, naming the key when it is gone */
+  async #renew(key: NestedKey, limitMs: number): Promise<Hold> {
+    const lease = await this.leaseOf(key);
+    try {
+      await lease.renew({ signal: AbortSignal.timeout(limitMs) });
+    } catch (error) {
+      if (!saysLost(error)) throw error;
+      const text = `the lease of ${key.key}, acquired in the transaction, is gone`;
+      throw failure("lease_expired", text, { cause: error });
+    }
+    return lease.knownHold;
   }
 }

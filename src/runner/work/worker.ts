@@ -10,9 +10,9 @@ import type { Delivery, DequeueRequest, QueueSummary, Queues } from "../../api/q
 import { reasonOf } from "../../api/usage-error.ts";
 import { checkedQueues } from "../../client/queue/bulk-calls.ts";
 import { Consumer } from "../../client/queue/consumer.ts";
-import { giveBack, isEmptyQueue } from "../../client/queue/deliveries.ts";
+import { giveBack } from "../../client/queue/deliveries.ts";
 import { isNotOurs } from "../../client/queue/queue-terms.ts";
-import { mayRetry, reconnectPauseMs } from "../../client/queue/reconnect.ts";
+import { isEmptyQueue, mayRetry, reconnectPauseMs } from "../../client/queue/reconnect.ts";
 import { abortLater, pause } from "../../platform/pause.ts";
 import { plural } from "../../platform/text.ts";
 import { RunClock } from "../fencing/deadlines.ts";

@@ -1,7 +1,7 @@
 /** What `acquire` and `run` say while they wait for a key, and when they give up. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { failure, LockdTransportError } from "../../../src/api/errors.ts";
-import { explainingWait } from "../../../src/cli/lease/waiting.ts";
+import { explainingWait } from "../../../src/cli/lease/lease-notes.ts";
 import { failureReport } from "../../../src/cli/output/failure-report.ts";
 import { testEngine } from "../../support/test-engine.ts";
 

@@ -5,8 +5,8 @@ import path from "node:path";
 import { afterEach, expect, test } from "vitest";
 import type { Lockd } from "../../../src/api/lockd.ts";
 import { RunClock } from "../../../src/runner/fencing/deadlines.ts";
+import { NestedKeys } from "../../../src/runner/txn/command-transaction.ts";
 import { keyLine } from "../../../src/runner/txn/keys-file.ts";
-import { NestedKeys } from "../../../src/runner/txn/nested-keys.ts";
 import { until } from "../../support/until.ts";
 
 const directory = mkdtempSync(path.join(tmpdir(), "lockd-nested-"));
