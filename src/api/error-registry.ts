@@ -64,6 +64,9 @@ const unavailable = kind(503, exitCodes.unavailable, true);
 /** An error that no server sends: it arises in the library or the command line. */
 const local = (exit: ExitCode, meaning: string, next: string): ErrorEntry =>
   kind(0, exit)(meaning, next);
+const misuse = kind(0, exitCodes.usage);
+const localFailure = kind(0, exitCodes.error);
+const localUnavailable = kind(0, exitCodes.unavailable);
 
 export const errorRegistry = {
   // 400: the request itself is wrong; nothing was changed.
@@ -251,36 +254,27 @@ export const errorRegistry = {
     "use a newer lockd, or restore this key from a backup",
   ),
   // Errors of the library and the command line; no server sends them.
-  usage: local(exitCodes.usage, "the command line is wrong", "see --help"),
-  invalid_option: local(exitCodes.usage, "an option has an impossible value", "see the docs"),
-  not_one_cluster: local(
-    exitCodes.usage,
+  usage: misuse("the command line is wrong", "see --help"),
+  invalid_option: misuse("an option has an impossible value", "see the docs"),
+  not_one_cluster: misuse(
     "the stores of a distributed transaction are not servers of one cluster",
     "serve each with --self and a common --join list; see `lockd tc list`",
   ),
-  invalid_store: local(
-    exitCodes.usage,
-    "the store URL is wrong",
-    "see `lockd verify store --help`",
-  ),
-  store_unusable: local(
-    exitCodes.unavailable,
+  invalid_store: misuse("the store URL is wrong", "see `lockd verify store --help`"),
+  store_unusable: localUnavailable(
     "the store cannot be opened",
     "if the cause is not clear, run `lockd verify store --store URL`",
   ),
-  store_version_unknown: local(
-    exitCodes.unavailable,
+  store_version_unknown: localUnavailable(
     "the store was written by a newer lockd",
     "use that version; nothing was changed",
   ),
-  node_too_old: local(exitCodes.error, "this Node.js is too old", "install Node.js 22.19 or newer"),
-  listen_failed: local(
-    exitCodes.unavailable,
+  node_too_old: localFailure("this Node.js is too old", "install Node.js 22.19 or newer"),
+  listen_failed: localUnavailable(
     "the server cannot listen on an address",
     "choose another --listen, or stop what uses the address",
   ),
-  transport: local(
-    exitCodes.unavailable,
+  transport: localUnavailable(
     "no endpoint gave a usable response",
     "check that the server runs and the address is right",
   ),
@@ -289,12 +283,8 @@ export const errorRegistry = {
     "TLS refused the connection",
     "fix the cause before you try again: a server blocks an address after a few failed handshakes",
   ),
-  truncated: local(exitCodes.unavailable, "the response was truncated", "try again"),
-  protocol: local(
-    exitCodes.error,
-    "the response does not follow the lockd protocol",
-    "check the endpoint",
-  ),
+  truncated: localUnavailable("the response was truncated", "try again"),
+  protocol: localFailure("the response does not follow the lockd protocol", "check the endpoint"),
   timeout: local(
     exitCodes.timeout,
     "the call timed out",
@@ -310,25 +300,21 @@ export const errorRegistry = {
     "this command already runs under a lease of this key",
     "use the existing lease, or take another key",
   ),
-  session_closed: local(exitCodes.error, "the session was released", "acquire again"),
-  server_draining: local(
-    exitCodes.unavailable,
+  session_closed: localFailure("the session was released", "acquire again"),
+  server_draining: localUnavailable(
     "the server of this session is shutting down",
     "acquire again through another endpoint",
   ),
-  output_failed: local(
-    exitCodes.error,
+  output_failed: localFailure(
     "standard output could not be written",
     "free space at the destination; the command itself took effect",
   ),
   already_there: local(exitCodes.conflict, "the target file exists", "pass --force to replace it"),
-  file_unwritable: local(
-    exitCodes.error,
+  file_unwritable: localFailure(
     "a file cannot be written",
     "check its path, its permissions and the space left",
   ),
-  file_busy: local(
-    exitCodes.unavailable,
+  file_busy: localUnavailable(
     "another process is changing the same file",
     "try again; if it persists, resume or end the process that holds the lock",
   ),
@@ -352,7 +338,7 @@ export const errorRegistry = {
     "the lease could not be renewed in time and the command was stopped",
     "see the log for why renewals failed; raise --ttl if the store is slow",
   ),
-  internal: local(exitCodes.error, "an unexpected failure", "please report it"),
+  internal: localFailure("an unexpected failure", "please report it"),
   // Backup and restore.
   backup_damaged: rejected(
     "the backup is damaged, or was cut off",
@@ -375,13 +361,11 @@ export const errorRegistry = {
     "a mutation expression does not parse, or reads a local file",
     "fix the expression at the position named; file values only work locally",
   ),
-  invalid_lql: local(
-    exitCodes.usage,
+  invalid_lql: misuse(
     "the LQL text does not parse",
     "fix it at the position named; see docs/reference/lql.md",
   ),
-  invalid_document: local(
-    exitCodes.usage,
+  invalid_document: misuse(
     "the input is not one JSON object",
     "give one JSON object, or nothing for an empty one",
   ),
@@ -466,8 +450,7 @@ export const errorRegistry = {
     "the guard has seen tokens of another key",
     "guard one file with one key, or delete the guard when the key was changed on purpose",
   ),
-  fence_unusable: local(
-    exitCodes.unavailable,
+  fence_unusable: localUnavailable(
     "the guard could not be read or written; nothing was changed",
     "check path, permissions and space, and that it is not a network file system",
   ),
@@ -516,8 +499,7 @@ export const errorRegistry = {
     "an option of the message is out of range",
     "see docs/guides/queues.md for the bounds of priority, group, dedupe and max_deliveries",
   ),
-  message_settled: local(
-    exitCodes.error,
+  message_settled: localFailure(
     "the message was already settled another way",
     "settle each message once",
   ),
@@ -591,13 +573,11 @@ export const errorRegistry = {
     "this server cannot identify its own store",
     "check the store",
   ),
-  tc_not_configured: local(
-    exitCodes.unavailable,
+  tc_not_configured: localUnavailable(
     "the server is not part of a cluster",
     "start it with `lockd serve --self URL`",
   ),
-  tc_not_joined: local(
-    exitCodes.unavailable,
+  tc_not_joined: localUnavailable(
     "the island has not joined the cluster",
     "fix the cause, and repeat `lockd tc join`",
   ),
@@ -706,8 +686,7 @@ export const errorRegistry = {
     "the server does not trust this certificate to coordinate transactions",
     "trust its CA with `lockd tc trust add`, or serve with --tc-allow-default-ca",
   ),
-  invalid_bundle: local(
-    exitCodes.usage,
+  invalid_bundle: misuse(
     "a certificate bundle is missing, unreadable or incomplete",
     "look at it with `lockd auth inspect`, or issue one with `lockd auth new`",
   ),
@@ -721,8 +700,7 @@ export const errorRegistry = {
     "name the server bundle that holds its key with --bundle",
     { exit: exitCodes.usage },
   ),
-  encrypt_unfinished: local(
-    exitCodes.unavailable,
+  encrypt_unfinished: localUnavailable(
     "the store is being encrypted, or that was interrupted",
     "wait for `lockd encrypt`, or run it again",
   ),

@@ -76,25 +76,22 @@ const description: is.Fields<api.DescribeResult> = {
   metadata,
 };
 
+/** Common to describe and status. */
+const inspecting = { method: "GET", access: "read", changes: false, bare: true } as const;
+
 const describe: PlainOperation<api.KeyAddress, api.DescribeResult> = {
+  ...inspecting,
   name: "describe",
   path: "/v1/describe",
-  method: "GET",
-  access: "read",
-  changes: false,
-  bare: true,
   request: key,
   answer: description,
   run: (lockd, request, call) => lockd.describe(request, call),
 };
 
 const status: PlainOperation<api.KeyAddress, api.StatusResult> = {
+  ...inspecting,
   name: "status",
   path: "/v1/x/status",
-  method: "GET",
-  access: "read",
-  changes: false,
-  bare: true,
   request: key,
   answer: {
     ...description,

@@ -71,16 +71,16 @@ export const haStatus: is.Fields<api.HaStatus> = {
 
 const { diedAtUnix: _, ...storedMessage } = deadLetter;
 
+/** Common to the calls that do not stream. */
+const reading = { method: "GET", changes: false, bare: true, answerBytesMax } as const;
+
 const plainCalls = plain("observation", {
   overview: {
+    ...reading,
     name: "x.overview",
     verb: "overview",
     path: "/v1/x/overview",
-    method: "GET",
     access: ({ namespaces = [] }) => toRead(namespaces),
-    changes: false,
-    bare: true,
-    answerBytesMax,
     request: {
       namespaces: is.optionalTexts,
       after: is.optionalText,
@@ -120,15 +120,12 @@ const plainCalls = plain("observation", {
   },
 
   names: {
+    ...reading,
     name: "x.names",
     verb: "names",
     path: "/v1/x/names",
-    method: "GET",
     // Namespaces and transactions are listed across all namespaces, whichever is named.
     access: ({ kind, namespace }) => toRead(kind === "key" || kind === "queue" ? [namespace] : []),
-    changes: false,
-    bare: true,
-    answerBytesMax,
     request: {
       kind: is.optionalText,
       namespace: is.optionalText,
@@ -139,15 +136,12 @@ const plainCalls = plain("observation", {
   },
 
   messages: {
+    ...reading,
     name: "x.messages",
     verb: "messages",
     path: "/v1/x/messages",
-    method: "GET",
     // Read access also allows dequeuing these messages and reading dead letters.
     access: "read",
-    changes: false,
-    bare: true,
-    answerBytesMax,
     request: {
       namespace: is.optionalText,
       queue: is.optionalText,
