@@ -1,9 +1,11 @@
 /** One listening socket, and the connections that it has accepted. */
+
 import { chmodSync, lchownSync, lstatSync, unlinkSync } from "node:fs";
 import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net";
 import { failure } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
 import type { Clock } from "../engine/ports/clock.ts";
+import { lingerMs } from "./limits.ts";
 import type { ConnectionGuard } from "./protection/connection-guard.ts";
 
 const backlogMax = 1024;
@@ -156,7 +158,10 @@ function isListening(path: string): Promise<boolean> {
 export function withProbeTimeout(
   inner: Connections,
   guard: ConnectionGuard,
-  { clock, sparesLoopback }: { readonly clock: Clock; readonly sparesLoopback?: boolean },
+  {
+    clock,
+    sparesLoopback,
+  }: { readonly clock: Clock; readonly sparesLoopback?: boolean | undefined },
 ): Connections {
   return {
     accept(socket) {
@@ -175,4 +180,15 @@ export function withProbeTimeout(
     },
     closeIdle: () => inner.closeIdle(),
   };
+}
+
+/**
+ * After a full close, data that the client is still sending would reset the connection and discard
+ * the response. So this closes only our half, and keeps reading for a moment.
+ */
+export function endLingering(socket: Socket, last: Uint8Array | string): void {
+  const cut = setTimeout(() => socket.destroy(), lingerMs);
+  socket.once("close", () => clearTimeout(cut));
+  socket.end(last);
+  socket.resume();
 }

@@ -50,7 +50,7 @@ export interface ServerOptions
   /** Protects the TCP listeners. */
   readonly guard?: ConnectionGuard | undefined;
   /** On a listener without TLS, the guard ignores clients on this machine. */
-  readonly sparesLoopback?: boolean;
+  readonly sparesLoopback?: boolean | undefined;
   /** How long holders get to finish at shutdown; 0 skips the drain. */
   readonly drainGraceMs: number;
   /** Limit of the whole shutdown; 0 for none. */

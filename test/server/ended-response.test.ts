@@ -4,7 +4,7 @@ import { createServer } from "node:http";
 import { type AddressInfo, connect } from "node:net";
 import { text } from "node:stream/consumers";
 import { expect, test } from "vitest";
-import { Pipelines } from "../../src/server/http/pipelines.ts";
+import { Pipelines } from "../../src/server/http/http1-server.ts";
 
 test("a streamed body behind a response that is complete but not yet sent is served", async () => {
   const pipelines = new Pipelines();

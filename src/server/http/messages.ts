@@ -1,10 +1,12 @@
 /**
  * What the endpoints use of a request and a response. `node:http` provides all of it and defines
- * the behaviour; `http2-stream.ts` implements the same for an HTTP/2 stream.
+ * the behaviour; `http2-server.ts` implements the same for an HTTP/2 stream.
  */
+
 import type { IncomingHttpHeaders } from "node:http";
 import type { Socket } from "node:net";
 import type { Readable } from "node:stream";
+import { failure, type LockdError } from "../../api/errors.ts";
 
 /** Emits "end" only after a complete body; a truncated body destroys it with an error. */
 export interface HttpRequest extends Readable {
@@ -57,4 +59,12 @@ export function hasNoBody(request: HttpRequest): boolean {
   if (length !== undefined) return length === "0";
   // HTTP/2 needs no header to announce a body.
   return !isHttp2(request) && !("transfer-encoding" in request.headers);
+}
+
+export function connectRefusal(): LockdError {
+  return failure("method_not_allowed", "CONNECT is not allowed: this is not a proxy");
+}
+
+export function expectationRefusal(expected: string): LockdError {
+  return failure("expectation_failed", `unknown expectation "${expected.slice(0, 40)}"`);
 }

@@ -11,8 +11,11 @@ import type { AccessRules } from "../access.ts";
 import type { ListenerAddress } from "../listener.ts";
 import type { GuardLimits } from "../protection/connection-guard.ts";
 import type { SheddingOptions } from "../protection/load-shedder.ts";
+import type { ServerOptions } from "../server.ts";
 
-export interface NodeOptions extends ObserverOptions {
+type ServerSetting = "sparesLoopback" | "bodyIdleTimeoutMs" | "drainGraceMs" | "shutdownTimeoutMs";
+
+export interface NodeOptions extends ObserverOptions, Pick<ServerOptions, ServerSetting> {
   readonly storeUrl: string;
   readonly encryption: EncryptionOptions;
   /** How to reach a bucket. */
@@ -25,14 +28,6 @@ export interface NodeOptions extends ObserverOptions {
   readonly tls: CertificateOptions | undefined;
   /** Undefined: the connection guard is off. */
   readonly guard: GuardLimits | undefined;
-  /** On a listener without TLS, the guard ignores clients on this machine. */
-  readonly sparesLoopback: boolean;
-  /** How long a request body may stall; 0: for ever; undefined: depends on the request. */
-  readonly bodyIdleTimeoutMs: number | undefined;
-  /** How long holders get to finish at shutdown; 0 skips the drain. */
-  readonly drainGraceMs: number;
-  /** Limit of the whole shutdown; 0 for none. */
-  readonly shutdownTimeoutMs: number;
   /** Not yet normalised. */
   readonly defaultNamespace: string;
   readonly engine: EngineSettings;

@@ -7,7 +7,7 @@ import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import { tlsOptionsOf } from "../../security/bundle.ts";
 import { identityOf, shareAName } from "../../security/certificate.ts";
 import { formatPem } from "../../security/pem.ts";
-import { endLingering } from "../http/refusals.ts";
+import { endLingering } from "../listener.ts";
 import type { ConnectionGuard } from "../protection/connection-guard.ts";
 import { chainRefusal, type Peer, type TlsMaterial } from "./client-trust.ts";
 

@@ -3,7 +3,6 @@ import type { IncomingMessage, Server } from "node:http";
 import type { Socket } from "node:net";
 import { webSocketPath, webSocketProtocol } from "../../api/websocket/protocol.ts";
 import { foreignOrigin } from "../http/origin-guard.ts";
-import type { Pipelines } from "../http/pipelines.ts";
 import type { Router } from "../router.ts";
 import type { WebSocketEndpoint } from "./session.ts";
 
@@ -12,7 +11,8 @@ const callsMaxDefault = 1024;
 
 interface UpgradeDependencies {
   readonly router: Router;
-  readonly pipelines: Pipelines;
+  /** `isFree`: no response is outstanding on the connection. */
+  readonly pipelines: { isFree(socket: Socket): boolean };
   readonly callsMax?: number | undefined;
 }
 
