@@ -1,7 +1,7 @@
 /** Servers with `--self`, in this process: alone, as standbys, and with others. */
 import { cpSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { describe, expect, type TestContext, test } from "vitest";
-import { exitCodeOf } from "../../src/cli/output/failure-report.ts";
+import { exitCodeOf } from "../../src/api/usage-error.ts";
 import { systemRandom } from "../../src/platform/random.ts";
 import { Fleet, nodeOptionsOf, type Settings } from "../support/fleet.ts";
 import { IslandSites, trust, trustFileOf } from "../support/served-islands.ts";

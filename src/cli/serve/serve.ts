@@ -8,7 +8,7 @@ import type { ProcessControl } from "../../server/node/life-cycle.ts";
 import type { NodeOptions } from "../../server/node/options.ts";
 import { type LoadedConfig, loadConfig } from "../connection/config-file.ts";
 import { writeOut } from "../output/output.ts";
-import { SignalWatch } from "../run/signals.ts";
+import { SignalWatch } from "../../runner/process/signals.ts";
 import { type ConfigConflict, configConflictsOf } from "./config-conflicts.ts";
 import { ignoredSettings } from "./retired-settings.ts";
 import { servePlan } from "./serve-plan.ts";
