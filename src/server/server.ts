@@ -1,16 +1,23 @@
 /** Starts the listeners of a server, and stops them after a drain or a handover. */
+
+import assert from "node:assert";
 import type { Socket } from "node:net";
 import type { Caller } from "../api/access.ts";
 import { pause, within } from "../engine/ports/clock.ts";
 import { http1Server } from "./http/http1-server.ts";
 import type { HttpRequest, HttpResponse } from "./http/messages.ts";
 import { limitStalls, type StallOptions } from "./http/stalled-bodies.ts";
-import { type Connections, Listener, type ListenerAddress, listen, withProbeTimeout } from "./listener.ts";
+import {
+  type Connections,
+  Listener,
+  type ListenerAddress,
+  listen,
+  withProbeTimeout,
+} from "./listener.ts";
 import type { ConnectionGuard } from "./protection/connection-guard.ts";
 import { Router, type RouterDependencies } from "./router.ts";
 import type { TlsMaterial } from "./tls/client-trust.ts";
 import type { TlsConnections, TlsOptions } from "./tls/tls-connections.ts";
-import assert from "node:assert";
 
 /** Minimum time for closing connections gracefully. */
 const closeMsMin = 10;

@@ -4,10 +4,10 @@
  */
 
 import type { Permission } from "../access.ts";
-import type { Lockd } from "../lockd.ts";
-import type { AnyOperation, Operation, PlainOperation } from "./operation.ts";
-import * as is from "./fields.ts";
 import type * as api from "../keys.ts";
+import type { Lockd } from "../lockd.ts";
+import * as is from "./fields.ts";
+import type { AnyOperation, Operation, PlainOperation } from "./operation.ts";
 
 /** A key, addressed in the query string. */
 export const key: is.Fields<api.KeyAddress> = {

@@ -1,15 +1,15 @@
 /** The monitoring calls: overview, names, messages and the stream of changes. */
 
 import { everywhere, type Permission } from "../access.ts";
+import type * as api from "../observation.ts";
 import { changeKinds, haModes, messageStates } from "../observation.ts";
 import type { TxnParticipantStatus, TxnSummary } from "../transactions.ts";
+import * as is from "./fields.ts";
 import { islandsStatus } from "./islands.ts";
 import { keyCalls } from "./keys.ts";
 import { type AnyOperation, type Operation, plain } from "./operation.ts";
 import { deadLetter, queueSummary } from "./queues.ts";
 import { txnSummary } from "./transactions.ts";
-import * as is from "./fields.ts";
-import type * as api from "../observation.ts";
 
 const counts: is.Fields<api.OverviewCounts> = {
   keysHeld: is.count,

@@ -3,12 +3,12 @@
 import { isatty } from "node:tty";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import { type LogLevel, openTelemetry, parseLogLevel } from "../../platform/telemetry.ts";
+import { SignalWatch } from "../../runner/process/signals.ts";
 import type { BootstrapFiles } from "../../server/node/bootstrap.ts";
 import type { ProcessControl } from "../../server/node/life-cycle.ts";
 import type { NodeOptions } from "../../server/node/options.ts";
 import { type LoadedConfig, loadConfig } from "../connection/config-file.ts";
 import { writeOut } from "../output/output.ts";
-import { SignalWatch } from "../../runner/process/signals.ts";
 import { type ConfigConflict, configConflictsOf } from "./config-conflicts.ts";
 import { ignoredSettings } from "./retired-settings.ts";
 import { servePlan } from "./serve-plan.ts";

@@ -1,4 +1,10 @@
-import { createServer, type IncomingMessage, type Server, type ServerResponse, STATUS_CODES } from "node:http";
+import {
+  createServer,
+  type IncomingMessage,
+  type Server,
+  type ServerResponse,
+  STATUS_CODES,
+} from "node:http";
 import type { Socket } from "node:net";
 import { failure, type LockdError } from "../../api/errors.ts";
 import { headerBytesMax, headerLinesMax, headersTimeoutMs, idleConnectionMs } from "../limits.ts";

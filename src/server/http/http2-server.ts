@@ -1,6 +1,12 @@
 import { EventEmitter } from "node:events";
 import { type IncomingHttpHeaders, type OutgoingHttpHeaders, validateHeaderValue } from "node:http";
-import { constants, performServerHandshake, type ServerHttp2Session, type ServerHttp2Stream, type ServerOptions } from "node:http2";
+import {
+  constants,
+  performServerHandshake,
+  type ServerHttp2Session,
+  type ServerHttp2Stream,
+  type ServerOptions,
+} from "node:http2";
 import type { Socket } from "node:net";
 import { Readable } from "node:stream";
 import type { Clock, ScheduledCall } from "../../engine/ports/clock.ts";
@@ -8,7 +14,12 @@ import { headerBytesMax, headerLinesMax, idleConnectionMs, lingerMs } from "../l
 import type { Connections } from "../listener.ts";
 import type { Router } from "../router.ts";
 import { ClientGone } from "./exchange.ts";
-import { connectRefusal, expectationRefusal, type HttpRequest, type HttpResponse } from "./messages.ts";
+import {
+  connectRefusal,
+  expectationRefusal,
+  type HttpRequest,
+  type HttpResponse,
+} from "./messages.ts";
 
 /** Bytes in flight for a stream and a connection; the default, 64 KiB, is 640 KiB/s at 100 ms. */
 const streamWindowBytes = 1024 * 1024;
