@@ -115,12 +115,6 @@ export function temporalMacro(text: string): TemporalMacro | undefined {
 export function temporalOfMacro(macro: TemporalMacro, nowMs: number): Temporal {
   const seconds = Math.floor(nowMs / 1_000);
   const day = Math.floor(seconds / secondsPerDay);
-  switch (macro) {
-    case "now":
-      return { kind: "instant", seconds, nanos: Math.floor(nowMs - seconds * 1_000) * 1e6, day };
-    case "today":
-      return { kind: "date", day };
-    case "yesterday":
-      return { kind: "date", day: day - 1 };
-  }
+  if (macro !== "now") return { kind: "date", day: macro === "today" ? day : day - 1 };
+  return { kind: "instant", seconds, nanos: Math.floor(nowMs - seconds * 1_000) * 1e6, day };
 }

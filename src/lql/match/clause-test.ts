@@ -126,16 +126,8 @@ function compileText({ kind, ignoreCase, value, any }: TextClause): ClauseTest {
 }
 
 function ordered(operator: OrderOperator, comparison: number): boolean {
-  switch (operator) {
-    case "gte":
-      return comparison >= 0;
-    case "gt":
-      return comparison > 0;
-    case "lte":
-      return comparison <= 0;
-    case "lt":
-      return comparison < 0;
-  }
+  if (comparison === 0) return operator === "gte" || operator === "lte";
+  return operator === "gte" || operator === "gt" ? comparison > 0 : comparison < 0;
 }
 
 function compileNumberRange(written: readonly Comparator[]): ClauseTest {

@@ -28,21 +28,12 @@ export class SelectorTree {
     this.kinds.push(node.kind);
     this.parents.push(parent);
     this.counts.push(0);
-    switch (node.kind) {
-      case "all":
-        this.constants.push(id);
-        return;
-      case "not":
-        this.#add(node.node, id);
-        return;
-      case "and":
-      case "or":
-        this.counts[id] = node.nodes.length;
-        for (const child of node.nodes) this.#add(child, id);
-        return;
-      default:
-        this.clauses.push({ node: id, clause: node });
-    }
+    if (node.kind === "all") this.constants.push(id);
+    else if (node.kind === "not") this.#add(node.node, id);
+    else if (node.kind === "and" || node.kind === "or") {
+      this.counts[id] = node.nodes.length;
+      for (const child of node.nodes) this.#add(child, id);
+    } else this.clauses.push({ node: id, clause: node });
   }
 }
 

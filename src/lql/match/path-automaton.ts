@@ -232,31 +232,20 @@ interface PathNode {
 }
 
 export class PathTree {
-  readonly root: PathNode;
   #nodes = 0;
-
-  constructor() {
-    this.root = this.#node(false);
-  }
+  readonly root: PathNode = this.#node(false);
 
   add(path: Path, test: NodeTest): void {
     let node = this.root;
     for (const segment of path) {
-      switch (segment.kind) {
-        case "name": {
-          node.names ??= new Map();
-          const next = node.names.get(segment.name) ?? this.#node(false, segment.name);
-          node.names.set(segment.name, next);
-          node = next;
-          break;
-        }
-        case "descendants":
-          node.descendants ??= this.#node(true);
-          node = node.descendants;
-          break;
-        default:
-          node[segment.kind] ??= this.#node(false);
-          node = node[segment.kind] ?? node;
+      if (segment.kind === "name") {
+        node.names ??= new Map();
+        const next = node.names.get(segment.name) ?? this.#node(false, segment.name);
+        node.names.set(segment.name, next);
+        node = next;
+      } else {
+        node[segment.kind] ??= this.#node(segment.kind === "descendants");
+        node = node[segment.kind] ?? node;
       }
     }
     node.tests.push(test);

@@ -112,10 +112,7 @@ export function readsTwice(mutations: readonly Mutation[]): boolean {
   return new CompiledMutations(mutations).measures;
 }
 
-async function reopenable(
-  source: DocumentSource,
-  opensTwice: boolean,
-): Promise<() => AsyncIterable<Uint8Array> | Promise<AsyncIterable<Uint8Array>>> {
+async function reopenable(source: DocumentSource, opensTwice: boolean) {
   if (typeof source === "function") return source;
   if (source instanceof Uint8Array) return () => slices(source);
   if (!opensTwice) return () => source;

@@ -101,7 +101,6 @@ function numberOf(edit: Edit, value: BuiltValue | undefined): string {
   throw notANumber(edit);
 }
 
-/** The error for incrementing a value that is not a number. */
 export function notANumber(edit: Edit): Error {
   return failure(
     "invalid_body",

@@ -19,11 +19,6 @@ export type Mutation =
       readonly file: string;
     };
 
-/** True when the mutations include an increment, and so are not idempotent. */
-export function hasIncrement(mutations: readonly Mutation[]): boolean {
-  return mutations.some(({ kind }) => kind === "add");
-}
-
 const fileWords: Readonly<Record<FileMode, string>> = {
   auto: "file:",
   text: "textfile:",

@@ -1,4 +1,3 @@
-/** The parser of mutation expressions. */
 import { LqlSyntaxError } from "../../api/errors.ts";
 import { hasWildcard, type Path, parsePath, pathRule } from "../path.ts";
 import { hasZone, parseTemporal } from "../temporal.ts";

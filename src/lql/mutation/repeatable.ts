@@ -1,5 +1,4 @@
 import type { MutateRequest } from "../../api/lockd.ts";
-import { hasIncrement } from "./mutation.ts";
 import { parseMutations } from "./parse-mutations.ts";
 
 /**
@@ -12,7 +11,8 @@ export function isRepeatableMutate(request: MutateRequest): boolean {
   if (release !== undefined) return false;
   if (`${ifVersion ?? ""}${ifStateEtag ?? ""}`.trim() !== "") return true;
   try {
-    return !hasIncrement(parseMutations(mutations, { now: new Date(), files: "allow" }));
+    const parsed = parseMutations(mutations, { now: new Date(), files: "allow" });
+    return parsed.every(({ kind }) => kind !== "add");
   } catch {
     // The server should reject it too; in case it does not, never risk applying it twice.
     return false;

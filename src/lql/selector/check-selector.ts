@@ -135,7 +135,10 @@ export const membersOf: Readonly<Record<TermName, readonly string[]>> = {
  * @throws SelectorFault naming the member
  */
 export function checkClause(term: TermName, json: unknown): Clause {
-  if (term === "exists") return checkExists(json);
+  if (term === "exists") {
+    if (typeof json !== "string") throw new SelectorFault('exists must be a path: "/a/b"');
+    return { kind: "exists", ...checkField(term, json) };
+  }
   if (typeof json !== "object" || json === null || Array.isArray(json)) {
     throw new SelectorFault(`${term} must be an object: {"field":"/path", ...}`);
   }
@@ -167,11 +170,6 @@ export function checkClause(term: TermName, json: unknown): Clause {
 export function unknownMember(term: TermName, name: string): SelectorFault {
   const allowed = membersOf[term].join(", ");
   return new SelectorFault(`${term} has no member ${shown(name)}; it has ${allowed}`, name);
-}
-
-function checkExists(json: unknown): Clause {
-  if (typeof json !== "string") throw new SelectorFault('exists must be a path: "/a/b"');
-  return { kind: "exists", ...checkField("exists", json) };
 }
 
 function checkField(term: TermName, field: unknown): ClausePath {

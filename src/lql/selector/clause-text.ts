@@ -1,9 +1,10 @@
-/** Parses the brace body of a clause into the JSON of its term. */
+/** Splits selector text into expressions, and reads the brace body of a clause as JSON. */
 
+import { LqlSyntaxError } from "../../api/errors.ts";
 import { canonicalNumber } from "../decimal.ts";
+import { closingQuote, unquoted } from "../mutation/lql-text.ts";
 import { checkFlag, listOfText, membersOf, unknownMember } from "./check-selector.ts";
 import { SelectorFault, shown, type TermName } from "./selector.ts";
-import { quoteEnd, syntaxError, unquote } from "./split-expressions.ts";
 
 export type TermJson = string | Readonly<Record<string, unknown>>;
 
@@ -110,7 +111,7 @@ function* writtenMembers(text: string, offset: number): Generator<WrittenMember>
     const from = at;
     if (text[from] !== '"' && text[from] !== "'") return undefined;
     at = quoteEnd(text, from) + 1;
-    return unquote(text.slice(from, at));
+    return unquoted(text.slice(from, at));
   };
   for (skip(separator); at < text.length; skip(separator)) {
     const nameFrom = at;
@@ -159,7 +160,7 @@ export interface Literal {
 export function literalOf(text: string): Literal | undefined {
   if (!/^["']/.test(text)) return { text, quoted: false };
   const isWhole = text.length > 1 && quoteEnd(text, 0) === text.length - 1;
-  return isWhole ? { text: unquote(text), quoted: true } : undefined;
+  return isWhole ? { text: unquoted(text) ?? "", quoted: true } : undefined;
 }
 
 /** The value a literal stands for: `TRUE` is true, `1.0` is 1, unless quotes keep them as text. */
@@ -178,4 +179,79 @@ export function boundJson(text: string): number | string {
   if (canonical === undefined) return text;
   const value = Number(canonical);
   return canonicalNumber(String(value)) === canonical ? value : canonical;
+}
+
+/** One expression without the white space around it. */
+export interface Expression {
+  readonly text: string;
+  /** Offset in the whole text. */
+  readonly at: number;
+  /** Offsets in `text` of the first `{` outside quotes and of its matching `}`, or -1. */
+  readonly open: number;
+  readonly close: number;
+}
+
+export function syntaxError(message: string, position: number): LqlSyntaxError {
+  return new LqlSyntaxError(`${message} (at position ${position})`, { position });
+}
+
+/**
+ * Splits at commas and newlines outside quotes and braces. A backslash escapes the next character.
+ * @throws LqlSyntaxError for an unmatched quote or brace
+ */
+export function splitExpressions(text: string): readonly Expression[] {
+  const expressions: Expression[] = [];
+  let from = 0;
+  let depth = 0;
+  let open = -1;
+  let close = -1;
+  const cut = (to: number): void => {
+    const raw = text.slice(from, to);
+    const at = from + raw.length - raw.trimStart().length;
+    const trimmed = raw.trim();
+    if (trimmed !== "") {
+      const inside = (offset: number): number => (offset === -1 ? -1 : offset - at);
+      expressions.push({ text: trimmed, at, open: inside(open), close: inside(close) });
+    }
+    from = to + 1;
+    open = -1;
+    close = -1;
+  };
+  for (let at = 0; at < text.length; at += 1) {
+    switch (text[at]) {
+      case "\\":
+        at += 1;
+        break;
+      case '"':
+      case "'":
+        at = quoteEnd(text, at);
+        break;
+      case "{":
+        if (depth === 0 && open === -1) open = at;
+        depth += 1;
+        break;
+      case "}":
+        if (depth === 0) throw syntaxError('"}" without a "{" before it', at);
+        depth -= 1;
+        if (depth === 0 && close === -1) close = at;
+        break;
+      case ",":
+      case "\n":
+        if (depth === 0) cut(at);
+        break;
+    }
+  }
+  if (depth > 0) throw syntaxError('"{" without its "}"', open);
+  cut(text.length);
+  return expressions;
+}
+
+/**
+ * Offset of the quote that ends the one at `from`.
+ * @throws LqlSyntaxError when there is none
+ */
+export function quoteEnd(text: string, from: number): number {
+  const end = closingQuote(text, from);
+  if (end !== -1) return end;
+  throw syntaxError(`the quote ${text[from]} is never closed`, from);
 }

@@ -63,8 +63,7 @@ interface Slots {
 
 /** A selector node under construction. */
 class NodeDraft {
-  #and: Slots | undefined;
-  #or: Slots | undefined;
+  readonly #groups: { and?: Slots; or?: Slots } = {};
   #not: NodeDraft | undefined;
   readonly #terms = new Map<TermName, TermJson>();
 
@@ -85,36 +84,30 @@ class NodeDraft {
     draft.#terms.set(term, json);
   }
 
+  /** Finds or creates the node that a link leads to. */
   #follow(link: Link): NodeDraft {
-    switch (link.kind) {
-      case "and":
-        this.#and ??= { drafts: new Map(), next: 0 };
-        return slot(this.#and, link.index);
-      case "or":
-        this.#or ??= { drafts: new Map(), next: 0 };
-        return slot(this.#or, link.index);
-      case "not":
-        this.#not ??= new NodeDraft();
-        return this.#not;
+    if (link.kind === "not") {
+      this.#not ??= new NodeDraft();
+      return this.#not;
     }
+    const slots = this.#groups[link.kind] ?? { drafts: new Map(), next: 0 };
+    this.#groups[link.kind] = slots;
+    const { index = slots.next } = link;
+    slots.next = Math.max(slots.next, index + 1);
+    const draft = slots.drafts.get(index) ?? new NodeDraft();
+    slots.drafts.set(index, draft);
+    return draft;
   }
 
   json(): Selector {
     const json: Record<string, unknown> = {};
-    if (this.#and !== undefined) json.and = nodesOf(this.#and);
-    if (this.#or !== undefined) json.or = nodesOf(this.#or);
+    const { and, or } = this.#groups;
+    if (and !== undefined) json.and = nodesOf(and);
+    if (or !== undefined) json.or = nodesOf(or);
     if (this.#not !== undefined) json.not = this.#not.json();
     for (const [term, termJson] of this.#terms) json[term] = termJson;
     return json;
   }
-}
-
-/** Finds or creates a slot; `index` defaults to the next free one. */
-function slot(slots: Slots, index = slots.next): NodeDraft {
-  slots.next = Math.max(slots.next, index + 1);
-  const draft = slots.drafts.get(index) ?? new NodeDraft();
-  slots.drafts.set(index, draft);
-  return draft;
 }
 
 function nodesOf({ drafts }: Slots): Selector[] {

@@ -1,20 +1,23 @@
-/** The parser of selector text. */
 import type { LqlSyntaxError } from "../../api/errors.ts";
 import { canonicalNumber } from "../decimal.ts";
 import { parseTemporal } from "../temporal.ts";
 import { checkClause } from "./check-selector.ts";
 import {
   boundJson,
+  type Expression,
   type Literal,
   literalOf,
   literalText,
+  quoteEnd,
   readClauseBody,
+  splitExpressions,
+  syntaxError,
   type TermText,
 } from "./clause-text.ts";
 import {
+  type AddressedClause,
   type ClauseAddress,
   combineClauses,
-  type AddressedClause,
   readAddress,
 } from "./node-draft.ts";
 import {
@@ -26,7 +29,6 @@ import {
   shown,
   startsAddress,
 } from "./selector.ts";
-import { type Expression, quoteEnd, splitExpressions, syntaxError } from "./split-expressions.ts";
 
 export interface ParseOptions {
   /** How to join expressions that have no `and.` or `or.` prefix. Default: `and`. */
