@@ -46,13 +46,10 @@ export function reduce(state: DashboardState, event: DashboardEvent): Update {
       return event.server === state.focus ? withPageEvents(next, event.events) : noEffects(next);
     }
     case "owners":
-      return noEffects(
-        updateServer(state, event.server, (server) => ({ ...server, owners: event.owners })),
-      );
-    case "following":
-      return noEffects(
-        updateServer(state, event.server, (server) => ({ ...server, following: event.following })),
-      );
+    case "following": {
+      const { kind: _kind, server: index, ...change } = event;
+      return noEffects(updateServer(state, index, (server) => ({ ...server, ...change })));
+    }
     case "detailLoaded":
       return noEffects(applyDetail(state, event));
     case "actionDone":

@@ -64,10 +64,8 @@ export interface LeaseSpan {
   readonly isRenewed: boolean;
 }
 
-export interface QueueRates {
-  /** Messages counted since the last poll. */
-  readonly in: number;
-  readonly out: number;
+/** `in` and `out` count the messages since the last poll. */
+export interface QueueRates extends QueueTally {
   /** Per second between the last two polls; undefined until there have been two. */
   readonly inRate: number | undefined;
   readonly outRate: number | undefined;
@@ -162,6 +160,7 @@ export interface InitialState
 }
 
 export const firstSelection: Selection = { selectedId: undefined, index: 0, top: 0 };
+const firstLeasePage: LeasePage = { after: undefined, offset: 0 };
 
 function forEachScreen<Value>(value: Value): Record<ScreenName, Value> {
   const entries = screenNames.map((screen) => [screen, value]);
@@ -195,7 +194,7 @@ function newServer(label: string): ServerState {
     snapshot: undefined,
     polledAtMs: undefined,
     failure: undefined,
-    leasePages: [{ after: undefined, offset: 0 }],
+    leasePages: [firstLeasePage],
     spans: new Map(),
     rates: new Map(),
     events: [],
@@ -311,7 +310,6 @@ export interface Update {
   readonly effects: readonly Effect[];
 }
 
-/** An update without effects. */
 export function noEffects(state: DashboardState): Update {
   return { state, effects: [] };
 }
@@ -364,13 +362,7 @@ export function withWarning(state: DashboardState, text: string): Update {
 
 /** Returns to the first page and polls again, after a change of filter, order or namespaces. */
 export function resetPaging(state: DashboardState): Update {
-  const servers = state.servers.map((server) => ({
-    ...server,
-    leasePages: [{ after: undefined, offset: 0 }],
-  }));
-  return withRefresh({
-    ...state,
-    servers,
-    selections: { ...state.selections, [state.screen]: firstSelection },
-  });
+  const servers = state.servers.map((server) => ({ ...server, leasePages: [firstLeasePage] }));
+  const selections = { ...state.selections, [state.screen]: firstSelection };
+  return withRefresh({ ...state, servers, selections });
 }

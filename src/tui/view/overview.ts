@@ -3,8 +3,8 @@ import { islandsSummary } from "../../api/island-health.ts";
 import type { QueueCounted } from "../../api/queues.ts";
 import { cellWidth, cut, wrapped } from "../../cli/output/cells.ts";
 import type { Snapshot } from "../source/dashboard-source.ts";
-import { firstScreen, type Section, stuckItemsOf } from "../view-model/overview-rows.ts";
 import type { Note, Row } from "../view-model/row.ts";
+import { firstScreen, type Section, stuckItemsOf } from "../view-model/rows.ts";
 import { bodyRows, type DashboardState, focused, type ServerState } from "../view-model/state.ts";
 import { ownerText } from "./cluster.ts";
 import {

@@ -2,9 +2,9 @@
 import { beginningOf, causeText } from "../../api/last-error.ts";
 import type { TxnSummary } from "../../api/transactions.ts";
 import { cellWidth, clean, cut, wrapped } from "../../cli/output/cells.ts";
-import { stuckItemsOf } from "../view-model/overview-rows.ts";
 import { queueId } from "../view-model/polls.ts";
 import { type ContendedKey, keyId, type Row } from "../view-model/row.ts";
+import { stuckItemsOf } from "../view-model/rows.ts";
 import {
   bodyRows,
   type DashboardState,
