@@ -10,17 +10,25 @@ import { hash } from "../platform/bytes/checksums.ts";
 import { kindHeldIn } from "./disk/directory-layout.ts";
 import type { EncryptionMetadata } from "./encryption/encryption-metadata.ts";
 import type { EncryptionOptions } from "./encryption/encryption-options.ts";
-import type { LogOptions, PersistentStore, PersistentStoreOptions } from "./lasting-store.ts";
+import type {
+  AccessMode,
+  LogOptions,
+  PersistentStore,
+  PersistentStoreOptions,
+} from "./lasting-store.ts";
 import { locationOf, type StoreLocation, wantsLog } from "./store-place.ts";
 import { parseStoreUrl, storeLabel } from "./store-url.ts";
 
 export type { AccessMode } from "./lasting-store.ts";
 export { networkNotice } from "./store-place.ts";
 
-export interface OpenStoreOptions
-  extends Pick<PersistentStoreOptions, "gear" | "log" | "onNotice" | "cas" | "node"> {
+/** For a caller whose access mode is fixed, such as a standby. */
+export interface StoreOptions
+  extends Pick<PersistentStoreOptions, "log" | "onNotice" | "cas" | "node"> {
   readonly encryption?: EncryptionOptions | undefined;
 }
+
+export type OpenStoreOptions = StoreOptions & { readonly gear: AccessMode };
 
 /** Attempts to open a store whose keys other processes change at that moment. */
 const openAttemptsMax = 3;

@@ -8,16 +8,14 @@ import { LogOwned, type Store } from "../engine/ports/store.ts";
 import type { OwnerClaim } from "./disk/ownership.ts";
 import {
   initialMetadataOf,
-  type OpenStoreOptions,
   openStore,
   prepareLocation,
   readEncryptionMetadata,
+  type StoreOptions,
   withEncryption,
 } from "./open.ts";
 import { locationOf, type StoreLocation } from "./store-place.ts";
 import { type LogUrl, storeLabel } from "./store-url.ts";
-
-type StandbyOptions = Omit<OpenStoreOptions, "gear">;
 
 /** Describes the store's owner, when that is another process. */
 export interface Occupied {
@@ -64,7 +62,7 @@ function isOwned(error: unknown): error is LockdApiError {
   return error instanceof LockdApiError && error.code === "store_owned";
 }
 
-async function locationAtStart(url: string, options: StandbyOptions): Promise<StoreLocation> {
+async function locationAtStart(url: string, options: StoreOptions): Promise<StoreLocation> {
   for (let waitedMs = 0; ; waitedMs += convertEveryMs) {
     try {
       return await prepareLocation(url, options);
@@ -80,7 +78,7 @@ async function locationAtStart(url: string, options: StandbyOptions): Promise<St
 }
 
 /** @throws what `prepareLocation` throws */
-export async function openStandby(url: string, options: StandbyOptions): Promise<Standby> {
+export async function openStandby(url: string, options: StoreOptions): Promise<Standby> {
   const place = await locationAtStart(url, options);
   if (place.kind === "log") return { place, ...(await openLogStandby(place.url, options)) };
   const indicator =
@@ -114,10 +112,7 @@ export async function openStandby(url: string, options: StandbyOptions): Promise
   };
 }
 
-async function openLogStandby(
-  url: LogUrl,
-  options: StandbyOptions,
-): Promise<Omit<Standby, "place">> {
+async function openLogStandby(url: LogUrl, options: StoreOptions): Promise<Omit<Standby, "place">> {
   const [{ openNode, openError }, { LogStandby }, { verifyAtStart }, { hasFrame }] =
     await Promise.all([
       import("./log/open-log.ts"),
@@ -178,7 +173,7 @@ async function openLogStandby(
 async function refuseWithoutKeys(
   label: string,
   encryptionMetadata: string | undefined,
-  { encryption = {} }: StandbyOptions,
+  { encryption = {} }: StoreOptions,
 ): Promise<void> {
   if (encryptionMetadata === undefined) return;
   (await import("./encryption/encrypted-store.ts")).unlock(

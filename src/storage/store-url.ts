@@ -1,4 +1,3 @@
-/** Parses the URL of a store. */
 import { failure } from "../api/errors.ts";
 
 export interface DiskUrl {

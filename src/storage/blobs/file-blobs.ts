@@ -13,7 +13,7 @@ import path from "node:path";
 import { StoreFailure } from "../../engine/ports/store.ts";
 import { syncDirectory } from "../disk/content-files.ts";
 import { lacksLinks } from "../disk/file-systems.ts";
-import { codeOf, storeFailureOf } from "../disk/sqlite-failure.ts";
+import { codeOf, storeFailureOf, unless } from "../disk/sqlite-failure.ts";
 import { writeNewFile } from "../inherited-access.ts";
 import { makeStorePart } from "../make-directory.ts";
 import type {
@@ -327,11 +327,4 @@ async function isSameFile(one: string, other: string): Promise<boolean> {
 
 function timeOf({ ctimeMs }: Stats): number {
   return Math.floor(ctimeMs);
-}
-
-/** For `catch`: turns errors with these codes into undefined. */
-function unless(...codes: readonly string[]): (error: unknown) => undefined {
-  return (error) => {
-    if (!codes.includes(codeOf(error))) throw error;
-  };
 }

@@ -88,7 +88,7 @@ function keysOf({ config }: sdk.S3Client, source: string) {
   return {
     /** For messages: a variable's name, {@link chainSource} or "anonymous". */
     source,
-    current: (_signal?: AbortSignal) => read(false),
+    current: () => read(false),
     /** Reloads the credentials, and returns whether they have changed. */
     renew: async (old: unknown) => !isDeepStrictEqual(await read(true), old),
   };

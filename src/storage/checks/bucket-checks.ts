@@ -50,7 +50,7 @@ export async function bucketChecks(
     };
   }
   const s3 = run.requests.ports.blobs as S3Blobs;
-  const key = await s3.keys.current(run.signal);
+  const key = await s3.keys.current();
   const lifecycle: NamedCheck = ["LifecycleRules", () => lifecycleRules(s3, run)];
   const checks = await objectChecks(run, ["BucketExists", "ListObjects"], [lifecycle]);
   const needsPolicy = url.kind === "aws" && checks.some(({ ok }) => !ok);
@@ -215,7 +215,7 @@ interface ServiceInfo {
   readonly isMinio?: boolean | undefined;
 }
 
-/** The check `ServiceInfo`, which is only there to warn. */
+/** The check `Service`, which is only there to warn. */
 export async function serviceWarning({
   origin,
   bucket,

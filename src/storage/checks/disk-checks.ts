@@ -14,7 +14,7 @@ import { refuseGaps } from "../disk/journal/recovery.ts";
 import { segmentsIn } from "../disk/journal/segment-format.ts";
 import { OwnerLock } from "../disk/ownership.ts";
 import { checkVersion } from "../disk/rows-schema.ts";
-import { storeFailureOf, whenFree } from "../disk/sqlite-failure.ts";
+import { storeFailureOf, unless, whenFree } from "../disk/sqlite-failure.ts";
 import { SqliteRows } from "../disk/sqlite-rows.ts";
 import type { ContenderRequest, ContenderResponse, ContenderValue } from "./lock-contender.ts";
 import { type NamedCheck, runChecks, type StoreCheck } from "./report.ts";
@@ -42,7 +42,7 @@ export async function diskChecks(directory: string): Promise<StoreCheck[]> {
     ["FsyncSupport", () => fsyncSupport(probe)],
     ["LockSupport", () => checkLocks(probe)],
     ["NFS", () => networkFileSystem(directory)],
-    ["CreateMeta", () => createMeta(probe)],
+    ["CreateMeta", async () => void SqliteRows.open({ path: database }).close()],
     ["ConcurrentMetaCAS", () => checkSwap(other, database, 300)],
     ["ConcurrentStateCAS", () => checkSwap(other, database, 100_000)],
     ["ClockSkew", () => clockSkew(probe)],
@@ -56,10 +56,8 @@ export async function diskChecks(directory: string): Promise<StoreCheck[]> {
 }
 
 export async function rootExists(directory: string): Promise<undefined> {
-  const found = await stat(directory).catch((error: unknown) => {
-    if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
-    throw new Error(`${directory} is not there; the first command that uses it makes it`);
-  });
+  const found = await stat(directory).catch(unless("ENOENT"));
+  if (!found) throw new Error(`${directory} is not there; the first command that uses it makes it`);
   if (!found.isDirectory()) throw new Error(`${directory} is not a directory`);
 }
 
@@ -94,11 +92,6 @@ async function networkFileSystem(directory: string): Promise<string> {
   return system.trait === "fuse"
     ? `${system.name} is not known here; the other checks tell whether its locks hold`
     : "not a network file system";
-}
-
-async function createMeta(probe: string): Promise<undefined> {
-  const rows = SqliteRows.open({ path: path.join(probe, "lockd.db") });
-  rows.close();
 }
 
 async function clockSkew(probe: string): Promise<string | undefined> {
@@ -216,19 +209,13 @@ async function checkLocks(directory: string): Promise<undefined> {
     }
     const taken = await other.call({ kind: "take", directory });
     if (taken !== true) throw new Error("a released lock could not be taken by another process");
-    if (isFree(directory)) throw new Error("a lock that another process holds was taken");
+    if (OwnerLock.isFree(directory)) throw new Error("a lock that another process holds was taken");
   }
   const endsAt = performance.now() + releaseMsMax;
-  while (!isFree(directory)) {
+  while (!OwnerLock.isFree(directory)) {
     if (performance.now() > endsAt) throw new Error("the lock of a killed process is not free");
     await new Promise((resolve) => setTimeout(resolve, 20));
   }
-}
-
-function isFree(directory: string): boolean {
-  const lock = OwnerLock.tryTake(directory);
-  lock?.release();
-  return lock !== undefined;
 }
 
 /** Two processes replace one version of an object at once: each sees it, and exactly one wins. */

@@ -17,12 +17,6 @@ const pageSize = 256;
 /** This many damaged objects are named; the rest are only counted. */
 const namedMax = 20;
 
-interface DecryptionFindings {
-  count: number;
-  isComplete: boolean;
-  readonly damage: string[];
-}
-
 /**
  * Encrypts and decrypts a probe, then decrypts what is stored.
  * @returns a remark for the report @throws what is wrong
@@ -51,13 +45,10 @@ export async function checkCrypto(
 
 type DecryptionCheck = (isLate: () => boolean) => void | Promise<void>;
 
-async function checkEach(
-  checks: AsyncIterable<DecryptionCheck>,
-  readMsMax: number,
-): Promise<DecryptionFindings> {
+async function checkEach(checks: AsyncIterable<DecryptionCheck>, readMsMax: number) {
   const endsAt = performance.now() + readMsMax;
   const isLate = (): boolean => performance.now() > endsAt;
-  const found: DecryptionFindings = { count: 0, isComplete: true, damage: [] };
+  const found = { count: 0, isComplete: true, damage: [] as string[] };
   for await (const check of checks) {
     try {
       await check(isLate);

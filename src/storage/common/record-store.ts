@@ -1,13 +1,18 @@
-/** What all stores share for reading records: a base class, and the limits and cursors of pages. */
+/** What all stores share: a base class for reads, pages and their cursors, and preconditions. */
 import {
   type ChangePage,
   type NamedObject,
   type NamePage,
   type ObjectPage,
+  type ObjectStream,
   type PageOptions,
+  type Precondition,
+  type Store,
   type StoredObject,
   StoreFailure,
   scanBytesMax,
+  type VersionTag,
+  type WriteBatch,
 } from "../../engine/ports/store.ts";
 
 /** Records that this machine holds, and that are read without waiting. */
@@ -34,32 +39,29 @@ export abstract class RecordStore {
   /** Called once, by the first `close`. */
   protected abstract finish(): Promise<void>;
 
-  async get(name: string, signal?: AbortSignal): Promise<StoredObject | undefined> {
+  get(name: string, signal?: AbortSignal): Promise<StoredObject | undefined> {
+    return this.readIfOpen((records) => records.get(name), signal);
+  }
+
+  getMany(names: readonly string[], signal?: AbortSignal): ReturnType<Store["getMany"]> {
+    return this.readIfOpen((records) => records.getMany(names), signal);
+  }
+
+  list(prefix: string, options: PageOptions): Promise<NamePage> {
+    return this.readIfOpen((records) => records.list(prefix, options));
+  }
+
+  scan(prefix: string, options: PageOptions): Promise<ObjectPage> {
+    return this.readIfOpen((records) => records.scan(prefix, options));
+  }
+
+  changesSince(cursor: string | undefined, limit: number): Promise<ChangePage> {
+    return this.readIfOpen((records) => records.changesSince(cursor, limit));
+  }
+
+  protected async readIfOpen<T>(use: (records: Records) => T | Promise<T>, signal?: AbortSignal) {
     this.refuseWhenClosed(signal);
-    return this.read((records) => records.get(name));
-  }
-
-  async getMany(
-    names: readonly string[],
-    signal?: AbortSignal,
-  ): Promise<readonly (StoredObject | undefined)[]> {
-    this.refuseWhenClosed(signal);
-    return this.read((records) => records.getMany(names));
-  }
-
-  async list(prefix: string, options: PageOptions): Promise<NamePage> {
-    this.refuseWhenClosed();
-    return this.read((records) => records.list(prefix, options));
-  }
-
-  async scan(prefix: string, options: PageOptions): Promise<ObjectPage> {
-    this.refuseWhenClosed();
-    return this.read((records) => records.scan(prefix, options));
-  }
-
-  async changesSince(cursor: string | undefined, limit: number): Promise<ChangePage> {
-    this.refuseWhenClosed();
-    return this.read((records) => records.changesSince(cursor, limit));
+    return this.read(use);
   }
 
   close(): Promise<void> {
@@ -105,4 +107,40 @@ export function scanPage(objects: Iterable<NamedObject>, limit: number, more = f
     page.push(object);
   }
   return { objects: page, more };
+}
+
+/** A body that is in memory already. */
+export function streamOf(chunks: readonly Uint8Array[]): ObjectStream {
+  async function* iterate(): AsyncGenerator<Uint8Array> {
+    yield* chunks;
+  }
+  const size = chunks.reduce((sum, { length }) => sum + length, 0);
+  return { size, body: { [Symbol.asyncIterator]: iterate, close: async () => {} } };
+}
+
+/** Stands for the tag that an earlier step of the same batch will assign; equals no real tag. */
+const pendingTag = "?" as VersionTag;
+
+/**
+ * The first step whose precondition does not hold after the steps before it; -1 if all hold.
+ * `stored` returns the tag of a name before the batch, or undefined if it is absent.
+ */
+export function firstFailingStep(
+  batch: WriteBatch,
+  stored: (name: string) => VersionTag | undefined,
+): number {
+  const only = batch.length === 1 ? batch[0] : undefined;
+  if (only !== undefined) return holds(only.when, () => stored(only.name)) ? -1 : 0;
+  const changed = new Map<string, VersionTag | undefined>();
+  return batch.findIndex(({ name, when, kind }) => {
+    const held = holds(when, () => (changed.has(name) ? changed.get(name) : stored(name)));
+    changed.set(name, kind === "put" ? pendingTag : undefined);
+    return !held;
+  });
+}
+
+/** Gets the tag only when it matters, since that may take a database read. */
+function holds(when: Precondition, tagNow: () => VersionTag | undefined): boolean {
+  if (when.kind === "any") return true;
+  return tagNow() === (when.kind === "absent" ? undefined : when.tag);
 }

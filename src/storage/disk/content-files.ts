@@ -19,7 +19,7 @@ import { byBytes } from "../../platform/bytes/byte-order.ts";
 import { crc32, hash } from "../../platform/bytes/checksums.ts";
 import { entriesOf, isAlive, removeAbandoned, writeAtomically } from "../files/atomic-file.ts";
 import { makeStorePart } from "../make-directory.ts";
-import { codeOf, storeFailureOf } from "./sqlite-failure.ts";
+import { failureOfFile, onFile, unless } from "./sqlite-failure.ts";
 
 /** Characters of an encoded name in one path component; file systems allow 255. */
 const componentMax = 200;
@@ -30,11 +30,13 @@ export class ContentFiles {
   readonly #root: string;
   readonly #temporary: string;
   readonly #retained: string;
+  readonly #failed: (error: unknown) => never;
 
   constructor(directory: string) {
     this.#root = path.join(directory, "content");
     this.#temporary = path.join(this.#root, "tmp");
     this.#retained = path.join(this.#root, "kept");
+    this.#failed = failureOfFile(this.#root);
   }
 
   /** Writes a new body; durable when it resolves. Nothing is left when it rejects. */
@@ -44,29 +46,36 @@ export class ContentFiles {
     signal?: AbortSignal,
   ): Promise<{ readonly size: number }> {
     const target = this.#pathOf(name);
-    await this.#call(async () => makeStorePart(this.#temporary));
+    onFile(this.#root, () => makeStorePart(this.#temporary));
     await this.#ensureDirectory(path.dirname(target));
     const size = await writeAtomically({ target, temporaries: this.#temporary }, source, signal);
-    await this.#call(() => syncDirectory(path.dirname(target)));
+    await syncDirectory(path.dirname(target)).catch(this.#failed);
     return { size };
   }
 
   /** Opens a body for reading; it stays readable when it is deleted meanwhile. */
   async read(name: string): Promise<ObjectStream | undefined> {
-    return this.#call(() => openBody(this.#pathOf(name)));
+    return openBody(this.#pathOf(name)).catch(this.#failed);
   }
 
   async delete(name: string): Promise<void> {
     const file = this.#pathOf(name);
-    await this.#call(async () => {
-      await retainForSnapshots(this.#retained, name, file);
-      await rm(file, { force: true });
-    });
+    await retainForSnapshots(this.#retained, name, file).catch(this.#failed);
+    await rm(file, { force: true }).catch(this.#failed);
   }
 
   /** Bodies that are deleted from now on stay readable through the result, until it is closed. */
   async retainDeleted(): Promise<RetainedBodies> {
-    return this.#call(() => retainDeleted(this.#retained));
+    const directory = path.join(this.#retained, `${process.pid}-${randomUUID()}`);
+    onFile(this.#root, () => makeStorePart(directory));
+    return {
+      read: (name) => openBody(path.join(directory, hash("sha256", name))),
+      // Rename first: a concurrent link into the directory would make its removal fail.
+      async close() {
+        await rename(directory, directory + closedSuffix);
+        await rm(directory + closedSuffix, { recursive: true, force: true });
+      },
+    };
   }
 
   /**
@@ -105,11 +114,11 @@ export class ContentFiles {
   }
 
   async #ensureDirectory(directory: string): Promise<void> {
-    const created = await this.#call(async () => makeStorePart(directory));
+    const created = onFile(this.#root, () => makeStorePart(directory));
     if (created === undefined) return;
     // A new directory entry is durable only when its parent is synced, up to what existed before.
     for (let at = directory; at !== path.dirname(created); at = path.dirname(at)) {
-      await this.#call(() => syncDirectory(path.dirname(at)));
+      await syncDirectory(path.dirname(at)).catch(this.#failed);
     }
   }
 
@@ -121,14 +130,6 @@ export class ContentFiles {
       parts.push(encoded.slice(at, at + componentMax) + (last ? ".f" : ".d"));
     }
     return path.join(this.#root, shardOf(name), ...parts);
-  }
-
-  async #call<T>(run: () => Promise<T>): Promise<T> {
-    try {
-      return await run();
-    } catch (error) {
-      throw storeFailureOf(error, this.#root);
-    }
   }
 }
 
@@ -179,23 +180,6 @@ interface RetainedBodies {
 }
 
 /**
- * Retains the bodies that are deleted from now on in a directory below `root`, until the result is
- * closed.
- */
-export async function retainDeleted(root: string): Promise<RetainedBodies> {
-  const directory = path.join(root, `${process.pid}-${randomUUID()}`);
-  makeStorePart(directory);
-  return {
-    read: (name) => openBody(path.join(directory, hash("sha256", name))),
-    // Rename first: a concurrent link into the directory would make its removal fail.
-    async close() {
-      await rename(directory, directory + closedSuffix);
-      await rm(directory + closedSuffix, { recursive: true, force: true });
-    },
-  };
-}
-
-/**
  * Links a body into the directory of each open snapshot. To be called before its file is deleted.
  */
 async function retainForSnapshots(root: string, name: string, file: string): Promise<void> {
@@ -207,12 +191,9 @@ async function retainForSnapshots(root: string, name: string, file: string): Pro
     }
     if (snapshot.endsWith(closedSuffix)) continue;
     const retained = path.join(directory, hash("sha256", name));
-    try {
-      await link(file, retained).catch(() => copyFile(file, retained));
-    } catch (error) {
-      // The body is deleted already, or the snapshot was closed.
-      if (codeOf(error) !== "ENOENT") throw error;
-    }
+    const linked = link(file, retained).catch(() => copyFile(file, retained));
+    // The body may be deleted already, or the snapshot closed.
+    await linked.catch(unless("ENOENT"));
   }
 }
 
@@ -220,13 +201,8 @@ const readBytes = 256 * 1024;
 
 /** The file of a body; undefined when there is none. It stays readable when it is deleted. */
 export async function openBody(path: string): Promise<ObjectStream | undefined> {
-  let file: FileHandle;
-  try {
-    file = await open(path, "r");
-  } catch (error) {
-    if (codeOf(error) === "ENOENT" || codeOf(error) === "ENOTDIR") return undefined;
-    throw error;
-  }
+  const file = await open(path, "r").catch(unless("ENOENT", "ENOTDIR"));
+  if (file === undefined) return undefined;
   try {
     const { size } = await file.stat();
     return { size, body: fileBody(file, size) };

@@ -80,7 +80,7 @@ export async function takeSnapshot(options: {
   let rows: SqliteRows;
   try {
     await drain();
-    rows = await whenFree(() => openSnapshot(file, check));
+    rows = await whenFree(() => SqliteRows.openSnapshot(file, check));
   } catch (error) {
     await retained.close();
     throw error;
@@ -107,16 +107,4 @@ export async function takeSnapshot(options: {
       return closed;
     },
   };
-}
-
-function openSnapshot(path: string, check?: (rows: SqliteRows) => void): SqliteRows {
-  const rows = SqliteRows.open({ path, readonly: true });
-  try {
-    rows.beginSnapshot();
-    check?.(rows);
-    return rows;
-  } catch (error) {
-    rows.close();
-    throw error;
-  }
 }

@@ -1,6 +1,4 @@
-/**
- * Opens the SQLite store of a directory in either access mode, and recovers what a dead owner left.
- */
+/** Opens the SQLite store of a directory, in either access mode. */
 import { existsSync, statSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import path from "node:path";
@@ -22,7 +20,7 @@ import {
   writeClaim,
 } from "./ownership.ts";
 import { SharedRows, SharedStore } from "./shared-store.ts";
-import { codeOf, storeFailureOf, whenFree } from "./sqlite-failure.ts";
+import { codeOf, failureOfFile, onFile, storeFailureOf, whenFree } from "./sqlite-failure.ts";
 import { SqliteRows } from "./sqlite-rows.ts";
 import { makeStoreDirectory, whyDenied } from "./store-directory.ts";
 
@@ -88,11 +86,7 @@ export async function readDiskMetadata(directory: string): Promise<string | unde
     if (!sizeOf(file)) return undefined;
     const locksExclusively = !hasFreeSpace(file, freeBytesMin);
     const rows = await openRows({ path: file, locksExclusively });
-    try {
-      return await whenFree(() => rows.encryptionMetadata());
-    } finally {
-      rows.close();
-    }
+    return await whenFree(() => rows.encryptionMetadata()).finally(() => rows.close());
   } catch (error) {
     throw unusableError(directory, error);
   }
@@ -126,7 +120,7 @@ async function recoverFromDeadOwner(directory: string, rows: SqliteRows): Promis
   const lock = OwnerLock.tryTake(directory);
   if (lock === undefined) return false;
   try {
-    await whenFree(() => recover(directory, rows));
+    await recover(directory, rows);
     await whenFree(() => clearClaim(rows));
     return true;
   } finally {
@@ -136,7 +130,7 @@ async function recoverFromDeadOwner(directory: string, rows: SqliteRows): Promis
 
 async function recover(directory: string, rows: SqliteRows): Promise<void> {
   const { recoverJournal } = await import("./journal/recovery.ts");
-  await recoverJournal({ directory, rows });
+  await whenFree(() => recoverJournal({ directory, rows }));
 }
 
 async function recoverAndClaim(
@@ -144,7 +138,7 @@ async function recoverAndClaim(
   rows: SqliteRows,
   { cas, node }: Pick<PersistentStoreOptions, "cas" | "node"> = {},
 ): Promise<void> {
-  await whenFree(() => recover(directory, rows));
+  await recover(directory, rows);
   const claim = { pid: process.pid, startedAtUnix: Math.floor(Date.now() / 1000), cas, node };
   await whenFree(() => writeClaim(rows, claim));
 }
@@ -250,11 +244,7 @@ async function writeMarker(directory: string): Promise<void> {
 }
 
 function sizeOf(file: string): number | undefined {
-  try {
-    return statSync(file, { throwIfNoEntry: false })?.size;
-  } catch (error) {
-    throw storeFailureOf(error, file);
-  }
+  return onFile(file, () => statSync(file, { throwIfNoEntry: false })?.size);
 }
 
 /**
@@ -271,20 +261,11 @@ export async function eraseOldData(directory: string, rows: SqliteRows): Promise
   // This fails while a snapshot is open, so nobody needs the retained bodies afterwards.
   await whenFree(() => rows.eraseOldData());
   for (const target of derivedDirectories.map((name) => path.join(directory, name))) {
-    try {
-      await rm(target, { recursive: true, force: true, maxRetries: 3 });
-    } catch (error) {
-      throw storeFailureOf(error, target);
-    }
+    await rm(target, { recursive: true, force: true, maxRetries: 3 }).catch(failureOfFile(target));
   }
   // Deletions are usually not synced, but a power cut must not undo these.
-  try {
-    await syncDirectory(directory);
-    for (const below of await directoriesBelow(path.join(directory, "content"))) {
-      await syncDirectory(below);
-    }
-  } catch (error) {
-    throw storeFailureOf(error, directory);
+  for (const one of [directory, ...(await directoriesBelow(path.join(directory, "content")))]) {
+    await syncDirectory(one).catch(failureOfFile(directory));
   }
 }
 

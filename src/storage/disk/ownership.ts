@@ -49,6 +49,13 @@ export class OwnerLock {
     }
   }
 
+  /** True if nobody holds the lock. @throws StoreFailure */
+  static isFree(directory: string, name?: string): boolean {
+    const lock = OwnerLock.tryTake(directory, name);
+    lock?.release();
+    return lock !== undefined;
+  }
+
   release(): void {
     this.#db.close();
   }
@@ -75,13 +82,7 @@ export class StandbyIndicator {
 
   isSetElsewhere(): boolean {
     if (!existsSync(path.join(this.#directory, standbyFile))) return false;
-    try {
-      const lock = OwnerLock.tryTake(this.#directory, standbyFile);
-      lock?.release();
-      return lock === undefined;
-    } catch {
-      return false;
-    }
+    return orUndefined(() => OwnerLock.isFree(this.#directory, standbyFile)) === false;
   }
 }
 

@@ -208,7 +208,7 @@ export class SharedStore extends DiskStore {
         return;
       }
       // The device failed and can no longer be trusted.
-      this.#failed = error.failure;
+      this.#failed = error.cause;
       for (const { resolve } of group) resolve({ kind: "unknown", cause: error });
     }
   }

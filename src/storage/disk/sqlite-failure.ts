@@ -4,25 +4,12 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { StoreFailure, type StoreFailureKind } from "../../engine/ports/store.ts";
 
-/** Maps the prefix of an SQLite result code, or a Node errno code, to a kind of failure. */
-const kinds: readonly (readonly [string, StoreFailureKind])[] = [
-  ["SQLITE_BUSY", "unavailable"],
-  ["SQLITE_LOCKED", "unavailable"],
-  ["SQLITE_FULL", "full"],
-  ["SQLITE_READONLY", "read_only"],
-  ["SQLITE_PERM", "read_only"],
-  ["SQLITE_CORRUPT", "corrupt"],
-  ["SQLITE_NOTADB", "corrupt"],
-  ["SQLITE_IOERR", "failed"],
-  ["SQLITE_CANTOPEN", "read_only"],
-  ["ENOSPC", "full"],
-  ["EDQUOT", "full"],
-  ["EMFILE", "full"],
-  ["ENFILE", "full"],
-  ["EROFS", "read_only"],
-  ["EACCES", "read_only"],
-  ["EPERM", "read_only"],
-  ["EIO", "failed"],
+/** How SQLite's result codes and Node's errno codes begin, by kind. All others are "failed". */
+const kinds: readonly (readonly [RegExp, StoreFailureKind])[] = [
+  [/^SQLITE_(BUSY|LOCKED)/, "unavailable"],
+  [/^(SQLITE_FULL|ENOSPC|EDQUOT|EMFILE|ENFILE)/, "full"],
+  [/^(SQLITE_(READONLY|PERM|CANTOPEN)|EROFS|EACCES|EPERM)/, "read_only"],
+  [/^SQLITE_(CORRUPT|NOTADB)/, "corrupt"],
 ];
 
 /** The error's code text, empty when it has none. */
@@ -35,13 +22,36 @@ export function codeOf(error: unknown): string {
 export function storeFailureOf(error: unknown, what: string): StoreFailure {
   if (error instanceof StoreFailure) return error;
   const code = codeOf(error);
-  const kind = kinds.find(([prefix]) => code.startsWith(prefix))?.[1] ?? "failed";
+  const kind = kinds.find(([codes]) => codes.test(code))?.[1] ?? "failed";
   const reason = error instanceof Error ? error.message : String(error);
   // better-sqlite3 loads its native code with the first database, and a bundled copy cannot find
   // it.
   const isBundled = code === "MODULE_NOT_FOUND";
   const message = isBundled ? `${bundledAdvice} (${reason.split("\n")[0]})` : `${what}: ${reason}`;
   return new StoreFailure(kind, message, { cause: error });
+}
+
+/** Runs synchronous `work` on the file `what`. @throws StoreFailure for all its errors */
+export function onFile<T>(what: string, work: () => T): T {
+  try {
+    return work();
+  } catch (error) {
+    throw storeFailureOf(error, what);
+  }
+}
+
+/** For `catch`: rethrows an error of the file `what` as a `StoreFailure`. */
+export function failureOfFile(what: string): (error: unknown) => never {
+  return (error) => {
+    throw storeFailureOf(error, what);
+  };
+}
+
+/** For `catch`: turns errors with these codes into undefined. */
+export function unless(...codes: readonly string[]): (error: unknown) => undefined {
+  return (error) => {
+    if (!codes.includes(codeOf(error))) throw error;
+  };
 }
 
 const bundledAdvice =

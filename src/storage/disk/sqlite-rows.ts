@@ -18,8 +18,7 @@ import {
 } from "../../engine/ports/store.ts";
 import { byBytes } from "../../platform/bytes/byte-order.ts";
 import { type JournalEntry, tagOf } from "../common/entry-frame.ts";
-import { firstFailingStep } from "../common/preconditions.ts";
-import { scanPage } from "../common/record-store.ts";
+import { firstFailingStep, scanPage } from "../common/record-store.ts";
 import { freeBytesMin, hasFreeSpace, requireFreeSpace } from "./file-systems.ts";
 import { openPrivate, refuseReadOnly, sameFileCheck } from "./private-database.ts";
 import {
@@ -33,7 +32,7 @@ import {
   type Statements,
   successorKey,
 } from "./rows-schema.ts";
-import { codeOf, storeFailureOf } from "./sqlite-failure.ts";
+import { codeOf, onFile, storeFailureOf } from "./sqlite-failure.ts";
 
 /**
  * Free bytes needed to checkpoint a journal segment: in the WAL and the database, with overhead.
@@ -293,10 +292,18 @@ export class SqliteRows {
     throw new StoreFailure("unavailable", `${this.path}: another process reads it; a backup?`);
   }
 
-  /** Starts a read transaction that lasts until `close`; needs a dedicated connection. */
-  beginSnapshot(): void {
-    this.#call(() => this.#statements.beginRead.run());
-    this.lastSeq();
+  /** A connection in one read transaction, until `close`. `check` throws to refuse what it sees. */
+  static openSnapshot(path: string, check?: (rows: SqliteRows) => void): SqliteRows {
+    const rows = SqliteRows.open({ path, readonly: true });
+    try {
+      rows.#call(() => rows.#statements.beginRead.run());
+      rows.lastSeq();
+      check?.(rows);
+      return rows;
+    } catch (error) {
+      rows.close();
+      throw error;
+    }
   }
 
   /** If closing might need free space that is missing, the database stays open until exit. */
@@ -354,7 +361,7 @@ export class SqliteRows {
       this.#rollBack();
       const translated = storeFailureOf(error, this.path);
       if (translated.kind !== "failed") throw translated;
-      throw new CommitOutcomeUnknown(translated);
+      throw new CommitOutcomeUnknown(translated.message, { cause: translated });
     }
     try {
       // The first read after a write dirties SQLite's mapped file: do it while there is free space.
@@ -365,23 +372,14 @@ export class SqliteRows {
   }
 
   #call<T>(run: () => T): T {
-    try {
-      return run();
-    } catch (error) {
-      throw storeFailureOf(error, this.path);
-    }
+    return onFile(this.path, run);
   }
 }
 
 /** The device failed during a commit: it may or may not be durable. */
 export class CommitOutcomeUnknown extends Error {
   override readonly name = "CommitOutcomeUnknown";
-  readonly failure: StoreFailure;
-
-  constructor(failure: StoreFailure) {
-    super(failure.message, { cause: failure });
-    this.failure = failure;
-  }
+  declare readonly cause: StoreFailure;
 }
 
 /** Parameters of a page query. One extra row shows whether more follow. */

@@ -4,7 +4,7 @@ import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { StoreFailure } from "../../engine/ports/store.ts";
 import { makeDirectory } from "../make-directory.ts";
-import { codeOf, storeFailureOf } from "./sqlite-failure.ts";
+import { codeOf, onFile } from "./sqlite-failure.ts";
 
 /** `~`, `~user` or a variable, as systemd, cron and config files leave them. */
 const unexpanded = /(?<=\/)~[\w.-]*(?=\/|$)|\$\{\w+\}|\$[A-Z_][A-Z0-9_]*/;
@@ -21,12 +21,8 @@ export function makeStoreDirectory(directory: string): void {
     const advice = "write the real path, or make the directory first if that is its name";
     throw new StoreFailure("failed", `${mistake}; ${advice}`);
   }
-  try {
-    // Never shared with a group: that requires a directory that somebody has set up for this store.
-    makeDirectory(directory, 0o755, "owner");
-  } catch (error) {
-    throw storeFailureOf(error, directory);
-  }
+  // Never shared with a group: that requires a directory that somebody has set up for this store.
+  onFile(directory, () => makeDirectory(directory, 0o755, "owner"));
 }
 
 /** Why a path looks like a mistake, if it does. Checks only the part that does not exist yet. */

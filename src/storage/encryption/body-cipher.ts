@@ -4,11 +4,14 @@
  * its tag. The last chunk is shorter, and may be empty. A chunk's nonce holds its number and
  * whether it is the last, so chunks cannot be reordered, repeated or dropped.
  */
+
 import { createCipheriv, createDecipheriv, type KeyObject } from "node:crypto";
 import type { BodyStream, ObjectStream } from "../../engine/ports/store.ts";
+import { collected } from "../../platform/bytes/chunks.ts";
 import { ExactReads } from "../../platform/bytes/exact-reads.ts";
 import { freeBytes } from "../../platform/bytes/free-bytes.ts";
 import type { StorageKeys } from "../../security/storage-keys.ts";
+import { streamOf } from "../common/record-store.ts";
 import { Compression } from "./compression.ts";
 import {
   checkHeader,
@@ -90,9 +93,8 @@ export class BodyCipher {
         return decryptMessage(message(chunk.length < storedChunkBytes), context, chunk);
       };
       const plain = plainBody(await next(), next, () => body.close());
-      return isCompressed(header)
-        ? await decompressBody(plain, this.#compression)
-        : { size, body: plain };
+      if (!isCompressed(header)) return { size, body: plain };
+      return streamOf([this.#compression.decompress(await collected(plain))]);
     } catch (error) {
       await body.close();
       throw error;
@@ -172,17 +174,4 @@ function plainBody(
     }
   }
   return { [Symbol.asyncIterator]: () => iterate(() => {}), lent: () => iterate(freeBytes), close };
-}
-
-async function decompressBody(
-  compressed: BodyStream,
-  compression: Compression,
-): Promise<ObjectStream> {
-  const chunks: Uint8Array[] = [];
-  for await (const chunk of compressed) chunks.push(chunk);
-  const plain = compression.decompress(Buffer.concat(chunks));
-  async function* iterate(): AsyncGenerator<Uint8Array> {
-    yield plain;
-  }
-  return { size: plain.length, body: { [Symbol.asyncIterator]: iterate, close: async () => {} } };
 }

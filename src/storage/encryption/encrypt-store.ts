@@ -20,7 +20,7 @@ import {
 } from "./encryption-metadata.ts";
 import type { EncryptionOptions } from "./encryption-options.ts";
 import { keyById, keysFor, keysOfStore, searchKeys } from "./find-keys.ts";
-import { Reencryption } from "./reencryption.ts";
+import { Reencryption, type ReencryptionCounts } from "./reencryption.ts";
 
 interface EncryptOptions {
   readonly encryption: EncryptionOptions;
@@ -32,7 +32,7 @@ interface EncryptOptions {
   readonly onProgress?: ((done: number) => void) | undefined;
 }
 
-export interface Encrypted {
+export interface Encrypted extends Readonly<ReencryptionCounts> {
   /** Its URL without secrets. */
   readonly store: string;
   /** The key that everything is encrypted with now. */
@@ -43,9 +43,6 @@ export interface Encrypted {
   readonly changed: boolean;
   /** Only for a shared log: whether objects from before are still there. */
   readonly oldData?: "kept" | "gone" | undefined;
-  readonly records: number;
-  readonly bodies: number;
-  readonly bodyBytes: number;
   /** What did not decrypt under a retired key, and why. */
   readonly damage: readonly string[];
 }

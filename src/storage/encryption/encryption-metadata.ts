@@ -67,7 +67,8 @@ function withChecksum(fields: object): string {
 
 /** Needs no key, and so cannot tell a forgery. @throws store_version_unknown, store_unusable */
 export function decodeMetadata(text: string, label: string): EncryptionMetadata {
-  const { crc: _crc, ...fields } = parseObject(text);
+  const parsed: Readonly<Record<string, unknown>> = { ...orUndefined(() => JSON.parse(text)) };
+  const { crc: _crc, ...fields } = parsed;
   const { v, mac: _mac, ...metadata } = fields;
   if (typeof v === "number" && v !== formatVersion) {
     const known = `this lockd knows format ${formatVersion}`;
@@ -86,8 +87,4 @@ export function refuseForgedMetadata(text: string, label: string, roots: Storage
 function damagedMetadataError(label: string): Error {
   const problem = "its encryption metadata is damaged or was changed; restore it from a backup";
   return failure("store_unusable", `${label} is encrypted, and ${problem}`);
-}
-
-function parseObject(text: string): Readonly<Record<string, unknown>> {
-  return { ...orUndefined(() => JSON.parse(text)) };
 }

@@ -20,7 +20,7 @@ import { isCorrupt, keyIdIn } from "./data-keys.ts";
 import { EncryptedBodies, partsOfStoredName, storedBodyName } from "./encrypted-bodies.ts";
 import { ValueCipher } from "./value-cipher.ts";
 
-interface ReencryptionCounts {
+export interface ReencryptionCounts {
   records: number;
   bodies: number;
   bodyBytes: number;

@@ -110,30 +110,28 @@ interface OpenGuard {
   readonly now: Date;
 }
 
+/**
+ * May leave a transaction open. The caller closes the database, which rolls it back and unlocks.
+ */
 async function checkAt(check: FenceCheck, open: OpenGuard): Promise<FenceResult> {
   const { file, token, replacement } = check;
   // The directory entry of the rollback journal counts too, hence EXTRA.
   open.db.pragma("synchronous = EXTRA");
-  const before = inTransaction(open, () => {
-    open.db.exec(schema);
-    const row = seenToken(open.db);
-    refuse(check, row);
-    const key = check.key ?? null;
-    if (row?.token !== token || (row.key === null && key !== null)) {
-      open.db.prepare(raise).run({ key, token, now: open.now.toISOString() });
-    }
-    return row;
-  });
+  begin(open);
+  open.db.exec(schema);
+  const before = seenToken(open.db);
+  refuse(check, before);
+  const key = check.key ?? null;
+  if (before?.token !== token || (before.key === null && key !== null)) {
+    open.db.prepare(raise).run({ key, token, now: open.now.toISOString() });
+  }
+  open.db.exec("COMMIT");
   const result = { file, guard: open.guard, token, seen: before?.token };
   if (replacement === undefined) return { ...result, replaced: false };
   begin(open);
-  try {
-    refuse(check, seenToken(open.db));
-    await rename(replacement, file);
-    await syncDirectory(path.dirname(file));
-  } finally {
-    open.db.exec("ROLLBACK");
-  }
+  refuse(check, seenToken(open.db));
+  await rename(replacement, file);
+  await syncDirectory(path.dirname(file));
   return { ...result, replaced: true };
 }
 
@@ -151,18 +149,6 @@ function refuse({ file, token, key }: FenceCheck, row: GuardRow | undefined): vo
   if (token >= row.token) return;
   const detail = `token ${token} for ${file} is older than ${row.token}, seen at ${row.raised_at}`;
   throw failure("fencing_token_stale", detail);
-}
-
-function inTransaction<T>(open: OpenGuard, use: () => T): T {
-  begin(open);
-  try {
-    const result = use();
-    open.db.exec("COMMIT");
-    return result;
-  } catch (error) {
-    if (open.db.inTransaction) open.db.exec("ROLLBACK");
-    throw error;
-  }
 }
 
 /** Waits for the guard's lock, at most {@link guardWaitMsMax}. @throws fence_unusable */

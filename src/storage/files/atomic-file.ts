@@ -4,7 +4,7 @@ import { randomUUID } from "node:crypto";
 import { type FileHandle, open, readdir, rename, rm, stat } from "node:fs/promises";
 import path from "node:path";
 import { freeBytes } from "../../platform/bytes/free-bytes.ts";
-import { codeOf, storeFailureOf } from "../disk/sqlite-failure.ts";
+import { codeOf, failureOfFile, unless } from "../disk/sqlite-failure.ts";
 import { inherit } from "../inherited-access.ts";
 
 /** A temporary file unmodified for this long cannot belong to a running write. */
@@ -25,9 +25,7 @@ export async function writeAtomically(
   source: AsyncIterable<Uint8Array>,
   signal?: AbortSignal,
 ): Promise<number> {
-  const failed = (error: unknown): never => {
-    throw storeFailureOf(error, path.dirname(temporaries));
-  };
+  const failed = failureOfFile(path.dirname(temporaries));
   const temporary = path.join(temporaries, `${process.pid}-${randomUUID()}`);
   try {
     const handle = await open(temporary, "wx", 0o600).catch(failed);
@@ -70,12 +68,9 @@ async function fill(
 export async function removeAbandoned(temporaries: string, nowMs: number): Promise<void> {
   for (const name of await entriesOf(temporaries)) {
     const file = path.join(temporaries, name);
-    const age = await stat(file).then(
-      ({ mtimeMs }) => nowMs - mtimeMs,
-      () => 0,
-    );
+    const { mtimeMs = nowMs } = (await stat(file).catch(() => undefined)) ?? {};
     const owner = Number(name.split("-")[0]);
-    if (age > temporaryAgeMs || !isAlive(owner)) await rm(file, { force: true });
+    if (nowMs - mtimeMs > temporaryAgeMs || !isAlive(owner)) await rm(file, { force: true });
   }
 }
 
@@ -158,12 +153,7 @@ class BufferedFileWriter {
 
 /** The names in a directory; none when it is not there. */
 export async function entriesOf(directory: string): Promise<string[]> {
-  try {
-    return await readdir(directory);
-  } catch (error) {
-    if (codeOf(error) === "ENOENT") return [];
-    throw storeFailureOf(error, directory);
-  }
+  return (await readdir(directory).catch(unless("ENOENT")).catch(failureOfFile(directory))) ?? [];
 }
 
 export function isAlive(pid: number): boolean {

@@ -1,8 +1,10 @@
 /** Extracts the terms of a document in one pass over its parsed JSON. */
+
 import { isJsonObject } from "../../api/json-text.ts";
 import type { StoredState } from "../../engine/keys/key-record.ts";
 import type { ObjectStream } from "../../engine/ports/store.ts";
 import { parseTemporal } from "../../lql/temporal.ts";
+import { collected } from "../../platform/bytes/chunks.ts";
 import { elementStep, fieldStep, type StoredPaths } from "./stored-paths.ts";
 import {
   foldText,
@@ -76,10 +78,7 @@ export async function stateTerms(
 export async function readWhole(name: string, open: OpenState): Promise<Uint8Array | undefined> {
   try {
     const stream = await open(name);
-    if (stream === undefined) return undefined;
-    const chunks: Uint8Array[] = [];
-    for await (const chunk of stream.body) chunks.push(Uint8Array.prototype.slice.call(chunk));
-    return Buffer.concat(chunks);
+    return stream && (await collected(stream.body));
   } catch {
     return undefined;
   }

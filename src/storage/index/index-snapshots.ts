@@ -15,7 +15,7 @@ import { freeBytes } from "../../platform/bytes/free-bytes.ts";
 import type { StorageKeys } from "../../security/storage-keys.ts";
 import { openBody } from "../disk/content-files.ts";
 import { fileSystemOf } from "../disk/file-systems.ts";
-import { storeFailureOf } from "../disk/sqlite-failure.ts";
+import { onFile } from "../disk/sqlite-failure.ts";
 import { BodyCipher } from "../encryption/body-cipher.ts";
 import { removeAbandoned, writeAtomically } from "../files/atomic-file.ts";
 import { makeStorePart } from "../make-directory.ts";
@@ -130,11 +130,7 @@ export class IndexSnapshots {
   async write(number: number, index: MemoryIndex): Promise<void> {
     const { directory, keys, bytesMax } = this.#options;
     const temporaries = this.#temporaries;
-    try {
-      makeStorePart(temporaries);
-    } catch (error) {
-      throw storeFailureOf(error, temporaries);
-    }
+    onFile(temporaries, () => makeStorePart(temporaries));
     await this.tidy();
     deleteFormerFormat(directory, "sealed");
     const needed = index.bytes + Math.min(index.bytes, sparedBytesMax);

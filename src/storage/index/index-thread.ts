@@ -65,7 +65,7 @@ function serveStates(openState: OpenState): MessagePort {
 /** Fallback for programs bundled into one file, which have no worker script to start. */
 function openInThisThread(data: IndexWorkerData, onDeath: (reason: string) => void): ThreadPort {
   const { port1: here, port2: service } = new MessageChannel();
-  import("./index-service.ts")
+  import("./index-writer.ts")
     // Never block this thread: it renews leases, and may itself hold the lock for another index.
     .then(({ serveIndex }) => serveIndex(service, data, 0))
     .then(

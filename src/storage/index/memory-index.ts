@@ -14,6 +14,7 @@ import { keyOfRecordName, namespaceOfRecord } from "../../engine/keys/key-record
 import type { NamedObject } from "../../engine/ports/store.ts";
 import type { OpenState } from "./document-terms.ts";
 import { openInMemory } from "./index-database.ts";
+import type { IndexLimits } from "./index-messages.ts";
 import { IndexReader } from "./index-reader.ts";
 import { type IndexTables, inTransaction, isBloated, writeRecords } from "./index-tables.ts";
 import { StoredPaths } from "./stored-paths.ts";
@@ -49,12 +50,9 @@ export interface IndexSummary {
   readonly leftOut: readonly string[];
 }
 
-interface ApplyOptions {
+/** A batch ends early when the index exceeds `bytesMax`. */
+interface ApplyOptions extends IndexLimits {
   readonly openState: OpenState;
-  /** A shard takes new documents until it has this size. */
-  readonly partBytes: number;
-  /** The batch ends early when the index exceeds this size. */
-  readonly bytesMax: number;
   readonly signal: AbortSignal;
 }
 

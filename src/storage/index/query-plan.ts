@@ -9,7 +9,6 @@ import type {
   Clause,
   Comparator,
   DateClause,
-  OrderOperator,
   SelectorNode,
   TextClause,
 } from "../../lql/selector/selector.ts";
@@ -48,8 +47,6 @@ const clockSlackMs = 60_000;
 
 const all: QueryPlan = { kind: "all" };
 const { text, number, numericText, instant, date, container } = termKinds;
-const lowest = -Number.MAX_VALUE;
-const highest = Number.MAX_VALUE;
 
 /** @param nowMs wall time, for macros */
 export function queryPlanOf({ root }: CheckedSelector, nowMs: number): QueryPlan {
@@ -92,7 +89,7 @@ function clausePlan(clause: Clause, nowMs: number): QueryPlan {
       return textPlan(clause);
     case "range":
       return clause.sort === "number"
-        ? { kind: "lookup", path, probes: numberRange(clause.bounds) }
+        ? { kind: "lookup", path, probes: ranges(clause.bounds, [number, numericText], termNumber) }
         : { kind: "lookup", path, probes: timeRange(clause.bounds, nowMs) };
     case "date":
       return datePlan(clause, nowMs);
@@ -171,27 +168,21 @@ function numbersWith(folded: string): Probe[] {
 }
 
 /** Terms are rounded, so both ends of a range are always inclusive. */
-function span(bounds: readonly { readonly operator: OrderOperator; readonly value: number }[]): {
-  readonly from: number;
-  readonly to: number;
-} {
-  let [from, to] = [lowest, highest];
-  for (const { operator, value } of bounds) {
-    if (operator === "gt" || operator === "gte") from = Math.max(from, value);
-    else to = Math.min(to, value);
+function ranges(
+  bounds: readonly Comparator[],
+  kinds: TermKind[],
+  termOf: (text: string) => number,
+) {
+  let [from, to] = [-Number.MAX_VALUE, Number.MAX_VALUE];
+  for (const { operator, text } of bounds) {
+    if (operator === "gt" || operator === "gte") from = Math.max(from, termOf(text));
+    else to = Math.min(to, termOf(text));
   }
-  return { from, to };
-}
-
-function numberRange(bounds: readonly Comparator[]): Probe[] {
-  const ends = span(bounds.map((bound) => ({ ...bound, value: termNumber(bound.text) })));
-  return [number, numericText].map((of) => ({ kind: "range", of, ...ends }));
+  return kinds.map((of): Probe => ({ kind: "range", of, from, to }));
 }
 
 function timeRange(bounds: readonly Comparator[], nowMs: number): Probe[] {
-  const seconds = (literal: string): number => termSeconds(timeOf(literal, nowMs));
-  const ends = span(bounds.map((bound) => ({ ...bound, value: seconds(bound.text) })));
-  return [instant, date].map((of) => ({ kind: "range", of, ...ends }));
+  return ranges(bounds, [instant, date], (literal) => termSeconds(timeOf(literal, nowMs)));
 }
 
 /** Macros resolve to an earlier time than the matcher's, so that clock skew loses no match. */

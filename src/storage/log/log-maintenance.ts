@@ -192,13 +192,8 @@ async function deleteOldFrames(requests: LogRequests, signal?: AbortSignal): Pro
   const { numbers, firstRetained } = await listCheckpoints(requests, { signal });
   if (firstRetained === 0) return firstRetained;
   for await (const { blobs } of requests.pages(framePrefix, { signal })) {
-    const obsolete = blobs.filter(
-      ({ name }) => (numberOfName(framePrefix, name) ?? firstRetained) < firstRetained,
-    );
-    await requests.delete(
-      obsolete.map(({ name }) => name),
-      signal,
-    );
+    const isOld = (name: string) => (numberOfName(framePrefix, name) ?? Infinity) < firstRetained;
+    await requests.delete(blobs.map(({ name }) => name).filter(isOld), signal);
   }
   // Checkpoints go last, because an old checkpoint tells the next command that garbage is left.
   const old = numbers.filter((number) => number < firstRetained);

@@ -84,8 +84,9 @@ export class LogStore extends RecordStore implements PersistentStore {
     return this.#writer.apply(batch);
   }
 
+  /** Internal records say where bodies are, so each use of a body is also a read of the log. */
   getStream(name: string, signal?: AbortSignal): Promise<ObjectStream | undefined> {
-    return this.#withBodies(() => this.#bodies.read(name), signal);
+    return this.readIfOpen(() => this.#bodies.read(name), signal);
   }
 
   /** The body is durable at once; other nodes find it from this node's next frame on. */
@@ -94,19 +95,19 @@ export class LogStore extends RecordStore implements PersistentStore {
     source: AsyncIterable<Uint8Array>,
     signal?: AbortSignal,
   ): Promise<{ readonly size: number }> {
-    return this.#withBodies(() => this.#bodies.write(name, source, signal), signal);
+    return this.readIfOpen(() => this.#bodies.write(name, source, signal), signal);
   }
 
   deleteStream(name: string): Promise<void> {
-    return this.#withBodies(() => this.#bodies.delete(name));
+    return this.readIfOpen(() => this.#bodies.delete(name));
   }
 
   listStreams(prefix: string, options: PageOptions): Promise<StreamPage> {
-    return this.#withBodies(() => this.#bodies.list(prefix, options));
+    return this.readIfOpen(() => this.#bodies.list(prefix, options));
   }
 
   async snapshot(): Promise<Snapshot> {
-    await this.#withBodies(() => this.#bodies.flush());
+    await this.readIfOpen(() => this.#bodies.flush());
     const release = this.#bodies.addReader();
     let snapshot: RecordsSnapshot | undefined = await this.#replica
       .snapshot()
@@ -159,12 +160,6 @@ export class LogStore extends RecordStore implements PersistentStore {
       this.#writer.handle.ended.throwIfAborted();
       return use(this.#records);
     });
-  }
-
-  /** Internal records say where bodies are, so each use of a body is also a read of the log. */
-  async #withBodies<T>(use: () => T | Promise<T>, signal?: AbortSignal): Promise<T> {
-    this.refuseWhenClosed(signal);
-    return this.read(use);
   }
 
   #onForeignFrame(frame: LogFrame): void {

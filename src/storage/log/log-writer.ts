@@ -4,7 +4,7 @@
  */
 import { type ApplyResult, StoreFailure, type WriteBatch } from "../../engine/ports/store.ts";
 import { bytesOfBatch, type JournalEntry, tagAfter } from "../common/entry-frame.ts";
-import { firstFailingStep } from "../common/preconditions.ts";
+import { firstFailingStep } from "../common/record-store.ts";
 import type { FrameDraft, LogPosition } from "./log-frame.ts";
 import { type LogHandle, OutcomeUnknown } from "./log-handle.ts";
 

@@ -1,13 +1,8 @@
 /** A node's copy of the log's records. It is only a cache: losing it loses nothing. */
 import type { LogCache } from "../../engine/ports/shared-log.ts";
 import {
-  type ChangePage,
   changesPrefix,
   listLimitMax,
-  type NamePage,
-  type ObjectPage,
-  type PageOptions,
-  type StoredObject,
   type StoreFailure,
   type VersionTag,
 } from "../../engine/ports/store.ts";
@@ -19,9 +14,7 @@ import { encodeCheckpoint, recordsOf } from "./checkpoint.ts";
 import { beforeFirstFrame, type LogPosition } from "./log-frame.ts";
 
 /** The records as they were at one moment. */
-export interface RecordsSnapshot {
-  get(name: string): StoredObject | undefined;
-  scan(prefix: string, options: PageOptions): ObjectPage;
+export interface RecordsSnapshot extends Pick<Records, "get" | "scan"> {
   close(): void;
 }
 
@@ -81,38 +74,17 @@ export interface Replica extends Records {
 
 const label = "the shared log";
 
-/** A replica in memory. */
 export class MemoryReplica implements Replica {
   position = beforeFirstFrame;
   #records = new MemoryRecords(label);
 
-  get(name: string): StoredObject | undefined {
-    return this.#records.get(name);
-  }
-
-  getMany(names: readonly string[]): readonly (StoredObject | undefined)[] {
-    return this.#records.getMany(names);
-  }
-
-  tagOf(name: string): VersionTag | undefined {
-    return this.get(name)?.tag;
-  }
-
-  list(prefix: string, options: PageOptions): NamePage {
-    return this.#records.list(prefix, options);
-  }
-
-  scan(prefix: string, options: PageOptions): ObjectPage {
-    return this.#records.scan(prefix, options);
-  }
-
-  changesSince(cursor: string | undefined, limit: number): ChangePage {
-    return this.#records.changesSince(cursor, limit);
-  }
-
-  hasMoreKeysThan(count: number): boolean {
-    return this.#records.changes.size > count;
-  }
+  get: Replica["get"] = (name) => this.#records.get(name);
+  getMany: Replica["getMany"] = (names) => this.#records.getMany(names);
+  tagOf: Replica["tagOf"] = (name) => this.#records.get(name)?.tag;
+  list: Replica["list"] = (prefix, options) => this.#records.list(prefix, options);
+  scan: Replica["scan"] = (prefix, options) => this.#records.scan(prefix, options);
+  changesSince: Replica["changesSince"] = (...args) => this.#records.changesSince(...args);
+  hasMoreKeysThan: Replica["hasMoreKeysThan"] = (count) => this.#records.changes.size > count;
 
   applyFrame(entries: readonly JournalEntry[], position: LogPosition): void {
     // Copied, or one small record would keep its whole frame in memory.

@@ -1,7 +1,6 @@
 import type {
   ApplyResult,
   BatchStep,
-  BodyStream,
   ObjectStream,
   PageOptions,
   Snapshot,
@@ -12,8 +11,7 @@ import type {
   WriteBatch,
 } from "../../engine/ports/store.ts";
 import { tagAfter } from "../common/entry-frame.ts";
-import { firstFailingStep } from "../common/preconditions.ts";
-import { RecordStore, type Records } from "../common/record-store.ts";
+import { firstFailingStep, RecordStore, type Records, streamOf } from "../common/record-store.ts";
 import { MemoryRecords } from "./memory-records.ts";
 
 /** The data of a memory store. Several stores can share it, like servers on one remote store. */
@@ -44,8 +42,7 @@ export class MemoryStore extends RecordStore implements Store {
   async getStream(name: string): Promise<ObjectStream | undefined> {
     this.refuseWhenClosed();
     const chunks = this.#backend.streams.get(name);
-    if (chunks === undefined) return undefined;
-    return { size: totalLength(chunks), body: bodyOf(chunks) };
+    return chunks && streamOf(chunks);
   }
 
   async apply(batch: WriteBatch): Promise<ApplyResult> {
@@ -76,7 +73,7 @@ export class MemoryStore extends RecordStore implements Store {
     }
     signal?.throwIfAborted();
     this.#backend.streams.set(name, chunks);
-    return { size: totalLength(chunks) };
+    return { size: streamOf(chunks).size };
   }
 
   async deleteStream(name: string): Promise<void> {
@@ -103,15 +100,4 @@ export class MemoryStore extends RecordStore implements Store {
   }
 
   protected async finish(): Promise<void> {}
-}
-
-function totalLength(chunks: readonly Uint8Array[]): number {
-  return chunks.reduce((sum, chunk) => sum + chunk.length, 0);
-}
-
-function bodyOf(chunks: readonly Uint8Array[]): BodyStream {
-  async function* iterate(): AsyncGenerator<Uint8Array> {
-    yield* chunks;
-  }
-  return { [Symbol.asyncIterator]: iterate, close: async () => {} };
 }

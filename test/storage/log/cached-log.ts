@@ -5,7 +5,11 @@ import path from "node:path";
 import { onTestFinished } from "vitest";
 import type { Store } from "../../../src/engine/ports/store.ts";
 import type { PersistentStore } from "../../../src/storage/lasting-store.ts";
-import { type OpenStoreOptions, openLastingStore } from "../../../src/storage/open.ts";
+import {
+  type AccessMode,
+  type OpenStoreOptions,
+  openLastingStore,
+} from "../../../src/storage/open.ts";
 import { MemoryBlobs } from "../../support/memory-blobs.ts";
 
 export const logUrl = "aws://unused";
@@ -21,7 +25,7 @@ export class CachedLog {
     onTestFinished(() => rmSync(this.root, { recursive: true, force: true }));
   }
 
-  options(gear: OpenStoreOptions["gear"], cacheDirectory = this.root): OpenStoreOptions {
+  options(gear: AccessMode, cacheDirectory = this.root): OpenStoreOptions {
     const log = { ports: { blobs: this.blobs }, cacheDirectory };
     return { gear, log, onNotice: (event) => void this.notices.push(event) };
   }
@@ -35,7 +39,7 @@ export class CachedLog {
   }
 
   /** A process on another machine. */
-  elsewhere(gear: OpenStoreOptions["gear"]): Promise<PersistentStore> {
+  elsewhere(gear: AccessMode): Promise<PersistentStore> {
     return openLastingStore(logUrl, { gear, log: { ports: { blobs: this.blobs } } });
   }
 

@@ -131,11 +131,7 @@ export type CheckpointerRequest =
   | { readonly kind: "cache"; readonly job: CacheJob }
   | { readonly kind: "stop" };
 
-export interface SegmentCheckpointer {
-  /** Resolves when the segment is durable in SQLite. One call at a time. @throws StoreFailure */
-  checkpoint(file: string): Promise<void>;
-  stop(): Promise<void>;
-}
+export type SegmentCheckpointer = Pick<Checkpointer, "checkpoint" | "stop">;
 
 /** Heap of the worker in MiB: a segment and its rows, with headroom. */
 const heapMegabytes = 96;
@@ -148,7 +144,7 @@ export function hasCheckpointerProgram(): boolean {
 }
 
 /** Runs checkpoints one after the other in a worker thread. */
-export class Checkpointer implements SegmentCheckpointer {
+export class Checkpointer {
   readonly #thread: WorkerClient<CheckpointerRequest>;
 
   constructor(databasePath: string) {
@@ -159,6 +155,7 @@ export class Checkpointer implements SegmentCheckpointer {
     );
   }
 
+  /** Resolves when the segment is durable in SQLite. One call at a time. @throws StoreFailure */
   async checkpoint(file: string): Promise<void> {
     await this.#thread.call({ kind: "move", file });
   }

@@ -20,7 +20,7 @@ import {
   type JournalEntry,
   tagAfter,
 } from "../../common/entry-frame.ts";
-import { firstFailingStep } from "../../common/preconditions.ts";
+import { firstFailingStep } from "../../common/record-store.ts";
 import { storeFailureOf } from "../sqlite-failure.ts";
 import type { SqliteRows } from "../sqlite-rows.ts";
 import {

@@ -7,7 +7,7 @@ import { decodeFrame, frameHeaderBytes } from "../../common/entry-frame.ts";
 import { inherit } from "../../inherited-access.ts";
 import { makeStorePart } from "../../make-directory.ts";
 import { syncDirectory } from "../content-files.ts";
-import { codeOf, storeFailureOf } from "../sqlite-failure.ts";
+import { storeFailureOf, unless } from "../sqlite-failure.ts";
 import {
   encodeSegmentHeader,
   journalDirectory,
@@ -125,7 +125,9 @@ export class SegmentFile {
     const fresh = path.join(journal, `new-${header.generation}`);
     try {
       if (await files.makeDirectory(journal)) await files.syncDirectory(directory);
-      if (!(await takeFreeFile(files, journal, fresh))) await fillWithZeros(layout, fresh);
+      const [free] = await freeFilesIn(files, journal);
+      if (free === undefined) await fillWithZeros(layout, fresh);
+      else await files.rename(path.join(journal, free), fresh);
       const file = await files.openSynced(fresh);
       try {
         await writeAll(file, encodeSegmentHeader(header), 0);
@@ -192,17 +194,6 @@ async function fillWithZeros(layout: JournalLayout, target: string): Promise<voi
   }
 }
 
-async function takeFreeFile(
-  files: JournalFiles,
-  journal: string,
-  target: string,
-): Promise<boolean> {
-  const free = (await files.names(journal)).find((name) => name.startsWith("free-"));
-  if (free === undefined) return false;
-  await files.rename(path.join(journal, free), target);
-  return true;
-}
-
 /**
  * Removes a checkpointed segment from the journal, and keeps its file for reuse unless enough are
  * kept. Safe to retry after a failure.
@@ -213,9 +204,9 @@ export async function recycleSegment(
 ): Promise<void> {
   const journal = path.dirname(segment.path);
   try {
-    const kept = (await files.names(journal)).filter((name) => name.startsWith("free-")).length;
+    const kept = (await freeFilesIn(files, journal)).length;
     const free = path.join(journal, `free-${segment.generation}`);
-    if (kept < freeFilesMax) await renameIfThere(files, segment.path, free);
+    if (kept < freeFilesMax) await files.rename(segment.path, free).catch(unless("ENOENT"));
     else await files.remove(segment.path);
     await files.syncDirectory(journal);
   } catch (error) {
@@ -223,10 +214,6 @@ export async function recycleSegment(
   }
 }
 
-async function renameIfThere(files: JournalFiles, from: string, to: string): Promise<void> {
-  try {
-    await files.rename(from, to);
-  } catch (error) {
-    if (codeOf(error) !== "ENOENT") throw error;
-  }
+async function freeFilesIn(files: JournalFiles, journal: string): Promise<string[]> {
+  return (await files.names(journal)).filter((name) => name.startsWith("free-"));
 }

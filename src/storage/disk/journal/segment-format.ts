@@ -12,7 +12,7 @@ import path from "node:path";
 import { StoreFailure } from "../../../engine/ports/store.ts";
 import { crc32 } from "../../../platform/bytes/checksums.ts";
 import { decodeFrame, type JournalEntry } from "../../common/entry-frame.ts";
-import { codeOf, storeFailureOf } from "../sqlite-failure.ts";
+import { codeOf, onFile, storeFailureOf } from "../sqlite-failure.ts";
 
 export const segmentHeaderBytes = 32;
 const segmentMagic = Buffer.from("LKJOURN1");
@@ -81,12 +81,7 @@ export function segmentsIn(directory: string): string[] {
  * @throws StoreFailure "corrupt" naming file and offset
  */
 export function readSegment(file: string): SegmentContent {
-  let segment: Buffer;
-  try {
-    segment = readFileSync(file);
-  } catch (error) {
-    throw storeFailureOf(error, file);
-  }
+  const segment = onFile(file, () => readFileSync(file));
   const header = decodeSegmentHeader(segment);
   if (header === undefined) throw new StoreFailure("corrupt", `${file}: bad segment header`);
   const entries: JournalEntry[] = [];

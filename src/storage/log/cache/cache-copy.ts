@@ -142,7 +142,9 @@ export class CacheCopy implements Omit<Replica, "replace"> {
 
   async snapshot(): Promise<RecordsSnapshot> {
     await this.#save();
-    const rows = await this.#translatingErrors(whenFree(() => this.#openSnapshot()));
+    // `stateOf` fails for a file that has taken the place of this one.
+    const opening = whenFree(() => SqliteRows.openSnapshot(this.#rows.path, stateOf));
+    const rows = await this.#translatingErrors(opening);
     const checked = checksummedRows(rows);
     const read = <T>(use: () => T): T => this.#translatingSync(use);
     return {
@@ -249,19 +251,6 @@ export class CacheCopy implements Omit<Replica, "replace"> {
 
   async #performHere(job: CacheJob): Promise<unknown> {
     return performJob(this.#rows, job);
-  }
-
-  #openSnapshot(): SqliteRows {
-    const rows = SqliteRows.open({ path: this.#rows.path, readonly: true });
-    try {
-      rows.beginSnapshot();
-      // Fails for a file that has taken the place of this one.
-      stateOf(rows);
-      return rows;
-    } catch (error) {
-      rows.close();
-      throw error;
-    }
   }
 
   #read<T>(use: () => T): T {
