@@ -17,7 +17,7 @@ import Database from "better-sqlite3";
 import { afterEach, expect, test } from "vitest";
 import { checkStoredData } from "../../src/storage/checks/disk-checks.ts";
 import type { StoreReport } from "../../src/storage/checks/report.ts";
-import { type AccessMode, openStore } from "../../src/storage/open.ts";
+import { type AccessMode, type OpenStoreOptions, openStore } from "../../src/storage/open.ts";
 import { verifyStore } from "../../src/storage/verify.ts";
 import { needsProgram } from "../support/needs.ts";
 
@@ -155,11 +155,12 @@ test.runIf(process.platform === "linux")("no store or cache is owned without loc
   needsProgram("cc", context);
   const [directory, library] = [newDirectory(), withoutLocks(newDirectory())];
   const open = path.join(import.meta.dirname, "../../src/storage/open.ts");
+  const options: OpenStoreOptions = { gear: "exclusive", log: { cacheDirectory: newDirectory() } };
   const program = `import { openStore } from ${JSON.stringify(open)};
-    for (const options of ["", "?shared=1"]) {
-      const log = { cacheDirectory: "${newDirectory()}" };
+    const options = ${JSON.stringify(options)};
+    for (const query of ["", "?shared=1"]) {
       const onNotice = (event) => console.log(event);
-      await openStore("disk://${directory}" + options, { gear: "exclusive", log, onNotice }).then(
+      await openStore("disk://${directory}" + query, { ...options, onNotice }).then(
         (store) => store.close().then(() => console.log("owned")),
         (error) => console.log(error.code, error.message),
       );
