@@ -1,6 +1,6 @@
 /** Runs the effects that `reduce` returns and dispatches their results. */
 import { cut } from "../cli/output/cells.ts";
-import { describeFailure } from "../cli/output/failure-report.ts";
+import { describeFailure } from "../platform/text.ts";
 import type { Dashboard } from "./dashboard.ts";
 import type { DashboardSource } from "./source/dashboard-source.ts";
 import type { DashboardEvent, Effect } from "./view-model/state.ts";

@@ -1,11 +1,11 @@
 /** Polls one server and follows its event stream. */
 
 import { LockdError } from "../api/errors.ts";
-import { describeFailure } from "../cli/output/failure-report.ts";
 import { pauseOrAbort } from "../cli/pause.ts";
 import { isRefusal, refusedPauseMs } from "../client/queue/reconnect.ts";
 import { type RetryPolicy, retry, retryAfter, StreamEnded } from "../client/retry/retry.ts";
 import { SystemClock } from "../platform/clock.ts";
+import { describeFailure } from "../platform/text.ts";
 import type { Dashboard } from "./dashboard.ts";
 import type { DashboardSource, StoreEvent } from "./source/dashboard-source.ts";
 import { pollRequest, queueId, requestKeyOf } from "./view-model/polls.ts";

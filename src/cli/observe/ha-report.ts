@@ -52,7 +52,3 @@ function cellsOf({ endpoint, status, error }: StoreServer): string[] {
     owner ?? "-",
   ];
 }
-
-// Forwarding
-
-export type { OwnerProbes, StoreServer } from "../../client/admin/owner-probes.ts";

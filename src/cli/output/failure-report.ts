@@ -105,8 +105,3 @@ export class PartialFailure extends LockdError {
     return `${field}=${count}${of}${more}${next}`;
   }
 }
-
-// Forwarding
-
-export { exitCodeOf } from "../../api/usage-error.ts";
-export { describeFailure } from "../../platform/text.ts";

@@ -54,7 +54,3 @@ export function columns(given: readonly (readonly string[])[]): string {
 export function table(head: readonly string[], rows: readonly (readonly string[])[]): string {
   return rows.length === 0 ? "" : columns([head, ...rows]);
 }
-
-// Forwarding
-
-export { plural as numbered, spanText } from "../../platform/text.ts";

@@ -79,7 +79,3 @@ export async function savePayload(payload: BodyOut, file: string): Promise<void>
 export async function closePayload(payload: BodyOut): Promise<void> {
   if (!(payload instanceof Uint8Array)) await payload.close();
 }
-
-// Forwarding
-
-export { isEmptyQueue } from "./reconnect.ts";

@@ -13,7 +13,7 @@ import type {
 import type { DeadLetter, DeadLetterList, QueueStats, QueueSummary } from "../../api/queues.ts";
 import type { TxnExplanation } from "../../api/transactions.ts";
 import type { ShownLease } from "../../cli/lease/forcible-lease.ts";
-import type { StoreServer } from "../../cli/observe/ha-report.ts";
+import type { StoreServer } from "../../client/admin/owner-probes.ts";
 
 export interface PollRequest {
   /** Empty: all. */

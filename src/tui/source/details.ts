@@ -6,8 +6,8 @@ import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { shownBytesMax } from "../../api/observation.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import type { QueueSummary } from "../../api/queues.ts";
-import { describeFailure } from "../../cli/output/failure-report.ts";
 import { prettyJson } from "../../cli/output/output.ts";
+import { describeFailure } from "../../platform/text.ts";
 import type { Content, Detail, QueueName, Subject } from "./dashboard-source.ts";
 
 /** Limits contents that consist of very many small values. */

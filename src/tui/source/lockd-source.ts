@@ -3,9 +3,8 @@ import { ForbiddenError, failure } from "../../api/errors.ts";
 import type { DescribeResult, Lockd } from "../../api/lockd.ts";
 import type { OverviewLease, OverviewOrder, OverviewTrouble } from "../../api/observation.ts";
 import type { DeadLetterSelection } from "../../api/queues.ts";
-import type { OwnerProbes } from "../../cli/observe/ha-report.ts";
-import { describeFailure } from "../../cli/output/failure-report.ts";
-import { numbered } from "../../cli/output/plain-text.ts";
+import type { OwnerProbes } from "../../client/admin/owner-probes.ts";
+import { describeFailure, plural } from "../../platform/text.ts";
 import { leasesPerPoll } from "../limits.ts";
 import type { Action, DashboardSource, PollRequest, Snapshot } from "./dashboard-source.ts";
 import { detailOf, isUnknownRoute } from "./details.ts";
@@ -165,7 +164,7 @@ function unlessGone(error: unknown): number {
 
 async function act(lockd: Lockd, action: Action, signal: AbortSignal): Promise<string> {
   if (action.kind === "release") return await release(lockd, action, signal);
-  const changed = numbered(await changeLetters(lockd, action, signal), "dead letter");
+  const changed = plural(await changeLetters(lockd, action, signal), "dead letter");
   const done = action.kind === "redrive" ? "put back" : "deleted";
   return `${done} ${changed} of ${action.namespace}/${action.queue}`;
 }

@@ -1,6 +1,6 @@
 /** Everything the dashboard knows; changed only by `reduce`. */
 import type { OverviewOrder } from "../../api/observation.ts";
-import type { StoreServer } from "../../cli/observe/ha-report.ts";
+import type { StoreServer } from "../../client/admin/owner-probes.ts";
 import type {
   Action,
   Detail,

@@ -7,8 +7,8 @@ import {
   shortHash,
 } from "../../api/island-health.ts";
 import type { IslandSighting, IslandsStatus, VoterSighting } from "../../api/islands.ts";
-import type { StoreServer } from "../../cli/observe/ha-report.ts";
 import { cut, wrapped } from "../../cli/output/cells.ts";
+import type { StoreServer } from "../../client/admin/owner-probes.ts";
 import {
   bodyRows,
   type DashboardState,

@@ -1,6 +1,6 @@
 /** Numbers and times, short enough for a column. */
 import type { QueueCounted, QueueSummary } from "../../api/queues.ts";
-import { spanText } from "../../cli/output/plain-text.ts";
+import { spanText } from "../../platform/text.ts";
 
 /** `1,234,567`. */
 export function grouped(value: number): string {

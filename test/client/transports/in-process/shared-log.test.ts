@@ -1,7 +1,7 @@
 /** Programs on a shared log: by themselves, and while owners come and go. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, type TestContext, test } from "vitest";
-import { exitCodeOf } from "../../../../src/cli/output/failure-report.ts";
+import { exitCodeOf } from "../../../../src/api/usage-error.ts";
 import { LocalLockd } from "../../../../src/client/transports/in-process/local-lockd.ts";
 import type { LocalLockdOptions } from "../../../../src/client/transports/in-process/local-options.ts";
 import { LogOwned, type WriteBatch } from "../../../../src/engine/ports/store.ts";

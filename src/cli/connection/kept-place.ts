@@ -1,3 +1,0 @@
-// Forwarding
-
-export { atTxnPlace, keptPlaceLines, queuePlaceNames } from "./hand-off.ts";

@@ -1,3 +1,0 @@
-// Forwarding
-
-export { noteShortDelivery, shortLeaseText } from "./lease-notes.ts";

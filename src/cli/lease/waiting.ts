@@ -1,3 +1,0 @@
-// Forwarding
-
-export { explainingWait } from "./lease-notes.ts";

@@ -1,3 +1,0 @@
-// Forwarding
-
-export { msUntil } from "./input/moments.ts";

@@ -1,3 +1,0 @@
-// Forwarding
-
-export { deliveryVariables } from "./queue-output.ts";

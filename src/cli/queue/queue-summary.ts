@@ -1,3 +1,0 @@
-// Forwarding
-
-export { lostPayloadLines } from "./queue-output.ts";

@@ -1,3 +1,0 @@
-// Forwarding
-
-export { SignalWatch } from "../../runner/process/signals.ts";

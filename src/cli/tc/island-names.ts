@@ -1,3 +1,0 @@
-// Forwarding
-
-export { IslandNames, islandsByName } from "../connection/island-names.ts";

@@ -1,3 +1,0 @@
-// Forwarding
-
-export { connectPeer } from "../connection/cluster-servers.ts";
