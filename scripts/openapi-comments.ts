@@ -62,7 +62,7 @@ export class Comments {
   typeOfPart(
     { file, table }: OperationTable,
     name: string,
-    part: "request" | "answer",
+    part: "request" | "response",
   ): ts.Type | undefined {
     const call = this.#propertyType(this.#exported(`src/api/operations/${file}.ts`, table), name);
     return this.#propertyType(call, part);

@@ -59,13 +59,13 @@ const kinds: Readonly<Record<Field<unknown>["kind"], Json>> = {
   list: { type: "array" },
 };
 
-function valueSchema({ kind, words, of }: Field<unknown>): Json {
+function valueSchema({ kind, allowed, of }: Field<unknown>): Json {
   if (of !== undefined) {
     const schema = objectSchema(rowsOf(of).filter(({ field }) => inBody(field)));
     return kind === "list" ? { type: "array", items: schema } : schema;
   }
-  if (words === undefined) return kinds[kind];
-  const known = { type: "string", enum: words };
+  if (allowed === undefined) return kinds[kind];
+  const known = { type: "string", enum: allowed };
   return kind === "strings" ? { type: "array", items: known } : known;
 }
 
@@ -89,8 +89,8 @@ function objectSchema(rows: readonly DescribedField[]): Json {
       };
     }
   }
-  const must = rows.filter(({ field }) => field.must && !field.within).map(({ wire }) => wire);
-  return { type: "object", properties, ...(must.length === 0 ? {} : { required: must }) };
+  const requiredNames = rows.filter(({ field }) => field.required && !field.within).map(({ wire }) => wire);
+  return { type: "object", properties, ...(requiredNames.length === 0 ? {} : { required: requiredNames }) };
 }
 
 function inBody({ header, inQuery, orBody }: Field<unknown>): boolean {
@@ -120,8 +120,8 @@ function content(schema: Json, type = "application/json"): Json {
 
 function operationObject(group: TableWithCalls, name: string, comments: Comments): Json {
   const operation = group.calls[name] as AnyOperation;
-  const { method, sends, answers } = operation;
-  const describedFields = (part: "request" | "answer"): (DescribedField & { name: string })[] => {
+  const { method, requestType, responseType } = operation;
+  const describedFields = (part: "request" | "response"): (DescribedField & { name: string })[] => {
     const type = comments.typeOfPart(group, name, part);
     return rowsOf(operation[part]).map((row) => ({
       ...row,
@@ -129,10 +129,10 @@ function operationObject(group: TableWithCalls, name: string, comments: Comments
     }));
   };
   const request = describedFields("request");
-  const response = describedFields("answer");
+  const response = describedFields("response");
   const { text, codes } = comments.call(group, name);
   const bodyRows = method === undefined ? request.filter(({ field }) => inBody(field)) : [];
-  const hasBody = bodyRows.length > 0 || sends !== undefined;
+  const hasBody = bodyRows.length > 0 || requestType !== undefined;
   const json = bodyRows.length === 0 ? {} : objectSchema(bodyRows);
   const [summary] = text.split(/(?<=\.) /);
   const more = [text, comments.entry(group, name)].filter((one) => one !== undefined).join(" ");
@@ -149,11 +149,11 @@ function operationObject(group: TableWithCalls, name: string, comments: Comments
       { $ref: "#/components/parameters/CorrelationId" },
     ],
     ...(hasBody
-      ? { requestBody: { required: !operation.mayBeEmpty, content: content(json, sends) } }
+      ? { requestBody: { required: !operation.mayBeEmpty, content: content(json, requestType) } }
       : {}),
     responses: {
       200: {
-        description: answers === undefined ? "Done." : "Done; the answer may be a stream.",
+        description: responseType === undefined ? "Done." : "Done; the answer may be a stream.",
         headers: headersOf(response),
         content: responseContent(name, operation, response),
       },
@@ -172,7 +172,7 @@ function parametersOf({ wire, field, description }: DescribedField, isAddressed:
   const lists = field.kind === "strings" ? { style: "form", explode: false } : {};
   return [
     ...(header === undefined && inAddress
-      ? [{ name: wire, in: "query", required: field.must, ...lists, schema, description }]
+      ? [{ name: wire, in: "query", required: field.required, ...lists, schema, description }]
       : []),
     ...(named === undefined ? [] : [{ name: named, in: "header", schema, description }]),
   ];
@@ -192,19 +192,19 @@ function headersOf(response: readonly DescribedField[]): Json {
 
 function responseContent(
   name: string,
-  { answers }: AnyOperation,
+  { responseType }: AnyOperation,
   response: readonly DescribedField[],
 ) {
   const state = name.endsWith("WithState") ? rowsOf(deliveredState) : [];
   const rows = [...response, ...state].filter(({ field }) => field.header === undefined);
   const schema = rows.length === 0 ? {} : objectSchema(rows);
-  if (answers === "multipart/related") {
+  if (responseType === "multipart/related") {
     const part = name === "deadLetter" ? "letter" : "message";
-    return content({ type: "object", properties: { [part]: schema } }, answers);
+    return content({ type: "object", properties: { [part]: schema } }, responseType);
   }
   // Keys or documents, as the request says.
-  if (answers === "application/x-ndjson") return { ...content(schema), ...content({}, answers) };
-  return content(schema, answers);
+  if (responseType === "application/x-ndjson") return { ...content(schema), ...content({}, responseType) };
+  return content(schema, responseType);
 }
 
 /** The error responses for the codes that a method documents, plus the default one. */

@@ -21,8 +21,6 @@ export interface TxnParticipant {
   readonly staged?: boolean | undefined;
 }
 
-export type { CallerRights };
-
 export interface DecideRequest {
   /** The transaction's id, an xid. */
   readonly txnId?: string | undefined;

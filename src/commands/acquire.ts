@@ -65,7 +65,7 @@ export default class Acquire extends BaseCommand {
     if (named !== undefined && named !== lease.txnId) {
       note(`transaction ${txnId} is over; ${lease.key} is held under a new one: ${lease.txnId}`);
     }
-    const json = writeFields(keyCalls.acquire.answer, lease);
+    const json = writeFields(keyCalls.acquire.response, lease);
     const isStoreTyped = ["store", "context"].some((name) => this.input.typed.has(name));
     if (flags.json || flags.output === "json") return await writeResult(flags, json, "");
     const isEither = txnId !== undefined && (await mayBeDistributed(lockd, txn, call));

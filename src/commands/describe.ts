@@ -28,7 +28,7 @@ export default class Describe extends BaseCommand {
       if (found.updatedAtUnix === undefined) {
         throw failure("not_found", `${found.namespace}/${found.key} was never acquired`);
       }
-      const value = writeFields(keyCalls.describe.answer, found);
+      const value = writeFields(keyCalls.describe.response, found);
       await writeResult(flags, value, fieldLines(value));
     });
   }

@@ -36,7 +36,7 @@ export default class Dev extends BaseCommand {
     const logLevel = flags.tui ? "none" : "info";
     const own = { store: "mem://", listen: flags.listen, "log-level": logLevel };
     const settings = readSettings({ flags: { ...own, "drain-grace": "0s" }, env: {}, config });
-    const { servePlan } = await import("../cli/serve/serve-plan.ts");
+    const { serveOptionsOf } = await import("../cli/serve/serve-plan.ts");
     const { runServer } = await import("../cli/serve/serve.ts");
     const { openTelemetry } = await import("../platform/telemetry.ts");
     const { lockdSource } = await import("../tui/source/lockd-source.ts");
@@ -48,7 +48,7 @@ export default class Dev extends BaseCommand {
     const [shown = sampleNamespace] = flags.tui ? options.namespaces : [];
     // Scripts that start a server with --no-tui expect an empty one, and only its log.
     const namespace = (flags.samples ?? flags.tui) ? shown : undefined;
-    const nodeOptions = servePlan(settings, process.env, { isPlain: true });
+    const nodeOptions = serveOptionsOf(settings, process.env, { isPlain: true });
     process.exitCode = await runServer(nodeOptions, {
       version,
       telemetry: openTelemetry({ level: logLevel, mode: logMode }),

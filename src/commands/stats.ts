@@ -28,7 +28,7 @@ export default class Stats extends BaseCommand {
     await this.onIslands(formOf(flags), async () => {
       const { lockd } = await this.connect(withQueueTarget(this.input, messageId));
       const stats = await lockd.queues.stats(address, this.call);
-      const json = writeFields(queueCalls.stats.answer, stats);
+      const json = writeFields(queueCalls.stats.response, stats);
       const value = { ...json, correlation_id: undefined, head_age_seconds: stats.headAgeSeconds };
       await writeResult(flags, value, fieldLines(value));
     });

@@ -1,7 +1,8 @@
 /** The rights in a certificate: URIs of the form `lockd://ns/<namespace>?perm=r|w|rw`. */
+
+import type { Access } from "../api/access.ts";
 import { failure } from "../api/errors.ts";
 import { shown } from "../api/names.ts";
-import type { Access } from "../api/operations/operation.ts";
 import { orUndefined } from "../api/or-undefined.ts";
 
 /** From weakest to strongest. Of two claims on one namespace the stronger counts, not their sum. */

@@ -32,9 +32,9 @@ export interface OwnershipGate {
    */
   admit(renews?: boolean): Promise<Redirect | undefined> | undefined;
   /** Checks who owns the store, waiting a bounded time. Undefined if this server does. */
-  look(): Promise<Redirect | undefined>;
+  poll(): Promise<Redirect | undefined>;
   /** True if a call failed because this server has lost or released the store. */
-  isLoss(error: unknown): boolean;
+  isOwnershipLoss(error: unknown): boolean;
   status(): HaStatus;
 }
 

@@ -78,7 +78,7 @@ function overviewJson({ servers }: DashboardState): unknown {
       ? { server: label, error: failure?.code, detail: failure?.detail }
       : {
           server: label,
-          ...writeFields(observationCalls.overview.answer, snapshot as Overview),
+          ...writeFields(observationCalls.overview.response, snapshot as Overview),
           dead_letters: snapshot.letters?.map((letter) => ({
             namespace: letter.namespace,
             queue: letter.queue,

@@ -57,8 +57,8 @@ function filled(fields: AnyFields): Record<string, unknown> {
   return Object.fromEntries(rowsOf(fields).map(({ name, field }) => [name, sample(name, field)]));
 }
 
-function sample(name: string, { kind, words, of = {} }: Field<unknown>): unknown {
-  if (kind === "string") return words?.at(-1) ?? `a ${name}`;
+function sample(name: string, { kind, allowed, of = {} }: Field<unknown>): unknown {
+  if (kind === "string") return allowed?.at(-1) ?? `a ${name}`;
   if (kind === "strings") return [name, "another"];
   if (kind === "list") return [filled(of), filled(of)];
   if (kind === "object") return filled(of);
@@ -74,7 +74,7 @@ const calls: AnyPlainOperation[] = [
 
 test.each(calls)("$name arrives whole, and so does its response", async (any) => {
   const operation = any as unknown as PlainOperation<unknown, unknown>;
-  answer = () => filled(any.answer);
+  answer = () => filled(any.response);
   expect(await peers.call(url, operation, filled(any.request), patient)).toEqual(answer());
   expect(received).toEqual(filled(any.request));
 });
@@ -83,7 +83,7 @@ const post = (path: string, body: unknown, headers = {}) =>
   call(`${url}/v1/${path}`, { body: JSON.stringify(body), headers });
 
 test("lists that are null or missing are empty inside an object", async () => {
-  answer = () => filled(islandCalls.admit.answer);
+  answer = () => filled(islandCalls.admit.response);
   await post("tc/admit", { config: { cluster_id: "c", epoch: 1, islands: null, voters: null } });
   const config = { clusterId: "c", epoch: 1, islands: [], voters: [], previous: [] };
   expect(received).toEqual({ config });
@@ -122,7 +122,7 @@ test("a peer's error keeps its leader and its retry time, and is requested once"
 });
 
 test("the calls between servers are no activity", async () => {
-  answer = () => filled(islandCalls.standing.answer);
+  answer = () => filled(islandCalls.standing.response);
   const sinceMs = performance.now();
   await post("tc/standing", {});
   expect(performance.now() - server.idleMs()).toBeLessThan(sinceMs);

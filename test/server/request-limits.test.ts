@@ -67,9 +67,13 @@ test("every JSON body is scanned before it is parsed, also packed or in UTF-16",
   // Neither is JSON: a parser would report that first.
   const texts = { levels: "[".repeat(10_001), values: `[${"0,".repeat(250_001)}` };
   for (const { operation } of everyRoute) {
-    const { path, name, method, sends, bodyBytesMax = Infinity } = operation;
-    const isForm = sends === "multipart/related";
-    if (method || (sends && !isForm) || ["health", "get", "remove", "metadata"].includes(name))
+    const { path, name, method, requestType, bodyBytesMax = Infinity } = operation;
+    const isForm = requestType === "multipart/related";
+    if (
+      method ||
+      (requestType && !isForm) ||
+      ["health", "get", "remove", "metadata"].includes(name)
+    )
       continue;
     for (const [what, text] of Object.entries(texts)) {
       if (2 * text.length > bodyBytesMax) continue;
@@ -98,16 +102,16 @@ test("the scan finds the namespace wherever the chunks are cut", () => {
 
 describe("a text that is too long is refused in every field", () => {
   const textsOf = (fields: object) =>
-    rowsOf(fields).filter(({ field }) => field.kind === "string" && field.words === undefined);
+    rowsOf(fields).filter(({ field }) => field.kind === "string" && field.allowed === undefined);
 
   test("of a body, a URL or the headers", async () => {
     const client = (await tlsFixture()).http2();
     for (const { operation } of everyRoute) {
-      const { path, method = "POST", request, sends } = operation;
+      const { path, method = "POST", request, requestType } = operation;
       for (const { wire, header, field } of textsOf(request)) {
         const isInUrl = header === undefined && (method !== "POST" || field.inQuery);
         const json = JSON.stringify(header || isInUrl ? {} : { [wire]: tooLong });
-        const body = sends === "multipart/related" ? `${part("meta", json)}--b--\r\n` : json;
+        const body = requestType === "multipart/related" ? `${part("meta", json)}--b--\r\n` : json;
         const headers = {
           ":method": method,
           "content-type": brotli["content-type"],

@@ -1,6 +1,6 @@
 /** Servers in this process that share one log in memory, or a directory. */
 import type { TestContext } from "vitest";
-import { servePlan } from "../../src/cli/serve/serve-plan.ts";
+import { serveOptionsOf } from "../../src/cli/serve/serve-plan.ts";
 import { readSettings, type SettingName } from "../../src/cli/serve/settings.ts";
 import type { Instant, MachineClock } from "../../src/engine/ports/clock.ts";
 import { StoreFailure } from "../../src/engine/ports/store.ts";
@@ -33,7 +33,7 @@ export interface Launch {
 export function nodeOptionsOf(flags: Settings, { env: given, isRestored = false }: Launch = {}) {
   const env = { LOCKD_CONFIG_DIR: "/nonexistent", ...given };
   const settings = readSettings({ flags, env, config: { path: undefined, values: {} } });
-  return servePlan(settings, env, { isRestored });
+  return serveOptionsOf(settings, env, { isRestored });
 }
 
 /** Real time that can jump without any timer noticing, as for a process that was frozen. */

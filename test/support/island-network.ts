@@ -1,9 +1,10 @@
 /** The network between the servers of `islands.ts`, and its faults. */
+
+import type { CallerRights } from "../../src/api/access.ts";
 import type { Cluster } from "../../src/api/cluster.ts";
 import type { Lockd, LockdCall } from "../../src/api/lockd.ts";
 import { type Fields, writeFields } from "../../src/api/operations/fields.ts";
 import type { PlainOperation } from "../../src/api/operations/operation.ts";
-import type { CallerRights } from "../../src/api/transactions.ts";
 import { readMembers } from "../../src/client/transports/http/read-response.ts";
 import { pause } from "../../src/engine/ports/clock.ts";
 import type { PeerCall, Peers } from "../../src/engine/ports/peers.ts";
@@ -118,7 +119,7 @@ export abstract class IslandNetwork {
       ? ({ cluster: life.cluster } as unknown as Lockd)
       : life.engine();
     try {
-      return overWire(operation.answer, await operation.run(lockd, request, asServer(from)));
+      return overWire(operation.response, await operation.run(lockd, request, asServer(from)));
     } finally {
       await (isDropped ? never() : this.#travel(to, from));
       await (life.death.aborted ? Promise.reject(new Error("connection reset")) : undefined);

@@ -2,7 +2,7 @@
 import type * as api from "../attachments.ts";
 import * as is from "./fields.ts";
 import { fencingToken, lease, readAccess } from "./keys.ts";
-import { type AnyOperation, type Operation, plain } from "./operation.ts";
+import { type AnyOperation, type Operation, plainOperations } from "./operation.ts";
 
 export const attachmentInfo: is.Fields<api.AttachmentInfo> = {
   id: is.text,
@@ -26,10 +26,10 @@ const changing = {
   load: "lock",
   changes: true,
   stages: true,
-  bare: true,
+  noNewline: true,
 } as const;
 
-const plainCalls = plain("attachments", {
+const plainCalls = plainOperations("attachments", {
   list: {
     name: "attachments",
     verb: "list attachments",
@@ -39,11 +39,11 @@ const plainCalls = plain("attachments", {
     access: readAccess,
     load: "lock",
     changes: false,
-    bare: true,
+    noNewline: true,
     // Room for 1000 names of 1 KiB with every byte escaped.
-    answerBytesMax: 16 * 1024 * 1024,
+    responseBytesMax: 16 * 1024 * 1024,
     request: listing,
-    answer: { namespace: is.text, key: is.text, attachments: is.listOf(attachmentInfo) },
+    response: { namespace: is.text, key: is.text, attachments: is.listOf(attachmentInfo) },
   },
 
   delete: {
@@ -54,7 +54,7 @@ const plainCalls = plain("attachments", {
     method: "DELETE",
     methods: ["DELETE"],
     request: { ...lease, ...selector },
-    answer: { fencingToken, deleted: is.flag, version },
+    response: { fencingToken, deleted: is.flag, version },
   },
 
   deleteAll: {
@@ -65,7 +65,7 @@ const plainCalls = plain("attachments", {
     method: "DELETE",
     methods: ["DELETE"],
     request: lease,
-    answer: { fencingToken, deleted: is.integer, version },
+    response: { fencingToken, deleted: is.integer, version },
   },
 });
 
@@ -73,10 +73,10 @@ const attach: Operation<api.AttachRequest, api.AttachResult> = {
   ...changing,
   name: "attachments",
   verb: "attach",
-  sends: "application/octet-stream",
+  requestType: "application/octet-stream",
   path: "/v1/attachments",
   methods: ["POST"],
-  unlimited: true,
+  noTimeout: true,
   request: {
     ...lease,
     name: is.textInQuery,
@@ -84,8 +84,8 @@ const attach: Operation<api.AttachRequest, api.AttachResult> = {
     maxBytes: { kind: "decimal", inQuery: true },
     preventOverwrite: { kind: "boolean", inQuery: true },
   },
-  answer: {
-    attachment: { ...is.objectOf(attachmentInfo), must: true },
+  response: {
+    attachment: { ...is.objectOf(attachmentInfo), required: true },
     noop: { ...is.flag, omitEmpty: true },
     version,
     fencingToken,
@@ -95,7 +95,7 @@ const attach: Operation<api.AttachRequest, api.AttachResult> = {
 const retrieve: Operation<api.RetrieveAttachmentRequest, api.AttachmentInfo> = {
   name: "attachment",
   verb: "retrieve attachment",
-  answers: "application/octet-stream",
+  responseType: "application/octet-stream",
   path: "/v1/attachment",
   method: "GET",
   methods: ["GET"],
@@ -103,7 +103,7 @@ const retrieve: Operation<api.RetrieveAttachmentRequest, api.AttachmentInfo> = {
   load: "lock",
   changes: false,
   request: { ...listing, ...selector },
-  answer: {
+  response: {
     id: { ...is.text, header: "X-Attachment-ID" },
     name: { ...is.text, header: "X-Attachment-Name" },
     size: { ...is.count, header: "X-Attachment-Size" },

@@ -19,7 +19,7 @@ const save: Operation<BackupRequest, Record<never, never>> = {
   name: "x.backup",
   verb: "backup",
   path: "/v1/x/backup",
-  answers: "application/octet-stream",
+  responseType: "application/octet-stream",
   method: "GET",
   methods: ["GET"],
   access: ({ namespaces = [] }) =>
@@ -28,21 +28,21 @@ const save: Operation<BackupRequest, Record<never, never>> = {
       : namespaces.map((namespace) => ({ access: "read", namespace })),
   changes: false,
   request: { namespaces: is.optionalTexts },
-  answer: {},
+  response: {},
 };
 
 const restore: Operation<Record<never, never>, RestoreResult> = {
   name: "x.restore",
   verb: "restore",
   path: "/v1/x/restore",
-  sends: "application/octet-stream",
+  requestType: "application/octet-stream",
   methods: ["POST"],
   access: () => [{ access: "write", namespace: everywhere }],
   changes: true,
-  unlimited: true,
+  noTimeout: true,
   repeatable: () => false,
   request: {},
-  answer: { ...counts, createdAtMs: { ...is.milliseconds, wire: "created_at_unix_ms" } },
+  response: { ...counts, createdAtMs: { ...is.milliseconds, wire: "created_at_unix_ms" } },
 };
 
 export const backupCalls = {

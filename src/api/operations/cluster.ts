@@ -4,7 +4,7 @@ import type { Permission } from "../access.ts";
 import type * as api from "../cluster.ts";
 import * as is from "./fields.ts";
 import { clusterStatus, config } from "./islands.ts";
-import { type AnyPlainOperation, type Operation, plain } from "./operation.ts";
+import { type AnyPlainOperation, type Operation, plainOperations } from "./operation.ts";
 import { betweenServers, toCoordinate, toOperate } from "./transactions.ts";
 
 const asServer = (): readonly Permission[] => [{ role: "server" }, ...toOperate()];
@@ -50,11 +50,11 @@ function registryCall(
       endpoint: is.optionalText,
       replicate: is.inHeader("X-Lockd-TC-Replicate"),
     },
-    answer: backend,
+    response: backend,
   };
 }
 
-export const clusterCalls = plain("cluster", {
+export const clusterCalls = plainOperations("cluster", {
   announce: {
     ...writing,
     name: "tc.cluster.announce",
@@ -65,7 +65,7 @@ export const clusterCalls = plain("cluster", {
       backendHash: is.optionalText,
       storeId: is.optionalText,
     },
-    answer: { ...members, expiresAtMs: { ...updatedAtMs, wire: "expires_at_unix" }, config },
+    response: { ...members, expiresAtMs: { ...updatedAtMs, wire: "expires_at_unix" }, config },
   },
 
   leave: {
@@ -74,21 +74,21 @@ export const clusterCalls = plain("cluster", {
     path: "/v1/tc/cluster/leave",
     access: asServer,
     request: { fanout: is.inHeader("X-Lockd-TC-Leave-Fanout") },
-    answer: members,
+    response: members,
   },
 
   members: {
     ...reading,
     name: "tc.cluster.list",
     path: "/v1/tc/cluster/list",
-    answer: { ...members, ...clusterStatus },
+    response: { ...members, ...clusterStatus },
   },
 
   leader: {
     ...reading,
     name: "tc.leader",
     path: "/v1/tc/leader",
-    answer: leader,
+    response: leader,
   },
 
   acquireLead: {
@@ -102,7 +102,7 @@ export const clusterCalls = plain("cluster", {
       term: is.decimal,
       ttlMs: is.optionalInteger,
     },
-    answer: grant,
+    response: grant,
   },
 
   renewLead: {
@@ -111,7 +111,7 @@ export const clusterCalls = plain("cluster", {
     path: "/v1/tc/lease/renew",
     access: toOperate,
     request: { ...holder, ttlMs: is.optionalInteger },
-    answer: grant,
+    response: grant,
   },
 
   releaseLead: {
@@ -120,7 +120,7 @@ export const clusterCalls = plain("cluster", {
     path: "/v1/tc/lease/release",
     access: toOperate,
     request: holder,
-    answer: { released: is.yes },
+    response: { released: is.yes },
   },
 
   register: registryCall("register"),
@@ -130,6 +130,6 @@ export const clusterCalls = plain("cluster", {
     ...reading,
     name: "tc.rm.list",
     path: "/v1/tc/rm/list",
-    answer: { backends: is.listOf(backend), updatedAtMs },
+    response: { backends: is.listOf(backend), updatedAtMs },
   },
 }) satisfies Record<keyof api.Cluster, AnyPlainOperation>;

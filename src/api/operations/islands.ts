@@ -3,12 +3,12 @@
 import { somewhere } from "../access.ts";
 import type * as api from "../islands.ts";
 import * as is from "./fields.ts";
-import { type AnyPlainOperation, plain } from "./operation.ts";
+import { type AnyPlainOperation, plainOperations } from "./operation.ts";
 import { betweenServers, toOperate } from "./transactions.ts";
 
 const outcomes = ["commit", "rollback"] as const;
 const outcome = is.oneOf<api.Outcome>(outcomes);
-const optionalOutcome: is.Field<api.Outcome | undefined> = { kind: "string", words: outcomes };
+const optionalOutcome: is.Field<api.Outcome | undefined> = { kind: "string", allowed: outcomes };
 /** The engine validates the shape of a ballot. */
 const ballot = is.anything as is.Field<api.Ballot>;
 
@@ -94,7 +94,7 @@ export const islandsStatus: is.Fields<api.IslandsStatus> = {
 const changing = { ...betweenServers, routine: false, access: toOperate };
 const changed = { config: is.objectOf(configFields) };
 
-export const islandCalls = plain("islands", {
+export const islandCalls = plainOperations("islands", {
   status: {
     name: "islands.status",
     verb: "ask for the islands",
@@ -104,7 +104,7 @@ export const islandCalls = plain("islands", {
     access: () => [{ access: "any", namespace: somewhere }],
     changes: false,
     request: {},
-    answer: islandsStatus,
+    response: islandsStatus,
   },
 
   vote: {
@@ -121,7 +121,7 @@ export const islandCalls = plain("islands", {
       next: is.optionalObjectOf<api.Proposal<api.VoterConfig>>({ ballot, state: config }),
       votesFrom: is.optionalInteger,
     },
-    answer: {
+    response: {
       votes: txnVotes,
       next: nextVote,
       votesFrom: is.count,
@@ -143,7 +143,7 @@ export const islandCalls = plain("islands", {
       ...optionalWatermarks,
       last: is.optionalFlag,
     },
-    answer: {
+    response: {
       votes: txnVotes,
       more: is.flag,
       after: is.optionalText,
@@ -160,7 +160,7 @@ export const islandCalls = plain("islands", {
     access: toOperate,
     changes: false,
     request: { withHeld: is.optionalFlag },
-    answer: standing,
+    response: standing,
   },
 
   admit: {
@@ -175,7 +175,7 @@ export const islandCalls = plain("islands", {
       ...optionalWatermarks,
       since: is.optionalInteger,
     },
-    answer: standing,
+    response: standing,
   },
 
   close: {
@@ -184,7 +184,7 @@ export const islandCalls = plain("islands", {
     path: "/v1/txn/close",
     access: toOperate,
     request: { joinsFrom: is.optionalInteger },
-    answer: { open: is.count },
+    response: { open: is.count },
   },
 
   nameVoters: {
@@ -192,9 +192,9 @@ export const islandCalls = plain("islands", {
     name: "tc.cluster.vote",
     verb: "name the voters",
     path: "/v1/tc/cluster/vote",
-    unlimited: true,
+    noTimeout: true,
     request: { voters: is.listOf<Omit<api.Voter, "storeId">>(voterName) },
-    answer: changed,
+    response: changed,
   },
 
   remove: {
@@ -202,9 +202,9 @@ export const islandCalls = plain("islands", {
     name: "tc.cluster.remove",
     verb: "remove an island",
     path: "/v1/tc/cluster/remove",
-    unlimited: true,
+    noTimeout: true,
     request: { backendHash: is.optionalText },
-    answer: changed,
+    response: changed,
   },
 
   recover: {
@@ -212,8 +212,8 @@ export const islandCalls = plain("islands", {
     name: "tc.cluster.recover",
     verb: "recover the voters",
     path: "/v1/tc/cluster/recover",
-    unlimited: true,
+    noTimeout: true,
     request: { outcomes: txnOutcomes },
-    answer: { inDoubt: is.texts, config },
+    response: { inDoubt: is.texts, config },
   },
 }) satisfies Record<keyof api.Islands, AnyPlainOperation>;

@@ -11,7 +11,7 @@ import type { AnyOperation, Operation, PlainOperation } from "./operation.ts";
 
 /** A key, addressed in the query string. */
 export const key: is.Fields<api.KeyAddress> = {
-  key: { kind: "string", must: true, absent: "", inQuery: true },
+  key: { kind: "string", required: true, fallback: "", inQuery: true },
   namespace: is.textInQuery,
 };
 
@@ -43,7 +43,7 @@ const conditions: is.Fields<api.CasConditions> = {
 
 const change = {
   queryHidden: { kind: "boolean", header: "X-Lockd-Meta-Query-Hidden" },
-  release: { kind: "string", header: "X-Lockd-Release", words: ["commit"] },
+  release: { kind: "string", header: "X-Lockd-Release", allowed: ["commit"] },
 } as const;
 
 const metadata = is.objectOf<api.KeyMetadata>({ queryHidden: { kind: "true", optional: true } });
@@ -54,7 +54,7 @@ const updated: is.Fields<api.UpdateResult> = {
   bytes: is.count,
   metadata,
   fencingToken,
-  released: { kind: "boolean", header: "X-Lockd-Released", words: ["commit"] },
+  released: { kind: "boolean", header: "X-Lockd-Released", allowed: ["commit"] },
 };
 
 /** A public read needs read access; a read under a lease needs any access to the namespace. */
@@ -77,14 +77,14 @@ const description: is.Fields<api.DescribeResult> = {
 };
 
 /** Common to describe and status. */
-const inspecting = { method: "GET", access: "read", changes: false, bare: true } as const;
+const inspecting = { method: "GET", access: "read", changes: false, noNewline: true } as const;
 
 const describe: PlainOperation<api.KeyAddress, api.DescribeResult> = {
   ...inspecting,
   name: "describe",
   path: "/v1/describe",
   request: key,
-  answer: description,
+  response: description,
   run: (lockd, request, call) => lockd.describe(request, call),
 };
 
@@ -93,7 +93,7 @@ const status: PlainOperation<api.KeyAddress, api.StatusResult> = {
   name: "status",
   path: "/v1/x/status",
   request: key,
-  answer: {
+  response: {
     ...description,
     held: is.flag,
     txnId: is.optionalText,
@@ -112,7 +112,7 @@ const status: PlainOperation<api.KeyAddress, api.StatusResult> = {
 };
 
 /** Common to the calls that take, renew, end or write under a lease. */
-const leasing = { load: "lock", changes: true, bare: true } as const;
+const leasing = { load: "lock", changes: true, noNewline: true } as const;
 
 const acquire: Operation<api.AcquireRequest, Omit<api.AcquireResult, "state">> = {
   ...leasing,
@@ -129,9 +129,9 @@ const acquire: Operation<api.AcquireRequest, Omit<api.AcquireResult, "state">> =
     txnId: { ...is.optionalText, orHeader: "X-Txn-ID" },
     txnLocal: is.txnLocal,
     idempotencyKey: is.inHeader("X-Idempotency-Key"),
-    returnState: { kind: "boolean", header: "X-Lockd-Return-State", words: ["1"] },
+    returnState: { kind: "boolean", header: "X-Lockd-Return-State", allowed: ["1"] },
   },
-  answer: {
+  response: {
     namespace: is.text,
     leaseId: is.text,
     txnId: is.text,
@@ -143,7 +143,7 @@ const acquire: Operation<api.AcquireRequest, Omit<api.AcquireResult, "state">> =
     stateEtag: is.optionalText,
     fencingToken: { ...is.integer, orHeader: "X-Fencing-Token" },
     correlationId: is.textOr(""),
-    replayed: { kind: "true", optional: true, header: "X-Idempotent-Replay", words: ["true"] },
+    replayed: { kind: "true", optional: true, header: "X-Idempotent-Replay", allowed: ["true"] },
   },
 };
 
@@ -158,7 +158,7 @@ const keepAlive: PlainOperation<api.KeepAliveRequest, api.KeepAliveResult> = {
     ttlSeconds: is.seconds,
     txnId: { ...is.optionalText, orHeader: "X-Txn-ID" },
   },
-  answer: {
+  response: {
     expiresAtUnix: is.integer,
     expiresAtMs: is.exactMilliseconds,
     version: { ...is.count, omitEmpty: true },
@@ -180,7 +180,7 @@ const release: PlainOperation<api.ReleaseRequest, api.ReleaseResult> = {
     rollback: is.optionalFlag,
     decide: is.optionalFlag,
   },
-  answer: { released: is.flag, lost: { kind: "true", optional: true } },
+  response: { released: is.flag, lost: { kind: "true", optional: true } },
   run: (lockd, request, call) => lockd.release(request, call),
 };
 
@@ -190,9 +190,9 @@ const get: Operation<api.GetRequest, Omit<api.StateResult, "exists" | "body" | "
   access: readAccess,
   load: "lock",
   changes: false,
-  answers: "application/json",
+  responseType: "application/json",
   request: { ...lease, public: { ...is.optionalFlag, inQuery: true } },
-  answer: {
+  response: {
     etag: { kind: "string", header: "ETag" },
     version: { kind: "integer", header: "X-Key-Version" },
     fencingToken,
@@ -203,7 +203,7 @@ const update: Operation<api.UpdateRequest, api.UpdateResult> = {
   ...leasing,
   name: "update",
   path: "/v1/update",
-  sends: "application/json",
+  requestType: "application/json",
   access: "write",
   stages: true,
   persistent: true,
@@ -214,7 +214,7 @@ const update: Operation<api.UpdateRequest, api.UpdateResult> = {
     expectedBytes: { kind: "decimal", header: "X-Expected-Bytes" },
     ...change,
   },
-  answer: updated,
+  response: updated,
 };
 
 const mutate: Operation<api.MutateRequest, api.UpdateResult> = {
@@ -231,7 +231,7 @@ const mutate: Operation<api.MutateRequest, api.UpdateResult> = {
     namespace: { ...is.textInQuery, orBody: true },
     mutations: { ...is.texts, ownLimit: true },
   },
-  answer: updated,
+  response: updated,
 };
 
 /** Over HTTP, each is a header of the response to a mutate. */
@@ -252,7 +252,7 @@ const remove: PlainOperation<api.RemoveRequest, api.RemoveResult> = {
   access: "write",
   stages: true,
   request: { ...lease, ...conditions },
-  answer: {
+  response: {
     removed: is.flag,
     newVersion: { ...is.count, omitEmpty: true, orHeader: "X-Key-Version" },
     fencingToken,
@@ -271,7 +271,7 @@ const updateMetadata: PlainOperation<api.UpdateMetadataRequest, api.UpdateMetada
     ifVersion: conditions.ifVersion,
     queryHidden: { kind: "boolean", orHeader: "X-Lockd-Meta-Query-Hidden" },
   },
-  answer: {
+  response: {
     namespace: is.text,
     key: is.text,
     version: { ...is.integer, orHeader: "X-Key-Version" },

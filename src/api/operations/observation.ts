@@ -7,7 +7,7 @@ import type { TxnParticipantStatus, TxnSummary } from "../transactions.ts";
 import * as is from "./fields.ts";
 import { islandsStatus } from "./islands.ts";
 import { keyCalls } from "./keys.ts";
-import { type AnyOperation, type Operation, plain } from "./operation.ts";
+import { type AnyOperation, type Operation, plainOperations } from "./operation.ts";
 import { deadLetter, queueSummary } from "./queues.ts";
 import { txnSummary } from "./transactions.ts";
 
@@ -54,7 +54,7 @@ function toRead(namespaces: readonly (string | undefined)[]): readonly Permissio
 }
 
 /** Limit of a response; 200 leases, 100 queues and 100 transactions stay far below it. */
-const answerBytesMax = 8 * 1024 * 1024;
+const responseBytesMax = 8 * 1024 * 1024;
 
 export const haStatus: is.Fields<api.HaStatus> = {
   mode: is.oneOf(haModes, "failover"),
@@ -72,9 +72,9 @@ export const haStatus: is.Fields<api.HaStatus> = {
 const { diedAtUnix: _, ...storedMessage } = deadLetter;
 
 /** Common to the calls that do not stream. */
-const reading = { method: "GET", changes: false, bare: true, answerBytesMax } as const;
+const reading = { method: "GET", changes: false, noNewline: true, responseBytesMax } as const;
 
-const plainCalls = plain("observation", {
+const plainCalls = plainOperations("observation", {
   overview: {
     ...reading,
     name: "x.overview",
@@ -88,7 +88,7 @@ const plainCalls = plain("observation", {
       order: is.optionalText,
       filter: is.optionalText,
     },
-    answer: {
+    response: {
       version: is.optionalText,
       mode: is.oneOf(["server", "inline"], "server"),
       store: is.textOr(""),
@@ -96,13 +96,13 @@ const plainCalls = plain("observation", {
       draining: is.flag,
       nowUnixMs: is.milliseconds,
       counts: is.objectOf(counts),
-      complete: { kind: "boolean", absent: true },
-      leases: { ...is.listOf(lease), must: true },
+      complete: { kind: "boolean", fallback: true },
+      leases: { ...is.listOf(lease), required: true },
       cursor: is.optionalText,
-      awaited: is.optionalListOf(keyCalls.status.answer),
-      queues: { ...is.listOf(queueSummary), must: true },
+      awaited: is.optionalListOf(keyCalls.status.response),
+      queues: { ...is.listOf(queueSummary), required: true },
       moreQueues: is.flag,
-      transactions: { ...is.listOf(transaction), must: true, wire: "txns" },
+      transactions: { ...is.listOf(transaction), required: true, wire: "txns" },
       moreTransactions: { ...is.flag, wire: "more_txns" },
       tc: is.objectOf<api.Overview["tc"]>({ mode: is.oneOf(["local", "islands"], "local") }),
       islands: is.optionalObjectOf(islandsStatus),
@@ -114,7 +114,7 @@ const plainCalls = plain("observation", {
           code: is.textOr(""),
           detail: is.textOr(""),
         }),
-        must: true,
+        required: true,
       },
     },
   },
@@ -132,7 +132,7 @@ const plainCalls = plain("observation", {
       prefix: is.optionalText,
       limit: is.optionalInteger,
     },
-    answer: { names: is.texts, more: is.flag },
+    response: { names: is.texts, more: is.flag },
   },
 
   messages: {
@@ -148,7 +148,7 @@ const plainCalls = plain("observation", {
       messageId: is.optionalText,
       limit: is.optionalInteger,
     },
-    answer: {
+    response: {
       messages: is.listOf<api.QueuedMessage>({
         ...storedMessage,
         state: is.oneOf(messageStates, "ready"),
@@ -165,7 +165,7 @@ const changes: Operation<api.ChangesRequest, Omit<api.ChangeEvent, "id">> = {
   name: "x.events",
   verb: "changes",
   path: "/v1/x/events",
-  answers: "text/event-stream",
+  responseType: "text/event-stream",
   method: "GET",
   // A key, prefix or queue without a namespace belongs to the default namespace.
   access: ({ namespace = "", key, prefix, queue }) =>
@@ -182,7 +182,7 @@ const changes: Operation<api.ChangesRequest, Omit<api.ChangeEvent, "id">> = {
     fromVersion: is.decimal,
     slotWaiter: is.optionalText,
   },
-  answer: {
+  response: {
     kind: is.oneOf(changeKinds),
     atUnixMs: is.milliseconds,
     namespace: is.optionalText,

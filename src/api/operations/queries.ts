@@ -1,7 +1,7 @@
 /** The calls for queries, the index and the search settings of namespaces. */
 import type * as api from "../queries.ts";
 import * as is from "./fields.ts";
-import { type AnyOperation, type Operation, plain } from "./operation.ts";
+import { type AnyOperation, type Operation, plainOperations } from "./operation.ts";
 
 const flushBodyBytesMax = 8 * 1024;
 const configBodyBytesMax = 32 * 1024;
@@ -15,7 +15,7 @@ const config: is.Fields<api.NamespaceConfig> = {
   etag: is.inHeader("ETag"),
 };
 
-const plainCalls = plain("queries", {
+const plainCalls = plainOperations("queries", {
   flushIndex: {
     name: "index.flush",
     verb: "index flush",
@@ -24,13 +24,13 @@ const plainCalls = plain("queries", {
     access: "read and write",
     // A flush changes nothing that a caller could observe.
     changes: false,
-    bare: true,
+    noNewline: true,
     mayBeEmpty: true,
     bodyBytesMax: flushBodyBytesMax,
     request: { namespace: orBody, mode: orBody },
-    answer: {
+    response: {
       namespace: is.text,
-      mode: { ...is.oneOf(["wait", "async"], "wait"), must: true },
+      mode: { ...is.oneOf(["wait", "async"], "wait"), required: true },
       flushed: is.flag,
       pending: is.flag,
       indexSeq: { ...is.optionalInteger, omitEmpty: true },
@@ -46,9 +46,9 @@ const plainCalls = plain("queries", {
     methods: ["GET"],
     access: "read and write",
     changes: false,
-    bare: true,
+    noNewline: true,
     request: { namespace: is.textInQuery },
-    answer: config,
+    response: config,
   },
 
   setNamespaceConfig: {
@@ -58,7 +58,7 @@ const plainCalls = plain("queries", {
     methods: ["POST", "PUT"],
     access: "read and write",
     changes: true,
-    bare: true,
+    noNewline: true,
     bodyBytesMax: configBodyBytesMax,
     request: {
       namespace: is.textOrQuery,
@@ -68,7 +68,7 @@ const plainCalls = plain("queries", {
       }),
       ifMatch: is.inHeader("If-Match"),
     },
-    answer: config,
+    response: config,
   },
 });
 
@@ -78,23 +78,23 @@ export const queryEndHeader = "x-lockd-query-end";
 const keys: Operation<api.QueryRequest, api.QueryKeys> = {
   name: "query",
   path: "/v1/query",
-  answers: "application/x-ndjson",
+  responseType: "application/x-ndjson",
   access: "read",
   load: "query",
   changes: false,
-  bare: true,
+  noNewline: true,
   mayBeEmpty: true,
   request: {
     namespace: orBody,
     engine: is.textInQuery,
     refresh: is.textInQuery,
-    returnMode: { ...orBody, wire: "return", words: ["keys", "documents"] },
+    returnMode: { ...orBody, wire: "return", allowed: ["keys", "documents"] },
     selector: is.anything,
     limit: is.optionalInteger,
     cursor: is.optionalText,
     fields: is.anything,
   },
-  answer: {
+  response: {
     namespace: is.text,
     keys: is.texts,
     cursor: { ...is.optionalText, orHeader: "X-Lockd-Query-Cursor" },

@@ -19,18 +19,18 @@ export interface FrameForm {
   readonly operation: AnyOperation;
   readonly request: is.AnyFields;
   /** The fields of the response, or of each item of a stream. */
-  readonly answer: is.AnyFields;
+  readonly response: is.AnyFields;
   readonly streams: boolean;
 }
 
 /** Where a call's WebSocket form differs from the table. */
 interface Difference {
   /** Replaces the response fields of the table. */
-  readonly answer?: is.AnyFields;
+  readonly response?: is.AnyFields;
   readonly streams?: true;
 }
 
-const body: is.Field<Uint8Array> = { kind: "bytes", must: true };
+const body: is.Field<Uint8Array> = { kind: "bytes", required: true };
 
 const state: is.Fields<api.StateResult> = {
   exists: is.flag,
@@ -43,7 +43,7 @@ const state: is.Fields<api.StateResult> = {
 
 /** A message as `dequeue` and `subscribe` deliver it. */
 export const framedDelivery = {
-  ...queueCalls.dequeue.answer,
+  ...queueCalls.dequeue.response,
   state: is.optionalObjectOf(deliveredState),
   payload: body,
 };
@@ -54,16 +54,16 @@ const { acquire, get, mutate } = keyCalls;
 const { changes } = observationCalls;
 
 const differences = new Map<AnyOperation, Difference>([
-  [acquire, { answer: { ...acquire.answer, state: is.optionalObjectOf(state) } }],
-  [get, { answer: state }],
-  [mutate, { answer: { ...mutate.answer, counters: is.objectOf(mutateCounters) } }],
-  [attachmentCalls.retrieve, { answer: { attachment: is.objectOf(attachmentInfo), body } }],
-  [queueCalls.dequeue, { answer: page }],
-  [queueCalls.dequeueWithState, { answer: page }],
-  [queueCalls.subscribe, { answer: framedDelivery, streams: true }],
-  [queueCalls.subscribeWithState, { answer: framedDelivery, streams: true }],
+  [acquire, { response: { ...acquire.response, state: is.optionalObjectOf(state) } }],
+  [get, { response: state }],
+  [mutate, { response: { ...mutate.response, counters: is.objectOf(mutateCounters) } }],
+  [attachmentCalls.retrieve, { response: { attachment: is.objectOf(attachmentInfo), body } }],
+  [queueCalls.dequeue, { response: page }],
+  [queueCalls.dequeueWithState, { response: page }],
+  [queueCalls.subscribe, { response: framedDelivery, streams: true }],
+  [queueCalls.subscribeWithState, { response: framedDelivery, streams: true }],
   [queueCalls.watch, { streams: true }],
-  [changes, { answer: { id: is.text, ...changes.answer }, streams: true }],
+  [changes, { response: { id: is.text, ...changes.response }, streams: true }],
 ]);
 
 /** These responses may be of any length. The calls between islands use only HTTP too. */
@@ -94,15 +94,15 @@ export function frameFormOf(operation: object): FrameForm | undefined {
 }
 
 function derive(operation: AnyOperation): FrameForm {
-  const { name, method = "POST", sends } = operation;
-  const { answer = operation.answer, streams = false } = differences.get(operation) ?? {};
+  const { name, method = "POST", requestType } = operation;
+  const { response = operation.response, streams = false } = differences.get(operation) ?? {};
   const isShared = [...webSocketCalls].some((other) => other.name === name && other !== operation);
   const request = mapFields(operation.request, (field) => requestField(field, method !== "POST"));
   return {
     name: isShared ? `${name}.${method.toLowerCase()}` : name,
     operation,
-    request: sends === undefined ? request : { ...request, body },
-    answer: mapFields(answer, responseField),
+    request: requestType === undefined ? request : { ...request, body },
+    response: mapFields(response, responseField),
     streams,
   };
 }
@@ -120,7 +120,7 @@ function requestField(original: AnyField, isInUrl: boolean): AnyField {
   if (!isText && field.orHeader === undefined) return field;
   if (field.kind !== "string") return { ...field, orText: true };
   const name = header ?? (isInUrl ? undefined : field.orHeader);
-  return name === undefined ? field : { ...field, sent: (value) => headerValue(name, value) };
+  return name === undefined ? field : { ...field, beforeSend: (value) => headerValue(name, value) };
 }
 
 /**
@@ -135,10 +135,10 @@ export function isWellTyped({ operation }: FrameForm, request: Record<string, un
   return true;
 }
 
-function isOfType(value: unknown, { kind, words }: AnyField): boolean {
+function isOfType(value: unknown, { kind, allowed }: AnyField): boolean {
   switch (kind) {
     case "string":
-      if (typeof value !== "string" || words?.includes(value) === false) return false;
+      if (typeof value !== "string" || allowed?.includes(value) === false) return false;
       return value === "" || value.trim() !== "";
     case "boolean":
       return typeof value === "boolean";

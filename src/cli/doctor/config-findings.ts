@@ -8,7 +8,7 @@ import { knownConfigDirectory } from "../../platform/home-directory.ts";
 import { shellWord, withoutSecrets } from "../../platform/text.ts";
 import { bundleFilesIn, readBlocks } from "../../security/bundle-file.ts";
 import { clientValue, type LoadedConfig, serverValue } from "../connection/config-file.ts";
-import { servePlan } from "../serve/serve-plan.ts";
+import { serveOptionsOf } from "../serve/serve-plan.ts";
 import { readSettings, secretSettings, serverSettings, unknownKeys } from "../serve/settings.ts";
 import { type Finding, failed, okFinding, warnFinding } from "./finding.ts";
 
@@ -65,7 +65,7 @@ function valueFindings(config: LoadedConfig, env: NodeJS.ProcessEnv): Finding[] 
   try {
     const settings = readSettings({ flags: {}, env, config });
     const store = { ...settings.store, text: settings.store.text || "mem://" };
-    servePlan({ ...settings, store }, env);
+    serveOptionsOf({ ...settings, store }, env);
     return [];
   } catch (error) {
     return [

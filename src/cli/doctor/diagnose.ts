@@ -22,8 +22,8 @@ import {
   type Mode,
   selectMode,
 } from "../connection/mode.ts";
-import { encryptionPlan } from "../serve/encryption-plan.ts";
-import { haPlan } from "../serve/ha-plan.ts";
+import { encryptionOptionsOf } from "../serve/encryption-plan.ts";
+import { haOptionsOf } from "../serve/ha-plan.ts";
 import { readSettings } from "../serve/settings.ts";
 import { logOptionsOf } from "../store/store-options.ts";
 import { configFindings } from "./config-findings.ts";
@@ -88,7 +88,9 @@ async function targetFindings(input: ConnectInput, version: string): Promise<Fin
     if (mode.kind === "server" || mode.storeUrl !== served) {
       const log = await logOptionsOf(served, config, env).catch(() => undefined);
       const shared = { log, isServed: log !== undefined && mode.kind === "server" };
-      findings.push(...(await encryptionFindings(served, encryptionPlan(settings, env), shared)));
+      findings.push(
+        ...(await encryptionFindings(served, encryptionOptionsOf(settings, env), shared)),
+      );
     }
     if (mode.kind === "server") return [...findings, ...(await serversFindings(input, version))];
     findings.push(...homeFindings(mode.storeUrl, env));
@@ -99,7 +101,12 @@ async function targetFindings(input: ConnectInput, version: string): Promise<Fin
       return undefined;
     });
     if (log !== undefined) {
-      const target = { store: mode.storeUrl, encryption, log, leaseMs: haPlan(settings).leaseMs };
+      const target = {
+        store: mode.storeUrl,
+        encryption,
+        log,
+        leaseMs: haOptionsOf(settings).leaseMs,
+      };
       const ask = (server: string) => serversFindings(asClientOf(input, server, bundle), version);
       return [...findings, ...(await logFindings(target, ask))];
     }

@@ -31,7 +31,7 @@ export interface TopOptions {
   readonly signal: AbortSignal;
 }
 
-const jsonOf = (overview: Overview) => writeFields(observationCalls.overview.answer, overview);
+const jsonOf = (overview: Overview) => writeFields(observationCalls.overview.response, overview);
 
 /** Prints later errors and keeps polling. @throws the first poll's error, refusals, Interrupted */
 export async function topLoop(options: TopOptions): Promise<void> {

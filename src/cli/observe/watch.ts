@@ -98,7 +98,7 @@ export async function showChanges(
       }
       // Awaiting the write bounds memory; the server counts the events that a slow reader misses.
       if (asJson) {
-        const json = writeFields(observationCalls.changes.answer, event);
+        const json = writeFields(observationCalls.changes.response, event);
         await writeOut(`${printJson({ id: event.id, ...json })}\n`);
       } else if (event.kind === "missed") note(missedText(event, keepsStates));
       else await writeOut(asLines(changeLine(event)));
@@ -254,7 +254,7 @@ export async function watchQueue(
       if (state !== last) {
         last = state;
         seen += 1;
-        const json = (): string => JSON.stringify(writeFields(queueCalls.watch.answer, event));
+        const json = (): string => JSON.stringify(writeFields(queueCalls.watch.response, event));
         await writeOut(asLines(asText ? `${changedAtUnix} ${state}` : json()));
       }
       if ((watched.untilAvailable && available) || seen >= count) return;

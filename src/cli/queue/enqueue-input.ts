@@ -119,7 +119,7 @@ export function enqueueText(result: EnqueueResult): string {
 }
 
 export function enqueueJson(result: EnqueueResult): Readonly<Record<string, unknown>> {
-  const json = writeFields(queueCalls.enqueue.answer, result);
+  const json = writeFields(queueCalls.enqueue.response, result);
   return { ...json, duplicate: result.duplicate ? true : undefined };
 }
 

@@ -7,7 +7,7 @@ import { type LoadedConfig, serverValue, variableOf } from "../connection/config
 import type { SettingValues } from "./settings.ts";
 
 /** A server passes its bundle, which may also be the default one. @throws UsageError */
-export function encryptionPlan(
+export function encryptionOptionsOf(
   settings: SettingValues,
   env: NodeJS.ProcessEnv,
   bundle = settings.bundle.text.trim() || undefined,

@@ -15,7 +15,7 @@ const leaseMsMax = 30 * 60_000;
 const singleLeaseMsDefault = 5 * 60_000;
 
 /** @throws UsageError naming the setting */
-export function haPlan(settings: SettingValues): HaOptions {
+export function haOptionsOf(settings: SettingValues): HaOptions {
   const { text, ms } = readers(settings);
   const mode = text("ha") === "auto" ? "failover" : haModes.find((one) => one === text("ha"));
   if (mode === undefined) {

@@ -6,8 +6,8 @@ import { type LogLevel, parseLogLevel } from "../../platform/telemetry.ts";
 import { parseSize } from "../../platform/values.ts";
 import type { EngineSettings, NodeOptions } from "../../server/node/options.ts";
 import { blobSettingsOf } from "../store/blob-settings.ts";
-import { encryptionPlan } from "./encryption-plan.ts";
-import { haPlan, islandSettingsOf } from "./ha-plan.ts";
+import { encryptionOptionsOf } from "./encryption-plan.ts";
+import { haOptionsOf, islandSettingsOf } from "./ha-plan.ts";
 import {
   certificateOptionsOf,
   isLoopback,
@@ -24,7 +24,7 @@ export interface ServeOptions extends NodeOptions {
 }
 
 /** With `isPlain`, TLS is off even if a bundle exists. @throws UsageError naming the setting */
-export function servePlan(
+export function serveOptionsOf(
   settings: SettingValues,
   env: NodeJS.ProcessEnv,
   { isPlain = false, isRestored = false } = {},
@@ -44,8 +44,8 @@ export function servePlan(
     protectionOptionsOf(settings, { isPlainLoopback, consumersMax: queues.consumersMax });
   return {
     storeUrl,
-    encryption: encryptionPlan(settings, env, serverBundlePath(settings, env)),
-    ha: haPlan(settings),
+    encryption: encryptionOptionsOf(settings, env, serverBundlePath(settings, env)),
+    ha: haOptionsOf(settings),
     island: islandSettingsOf(settings, env, { hasTls: tls !== undefined, isRestored }),
     blobs: blobSettingsOf(settings, env),
     listen,

@@ -11,7 +11,7 @@ import { type LoadedConfig, loadConfig } from "../connection/config-file.ts";
 import { writeOut } from "../output/output.ts";
 import { type ConfigConflict, configConflictsOf } from "./config-conflicts.ts";
 import { ignoredSettings } from "./retired-settings.ts";
-import { servePlan } from "./serve-plan.ts";
+import { serveOptionsOf } from "./serve-plan.ts";
 import { readSettings, type SettingName, type SettingValues, unknownKeys } from "./settings.ts";
 
 export interface ServeInput {
@@ -35,7 +35,7 @@ export async function serve(input: ServeInput): Promise<number> {
     files === undefined || provided.bundle.text !== ""
       ? provided
       : { ...provided, bundle: { text: files.server, source: "file" as const } };
-  const options = servePlan(settings, env, { isRestored: input.isRestored });
+  const options = serveOptionsOf(settings, env, { isRestored: input.isRestored });
   const telemetry = openLog(options.logLevel);
   const conflicts = await configConflictsOf(settings, config, env);
   for (const conflict of conflicts)

@@ -50,7 +50,7 @@ export function attachmentJson(info: AttachmentInfo) {
 }
 
 export function listText(list: AttachmentList, output: string): string {
-  if (output === "json") return jsonText(writeFields(attachmentCalls.list.answer, list));
+  if (output === "json") return jsonText(writeFields(attachmentCalls.list.response, list));
   // A tab or line break inside a name must not look like one between the columns.
   const rows = list.attachments.map(({ name, size, id }) => {
     const shown = name.replace(/\p{Cc}/gu, " ");

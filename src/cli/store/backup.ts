@@ -79,7 +79,7 @@ export function refuseDamage(consequence: string, damaged: readonly string[]): v
 
 /** The counts as JSON, with their wire names. */
 export function countsJson(result: RestoreResult): Record<string, unknown> {
-  return writeFields(backupCalls.restore.answer, result);
+  return writeFields(backupCalls.restore.response, result);
 }
 
 /** Opening a store creates it, and the backup would then be empty. @throws not_found */

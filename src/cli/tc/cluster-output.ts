@@ -38,7 +38,7 @@ export function adviceOf(status: IslandsStatus, names: IslandNames): string | un
 }
 
 export function clusterJson(status: IslandsStatus, names: IslandNames) {
-  const { members: endpoints, ...json } = writeFields(islandCalls.status.answer, status);
+  const { members: endpoints, ...json } = writeFields(islandCalls.status.response, status);
   const islands = ((json.islands ?? []) as readonly object[]).map((island, at) => {
     return { name: names.nameOf(status.islands[at]?.backendHash ?? ""), ...island };
   });
@@ -93,7 +93,7 @@ export async function writeConfig(flags: FormFlags, config: VoterConfig, names: 
     ["voters", labels(config.voters, names)],
     ["epoch", String(config.epoch)],
   ]);
-  await writeResult(flags, writeFields(islandCalls.nameVoters.answer, { config }), text);
+  await writeResult(flags, writeFields(islandCalls.nameVoters.response, { config }), text);
 }
 
 /** The live members, one a line. */

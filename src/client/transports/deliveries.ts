@@ -91,7 +91,7 @@ export function deliveryInfoOf(meta: Uint8Array): UnreadDelivery {
   if (message === undefined) {
     throw new LockdProtocolError("protocol", "a delivery's metadata have no message");
   }
-  const info = readMembers(queueCalls.dequeue.answer, message);
+  const info = readMembers(queueCalls.dequeue.response, message);
   if (!message.state_lease_id) return { ...info, state: undefined };
   const state = readMembers(deliveredState, message);
   return { ...info, state: { ...state, txnId: state.txnId || info.txnId } };

@@ -28,7 +28,7 @@ export default class TcLeader extends BaseCommand {
         .leader({}, this.call)
         .catch((error: unknown) => explainUnavailable(lockd, error));
       if (!leader.leaderEndpoint) throw failure("tc_unavailable", "no leader is elected yet");
-      const json = writeFields(clusterCalls.leader.answer, leader);
+      const json = writeFields(clusterCalls.leader.response, leader);
       const shown = { ...json, expires_at: isoTime(Math.floor((leader.expiresAtMs ?? 0) / 1000)) };
       await writeResult(flags, json, fieldLines(shown));
     });

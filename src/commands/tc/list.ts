@@ -39,7 +39,7 @@ export default class TcList extends ClusterCommand {
       const lines = registry.backends.map(({ backendHash, endpoints }) => {
         return `${plainText(`${backendHash} ${endpoints.join(",")}`)}\n`;
       });
-      const json = writeFields(clusterCalls.registry.answer, registry);
+      const json = writeFields(clusterCalls.registry.response, registry);
       await writeList(flags, json, lines.join(""), "no backend is registered");
     });
   }

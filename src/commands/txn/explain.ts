@@ -20,6 +20,6 @@ export default class TxnExplain extends BaseCommand {
     const connection = await this.connect(atTxnPlace(this.input, txnId));
     const txn = await connection.lockd.transactions.explain({ txnId }, this.call);
     const text = explanationText(txn, await namesFor({ input: this.input, connection }, txn));
-    await writeResult(flags, writeFields(txnCalls.explain.answer, txn), text);
+    await writeResult(flags, writeFields(txnCalls.explain.response, txn), text);
   }
 }

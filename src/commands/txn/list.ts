@@ -34,7 +34,7 @@ export default class TxnList extends BaseCommand {
     };
     const connection = await this.connect();
     const page = await connection.lockd.transactions.list(request, this.call);
-    const json = writeFields(txnCalls.list.answer, page);
+    const json = writeFields(txnCalls.list.response, page);
     const names = await namesForList({ input: this.input, connection }, page);
     await writeList(flags, json, listText(page, names), "no such transaction is recorded");
     noteDamaged(page.damaged.map(({ txnId, detail }) => [txnId, detail]));

@@ -2,7 +2,7 @@ import { BaseCommand } from "../../cli/base-command.ts";
 import { loadConfig } from "../../cli/connection/config-file.ts";
 import { outputIn } from "../../cli/flags.ts";
 import { writeResult } from "../../cli/output/output.ts";
-import { haPlan } from "../../cli/serve/ha-plan.ts";
+import { haOptionsOf } from "../../cli/serve/ha-plan.ts";
 import { readSettings, storeFlags, typedSettings } from "../../cli/serve/settings.ts";
 import { serverStoreTarget } from "../../cli/store/store-options.ts";
 import { verifyText } from "../../cli/store/verify-output.ts";
@@ -36,7 +36,7 @@ export default class VerifyStore extends BaseCommand {
     const target = await serverStoreTarget(flags, env);
     const config = await loadConfig(flags.config, env);
     const settings = readSettings({ flags: typedSettings(flags), env, config });
-    const shared = target.log && { leaseMs: haPlan(settings).leaseMs };
+    const shared = target.log && { leaseMs: haOptionsOf(settings).leaseMs };
     const report = await verifyStoreAndTransactions({
       ...target,
       ...shared,

@@ -3,6 +3,7 @@
  * so that both report the same mistake first.
  */
 
+import type { Caller } from "../../api/access.ts";
 import { parseDecimal, parseEtag, parseQueryHidden } from "../../api/decimals.ts";
 import { failure } from "../../api/errors.ts";
 import { msOfSeconds } from "../../api/exact-seconds.ts";
@@ -15,7 +16,6 @@ import {
   normalizeKey,
   normalizeNamespace,
 } from "../../api/names.ts";
-import type { Caller } from "../../api/operations/operation.ts";
 import type { Mutation } from "../../lql/mutation/mutation.ts";
 import { ownerLengthMax } from "../limits.ts";
 import { requestedTtl, type Ttl } from "../time/seconds.ts";

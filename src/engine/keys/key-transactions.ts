@@ -1,6 +1,6 @@
 /** What keys need from transactions. `../transactions/` implements it, one layer above. */
 
-import type { Caller } from "../../api/operations/operation.ts";
+import type { Caller } from "../../api/access.ts";
 import type { View } from "../records/decision.ts";
 import type { Lease } from "./key-record.ts";
 import type { KeyRepository } from "./key-repository.ts";

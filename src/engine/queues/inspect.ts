@@ -6,12 +6,12 @@
  * count them, up to a limit; the result says when that limit was hit.
  */
 
+import { isAllowed } from "../../api/access.ts";
 import { beginningOfBody } from "../../api/bodies.ts";
 import { failure } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import { normalizeNamespace } from "../../api/names.ts";
 import * as observation from "../../api/observation.ts";
-import { isAllowed } from "../../api/operations/operation.ts";
 import type * as api from "../../api/queues.ts";
 import { present } from "../keys/checked-requests.ts";
 import type { EnginePorts } from "../ports/engine-ports.ts";

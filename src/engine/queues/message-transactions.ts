@@ -1,5 +1,5 @@
 /** What queues need from transactions. `../transactions/` implements it, one layer above. */
-import type { Caller } from "../../api/operations/operation.ts";
+import type { Caller } from "../../api/access.ts";
 import type { View, Write } from "../records/decision.ts";
 
 /** Names a participant on this island: a key, or the key that stands for a message. */

@@ -3,6 +3,7 @@
  * reports the same error first.
  */
 
+import type { Caller } from "../../api/access.ts";
 import { acceptedCorrelationId } from "../../api/correlation-id.ts";
 import { parseDecimal } from "../../api/decimals.ts";
 import { failure } from "../../api/errors.ts";
@@ -11,7 +12,6 @@ import { printJson } from "../../api/json-text.ts";
 import { lastErrorOf } from "../../api/last-error.ts";
 import { stateKeyOf } from "../../api/message-keys.ts";
 import { type Key, normalizeNamespace, normalizeQueue } from "../../api/names.ts";
-import type { Caller } from "../../api/operations/operation.ts";
 import type * as api from "../../api/queues.ts";
 import { checkOwner, chosenTxnId, declaresDistributed, present } from "../keys/checked-requests.ts";
 import type { LeaseClaim } from "../keys/leases/lease-rules.ts";

@@ -3,10 +3,10 @@
  * file validates requests and connects the layers; `route/router.ts` is where a commit begins.
  */
 
+import { type Caller, everywhere, somewhere } from "../../api/access.ts";
 import { failure, LockdApiError } from "../../api/errors.ts";
 import type { Islands } from "../../api/islands.ts";
 import type { LockdCall } from "../../api/lockd.ts";
-import { type Caller, everywhere, somewhere } from "../../api/operations/operation.ts";
 import { toCoordinate, toDecideFor, toOperate } from "../../api/operations/transactions.ts";
 import type * as api from "../../api/transactions.ts";
 import { noIslands } from "../consensus/no-island.ts";

@@ -3,7 +3,7 @@
  * record are written in one write batch, so a concurrent decision cannot miss a participant.
  */
 
-import type { Caller } from "../../api/operations/operation.ts";
+import type { Caller } from "../../api/access.ts";
 import { type KeyRecord, recordName } from "../keys/key-record.ts";
 import type { StagingOptions } from "../keys/key-transactions.ts";
 import type { LeaseClaim } from "../keys/leases/lease-rules.ts";

@@ -2,8 +2,9 @@
  * Finishes recorded transactions: at startup, during traffic, in the idle sweep, and singly on
  * request. Every step is idempotent, so a crash during recovery is recovered like any other.
  */
+
+import type { Caller } from "../../api/access.ts";
 import { failure, LockdApiError } from "../../api/errors.ts";
-import type { Caller } from "../../api/operations/operation.ts";
 import { toOperate } from "../../api/operations/transactions.ts";
 import type { ResolveResult } from "../../api/transactions.ts";
 import { txnReplayIntervalMs, txnReplayRecordsMax, txnReplayRunMsMax } from "../limits.ts";

@@ -3,8 +3,9 @@
  * caller needs the rights with which it could have made all of it: write access where something is
  * staged, and any access where a key or a message is only held.
  */
+
+import type { Caller } from "../../api/access.ts";
 import { failure, LockdApiError } from "../../api/errors.ts";
-import type { Caller } from "../../api/operations/operation.ts";
 import type { KeyRecord } from "../keys/key-record.ts";
 import type { LeaseClaim } from "../keys/leases/lease-rules.ts";
 import { isKey, type Participant } from "./txn-record.ts";

@@ -161,7 +161,7 @@ function newBoundary(): string {
 
 /** JSON of the meta part. Add no fields: an existing client rejects more than 4096 bytes. */
 function deliveryMeta(delivery: Delivery): string {
-  const message = writeFields(queueCalls.dequeue.answer, delivery);
+  const message = writeFields(queueCalls.dequeue.response, delivery);
   const { state } = delivery;
   if (state !== undefined) Object.assign(message, writeFields(deliveredState, state));
   return `${printJson({ message })}\n`;

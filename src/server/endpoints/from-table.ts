@@ -79,20 +79,20 @@ export function plainRoute<Request, Result>(
 /** Sends a result as JSON, and those of its fields that are headers. */
 export function sendResult<Result>(
   exchange: Exchange,
-  { answer, bare }: Pick<Operation<never, Result>, "answer" | "bare">,
+  { response, noNewline }: Pick<Operation<never, Result>, "response" | "noNewline">,
   result: Result,
 ): void {
-  const json = writeFields(answer, result);
+  const json = writeFields(response, result);
   if (typeof json.correlation_id === "string") exchange.responseCorrelationId = json.correlation_id;
-  exchange.json(200, printJson(json) + (bare ? "" : "\n"), headersOf(answer, result));
+  exchange.json(200, printJson(json) + (noNewline ? "" : "\n"), headersOf(response, result));
 }
 
 /** The JSON form of a result, for endpoints that write their headers by hand. */
 export function jsonOf<Result>(
-  { answer }: Pick<Operation<never, Result>, "answer">,
+  { response }: Pick<Operation<never, Result>, "response">,
   result: Result,
 ): string {
-  return printJson(writeFields(answer, result));
+  return printJson(writeFields(response, result));
 }
 
 /** The headers that are part of a result: a flat list of names and values. */
@@ -122,10 +122,13 @@ export function readHead<Request>(
   return checkLimits(operation.request, request as Request);
 }
 
-/** The header's value; undefined if the field has `words` and the value is not among them. */
-function headerOf(exchange: Exchange, { header = "", field: { words } }: Row): string | undefined {
+/** The header's value; undefined if the field has `allowed` and the value is not among them. */
+function headerOf(
+  exchange: Exchange,
+  { header = "", field: { allowed } }: Row,
+): string | undefined {
   const text = exchange.header(header);
-  return words === undefined || words.includes(text ?? "") ? text : undefined;
+  return allowed === undefined || allowed.includes(text ?? "") ? text : undefined;
 }
 
 /** Reads the requests of a call, from body, URL and headers. @throws invalid_body */
@@ -222,16 +225,16 @@ function fromWireNames(value: unknown, fields: AnyFields, within: string): unkno
 
 /** Reads a nested field. The engine reports missing top-level fields, but not nested ones. */
 function nestedValue(object: Json, { wire, field }: Row, within: string): unknown {
-  const { kind, must, optional, absent, words, of } = field;
+  const { kind, required, optional, fallback, allowed, of } = field;
   const value = object[wire];
   const name = `${within}.${wire}`;
   if (value === undefined) {
     if (kind === "list") return [];
-    if (!must && (of === undefined || optional)) return absent;
+    if (!required && (of === undefined || optional)) return fallback;
     throw failure("invalid_body", `field "${name}" is missing`);
   }
-  if (kind === "string" && words?.includes(value as string) === false) {
-    throw failure("invalid_body", `field "${name}" must be ${words.join(" or ")}`);
+  if (kind === "string" && allowed?.includes(value as string) === false) {
+    throw failure("invalid_body", `field "${name}" must be ${allowed.join(" or ")}`);
   }
   return of === undefined ? value : fromWireNames(value, of, name);
 }

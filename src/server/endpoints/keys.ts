@@ -105,7 +105,7 @@ async function get(exchange: Exchange): Promise<void> {
     exchange.empty(204);
     return;
   }
-  const headers = ["Content-Type", "application/json", ...headersOf(keyCalls.get.answer, state)];
+  const headers = ["Content-Type", "application/json", ...headersOf(keyCalls.get.response, state)];
   await sendBody(exchange, state.body, state.size, headers);
 }
 
@@ -160,7 +160,7 @@ function sendUpdated(
   moreHeaders: readonly string[] = [],
 ): void {
   const { released, ...fields } = result;
-  const headers = [...headersOf(keyCalls.update.answer, fields), ...moreHeaders];
+  const headers = [...headersOf(keyCalls.update.response, fields), ...moreHeaders];
   if (released) headers.push("X-Lockd-Released", "commit");
   exchange.json(200, jsonOf(keyCalls.update, result), headers);
 }

@@ -85,7 +85,7 @@ function endFields({ cursor, indexSeq, metadata }: QueryEnd): [name: string, val
 }
 
 function sendFlushed(exchange: Exchange, result: IndexFlushResult): void {
-  const { namespace, mode, ...rest } = writeFields(queryCalls.flushIndex.answer, result);
+  const { namespace, mode, ...rest } = writeFields(queryCalls.flushIndex.response, result);
   const json = JSON.stringify({ namespace, mode, accepted: true, ...rest });
   exchange.json(mode === "async" ? 202 : 200, json, []);
 }

@@ -30,7 +30,7 @@ async function enqueue(exchange: Exchange): Promise<void> {
     const request = readMeta(form.meta ?? "{}", exchange);
     const { queues } = exchange.lockdFor(queueCalls.enqueue, request);
     const result = await queues.enqueue(request, form.payload, exchange);
-    const json = writeFields(queueCalls.enqueue.answer, result);
+    const json = writeFields(queueCalls.enqueue.response, result);
     // `duplicate` is sent only to clients that gave a dedupe key; older clients do not know it.
     if (request.dedupeKey === undefined) json.duplicate = undefined;
     exchange.responseCorrelationId = result.correlationId;
@@ -73,7 +73,7 @@ async function showDeadLetter(exchange: Exchange): Promise<void> {
   const { letter, payload } = await queues.deadLetter(request, exchange);
   exchange.responseCorrelationId = letter.correlationId;
   const writer = new DeliveryWriter(exchange);
-  const json = { letter: writeFields(queueCalls.deadLetter.answer, letter) };
+  const json = { letter: writeFields(queueCalls.deadLetter.response, letter) };
   const { payloadBytes, payloadContentType } = letter;
   const meta = `${printJson(json)}\n`;
   await writer.write({ meta, payload, payloadBytes, payloadContentType });

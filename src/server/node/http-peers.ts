@@ -1,7 +1,9 @@
 /** The HTTP adapter of the engine's `Peers` port: calls to the other servers of the cluster. */
+
+import { permissionsFor } from "../../api/access.ts";
 import type { Credentials } from "../../api/credentials.ts";
 import { apiErrorOf, LockdApiError, LockdTransportError } from "../../api/errors.ts";
-import { type PlainOperation, permissionsFor } from "../../api/operations/operation.ts";
+import { type PlainOperation } from "../../api/operations/operation.ts";
 import { RemoteCaller } from "../../client/transports/http/remote-caller.ts";
 import { namesakeAdvice, TlsRefusal } from "../../client/transports/http/tls-refusal.ts";
 import type { PeerCall, Peers } from "../../engine/ports/peers.ts";

@@ -107,18 +107,18 @@ export class Ownership implements OwnershipGate {
     const served = this.#served;
     if (served === undefined) {
       const forwards = this.#deps.ha.mode === "concurrent" && this.#owner !== undefined;
-      return forwards ? Promise.resolve(this.#redirect()) : this.look();
+      return forwards ? Promise.resolve(this.#redirect()) : this.poll();
     }
     return (renews ? served.log?.renew() : served.log?.catchUp())?.then(
       () => undefined,
       (error: unknown) => {
-        if (this.#served !== served) return this.look();
+        if (this.#served !== served) return this.poll();
         return { refusal: passiveError(reasonOf(error)) };
       },
     );
   }
 
-  async look(): Promise<Redirect | undefined> {
+  async poll(): Promise<Redirect | undefined> {
     if (this.#served === undefined) {
       this.#wake.abort();
       await within(this.#deps.clock, pollWaitMs, this.#nextPoll.promise);
@@ -126,7 +126,7 @@ export class Ownership implements OwnershipGate {
     return this.#served === undefined ? this.#redirect() : undefined;
   }
 
-  isLoss(error: unknown): boolean {
+  isOwnershipLoss(error: unknown): boolean {
     if (!(error instanceof LockdError)) return false;
     if (error.code === "node_passive") return true;
     const isClosed = error.cause instanceof StoreFailure && error.cause.kind === "closed";

@@ -153,8 +153,8 @@ export class WebSocketCall implements RoutedCall, AnswerReader, OpenCall {
     const request = joinExact(form.request, whole, context.exact_seconds) as never;
     this.caller?.require(permissionsFor(form.operation, request));
     const result = await run(router.lockd, request, this);
-    if (form.streams) await this.#relay(form.answer, result as AsyncIterable<Json>);
-    const last = form.streams ? "" : `,${printJson(writeFields(form.answer, result as Json))}`;
+    if (form.streams) await this.#relay(form.response, result as AsyncIterable<Json>);
+    const last = form.streams ? "" : `,${printJson(writeFields(form.response, result as Json))}`;
     session.end(this.id, `[${this.id}${last}]`);
   }
 

@@ -9,7 +9,7 @@ import {
   connectHelpText,
 } from "../../../src/cli/serve/bootstrap.ts";
 import { configConflictsOf } from "../../../src/cli/serve/config-conflicts.ts";
-import { servePlan } from "../../../src/cli/serve/serve-plan.ts";
+import { serveOptionsOf } from "../../../src/cli/serve/serve-plan.ts";
 import { readSettings, unknownKeys } from "../../../src/cli/serve/settings.ts";
 import { openTelemetry } from "../../../src/platform/telemetry.ts";
 import { openStore, storeEncryption } from "../../../src/storage/open.ts";
@@ -47,7 +47,7 @@ test("a fresh directory gets private files for a server with mTLS on every addre
   expect(logs).toMatchObject(inOrder.map((name) => ({ sys: "cli.bootstrap", path: at(name) })));
   expect(inOrder.map((name) => statSync(at(name)).mode & 0o777)).toEqual(inOrder.map(() => 0o600));
   expect([env.LOCKD_CONFIG_DIR, unknownKeys(config)]).toEqual([at(""), []]);
-  expect(servePlan(settings, {})).toMatchObject({
+  expect(serveOptionsOf(settings, {})).toMatchObject({
     storeUrl: "mem://",
     listen: { host: "", port: 9341 },
     tls: { bundlePath: at("server.pem"), denylistPath: at("server.denylist") },
@@ -69,7 +69,7 @@ test.each<[Flags, object]>([
   [{ listen: "s", "listen-proto": "unix" }, { listen: { path: `${process.cwd()}/s` } }],
   [{ "disable-mtls": "true" }, { listen: { host: "127.0.0.1" }, tls: undefined }],
 ])("after a first start with %j, one without flags has %j", async (flags, nodeOptions) => {
-  expect(servePlan((await boot({}, flags)).settings, {})).toMatchObject(nodeOptions);
+  expect(serveOptionsOf((await boot({}, flags)).settings, {})).toMatchObject(nodeOptions);
 });
 
 test("a mistyped address makes nothing", async () => {

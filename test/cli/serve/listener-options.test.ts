@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { servePlan } from "../../../src/cli/serve/serve-plan.ts";
+import { serveOptionsOf } from "../../../src/cli/serve/serve-plan.ts";
 import { readSettings } from "../../../src/cli/serve/settings.ts";
 
 const root = mkdtempSync(path.join(tmpdir(), "lockd-tls-plan-"));
@@ -15,7 +15,7 @@ afterAll(() => rmSync(root, { recursive: true }));
 function nodeOptionsOf(flags: object, more: object = {}, options = {}) {
   const env = { LOCKD_CONFIG_DIR: root, ...more };
   const config = { path: undefined, values: {} };
-  return servePlan(
+  return serveOptionsOf(
     readSettings({ flags: { store: "mem://", ...flags }, env, config }),
     env,
     options,

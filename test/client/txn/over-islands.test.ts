@@ -1,8 +1,8 @@
 /** Transactions of the library over two islands and a witness, in virtual time. */
 import { describe, expect, test } from "vitest";
+import { permissionsFor } from "../../../src/api/access.ts";
 import { apiErrorOf, failure, LockdTransportError } from "../../../src/api/errors.ts";
 import type { LockdCall } from "../../../src/api/lockd.ts";
-import { permissionsFor } from "../../../src/api/operations/operation.ts";
 import { txnCalls } from "../../../src/api/operations/transactions.ts";
 import type { LockdClient, Transaction } from "../../../src/client/types.ts";
 import { pause } from "../../../src/platform/pause.ts";

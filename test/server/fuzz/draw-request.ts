@@ -152,12 +152,13 @@ export class RequestDrawer {
     return Object.fromEntries(rowsOf(fields).map(({ wire, field }) => [wire, draw(wire, field)]));
   }
 
-  #right(wire: string, { kind, words, must }: Field<unknown>): unknown {
+  #right(wire: string, { kind, allowed, required }: Field<unknown>): unknown {
     const rng = this.#rng;
-    const values = words ?? usual[wire];
-    if (values !== undefined) return rng.chance(words ? 0.5 : 0.95) ? rng.pick(values) : undefined;
-    if (!must && rng.chance(0.75)) return undefined;
-    if (kind === "string") return must ? "s" : undefined;
+    const values = allowed ?? usual[wire];
+    if (values !== undefined)
+      return rng.chance(allowed ? 0.5 : 0.95) ? rng.pick(values) : undefined;
+    if (!required && rng.chance(0.75)) return undefined;
+    if (kind === "string") return required ? "s" : undefined;
     if (kind === "boolean") return rng.chance(0.5);
     return kind === "strings" ? ["s"] : rng.pick([1, 2, 60]);
   }

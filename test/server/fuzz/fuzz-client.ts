@@ -75,7 +75,7 @@ export class FuzzClient {
     }
     const socket = this.#socket;
     const id = ++this.#lastId;
-    if (operation.sends !== undefined)
+    if (operation.requestType !== undefined)
       values.body = rng.chance(0.1) ? drawer.odd() : rng.pick(bodies);
     const extra = rng.pick(["correlation_id", "traceparent", "window", "exact_seconds"]);
     const context = rng.chance(0.1) ? { [extra]: drawer.odd() } : {};
@@ -152,8 +152,8 @@ export class FuzzClient {
     if (rng.chance(0.05))
       headers["x-lockd-exact-seconds"] = rng.pick(["ttl_seconds=0.5", "=", "x"]);
     if (rng.chance(0.05)) headers["x-idempotency-key"] = "i".repeat(rng.pick([1, 20, 200]));
-    let text = operation.sends === undefined ? print(values) : rng.pick(bodies);
-    if (operation.sends === "multipart/related") {
+    let text = operation.requestType === undefined ? print(values) : rng.pick(bodies);
+    if (operation.requestType === "multipart/related") {
       const part = (name: string) =>
         `--b\r\nContent-Disposition: form-data; name="${name}"\r\n\r\n`;
       text = `${part("meta")}${print(values)}\r\n${part("payload")}${text}\r\n--b--\r\n`;

@@ -261,8 +261,8 @@ describe("a server that leaves", () => {
     const elsewhere = async () => ({ refusal: failure("node_passive", "not mine") });
     const gate: OwnershipGate = {
       admit: () => (isPassive ? elsewhere() : undefined),
-      look: elsewhere,
-      isLoss: () => false,
+      poll: elsewhere,
+      isOwnershipLoss: () => false,
       status: () => expect.unreachable(),
     };
     const { client, lockd } = await served({ serverOptions: { gate } });

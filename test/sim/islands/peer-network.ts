@@ -113,7 +113,7 @@ export class PeerNetwork {
     const run = async (): Promise<Reply> => {
       if (!to.isActive && operation.standby !== true) throw failure("node_passive", "starting");
       const answer = await operation.run(to.node.engine, JSON.parse(request), { caller });
-      return { answer: JSON.stringify(overWire(operation.answer, answer)) };
+      return { answer: JSON.stringify(overWire(operation.response, answer)) };
     };
     const failed = (error: unknown): Reply => {
       if (!(error instanceof LockdError)) this.#stage.oracle.crashed(to.name, error);

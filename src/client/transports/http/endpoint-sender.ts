@@ -27,7 +27,7 @@ export const readiness: Operation<object, object> = {
   access: () => [],
   changes: false,
   request: {},
-  answer: {},
+  response: {},
 };
 
 /** The caller's options for a call, validated. They hold for all its requests. */

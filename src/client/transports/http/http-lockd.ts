@@ -48,7 +48,7 @@ const freshMsMax = 1_000;
 const haProbe: Operation<object, HaStatus> = {
   ...readiness,
   path: "/readyz?verbose=1",
-  answer: haStatus,
+  response: haStatus,
 };
 
 const renewalProbe: Operation<object, HaStatus> = { ...haProbe, path: renewalPath };
@@ -123,7 +123,7 @@ export class HttpLockd implements Lockd {
 
   /** Releases a lease that arrived after its acquire was given up. If that fails, it expires. */
   #giveBack(grant: Record<string, unknown>): void {
-    const release = async () => await this.release(readMembers(keyCalls.acquire.answer, grant));
+    const release = async () => await this.release(readMembers(keyCalls.acquire.response, grant));
     release().catch(() => {});
   }
 
@@ -135,7 +135,7 @@ export class HttpLockd implements Lockd {
   readonly release: Lockd["release"] = (request, call) =>
     this.#caller.call(keyCalls.release, request, call, {
       read: (response) => {
-        const result = readResponse(keyCalls.release.answer, response);
+        const result = readResponse(keyCalls.release.response, response);
         if (result.released) return result;
         throw new LockdProtocolError("protocol", "the server answered released: false");
       },
@@ -157,7 +157,7 @@ export class HttpLockd implements Lockd {
     this.#caller.call(keyCalls.mutate, request, call, {
       repeatable: isRepeatableMutate(request),
       read: (response) => ({
-        ...readResponse(keyCalls.mutate.answer, response, request),
+        ...readResponse(keyCalls.mutate.response, response, request),
         counters: countersIn(response.headers),
       }),
     });
@@ -198,7 +198,7 @@ export class HttpLockd implements Lockd {
     const read = (response: RawResponse): number | undefined =>
       smallBody(response).byteLength === 0
         ? undefined
-        : readResponse(haProbe.answer, response).frame;
+        : readResponse(haProbe.response, response).frame;
     return this.#caller.call(renewalProbe, {}, call, { read });
   }
 
@@ -223,7 +223,7 @@ function acquireResult(response: RawResponse): AcquireResult {
     throw new LockdProtocolError("protocol", "the returned state is longer than the answer");
   }
   const end = bytes.byteLength - size;
-  const lease = readResponse(keyCalls.acquire.answer, {
+  const lease = readResponse(keyCalls.acquire.response, {
     ...response,
     body: bytes.subarray(0, end),
   });

@@ -61,7 +61,7 @@ function changeStream(
     try {
       for await (const json of items) {
         if (typeof json.kind === "string" && !kinds.includes(json.kind)) continue;
-        yield { id: json.id as string, ...readMembers(observationCalls.changes.answer, json) };
+        yield { id: json.id as string, ...readMembers(observationCalls.changes.response, json) };
       }
     } catch (error) {
       if (signal?.aborted !== true) throw error;

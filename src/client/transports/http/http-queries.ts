@@ -49,7 +49,7 @@ function keysResult(response: RawResponse): QueryKeys {
   checkMode(response.headers, "keys");
   const json = jsonObject(smallBody(response));
   const end = queryEnd(response.headers);
-  const { cursor, indexSeq, metadata, ...found } = readMembers(queryCalls.keys.answer, json);
+  const { cursor, indexSeq, metadata, ...found } = readMembers(queryCalls.keys.response, json);
   return {
     ...found,
     cursor: cursor ?? end.cursor,

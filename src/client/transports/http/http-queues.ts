@@ -123,7 +123,9 @@ class StreamedCalls {
         if (request.dedupeKey !== undefined) {
           this.#dedupes = "duplicate" in jsonObject(smallBody(response));
         }
-        return forCaller(requireStaged(request, readResponse(queueCalls.enqueue.answer, response)));
+        return forCaller(
+          requireStaged(request, readResponse(queueCalls.enqueue.response, response)),
+        );
       },
       readPacket: (result: EnqueueResult): EnqueueResult => {
         this.#dedupes = true;
@@ -220,7 +222,7 @@ class StreamedCalls {
     if (pair === undefined || letter === undefined) {
       throw new LockdProtocolError("protocol", "the answer holds no dead letter");
     }
-    return { letter: readMembers(deadLetter.answer, { ...letter }), payload: pair.payload };
+    return { letter: readMembers(deadLetter.response, { ...letter }), payload: pair.payload };
   };
 
   /** Returns messages to the queue that arrived after their call was given up. */
@@ -295,7 +297,7 @@ async function* watchEvents(
   let before: string | undefined = seen.state;
   try {
     for await (const json of events) {
-      const event = readMembers(queueCalls.watch.answer, json);
+      const event = readMembers(queueCalls.watch.response, json);
       seen.state = `${event.available} ${event.headMessageId}`;
       if (seen.state !== before) yield event;
       before = undefined;

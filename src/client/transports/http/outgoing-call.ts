@@ -90,7 +90,8 @@ export class OutgoingCall {
     this.persistent = details.persistent ?? entry.persistent ?? false;
     this.changes = entry.changes;
     this.attemptLimitMs = "attemptLimitMs" in details ? details.attemptLimitMs : limitMs;
-    this.collectBytesMax = details.collectBytesMax ?? entry.answerBytesMax ?? jsonResponseBytesMax;
+    this.collectBytesMax =
+      details.collectBytesMax ?? entry.responseBytesMax ?? jsonResponseBytesMax;
     this.mayStream = details.mayStream ?? false;
     this.form = details.onlyByHttp === true ? undefined : frameFormOf(entry);
   }
@@ -115,9 +116,9 @@ export class OutgoingCall {
 
   /** Begins to read the body. `prefix` precedes the path. @throws LockdConfigError */
   asHttp(prefix: string, correlationId: string | undefined): OutgoingRequest {
-    const { method = "POST", path, sends = jsonType } = this.#entry;
+    const { method = "POST", path, requestType = jsonType } = this.#entry;
     const wrapper = this.#details.wrapper?.();
-    const contentType = wrapper?.contentType ?? sends;
+    const contentType = wrapper?.contentType ?? requestType;
     const { whole, exact } = splitExact(this.#entry.request, this.#request);
     const { headers, query, json } = spread(this.#entry, whole);
     if (exact !== undefined) headers.push(exactHeader, exact);
@@ -176,7 +177,7 @@ function spread<Request>(
     }
     const encoded = written(field, value);
     if (method !== undefined || field.inQuery) {
-      query += parameter(query, wire, encoded ?? field.absent);
+      query += parameter(query, wire, encoded ?? field.fallback);
       continue;
     }
     json ??= {};
@@ -188,10 +189,10 @@ function spread<Request>(
   return { headers, query, json };
 }
 
-/** A flag with `words` is sent as its first word if true, and omitted otherwise. */
-function flagOrValue({ field: { kind, words } }: Row, value: unknown): unknown {
-  if (kind !== "boolean" || words === undefined) return value;
-  return value === true ? words[0] : undefined;
+/** A flag with `allowed` is sent as its first word if true, and omitted otherwise. */
+function flagOrValue({ field: { kind, allowed } }: Row, value: unknown): unknown {
+  if (kind !== "boolean" || allowed === undefined) return value;
+  return value === true ? allowed[0] : undefined;
 }
 
 /** Adds a header unless its value is absent or blank; servers treat both alike. */

@@ -31,9 +31,9 @@ export function jsonObject(bytes: Uint8Array): Json {
 }
 
 /** Parses the result in a packet; a stream is returned as it is. @throws LockdProtocolError */
-export function readPacket({ answer, streams }: FrameForm, packet: unknown): unknown {
+export function readPacket({ response: fields, streams }: FrameForm, packet: unknown): unknown {
   if (packet instanceof PacketStream) return packet;
-  if (isJsonObject(packet) && !streams) return readMembers(answer, packet);
+  if (isJsonObject(packet) && !streams) return readMembers(fields, packet);
   throw new LockdProtocolError("protocol", "the answer is not a JSON object");
 }
 
@@ -60,7 +60,7 @@ export function readResponse<Response>(
 function inHeader(
   headers: ResponseHeaders,
   header: string,
-  { kind, words, absent }: Field<unknown>,
+  { kind, allowed, fallback }: Field<unknown>,
   sent: unknown,
 ): unknown {
   if (kind === "integer") {
@@ -69,8 +69,8 @@ function inHeader(
   }
   const text = headerText(headers, header);
   if (kind === "string") return text?.replace(/^"|"$/g, "");
-  const isSet = words?.includes(text?.trim().toLowerCase() ?? "") === true;
-  return kind === "true" ? isSet || absent : isSet;
+  const isSet = allowed?.includes(text?.trim().toLowerCase() ?? "") === true;
+  return kind === "true" ? isSet || fallback : isSet;
 }
 
 /** The fields of `fields` in a JSON object. @throws LockdProtocolError */
@@ -78,10 +78,10 @@ export function readMembers<Type>(fields: Fields<Type>, json: Json): Type {
   const value: Record<string, unknown> = {};
   for (const { name, wire, header, field } of rowsOf(fields)) {
     if (header !== undefined) continue;
-    const { within, omitEmpty, absent, optional } = field;
+    const { within, omitEmpty, fallback, optional } = field;
     const source = within === undefined ? json : (readField(json, within, anyObject) as Json);
     const read = readField(source, wire, field);
-    const result = omitEmpty && read === 0 ? absent : read;
+    const result = omitEmpty && read === 0 ? fallback : read;
     if (result !== undefined || !optional) value[name] = result;
   }
   return value as Type;
@@ -117,28 +117,28 @@ const typeChecks: Readonly<
 };
 
 function readField(json: Json, wire: string, field: Field<unknown>): unknown {
-  const { kind, must, absent, words, of } = field;
+  const { kind, required, fallback, allowed, of } = field;
   const value = json[wire];
   const isAbsent = value === undefined || value === null || (value === "" && kind === "string");
-  if (isAbsent && !must) {
+  if (isAbsent && !required) {
     if (kind === "object" && !field.optional) return of === undefined ? {} : readMembers(of, {});
-    return kind === "list" && !field.optional ? [] : absent;
+    return kind === "list" && !field.optional ? [] : fallback;
   }
   const { wanted, is } = typeChecks[kind];
   if (!is(value)) throw wrongType(wire, wanted, value);
   switch (kind) {
     case "string":
-      return words === undefined ? value : oneOf(value as string, wire, field);
+      return allowed === undefined ? value : oneOf(value as string, wire, field);
     case "strings": {
-      const texts = (value as string[]).filter((one) => words?.includes(one) ?? true);
-      return texts.length === 0 ? absent : texts;
+      const texts = (value as string[]).filter((one) => allowed?.includes(one) ?? true);
+      return texts.length === 0 ? fallback : texts;
     }
     case "bytes":
       return bytesOf(value as FrameBytes);
     case "milliseconds":
       return Math.round(value as number);
     case "true":
-      return value === true || absent;
+      return value === true || fallback;
     case "object":
       return of === undefined ? value : readMembers(of, value as Json);
     case "list":
@@ -151,10 +151,10 @@ function readField(json: Json, wire: string, field: Field<unknown>): unknown {
   }
 }
 
-/** An unknown word is read as `absent` if there is one, and is a protocol error otherwise. */
-function oneOf(text: string, wire: string, { words, absent }: Field<unknown>): unknown {
-  if (words?.includes(text)) return text;
-  if (absent !== undefined) return absent;
+/** An unknown word is read as `fallback` if there is one, and is a protocol error otherwise. */
+function oneOf(text: string, wire: string, { allowed, fallback }: Field<unknown>): unknown {
+  if (allowed?.includes(text)) return text;
+  if (fallback !== undefined) return fallback;
   throw new LockdProtocolError("protocol", `the answer names an unknown ${wire}: ${text}`);
 }
 

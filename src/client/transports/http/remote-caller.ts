@@ -88,7 +88,7 @@ export class RemoteCaller {
   ): Promise<Result> {
     return await this.send(operation, request, {
       scope: this.begin(call),
-      read: (response) => readResponse(operation.answer, response, request) as unknown as Result,
+      read: (response) => readResponse(operation.response, response, request) as unknown as Result,
       ...options,
     });
   }
@@ -107,7 +107,7 @@ export class RemoteCaller {
     request: Request,
     options: SendOptions<Result>,
   ): RemoteCall<Result> {
-    const limitMs = operation.unlimited ? undefined : this.options.httpTimeoutMs;
+    const limitMs = operation.noTimeout ? undefined : this.options.httpTimeoutMs;
     const outgoing = new OutgoingCall(operation, request, options, limitMs);
     return new RemoteCall(this.#shared, outgoing, options);
   }

@@ -2,10 +2,11 @@
  * Granting a lease. Pure. A request that is repeated with its idempotency key gets the lease of its
  * first attempt, so that a lost response does no harm. Only hashes of the request are stored.
  */
+
+import type { Caller } from "../../../api/access.ts";
 import { failure } from "../../../api/errors.ts";
 import type { AcquireRequest } from "../../../api/lockd.ts";
 import type { Key, Namespace } from "../../../api/names.ts";
-import type { Caller } from "../../../api/operations/operation.ts";
 import { hash } from "../../../platform/bytes/checksums.ts";
 import { floorToSecond } from "../../time/seconds.ts";
 import { type AcquireBinding, exists, type KeyRecord, type Lease } from "../key-record.ts";

@@ -1,7 +1,7 @@
 /** The calls by which a holder renews or ends its lease. Their rules are in `release.ts`. */
 
+import type { Caller } from "../../../api/access.ts";
 import type * as api from "../../../api/lockd.ts";
-import type { Caller } from "../../../api/operations/operation.ts";
 import { toSeconds } from "../../time/seconds.ts";
 import { checkKeepAlive, checkRelease, checkTtl } from "../checked-requests.ts";
 import { type KeyRecord, recordName } from "../key-record.ts";

@@ -3,7 +3,7 @@
  * before its effects, or, for most transactions, in one write batch with them.
  */
 
-import type { Caller } from "../../../api/operations/operation.ts";
+import type { Caller } from "../../../api/access.ts";
 import {
   also,
   BatchTooLarge,

@@ -1,10 +1,10 @@
 /** Lists and explains transactions. Changes nothing. */
 
+import { isAllowed } from "../../../api/access.ts";
 import { failure } from "../../../api/errors.ts";
 import { islandProblems, voterName } from "../../../api/island-health.ts";
 import type { Islands } from "../../../api/islands.ts";
 import type { LockdCall } from "../../../api/lockd.ts";
-import { isAllowed } from "../../../api/operations/operation.ts";
 import { toCoordinate } from "../../../api/operations/transactions.ts";
 import type * as api from "../../../api/transactions.ts";
 import { readRestoreMark } from "../../backup/restore-mark.ts";

@@ -21,8 +21,8 @@ async function behindFront(wire: WireUse = "first") {
   const gate = {
     isShut: false,
     admit: () => (gate.isShut ? shut.promise : undefined),
-    look: async () => undefined,
-    isLoss: () => false,
+    poll: async () => undefined,
+    isOwnershipLoss: () => false,
     status: () => expect.unreachable(),
   };
   const server = await startRealServer({ serverOptions: { gate } });
