@@ -178,7 +178,7 @@ async function withStore(
   run: (store: Store) => Promise<void>,
 ): Promise<void> {
   const directory = mkdtempSync(path.join(root, mode));
-  const store = await openStore(`disk://${directory}`, { gear: mode });
+  const store = await openStore(`disk://${directory}`, { accessMode: mode });
   await run(store);
   await store.close();
 }

@@ -67,7 +67,7 @@ async function checkpointed({ log }: Store): Promise<void> {
 }
 
 const accessMode = task === "command" ? "shared" : "exclusive";
-const store = await measured("open", () => openStore(url, { gear: accessMode }));
+const store = await measured("open", () => openStore(url, { accessMode }));
 if (task === "fill") await measured("fill", () => fill(store, Number(amount)));
 if (task === "server") await measured("checkpoint", () => checkpointed(store));
 if (task === "body") await body(store, Number(amount));

@@ -48,7 +48,7 @@ async function openEngine(
   clock: Clock = new SystemClock(),
 ): Promise<Engine> {
   return new Engine({
-    store: await openStore(`disk://${path.join(directory, "small")}`, { gear: accessMode }),
+    store: await openStore(`disk://${path.join(directory, "small")}`, { accessMode }),
     clock,
     random: systemRandom(),
     telemetry: silentTelemetry,
@@ -103,7 +103,7 @@ class NotingClock extends SystemClock {
 /** A scan without its store: records in memory are decoded and matched. */
 async function evaluation(matches: (document: Uint8Array) => boolean): Promise<() => void> {
   const url = `disk://${path.join(directory, "small")}`;
-  const store = await openStore(url, { gear: "shared" });
+  const store = await openStore(url, { accessMode: "shared" });
   const records: Uint8Array[] = [];
   for (let after = "k/"; ; ) {
     const page = await store.scan("k/", { after, limit: 1000 });

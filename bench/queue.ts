@@ -20,7 +20,7 @@ const payload = Buffer.alloc(300, "x");
 
 async function open(directory: string): Promise<Engine> {
   return new Engine({
-    store: await openStore(`disk://${directory}`, { gear: "exclusive" }),
+    store: await openStore(`disk://${directory}`, { accessMode: "exclusive" }),
     clock: new SystemClock(),
     random: systemRandom(),
     telemetry: silentTelemetry,

@@ -31,7 +31,7 @@ const random = systemRandom();
 const body = Buffer.from(JSON.stringify({ balance: 100, note: "x".repeat(100) }));
 
 async function openEngine(directory: string): Promise<Engine> {
-  return engineOver(await openStore(`disk://${directory}`, { gear: "exclusive" }));
+  return engineOver(await openStore(`disk://${directory}`, { accessMode: "exclusive" }));
 }
 
 function engineOver(store: Store): Engine {
@@ -120,7 +120,7 @@ async function stagedKey(): Promise<KeyRecord> {
 
 /** Half pending beyond their deadline, half decided, each about two keys with staged states. */
 async function leaveBehind(directory: string): Promise<void> {
-  const store = await openStore(`disk://${directory}`, { gear: "exclusive" });
+  const store = await openStore(`disk://${directory}`, { accessMode: "exclusive" });
   const pattern = await stagedKey();
   const nowMs = floorToSecond(Date.now());
   const { lease, staged } = pattern;

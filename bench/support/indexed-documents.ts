@@ -70,7 +70,7 @@ async function openDocuments(directory: string, documents: number): Promise<Inde
   // The engine's own timers keep no process alive.
   const awake = setInterval(() => {}, 1_000);
   const storeUrl = `disk://${directory}`;
-  const store = await openStore(storeUrl, { gear: "exclusive" });
+  const store = await openStore(storeUrl, { accessMode: "exclusive" });
   const ports = { store, clock: new SystemClock(), telemetry: silentTelemetry };
   const index = openIndex({ ...ports, storeUrl, publishes: false });
   const engine = new Engine({

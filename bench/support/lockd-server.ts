@@ -12,7 +12,7 @@ import { openIndex } from "../../src/storage/index/open-index.ts";
 import { openStore } from "../../src/storage/open.ts";
 
 const [storeUrl = "mem://", without] = process.argv.slice(2);
-const store = await openStore(storeUrl, { gear: "exclusive" });
+const store = await openStore(storeUrl, { accessMode: "exclusive" });
 const clock = new SystemClock();
 const random = systemRandom();
 const telemetry = silentTelemetry;

@@ -40,8 +40,8 @@ export default class Dev extends BaseCommand {
     const { runServer } = await import("../cli/serve/serve.ts");
     const { openTelemetry } = await import("../platform/telemetry.ts");
     const { lockdSource } = await import("../tui/source/lockd-source.ts");
-    const { terminalLooks } = await import("../tui/terminal.ts");
-    const looks = terminalLooks(process.env, flags["screen-reader"]);
+    const { capabilitiesOf } = await import("../tui/terminal.ts");
+    const terminal = capabilitiesOf(process.env, flags["screen-reader"]);
     const { version } = this.context;
     const logMode = process.env.LOCKD_LOG_MODE === "json" ? "json" : "console";
     // The dashboard must show the samples, whatever -n says.
@@ -65,7 +65,7 @@ export default class Dev extends BaseCommand {
         const about = { mode: "server", store: "mem://", version } as const;
         const sources = [{ label, source: lockdSource(lockd, about) }];
         const { runDashboard } = await import("../tui/main.tsx");
-        return runDashboard({ sources, options: { ...options, tips }, looks });
+        return runDashboard({ sources, options: { ...options, tips }, terminal });
       },
     });
   }

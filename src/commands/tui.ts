@@ -43,7 +43,7 @@ export default class Tui extends BaseCommand {
     const probes = await Promise.all(connections.map(ownerProbes));
     try {
       const { lockdSource } = await import("../tui/source/lockd-source.ts");
-      const { terminalLooks } = await import("../tui/terminal.ts");
+      const { capabilitiesOf } = await import("../tui/terminal.ts");
       const sources = connections.map(({ label, lockd, mode, credentials }, at) => {
         const isInline = mode.kind === "inline";
         const store = isInline ? label : "";
@@ -54,16 +54,16 @@ export default class Tui extends BaseCommand {
         return { label, source: lockdSource(lockd, about) };
       });
       const dashboard = { sources, options: settings };
-      const looks = terminalLooks(process.env, flags["screen-reader"]);
+      const terminal = capabilitiesOf(process.env, flags["screen-reader"]);
       if (flags.once) {
-        const { lookOnce } = await import("../tui/once.ts");
+        const { renderOnce } = await import("../tui/once.ts");
         const output = flags.json || flags.output === "json" ? "json" : "text";
         const columns = process.stdout.columns ?? (Number(process.env.COLUMNS) || 100);
-        await writeOut(await lookOnce({ ...dashboard, output, columns, ...looks }));
+        await writeOut(await renderOnce({ ...dashboard, output, columns, ...terminal }));
         return;
       }
       const { runDashboard } = await import("../tui/main.tsx");
-      process.exitCode = await runDashboard({ ...dashboard, looks });
+      process.exitCode = await runDashboard({ ...dashboard, terminal });
     } finally {
       const open = [...connections.map(({ lockd }) => lockd), ...probes];
       await Promise.allSettled(open.map((one) => one?.close()));

@@ -35,7 +35,7 @@ export interface LogOptions {
 }
 
 export interface PersistentStoreOptions {
-  readonly gear: AccessMode;
+  readonly accessMode: AccessMode;
   readonly log?: LogOptions | undefined;
   /** Called with a stable event name for what an operator should know (copied directory, ...). */
   readonly onNotice?: (event: string, fields: Readonly<Record<string, string | number>>) => void;
@@ -43,7 +43,7 @@ export interface PersistentStoreOptions {
    * Called before a store is created: its encryption metadata, or undefined for a plaintext store.
    * If several processes create one store at once, one of them decides.
    */
-  readonly foundingNote?: () => Promise<string | undefined>;
+  readonly initialMetadata?: () => Promise<string | undefined>;
   /**
    * Exclusive mode only: first erases every trace of what was deleted or replaced, and whatever is
    * derived from the store's contents. A shared log can delete only what has outlived its retention
@@ -69,5 +69,5 @@ export interface PersistentStore extends Store {
   /** Of a log opened with `erasesOldData`: nothing is left of the frames before this one. */
   readonly oldestFrame?: number | undefined;
   /** Durable when it resolves. @throws StoreFailure */
-  replaceKeyNote(metadata: string): Promise<void>;
+  replaceMetadata(metadata: string): Promise<void>;
 }

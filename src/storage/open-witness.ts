@@ -8,7 +8,7 @@ import type { BlobSettings } from "./blobs/blob-settings.ts";
 import { type OpenStoreOptions, openStore } from "./open.ts";
 import { locationOf } from "./store-place.ts";
 import { type LogUrl, parseStoreUrl } from "./store-url.ts";
-import { votingPlace } from "./voting-place.ts";
+import { voterLocation } from "./voting-place.ts";
 
 /**
  * A new witness is plaintext: islands share no storage key, and votes hold only ids and outcomes.
@@ -24,7 +24,7 @@ export async function openWitness(
   const awsRegion = "region" in parsed ? parsed.region : undefined;
   const overrides = { awsRegion, s3KmsKeyId: undefined, awsKmsKeyId: undefined };
   const store = await openStore(url, {
-    gear: "shared",
+    accessMode: "shared",
     encryption: { disabled: true },
     log: { settings: { ...settings, ...overrides }, catchesUp: true },
     ...(onNotice && { onNotice }),
@@ -36,7 +36,7 @@ export async function openWitness(
     return {
       store,
       url,
-      place: await votingPlace(await locationOf(url), { ...settings, ...overrides }),
+      place: await voterLocation(await locationOf(url), { ...settings, ...overrides }),
     };
   } catch (error) {
     await store.close();

@@ -28,7 +28,7 @@ export interface StoreOptions
   readonly encryption?: EncryptionOptions | undefined;
 }
 
-export type OpenStoreOptions = StoreOptions & { readonly gear: AccessMode };
+export type OpenStoreOptions = StoreOptions & { readonly accessMode: AccessMode };
 
 /** Attempts to open a store whose keys other processes change at that moment. */
 const openAttemptsMax = 3;
@@ -45,9 +45,9 @@ export async function openStore(url: string, options: OpenStoreOptions): Promise
     return new MemoryStore();
   }
   const { encryption = {} } = options;
-  const foundingNote = () => initialMetadataOf(encryption);
+  const initialMetadata = () => initialMetadataOf(encryption);
   for (let attempt = 1; ; attempt += 1) {
-    const inner = await openLastingStore(url, { ...options, foundingNote });
+    const inner = await openPersistentStore(url, { ...options, initialMetadata });
     try {
       return await withEncryption(inner, encryption);
     } catch (error) {
@@ -89,7 +89,7 @@ export async function withEncryption(
  * Opens a store without its encryption layer, so that values are read and written as stored.
  * @throws invalid_store, store_unusable, store_owned, store_version_unknown
  */
-export async function openLastingStore(
+export async function openPersistentStore(
   url: string,
   options: PersistentStoreOptions,
 ): Promise<PersistentStore> {

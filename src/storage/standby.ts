@@ -95,7 +95,7 @@ export async function openStandby(url: string, options: StoreOptions): Promise<S
         throw failure("store_unusable", detail);
       }
       try {
-        const store = await openStore(url, { ...options, gear: "exclusive", cas, node });
+        const store = await openStore(url, { ...options, accessMode: "exclusive", cas, node });
         indicator?.clear();
         return { store };
       } catch (error) {
@@ -121,9 +121,9 @@ async function openLogStandby(url: LogUrl, options: StoreOptions): Promise<Omit<
       import("./log/log-handle.ts"),
     ]);
   const { encryption = {} } = options;
-  const foundingNote = () => initialMetadataOf(encryption);
-  const node = await openNode(url, { ...options, gear: "exclusive", foundingNote });
-  const standby = new LogStandby(node, node.founding);
+  const initialMetadata = () => initialMetadataOf(encryption);
+  const node = await openNode(url, { ...options, accessMode: "exclusive", initialMetadata });
+  const standby = new LogStandby(node, node.beforeCreate);
   const failed = (error: unknown) => Promise.reject(openError(error));
   const interrupted = new AbortController();
   let unlockedMetadata: string | undefined;

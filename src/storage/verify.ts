@@ -6,7 +6,7 @@ import {
   type VerifyOptions,
 } from "./checks/report.ts";
 import type { EncryptionOptions } from "./encryption/encryption-options.ts";
-import { openLastingStore, storeEncryption } from "./open.ts";
+import { openPersistentStore, storeEncryption } from "./open.ts";
 import { locationOf } from "./store-place.ts";
 import { storeLabel } from "./store-url.ts";
 
@@ -40,7 +40,7 @@ async function cryptoChecks(url: string, encryption: EncryptionOptions): Promise
   try {
     if ((await storeEncryption(url)) === undefined) return [];
     const { checkCrypto } = await import("./checks/encryption-check.ts");
-    const inner = await openLastingStore(url, { gear: "shared" });
+    const inner = await openPersistentStore(url, { accessMode: "shared" });
     return [
       { name, ok: true, info: await checkCrypto(inner, encryption).finally(() => inner.close()) },
     ];

@@ -14,7 +14,7 @@ import type { StoreLocation } from "./store-place.ts";
 const s3OfAws = /^(?!.*\.elb\.)(.*\.)?s3([.-].*)?\.amazonaws\.com(\.cn)?$/;
 
 /** The store must exist. @throws invalid_store, file system errors */
-export async function votingPlace(
+export async function voterLocation(
   location: StoreLocation,
   settings: BlobSettings,
 ): Promise<string> {

@@ -8,7 +8,7 @@ import { DashboardScreen, KeyListener, ScreenReaderView, WholeScreen } from "./c
 import { Dashboard, framesPerSecondMax } from "./dashboard.ts";
 import { runEffect } from "./effects.ts";
 import type { DashboardSource } from "./source/dashboard-source.ts";
-import { guardTerminal, type TerminalLooks } from "./terminal.ts";
+import { guardTerminal, type TerminalCapabilities } from "./terminal.ts";
 import { asciiGlyphs, unicodeGlyphs } from "./view/line.ts";
 import { type InitialState, initialState } from "./view-model/state.ts";
 import { watch } from "./watching.ts";
@@ -19,13 +19,17 @@ const tickMs = 1_000;
 export interface DashboardOptions {
   readonly sources: readonly { readonly label: string; readonly source: DashboardSource }[];
   readonly options: Omit<InitialState, "labels" | "size" | "nowMs">;
-  readonly looks: TerminalLooks;
+  readonly terminal: TerminalCapabilities;
 }
 
 const signalCodes = { SIGINT: 130, SIGTERM: 143, SIGHUP: 129, SIGQUIT: 131 } as const;
 
 /** Runs the dashboard until the user quits and returns the exit code. Leaves the sources open. */
-export async function runDashboard({ sources, options, looks }: DashboardOptions): Promise<number> {
+export async function runDashboard({
+  sources,
+  options,
+  terminal,
+}: DashboardOptions): Promise<number> {
   const { stdin, stdout } = process;
   const ending = Promise.withResolvers<number>();
   const stopping = new AbortController();
@@ -55,7 +59,7 @@ export async function runDashboard({ sources, options, looks }: DashboardOptions
   stdout.on("error", onGone);
   const tick = (): void => dashboard.dispatch({ kind: "tick", nowMs: Date.now() });
   const ticking = setInterval(tick, tickMs);
-  const screen = renderScreen(dashboard, looks);
+  const screen = renderScreen(dashboard, terminal);
   const exited = screen.waitUntilExit().then(() => 0);
   try {
     return await Promise.race([ending.promise, exited]);
@@ -79,7 +83,7 @@ function windowSize(): { columns: number; rows: number } {
 
 function renderScreen(
   dashboard: Dashboard,
-  { isScreenReader, hasColour, hasUnicode }: TerminalLooks,
+  { isScreenReader, hasColour, hasUnicode }: TerminalCapabilities,
 ) {
   const fitWindow = (): void => {
     dashboard.dispatch({ kind: "resized", ...windowSize() });

@@ -43,7 +43,7 @@ export interface OnceOptions {
 }
 
 /** Polls once and renders the result. @throws the first server's error, if none answered */
-export async function lookOnce(once: OnceOptions): Promise<string> {
+export async function renderOnce(once: OnceOptions): Promise<string> {
   const { sources, options } = once;
   const labels = sources.map(({ label }) => label);
   const size = { columns: once.columns, rows: Number.MAX_SAFE_INTEGER };

@@ -3,14 +3,17 @@
 import process from "node:process";
 import { noteLines } from "../cli/output/output.ts";
 
-export interface TerminalLooks {
+export interface TerminalCapabilities {
   readonly hasColour: boolean;
   readonly hasUnicode: boolean;
   readonly isScreenReader: boolean;
 }
 
 /** Any non-empty `NO_COLOR` disables colour (no-color.org). */
-export function terminalLooks(env: NodeJS.ProcessEnv, isScreenReader = false): TerminalLooks {
+export function capabilitiesOf(
+  env: NodeJS.ProcessEnv,
+  isScreenReader = false,
+): TerminalCapabilities {
   const locale = env.LC_ALL || env.LC_CTYPE || env.LANG || "";
   const isPlain = env.TERM === "dumb" || env.TERM === "linux";
   return {

@@ -70,10 +70,7 @@ function engineOver(store: Store, index?: (store: Store) => NamespaceIndex): Ope
 function engineOnDisk(accessMode: AccessMode, { indexed = false } = {}): Open {
   return inDirectory(async (directory) => {
     const url = `disk://${directory}`;
-    return engineOver(
-      await openStore(url, { gear: accessMode }),
-      indexed ? indexAt(url) : undefined,
-    );
+    return engineOver(await openStore(url, { accessMode }), indexed ? indexAt(url) : undefined);
   });
 }
 

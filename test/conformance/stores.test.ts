@@ -17,12 +17,12 @@ async function onDisk(
   encryption?: EncryptionOptions,
 ): Promise<OpenedStore> {
   const directory = await mkdtemp(path.join(tmpdir(), "lockd-store-"));
-  let store = await openStore(`disk://${directory}`, { gear: accessMode, encryption });
+  let store = await openStore(`disk://${directory}`, { accessMode, encryption });
   return {
     store,
     reopen: async () => {
       await store.close();
-      store = await openStore(`disk://${directory}`, { gear: accessMode, encryption });
+      store = await openStore(`disk://${directory}`, { accessMode, encryption });
       return store;
     },
     close: async () => {
@@ -38,12 +38,12 @@ async function onLog(
   cacheDirectory?: string,
 ): Promise<OpenedStore> {
   const log = { ports: { blobs: new MemoryBlobs(Date.now) }, cacheDirectory };
-  let store = await openStore("aws://unused", { gear: accessMode, encryption, log });
+  let store = await openStore("aws://unused", { accessMode, encryption, log });
   return {
     store,
     reopen: async () => {
       await store.close();
-      store = await openStore("aws://unused", { gear: accessMode, encryption, log });
+      store = await openStore("aws://unused", { accessMode, encryption, log });
       return store;
     },
     close: () => store.close(),

@@ -227,7 +227,7 @@ test("backup and restore name a transaction that other islands may commit", asyn
   const rig = await Islands.founded({ servers: ["a1", "b1"] });
   const txnId = rig.txnId();
   await stage(rig, "b1", txnId);
-  const store = await openStore(sandbox.storeUrl, { gear: "shared" });
+  const store = await openStore(sandbox.storeUrl, { accessMode: "shared" });
   for (const [name, { bytes }] of rig.store("b1").objects) {
     await store.apply([{ kind: "put", name, bytes, when: { kind: "any" } }]);
   }

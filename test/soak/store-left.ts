@@ -14,7 +14,10 @@ const expiredKeysSlack = 1_000;
 
 /** A sentence for each thing that should not be there any more. */
 export async function leftIn(directory: string): Promise<readonly string[]> {
-  const store = await openStore(`disk://${directory}`, { gear: "exclusive", onNotice: () => {} });
+  const store = await openStore(`disk://${directory}`, {
+    accessMode: "exclusive",
+    onNotice: () => {},
+  });
   try {
     const content = await contentOf(store);
     const nowUnix = Math.floor(Date.now() / 1000);

@@ -51,9 +51,9 @@ describe("on a full copy-on-write file system", () => {
 
   test.each(["exclusive", "shared"] as const)(
     "in %s mode writes are refused until there is room; reads keep working",
-    async (gear) => {
-      const url = `disk://${directory}/${gear}`;
-      const store = await openStore(url, { gear });
+    async (accessMode) => {
+      const url = `disk://${directory}/${accessMode}`;
+      const store = await openStore(url, { accessMode });
       const put = async (name: string, size: number): Promise<string> => {
         const step = { kind: "put", name, bytes: Buffer.alloc(size, "x") } as const;
         return store.apply([{ ...step, when: { kind: "any" } }]).then(
@@ -85,7 +85,7 @@ describe("on a full copy-on-write file system", () => {
     owner.kill("SIGKILL");
     await once(owner, "exit");
     fill(0);
-    const beside = await openStore(`disk://${store}`, { gear: "shared" });
+    const beside = await openStore(`disk://${store}`, { accessMode: "shared" });
     expect((await beside.get("k/1"))?.bytes.toString()).toBe("one");
     expect((await beside.list("", { limit: 10 })).names).toEqual(["k/1"]);
     const step = { kind: "delete", name: "k/1", when: { kind: "any" } } as const;
@@ -99,8 +99,8 @@ describe("on a full copy-on-write file system", () => {
 
   test.each(["exclusive", "shared"] as const)(
     "a process that used a store in %s mode exits normally",
-    async (gear) => {
-      const used = await storeProcess(path.join(directory, `ended-${gear}`), gear);
+    async (accessMode) => {
+      const used = await storeProcess(path.join(directory, `ended-${accessMode}`), accessMode);
       fill(0);
       used.send("end");
       expect(await once(used, "exit")).toEqual([7, null]);
@@ -110,8 +110,8 @@ describe("on a full copy-on-write file system", () => {
 });
 
 /** A process that has written to a store and to its index, and has both open. */
-async function storeProcess(store: string, gear: AccessMode): Promise<ChildProcess> {
-  const child = fork(path.join(import.meta.dirname, "store-process.ts"), [store, gear]);
+async function storeProcess(store: string, accessMode: AccessMode): Promise<ChildProcess> {
+  const child = fork(path.join(import.meta.dirname, "store-process.ts"), [store, accessMode]);
   await once(child, "message");
   return child;
 }

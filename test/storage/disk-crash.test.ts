@@ -25,8 +25,8 @@ function directoryOf(name: string): string {
   return directory;
 }
 
-async function opened(directory: string, gear: AccessMode): Promise<Store> {
-  const store = await openStore(`disk://${directory}`, { gear });
+async function opened(directory: string, accessMode: AccessMode): Promise<Store> {
+  const store = await openStore(`disk://${directory}`, { accessMode });
   cleanUps.push(() => store.close());
   return store;
 }
@@ -44,11 +44,17 @@ async function textOf(store: Store, name: string): Promise<string | undefined> {
 /** Lets a writer run for a while and kills it; the last acknowledged number of each lane. */
 async function killedWriter(
   directory: string,
-  gear: AccessMode,
+  accessMode: AccessMode,
   first: number,
 ): Promise<Map<number, number>> {
   const writer = path.join(import.meta.dirname, "store-writer.ts");
-  const child = spawn(process.execPath, ["--no-warnings", writer, directory, gear, String(first)]);
+  const child = spawn(process.execPath, [
+    "--no-warnings",
+    writer,
+    directory,
+    accessMode,
+    String(first),
+  ]);
   const acknowledged = new Map<number, number>();
   let rest = "";
   child.stdout.on("data", (chunk: Buffer) => {
@@ -66,16 +72,16 @@ async function killedWriter(
   return acknowledged;
 }
 
-describe.each(["shared", "exclusive"] as const)("kill -9 of a writer in %s mode", (gear) => {
+describe.each(["shared", "exclusive"] as const)("kill -9 of a writer in %s mode", (accessMode) => {
   test("nothing acknowledged is lost, nothing is torn, ten times over", async () => {
     const directory = directoryOf("kill");
     let acknowledgedInAll = 0;
     for (let round = 0; round < 10; round += 1) {
-      const acknowledged = await killedWriter(directory, gear, round * 1_000_000);
+      const acknowledged = await killedWriter(directory, accessMode, round * 1_000_000);
       acknowledgedInAll += acknowledged.size;
       // Alternate who recovers the store: an inline process or the next server.
       const store = await openStore(`disk://${directory}`, {
-        gear: round % 2 === 0 ? "shared" : "exclusive",
+        accessMode: round % 2 === 0 ? "shared" : "exclusive",
       });
       for (const [lane, number] of acknowledged) {
         const text = (await textOf(store, `n/${lane}`)) ?? "";
@@ -92,10 +98,12 @@ test("a second owner is refused with the first one's process id; a shared writer
   const directory = directoryOf("owned");
   const owner = await opened(directory, "exclusive");
   await put(owner, "a", "1");
-  await expect(openStore(`disk://${directory}`, { gear: "exclusive" })).rejects.toMatchObject({
-    code: "store_owned",
-    detail: expect.stringContaining(String(process.pid)),
-  });
+  await expect(openStore(`disk://${directory}`, { accessMode: "exclusive" })).rejects.toMatchObject(
+    {
+      code: "store_owned",
+      detail: expect.stringContaining(String(process.pid)),
+    },
+  );
   const shared = await opened(directory, "shared");
   const write = shared.apply([{ kind: "put", name: "a", bytes: Buffer.from("2"), when: any }]);
   await expect(write).rejects.toMatchObject({ kind: "owned" });
@@ -123,7 +131,7 @@ test("a copy made while the owner runs opens consistent, and says that it is a c
   cpSync(directory, copy, { recursive: true, filter: (file) => !file.endsWith(".sock") });
   const notices: string[] = [];
   const store = await openStore(`disk://${copy}`, {
-    gear: "shared",
+    accessMode: "shared",
     onNotice: (event) => notices.push(event),
   });
   cleanUps.push(() => store.close());
@@ -149,7 +157,7 @@ test("what cannot be a store is refused at open, with place and reason", async (
   const directory = directoryOf("refused");
   const file = path.join(directory, "file");
   writeFileSync(file, "x");
-  const refused = (place: string) => openStore(`disk://${place}`, { gear: "shared" });
+  const refused = (place: string) => openStore(`disk://${place}`, { accessMode: "shared" });
   await expect(refused(file)).rejects.toMatchObject({
     code: "store_unusable",
     detail: expect.stringContaining(file),
@@ -165,7 +173,7 @@ test("what cannot be a store is refused at open, with place and reason", async (
   db.close();
   await expect(refused(newer)).rejects.toMatchObject({ code: "store_version_unknown" });
   for (const url of ["disk://", "disc:///x", "/tmp/x", "s3://h", "mem://x", "disk:///a/../b"]) {
-    await expect(openStore(url, { gear: "shared" })).rejects.toMatchObject({
+    await expect(openStore(url, { accessMode: "shared" })).rejects.toMatchObject({
       code: "invalid_store",
     });
   }
@@ -181,38 +189,41 @@ function mounted(options: string): string | undefined {
 }
 
 describe("on a file system of our own", () => {
-  test.for(["shared", "exclusive"] as const)("a full disk in %s mode", async (gear, { skip }) => {
-    const directory = mounted("size=24m") ?? skip("needs the right to mount");
-    const store = await opened(directory, gear);
-    await put(store, "kept", "before");
-    const ballast = path.join(directory, "ballast");
-    writeFileSync(ballast, "");
-    for (let free = true; free; ) {
-      try {
-        writeFileSync(ballast, Buffer.alloc(64 * 1024), { flag: "a" });
-      } catch {
-        free = false;
+  test.for(["shared", "exclusive"] as const)(
+    "a full disk in %s mode",
+    async (accessMode, { skip }) => {
+      const directory = mounted("size=24m") ?? skip("needs the right to mount");
+      const store = await opened(directory, accessMode);
+      await put(store, "kept", "before");
+      const ballast = path.join(directory, "ballast");
+      writeFileSync(ballast, "");
+      for (let free = true; free; ) {
+        try {
+          writeFileSync(ballast, Buffer.alloc(64 * 1024), { flag: "a" });
+        } catch {
+          free = false;
+        }
       }
-    }
-    let failure: unknown;
-    for (let n = 0; failure === undefined && n < 2000; n += 1) {
-      failure = await put(store, `n/${n}`, Buffer.alloc(16_000, n)).then(
-        () => undefined,
-        (error: unknown) => error,
-      );
-    }
-    expect(failure).toMatchObject({ kind: "full" });
-    expect(await textOf(store, "kept")).toBe("before");
-    rmSync(ballast);
-    await put(store, "kept", "after");
-    expect(await textOf(store, "kept")).toBe("after");
-  });
+      let failure: unknown;
+      for (let n = 0; failure === undefined && n < 2000; n += 1) {
+        failure = await put(store, `n/${n}`, Buffer.alloc(16_000, n)).then(
+          () => undefined,
+          (error: unknown) => error,
+        );
+      }
+      expect(failure).toMatchObject({ kind: "full" });
+      expect(await textOf(store, "kept")).toBe("before");
+      rmSync(ballast);
+      await put(store, "kept", "after");
+      expect(await textOf(store, "kept")).toBe("after");
+    },
+  );
 
   test("a read-only file system is refused at open", async ({ skip }) => {
     const directory = mounted("size=24m") ?? skip("needs the right to mount");
-    await (await openStore(`disk://${directory}`, { gear: "shared" })).close();
+    await (await openStore(`disk://${directory}`, { accessMode: "shared" })).close();
     execFileSync("mount", ["-o", "remount,ro", directory]);
-    await expect(openStore(`disk://${directory}`, { gear: "shared" })).rejects.toMatchObject({
+    await expect(openStore(`disk://${directory}`, { accessMode: "shared" })).rejects.toMatchObject({
       code: "store_unusable",
     });
     expect(readdirSync(directory)).toContain("lockd.db");

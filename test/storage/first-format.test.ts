@@ -34,7 +34,7 @@ describe.each([
   ["in exclusive mode", "exclusive", "sqlite"],
   ["in shared mode", "shared", "sqlite"],
   ["turned into a shared log", "exclusive", "log"],
-] as const)("%s", (_title, gear, kind) => {
+] as const)("%s", (_title, accessMode, kind) => {
   let directory: string;
   let engine: Engine;
   let clock: ManualClock;
@@ -46,7 +46,7 @@ describe.each([
     expect(await prepareLocation(url, {})).toMatchObject({ kind });
     clock = new ManualClock();
     engine = new Engine({
-      store: await openStore(`disk://${directory}`, { gear }),
+      store: await openStore(`disk://${directory}`, { accessMode }),
       clock,
       random: systemRandom(),
       telemetry: silentTelemetry,

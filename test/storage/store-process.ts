@@ -8,9 +8,9 @@ import { SystemClock } from "../../src/platform/clock.ts";
 import { openIndex } from "../../src/storage/index/open-index.ts";
 import { type AccessMode, openStore } from "../../src/storage/open.ts";
 
-const [directory = "", gear = "shared"] = process.argv.slice(2);
+const [directory = "", accessMode = "shared"] = process.argv.slice(2);
 const storeUrl = `disk://${directory}`;
-const store = await openStore(storeUrl, { gear: gear as AccessMode });
+const store = await openStore(storeUrl, { accessMode as AccessMode });
 const bytes = Buffer.from("one");
 await store.apply([{ kind: "put", name: "k/1", bytes, when: { kind: "any" } }]);
 const clock = new SystemClock();

@@ -6,8 +6,8 @@ import { randomBytes } from "node:crypto";
 import type { AccessMode } from "../../src/storage/open.ts";
 import { openStore } from "../../src/storage/open.ts";
 
-const [directory = "", gear = "shared", first = "0"] = process.argv.slice(2);
-const store = await openStore(`disk://${directory}`, { gear: gear as AccessMode });
+const [directory = "", accessMode = "shared", first = "0"] = process.argv.slice(2);
+const store = await openStore(`disk://${directory}`, { accessMode as AccessMode });
 process.stdout.write("ready\n");
 const names = 16;
 for (let number = Number(first); ; number += names) {

@@ -34,8 +34,8 @@ function newDirectory(): string {
 }
 
 /** A store with a few dozen objects that is still open. */
-async function filled(directory: string, gear: AccessMode) {
-  const store = await openStore(`disk://${directory}`, { gear });
+async function filled(directory: string, accessMode: AccessMode) {
+  const store = await openStore(`disk://${directory}`, { accessMode });
   for (let n = 0; n < 40; n += 1) {
     const step = { kind: "put", name: `x/${n}`, bytes: Buffer.alloc(2000, n) } as const;
     await store.apply([{ ...step, when: { kind: "any" } }]);
@@ -155,7 +155,10 @@ test.runIf(process.platform === "linux")("no store or cache is owned without loc
   needsProgram("cc", context);
   const [directory, library] = [newDirectory(), withoutLocks(newDirectory())];
   const open = path.join(import.meta.dirname, "../../src/storage/open.ts");
-  const options: OpenStoreOptions = { gear: "exclusive", log: { cacheDirectory: newDirectory() } };
+  const options: OpenStoreOptions = {
+    accessMode: "exclusive",
+    log: { cacheDirectory: newDirectory() },
+  };
   const program = `import { openStore } from ${JSON.stringify(open)};
     const options = ${JSON.stringify(options)};
     for (const query of ["", "?shared=1"]) {

@@ -6,7 +6,7 @@ import { openStore } from "../../src/storage/open.ts";
 import { openWitness, witnessUrl } from "../../src/storage/open-witness.ts";
 import { locationOf } from "../../src/storage/store-place.ts";
 import { parseStoreUrl } from "../../src/storage/store-url.ts";
-import { votingPlace } from "../../src/storage/voting-place.ts";
+import { voterLocation } from "../../src/storage/voting-place.ts";
 import { TestCa } from "../support/certificates.ts";
 
 const settings = { env: {}, awsRegion: "eu-north-1", azureKey: "c2VjcmV0" };
@@ -28,7 +28,7 @@ test.each([
 test("a copy at a host that the environment chooses is another voter", async () => {
   const place = await locationOf("aws://b/p");
   const at = (AWS_ENDPOINT_URL: string) =>
-    votingPlace(place, { ...settings, env: { AWS_ENDPOINT_URL, AWS_CONFIG_FILE: "/dev/null" } });
+    voterLocation(place, { ...settings, env: { AWS_ENDPOINT_URL, AWS_CONFIG_FILE: "/dev/null" } });
   expect(await at("")).toBe("aws|endpoint=|bucket=b|prefix=p");
   expect(await at("https://bucket.vpce-1.s3.eu-north-1.vpce.amazonaws.com")).toBe(await at(""));
   expect(await at("https://s3.cn-north-1.amazonaws.com.cn")).toBe(await at(""));
@@ -72,6 +72,6 @@ test("a store with encrypted data is no witness", async (context) => {
   context.onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
   const [url, bundle] = [`disk://${directory}/store`, `${directory}/server.pem`];
   writeFileSync(bundle, (await (await TestCa.make()).server()).pem);
-  await (await openStore(url, { gear: "shared", encryption: { bundle } })).close();
+  await (await openStore(url, { accessMode: "shared", encryption: { bundle } })).close();
   await expect(openWitness(url, { settings })).rejects.toThrow("name an empty place instead");
 });

@@ -64,7 +64,7 @@ export async function startRealServer(options: {
   const url = directory === undefined ? "mem://" : `disk://${directory}`;
   const clock = new SystemClock();
   const random = systemRandom();
-  const opened = await openStore(url, { gear: "exclusive" });
+  const opened = await openStore(url, { accessMode: "exclusive" });
   const store = options.around?.(opened) ?? opened;
   const { index } = options;
   const engine = new Engine({

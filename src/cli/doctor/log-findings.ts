@@ -2,7 +2,7 @@
 
 import { reasonOf } from "../../api/usage-error.ts";
 import { type CheckedStore, verifyStoreAndTransactions } from "../../client/admin/verify-store.ts";
-import type { LogFacts } from "../../storage/log/stored-log.ts";
+import type { LogInfo } from "../../storage/log/stored-log.ts";
 import type { StoreReport } from "../../storage/verify.ts";
 import { statOf } from "./config-findings.ts";
 import { encryptionFindings, isLockedOut } from "./encryption-findings.ts";
@@ -63,7 +63,7 @@ async function contentFindings(target: CheckedStore, checkServer: CheckServer): 
  * endpoints that only its own machine can reach.
  */
 export async function ownerFindings(
-  { owner }: LogFacts,
+  { owner }: LogInfo,
   checkServer: CheckServer,
 ): Promise<Finding[]> {
   const name = "owner";

@@ -73,7 +73,7 @@ async function storeWriteBaseline(
   const { ms, signal, log } = options;
   const { openNode } = await import("../../storage/log/open-log.ts");
   const { StoreProbe } = await import("../../storage/log/create-once.ts");
-  const node = await openNode(url, { gear: "shared", log });
+  const node = await openNode(url, { accessMode: "shared", log });
   const probe = new StoreProbe(node.requests, { signal });
   const times: number[] = [];
   let totalMs = 0;

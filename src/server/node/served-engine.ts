@@ -80,8 +80,8 @@ async function prepareStore(
 /** @throws invalid_bundle for a bundle without a storage key, unless encryption is off */
 async function bundleHasKey(options: EncryptionOptions): Promise<boolean> {
   if (options.bundle === undefined || options.disabled === true) return false;
-  const { foundingKeys } = await import("../../storage/encryption/find-keys.ts");
-  return (await foundingKeys(options)) !== undefined;
+  const { keysForNewStore } = await import("../../storage/encryption/find-keys.ts");
+  return (await keysForNewStore(options)) !== undefined;
 }
 
 function logEncryption({ label, encryption }: Store, hasKey: boolean, telemetry: Telemetry): void {

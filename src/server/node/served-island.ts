@@ -82,7 +82,7 @@ export class ServedIsland {
 
   /** The island options for a new engine; the store must be open. */
   async options(location: StoreLocation): Promise<IslandOptions> {
-    const { votingPlace } = await import("../../storage/voting-place.ts");
+    const { voterLocation } = await import("../../storage/voting-place.ts");
     const { options, observers } = this.#deps;
     const { fanOut, fanOutGate } = this.#settings;
     const blobs = loggedSettings(options.blobs, observers.telemetry);
@@ -92,7 +92,7 @@ export class ServedIsland {
       peers: this.#peers,
       openWitness: async (url) =>
         (await import("../../storage/open-witness.ts")).openWitness(url, witnesses),
-      place: await votingPlace(location, options.blobs),
+      place: await voterLocation(location, options.blobs),
       isRestored: this.#isRestored,
       fanOut,
       forgetIntervalMs: options.sweep.intervalMs,

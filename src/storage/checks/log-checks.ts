@@ -28,7 +28,7 @@ export async function logChecks(url: LogUrl, options: VerifyOptions): Promise<Lo
   // fit into memory.
   const cacheDirectory = path.join(tmpdir(), `lockd-verify-${randomUUID()}`);
   const log = { cacheDirectory, ports: { retry, ...ports, blobs } };
-  const node = await openNode(url, { gear: "shared", log });
+  const node = await openNode(url, { accessMode: "shared", log });
   const { requests } = node;
   const { msMax = wholeMsMax, leaseMs = leaseMsDefault } = options;
   const endsMs = requests.clock.monotonicMs() + msMax;

@@ -82,7 +82,7 @@ export interface StoreReport {
     readonly source: string;
   };
   readonly hint?: string;
-  readonly log?: LogFacts;
+  readonly log?: LogInfo;
   readonly checks: readonly StoreCheck[];
   /** For AWS, when a check has failed. */
   readonly recommended_policy?: object;
@@ -102,7 +102,7 @@ export interface VerifyOptions {
 /**
  * The tail of the log as the check found it. The fields are printed as they are in the JSON report.
  */
-export interface LogFacts {
+export interface LogInfo {
   /** 0 if no store was created yet. */
   readonly frame: number;
   readonly checkpoint: number;

@@ -80,8 +80,8 @@ async function writeLog(
   const store = await openLogStore(
     { kind: "disk", directory },
     {
-      gear: "shared",
-      foundingNote: async () => rows.encryptionMetadata(),
+      accessMode: "shared",
+      initialMetadata: async () => rows.encryptionMetadata(),
       log: { ...options.log, catchesUp: true, ports: { ...options.log?.ports, blobs } },
     },
   );

@@ -34,7 +34,7 @@ export abstract class DiskStore extends RecordStore implements PersistentStore {
   abstract apply(batch: WriteBatch): Promise<ApplyResult>;
   abstract snapshot(): Promise<Snapshot>;
   abstract get encryptionMetadata(): string | undefined;
-  abstract replaceKeyNote(metadata: string): Promise<void>;
+  abstract replaceMetadata(metadata: string): Promise<void>;
 
   async getStream(name: string): Promise<ObjectStream | undefined> {
     this.refuseWhenClosed();

@@ -34,12 +34,12 @@ export async function openDiskStore(options: OpenDiskOptions): Promise<Persisten
   const { directory } = options;
   try {
     const exists = existsSync(path.join(directory, markerName));
-    const encryptionMetadata = exists ? undefined : await options.foundingNote?.();
+    const encryptionMetadata = exists ? undefined : await options.initialMetadata?.();
     makeStoreDirectory(directory);
     refuseLostDatabase(directory);
-    if (options.gear === "exclusive") await refuseWithoutLocks(directory, options.onNotice);
+    if (options.accessMode === "exclusive") await refuseWithoutLocks(directory, options.onNotice);
     const file = path.join(directory, "lockd.db");
-    if (options.gear === "shared" && existsSync(file) && !hasFreeSpace(file, freeBytesMin)) {
+    if (options.accessMode === "shared" && existsSync(file) && !hasFreeSpace(file, freeBytesMin)) {
       return await sharedStore(directory, new SharedRows(file, undefined));
     }
     // Other processes may be creating, closing or recovering the database at this moment.
@@ -48,7 +48,7 @@ export async function openDiskStore(options: OpenDiskOptions): Promise<Persisten
       await writeMarker(directory);
       const copied = await whenFree(() => recordFileIdentity(rows));
       if (copied) options.onNotice?.("storage.disk.copied", { directory });
-      return options.gear === "exclusive"
+      return options.accessMode === "exclusive"
         ? await openOwned(options, rows)
         : await openShared(options, rows);
     } catch (error) {

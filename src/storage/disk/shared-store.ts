@@ -106,7 +106,7 @@ export class SharedStore extends DiskStore {
     return this.#encryptionMetadata;
   }
 
-  async replaceKeyNote(metadata: string): Promise<void> {
+  async replaceMetadata(metadata: string): Promise<void> {
     this.refuseWhenClosed();
     await this.#retrying(() => {
       const rows = this.#dependencies.rows.open();

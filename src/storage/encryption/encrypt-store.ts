@@ -7,13 +7,13 @@ import { failure } from "../../api/errors.ts";
 import { listLimitMax } from "../../engine/ports/store.ts";
 import type { StorageKeys } from "../../security/storage-keys.ts";
 import type { LogOptions, PersistentStore } from "../lasting-store.ts";
-import { openLastingStore, storeEncryption } from "../open.ts";
+import { openPersistentStore, storeEncryption } from "../open.ts";
 import { parseStoreUrl, storeLabel } from "../store-url.ts";
 import {
   decodeMetadata,
   type EncryptionMetadata,
-  encodeKeyNote,
-  newKeyNote,
+  encodeMetadata,
+  newMetadata,
   refuseForgedMetadata,
   withActiveKey,
   withOnlyActiveKey,
@@ -63,7 +63,7 @@ export async function encryptStore(url: string, options: EncryptOptions): Promis
   // Two rounds. Erasing aborts the uploads that began before the first; the second encrypts those
   // that finished meanwhile.
   for (const erasesOldData of changed ? [false, true] : []) {
-    const store = await openLastingStore(url, { gear: "exclusive", erasesOldData, log });
+    const store = await openPersistentStore(url, { accessMode: "exclusive", erasesOldData, log });
     try {
       const target = await writeStartMetadata(store, roots);
       const work = new Reencryption(store, {
@@ -82,8 +82,8 @@ export async function encryptStore(url: string, options: EncryptOptions): Promis
       if (!erasesOldData) continue;
       const oldDataBefore = options.isEmpty === true ? undefined : oldFramesEnd(store, target);
       const hasOldData = oldDataBefore !== undefined;
-      await store.replaceKeyNote(
-        encodeKeyNote(withOnlyActiveKey(target, { hasOldData, oldDataBefore }), roots),
+      await store.replaceMetadata(
+        encodeMetadata(withOnlyActiveKey(target, { hasOldData, oldDataBefore }), roots),
       );
       oldData = store.log && (hasOldData ? "kept" : "gone");
     } finally {
@@ -135,13 +135,13 @@ async function writeStartMetadata(
   const { encryptionMetadata, label } = store;
   const metadata =
     encryptionMetadata === undefined
-      ? newKeyNote(roots.active.id, { isConverting: true })
+      ? newMetadata(roots.active.id, { isConverting: true })
       : withActiveKey(decodeMetadata(encryptionMetadata, label), roots.active.id);
   if (metadata.keyIds.some((id) => keyById(roots, id) === undefined)) {
     throw failure("store_encrypted", `${label} has just been encrypted with another key`);
   }
   if (encryptionMetadata !== undefined) refuseForgedMetadata(encryptionMetadata, label, roots);
-  const text = encodeKeyNote(metadata, roots);
-  if (text !== encryptionMetadata) await store.replaceKeyNote(text);
+  const text = encodeMetadata(metadata, roots);
+  if (text !== encryptionMetadata) await store.replaceMetadata(text);
   return metadata;
 }

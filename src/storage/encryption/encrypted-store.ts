@@ -18,21 +18,21 @@ import { EncryptedBodies } from "./encrypted-bodies.ts";
 import {
   decodeMetadata,
   type EncryptionMetadata,
-  encodeKeyNote,
-  newKeyNote,
+  encodeMetadata,
+  newMetadata,
   refuseForgedMetadata,
   withActiveKey,
   withOnlyActiveKey,
 } from "./encryption-metadata.ts";
 import type { EncryptionOptions } from "./encryption-options.ts";
-import { foundingKeys, keyById, keysFor, keysOfStore } from "./find-keys.ts";
+import { keyById, keysFor, keysForNewStore, keysOfStore } from "./find-keys.ts";
 import { Reencryption } from "./reencryption.ts";
 import { ValueCipher } from "./value-cipher.ts";
 
 /** Undefined if no server bundle is named. @throws invalid_bundle */
 export async function metadataForNewStore(options: EncryptionOptions): Promise<string | undefined> {
-  const roots = await foundingKeys(options);
-  return roots && encodeKeyNote(newKeyNote(roots.active.id, { isConverting: false }), roots);
+  const roots = await keysForNewStore(options);
+  return roots && encodeMetadata(newMetadata(roots.active.id, { isConverting: false }), roots);
 }
 
 /** @throws what `unlock` throws, StoreFailure */
@@ -47,8 +47,8 @@ export async function openEncrypted(
     rootKeys,
     compress: options.compress,
     onReencrypted: () =>
-      inner.replaceKeyNote(
-        encodeKeyNote(withOnlyActiveKey(metadata, { hasOldData: true }), rootKeys),
+      inner.replaceMetadata(
+        encodeMetadata(withOnlyActiveKey(metadata, { hasOldData: true }), rootKeys),
       ),
   });
 }
@@ -88,7 +88,7 @@ async function adoptActiveKey(
   if (metadata.keyIds[0] === roots.active.id) return metadata;
   const next = withActiveKey(metadata, roots.active.id);
   try {
-    await inner.replaceKeyNote(encodeKeyNote(next, roots));
+    await inner.replaceMetadata(encodeMetadata(next, roots));
     return next;
   } catch (error) {
     const unwritable = ["owned", "full", "read_only"];

@@ -22,7 +22,7 @@ export interface EncryptionMetadata {
   readonly oldDataBefore?: number | undefined;
 }
 
-export function newKeyNote(
+export function newMetadata(
   keyId: string,
   { isConverting }: Pick<EncryptionMetadata, "isConverting">,
 ): EncryptionMetadata {
@@ -51,7 +51,7 @@ export function withOnlyActiveKey(
  * The text ends with a MAC under the active key, so that an attacker cannot declare a conversion
  * and have their own plaintext encrypted. A checksum follows, for readers that have no key.
  */
-export function encodeKeyNote(metadata: EncryptionMetadata, roots: StorageKeys): string {
+export function encodeMetadata(metadata: EncryptionMetadata, roots: StorageKeys): string {
   const { salt, keyIds, isConverting, hasOldData, oldDataBefore } = metadata;
   const root = [roots.active, ...roots.retired].find(({ id }) => id === keyIds[0]);
   assert(root !== undefined, "the keys of a note were found before");
@@ -81,7 +81,8 @@ export function decodeMetadata(text: string, label: string): EncryptionMetadata 
 
 /** `roots` must hold the keys that the metadata lists. @throws store_unusable */
 export function refuseForgedMetadata(text: string, label: string, roots: StorageKeys): void {
-  if (encodeKeyNote(decodeMetadata(text, label), roots) !== text) throw damagedMetadataError(label);
+  if (encodeMetadata(decodeMetadata(text, label), roots) !== text)
+    throw damagedMetadataError(label);
 }
 
 function damagedMetadataError(label: string): Error {

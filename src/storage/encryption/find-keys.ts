@@ -33,7 +33,9 @@ function fromFile(source: string): BundleContent {
  * client bundles are.
  * @throws invalid_bundle, also for a server bundle without a storage key
  */
-export async function foundingKeys(options: EncryptionOptions): Promise<StorageKeys | undefined> {
+export async function keysForNewStore(
+  options: EncryptionOptions,
+): Promise<StorageKeys | undefined> {
   const { parseCaBundle, parseServerBundle } = await import("../../security/bundle.ts");
   for (const { source, content } of namedBundles(options)) {
     const ofCa = orUndefined(() => parseCaBundle(content, source))?.storageKeys;

@@ -67,7 +67,7 @@ export class LogStore extends RecordStore implements PersistentStore {
     return this.#encryptionMetadata;
   }
 
-  async replaceKeyNote(encryptionMetadata: string): Promise<void> {
+  async replaceMetadata(encryptionMetadata: string): Promise<void> {
     this.refuseWhenClosed();
     await this.#writer.flush({ encryptionMetadata });
     this.#encryptionMetadata = encryptionMetadata;

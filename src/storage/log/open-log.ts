@@ -34,7 +34,7 @@ const bucketRetry = { ...retryDefault, attempts: 12, baseDelayMs: 500, maxDelayM
 
 /** A process's connections to a log, and its replica. */
 export interface OpenNode extends LogNode {
-  readonly founding: OpenHandleOptions["beforeCreate"];
+  readonly beforeCreate: OpenHandleOptions["beforeCreate"];
   close(): Promise<void>;
 }
 
@@ -74,9 +74,9 @@ export async function openNode(url: LogUrl, options: PersistentStoreOptions): Pr
     replica,
     writer: ports.random.uuid(),
     onFramesLost: (lost) => warnOfLostFrames(ports.blobs.label, lost, options),
-    async founding() {
+    async beforeCreate() {
       await (await import("./create-once.ts")).verifyAtStart({ requests });
-      return options.foundingNote?.();
+      return options.initialMetadata?.();
     },
     async close() {
       await replica.close();
@@ -106,7 +106,7 @@ export async function openLogStore(
 ): Promise<PersistentStore> {
   const node = await openNode(url, options);
   try {
-    if (options.gear === "shared") return await openAsCommand(node, options);
+    if (options.accessMode === "shared") return await openAsCommand(node, options);
     const store = await openExclusively(node);
     if (options.erasesOldData !== true) return store;
     await store.eraseOldData().catch(async (error: unknown) => {
@@ -133,7 +133,7 @@ async function openAsCommand(node: OpenNode, options: PersistentStoreOptions): P
     advise("has too many commands at once to be fast without a server");
   const handle = await retryIfOutdated(() =>
     unwrapOutcomeUnknown(
-      openHandle({ ...node, onContention }, { beforeCreate: node.founding, stopsAtOwner }),
+      openHandle({ ...node, onContention }, { beforeCreate: node.beforeCreate, stopsAtOwner }),
     ),
   );
   if (isCrowded === true) onContention();
@@ -161,7 +161,7 @@ async function retryIfOutdated<T>(open: () => Promise<T>): Promise<T> {
  * frame.
  */
 async function openExclusively(node: OpenNode): Promise<LogStore> {
-  const standby = new LogStandby(node, node.founding);
+  const standby = new LogStandby(node, node.beforeCreate);
   const claim = { node: `command ${node.writer}`, endpoints: [], leaseMs: commandLeaseMs };
   for (let first: LogOwned | undefined; ; ) {
     const taken = await retryIfOutdated(() => standby.take(claim, node.close));
@@ -174,7 +174,7 @@ async function openExclusively(node: OpenNode): Promise<LogStore> {
 
 /** Undefined for a plaintext store, and where there is none. @throws StoreFailure */
 export async function readLogMetadata(url: LogUrl, options: PersistentStoreOptions["log"]) {
-  const node = await openNode(url, { gear: "shared", log: options });
+  const node = await openNode(url, { accessMode: "shared", log: options });
   try {
     return (await retryIfOutdated(() => openHandle(node, {}))).position.keyNote;
   } finally {
@@ -184,7 +184,7 @@ export async function readLogMetadata(url: LogUrl, options: PersistentStoreOptio
 
 /** True if the store has been created. Changes nothing. @throws StoreFailure */
 export async function logExists(url: LogUrl, options: PersistentStoreOptions["log"]) {
-  const node = await openNode(url, { gear: "shared", log: options });
+  const node = await openNode(url, { accessMode: "shared", log: options });
   try {
     if ((await checkReachable(node, undefined)).newest > 0) return true;
     const [first] = await getFrames(node.requests, { from: 1, count: 1 });

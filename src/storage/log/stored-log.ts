@@ -5,7 +5,7 @@
 import { StoreFailure } from "../../engine/ports/store.ts";
 import {
   type CheckWarning,
-  type LogFacts,
+  type LogInfo,
   messageOf,
   type StoreReport,
   StoreUnfitError,
@@ -17,7 +17,7 @@ import { LogStore } from "./log-store.ts";
 import { LogWriter } from "./log-writer.ts";
 import { openHandle } from "./open-handle.ts";
 
-export type { LogFacts };
+export type { LogInfo };
 
 export class StoredLog {
   readonly #node: LogNode;
@@ -50,7 +50,7 @@ export class StoredLog {
   }
 
   /** Undefined unless the whole log was read. */
-  info(): LogFacts | undefined {
+  info(): LogInfo | undefined {
     if (this.#handle === undefined) return undefined;
     const { frame, checkpoint, owner } = this.#handle.status();
     if (owner === undefined) return { frame, checkpoint };

@@ -12,10 +12,13 @@ import { encryptionFindings } from "../../../src/cli/doctor/encryption-findings.
 import { errorFinding } from "../../../src/cli/doctor/server-findings.ts";
 import { storeFindings } from "../../../src/cli/doctor/store-findings.ts";
 import { readSettings } from "../../../src/cli/serve/settings.ts";
-import { encodeKeyNote, newKeyNote } from "../../../src/storage/encryption/encryption-metadata.ts";
+import {
+  encodeMetadata,
+  newMetadata,
+} from "../../../src/storage/encryption/encryption-metadata.ts";
 import type { EncryptionOptions } from "../../../src/storage/encryption/encryption-options.ts";
 import { keysFor } from "../../../src/storage/encryption/find-keys.ts";
-import { openLastingStore, openStore } from "../../../src/storage/open.ts";
+import { openPersistentStore, openStore } from "../../../src/storage/open.ts";
 import { TestCa } from "../../support/certificates.ts";
 import { at, blocksOf, inspect, issue, rewrite, run, useAuthPlace } from "../auth/auth-place.ts";
 
@@ -139,7 +142,7 @@ describe("a store", () => {
   const url = () => `disk://${at("store")}`;
   const withKey = (): EncryptionOptions => ({ bundle: at("server.pem") });
   const open = async (encryption: EncryptionOptions) =>
-    (await openStore(url(), { gear: "shared", encryption })).close();
+    (await openStore(url(), { accessMode: "shared", encryption })).close();
   const found = async (options: EncryptionOptions) =>
     (await encryptionFindings(url(), options)).map(
       ({ level, text, fix }) => `${level} ${text} | ${fix}`,
@@ -184,9 +187,9 @@ describe("a store", () => {
     expect(await found(withKey())).toEqual(like(/^warn .*needs the retired.*restart its server/));
     await open(withKey());
     expect(await found(withKey())).toEqual(like(/^warn .*still needs the retired.*lockd encrypt/));
-    const bare = await openLastingStore(url(), { gear: "exclusive" });
+    const bare = await openPersistentStore(url(), { accessMode: "exclusive" });
     const roots = keysFor(url(), [id], withKey());
-    await bare.replaceKeyNote(encodeKeyNote(newKeyNote(id, { isConverting: true }), roots));
+    await bare.replaceMetadata(encodeMetadata(newMetadata(id, { isConverting: true }), roots));
     await bare.close();
     expect(await found(withKey())).toEqual(like(/^fail .*partly encrypted.*lockd encrypt/));
   });

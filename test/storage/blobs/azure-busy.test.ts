@@ -13,7 +13,10 @@ async function createdStore(context: TestContext) {
   const pauses: number[] = [];
   const ports = { pause: async (delayMs: number) => void pauses.push(delayMs) };
   const write = async () => {
-    const store = await openStore(azure.url, { gear: "shared", log: { settings: { env }, ports } });
+    const store = await openStore(azure.url, {
+      accessMode: "shared",
+      log: { settings: { env }, ports },
+    });
     return await store.apply([put]).finally(() => store.close());
   };
   await write();

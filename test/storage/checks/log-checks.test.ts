@@ -18,9 +18,9 @@ async function bucket(context: TestContext) {
     s3,
     verify: (options: VerifyOptions = {}, url = s3.url()) =>
       verifyStore(url, { log: { settings }, ...options }),
-    async filled(gear: AccessMode) {
+    async filled(accessMode: AccessMode) {
       const log = { ports: { blobs: await blobsAt(s3.url(), settings) } };
-      const store = await openStore(s3.url(), { gear, log });
+      const store = await openStore(s3.url(), { accessMode, log });
       for (const name of ["x/1", "x/2", "x/3"]) {
         await store.apply([{ kind: "put", name, bytes: Buffer.of(1), when: { kind: "any" } }]);
       }

@@ -5,7 +5,7 @@ import { describe, expect, test } from "vitest";
 import type { Store } from "../../../src/engine/ports/store.ts";
 import { openDiskStore } from "../../../src/storage/disk/open-disk-store.ts";
 import { SqliteRows } from "../../../src/storage/disk/sqlite-rows.ts";
-import { openLastingStore, openStore, prepareLocation } from "../../../src/storage/open.ts";
+import { openPersistentStore, openStore, prepareLocation } from "../../../src/storage/open.ts";
 import { locationOf } from "../../../src/storage/store-place.ts";
 import { bytesOf, inPieces } from "../../engine/backup/restored-store.ts";
 import { ownDirectory } from "../../support/test-blobs.ts";
@@ -17,8 +17,11 @@ const bodies = { small: Buffer.alloc(9_000, "s"), large: Buffer.alloc(1_200_000,
 const names = Array.from({ length: 1_250 }, (_, at) => `k/${1000 + at}`);
 
 async function filled(directory: string, encryptionMetadata?: string): Promise<void> {
-  const foundingNote = async () => encryptionMetadata;
-  const store = await openLastingStore(`disk://${directory}`, { gear: "shared", foundingNote });
+  const initialMetadata = async () => encryptionMetadata;
+  const store = await openPersistentStore(`disk://${directory}`, {
+    accessMode: "shared",
+    initialMetadata,
+  });
   for (let at = 0; at < names.length; at += 250) {
     await store.apply(names.slice(at, at + 250).map((name) => put(name)));
   }
@@ -48,7 +51,7 @@ describe("a conversion", () => {
     expect(await prepareLocation(`disk://${directory}`, {})).toMatchObject({ kind: "sqlite" });
     await prepareLocation(`disk://${directory}?shared=1`, {});
 
-    const store = await openLastingStore(`disk://${directory}`, { gear: "shared" });
+    const store = await openPersistentStore(`disk://${directory}`, { accessMode: "shared" });
     expect([store.encryptionMetadata, store.log?.status().owner]).toEqual(["a note", undefined]);
     await expectWhole(store);
     const left = readdirSync(directory).filter((name) => !name.startsWith("owner.db"));
@@ -59,19 +62,21 @@ describe("a conversion", () => {
   test("shuts out who had the database open, and who opens it later", async (context) => {
     const directory = ownDirectory(context);
     await filled(directory);
-    const earlier = await openStore(`disk://${directory}`, { gear: "shared" });
+    const earlier = await openStore(`disk://${directory}`, { accessMode: "shared" });
     await prepareLocation(`disk://${directory}?shared=1`, {});
 
     await expect(earlier.apply([put("late")])).rejects.toThrow();
     await expect(earlier.get("k/1000")).rejects.toThrow();
     await earlier.close();
-    await expect(openDiskStore({ directory, gear: "shared" })).rejects.toThrow("has format 3");
-    await expectWhole(await openStore(`disk://${directory}`, { gear: "shared" }));
+    await expect(openDiskStore({ directory, accessMode: "shared" })).rejects.toThrow(
+      "has format 3",
+    );
+    await expectWhole(await openStore(`disk://${directory}`, { accessMode: "shared" }));
   });
 
   test("is refused while a server owns the database", async (context) => {
     const url = `disk://${ownDirectory(context)}`;
-    const owner = await openStore(url, { gear: "exclusive" });
+    const owner = await openStore(url, { accessMode: "exclusive" });
     await expect(prepareLocation(`${url}?shared=1`, {})).rejects.toMatchObject({
       code: "store_owned",
     });
@@ -104,7 +109,7 @@ describe("a conversion", () => {
     await prepareLocation(`disk://${directory}?shared=1`, { onNotice });
 
     expect(existsSync(path.join(crashed, "shared-log"))).toBe(false);
-    const open = () => openStore(`disk://${crashed}`, { gear: "shared" });
+    const open = () => openStore(`disk://${crashed}`, { accessMode: "shared" });
     for (const store of await Promise.all([open(), open()])) await expectWhole(store);
     expect(existsSync(path.join(crashed, "content"))).toBe(false);
   });
@@ -113,8 +118,8 @@ describe("a conversion", () => {
 describe("a new directory", () => {
   test("that holds a log is refused as a database", async (context) => {
     const directory = ownDirectory(context);
-    await (await openStore(`disk://${directory}?shared=1`, { gear: "shared" })).close();
-    await expect(openDiskStore({ directory, gear: "shared" })).rejects.toMatchObject({
+    await (await openStore(`disk://${directory}?shared=1`, { accessMode: "shared" })).close();
+    await expect(openDiskStore({ directory, accessMode: "shared" })).rejects.toMatchObject({
       code: "store_unusable",
     });
     expect(await locationOf(`disk://${directory}?shared=0`)).toMatchObject({ kind: "log" });
@@ -122,20 +127,20 @@ describe("a new directory", () => {
 
   test("becomes one store when the creator of a log overtakes", async (context) => {
     const url = `disk://${ownDirectory(context)}/new`;
-    async function foundingNote(): Promise<undefined> {
-      const first = await openStore(`${url}?shared=1`, { gear: "shared" });
+    async function initialMetadata(): Promise<undefined> {
+      const first = await openStore(`${url}?shared=1`, { accessMode: "shared" });
       await first.apply([put("first")]);
       await first.close();
     }
-    const second = await openLastingStore(url, { gear: "shared", foundingNote });
+    const second = await openPersistentStore(url, { accessMode: "shared", initialMetadata });
     expect(await second.get("first")).toBeDefined();
     await second.close();
   });
 
   test("becomes one store when the creator of a database overtakes", async (context) => {
     const directory = ownDirectory(context);
-    const opening = openStore(`disk://${directory}?shared=1`, { gear: "shared" });
-    const first = await openDiskStore({ directory, gear: "shared" });
+    const opening = openStore(`disk://${directory}?shared=1`, { accessMode: "shared" });
+    const first = await openDiskStore({ directory, accessMode: "shared" });
     const second = await opening;
     await first.apply([put("first")]);
     expect(await second.get("first")).toBeDefined();

@@ -34,7 +34,7 @@ describe.each([
     const refusal = { code: "store_unusable", message: expect.stringContaining("lockd.made") };
     await expect(tokenOf("k")).rejects.toMatchObject(refusal);
     const { openStore } = await import("../../../src/storage/open.ts");
-    const opened = openStore(`disk://${directory}`, { gear: "exclusive" });
+    const opened = openStore(`disk://${directory}`, { accessMode: "exclusive" });
     await expect(opened).rejects.toMatchObject(refusal);
     expect(existsSync(file)).toBe(existed);
     // Deleting the marker file allows a fresh start.

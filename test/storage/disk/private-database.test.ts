@@ -36,7 +36,7 @@ function locksOn(name: string): number {
 
 test("an owner keeps its locks while another thread checkpoints the journal", async ({ skip }) => {
   skip(!existsSync("/proc/locks"), "needs /proc/locks");
-  const store = await openStore(`disk://${directory}`, { gear: "exclusive" });
+  const store = await openStore(`disk://${directory}`, { accessMode: "exclusive" });
   const atFirst = locksOn("lockd.db");
   const bytes = Buffer.alloc(64 * 1024, "x");
   const step = { kind: "put", name: "a", bytes, when: { kind: "any" } } as const;
@@ -57,7 +57,7 @@ async function* once(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
 test("whatever the umask, others can neither read nor lock nor change what is stored", async () => {
   const umask = process.umask(0);
   try {
-    const store = await openStore(`disk://${directory}/store`, { gear: "exclusive" });
+    const store = await openStore(`disk://${directory}/store`, { accessMode: "exclusive" });
     await store.putStream("b/x/1", once(Buffer.from("x")));
     const names = readdirSync(path.join(directory, "store"));
     const modes = Object.fromEntries(names.map((name) => [name, modeOf(`store/${name}`)]));
@@ -80,7 +80,7 @@ test("whatever the umask, others can neither read nor lock nor change what is st
 
 test("an older store whose lock anybody could take is fixed by its next owner", async () => {
   const opened = async () =>
-    (await openStore(`disk://${directory}`, { gear: "exclusive" })).close();
+    (await openStore(`disk://${directory}`, { accessMode: "exclusive" })).close();
   await opened();
   const lock = path.join(directory, "owner.db");
   chmodSync(lock, 0o644);

@@ -29,8 +29,12 @@ function makeFirstLayout(): void {
   db.close();
 }
 
-async function withStore<T>(name: string, gear: AccessMode, use: (store: Store) => Promise<T>) {
-  const store = await openStore(`disk://${directory}/${name}`, { gear });
+async function withStore<T>(
+  name: string,
+  accessMode: AccessMode,
+  use: (store: Store) => Promise<T>,
+) {
+  const store = await openStore(`disk://${directory}/${name}`, { accessMode });
   try {
     return await use(store);
   } finally {
@@ -55,14 +59,17 @@ async function readAll(store: Store) {
   return { objects, changes, names: (await store.list("k/", { limit: 1_000 })).names };
 }
 
-test.each<AccessMode>(["shared", "exclusive"])("%s: answers like a new database", async (gear) => {
-  await withStore("old", "shared", async () => {});
-  for (const end of ["", "-wal", "-shm"])
-    rmSync(`${directory}/old/lockd.db${end}`, { force: true });
-  makeFirstLayout();
-  await withStore("old", gear, fill);
-  await withStore("new", gear, fill);
-  const seen = await withStore("old", gear, readAll);
-  expect(seen.objects).toHaveLength(59);
-  expect(seen).toEqual(await withStore("new", gear, readAll));
-});
+test.each<AccessMode>(["shared", "exclusive"])(
+  "%s: answers like a new database",
+  async (accessMode) => {
+    await withStore("old", "shared", async () => {});
+    for (const end of ["", "-wal", "-shm"])
+      rmSync(`${directory}/old/lockd.db${end}`, { force: true });
+    makeFirstLayout();
+    await withStore("old", accessMode, fill);
+    await withStore("new", accessMode, fill);
+    const seen = await withStore("old", accessMode, readAll);
+    expect(seen.objects).toHaveLength(59);
+    expect(seen).toEqual(await withStore("new", accessMode, readAll));
+  },
+);

@@ -33,8 +33,8 @@ const user = 54_321;
 const put = { kind: "put", name: "a", bytes: Buffer.from("x"), when: { kind: "any" } } as const;
 
 /** Fills a store, and looks at everything below `top` while it is open. */
-async function partsOf(url: string, gear: AccessMode) {
-  const store = await openStore(url, { gear });
+async function partsOf(url: string, accessMode: AccessMode) {
+  const store = await openStore(url, { accessMode });
   try {
     await store.apply([put]);
     await store.putStream("b/x/1", Readable.from([Buffer.from("x")]));
@@ -50,11 +50,11 @@ const kinds = [
   ["a shared log", "?shared=1", "shared"],
 ] as const;
 
-test.each(kinds)("all of %s is open to its directory's group", async (_, option, gear) => {
+test.each(kinds)("all of %s is open to its directory's group", async (_, option, accessMode) => {
   chmodSync(top, 0o2770);
   const umask = process.umask(0o077);
   onTestFinished(() => void process.umask(umask));
-  const parts = await partsOf(`disk://${top}${option}`, gear);
+  const parts = await partsOf(`disk://${top}${option}`, accessMode);
   expect(parts.length).toBeGreaterThan(6);
   const wrong = parts.filter(
     ({ found }) => (found.mode & 0o7777) !== (found.isDirectory() ? 0o2770 : 0o660),
@@ -64,9 +64,9 @@ test.each(kinds)("all of %s is open to its directory's group", async (_, option,
 
 test.skipIf(!isRoot).each(kinds)(
   "root leaves %s to the directory's owner",
-  async (_, option, gear) => {
+  async (_, option, accessMode) => {
     chownSync(top, user, user);
-    const parts = await partsOf(`disk://${top}/a/store${option}`, gear);
+    const parts = await partsOf(`disk://${top}/a/store${option}`, accessMode);
     expect(parts.length).toBeGreaterThan(8);
     expect(parts.filter(({ found }) => found.uid !== user).map(({ name }) => name)).toEqual([]);
   },
@@ -124,7 +124,7 @@ test.each([
   ["~/store", "no shell has expanded ~"],
   ["caf\ufffd", "not UTF-8"],
 ])("%s is not made, but used if it is there", async (name, reason) => {
-  const open = () => openStore(`disk://${top}/${name}`, { gear: "shared" });
+  const open = () => openStore(`disk://${top}/${name}`, { accessMode: "shared" });
   await expect(open()).rejects.toThrow(reason);
   expect(readdirSync(top)).toEqual([]);
   mkdirSync(path.join(top, name), { recursive: true });
@@ -133,7 +133,7 @@ test.each([
 
 test("a directory with an escape in its name is not taken for another", async () => {
   mkdirSync(path.join(top, "feature%2Fx"));
-  const open = (name: string) => openStore(`disk://${top}/${name}/store`, { gear: "shared" });
+  const open = (name: string) => openStore(`disk://${top}/${name}/store`, { accessMode: "shared" });
   await expect(open("feature%2Fx")).rejects.toThrow("write % as %25");
   await (await open("feature%252Fx")).close();
   expect(readdirSync(top)).toEqual(["feature%2Fx"]);
@@ -155,9 +155,9 @@ test("a lease is lost with its store, though the key is held in the new one", as
 
 test("an owner whose directory was moved writes neither there nor in the new one", async () => {
   const url = `disk://${top}/store`;
-  const old = await openStore(url, { gear: "exclusive" });
+  const old = await openStore(url, { accessMode: "exclusive" });
   renameSync(path.join(top, "store"), path.join(top, "moved"));
-  const fresh = await openStore(url, { gear: "exclusive" });
+  const fresh = await openStore(url, { accessMode: "exclusive" });
   await fresh.putStream("b/x/1", Readable.from([Buffer.from("x")]));
   await expect(old.deleteStream("b/x/1")).rejects.toMatchObject({ kind: "replaced" });
   await expect(old.apply([put])).rejects.toMatchObject({ kind: "replaced" });
@@ -168,9 +168,9 @@ test("an owner whose directory was moved writes neither there nor in the new one
 
 test.each(["exclusive", "shared"] as const)(
   "a store that is moved back works again (%s)",
-  async (gear) => {
+  async (accessMode) => {
     const [here, away] = [path.join(top, "store"), path.join(top, "away")];
-    const store = await openStore(`disk://${here}`, { gear });
+    const store = await openStore(`disk://${here}`, { accessMode });
     renameSync(here, away);
     await expect(store.apply([put])).rejects.toMatchObject({ kind: "replaced" });
     renameSync(away, here);

@@ -96,7 +96,9 @@ describe("a new store", () => {
 
   test("in memory is never encrypted", async () => {
     const encryption = { bundle: new EncryptedPlace().bundle("old") };
-    expect((await openStore("mem://", { gear: "shared", encryption })).encryption).toBeUndefined();
+    expect(
+      (await openStore("mem://", { accessMode: "shared", encryption })).encryption,
+    ).toBeUndefined();
   });
 });
 
@@ -191,7 +193,7 @@ describe("an encrypted store", () => {
   test("takes the largest batch through its journal", async () => {
     const place = new EncryptedPlace();
     const encryption = { bundle: place.bundle("old") };
-    const store = await openStore(place.url, { gear: "exclusive", encryption });
+    const store = await openStore(place.url, { accessMode: "exclusive", encryption });
     const bytes = Buffer.alloc(batchBytesMax / batchStepsMax);
     const put = (at: number): BatchStep => ({
       kind: "put",

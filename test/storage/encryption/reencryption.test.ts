@@ -7,7 +7,7 @@ import { storeWith } from "../../../src/storage/decorators/store-with.ts";
 import { encryptStore } from "../../../src/storage/encryption/encrypt-store.ts";
 import { encryptedStore } from "../../../src/storage/encryption/encrypted-store.ts";
 import { Reencryption } from "../../../src/storage/encryption/reencryption.ts";
-import { openLastingStore, openStore, storeEncryption } from "../../../src/storage/open.ts";
+import { openPersistentStore, openStore, storeEncryption } from "../../../src/storage/open.ts";
 import { bytesOf, inPieces } from "../../engine/backup/restored-store.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { testEngine } from "../../support/test-engine.ts";
@@ -148,7 +148,10 @@ describe("after a rotation", () => {
   test("the sweeper frees the retired key, and leases, versions and etags stay", async () => {
     const place = new EncryptedPlace();
     const open = (which: "old" | "rotated" | "new") =>
-      openStore(place.url, { gear: "exclusive", encryption: { bundle: place.bundle(which) } });
+      openStore(place.url, {
+        accessMode: "exclusive",
+        encryption: { bundle: place.bundle(which) },
+      });
     const first = engineOn(await open("old"));
     await fill(first);
     await first.close();
@@ -200,11 +203,11 @@ describe("after a rotation", () => {
 describe("converting a plaintext store", () => {
   test("leaves no plaintext in free pages, journal, index or uploads", async () => {
     const place = new EncryptedPlace();
-    const owned = await openStore(place.url, { gear: "exclusive" });
+    const owned = await openStore(place.url, { accessMode: "exclusive" });
     const bytes = Buffer.alloc(200_000, marker);
     await owned.apply([{ kind: "put", name: "t/gone", bytes, when: { kind: "any" } }]);
     await owned.close();
-    const shared = await openStore(place.url, { gear: "shared" });
+    const shared = await openStore(place.url, { accessMode: "shared" });
     await shared.apply([{ kind: "delete", name: "t/gone", when: { kind: "any" } }]);
     await place.using({}, fill);
     await place.using({}, (lockd) => lockd.queries.flushIndex({ mode: "wait" }));
@@ -268,12 +271,12 @@ describe("converting a plaintext store", () => {
     const place = new EncryptedPlace();
     const encryption = { bundle: place.bundle("old") };
     await place.using(encryption, (lockd) => setState(lockd, "a"));
-    const inner = await openLastingStore(place.url, { gear: "shared" });
+    const inner = await openPersistentStore(place.url, { accessMode: "shared" });
     const { crc: _crc, ...fields } = {
       ...JSON.parse(inner.encryptionMetadata ?? ""),
       isConverting: true,
     };
-    await inner.replaceKeyNote(JSON.stringify({ ...fields, crc: crc32(JSON.stringify(fields)) }));
+    await inner.replaceMetadata(JSON.stringify({ ...fields, crc: crc32(JSON.stringify(fields)) }));
     await inner.close();
     expect(await storeEncryption(place.url)).toMatchObject({ isConverting: true });
     await expect(encryptStore(place.url, { encryption })).rejects.toThrow("was changed");
@@ -290,7 +293,7 @@ describe("converting a plaintext store", () => {
 
   test("changes nothing while a server owns the store, or without a key", async () => {
     const place = new EncryptedPlace();
-    const owned = await openStore(place.url, { gear: "exclusive" });
+    const owned = await openStore(place.url, { accessMode: "exclusive" });
     const converting = encryptStore(place.url, { encryption: { bundle: place.bundle("old") } });
     await expect(converting).rejects.toMatchObject({ code: "store_owned" });
     await owned.close();

@@ -34,8 +34,15 @@ afterEach(() => rmSync(directory, { recursive: true, force: true }));
 const program = path.join(import.meta.dirname, "index-process.ts");
 
 /** Starts a writer; resolves when it has reported `reports` rounds. */
-async function startWriter(gear: AccessMode, name: string, reports: number, ...bundle: string[]) {
-  const child = fork(program, [directory, gear, name, ...bundle], { execArgv: ["--no-warnings"] });
+async function startWriter(
+  accessMode: AccessMode,
+  name: string,
+  reports: number,
+  ...bundle: string[]
+) {
+  const child = fork(program, [directory, accessMode, name, ...bundle], {
+    execArgv: ["--no-warnings"],
+  });
   await new Promise<void>((resolve, reject) => {
     let seen = 0;
     child.on("message", () => {
@@ -47,8 +54,8 @@ async function startWriter(gear: AccessMode, name: string, reports: number, ...b
   return child;
 }
 
-async function reopened(gear: AccessMode): Promise<IndexedStore> {
-  return IndexedStore.onDisk(gear, { directory });
+async function reopened(accessMode: AccessMode): Promise<IndexedStore> {
+  return IndexedStore.onDisk(accessMode, { directory });
 }
 
 /** Closes without deleting the directory. */
@@ -89,15 +96,15 @@ function filesWithMarker(): string[] {
 }
 
 describe("a process killed while it commits and publishes", () => {
-  for (const gear of ["exclusive", "shared"] as const) {
-    test(`${gear} mode`, async () => {
+  for (const accessMode of ["exclusive", "shared"] as const) {
+    test(`${accessMode} mode`, async () => {
       for (const reports of [1, 2, 5, 12, 31]) {
-        const child = await startWriter(gear, "a", reports);
+        const child = await startWriter(accessMode, "a", reports);
         child.kill("SIGKILL");
         await once(child, "exit");
         // The same search finds nothing in an encrypted store.
         if (reports === 31) expect(filesWithMarker().join()).toContain("index/");
-        const indexed = await reopened(gear);
+        const indexed = await reopened(accessMode);
         await indexed.index.flush("default");
         expect(await expectIndexEqualsScan(indexed)).toBeGreaterThan(0);
         await closed(indexed);

@@ -7,8 +7,8 @@ import { checkSelector } from "../../../src/lql/selector/check-selector.ts";
 import type { AccessMode } from "../../../src/storage/open.ts";
 import { IndexedStore, marker } from "./indexed-store.ts";
 
-const [directory = "", gear = "shared", name = "p", bundle] = process.argv.slice(2);
-const indexed = await IndexedStore.onDisk(gear as AccessMode, { directory, bundle });
+const [directory = "", accessMode = "shared", name = "p", bundle] = process.argv.slice(2);
+const indexed = await IndexedStore.onDisk(accessMode as AccessMode, { directory, bundle });
 const keys = 40;
 for (let round = 1; round <= 1_000_000; round += 1) {
   const writes = Array.from({ length: 7 }, (_, at) => {

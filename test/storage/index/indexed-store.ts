@@ -66,10 +66,10 @@ export class IndexedStore {
     this.index = this.openIndex();
   }
 
-  static async onDisk(gear: AccessMode, options: StoreOptions = {}): Promise<IndexedStore> {
+  static async onDisk(accessMode: AccessMode, options: StoreOptions = {}): Promise<IndexedStore> {
     const place = options.directory ?? (await mkdtemp(path.join(tmpdir(), "lockd-index-")));
     const encryption = { bundle: options.bundle };
-    const store = await openStore(`disk://${place}`, { gear, encryption });
+    const store = await openStore(`disk://${place}`, { accessMode, encryption });
     return new IndexedStore(store, place, options.limits);
   }
 

@@ -9,10 +9,10 @@ import { IndexedStore, marker, serverBundle } from "./indexed-store.ts";
 
 const open = checkSelector(parseSelector("/status=open"));
 
-async function opened(log: CachedLog, gear: "shared" | "exclusive", bundle?: string) {
-  const store = await openStore(logUrl, { ...log.options(gear), encryption: { bundle } });
+async function opened(log: CachedLog, accessMode: "shared" | "exclusive", bundle?: string) {
+  const store = await openStore(logUrl, { ...log.options(accessMode), encryption: { bundle } });
   const indexed = IndexedStore.over(store, log.root);
-  await indexed.reopenIndex(gear === "exclusive");
+  await indexed.reopenIndex(accessMode === "exclusive");
   return indexed;
 }
 

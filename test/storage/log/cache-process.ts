@@ -7,7 +7,7 @@ import type { LogUrl } from "../../../src/storage/store-url.ts";
 
 export function replicaIn(cacheDirectory: string): Promise<Replica> {
   const url = { kind: "disk", directory: "/unused" } as LogUrl;
-  return openReplica(url, { gear: "exclusive", log: { cacheDirectory } });
+  return openReplica(url, { accessMode: "exclusive", log: { cacheDirectory } });
 }
 
 /** After frame n, the records are `k/last` and `q/n`. */

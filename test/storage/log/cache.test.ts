@@ -315,9 +315,9 @@ test("a checkpoint that is given up leaves the cache usable", async () => {
 describe("when the store is encrypted, no plaintext stays", () => {
   async function encrypt(log: CachedLog, store = log.elsewhere("exclusive")): Promise<void> {
     const owner = await store;
-    await owner.replaceKeyNote("converting");
+    await owner.replaceMetadata("converting");
     await put(owner, "k/a", "sealed");
-    await owner.replaceKeyNote("done");
+    await owner.replaceMetadata("done");
     await owner.close();
   }
 

@@ -8,7 +8,7 @@ import type { PersistentStore } from "../../../src/storage/lasting-store.ts";
 import {
   type AccessMode,
   type OpenStoreOptions,
-  openLastingStore,
+  openPersistentStore,
 } from "../../../src/storage/open.ts";
 import { MemoryBlobs } from "../../support/memory-blobs.ts";
 
@@ -25,22 +25,22 @@ export class CachedLog {
     onTestFinished(() => rmSync(this.root, { recursive: true, force: true }));
   }
 
-  options(gear: AccessMode, cacheDirectory = this.root): OpenStoreOptions {
+  options(accessMode: AccessMode, cacheDirectory = this.root): OpenStoreOptions {
     const log = { ports: { blobs: this.blobs }, cacheDirectory };
-    return { gear, log, onNotice: (event) => void this.notices.push(event) };
+    return { accessMode, log, onNotice: (event) => void this.notices.push(event) };
   }
 
   server(cacheDirectory?: string): Promise<PersistentStore> {
-    return openLastingStore(logUrl, this.options("exclusive", cacheDirectory));
+    return openPersistentStore(logUrl, this.options("exclusive", cacheDirectory));
   }
 
   command(cacheDirectory?: string): Promise<PersistentStore> {
-    return openLastingStore(logUrl, this.options("shared", cacheDirectory));
+    return openPersistentStore(logUrl, this.options("shared", cacheDirectory));
   }
 
   /** A process on another machine. */
-  elsewhere(gear: AccessMode): Promise<PersistentStore> {
-    return openLastingStore(logUrl, { gear, log: { ports: { blobs: this.blobs } } });
+  elsewhere(accessMode: AccessMode): Promise<PersistentStore> {
+    return openPersistentStore(logUrl, { accessMode, log: { ports: { blobs: this.blobs } } });
   }
 
   files(): string[] {

@@ -1,6 +1,6 @@
 /** The dashboard over fake lockds, to be run in a terminal: `demo-main SCENARIO`. */
 import { runDashboard } from "../../../src/tui/main.tsx";
-import { terminalLooks } from "../../../src/tui/terminal.ts";
+import { capabilitiesOf } from "../../../src/tui/terminal.ts";
 import { FakeSource, type FakeSourceOptions, sampleNowMs } from "./sample-data.ts";
 
 interface Scenario {
@@ -35,5 +35,5 @@ process.exitCode = await runDashboard({
     source: new FakeSource(options),
   })),
   options: { writable: scenario.writable === true, refreshMs: 300 },
-  looks: terminalLooks(process.env, process.argv.includes("--spoken")),
+  terminal: capabilitiesOf(process.env, process.argv.includes("--spoken")),
 });

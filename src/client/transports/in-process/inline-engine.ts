@@ -46,7 +46,7 @@ export async function openInlineEngine(
   if (notice !== undefined && onNotice !== undefined) onNotice(notice.message, notice.isUnsafe);
   else if (notice?.isUnsafe === true) process.emitWarning(notice.message);
   const opened = await openStore(store, {
-    gear: "shared",
+    accessMode: "shared",
     encryption: options.encryption,
     log: { ...options.log, catchesUp: true },
     ...(onNotice && { onNotice: (_event, { message }) => message && onNotice(String(message)) }),
@@ -146,8 +146,8 @@ function boardOf(url: StoreUrl, opened: Store, clock: Clock): EngineOptions["wai
  * open would miss those writes until its own next write.
  */
 export async function finishForDeadOwner(store: string): Promise<void> {
-  const { openLastingStore } = await import("../../../storage/open.ts");
-  const opened = await openLastingStore(store, { gear: "shared" });
+  const { openPersistentStore } = await import("../../../storage/open.ts");
+  const opened = await openPersistentStore(store, { accessMode: "shared" });
   await opened.close();
 }
 

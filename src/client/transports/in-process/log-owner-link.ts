@@ -226,10 +226,10 @@ export class LogOwnerLink implements OwnerLink {
     if (cached?.log?.ended.aborted === false) return cached;
     await cached?.close();
     const { store, log } = this.#options;
-    const { openLastingStore } = await import("../../../storage/open.ts");
+    const { openPersistentStore } = await import("../../../storage/open.ts");
     const gone = new StoreFailure("corrupt", "the store was deleted while in use");
-    const foundingNote = () => Promise.reject(gone);
-    return await openLastingStore(store, { gear: "shared", log, foundingNote });
+    const initialMetadata = () => Promise.reject(gone);
+    return await openPersistentStore(store, { accessMode: "shared", log, initialMetadata });
   }
 
   async #waitAtMost(limitMs: number, work: Promise<unknown>): Promise<void> {

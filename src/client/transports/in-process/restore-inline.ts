@@ -36,7 +36,7 @@ export async function restoreInline(
     const detail = "what is in memory ends with this process; restore into that of a server";
     throw failure("invalid_store", detail);
   }
-  const open = () => openStore(storeUrl, { gear: "exclusive", encryption, log });
+  const open = () => openStore(storeUrl, { accessMode: "exclusive", encryption, log });
   let store = await open();
   let frames: InstanceType<typeof format.FrameReader> | undefined;
   try {

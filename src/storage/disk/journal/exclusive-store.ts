@@ -67,7 +67,7 @@ class ExclusiveStore extends DiskStore {
    * Waits for a checkpoint first, so that the database never holds a record whose key its metadata
    * lacks.
    */
-  async replaceKeyNote(metadata: string): Promise<void> {
+  async replaceMetadata(metadata: string): Promise<void> {
     this.refuseWhenClosed();
     await this.#writer.drain();
     await whenFree(() => this.#dependencies.rows.setEncryptionMetadata(metadata, () => {}));

@@ -58,7 +58,7 @@ class CachedReplica implements Replica {
   constructor(store: string, options: PersistentStoreOptions) {
     this.#store = store;
     this.#options = options;
-    this.#isCommand = options.gear === "shared";
+    this.#isCommand = options.accessMode === "shared";
   }
 
   get position(): LogPosition {
@@ -178,8 +178,8 @@ class CachedReplica implements Replica {
 }
 
 /** Only a server reports this, because it then needs memory for the whole store. */
-function reportUnusable({ gear, onNotice }: PersistentStoreOptions, reason: string): void {
-  if (gear === "shared") return;
+function reportUnusable({ accessMode, onNotice }: PersistentStoreOptions, reason: string): void {
+  if (accessMode === "shared") return;
   const advice = "all records are kept in memory; set LOCKD_CACHE_DIR to a local directory";
   onNotice?.("storage.log.cache_unusable", { reason, advice });
 }

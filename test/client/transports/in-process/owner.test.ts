@@ -65,7 +65,7 @@ it("sees what an owner acknowledged before it was killed", async () => {
 it("an owner without a socket refuses writes with a hint and allows reads", async () => {
   const lease = await lockd.acquire(request);
   await lockd.update({ ...lease, release: "commit" }, Buffer.from("1"));
-  const owned = await openStore(`disk://${directory}`, { gear: "exclusive" });
+  const owned = await openStore(`disk://${directory}`, { accessMode: "exclusive" });
   const state = await lockd.get({ key: "orders/1", public: true });
   expect(state.version).toBe(1);
   const error = await failureOf(lockd.acquire({ ...request, blockSeconds: -1 }));
@@ -77,7 +77,7 @@ it("an owner without a socket refuses writes with a hint and allows reads", asyn
 
 it("a server that is still starting is waited for", async () => {
   await lockd.acquire(request);
-  const owned = await openStore(`disk://${directory}`, { gear: "exclusive" });
+  const owned = await openStore(`disk://${directory}`, { accessMode: "exclusive" });
   const writing = lockd.acquire({ ...request, key: "orders/2" });
   await new Promise((resolve) => setTimeout(resolve, 100));
   await owned.close();

@@ -8,8 +8,8 @@ import { LogOwned, type WriteBatch } from "../../../../src/engine/ports/store.ts
 import { createClient } from "../../../../src/index.ts";
 import type { Blobs } from "../../../../src/storage/blobs/blobs.ts";
 import {
-  encodeKeyNote,
-  newKeyNote,
+  encodeMetadata,
+  newMetadata,
 } from "../../../../src/storage/encryption/encryption-metadata.ts";
 import { LogStandby } from "../../../../src/storage/log/log-standby.ts";
 import { openLogStore, openNode } from "../../../../src/storage/log/open-log.ts";
@@ -41,11 +41,11 @@ function program(context: TestContext, blobs: Blobs, more: Partial<LocalLockdOpt
 /** An owner without a server, which says that it is at these endpoints. */
 async function claimed(context: TestContext, blobs: Blobs, endpoints: string[], writer?: string) {
   const url = parseStoreUrl(store) as LogUrl;
-  const node = await openNode(url, { gear: "exclusive", log: { ports: { blobs } } });
+  const node = await openNode(url, { accessMode: "exclusive", log: { ports: { blobs } } });
   const claim = { node: "far-away", endpoints, leaseMs };
   const owned = await new LogStandby(
     { ...node, writer: writer ?? node.writer },
-    node.founding,
+    node.beforeCreate,
   ).take(claim, node.close);
   if (owned instanceof LogOwned) throw owned;
   context.onTestFinished(() => owned.close());
@@ -56,8 +56,8 @@ async function claimed(context: TestContext, blobs: Blobs, endpoints: string[], 
 async function encrypt(context: TestContext, blobs: Blobs): Promise<void> {
   const between = await claimed(context, blobs, []);
   const active = { id: "0123456789abcdef", bytes: Buffer.alloc(32) };
-  const note = newKeyNote(active.id, { isConverting: false });
-  await between.replaceKeyNote(encodeKeyNote(note, { active, retired: [] }));
+  const note = newMetadata(active.id, { isConverting: false });
+  await between.replaceMetadata(encodeMetadata(note, { active, retired: [] }));
   await between.close();
 }
 
@@ -245,7 +245,7 @@ test.concurrent("a program advises a server for more than 100,000 keys", async (
   await first.lockd.acquire(acquireRequest);
   expect(first.routes.join()).not.toContain("lockd serve");
   const url = parseStoreUrl(store) as LogUrl;
-  const filling = await openLogStore(url, { gear: "shared", log: { ports: { blobs } } });
+  const filling = await openLogStore(url, { accessMode: "shared", log: { ports: { blobs } } });
   const step = { kind: "put", bytes: Buffer.of(1), when: { kind: "any" } } as const;
   const plan: WriteBatch = Array.from({ length: 100_000 }, (_, at) => ({
     ...step,

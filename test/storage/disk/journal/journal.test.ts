@@ -193,7 +193,7 @@ async function put(store: Store, name: string, text: string) {
 describe("failing writes", () => {
   test("EIO: the outcome is unknown and the instance writes no more", async () => {
     const directory = directoryOf("eio");
-    const store = await openStore(`disk://${directory}`, { gear: "exclusive" });
+    const store = await openStore(`disk://${directory}`, { accessMode: "exclusive" });
     expect((await put(store, "a", "1")).kind).toBe("applied");
     await failingWrites(errnoOf("EIO"), 1);
     expect((await put(store, "a", "2")).kind).toBe("unknown");
@@ -202,28 +202,28 @@ describe("failing writes", () => {
     await expect(put(store, "a", "4")).rejects.toMatchObject({ kind: "failed" });
     expect((await store.get("a"))?.bytes.toString()).toBe("1");
     await store.close();
-    const again = await openStore(`disk://${directory}`, { gear: "shared" });
+    const again = await openStore(`disk://${directory}`, { accessMode: "shared" });
     expect(["1", "2"]).toContain((await again.get("a"))?.bytes.toString());
     await again.close();
   });
 
   test("ENOSPC in the middle of a segment: nothing happened, and writes resume", async () => {
     const directory = directoryOf("enospc");
-    const store = await openStore(`disk://${directory}`, { gear: "exclusive" });
+    const store = await openStore(`disk://${directory}`, { accessMode: "exclusive" });
     expect((await put(store, "a", "1")).kind).toBe("applied");
     await failingWrites(errnoOf("ENOSPC"), 1);
     await expect(put(store, "a", "2")).rejects.toMatchObject({ kind: "full" });
     expect((await store.get("a"))?.bytes.toString()).toBe("1");
     expect((await put(store, "a", "3")).kind).toBe("applied");
     await store.close();
-    const again = await openStore(`disk://${directory}`, { gear: "shared" });
+    const again = await openStore(`disk://${directory}`, { accessMode: "shared" });
     expect((await again.get("a"))?.bytes.toString()).toBe("3");
     await again.close();
   });
 
   test("everything decided on top of a failed write fails with it", async () => {
     const directory = directoryOf("chain");
-    const store = await openStore(`disk://${directory}`, { gear: "exclusive" });
+    const store = await openStore(`disk://${directory}`, { accessMode: "exclusive" });
     const first = await put(store, "a", "1");
     const tag = first.kind === "applied" ? first.tags[0] : undefined;
     await failingWrites(errnoOf("EIO"), 1);
@@ -238,7 +238,7 @@ describe("failing writes", () => {
 
 test("many segments are rolled, checkpointed and reused without losing anything", async () => {
   const directory = directoryOf("roll");
-  const store = await openStore(`disk://${directory}`, { gear: "exclusive" });
+  const store = await openStore(`disk://${directory}`, { accessMode: "exclusive" });
   const text = (n: number) => `${n}:${"x".repeat(16_000)}`;
   for (let batch = 0; batch < 40; batch += 1) {
     await Promise.all(
@@ -255,7 +255,7 @@ test("many segments are rolled, checkpointed and reused without losing anything"
   await until(() => expect(moved()).toBe(true));
   await store.close();
   expect(segmentsIn(directory)).toEqual([]);
-  const again = await openStore(`disk://${directory}`, { gear: "shared" });
+  const again = await openStore(`disk://${directory}`, { accessMode: "shared" });
   for (let n = 0; n < 50; n += 1) {
     expect((await again.get(`n/${n}`))?.bytes.toString()).toBe(text(39 * 50 + n));
   }

@@ -5,7 +5,7 @@
 import { openStore } from "../../../../src/storage/open.ts";
 
 const [directory = ""] = process.argv.slice(2);
-const store = await openStore(`disk://${directory}`, { gear: "exclusive" });
+const store = await openStore(`disk://${directory}`, { accessMode: "exclusive" });
 const when = { kind: "any" } as const;
 for (let batch = 0; batch < 12; batch += 1) {
   const puts = Array.from({ length: 200 }, (_, n) =>
