@@ -10,7 +10,7 @@ import * as limits from "../../src/server/limits.ts";
 import { everyRoute } from "../../src/server/router.ts";
 import { webSocketRoutes } from "../../src/server/websocket/routes.ts";
 import { messageCallsMax, messageValuesMax } from "../../src/server/websocket/session.ts";
-import { RawWire } from "../support/raw-wire.ts";
+import { RawWebSocket } from "../support/raw-wire.ts";
 import { fc } from "../support/seeded-fc.ts";
 import { until } from "../support/until.ts";
 import { ca, tlsFixture, user } from "./tls/tls-story.ts";
@@ -126,7 +126,7 @@ describe("a text that is too long is refused in every field", () => {
   });
 
   test("of a packet", async () => {
-    const wire = await RawWire.open((await tlsFixture()).url, presenting(user) as object);
+    const wire = await RawWebSocket.open((await tlsFixture()).url, presenting(user) as object);
     for (const [name, { form }] of webSocketRoutes) {
       for (const { wire: field } of textsOf(form.request)) {
         const { detail } = await wire.call(name, { [field]: tooLong });
@@ -175,7 +175,7 @@ test("a mutate obeys json-max, whatever its result", async () => {
   const client = fixture.http2();
   const early = await beforeTheEnd(client, "/v1/mutate?key=k", " ".repeat(1_001));
   expect(early.error).toBe("document_too_large");
-  const wire = await RawWire.open(fixture.url, presenting(user) as object);
+  const wire = await RawWebSocket.open(fixture.url, presenting(user) as object);
   const mutations = Array(300).fill("/a=1");
   expect((await wire.call("mutate", { key: "k", mutations })).error).toBe("document_too_large");
 });
@@ -249,7 +249,7 @@ test("the unknown parts of an enqueue have a limit together", async () => {
 });
 
 describe("on the WebSocket", () => {
-  const open = async () => RawWire.open((await tlsFixture()).url, presenting(user) as object);
+  const open = async () => RawWebSocket.open((await tlsFixture()).url, presenting(user) as object);
 
   test.each([
     ["values", [[1, "describe", { x: Array(messageValuesMax).fill(0) }]]],

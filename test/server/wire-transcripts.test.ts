@@ -1,10 +1,10 @@
 import path from "node:path";
 import { onTestFinished } from "vitest";
-import { ServedStory } from "../support/served-story.ts";
+import { ServerTranscript } from "../support/served-story.ts";
 import { describeTranscripts } from "../support/transcript.ts";
 
 describeTranscripts(path.join(import.meta.dirname, "../transcripts/websocket/server"), () => {
-  const fixture = new ServedStory();
+  const fixture = new ServerTranscript();
   onTestFinished(() => fixture.stop());
   return (command) => fixture.run(command);
 });

@@ -12,7 +12,7 @@ export interface LeaseRef extends LeaseAddress {
 }
 
 /** The checkable fields of a response; those that a verb does not return are absent. */
-export interface Answer {
+export interface CallResponse {
   readonly token?: number;
   readonly version?: number;
   readonly etag?: string;

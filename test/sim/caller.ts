@@ -50,7 +50,7 @@ export class Caller {
       run: (_queues: unknown, signal: AbortSignal, lockd: ServedLockd) => run(lockd, signal),
     };
     const outcome = await network.call(node, call, callTimeoutMs);
-    if (outcome.kind === "ok") return outcome.answer as T;
+    if (outcome.kind === "ok") return outcome.response as T;
     throw new GaveUp(outcome);
   }
 

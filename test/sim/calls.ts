@@ -3,8 +3,8 @@
 import { LockdError } from "../../src/api/errors.ts";
 import type { CasConditions, KeepAliveResult, StateResult } from "../../src/api/keys.ts";
 import type { Lockd } from "../../src/api/lockd.ts";
-import { type Answer, type LeaseRef, sha256, wholeBody } from "./answer.ts";
-import { type FileCall, fileAnswer } from "./file-calls.ts";
+import { type CallResponse, type LeaseRef, sha256, wholeBody } from "./answer.ts";
+import { type FileCall, fileResponse } from "./file-calls.ts";
 import { CallerGone } from "./links.ts";
 
 export interface AcquireCall {
@@ -72,14 +72,14 @@ export type Call =
   | FileCall;
 
 export type Outcome =
-  | { readonly kind: "ok"; readonly answer: Answer }
+  | { readonly kind: "ok"; readonly response: CallResponse }
   | { readonly kind: "failed"; readonly code: string; readonly unknown: boolean }
   /** Not a lockd error at all, or an answer that contradicts itself: always a bug. */
   | { readonly kind: "broken"; readonly what: string };
 
 export async function performCall(lockd: Lockd, call: Call, signal: AbortSignal): Promise<Outcome> {
   try {
-    return { kind: "ok", answer: await answerOf(lockd, call, signal) };
+    return { kind: "ok", response: await responseOf(lockd, call, signal) };
   } catch (error) {
     if (error instanceof CallerGone) return { kind: "failed", code: "caller_gone", unknown: true };
     if (error instanceof LockdError) {
@@ -90,12 +90,12 @@ export async function performCall(lockd: Lockd, call: Call, signal: AbortSignal)
   }
 }
 
-async function answerOf(lockd: Lockd, call: Call, signal: AbortSignal): Promise<Answer> {
+async function responseOf(lockd: Lockd, call: Call, signal: AbortSignal): Promise<CallResponse> {
   switch (call.verb) {
     case "acquire":
-      return acquireAnswer(lockd, call, signal);
+      return acquireResponse(lockd, call, signal);
     case "keepAlive": {
-      const kept = await lockd.keepAlive({ ...call.lease, ...lasting(call.ttlSeconds) });
+      const kept = await lockd.keepAlive({ ...call.lease, ...ttlFields(call.ttlSeconds) });
       const { fencingToken: token, version, stateEtag } = kept;
       return { token, ...endOf(kept), version, etag: stateEtag ?? "" };
     }
@@ -117,7 +117,7 @@ async function answerOf(lockd: Lockd, call: Call, signal: AbortSignal): Promise<
     case "get": {
       const request =
         call.lease === undefined ? { key: call.key, public: true } : { ...call.lease };
-      return stateAnswer(await lockd.get(request));
+      return stateResponse(await lockd.get(request));
     }
     case "release":
       await lockd.release({ ...call.lease, rollback: call.rollback });
@@ -126,18 +126,18 @@ async function answerOf(lockd: Lockd, call: Call, signal: AbortSignal): Promise<
     case "detach":
     case "files":
     case "readFile":
-      return fileAnswer(lockd, call, signal);
+      return fileResponse(lockd, call, signal);
     default: {
       const status = await lockd.status({ key: call.key });
       const { held, version } = status;
-      const answer = { held, version, token: status.fencingToken, etag: status.stateEtag ?? "" };
-      return status.waiters === undefined ? answer : { ...answer, waiters: status.waiters };
+      const response = { held, version, token: status.fencingToken, etag: status.stateEtag ?? "" };
+      return status.waiters === undefined ? response : { ...response, waiters: status.waiters };
     }
   }
 }
 
 /** A time with a fraction is asked for to the millisecond, as the library does. */
-export function lasting(ttlSeconds: number) {
+export function ttlFields(ttlSeconds: number) {
   return { ttlSeconds, exact: !Number.isInteger(ttlSeconds) };
 }
 
@@ -148,20 +148,20 @@ function endOf({
   return { expiresAtUnix, expiresAtMs };
 }
 
-async function acquireAnswer(
+async function acquireResponse(
   lockd: Lockd,
   call: AcquireCall,
   signal: AbortSignal,
-): Promise<Answer> {
+): Promise<CallResponse> {
   const { key, owner, ttlSeconds, blockSeconds, ifNotExists, returnState } = call;
   const lease = await lockd.acquire(
-    { key, owner, ...lasting(ttlSeconds), blockSeconds, ifNotExists, returnState },
+    { key, owner, ...ttlFields(ttlSeconds), blockSeconds, ifNotExists, returnState },
     { signal },
   );
   const { leaseId, txnId, fencingToken, version } = lease;
   const etag = lease.stateEtag ?? "";
   if (lease.state !== undefined) {
-    const state = await stateAnswer(lease.state);
+    const state = await stateResponse(lease.state);
     if (state.etag !== etag) throw new TypeError("the returned state is not the lease's");
     if (state.exists && state.version !== version) throw new TypeError("returned version differs");
   }
@@ -174,7 +174,7 @@ async function acquireAnswer(
   };
 }
 
-async function stateAnswer(state: StateResult): Promise<Answer> {
+async function stateResponse(state: StateResult): Promise<CallResponse> {
   const { exists, version, etag } = state;
   if (exists && sha256(await wholeBody(state.body)) !== etag) {
     throw new TypeError("the body read is not the one the etag names");
@@ -221,8 +221,8 @@ export function describeOutcome(outcome: Outcome | undefined): string {
   if (outcome === undefined) return "(never answered)";
   if (outcome.kind === "failed") return `${outcome.code}${outcome.unknown ? " (unknown)" : ""}`;
   if (outcome.kind === "broken") return `BROKEN ${outcome.what}`;
-  const { token, version, etag, removed, exists, held } = outcome.answer;
-  const { noop, deleted, files, file } = outcome.answer;
+  const { token, version, etag, removed, exists, held } = outcome.response;
+  const { noop, deleted, files, file } = outcome.response;
   const words = [
     token === undefined ? "" : `#${token}`,
     version === undefined ? "" : `v${version}`,

@@ -107,7 +107,7 @@ function checkTokens(world: World, key: string, operations: readonly Operation[]
 }
 
 function tokenOf({ outcome }: Operation): number {
-  return outcome?.kind === "ok" ? (outcome.answer.token ?? 0) : 0;
+  return outcome?.kind === "ok" ? (outcome.response.token ?? 0) : 0;
 }
 
 /** P05: a public read shows only what some lease asked to commit, under the token that wrote it. */
@@ -131,8 +131,8 @@ function checkVisibility(world: World, key: string, operations: readonly Operati
   for (const operation of operations) {
     const { call, outcome } = operation;
     if (call.verb !== "get" || call.lease !== undefined || outcome?.kind !== "ok") continue;
-    if (outcome.answer.exists !== true) continue;
-    const writer = writers.get(outcome.answer.etag ?? "");
+    if (outcome.response.exists !== true) continue;
+    const writer = writers.get(outcome.response.etag ?? "");
     const from = Math.min(
       writer?.fusedAt ?? Number.POSITIVE_INFINITY,
       committableFrom.get(writer?.token ?? 0) ?? Number.POSITIVE_INFINITY,

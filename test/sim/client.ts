@@ -1,6 +1,6 @@
 /** Seeded client programs: take a key, work with it, end the lease in one of many ways. */
 
-import { type Answer, type LeaseRef, sha256 } from "./answer.ts";
+import { type CallResponse, type LeaseRef, sha256 } from "./answer.ts";
 import type { Belief, Beliefs } from "./beliefs.ts";
 import { type AcquireCall, type Call, type Outcome, uniqueState } from "./calls.ts";
 import type { Network } from "./network.ts";
@@ -84,17 +84,17 @@ export class Client {
     const sentMs = scheduler.now;
     const giveUpAfterMs = call.blockSeconds === 0 ? unlimitedWaitTimeoutMs : callTimeoutMs;
     const outcome = await this.#call(call, giveUpAfterMs + Math.max(0, call.blockSeconds) * 1000);
-    if (outcome.kind !== "ok" || outcome.answer.lease === undefined) return;
-    const { answer } = outcome;
-    const { lease } = outcome.answer;
+    if (outcome.kind !== "ok" || outcome.response.lease === undefined) return;
+    const { response } = outcome;
+    const { lease } = outcome.response;
     const belief = beliefs.begin({
       key,
       token: lease.fencingToken,
       leaseId: lease.leaseId,
       fromMs: scheduler.now,
-      untilMs: this.#believedUntil(outcome.answer, sentMs, ttlSeconds),
+      untilMs: this.#believedUntil(outcome.response, sentMs, ttlSeconds),
     });
-    const { version, etag } = answer;
+    const { version, etag } = response;
     await this.#work({ lease, belief, ttlSeconds, version, etag });
   }
 
@@ -177,7 +177,7 @@ export class Client {
     // A listing reveals the outcome, so the checker need not track both possibilities for long.
     if (isUnknown(outcome)) await this.#call({ verb: "files", key, lease });
     // The state's etag is unchanged; afterwards either version is accepted.
-    if (outcome.kind === "ok") session.version = outcome.answer.version;
+    if (outcome.kind === "ok") session.version = outcome.response.version;
     else if (isUnknown(outcome)) session.version = undefined;
   }
 
@@ -199,13 +199,13 @@ export class Client {
     const sentMs = this.#deps.scheduler.now;
     const outcome = await this.#call({ verb: "keepAlive", key: lease.key, lease, ttlSeconds });
     if (outcome.kind !== "ok" || this.#deps.scheduler.now >= belief.untilMs) return;
-    const untilMs = this.#believedUntil(outcome.answer, sentMs, ttlSeconds);
+    const untilMs = this.#believedUntil(outcome.response, sentMs, ttlSeconds);
     belief.untilMs = Math.max(belief.untilMs, untilMs);
   }
 
   /** The server's expiry if clocks are right; otherwise counted from when the call was sent. */
-  #believedUntil(answer: Answer, sentMs: number, ttlSeconds: number): number {
-    const { expiresAtUnix = 0, expiresAtMs = 0 } = answer;
+  #believedUntil(response: CallResponse, sentMs: number, ttlSeconds: number): number {
+    const { expiresAtUnix = 0, expiresAtMs = 0 } = response;
     if (this.#deps.clockFaults) return sentMs + (ttlSeconds - 1) * 1000;
     // A holder may go by either.
     return Math.max(expiresAtUnix * 1000, expiresAtMs) - epochMs;
@@ -250,8 +250,8 @@ function isUnknown(outcome: Outcome): boolean {
 
 function learn(session: Session, outcome: Outcome): void {
   if (outcome.kind === "ok") {
-    session.version = outcome.answer.version;
-    session.etag = outcome.answer.etag;
+    session.version = outcome.response.version;
+    session.etag = outcome.response.etag;
   } else if (isUnknown(outcome)) {
     session.version = undefined;
     session.etag = undefined;

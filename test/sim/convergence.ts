@@ -98,8 +98,8 @@ async function passAround(world: World, key: string): Promise<void> {
 }
 
 async function release(world: World, node: SimNode, outcome: Outcome): Promise<void> {
-  if (outcome.kind !== "ok" || outcome.answer.lease === undefined) return;
-  const { lease } = outcome.answer;
+  if (outcome.kind !== "ok" || outcome.response.lease === undefined) return;
+  const { lease } = outcome.response;
   const call = { verb: "release" as const, key: lease.key, lease, rollback: false };
   await world.network.call(node, call, servedWithinMs);
 }
@@ -110,7 +110,7 @@ async function checkWaiters(world: World, key: string, expected: number): Promis
   for (const node of world.nodes) {
     const call = { verb: "status" as const, key };
     const outcome = await within(world, 5_000, world.network.call(node, call, 4_000));
-    const waiters = outcome?.kind === "ok" ? outcome.answer.waiters : undefined;
+    const waiters = outcome?.kind === "ok" ? outcome.response.waiters : undefined;
     if (waiters === expected) continue;
     world.violate("P12 bounded", key, `${node.name} shows ${waiters} waiters, not ${expected}`);
   }
@@ -123,17 +123,17 @@ async function compareViews(world: World, key: string): Promise<void> {
   for (const node of world.nodes) {
     const call = { verb: "get" as const, key, lease: undefined };
     const read = await within(world, 5_000, world.network.call(node, call, 4_000));
-    const answer = read?.kind === "ok" ? read.answer : undefined;
+    const response = read?.kind === "ok" ? read.response : undefined;
     const status = await within(
       world,
       5_000,
       world.network.call(node, { verb: "status", key }, 4_000),
     );
-    const token = status?.kind === "ok" ? status.answer.token : undefined;
+    const token = status?.kind === "ok" ? status.response.token : undefined;
     const listing = world.network.call(node, { verb: "files", key, lease: undefined }, 4_000);
     const listed = await within(world, 5_000, listing);
-    const files = listed?.kind === "ok" ? listed.answer.files : undefined;
-    const etag = answer === undefined ? "no answer" : answer.etag;
+    const files = listed?.kind === "ok" ? listed.response.files : undefined;
+    const etag = response === undefined ? "no answer" : response.etag;
     const sameState = etag === (record?.state?.etag ?? "") && token === record?.fencingToken;
     if (sameState && files === storedFiles(record)) continue;
     world.violate("P11 agreement", key, `${node.name} has another view than the store`);

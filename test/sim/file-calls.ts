@@ -2,7 +2,7 @@
 import type { AttachmentInfo } from "../../src/api/attachments.ts";
 import { LockdError } from "../../src/api/errors.ts";
 import type { Lockd } from "../../src/api/lockd.ts";
-import { type Answer, type LeaseRef, sha256, wholeBody } from "./answer.ts";
+import { type CallResponse, type LeaseRef, sha256, wholeBody } from "./answer.ts";
 import { filesText } from "./files.ts";
 
 export interface AttachCall {
@@ -39,11 +39,11 @@ export interface ReadFileCall {
 
 export type FileCall = AttachCall | DetachCall | ListFilesCall | ReadFileCall;
 
-export async function fileAnswer(
+export async function fileResponse(
   { attachments }: Lockd,
   call: FileCall,
   signal: AbortSignal,
-): Promise<Answer> {
+): Promise<CallResponse> {
   switch (call.verb) {
     case "attach": {
       const { lease, name, preventOverwrite } = call;
@@ -91,7 +91,7 @@ function nameAndSum({ name, sha256: sum }: AttachmentInfo): readonly [string, st
 async function readFile(
   { attachments }: Pick<Lockd, "attachments">,
   call: ReadFileCall,
-): Promise<Answer> {
+): Promise<CallResponse> {
   try {
     const read = await attachments.retrieve({ ...addressOf(call), name: call.name });
     const sum = sha256(await wholeBody(read.body));

@@ -1,5 +1,5 @@
 /** What the sequential specification says of attachments. */
-import type { Answer } from "./answer.ts";
+import type { CallResponse } from "./answer.ts";
 import type { AttachCall, DetachCall, FileCall } from "./file-calls.ts";
 import { countOf, type Files, shortSum, sumOf, withFile, without } from "./files.ts";
 import type { KeyState } from "./model.ts";
@@ -55,24 +55,24 @@ export function afterFileChange(state: KeyState, call: AttachCall | DetachCall):
 export function afterFileCall(
   state: KeyState,
   call: FileCall,
-  answer: Answer,
+  response: CallResponse,
 ): KeyState | undefined {
   switch (call.verb) {
     case "attach": {
       const { next, sum } = attached(state, call);
-      const fits = answer.noop === (next === state) && shortSum(answer.file ?? "") === sum;
-      return fits && answer.version === versionInView(next) ? next : undefined;
+      const fits = response.noop === (next === state) && shortSum(response.file ?? "") === sum;
+      return fits && response.version === versionInView(next) ? next : undefined;
     }
     case "detach": {
       const { next, deleted } = detached(state, call);
-      const fits = answer.deleted === deleted && answer.version === versionInView(next);
+      const fits = response.deleted === deleted && response.version === versionInView(next);
       return fits ? next : undefined;
     }
     case "files":
-      return answer.files === visible(state, call.lease) ? state : undefined;
+      return response.files === visible(state, call.lease) ? state : undefined;
     default: {
       const sum = sumOf(visible(state, call.lease), call.name);
-      return shortSum(answer.file ?? "") === sum ? state : undefined;
+      return shortSum(response.file ?? "") === sum ? state : undefined;
     }
   }
 }

@@ -2,7 +2,7 @@
  * The sequential specification of one key: what each response says about the state before it, and
  * what each call does to it. Leases are named by their fencing tokens.
  */
-import type { Answer } from "./answer.ts";
+import type { CallResponse } from "./answer.ts";
 import type { AcquireCall, RemoveCall, UpdateCall } from "./calls.ts";
 import { afterFileCall, afterFileChange, hasStaged, versionInView } from "./file-model.ts";
 import type { Files } from "./files.ts";
@@ -73,7 +73,7 @@ export class KeyModel {
   /** The states that may follow when this completed operation takes effect in `state`. */
   after(state: KeyState, operation: Operation): readonly KeyState[] {
     const { outcome } = operation;
-    if (outcome?.kind === "ok") return this.#afterOk(state, operation, outcome.answer);
+    if (outcome?.kind === "ok") return this.#afterOk(state, operation, outcome.response);
     if (outcome?.kind === "failed") return this.#afterRefusal(state, operation, outcome.code);
     return [];
   }
@@ -116,27 +116,28 @@ export class KeyModel {
     return !readVerbs.has(operation.call.verb);
   }
 
-  #afterOk(state: KeyState, operation: Operation, answer: Answer): readonly KeyState[] {
+  #afterOk(state: KeyState, operation: Operation, response: CallResponse): readonly KeyState[] {
     const { call } = operation;
     switch (call.verb) {
       case "acquire":
-        return this.#acquired(state, operation, answer);
+        return this.#acquired(state, operation, response);
       case "keepAlive": {
         if (!this.#isHolder(state, operation, call.lease.fencingToken)) return [];
-        if (answer.version !== versionInView(state) || answer.etag !== viewEtag(state)) return [];
-        return [this.#endingAt(state, answer)];
+        if (response.version !== versionInView(state) || response.etag !== viewEtag(state))
+          return [];
+        return [this.#endingAt(state, response)];
       }
       case "update":
-        return this.#updateOk(state, operation, { call, answer });
+        return this.#updateOk(state, operation, { call, response });
       case "remove":
-        return this.#removeOk(state, operation, { call, answer });
+        return this.#removeOk(state, operation, { call, response });
       case "get": {
         if (call.lease === undefined) {
-          return readMatches(answer, state.etag, state.version) ? [state] : [];
+          return readMatches(response, state.etag, state.version) ? [state] : [];
         }
         if (!this.#isHolder(state, operation, call.lease.fencingToken)) return [];
         const version = state.staged === "state" ? state.stagedVersion : state.version;
-        return readMatches(answer, viewEtag(state), version) ? [state] : [];
+        return readMatches(response, viewEtag(state), version) ? [state] : [];
       }
       case "release": {
         if (state.lease !== call.lease.fencingToken) return [state];
@@ -151,61 +152,61 @@ export class KeyModel {
         if (call.lease !== undefined) {
           if (!this.#isHolder(state, operation, call.lease.fencingToken)) return [];
         }
-        const next = afterFileCall(state, call, answer);
+        const next = afterFileCall(state, call, response);
         return next === undefined ? [] : [next];
       }
       default:
-        return this.#statusOk(state, operation, answer);
+        return this.#statusOk(state, operation, response);
     }
   }
 
-  #acquired(state: KeyState, operation: Operation, answer: Answer): readonly KeyState[] {
-    const token = answer.token ?? 0;
+  #acquired(state: KeyState, operation: Operation, response: CallResponse): readonly KeyState[] {
+    const token = response.token ?? 0;
     const exact = (operation.call as AcquireCall).ifNotExists;
     return this.#withoutExpired(state, operation)
       .filter((free) => free.lease === 0 && token > free.token)
       .filter((free) => !exact || free.token === 0)
-      .filter((free) => answer.version === free.version && answer.etag === free.etag)
-      .map((free) => this.#endingAt({ ...free, token, lease: token }, answer));
+      .filter((free) => response.version === free.version && response.etag === free.etag)
+      .map((free) => this.#endingAt({ ...free, token, lease: token }, response));
   }
 
   #updateOk(
     state: KeyState,
     operation: Operation,
-    { call, answer }: { readonly call: UpdateCall; readonly answer: Answer },
+    { call, response }: { readonly call: UpdateCall; readonly response: CallResponse },
   ): readonly KeyState[] {
     const token = call.lease.fencingToken;
     const isRepeat =
       call.fused &&
       state.lastLease === token &&
       state.lastEtag === call.etag &&
-      state.lastVersion === answer.version;
+      state.lastVersion === response.version;
     if (isRepeat) return [state];
     if (!this.#isHolder(state, operation, token) || !casHolds(state, call)) return [];
     const next = updated(state, call);
-    if (next.stagedVersion !== answer.version) return [];
+    if (next.stagedVersion !== response.version) return [];
     return [call.fused ? ended(next, true) : next];
   }
 
   #removeOk(
     state: KeyState,
     operation: Operation,
-    { call, answer }: { readonly call: RemoveCall; readonly answer: Answer },
+    { call, response }: { readonly call: RemoveCall; readonly response: CallResponse },
   ): readonly KeyState[] {
     if (!this.#isHolder(state, operation, call.lease.fencingToken)) return [];
     if (!casHolds(state, call)) return [];
-    if (answer.removed !== true) {
-      return nothingToRemove(state) && answer.version === state.version ? [state] : [];
+    if (response.removed !== true) {
+      return nothingToRemove(state) && response.version === state.version ? [state] : [];
     }
     const next = removed(state);
-    return !nothingToRemove(state) && answer.version === next.stagedVersion ? [next] : [];
+    return !nothingToRemove(state) && response.version === next.stagedVersion ? [next] : [];
   }
 
-  #statusOk(state: KeyState, operation: Operation, answer: Answer): readonly KeyState[] {
-    if (answer.version !== state.version || answer.etag !== state.etag) return [];
-    const token = answer.token ?? 0;
+  #statusOk(state: KeyState, operation: Operation, response: CallResponse): readonly KeyState[] {
+    if (response.version !== state.version || response.etag !== state.etag) return [];
+    const token = response.token ?? 0;
     if (state.loose ? token < state.token : token !== state.token) return [];
-    if (answer.held === true) {
+    if (response.held === true) {
       return state.lease !== 0 && this.#mayRun(state, operation) ? [state] : [];
     }
     const over = state.lease === 0 || this.#mayHaveEnded(state, operation);
@@ -227,8 +228,8 @@ export class KeyModel {
     return this.#isHolder(state, operation, token) && !casHolds(state, call) ? [state] : [];
   }
 
-  #endingAt(state: KeyState, answer: Answer): KeyState {
-    const endMs = (answer.expiresAtMs ?? 0) - this.#rules.epochMs;
+  #endingAt(state: KeyState, response: CallResponse): KeyState {
+    const endMs = (response.expiresAtMs ?? 0) - this.#rules.epochMs;
     return { ...state, endFromMs: endMs, endToMs: endMs };
   }
 
@@ -278,9 +279,9 @@ function nothingToRemove(state: KeyState): boolean {
   return state.staged === "none" && state.etag === "";
 }
 
-function readMatches(answer: Answer, etag: string, version: number): boolean {
-  if (etag === "") return answer.exists === false;
-  return answer.exists === true && answer.etag === etag && answer.version === version;
+function readMatches(response: CallResponse, etag: string, version: number): boolean {
+  if (etag === "") return response.exists === false;
+  return response.exists === true && response.etag === etag && response.version === version;
 }
 
 function updated(state: KeyState, call: UpdateCall): KeyState {

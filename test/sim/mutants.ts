@@ -5,8 +5,8 @@ import { fileMutants } from "./file-mutants.ts";
 import type { Mutant } from "./mutant.ts";
 import { type Apply, withApply } from "./with-apply.ts";
 
-function unconditional(plan: WriteBatch): WriteBatch {
-  return plan.map((step) => ({ ...step, when: { kind: "any" } }));
+function unconditional(batch: WriteBatch): WriteBatch {
+  return batch.map((step) => ({ ...step, when: { kind: "any" } }));
 }
 
 /** Answers as soon as it has the bytes in memory; writes them out afterwards. */
@@ -14,9 +14,9 @@ function acknowledgingEarly(store: Store): Store {
   const memory = new Map<string, StoredObject>();
   let count = 0;
   const get: Store["get"] = async (name) => memory.get(name) ?? store.get(name);
-  const apply: Apply = async (plan) => {
-    const step = plan[0];
-    if (step === undefined || step.kind !== "put") return store.apply(plan);
+  const apply: Apply = async (batch) => {
+    const step = batch[0];
+    if (step === undefined || step.kind !== "put") return store.apply(batch);
     const tag = (await get(step.name))?.tag;
     const { when } = step;
     const holds =
@@ -25,7 +25,7 @@ function acknowledgingEarly(store: Store): Store {
     count += 1;
     const early = `early-${count}` as VersionTag;
     memory.set(step.name, { bytes: step.bytes, tag: early });
-    void store.apply(unconditional(plan)).catch(() => undefined);
+    void store.apply(unconditional(batch)).catch(() => undefined);
     return { kind: "applied", tags: [early] };
   };
   return withApply(store, apply, get);
@@ -33,9 +33,9 @@ function acknowledgingEarly(store: Store): Store {
 
 /** Loses a race and writes once more on the fresh version, without deciding again. */
 function notDecidingAgain(store: Store): Store {
-  return withApply(store, async (plan) => {
-    const result = await store.apply(plan);
-    return result.kind === "conflict" ? store.apply(unconditional(plan)) : result;
+  return withApply(store, async (batch) => {
+    const result = await store.apply(batch);
+    return result.kind === "conflict" ? store.apply(unconditional(batch)) : result;
   });
 }
 

@@ -11,17 +11,17 @@ import { replaced } from "./replaced.ts";
 import { withApply } from "./with-apply.ts";
 
 function believing(store: Store): Store {
-  return withApply(store, async (plan) => {
-    const result = await store.apply(plan);
+  return withApply(store, async (batch) => {
+    const result = await store.apply(batch);
     if (result.kind !== "unknown") return result;
-    const tags = plan.map(({ kind }) => (kind === "put" ? ("guess" as VersionTag) : undefined));
+    const tags = batch.map(({ kind }) => (kind === "put" ? ("guess" as VersionTag) : undefined));
     return { kind: "applied", tags };
   });
 }
 
 function givingUp(store: Store): Store {
-  return withApply(store, async (plan) => {
-    const result = await store.apply(plan);
+  return withApply(store, async (batch) => {
+    const result = await store.apply(batch);
     if (result.kind !== "unknown") return result;
     throw new StoreFailure("unavailable", "no answer, so surely nothing happened");
   });

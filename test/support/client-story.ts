@@ -21,7 +21,7 @@ type Method = (...args: readonly unknown[]) => Promise<unknown>;
 const withBody = new Set(["update", "queues.enqueue", "attachments.attach"]);
 
 /** One client, and a server that sends whichever response the transcript has set. */
-export class ClientStory {
+export class ClientTranscript {
   #response: ScriptedResponse = { status: 200, headers: {}, body: "{}" };
   #sent: string[] = [];
   #server: Promise<Server> | undefined;

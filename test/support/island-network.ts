@@ -119,7 +119,7 @@ export abstract class IslandNetwork {
       ? ({ cluster: life.cluster } as unknown as Lockd)
       : life.engine();
     try {
-      return overWire(operation.response, await operation.run(lockd, request, asServer(from)));
+      return throughJson(operation.response, await operation.run(lockd, request, asServer(from)));
     } finally {
       await (isDropped ? never() : this.#travel(to, from));
       await (life.death.aborted ? Promise.reject(new Error("connection reset")) : undefined);
@@ -137,6 +137,6 @@ function never(): Promise<never> {
   return new Promise(() => {});
 }
 
-export function overWire<T>(fields: Fields<T>, value: T): T {
+export function throughJson<T>(fields: Fields<T>, value: T): T {
   return readMembers(fields, JSON.parse(JSON.stringify(writeFields(fields, value))));
 }

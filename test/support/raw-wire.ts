@@ -4,7 +4,7 @@ import { type ClientOptions, WebSocket } from "ws";
 import { until } from "./until.ts";
 
 /** A WebSocket client that sends and records raw packets. It is closed after the test. */
-export class RawWire {
+export class RawWebSocket {
   readonly messages: unknown[][][] = [];
   readonly socket: WebSocket;
   /** The close code. */
@@ -20,7 +20,7 @@ export class RawWire {
 
   /** Rejects with the status of a refusal. */
   static async open(url: string, options: ClientOptions = {}, protocol = "lockd.1") {
-    const client = new RawWire(new WebSocket(`${url}/v1/wire`, protocol, options));
+    const client = new RawWebSocket(new WebSocket(`${url}/v1/wire`, protocol, options));
     await once(client.socket, "open");
     return client;
   }

@@ -46,7 +46,7 @@ interface RawRequest {
 }
 
 /** One server on an empty store, and the values of its earlier responses. */
-export class ServedStory {
+export class ServerTranscript {
   readonly #known = new Map<string, string>();
   #server: Promise<RealServer> | undefined;
 

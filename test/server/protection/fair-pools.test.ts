@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { Fleet } from "../../support/fleet.ts";
-import { RawWire } from "../../support/raw-wire.ts";
+import { RawWebSocket } from "../../support/raw-wire.ts";
 import { until } from "../../support/until.ts";
 import { RawConnection } from "../raw-http.ts";
 import { ca, serverBundle, tlsFixture, user } from "../tls/tls-story.ts";
@@ -29,7 +29,7 @@ const dequeues = {
     return (await client.ask("/v1/queue/dequeue", idle)).text;
   },
   async WebSocket(url: string, bundle = user): Promise<string> {
-    const wire = await RawWire.open(url, presenting(bundle) as object);
+    const wire = await RawWebSocket.open(url, presenting(bundle) as object);
     wire.send([1, "queue.dequeue", idle]);
     const refused = new Promise<string>((resolve) => {
       wire.socket.on("message", (data) => /"error"/.test(String(data)) && resolve(String(data)));
@@ -113,8 +113,8 @@ test("an unread query over HTTP/2 is cut for another", async () => {
 test("over WebSocket a stream without room is cut for another, but not an idle one", async () => {
   const { url, server } = await tlsFixture();
   const watch = () => server.lockd.observation.changes({}, newcomer);
-  const wire = await RawWire.open(url, presenting(other) as object);
-  const second = await RawWire.open(url, presenting(user) as object);
+  const wire = await RawWebSocket.open(url, presenting(other) as object);
+  const second = await RawWebSocket.open(url, presenting(user) as object);
   wire.send([1, "x.events", {}]);
   await until(() => wire.of(1).length === 2);
   second.send([1, "x.events", {}, { window: 1 }]);

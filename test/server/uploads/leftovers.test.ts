@@ -4,7 +4,7 @@ import { writeFileSync } from "node:fs";
 import { gzipSync } from "node:zlib";
 import { describe, expect, type TestContext, test } from "vitest";
 import { Fleet, type Member } from "../../support/fleet.ts";
-import { RawWire } from "../../support/raw-wire.ts";
+import { RawWebSocket } from "../../support/raw-wire.ts";
 import { ownDirectory } from "../../support/test-blobs.ts";
 import { until } from "../../support/until.ts";
 import { serverBundle, user } from "../tls/tls-story.ts";
@@ -169,7 +169,7 @@ test("a stalled restore is cut, and the next one succeeds", async (context) => {
 
 test("a WebSocket message that breaks off is not carried out", async (context) => {
   const { lockd, url } = await new Fleet(context).start();
-  const wire = await RawWire.open(url);
+  const wire = await RawWebSocket.open(url);
   const frame = [1, "acquire", { key: "k", owner: "o" }];
   await new Promise((sent) => wire.socket.send(JSON.stringify([frame]), { fin: false }, sent));
   wire.socket.close();

@@ -7,14 +7,14 @@ import { ownerPath } from "../../../src/api/owner-path.ts";
 import type { OwnershipGate } from "../../../src/server/gate.ts";
 import { webSocketRoutes } from "../../../src/server/websocket/routes.ts";
 import { startObservedServer } from "../../support/observed-server.ts";
-import { RawWire } from "../../support/raw-wire.ts";
+import { RawWebSocket } from "../../support/raw-wire.ts";
 import { startRealServer } from "../../support/real-server.ts";
 import { until } from "../../support/until.ts";
 
 async function served(options: Parameters<typeof startRealServer>[0] = {}) {
   const server = await startRealServer(options);
   onTestFinished(() => server.stop());
-  return { ...server, client: await RawWire.open(server.url) };
+  return { ...server, client: await RawWebSocket.open(server.url) };
 }
 
 const taking = (key: string) => ({ key, owner: "w", ttl_seconds: 600, block_seconds: 0 });
@@ -229,13 +229,13 @@ describe("the upgrade", () => {
     [{}, "lockd.2", 421],
   ])("%j with %s is refused with %i", async (options, protocol, status) => {
     const { url } = await served();
-    await expect(RawWire.open(url, options, protocol)).rejects.toThrow(String(status));
+    await expect(RawWebSocket.open(url, options, protocol)).rejects.toThrow(String(status));
   });
 
   test("a path that names another process is not upgraded", async () => {
     const { url } = await served({ serverOptions: { writer: "me" } });
-    await RawWire.open(url + ownerPath("me"));
-    await expect(RawWire.open(url + ownerPath("other"))).rejects.toThrow("404");
+    await RawWebSocket.open(url + ownerPath("me"));
+    await expect(RawWebSocket.open(url + ownerPath("other"))).rejects.toThrow("404");
   });
 });
 
@@ -282,7 +282,7 @@ describe("a server that leaves", () => {
 test("metrics count a packet as they count a request", async () => {
   const server = await startObservedServer();
   onTestFinished(() => server.stop());
-  const client = await RawWire.open(server.url);
+  const client = await RawWebSocket.open(server.url);
   await client.call("acquire", taking("k"));
   await client.call("acquire", { ...taking("k"), block_seconds: -1 });
   const page = await server.scrape();
@@ -296,7 +296,7 @@ test("metrics count a packet as they count a request", async () => {
 test("a call that is sent to HTTP counts neither as a request nor as an error", async () => {
   const server = await startObservedServer();
   onTestFinished(() => server.stop());
-  const client = await RawWire.open(server.url);
+  const client = await RawWebSocket.open(server.url);
   const lease = leaseOf(await client.call("acquire", taking("k")));
   await client.call("update", { ...lease, body: `"${"x".repeat(70_000)}"` });
   expect(await client.call("get", lease)).toMatchObject({ error: "use_http" });

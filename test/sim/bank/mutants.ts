@@ -28,9 +28,9 @@ function withRecords(
     const next = other(record, decodeRecord(step.name, stored.bytes).record);
     return { ...step, bytes: encodeRecord(next, writeId) };
   };
-  return withApply(store, async (plan: WriteBatch) => {
+  return withApply(store, async (batch: WriteBatch) => {
     const steps: BatchStep[] = [];
-    for (const step of plan) steps.push(await changed(step));
+    for (const step of batch) steps.push(await changed(step));
     return store.apply(steps);
   });
 }

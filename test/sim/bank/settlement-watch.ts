@@ -16,7 +16,7 @@ import type { StoreTruth } from "../store-truth.ts";
 import { ordersQueue } from "./book.ts";
 
 /** Shorter than the shortest lease of a message. */
-const lookMs = 500;
+const pollMs = 500;
 
 export class SettlementWatch {
   readonly #truth: StoreTruth;
@@ -26,18 +26,18 @@ export class SettlementWatch {
   #stopped = false;
 
   constructor(
-    parts: { readonly truth: StoreTruth; readonly scheduler: Scheduler },
+    deps: { readonly truth: StoreTruth; readonly scheduler: Scheduler },
     found: (text: string) => void,
   ) {
-    this.#truth = parts.truth;
-    this.#scheduler = parts.scheduler;
+    this.#truth = deps.truth;
+    this.#scheduler = deps.scheduler;
     this.#found = found;
   }
 
   start(): void {
-    this.#scheduler.after(lookMs, () => {
+    this.#scheduler.after(pollMs, () => {
       if (this.#stopped) return;
-      this.#look();
+      this.#poll();
       this.start();
     });
   }
@@ -46,7 +46,7 @@ export class SettlementWatch {
     this.#stopped = true;
   }
 
-  #look(): void {
+  #poll(): void {
     for (const [name, { bytes }] of this.#truth.durable) {
       if (!name.startsWith(markerPrefix) || this.#seen.has(name)) continue;
       this.#seen.add(name);

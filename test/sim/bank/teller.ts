@@ -161,8 +161,8 @@ export class Teller {
       const { what, run, reportsOutcome } = this.#ending(work, way, "commit");
       if (rng.chance(0.2)) this.#remember(what, run);
       try {
-        const answer = await this.#caller.call(what, run);
-        this.#ended(work.attempt, reportsOutcome ? (answer as TxnState) : undefined);
+        const response = await this.#caller.call(what, run);
+        this.#ended(work.attempt, reportsOutcome ? (response as TxnState) : undefined);
         return;
       } catch (error) {
         if (!(error instanceof GaveUp)) throw error;
@@ -176,8 +176,8 @@ export class Teller {
     const way = rng.pick(["nack", "decide", "release"] as const);
     const { what, run, reportsOutcome } = this.#ending(work, way, "rollback");
     if (rng.chance(0.2)) this.#remember(what, run);
-    const answer = await this.#caller.call(what, run);
-    this.#ended(work.attempt, reportsOutcome ? (answer as TxnState) : undefined);
+    const response = await this.#caller.call(what, run);
+    this.#ended(work.attempt, reportsOutcome ? (response as TxnState) : undefined);
   }
 
   #ended(attempt: BankAttempt, state: TxnState | undefined): void {

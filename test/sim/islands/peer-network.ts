@@ -6,7 +6,7 @@ import { failure, LockdApiError, LockdError } from "../../../src/api/errors.ts";
 import type { PlainOperation } from "../../../src/api/operations/operation.ts";
 import type { Clock } from "../../../src/engine/ports/clock.ts";
 import type { PeerCall, Peers } from "../../../src/engine/ports/peers.ts";
-import { overWire } from "../../support/island-network.ts";
+import { throughJson } from "../../support/island-network.ts";
 import type { Server } from "./server.ts";
 import type { Stage } from "./stage.ts";
 
@@ -113,7 +113,7 @@ export class PeerNetwork {
     const run = async (): Promise<Reply> => {
       if (!to.isActive && operation.standby !== true) throw failure("node_passive", "starting");
       const answer = await operation.run(to.node.engine, JSON.parse(request), { caller });
-      return { answer: JSON.stringify(overWire(operation.response, answer)) };
+      return { answer: JSON.stringify(throughJson(operation.response, answer)) };
     };
     const failed = (error: unknown): Reply => {
       if (!(error instanceof LockdError)) this.#stage.oracle.crashed(to.name, error);

@@ -202,7 +202,7 @@ export class QueueChecks {
       if (operation === undefined || group === undefined) continue;
       // A duplicate's producer may have named another group than the first message has.
       const outcome = operation.outcome;
-      if (outcome?.kind === "ok" && (outcome.answer as Enqueued).duplicate) continue;
+      if (outcome?.kind === "ok" && (outcome.response as Enqueued).duplicate) continue;
       add(messageIds, `${textOf(operation, "queue")}/${group}`, messageId);
     }
     for (const [group, ids] of messageIds) {

@@ -82,7 +82,7 @@ export class Consumer {
       const timeoutMs = callTimeoutMs + Math.max(0, ask.waitSeconds) * 1000;
       const outcome = await this.#worker.call(rng.pick(nodes), call, timeoutMs);
       if (outcome.kind !== "ok") continue;
-      for (const delivery of outcome.answer as readonly SeenDelivery[]) {
+      for (const delivery of outcome.response as readonly SeenDelivery[]) {
         await this.#worker.work(delivery);
       }
     }

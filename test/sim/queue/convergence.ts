@@ -118,7 +118,7 @@ export class Convergence {
     const ask = { waitSeconds: 20, pageSize: 1, visibilitySeconds };
     const call = dequeueCall(this.#queues[0] ?? "", "last", ask);
     const outcome = await this.#cluster.network.call(node, call, 60_000);
-    return outcome.kind === "ok" ? (outcome.answer as readonly SeenDelivery[])[0] : undefined;
+    return outcome.kind === "ok" ? (outcome.response as readonly SeenDelivery[])[0] : undefined;
   }
 
   async #ack(node: SimNode, delivery: SeenDelivery | undefined): Promise<void> {
@@ -158,7 +158,7 @@ export class Convergence {
     await this.drain();
     for (const { verb, outcome } of network.operations.slice(from)) {
       if (verb !== "dequeue" || outcome?.kind !== "ok") continue;
-      for (const { payload } of outcome.answer as readonly SeenDelivery[]) {
+      for (const { payload } of outcome.response as readonly SeenDelivery[]) {
         const count = expected.get(payload);
         if (count !== undefined) expected.set(payload, count - 1);
       }
@@ -199,7 +199,7 @@ export class Convergence {
         this.#cluster.violate("P08 redrive", `of all of ${queue}: ${JSON.stringify(outcome)}`);
         return;
       }
-      more = (outcome.answer as DeadLetterChange).more;
+      more = (outcome.response as DeadLetterChange).more;
     }
   }
 
@@ -216,7 +216,7 @@ export class Convergence {
         this.#cluster.violate("P11 progress", `draining ${queue}: ${JSON.stringify(outcome)}`);
         return;
       }
-      for (const delivery of outcome.answer as readonly SeenDelivery[]) {
+      for (const delivery of outcome.response as readonly SeenDelivery[]) {
         await this.#cluster.network.call(node, settleCall("ack", delivery, {}), 10_000);
       }
     }

@@ -116,7 +116,7 @@ function checkPriority({ history }: Evidence, report: Report): void {
   for (const operation of history.operations) {
     const isStream = operation.about.window !== undefined;
     if (operation.verb !== "dequeue" || operation.outcome?.kind !== "ok" || isStream) continue;
-    for (const { messageId } of operation.outcome.answer as readonly Handed[]) {
+    for (const { messageId } of operation.outcome.response as readonly Handed[]) {
       const taken = history.made(messageId);
       if (taken === undefined) continue;
       const lower = numberOf(taken, "priority") ?? 0;

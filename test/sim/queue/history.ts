@@ -51,10 +51,10 @@ export class QueueHistory {
     if (verb === "enqueue") {
       add(this.enqueueCalls, textOf(operation, "payload") ?? "", operation);
       if (outcome?.kind !== "ok") return;
-      add(this.enqueues, (outcome.answer as Enqueued).messageId, operation);
+      add(this.enqueues, (outcome.response as Enqueued).messageId, operation);
     }
     if (verb === "dequeue" && outcome?.kind === "ok") {
-      for (const delivery of outcome.answer as readonly SeenDelivery[]) {
+      for (const delivery of outcome.response as readonly SeenDelivery[]) {
         add(this.handed, delivery.messageId, { ...delivery, operation });
       }
     }
@@ -67,7 +67,7 @@ export class QueueHistory {
   made(messageId: string): QueueOperation | undefined {
     return this.enqueues
       .get(messageId)
-      ?.find(({ outcome }) => outcome?.kind === "ok" && !(outcome.answer as Enqueued).duplicate);
+      ?.find(({ outcome }) => outcome?.kind === "ok" && !(outcome.response as Enqueued).duplicate);
   }
 
   maybeAcked(messageId: string, before: number): boolean {

@@ -22,7 +22,7 @@ export class Operator {
       }
       const listed = await this.#call(lettersCall(queue, undefined));
       if (listed.kind !== "ok") continue;
-      const letters = listed.answer as readonly SeenLetter[];
+      const letters = listed.response as readonly SeenLetter[];
       if (letters.length > 0) await this.#treat(queue, letters);
     }
   }

@@ -10,7 +10,7 @@ import type { SimNode } from "../node.ts";
 import type { Trace } from "../trace.ts";
 
 export type QueueOutcome =
-  | { readonly kind: "ok"; readonly answer: unknown }
+  | { readonly kind: "ok"; readonly response: unknown }
   | { readonly kind: "failed"; readonly code: string; readonly unknown: boolean }
   | { readonly kind: "broken"; readonly what: string };
 
@@ -64,7 +64,7 @@ async function perform(
   signal: AbortSignal,
 ): Promise<QueueOutcome> {
   try {
-    return { kind: "ok", answer: await call.run(lockd.queues, signal, lockd) };
+    return { kind: "ok", response: await call.run(lockd.queues, signal, lockd) };
   } catch (error) {
     if (error instanceof CallerGone) return { kind: "failed", code: "caller_gone", unknown: true };
     if (error instanceof LockdError) {

@@ -74,7 +74,7 @@ export class StateChecks {
       };
       for (const read of work.reads) {
         if (read.outcome?.kind !== "ok") continue;
-        const { value } = read.outcome.answer as SeenState;
+        const { value } = read.outcome.response as SeenState;
         const possible = union(valuesAt(work, read), isBare(work, read) ? published : []);
         if (possible.has(value)) continue;
         const text = `read (op ${read.id}) ${value}, not one of ${[...possible].join(", ")}`;

@@ -21,19 +21,19 @@ export class StreamWatch {
   readonly #found: (text: string) => void;
 
   constructor(
-    parts: { readonly truth: StoreTruth; readonly scheduler: Scheduler },
+    deps: { readonly truth: StoreTruth; readonly scheduler: Scheduler },
     found: (text: string) => void,
   ) {
-    this.#truth = parts.truth;
-    this.#scheduler = parts.scheduler;
+    this.#truth = deps.truth;
+    this.#scheduler = deps.scheduler;
     this.#found = found;
   }
 
   closed(stream: ClosedStream): void {
-    this.#scheduler.after(graceMs, () => this.#look(stream));
+    this.#scheduler.after(graceMs, () => this.#poll(stream));
   }
 
-  #look({ owner, handed, node, life }: ClosedStream): void {
+  #poll({ owner, handed, node, life }: ClosedStream): void {
     if (!node.process.isAlive(life)) return;
     const nowMs = epochMs + this.#scheduler.now;
     for (const { name, bytes } of this.#truth.objects(messagePrefix)) {

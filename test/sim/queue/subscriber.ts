@@ -117,7 +117,7 @@ export class Subscriber {
       }
       const delivery = await seen(next.value);
       from.handed.add(delivery.leaseId);
-      network.end(operation, { kind: "ok", answer: [delivery] });
+      network.end(operation, { kind: "ok", response: [delivery] });
       network.links.push(node, () => arrived.push(delivery));
       await this.#written(node);
     }

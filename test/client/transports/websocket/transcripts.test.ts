@@ -1,10 +1,10 @@
 import path from "node:path";
 import { onTestFinished } from "vitest";
-import { ClientStory } from "../../../support/client-story.ts";
+import { ClientTranscript } from "../../../support/client-story.ts";
 import { describeTranscripts } from "../../../support/transcript.ts";
 
 describeTranscripts(path.join(import.meta.dirname, "../../../transcripts/websocket/client"), () => {
-  const story = new ClientStory();
+  const story = new ClientTranscript();
   onTestFinished(() => story.stop());
   return (command) => story.run(command);
 });
