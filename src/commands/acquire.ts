@@ -1,7 +1,7 @@
 import { writeFields } from "../api/operations/fields.ts";
 import { keyCalls } from "../api/operations/keys.ts";
 import { BaseCommand } from "../cli/base-command.ts";
-import { atTxnPlace } from "../cli/connection/hand-off.ts";
+import { withTxnTarget } from "../cli/connection/hand-off.ts";
 import { Flags, keyArgs, keyFlags, leaseFlags, outputIn } from "../cli/flags.ts";
 import { acquireLease, acquireTxn, mayBeDistributed } from "../cli/lease/acquire.ts";
 import { typedKey } from "../cli/lease/lease-input.ts";
@@ -50,11 +50,11 @@ export default class Acquire extends BaseCommand {
     };
     const call = this.interruptibleCall();
     const { env } = process;
-    const input = atTxnPlace(this.input, firstGiven(flags["txn-id"], env.LOCKD_CLIENT_TXN_ID));
+    const input = withTxnTarget(this.input, firstGiven(flags["txn-id"], env.LOCKD_CLIENT_TXN_ID));
     const connection = await this.connect(input);
     const txn = await acquireTxn(flags, env, connection, call);
     // The target that `txn begin` exported applies only while that transaction lasts.
-    const hasEnded = input !== this.input && atTxnPlace(this.input, txn.txnId) === this.input;
+    const hasEnded = input !== this.input && withTxnTarget(this.input, txn.txnId) === this.input;
     const { lockd, mode } = hasEnded ? await this.connect() : connection;
     const { txnId, txnLocal, island } = txn;
     const options = { ...call, say: noteUnless(flags.quiet || flags.json, "lockd acquire") };

@@ -1,6 +1,6 @@
 import type { Delivery } from "../api/queues.ts";
 import { BaseCommand } from "../cli/base-command.ts";
-import { atTxnPlace, keptPlaceLines } from "../cli/connection/hand-off.ts";
+import { targetExportLines, withTxnTarget } from "../cli/connection/hand-off.ts";
 import { Flags } from "../cli/flags.ts";
 import { jsonText, note, noteIfFormatName, noteLines, writeOut } from "../cli/output/output.ts";
 import { queueArgs, takeFlags, takeInput } from "../cli/queue/queue-input.ts";
@@ -51,7 +51,7 @@ export default class Dequeue extends BaseCommand {
     const payloadPath = file ?? newPayloadPath();
     const call = this.interruptibleCall();
     const asJson = flags.json || flags.output === "json";
-    const input = atTxnPlace(this.input, txnId);
+    const input = withTxnTarget(this.input, txnId);
     const connection = await this.connect(input);
     const mayExport = !asJson && payloadPath !== "-";
     const joining = await joinTxn(connection, txnId, process.env, { ...call, mayExport });
@@ -67,7 +67,7 @@ export default class Dequeue extends BaseCommand {
     }
     await noteIsland(txnId, joining, process.env);
     const named = payloadPath === "-" ? "" : payloadPath;
-    const target = keptPlaceLines("QUEUE", delivery.messageId, input, connection.mode);
+    const target = targetExportLines("QUEUE", delivery.messageId, input, connection.mode);
     const lines = deliveryLines(delivery, named) + target + clusterLine(clusterId);
     const text = asJson ? jsonText(deliveryJson(delivery, named)) : lines;
     if (file === undefined) note(`payload written to ${payloadPath}`);

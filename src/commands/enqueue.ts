@@ -1,6 +1,6 @@
 import { UsageError } from "../api/usage-error.ts";
 import { BaseCommand } from "../cli/base-command.ts";
-import { atTxnPlace } from "../cli/connection/hand-off.ts";
+import { withTxnTarget } from "../cli/connection/hand-off.ts";
 import { Flags, optionalArg, outputIn } from "../cli/flags.ts";
 import { noteLongVisibility } from "../cli/lease/lease-notes.ts";
 import { writeResult } from "../cli/output/output.ts";
@@ -57,7 +57,7 @@ export default class Enqueue extends BaseCommand {
     const asJson = flags.json || flags.output === "json";
     const call = this.interruptibleCall();
     const isLongRunning = flags.jsonl !== undefined;
-    const connection = await this.connect({ ...atTxnPlace(this.input, txnId), isLongRunning });
+    const connection = await this.connect({ ...withTxnTarget(this.input, txnId), isLongRunning });
     const { queues } = connection.lockd;
     const joining = await joinTxn(connection, txnId, process.env, call);
     await noteIsland(txnId, joining, process.env);

@@ -8,7 +8,7 @@ import { loadConfig } from "../connection/config-file.ts";
 import { readSettings, type SettingName, type SettingValues } from "../serve/settings.ts";
 
 /** The path that a flag names, else `name` in the config directory. @throws UsageError */
-export function placeOf(
+export function resolveConfigPath(
   provided: string | undefined,
   name: string,
   env: NodeJS.ProcessEnv,
@@ -24,25 +24,25 @@ export async function loadServerPaths(
   env: NodeJS.ProcessEnv,
 ) {
   const config = await loadConfig(flags.config, env);
-  return placesIn(readSettings({ flags: {}, env, config }), env);
+  return serverPathsIn(readSettings({ flags: {}, env, config }), env);
 }
 
 /**
  * The paths in a server's settings. Each is a function, because a default path needs a home
  * directory, which not every user has.
  */
-export function placesIn(settings: SettingValues, env: NodeJS.ProcessEnv) {
+export function serverPathsIn(settings: SettingValues, env: NodeJS.ProcessEnv) {
   const set = (name: SettingName): string | undefined => {
     const text = settings[name].text.trim();
     return text === "" ? undefined : expandPath(text, env);
   };
   return {
-    bundle: (provided?: string) => placeOf(provided ?? set("bundle"), "server.pem", env),
+    bundle: (provided?: string) => resolveConfigPath(provided ?? set("bundle"), "server.pem", env),
     trustDirectory: (provided?: string) =>
-      placeOf(provided ?? set("tc-trust-dir"), "tc-trust.d", env),
+      resolveConfigPath(provided ?? set("tc-trust-dir"), "tc-trust.d", env),
     self: () => settings.self.text.trim() || undefined,
     denylist: () => set("denylist-path"),
   };
 }
 
-export type ServerPaths = ReturnType<typeof placesIn>;
+export type ServerPaths = ReturnType<typeof serverPathsIn>;

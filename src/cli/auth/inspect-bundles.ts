@@ -23,7 +23,7 @@ import {
 import { Flags, optionalArg } from "../flags.ts";
 import { type FormFlags, note, writeResult } from "../output/output.ts";
 import { asLines, columns, paragraphs } from "../output/plain-text.ts";
-import { loadServerPaths, placeOf, type ServerPaths } from "./bundle-places.ts";
+import { loadServerPaths, resolveConfigPath, type ServerPaths } from "./bundle-places.ts";
 
 export const kindArgs = { kind: optionalArg("default: all", { options: [...bundleFamilies] }) };
 
@@ -51,7 +51,9 @@ function namedFiles(flags: InspectFlags): string[] {
 /** The files of `--in`, else those of the config directory and the configured server bundle. */
 function filesToCheck(wanted: BundleFamily | undefined, flags: InspectFlags, paths: ServerPaths) {
   if (namedFiles(flags).length > 0) {
-    const files = namedFiles(flags).map((provided) => placeOf(provided, "a bundle", process.env));
+    const files = namedFiles(flags).map((provided) =>
+      resolveConfigPath(provided, "a bundle", process.env),
+    );
     return files.map((file) => ({ file, family: wanted ?? familyOf(file) }));
   }
   return (wanted === undefined ? bundleFamilies : [wanted]).flatMap((family) => {

@@ -24,7 +24,7 @@ import { Flags, type Given, outputIn } from "../flags.ts";
 import { msUntil } from "../input/moments.ts";
 import { type FormFlags, note, writeResult } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
-import { placeOf } from "./bundle-places.ts";
+import { resolveConfigPath } from "./bundle-places.ts";
 
 /** X.509 allows no longer common name. */
 const commonNameLengthMax = 64;
@@ -156,7 +156,7 @@ export async function issueInto(
   write: (file: string, ca: () => CaBundle) => Promise<WrittenBundle>,
 ): Promise<void> {
   const target = targetOf(flags, kind, process.env);
-  const caFile = () => placeOf(flags["ca-in"], "ca.pem", process.env);
+  const caFile = () => resolveConfigPath(flags["ca-in"], "ca.pem", process.env);
   // Check the CA first, so that a failure leaves no new directory behind.
   if (kind !== "ca") readCa(caFile());
   const caution = kind === "ca" ? ", and a new CA means new bundles for everybody" : "";
@@ -185,5 +185,8 @@ function targetOf(
   env: NodeJS.ProcessEnv,
 ): BundleTarget {
   const otherwise = out === undefined && kind !== "ca" ? "number" : "fail";
-  return { file: placeOf(out, `${kind}.pem`, env), ifExists: force ? "replace" : otherwise };
+  return {
+    file: resolveConfigPath(out, `${kind}.pem`, env),
+    ifExists: force ? "replace" : otherwise,
+  };
 }

@@ -43,7 +43,7 @@ export function variablesToExport(provided: Variables, env: Env): Variables {
 }
 
 /** True if the command line has connection flags, which the shell's next command would lack. */
-export function namesPlace({ typed }: ConnectInput): boolean {
+export function namesTarget({ typed }: ConnectInput): boolean {
   const flags = ["server", "store", "island", "context", "inline", "config", "bundle"];
   return [...flags, "disable-mtls"].some((flag) => typed.has(flag));
 }
@@ -65,14 +65,14 @@ function variablesOf(subject: Subject) {
   };
 }
 
-export const queuePlaceNames: readonly string[] = [
+export const queueTargetVariables: readonly string[] = [
   targetIdVariable("QUEUE"),
   ...Object.values(variablesOf("QUEUE")),
 ];
 
 /** Shell lines that export the target named on the command line, replacing any earlier one. */
-export function keptPlaceLines(subject: Subject, id: string, input: ConnectInput, mode: Mode) {
-  if (!namesPlace(input)) return "";
+export function targetExportLines(subject: Subject, id: string, input: ConnectInput, mode: Mode) {
+  if (!namesTarget(input)) return "";
   const variables = variablesOf(subject);
   const provided = mode.variables ?? {};
   const target = {
@@ -95,7 +95,7 @@ export function withQueueTarget(input: ConnectInput, messageId: string | undefin
 }
 
 /** For a command in a transaction: as if the flags of its `txn begin` were repeated. */
-export function atTxnPlace(input: ConnectInput, txnId: string | undefined): ConnectInput {
+export function withTxnTarget(input: ConnectInput, txnId: string | undefined): ConnectInput {
   return withExportedTarget("BEGUN", txnId, input);
 }
 

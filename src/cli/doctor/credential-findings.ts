@@ -28,7 +28,7 @@ import {
 } from "../../security/inspect-bundle.ts";
 import { rootKeysIn } from "../../security/storage-keys.ts";
 import { readTrustDirectory } from "../../security/trust-directory.ts";
-import { placesIn, type ServerPaths } from "../auth/bundle-places.ts";
+import { type ServerPaths, serverPathsIn } from "../auth/bundle-places.ts";
 import type { SettingValues } from "../serve/settings.ts";
 import { bundlesMax, openDirectoryFindings, readableFindings, statOf } from "./config-findings.ts";
 import { type Finding, failed, okFinding, warnFinding } from "./finding.ts";
@@ -47,7 +47,7 @@ const name = "certificate";
 
 export function credentialFindings(setup: CredentialSetup): Finding[] {
   const { directory, settings, env, nowMs } = setup;
-  const paths = placesIn(settings, env);
+  const paths = serverPathsIn(settings, env);
   const server = orUndefined(paths.bundle);
   const hasServer = server !== undefined && (settings.bundle.text !== "" || existsSync(server));
   const ofServer = hasServer ? [caBeside(server)].filter(existsSync).concat(server) : [];

@@ -3,7 +3,7 @@
  * counts.
  */
 import type { Delivery, QueueSummary } from "../../api/queues.ts";
-import { queuePlaceNames } from "../connection/hand-off.ts";
+import { queueTargetVariables } from "../connection/hand-off.ts";
 import { exportLine, unsetLine } from "../output/eval-output.ts";
 import { txnClusterVariable } from "../txn/txn-locality.ts";
 
@@ -50,7 +50,7 @@ export function clusterLine(clusterId: string | undefined): string {
 
 /** Unsets everything that a delivery exported. */
 export function settledLines(): string {
-  return [...Object.keys(variables), ...queuePlaceNames.filter((name) => name in process.env)]
+  return [...Object.keys(variables), ...queueTargetVariables.filter((name) => name in process.env)]
     .map((name) => `${unsetLine(name)}\n`)
     .join("");
 }

@@ -8,7 +8,7 @@ import { printJson } from "../../api/json-text.ts";
 import { stateKeyOf } from "../../api/message-keys.ts";
 import type { Delivery } from "../../api/queues.ts";
 import type { CommandLease } from "../../runner/run/run-under-lease.ts";
-import { queuePlaceNames } from "../connection/hand-off.ts";
+import { queueTargetVariables } from "../connection/hand-off.ts";
 import type { ConnectFlags, Mode } from "../connection/mode.ts";
 import { leaseEntry, leasesVariable } from "../lease/listed-leases.ts";
 import { deliveryVariables } from "../queue/queue-output.ts";
@@ -72,7 +72,7 @@ const outerNames = [
   "LOCKD_CLIENT_FENCING_TOKEN",
   "LOCKD_CLIENT_TXN_ID",
   "LOCKD_TXN_ID",
-  ...queuePlaceNames,
+  ...queueTargetVariables,
 ];
 
 /**

@@ -12,7 +12,7 @@ import { expandHome, expandStoreUrl } from "../../platform/home-directory.ts";
 import { shellWord, withoutSecrets, withoutToken } from "../../platform/text.ts";
 import { admissionOf, bundleProblems } from "../../security/inspect-bundle.ts";
 import type { BootstrapFiles, BootstrapStore } from "../../server/node/bootstrap.ts";
-import { placeOf, placesIn } from "../auth/bundle-places.ts";
+import { resolveConfigPath, serverPathsIn } from "../auth/bundle-places.ts";
 import { loadConfig } from "../connection/config-file.ts";
 import { asLines } from "../output/plain-text.ts";
 import { blobSettingsOf } from "../store/blob-settings.ts";
@@ -61,10 +61,10 @@ export async function bootstrap(input: BootstrapInput): Promise<BootstrapFiles> 
 }
 
 function filesOf({ directory: named, config, env }: BootstrapInput): BootstrapFiles {
-  const directory = placeOf(named, "--bootstrap", env);
+  const directory = resolveConfigPath(named, "--bootstrap", env);
   const at = (name: string): string => path.join(directory, name);
   // A new config file must not shadow one that the server would read anyway.
-  const defaults = env.LOCKD_CONFIG_DIR ? placeOf(undefined, "config.yaml", env) : "";
+  const defaults = env.LOCKD_CONFIG_DIR ? resolveConfigPath(undefined, "config.yaml", env) : "";
   const found = existsSync(defaults) ? defaults : at("config.yaml");
   return {
     ca: at("ca.pem"),
@@ -166,7 +166,7 @@ export function connectHelpFor(
   endpoint: string,
   conflicts: readonly ConfigConflict[] = [],
 ): string {
-  const places = placesIn(settings, process.env);
+  const places = serverPathsIn(settings, process.env);
   const admission = orUndefined(() => admissionOf(places.bundle(), places));
   const problems = bundleProblems(files.client, "client", { nowMs: Date.now(), admission });
   const failed = problems.find(({ level }) => level === "fail");

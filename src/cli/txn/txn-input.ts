@@ -3,7 +3,7 @@ import { isXidText } from "../../api/names.ts";
 import type { TxnParticipant } from "../../api/transactions.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { firstGiven, listItems } from "../../platform/values.ts";
-import { atTxnPlace } from "../connection/hand-off.ts";
+import { withTxnTarget } from "../connection/hand-off.ts";
 import type { ConnectInput } from "../connection/mode.ts";
 import { Flags, type Given, optionalArg, outputIn } from "../flags.ts";
 import { txnLocalOf } from "./txn-locality.ts";
@@ -58,7 +58,7 @@ export function txnInput(flags: TxnIdFlag, argument: string | undefined, provide
   const txnId = txnIdInput(flags, argument, provided.env);
   const txnLocal = txnLocalOf(argument ?? flags["txn-id"], provided.env);
   const needsTcBundle = txnLocal === undefined ? undefined : !txnLocal;
-  return { txnId, txnLocal, input: { ...atTxnPlace(provided, txnId), needsTcBundle } };
+  return { txnId, txnLocal, input: { ...withTxnTarget(provided, txnId), needsTcBundle } };
 }
 
 /** Parses every `-p`; each may be a comma-separated list. @throws UsageError */

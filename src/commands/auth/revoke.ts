@@ -1,5 +1,5 @@
 import path from "node:path";
-import { loadServerPaths, placeOf } from "../../cli/auth/bundle-places.ts";
+import { loadServerPaths, resolveConfigPath } from "../../cli/auth/bundle-places.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags, optionalArg, outputIn, serverBundleFlag } from "../../cli/flags.ts";
 import { note, writeResult } from "../../cli/output/output.ts";
@@ -43,7 +43,8 @@ export default class AuthRevoke extends BaseCommand {
     const serials = serialsOf(argv);
     const paths = await loadServerPaths(flags, process.env);
     const source = paths.bundle(flags["server-in"] ?? flags.bundle);
-    const file = flags.out === undefined ? source : placeOf(flags.out, "a bundle", process.env);
+    const file =
+      flags.out === undefined ? source : resolveConfigPath(flags.out, "a bundle", process.env);
     const target = { file, ifExists: flags.force || file === source ? "replace" : "fail" } as const;
     const done = await revoke(
       { serials, source, target, propagates: flags.propagate },

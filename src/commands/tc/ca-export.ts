@@ -1,4 +1,4 @@
-import { loadServerPaths, placeOf } from "../../cli/auth/bundle-places.ts";
+import { loadServerPaths, resolveConfigPath } from "../../cli/auth/bundle-places.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags, outputIn } from "../../cli/flags.ts";
 import { writeResult } from "../../cli/output/output.ts";
@@ -25,7 +25,8 @@ export default class TcCaExport extends BaseCommand {
     const paths = await loadServerPaths(flags, process.env);
     const cas = anchorsIn(paths.bundle(flags.bundle), "server");
     const pem = cas.join("");
-    const file = flags.out === undefined ? undefined : placeOf(flags.out, "a file", process.env);
+    const file =
+      flags.out === undefined ? undefined : resolveConfigPath(flags.out, "a file", process.env);
     if (file !== undefined) await saveExport(file, pem);
     const text = file === undefined ? pem : asLines(`wrote CA cert to ${file}`);
     await writeResult(flags, { wrote: file, cas: cas.map(trustEntryOf), pem }, text);

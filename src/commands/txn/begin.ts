@@ -1,5 +1,5 @@
 import { BaseCommand } from "../../cli/base-command.ts";
-import { keptPlaceLines, namesPlace } from "../../cli/connection/hand-off.ts";
+import { namesTarget, targetExportLines } from "../../cli/connection/hand-off.ts";
 import { clientConfig, selectMode } from "../../cli/connection/mode.ts";
 import { Flags, outputIn } from "../../cli/flags.ts";
 import { exportLine, unsetLine } from "../../cli/output/eval-output.ts";
@@ -42,13 +42,13 @@ export default class TxnBegin extends BaseCommand {
     });
     const json = { txn_id: txnId, islands, cluster_id: clusterId };
     // Over islands a named server only stands for its cluster.
-    const address = !islands && namesPlace(this.input) ? await this.#connectionLines(txnId) : "";
+    const address = !islands && namesTarget(this.input) ? await this.#connectionLines(txnId) : "";
     await writeResult(flags, json, asLines(lines) + address);
   }
 
   async #connectionLines(txnId: string): Promise<string> {
     const { mode } = await this.connect({ ...this.input, takesTcBundle: false });
-    return keptPlaceLines("BEGUN", txnId, this.input, mode);
+    return targetExportLines("BEGUN", txnId, this.input, mode);
   }
 
   /**

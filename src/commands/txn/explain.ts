@@ -1,7 +1,7 @@
 import { writeFields } from "../../api/operations/fields.ts";
 import { txnCalls } from "../../api/operations/transactions.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
-import { atTxnPlace } from "../../cli/connection/hand-off.ts";
+import { withTxnTarget } from "../../cli/connection/hand-off.ts";
 import { writeResult } from "../../cli/output/output.ts";
 import { txnArgs, txnFlags, txnIdInput } from "../../cli/txn/txn-input.ts";
 import { explanationText, namesFor } from "../../cli/txn/txn-output.ts";
@@ -17,7 +17,7 @@ export default class TxnExplain extends BaseCommand {
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(TxnExplain);
     const txnId = txnIdInput(flags, args.txn, process.env);
-    const connection = await this.connect(atTxnPlace(this.input, txnId));
+    const connection = await this.connect(withTxnTarget(this.input, txnId));
     const txn = await connection.lockd.transactions.explain({ txnId }, this.call);
     const text = explanationText(txn, await namesFor({ input: this.input, connection }, txn));
     await writeResult(flags, writeFields(txnCalls.explain.response, txn), text);

@@ -1,4 +1,4 @@
-import { loadServerPaths, placeOf } from "../../../cli/auth/bundle-places.ts";
+import { loadServerPaths, resolveConfigPath } from "../../../cli/auth/bundle-places.ts";
 import { BaseCommand } from "../../../cli/base-command.ts";
 import { Flags, trustFlags } from "../../../cli/flags.ts";
 import { note, writeResult } from "../../../cli/output/output.ts";
@@ -30,7 +30,7 @@ export default class TcTrustAdd extends BaseCommand {
       flags["trust-dir"],
     );
     const entries = [];
-    for (const ca of anchorsIn(placeOf(flags.ca, "a CA", process.env), "ca")) {
+    for (const ca of anchorsIn(resolveConfigPath(flags.ca, "a CA", process.env), "ca")) {
       entries.push(await addTrust(directory, ca, makeDirectory));
     }
     const lines = entries.map(({ added, subject, path }) =>
