@@ -15,10 +15,10 @@ export const requiredArg = (description: string, allowed?: { options: string[] }
   Args.string({ description, ...allowed, required: true, ignoreStdin: true });
 
 /** The parsed values of these flag definitions. */
-export type Given<Defined> = Partial<Omit<Interfaces.InferredFlags<Defined>, "json">>;
+export type ParsedFlags<Defined> = Partial<Omit<Interfaces.InferredFlags<Defined>, "json">>;
 
 /** The `--output` flag; the first format is the default. */
-export const outputIn = (...formats: readonly string[]) =>
+export const outputFlag = (...formats: readonly string[]) =>
   Flags.string({ char: "o", options: [...formats], default: formats[0] ?? "" });
 
 /** A timeout flag; validated while parsing, even if the command does not use it. */
@@ -191,7 +191,7 @@ export const trustFlags = {
   "trust-dir": Flags.string({
     description: "default: the server's tc-trust-dir, else <config-dir>/tc-trust.d",
   }),
-  output: outputIn("text", "json"),
+  output: outputFlag("text", "json"),
 };
 
 export const progressFlag = {

@@ -7,8 +7,8 @@ import type { QueryPages } from "../client/query/query-pages.ts";
 import { parseSelector } from "../lql/selector/parse-selector.ts";
 import { replaceFile, writing } from "../platform/replace-file.ts";
 import { firstGiven, parseWhole } from "../platform/values.ts";
-import { allIslandsFlag, Flags, type Given, keyFlags } from "./flags.ts";
-import { type FormFlags, note, writeResult, writeTo } from "./output/output.ts";
+import { allIslandsFlag, Flags, keyFlags, type ParsedFlags } from "./flags.ts";
+import { type FormatFlags, note, writeResult, writeTo } from "./output/output.ts";
 import { asLines, escapedJson } from "./output/plain-text.ts";
 
 const rowsDefault = 100;
@@ -46,7 +46,7 @@ export const queryFlags = {
 } as const;
 
 /** Builds the request; several selectors are joined as lines. @throws UsageError, LqlSyntaxError */
-export function queryInput(flags: Given<typeof queryFlags>, selectors: readonly string[]) {
+export function queryInput(flags: ParsedFlags<typeof queryFlags>, selectors: readonly string[]) {
   if (selectors.length === 0) {
     throw new UsageError('name a selector, for example /status=open; "" stands for everything');
   }
@@ -111,7 +111,7 @@ export function noteEnd(
 }
 
 export async function writeNamespaceConfig(
-  flags: FormFlags,
+  flags: FormatFlags,
   { namespace, preferredEngine, fallbackEngine, etag }: NamespaceConfig,
 ): Promise<void> {
   const query = { preferred_engine: preferredEngine, fallback_engine: fallbackEngine };

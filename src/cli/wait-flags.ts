@@ -2,7 +2,7 @@
 
 import { UsageError } from "../api/usage-error.ts";
 import { parseDuration, timeLimitMsMax } from "../platform/values.ts";
-import { Flags, type Given } from "./flags.ts";
+import { Flags, type ParsedFlags } from "./flags.ts";
 
 /** For example `waitFlags("for the key", "10s")`; pass the same default to the reader. */
 export const waitFlags = (forWhat: string, byDefault: string) => ({
@@ -11,7 +11,7 @@ export const waitFlags = (forWhat: string, byDefault: string) => ({
   block: Flags.string({ description: "like --wait, but 0 means forever" }),
 });
 
-export type WaitFlags = Given<ReturnType<typeof waitFlags>>;
+export type WaitFlags = ParsedFlags<ReturnType<typeof waitFlags>>;
 
 const foreverWords = new Set(["", "forever", "wait-forever", "waitforever", "infinite"]);
 const neverWords = new Set(["nowait", "no-wait"]);

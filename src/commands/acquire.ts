@@ -2,10 +2,10 @@ import { writeFields } from "../api/operations/fields.ts";
 import { keyCalls } from "../api/operations/keys.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { withTxnTarget } from "../cli/connection/hand-off.ts";
-import { Flags, keyArgs, keyFlags, leaseFlags, outputIn } from "../cli/flags.ts";
+import { Flags, keyArgs, keyFlags, leaseFlags, outputFlag } from "../cli/flags.ts";
 import { acquireLease, acquireTxn, mayBeDistributed } from "../cli/lease/acquire.ts";
 import { typedKey } from "../cli/lease/lease-input.ts";
-import { acquireLines, kindLines } from "../cli/lease/lease-output.ts";
+import { acquireLines, txnKindLines } from "../cli/lease/lease-output.ts";
 import { note, noteUnless, writeResult } from "../cli/output/output.ts";
 import { waitFlags, waitSecondsOf } from "../cli/wait-flags.ts";
 import { defaultOwner } from "../client/call-options.ts";
@@ -33,7 +33,7 @@ export default class Acquire extends BaseCommand {
       description: "get the same lease when this acquire is repeated, by the same --owner, in 30s",
     }),
     "if-not-exists": Flags.boolean({ description: "only when the key was never acquired" }),
-    output: outputIn("text", "json"),
+    output: outputFlag("text", "json"),
     quiet: Flags.boolean({ char: "q", description: "do not say for whom it waits" }),
   };
 
@@ -70,7 +70,7 @@ export default class Acquire extends BaseCommand {
     if (flags.json || flags.output === "json") return await writeResult(flags, json, "");
     const isEither = txnId !== undefined && (await mayBeDistributed(lockd, txn, call));
     const name = this.input.typed.has("context") ? flags.context : undefined;
-    const kind = kindLines(lease, { ...txn, isEither, mode, name }, env);
+    const kind = txnKindLines(lease, { ...txn, isKindUnknown: isEither, mode, name }, env);
     await writeResult(flags, json, acquireLines(lease, mode, isStoreTyped) + kind);
   }
 }

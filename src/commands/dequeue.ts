@@ -3,7 +3,7 @@ import { BaseCommand } from "../cli/base-command.ts";
 import { targetExportLines, withTxnTarget } from "../cli/connection/hand-off.ts";
 import { Flags } from "../cli/flags.ts";
 import { jsonText, note, noteIfFormatName, noteLines, writeOut } from "../cli/output/output.ts";
-import { queueArgs, takeFlags, takeInput } from "../cli/queue/queue-input.ts";
+import { dequeueFlags, dequeueInput, queueArgs } from "../cli/queue/queue-input.ts";
 import { clusterLine, deliveryJson, deliveryLines } from "../cli/queue/queue-output.ts";
 import { endEmpty, newPayloadPath, takeMessage } from "../cli/queue/receive.ts";
 import { joinTxn } from "../cli/txn/join-txn.ts";
@@ -25,7 +25,7 @@ export default class Dequeue extends BaseCommand {
   ];
   static override args = queueArgs;
   static override flags = {
-    ...takeFlags,
+    ...dequeueFlags,
     ...waitFlags("for a message", "forever"),
     "page-size": Flags.string({ description: "has no effect: one message is taken", hidden: true }),
     "start-after": Flags.string({ description: "has no effect", hidden: true }),
@@ -41,7 +41,7 @@ export default class Dequeue extends BaseCommand {
     const { flags, args } = await this.parse(Dequeue);
     const txnId = firstGiven(flags["txn-id"]);
     const request = {
-      ...takeInput(flags, args.queue, process.env),
+      ...dequeueInput(flags, args.queue, process.env),
       waitSeconds: waitSecondsOf(flags, "forever"),
       txnId,
       // The transaction must roll back if the message's lease is lost before the commit.

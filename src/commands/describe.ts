@@ -2,9 +2,9 @@ import { failure } from "../api/errors.ts";
 import { writeFields } from "../api/operations/fields.ts";
 import { keyCalls } from "../api/operations/keys.ts";
 import { BaseCommand } from "../cli/base-command.ts";
-import { allIslandsFlag, keyArgs, keyFlags, outputIn } from "../cli/flags.ts";
+import { allIslandsFlag, keyArgs, keyFlags, outputFlag } from "../cli/flags.ts";
 import { keyInput } from "../cli/lease/lease-input.ts";
-import { fieldLines, formOf, writeResult } from "../cli/output/output.ts";
+import { fieldLines, formatOf, writeResult } from "../cli/output/output.ts";
 
 export default class Describe extends BaseCommand {
   static override summary = "Show what is known of a key, without a lease";
@@ -15,14 +15,14 @@ export default class Describe extends BaseCommand {
   static override args = keyArgs;
   static override flags = {
     ...keyFlags,
-    output: outputIn("json", "text"),
+    output: outputFlag("json", "text"),
     "all-islands": allIslandsFlag,
   };
 
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(Describe);
     const request = keyInput(flags, args.key, process.env);
-    await this.onIslands(formOf(flags), async () => {
+    await this.onIslands(formatOf(flags), async () => {
       const { lockd } = await this.connect();
       const found = await lockd.describe(request, this.call);
       if (found.updatedAtUnix === undefined) {

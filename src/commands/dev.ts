@@ -1,6 +1,6 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { Flags } from "../cli/flags.ts";
-import { dashboardFlags, dashboardSettings, needTerminal } from "../cli/observe/dashboard.ts";
+import { dashboardFlags, dashboardSettings, requireTerminal } from "../cli/observe/dashboard.ts";
 import { addSamples, linesToTry, sampleNamespace } from "../cli/observe/samples.ts";
 import { note } from "../cli/output/output.ts";
 import { readSettings } from "../cli/serve/settings.ts";
@@ -31,7 +31,7 @@ export default class Dev extends BaseCommand {
     // The data is disposable, so the dashboard is writable by default.
     const write = flags.readonly !== true;
     const options = dashboardSettings({ ...flags, write }, refreshMsMin);
-    if (flags.tui) needTerminal("--no-tui");
+    if (flags.tui) requireTerminal("--no-tui");
     const config = { path: undefined, values: {} };
     const logLevel = flags.tui ? "none" : "info";
     const own = { store: "mem://", listen: flags.listen, "log-level": logLevel };

@@ -1,7 +1,7 @@
 import { UsageError } from "../api/usage-error.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { withTxnTarget } from "../cli/connection/hand-off.ts";
-import { Flags, optionalArg, outputIn } from "../cli/flags.ts";
+import { Flags, optionalArg, outputFlag } from "../cli/flags.ts";
 import { noteLongVisibility } from "../cli/lease/lease-notes.ts";
 import { writeResult } from "../cli/output/output.ts";
 import {
@@ -43,7 +43,7 @@ export default class Enqueue extends BaseCommand {
     file: Flags.string({ char: "f", description: "file with the payload, - for stdin" }),
     ...bulkFlags,
     ...enqueueFlags,
-    output: outputIn("text", "json"),
+    output: outputFlag("text", "json"),
   };
 
   protected override async run(): Promise<void> {

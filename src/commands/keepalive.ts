@@ -1,11 +1,11 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { BaseCommand } from "../cli/base-command.ts";
-import { Flags, keyArgs, leaseFlags, outputIn } from "../cli/flags.ts";
+import { Flags, keyArgs, leaseFlags, outputFlag } from "../cli/flags.ts";
 import { leaseInput } from "../cli/lease/lease-input.ts";
 import { noteShortLease } from "../cli/lease/lease-notes.ts";
 import { timeText } from "../cli/lease/lease-output.ts";
 import { exportLine } from "../cli/output/eval-output.ts";
-import { formOf, jsonText, writeOut } from "../cli/output/output.ts";
+import { formatOf, jsonText, writeOut } from "../cli/output/output.ts";
 import { asLines } from "../cli/output/plain-text.ts";
 import { isoTime } from "../platform/text.ts";
 import { parseTimeLimit, parseTtlSeconds } from "../platform/values.ts";
@@ -20,7 +20,7 @@ export default class KeepAlive extends BaseCommand {
     ...leaseFlags,
     ttl: Flags.string({ description: "lease time from now on", default: "30s" }),
     every: Flags.string({ description: "keep renewing at this pace until interrupted or lost" }),
-    output: outputIn("json", "text", "env"),
+    output: outputFlag("json", "text", "env"),
   };
 
   protected override async run(): Promise<void> {
@@ -28,7 +28,7 @@ export default class KeepAlive extends BaseCommand {
     const lease = leaseInput(flags, args.key, { env: process.env, txn: "optional" });
     const ttlSeconds = parseTtlSeconds(flags.ttl, "--ttl");
     const everyMs = flags.every === undefined ? 0 : parseTimeLimit(flags.every, "--every");
-    const output = formOf(flags);
+    const output = formatOf(flags);
     const call = this.interruptibleCall();
     const { lockd } = await this.connect();
     let isFirst = true;

@@ -1,5 +1,5 @@
 import { BaseCommand } from "../cli/base-command.ts";
-import { casFlags, dataFlags, Flags, leaseOnlyFlags, outputIn } from "../cli/flags.ts";
+import { casFlags, dataFlags, Flags, leaseOnlyFlags, outputFlag } from "../cli/flags.ts";
 import { casInput, leaseInput } from "../cli/lease/lease-input.ts";
 import { writeChange } from "../cli/state/change-output.ts";
 import { changeLocal, mutationArgs, readMutations } from "../cli/state/mutations.ts";
@@ -25,7 +25,7 @@ export default class Mutate extends BaseCommand {
       char: "l",
       description: "apply the mutations in this process; allows file values",
     }),
-    output: outputIn("json", "text", "env"),
+    output: outputFlag("json", "text", "env"),
   };
 
   protected override async run(): Promise<void> {

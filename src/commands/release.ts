@@ -1,5 +1,5 @@
 import { BaseCommand } from "../cli/base-command.ts";
-import { destructiveFlags, Flags, keyArgs, leaseFlags, outputIn } from "../cli/flags.ts";
+import { destructiveFlags, Flags, keyArgs, leaseFlags, outputFlag } from "../cli/flags.ts";
 import { leaseInput } from "../cli/lease/lease-input.ts";
 import { releaseLines } from "../cli/lease/lease-output.ts";
 import {
@@ -9,7 +9,7 @@ import {
   releaseLease,
   releasePreviewText,
 } from "../cli/lease/release.ts";
-import { formOf, writeOut, writeResult } from "../cli/output/output.ts";
+import { formatOf, writeOut, writeResult } from "../cli/output/output.ts";
 import { asLines } from "../cli/output/plain-text.ts";
 import { writeDryRun } from "../cli/state/change-output.ts";
 import { noteReleased, noteRollback, refuseToDecide } from "../runner/txn/nested-commands.ts";
@@ -33,7 +33,7 @@ export default class Release extends BaseCommand {
     yes: Flags.boolean({ char: "y", description: "with --force: do not ask" }),
     rollback: Flags.boolean({ description: "discard staged changes instead of committing them" }),
     force: Flags.boolean({ description: "roll back and free a key that somebody else holds" }),
-    output: outputIn("json", "text", "env"),
+    output: outputFlag("json", "text", "env"),
   };
 
   protected override async run(): Promise<void> {
@@ -55,7 +55,7 @@ export default class Release extends BaseCommand {
     if (request.rollback) await noteRollback(request.txnId, env);
     await noteReleased(request, env);
     const result = await releaseLease(lockd, request, this.call);
-    if (formOf(flags) === "env") await writeOut(releaseLines());
+    if (formatOf(flags) === "env") await writeOut(releaseLines());
     else await writeResult(flags, result, asLines(`released: ${result.released}`));
     if (result.lost === true) throw changesLostError(request);
   }

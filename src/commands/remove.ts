@@ -1,7 +1,7 @@
 import { BaseCommand } from "../cli/base-command.ts";
-import { casFlags, destructiveFlags, keyArgs, leaseFlags, outputIn } from "../cli/flags.ts";
+import { casFlags, destructiveFlags, keyArgs, leaseFlags, outputFlag } from "../cli/flags.ts";
 import { casInput, leaseInput } from "../cli/lease/lease-input.ts";
-import { formOf, writeResult } from "../cli/output/output.ts";
+import { formatOf, writeResult } from "../cli/output/output.ts";
 import { changeLines, writeWouldRemove } from "../cli/state/change-output.ts";
 
 export default class Remove extends BaseCommand {
@@ -19,7 +19,7 @@ export default class Remove extends BaseCommand {
     ...leaseFlags,
     ...casFlags,
     ...destructiveFlags,
-    output: outputIn("json", "text", "env"),
+    output: outputFlag("json", "text", "env"),
   };
 
   protected override async run(): Promise<void> {
@@ -29,6 +29,6 @@ export default class Remove extends BaseCommand {
     const { lockd } = await this.connect();
     if (flags["dry-run"]) return await writeWouldRemove(lockd, request, this.call, flags);
     const { removed, newVersion: version } = await lockd.remove(request, this.call);
-    await writeResult(flags, { removed, version }, changeLines(formOf(flags), { version }));
+    await writeResult(flags, { removed, version }, changeLines(formatOf(flags), { version }));
   }
 }

@@ -1,5 +1,5 @@
 import { BaseCommand } from "../cli/base-command.ts";
-import { casFlags, dataFlags, Flags, leaseOnlyFlags, outputIn } from "../cli/flags.ts";
+import { casFlags, dataFlags, Flags, leaseOnlyFlags, outputFlag } from "../cli/flags.ts";
 import { casInput, leaseInput } from "../cli/lease/lease-input.ts";
 import { writeChange } from "../cli/state/change-output.ts";
 import { changeLocal, mutationArgs, readMutations } from "../cli/state/mutations.ts";
@@ -22,7 +22,7 @@ export default class SetState extends BaseCommand {
     ...dataFlags("mutations"),
     ...casFlags,
     "no-cas": Flags.boolean({ description: "do not check that the state is unchanged" }),
-    output: outputIn("json", "text", "env"),
+    output: outputFlag("json", "text", "env"),
   };
 
   protected override async run(): Promise<void> {

@@ -2,8 +2,8 @@ import { writeFields } from "../api/operations/fields.ts";
 import { queueCalls } from "../api/operations/queues.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { withQueueTarget } from "../cli/connection/hand-off.ts";
-import { allIslandsFlag, outputIn } from "../cli/flags.ts";
-import { fieldLines, formOf, writeResult } from "../cli/output/output.ts";
+import { allIslandsFlag, outputFlag } from "../cli/flags.ts";
+import { fieldLines, formatOf, writeResult } from "../cli/output/output.ts";
 import { queueArgs, queueFlags, queueInput } from "../cli/queue/queue-input.ts";
 
 export default class Stats extends BaseCommand {
@@ -14,7 +14,7 @@ export default class Stats extends BaseCommand {
   static override args = queueArgs;
   static override flags = {
     ...queueFlags,
-    output: outputIn("json", "text"),
+    output: outputFlag("json", "text"),
     "all-islands": allIslandsFlag,
   };
 
@@ -25,7 +25,7 @@ export default class Stats extends BaseCommand {
     // dequeued.
     const isNamed = (args.queue ?? flags.queue) !== undefined;
     const messageId = isNamed ? undefined : process.env.LOCKD_QUEUE_MESSAGE_ID;
-    await this.onIslands(formOf(flags), async () => {
+    await this.onIslands(formatOf(flags), async () => {
       const { lockd } = await this.connect(withQueueTarget(this.input, messageId));
       const stats = await lockd.queues.stats(address, this.call);
       const json = writeFields(queueCalls.stats.response, stats);

@@ -1,6 +1,6 @@
 import { UsageError } from "../api/usage-error.ts";
 import { BaseCommand } from "../cli/base-command.ts";
-import { Flags, keyArgs, keyFlags, outputIn } from "../cli/flags.ts";
+import { Flags, keyArgs, keyFlags, outputFlag } from "../cli/flags.ts";
 import { keyInput } from "../cli/lease/lease-input.ts";
 import { statusJson, statusText } from "../cli/lease/lease-output.ts";
 import { writeResult } from "../cli/output/output.ts";
@@ -19,7 +19,7 @@ export default class Status extends BaseCommand {
   static override flags = {
     ...keyFlags,
     ha: Flags.boolean({ description: "show the servers of the store instead of a key" }),
-    output: outputIn("text", "json"),
+    output: outputFlag("text", "json"),
   };
 
   protected override async run(): Promise<void> {

@@ -1,7 +1,7 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { Flags } from "../cli/flags.ts";
 import { note } from "../cli/output/output.ts";
-import { queueArgs, takeFlags, takeInput, wholeInput } from "../cli/queue/queue-input.ts";
+import { dequeueFlags, dequeueInput, queueArgs, wholeInput } from "../cli/queue/queue-input.ts";
 import { printDeliveries } from "../cli/queue/receive.ts";
 import { clientEnvironment } from "../cli/run/run-environment.ts";
 import { waitFlags, waitSecondsOf } from "../cli/wait-flags.ts";
@@ -19,7 +19,7 @@ export default class Subscribe extends BaseCommand {
   ];
   static override args = queueArgs;
   static override flags = {
-    ...takeFlags,
+    ...dequeueFlags,
     ...workFlags,
     prefetch: Flags.string({ description: "messages fetched ahead; not with --exec" }),
     ...waitFlags("for a message", "forever"),
@@ -33,7 +33,7 @@ export default class Subscribe extends BaseCommand {
     const waitSeconds = waitSecondsOf(flags, "forever");
     const idleExit = waitSeconds === 0 ? undefined : `${Math.max(0, waitSeconds)}s`;
     const options = workTerms({ ...flags, "idle-exit": idleExit }, flags.exec);
-    const take = takeInput(flags, args.queue, process.env);
+    const take = dequeueInput(flags, args.queue, process.env);
     const pageSize = wholeInput(flags.prefetch, "--prefetch", 1) ?? 1;
     const say = (text: string): void => note(`lockd subscribe: ${text}`);
     const connection = await this.connect();

@@ -1,7 +1,7 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { connectEach } from "../cli/connection/connect.ts";
 import { Flags } from "../cli/flags.ts";
-import { dashboardFlags, dashboardSettings, needTerminal } from "../cli/observe/dashboard.ts";
+import { dashboardFlags, dashboardSettings, requireTerminal } from "../cli/observe/dashboard.ts";
 import { writeOut } from "../cli/output/output.ts";
 
 export default class Tui extends BaseCommand {
@@ -34,7 +34,7 @@ export default class Tui extends BaseCommand {
     const config = await loadConfig(flags.config, process.env);
     const queue = flags.queue ?? [clientValue(config, "tui.queues") ?? ""];
     const settings = dashboardSettings({ ...flags, queue }, refreshMsMin);
-    if (!flags.once) needTerminal("--once");
+    if (!flags.once) requireTerminal("--once");
     // No client retries: the dashboard retries by itself and shows that it does.
     const input = { ...this.input, flags: { ...flags, retries: flags.retries ?? "-1" } };
     const { each = false, "all-islands": allIslands = false } = flags;

@@ -1,9 +1,16 @@
 import { existsSync } from "node:fs";
 import { UsageError } from "../api/usage-error.ts";
 import { BaseCommand } from "../cli/base-command.ts";
-import { casFlags, dataFlags, Flags, leaseOnlyFlags, optionalArg, outputIn } from "../cli/flags.ts";
+import {
+  casFlags,
+  dataFlags,
+  Flags,
+  leaseOnlyFlags,
+  optionalArg,
+  outputFlag,
+} from "../cli/flags.ts";
 import { casInput, leaseInput } from "../cli/lease/lease-input.ts";
-import { formOf, writeResult } from "../cli/output/output.ts";
+import { formatOf, writeResult } from "../cli/output/output.ts";
 import { changeLines, writeChange } from "../cli/state/change-output.ts";
 import { type StateType, sendState, stateTypes } from "../cli/state/state-format.ts";
 
@@ -29,7 +36,7 @@ export default class Update extends BaseCommand {
     }),
     "query-hidden": Flags.boolean({ allowNo: true, description: "hide the key from queries" }),
     "metadata-only": Flags.boolean({ description: "change only the metadata, read no input" }),
-    output: outputIn("json", "text", "env"),
+    output: outputFlag("json", "text", "env"),
   };
 
   protected override async run(): Promise<void> {
@@ -47,7 +54,7 @@ export default class Update extends BaseCommand {
     const { lockd } = await this.connect();
     if (flags["metadata-only"]) {
       const { version } = await lockd.updateMetadata(request, call);
-      await writeResult(flags, { version }, changeLines(formOf(flags), { version }));
+      await writeResult(flags, { version }, changeLines(formatOf(flags), { version }));
       return;
     }
     const type = flags.type as StateType;

@@ -1,7 +1,7 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { Flags } from "../cli/flags.ts";
 import { note } from "../cli/output/output.ts";
-import { queueArgs, takeFlags, takeInput } from "../cli/queue/queue-input.ts";
+import { dequeueFlags, dequeueInput, queueArgs } from "../cli/queue/queue-input.ts";
 import { clientEnvironment } from "../cli/run/run-environment.ts";
 import { splitCommand } from "../cli/run/run-plan.ts";
 import { waitAs, waitFlags } from "../cli/wait-flags.ts";
@@ -27,7 +27,7 @@ export default class Work extends BaseCommand {
   ];
   static override args = queueArgs;
   static override flags = {
-    ...takeFlags,
+    ...dequeueFlags,
     ...workFlags,
     ...waitFlags("for a message", "forever"),
     "idle-exit": Flags.string({ description: "the same as --wait" }),
@@ -39,7 +39,7 @@ export default class Work extends BaseCommand {
     const { flags, args } = await this.parse(Work, own);
     const idleExit = waitAs("--idle-exit", flags["idle-exit"], flags);
     const terms = workTerms({ ...flags, "idle-exit": idleExit }, command);
-    const take = takeInput(flags, args.queue, process.env);
+    const take = dequeueInput(flags, args.queue, process.env);
     const connection = await this.connect();
     const { runWorker } = await import("../cli/work/run-worker.ts");
     process.exitCode = await runWorker({

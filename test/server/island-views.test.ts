@@ -1,6 +1,6 @@
 /** Explanations, gauges and probes of real islands. */
 import { expect, test } from "vitest";
-import { islandFacts } from "../../src/cli/check/facts.ts";
+import { probeIslands } from "../../src/cli/check/facts.ts";
 import { serverFindings } from "../../src/cli/doctor/server-findings.ts";
 import { overviewText } from "../../src/cli/observe/top.ts";
 import { systemRandom } from "../../src/platform/random.ts";
@@ -43,7 +43,7 @@ test("a user of one island sees the other's part, and the cluster", async (conte
   }
 
   const fix = expect.stringContaining(`lockd tc vote ${sites.site(0).url} ${sites.site(1).url}`);
-  expect((await islandFacts(user, {})).findings).toContainEqual({ status: "WARNING", text: fix });
+  expect((await probeIslands(user, {})).findings).toContainEqual({ status: "WARNING", text: fix });
   expect(await serverFindings({ label: "a", lockd: user, version: "0" })).toContainEqual(
     expect.objectContaining({ name: "islands", level: "warn", fix }),
   );

@@ -21,7 +21,7 @@ import {
   issuerAmong,
 } from "../../security/inspect-bundle.ts";
 import { Flags, optionalArg } from "../flags.ts";
-import { type FormFlags, note, writeResult } from "../output/output.ts";
+import { type FormatFlags, note, writeResult } from "../output/output.ts";
 import { asLines, columns, paragraphs } from "../output/plain-text.ts";
 import { loadServerPaths, resolveConfigPath, type ServerPaths } from "./bundle-places.ts";
 
@@ -30,7 +30,7 @@ export const kindArgs = { kind: optionalArg("default: all", { options: [...bundl
 export const inFlag = (description: string) =>
   Flags.string({ description, multiple: true, multipleNonGreedy: true });
 
-interface InspectFlags extends FormFlags {
+interface InspectFlags extends FormatFlags {
   readonly config?: string | undefined;
   /** The global flag; here it means the same as `--in`. */
   readonly bundle?: string | undefined;

@@ -20,9 +20,9 @@ import { bundleInfo } from "../../security/inspect-bundle.ts";
 import type { CertificateOptions } from "../../security/issue.ts";
 import type { WrittenBundle } from "../../security/issue-bundle.ts";
 import { type BundleTarget, blocksAt, fileFor } from "../../security/save-bundle.ts";
-import { Flags, type Given, outputIn } from "../flags.ts";
+import { Flags, outputFlag, type ParsedFlags } from "../flags.ts";
 import { msUntil } from "../input/moments.ts";
-import { type FormFlags, note, writeResult } from "../output/output.ts";
+import { type FormatFlags, note, writeResult } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
 import { resolveConfigPath } from "./bundle-places.ts";
 
@@ -44,7 +44,7 @@ export function newFlags(kind: BundleKind) {
       default: kind === "ca" ? "87600h" : "8760h",
     }),
     force: Flags.boolean({ description: "replace the file if it exists" }),
-    output: outputIn("text", "json"),
+    output: outputFlag("text", "json"),
   };
 }
 
@@ -140,7 +140,7 @@ function claimOf(text: string): readonly [string, Perm] {
   );
 }
 
-type NewFlags = Given<ReturnType<typeof newFlags> & typeof caInFlag> & FormFlags;
+type NewFlags = ParsedFlags<ReturnType<typeof newFlags> & typeof caInFlag> & FormatFlags;
 
 const names: Readonly<Record<BundleKind, string>> = {
   ca: "ca bundle",

@@ -6,7 +6,7 @@ import { UsageError } from "../../api/usage-error.ts";
 import { parseTimeLimit } from "../../platform/values.ts";
 import { BaseCommand } from "../base-command.ts";
 import type { ConnectFlags } from "../connection/mode.ts";
-import { Flags, type Given } from "../flags.ts";
+import { Flags, type ParsedFlags } from "../flags.ts";
 import { parseFailure } from "../grammar.ts";
 import { failureReport } from "../output/failure-report.ts";
 import { jsonText, writeOut } from "../output/output.ts";
@@ -41,7 +41,7 @@ export const thresholdFlags = {
   }),
 } as const;
 
-type ThresholdFlags = Given<typeof thresholdFlags>;
+type ThresholdFlags = ParsedFlags<typeof thresholdFlags>;
 
 /** A range without a metric name applies to the first metric. */
 export function thresholdsOf(flags: ThresholdFlags, metrics: readonly string[]): Thresholds {

@@ -11,7 +11,7 @@ import type { DamagedTxn, TxnSummary } from "../../api/transactions.ts";
 import { listedQueues } from "../../client/queue/bulk-calls.ts";
 import { spanText } from "../../platform/text.ts";
 import { heldForMs } from "../lease/lease-output.ts";
-import { counted } from "../queue/queue-output.ts";
+import { countText } from "../queue/queue-output.ts";
 import type { CheckFinding, Metric, ProbeResult } from "./verdict.ts";
 
 const metric = (name: string, value: number, unit: Metric["unit"] = "") => ({ name, value, unit });
@@ -100,8 +100,8 @@ export async function probeQueue(
     ],
     findings: [],
     text:
-      `${counted(found, "ready")} ready${oldest}, ${counted(found, "inFlight")} in flight, ` +
-      `${counted(found, "delayed")} delayed, ${counted(found, "dead")} dead`,
+      `${countText(found, "ready")} ready${oldest}, ${countText(found, "inFlight")} in flight, ` +
+      `${countText(found, "delayed")} delayed, ${countText(found, "dead")} dead`,
   };
 }
 
@@ -207,7 +207,7 @@ export async function probeTransactions(lockd: Lockd, call: LockdCall): Promise<
 export const islandMetrics = ["answering", "voters", "members", "in-doubt", "lag", "term"] as const;
 
 /** The health of the cluster, as the queried server sees it. */
-export async function islandFacts(lockd: Lockd, call: LockdCall): Promise<ProbeResult> {
+export async function probeIslands(lockd: Lockd, call: LockdCall): Promise<ProbeResult> {
   const status = await lockd.islands.status({}, call);
   const findings = islandProblems(status).map(
     ({ blocks, text, fix }): CheckFinding => ({

@@ -43,13 +43,13 @@ export class IslandNames {
   }
 
   /**
-   * @param view `asked` holds the endpoints that `status` was requested from, perhaps a proxy's
+   * @param view `queried` holds the endpoints that `status` was requested from, perhaps a proxy's
    */
   static async of(
     input: ConnectInput,
-    view: { status: IslandsStatus; asked?: string | undefined; others?: readonly KnownBackend[] },
+    view: { status: IslandsStatus; queried?: string | undefined; others?: readonly KnownBackend[] },
   ): Promise<IslandNames> {
-    const { status, asked: queried, others = [] } = view;
+    const { status, queried, others = [] } = view;
     const islands = status.islands.map(({ backendHash, endpoint }) => {
       return { backendHash, endpoints: endpoint === undefined ? [] : [endpoint] };
     });

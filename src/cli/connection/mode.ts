@@ -11,12 +11,12 @@ import { UsageError } from "../../api/usage-error.ts";
 import { configDirectory, expandStoreUrl } from "../../platform/home-directory.ts";
 import { withoutSecrets } from "../../platform/text.ts";
 import { firstGiven, parseTtlSeconds } from "../../platform/values.ts";
-import type { Given, globalFlags } from "../flags.ts";
+import type { globalFlags, ParsedFlags } from "../flags.ts";
 import { clientValue, type LoadedConfig, loadConfig, serverValue } from "./config-file.ts";
 import { type ActiveContext, activeContext, readContexts } from "./contexts.ts";
 
 /** The global flags as parsed, environment included. */
-export type ConnectFlags = Given<typeof globalFlags>;
+export type ConnectFlags = ParsedFlags<typeof globalFlags>;
 
 export interface ConnectInput {
   readonly flags: ConnectFlags;

@@ -10,7 +10,7 @@ import { bundleFilesIn, readBlocks } from "../../security/bundle-file.ts";
 import { clientValue, type LoadedConfig, serverValue } from "../connection/config-file.ts";
 import { serveOptionsOf } from "../serve/serve-plan.ts";
 import { readSettings, secretSettings, serverSettings, unknownKeys } from "../serve/settings.ts";
-import { type Finding, failed, okFinding, warnFinding } from "./finding.ts";
+import { type Finding, failFinding, okFinding, warnFinding } from "./finding.ts";
 
 /** Valid keys under `client:`. */
 const clientKeys = [
@@ -69,7 +69,11 @@ function valueFindings(config: LoadedConfig, env: NodeJS.ProcessEnv): Finding[] 
     return [];
   } catch (error) {
     return [
-      failed("config", reasonOf(error), "correct the value; lockd config show names its source"),
+      failFinding(
+        "config",
+        reasonOf(error),
+        "correct the value; lockd config show names its source",
+      ),
     ];
   }
 }
@@ -83,10 +87,10 @@ function fileFindings(file: string, config: LoadedConfig): Finding[] {
   if (found === undefined || (found.mode & mask) === 0) return [];
   if (secret !== undefined) {
     const text = `${file} has ${secret} in it and others may read it (${modeText(found)})`;
-    return [failed("config", text, `chmod 600 ${shellWord(file)}`)];
+    return [failFinding("config", text, `chmod 600 ${shellWord(file)}`)];
   }
   const text = `others may change ${file} (${modeText(found)})`;
-  return [failed("config", text, `chmod go-w ${shellWord(file)}`)];
+  return [failFinding("config", text, `chmod go-w ${shellWord(file)}`)];
 }
 
 /** The directory must be writable, and its keys and certificates readable, by the owner only. */
@@ -94,7 +98,9 @@ function directoryFindings(env: NodeJS.ProcessEnv): Finding[] {
   const directory = knownConfigDirectory(env);
   if (directory === undefined || statOf(directory) === undefined) return [];
   if (namesIn(directory) === undefined) {
-    return [failed("config", `${directory} cannot be listed`, `ls -ld ${shellWord(directory)}`)];
+    return [
+      failFinding("config", `${directory} cannot be listed`, `ls -ld ${shellWord(directory)}`),
+    ];
   }
   const bundles = bundleFilesIn(directory, "").slice(0, bundlesMax);
   const loose = readableFindings(bundles);
@@ -111,7 +117,7 @@ export function openDirectoryFindings(directory: string): Finding[] {
   const found = statOf(directory);
   if (found === undefined || (found.mode & groupOrOthersWrite) === 0) return [];
   const text = `others may change ${directory} (${modeText(found)})`;
-  return [failed("config", text, `chmod go-w ${shellWord(directory)}`)];
+  return [failFinding("config", text, `chmod go-w ${shellWord(directory)}`)];
 }
 
 /** A file with nothing but certificates, such as an exported CA, is public. */
@@ -123,7 +129,7 @@ export function readableFindings(files: readonly string[]): Finding[] {
   return files
     .filter((file) => ((statOf(file)?.mode ?? 0) & groupOrOthers) !== 0 && !isPublic(file))
     .map((file) =>
-      failed("credentials", `others may read ${file}`, `chmod 600 ${shellWord(file)}`),
+      failFinding("credentials", `others may read ${file}`, `chmod 600 ${shellWord(file)}`),
     );
 }
 

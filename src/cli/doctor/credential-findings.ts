@@ -31,7 +31,7 @@ import { readTrustDirectory } from "../../security/trust-directory.ts";
 import { type ServerPaths, serverPathsIn } from "../auth/bundle-places.ts";
 import type { SettingValues } from "../serve/settings.ts";
 import { bundlesMax, openDirectoryFindings, readableFindings, statOf } from "./config-findings.ts";
-import { type Finding, failed, okFinding, warnFinding } from "./finding.ts";
+import { type Finding, failFinding, okFinding, warnFinding } from "./finding.ts";
 
 export interface CredentialSetup {
   /** The config directory; undefined for a user without a home. */
@@ -96,7 +96,7 @@ function admissionFindings(server: string, paths: ServerPaths) {
     const fix = "put the file back, or correct denylist-path; no server starts without it";
     return {
       admission: undefined,
-      findings: isReadable ? [failed(name, reasonOf(error), fix)] : [],
+      findings: isReadable ? [failFinding(name, reasonOf(error), fix)] : [],
     };
   }
 }
@@ -183,6 +183,6 @@ function trustFindings(paths: ServerPaths, nowMs: number): Finding[] {
     // A user who can add a CA to this directory can grant themselves every right.
     return [...openDirectoryFindings(directory), ...found];
   } catch (error) {
-    return [failed("tc trust", reasonOf(error), `ls -ld ${shellWord(directory)}`)];
+    return [failFinding("tc trust", reasonOf(error), `ls -ld ${shellWord(directory)}`)];
   }
 }

@@ -29,7 +29,7 @@ import { logOptionsOf } from "../store/store-options.ts";
 import { configFindings } from "./config-findings.ts";
 import { credentialFindings } from "./credential-findings.ts";
 import { encryptionFindings } from "./encryption-findings.ts";
-import { type Diagnosis, diagnosisOf, type Finding, failed, warnFinding } from "./finding.ts";
+import { type Diagnosis, diagnosisOf, type Finding, failFinding, warnFinding } from "./finding.ts";
 import { logFindings } from "./log-findings.ts";
 import {
   clockFinding,
@@ -68,7 +68,9 @@ async function readConfig(
   try {
     return await loadConfig(flags.config, env);
   } catch (error) {
-    findings.push(failed("config", reasonOf(error), "fix it, or make a new one: lockd config gen"));
+    findings.push(
+      failFinding("config", reasonOf(error), "fix it, or make a new one: lockd config gen"),
+    );
     return undefined;
   }
 }
@@ -113,7 +115,7 @@ async function targetFindings(input: ConnectInput, version: string): Promise<Fin
     const store = await storeFindings(mode.storeUrl, encryption);
     return [...findings, ...store, ...(await ownerFindings(mode.storeUrl, version))];
   } catch (error) {
-    return [...findings, failed("server", reasonOf(error), "see lockd config show")];
+    return [...findings, failFinding("server", reasonOf(error), "see lockd config show")];
   }
 }
 

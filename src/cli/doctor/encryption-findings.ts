@@ -5,7 +5,7 @@ import { reasonOf } from "../../api/usage-error.ts";
 import { shellWord, withoutSecrets } from "../../platform/text.ts";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
 import type { LogOptions } from "../../storage/lasting-store.ts";
-import { type Finding, failed, okFinding, warnFinding } from "./finding.ts";
+import { type Finding, failFinding, okFinding, warnFinding } from "./finding.ts";
 import { storeSocket } from "./server-findings.ts";
 
 const name = "encryption";
@@ -61,14 +61,14 @@ export async function encryptionFindings(
       "nothing else opens the store";
     const isUnread = error instanceof LockdError && error.code === "invalid_bundle";
     const needs = `${label} needs storage key ${note.keyIds.join(" and ")}: `;
-    return [failed(name, `${isUnread ? needs : ""}${reasonOf(error)}`, fix)];
+    return [failFinding(name, `${isUnread ? needs : ""}${reasonOf(error)}`, fix)];
   }
   if (note.isConverting) {
-    return [failed(name, `${label} is only partly encrypted, and does not open`, encrypt)];
+    return [failFinding(name, `${label} is only partly encrypted, and does not open`, encrypt)];
   }
   if (options.disabled === true) {
     const text = `${label} is encrypted, and does not open with storage encryption disabled`;
-    return [failed(name, text, "take disable-storage-encryption out of the configuration")];
+    return [failFinding(name, text, "take disable-storage-encryption out of the configuration")];
   }
   // Take the active key from the bundle: a server that was not restarted still writes with the old
   // one.

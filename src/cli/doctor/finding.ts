@@ -19,7 +19,7 @@ export function warnFinding(name: string, text: string, fix: string): Finding {
   return { name, level: "warn", text, fix };
 }
 
-export function failed(name: string, text: string, fix: string): Finding {
+export function failFinding(name: string, text: string, fix: string): Finding {
   return { name, level: "fail", text, fix };
 }
 

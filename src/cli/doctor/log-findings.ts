@@ -6,7 +6,7 @@ import type { LogInfo } from "../../storage/log/stored-log.ts";
 import type { StoreReport } from "../../storage/verify.ts";
 import { statOf } from "./config-findings.ts";
 import { encryptionFindings, isLockedOut } from "./encryption-findings.ts";
-import { type Finding, failed, okFinding, warnFinding } from "./finding.ts";
+import { type Finding, failFinding, okFinding, warnFinding } from "./finding.ts";
 import { isRefusalFinding } from "./server-findings.ts";
 import {
   checkFindings,
@@ -35,7 +35,7 @@ async function contentFindings(target: CheckedStore, checkServer: CheckServer): 
   try {
     report = await verifyStoreAndTransactions(target);
   } catch (error) {
-    return [failed("store", reasonOf(error), "see lockd verify store --help")];
+    return [failFinding("store", reasonOf(error), "see lockd verify store --help")];
   }
   const { log, hint } = report;
   if (log === undefined) return checkFindings(store, report.checks);
@@ -88,5 +88,5 @@ export async function ownerFindings(
   const fix =
     "if it was just killed, wait for its lease to end; else give it a --self that this " +
     "machine reaches, or name it with --server";
-  return [failed(name, text, fix), ...results.flat()];
+  return [failFinding(name, text, fix), ...results.flat()];
 }

@@ -6,7 +6,7 @@ import { orUndefined } from "../../api/or-undefined.ts";
 import { reasonOf } from "../../api/usage-error.ts";
 import { shellWord } from "../../platform/text.ts";
 import { abandonedDirectories } from "../../runner/work/payload-directories.ts";
-import { type Finding, failed, okFinding, warnFinding } from "./finding.ts";
+import { type Finding, failFinding, okFinding, warnFinding } from "./finding.ts";
 
 /** Tolerated drift between the wall clock and the monotonic clock during the run. */
 const clockJumpMsWarn = 50;
@@ -76,7 +76,7 @@ export function nodeFinding(version: string): Finding {
   const isSupported = version.localeCompare(nodeVersionMin, "en", { numeric: true }) >= 0;
   if (isSupported) return okFinding("node", `version ${version}`);
   const text = `version ${version} is older than ${nodeVersionMin}`;
-  return failed("node", text, "install a newer Node.js and start lockd with it");
+  return failFinding("node", text, "install a newer Node.js and start lockd with it");
 }
 
 /** Loads the only native module, which may have been built for another Node.js or platform. */
@@ -92,6 +92,10 @@ async function sqlite(): Promise<Finding> {
     }
   } catch (error) {
     const text = `does not load, so no disk:// store works: ${reasonOf(error)}`;
-    return failed("better-sqlite3", text, "npm rebuild better-sqlite3, where lockd is installed");
+    return failFinding(
+      "better-sqlite3",
+      text,
+      "npm rebuild better-sqlite3, where lockd is installed",
+    );
   }
 }

@@ -3,7 +3,7 @@ import type { Stats } from "node:fs";
 import path from "node:path";
 import { shellWord } from "../../platform/text.ts";
 import { modeText, statOf } from "./config-findings.ts";
-import { type Finding, failed, okFinding, warnFinding } from "./finding.ts";
+import { type Finding, failFinding, okFinding, warnFinding } from "./finding.ts";
 
 const what = "permissions";
 
@@ -15,11 +15,11 @@ export async function deniedFinding(directory: string): Promise<Finding | undefi
   if (denied === undefined || top === undefined) return undefined;
   const { file, found, isReadOnly } = denied;
   if (isReadOnly)
-    return failed(what, `${file} is on a read-only file system`, "name another --store");
+    return failFinding(what, `${file} is on a read-only file system`, "name another --store");
   const uid = process.geteuid?.();
   const word = shellWord(directory);
   if (found.uid === uid) {
-    return failed(
+    return failFinding(
       what,
       `you may not change ${file} (${modeText(found)})`,
       `chmod -R u+rwX ${word}`,
@@ -27,11 +27,11 @@ export async function deniedFinding(directory: string): Promise<Finding | undefi
   }
   const text = `${file} belongs to user id ${found.uid} (${modeText(found)}), and you are ${uid}`;
   if (top.uid === uid && (top.mode & 0o2000) === 0) {
-    return failed(what, text, `sudo chown -R ${uid} ${word}`);
+    return failFinding(what, text, `sudo chown -R ${uid} ${word}`);
   }
   if ((top.mode & 0o1000) !== 0) {
     const own = shellWord(path.join(directory, "lockd"));
-    return failed(
+    return failFinding(
       what,
       text,
       `use a directory of a group: sudo install -d -m 2770 -g GROUP ${own}`,
@@ -39,7 +39,7 @@ export async function deniedFinding(directory: string): Promise<Finding | undefi
   }
   const isOutside = (found.mode & 0o060) === 0o060;
   const join = `sudo usermod -aG ${found.gid} "$USER", and log in again`;
-  return failed(what, text, isOutside ? join : sharingCommands(directory, top));
+  return failFinding(what, text, isOutside ? join : sharingCommands(directory, top));
 }
 
 /** The commands that share an existing store with a group. */
@@ -56,7 +56,7 @@ export async function permissionFindings(directory: string, found: Stats): Promi
   const [othersMask, who] = isForGroup ? [0o007, "o"] : [0o077, "go"];
   if ((found.mode & othersMask & 0o022) !== 0) {
     const text = `others may change ${directory} (${modeText(found)})`;
-    findings.push(failed(what, text, `chmod ${who}-w ${shellWord(directory)}`));
+    findings.push(failFinding(what, text, `chmod ${who}-w ${shellWord(directory)}`));
   }
   if (isForGroup && accessIn(directory)?.isForGroup !== true) {
     const text = `${directory} is for group ${found.gid}, but the store in it is private`;
@@ -72,7 +72,7 @@ export async function permissionFindings(directory: string, found: Stats): Promi
     if (own === undefined || (own.mode & othersMask) === 0 || (found.mode & othersMask) === 0)
       continue;
     const text = `${file} gives others ${gives} (${modeText(own)})`;
-    findings.push(failed(what, text, `chmod ${isForGroup ? 660 : 600} ${shellWord(file)}`));
+    findings.push(failFinding(what, text, `chmod ${isForGroup ? 660 : 600} ${shellWord(file)}`));
   }
   const shared = isForGroup ? `, shared by group ${found.gid}` : "";
   return findings.length > 0

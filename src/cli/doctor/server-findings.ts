@@ -13,7 +13,7 @@ import { isLinkedSocket, socketName } from "../../client/transports/in-process/o
 import { usableSocketPath } from "../../platform/socket-path.ts";
 import { spanText } from "../../platform/text.ts";
 import { statOf } from "./config-findings.ts";
-import { type Finding, failed, okFinding, warnFinding } from "./finding.ts";
+import { type Finding, failFinding, okFinding, warnFinding } from "./finding.ts";
 
 /** Tolerated difference between a server's clock and this machine's. */
 const clockOffsetMsWarn = 2_000;
@@ -79,7 +79,7 @@ async function clusterFindings({ label, lockd }: ServerToCheck): Promise<Finding
 /** Returns no findings for a store that is not an island. */
 function islandFindings(label: string, status: IslandsStatus): Finding[] {
   const problems = islandProblems(status).map(({ blocks, text, fix }) =>
-    (blocks ? failed : warnFinding)("islands", `${label}: ${text}`, fix),
+    (blocks ? failFinding : warnFinding)("islands", `${label}: ${text}`, fix),
   );
   const works =
     status.selfEndpoint !== undefined && problems.every(({ level }) => level !== "fail");
@@ -124,7 +124,7 @@ export function errorFinding(label: string, error: unknown): Finding {
       ? "copy a client bundle from the server's machine, and name it with --bundle"
       : "lockd auth verify client --in BUNDLE, here and on the server";
     const fix = code === "tls_fatal" ? bundleFix : entry.next;
-    return failed("server", `${label}${refusing}${reasonOf(error)}`, fix);
+    return failFinding("server", `${label}${refusing}${reasonOf(error)}`, fix);
   }
   // A process listens on that port, so the advice to start a server would be wrong.
   if (
@@ -134,10 +134,10 @@ export function errorFinding(label: string, error: unknown): Finding {
     const fix =
       "see the server's log; if it blocks this address, stop the client here whose handshakes " +
       "fail, and wait (5 minutes by default)";
-    return failed("server", `${label} hangs up: ${reasonOf(error)}`, fix);
+    return failFinding("server", `${label} hangs up: ${reasonOf(error)}`, fix);
   }
   const fix = "start it (lockd serve), or correct the address; lockd config show says its source";
-  return failed("server", `${label} gives no answer: ${reasonOf(error)}`, fix);
+  return failFinding("server", `${label} gives no answer: ${reasonOf(error)}`, fix);
 }
 
 export function sampleFindings(label: string, version: string, sample: ServerSample): Finding[] {
@@ -154,7 +154,7 @@ export function sampleFindings(label: string, version: string, sample: ServerSam
     findings.push(warnFinding("server", `${label} is shutting down`, "use another one, or wait"));
   }
   for (const { part, code, detail } of overview.trouble) {
-    findings.push(failed("server", `${label}: ${part}: ${code}: ${detail}`, "see its log"));
+    findings.push(failFinding("server", `${label}: ${part}: ${code}: ${detail}`, "see its log"));
   }
   return findings;
 }

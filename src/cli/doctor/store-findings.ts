@@ -13,7 +13,7 @@ import type { StoreCheck } from "../../storage/verify.ts";
 import { lostPayloadLines } from "../queue/queue-output.ts";
 import { namesIn, statOf } from "./config-findings.ts";
 import { encryptionFindings, isLockedOut } from "./encryption-findings.ts";
-import { type Finding, failed, okFinding, warnFinding } from "./finding.ts";
+import { type Finding, failFinding, okFinding, warnFinding } from "./finding.ts";
 import { deniedFinding, permissionFindings } from "./permission-findings.ts";
 
 /** Free space that triggers a warning, and that below which writes are about to fail. */
@@ -50,12 +50,12 @@ export async function storeFindings(
     }
     directory = parsed.directory;
   } catch (error) {
-    return [failed("store", reasonOf(error), "see lockd verify store --help")];
+    return [failFinding("store", reasonOf(error), "see lockd verify store --help")];
   }
   const found = statOf(directory);
   if (found === undefined) return [await missingDirectoryFinding(directory)];
   if (!found.isDirectory()) {
-    return [failed("store", `${directory} is not a directory`, "name another --store")];
+    return [failFinding("store", `${directory} is not a directory`, "name another --store")];
   }
   const { fileSystemOf } = await import("../../storage/disk/file-systems.ts");
   const system = await fileSystemOf(directory);
@@ -96,7 +96,7 @@ export async function missingDirectoryFinding(directory: string): Promise<Findin
   const { existingAbove, mistakeInName } = await import("../../storage/disk/store-directory.ts");
   const mistake = mistakeInName(directory);
   if (mistake !== undefined)
-    return failed("store", `${directory}: ${mistake}`, "write the real path");
+    return failFinding("store", `${directory}: ${mistake}`, "write the real path");
   const parent = existingAbove(directory);
   try {
     accessSync(parent, constants.W_OK | constants.X_OK);
@@ -104,7 +104,7 @@ export async function missingDirectoryFinding(directory: string): Promise<Findin
   } catch {
     const text = `${directory} is not there, and ${parent} cannot be written`;
     const fix = `sudo install -d -o "$USER" -m 700 ${shellWord(directory)}`;
-    return failed("store", text, fix);
+    return failFinding("store", text, fix);
   }
 }
 
@@ -112,7 +112,7 @@ export function fileSystemFinding(directory: string, { name, trait }: FileSystem
   const what = "file system";
   if (trait === "network") {
     const text = `${directory} is on ${name}, whose locks cannot carry a database`;
-    return failed(what, text, "start lockd serve on it once, which makes it a shared log");
+    return failFinding(what, text, "start lockd serve on it once, which makes it a shared log");
   }
   if (trait === "memory") {
     const text = `${directory} is on ${name}: gone with the next restart, and tokens start anew`;
@@ -133,8 +133,8 @@ export function spaceFinding(directory: string, system: FileSystem): Finding {
   const { freeBytes, freeFiles } = system;
   const free = `${(freeBytes / 1024 ** 2).toFixed(0)} MiB free`;
   const fix = `make room: du -xh ${shellWord(directory)} | sort -h | tail`;
-  if (freeBytes < freeBytesFail) return failed("disk space", `${free}: writes will fail`, fix);
-  if (freeFiles === 0) return failed("disk space", "no file can be made any more", fix);
+  if (freeBytes < freeBytesFail) return failFinding("disk space", `${free}: writes will fail`, fix);
+  if (freeFiles === 0) return failFinding("disk space", "no file can be made any more", fix);
   if (freeBytes < freeBytesWarn) return warnFinding("disk space", free, fix);
   if (freeFiles !== undefined && freeFiles < freeFilesWarn) {
     return warnFinding("disk space", `only ${freeFiles} files can still be made`, fix);
@@ -149,7 +149,7 @@ export function checkFindings(storeUrl: string, checks: readonly StoreCheck[]): 
   const problems = checks.flatMap(({ name, error, warning, fix = again }) => {
     if (warning !== undefined) return [warnFinding(what, `${name}: ${warning}`, fix)];
     const isNew = error !== undefined && !error.startsWith("not tried, ");
-    return isNew ? [failed(what, `${name}: ${error}`, fix)] : [];
+    return isNew ? [failFinding(what, `${name}: ${error}`, fix)] : [];
   });
   const passed = checks.every(({ ok }) => ok)
     ? [okFinding(what, `${checks.length} checks passed`)]
@@ -165,7 +165,7 @@ export async function payloadFindings({ store, encryption, log }: StoreTarget): 
   try {
     const fix = "restore them from a backup, or lockd queue dlq purge";
     return lostPayloadLines(await checkedQueues(lockd.queues, {})).map((line) =>
-      failed("payloads", line, fix),
+      failFinding("payloads", line, fix),
     );
   } catch {
     // An unreadable store is reported by `checkFindings`.
@@ -181,7 +181,7 @@ async function speedFindings(directory: string): Promise<Finding[]> {
     const options = { directory, bytes: syncBytes, writesMax: syncWrites, msMax: syncMsMax };
     return [speedFinding(await syncedWrites(options))];
   } catch (error) {
-    return [failed("sync", reasonOf(error), "see the failing checks of lockd verify store")];
+    return [failFinding("sync", reasonOf(error), "see the failing checks of lockd verify store")];
   }
 }
 

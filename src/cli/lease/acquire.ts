@@ -11,10 +11,10 @@ import { runLeasesVariable } from "../../runner/process/process-tree.ts";
 import type { OnIsland } from "../../runner/txn/keys-file.ts";
 import { ownLease, ownTxnId, recordKey, refuseOwnKeys } from "../../runner/txn/nested-commands.ts";
 import type { Connection } from "../connection/connect.ts";
-import { type FormFlags, note } from "../output/output.ts";
+import { type FormatFlags, note } from "../output/output.ts";
 import { type Joining, joinTxn } from "../txn/join-txn.ts";
 import { txnLocalOf } from "../txn/txn-locality.ts";
-import { explainingWait, noteShortLease } from "./lease-notes.ts";
+import { noteShortLease, withWaitNotice } from "./lease-notes.ts";
 
 /**
  * Acquires a key, possibly inside `lockd run` or `lockd work`. If the enclosing transaction already
@@ -36,7 +36,7 @@ export async function acquireLease(
     }
     await refuseOwnKeys(lockd, [request], env, call);
   }
-  const lease = await explainingWait(lockd.acquire(request, call), lockd, request, say);
+  const lease = await withWaitNotice(lockd.acquire(request, call), lockd, request, say);
   const { txnId } = request;
   // Under `lockd work --transaction` the lease must join the message's transaction, or fail.
   if (txnId !== undefined && txnId === ownTxnId(env)) {
@@ -52,7 +52,7 @@ export async function acquireLease(
   return lease;
 }
 
-interface TxnFlags extends FormFlags {
+interface TxnFlags extends FormatFlags {
   readonly "txn-id"?: string | undefined;
   readonly "idempotency-key"?: string | undefined;
   readonly implicit?: boolean | undefined;

@@ -8,14 +8,14 @@ import type { Lockd } from "../../api/lockd.ts";
 import { sameKey } from "../../api/names.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { firstGiven, parseWhole } from "../../platform/values.ts";
-import type { casFlags, Given, keyFlags, leaseFlags } from "../flags.ts";
+import type { casFlags, keyFlags, leaseFlags, ParsedFlags } from "../flags.ts";
 import { note } from "../output/output.ts";
 import { type IslandFlags, leaseOf, leaseOfIsland, refuseOtherIsland } from "./listed-leases.ts";
 
 type Env = NodeJS.ProcessEnv;
 
-type KeyInput = Given<typeof keyFlags>;
-export type LeaseFlags = Given<typeof leaseFlags> & IslandFlags;
+type KeyInput = ParsedFlags<typeof keyFlags>;
+export type LeaseFlags = ParsedFlags<typeof leaseFlags> & IslandFlags;
 
 function required(value: string | undefined, flag: string, variable: string): string {
   if (value !== undefined) return value;
@@ -85,7 +85,7 @@ export function leaseInput(
 }
 
 /** The conditions of `--if-version` and `--if-etag`. */
-export function casInput(flags: Given<typeof casFlags>): CasConditions {
+export function casInput(flags: ParsedFlags<typeof casFlags>): CasConditions {
   const version = firstGiven(flags["if-version"]);
   return {
     ifVersion: version === undefined ? undefined : parseWhole(version, "--if-version", 0),

@@ -19,7 +19,7 @@ const silentMs = 1_000;
 type WaitingAcquire = AcquireRequest & { readonly slots?: number | undefined };
 
 /** Settles like `acquiring`; if that takes a while, says once what it waits for. */
-export async function explainingWait<T>(
+export async function withWaitNotice<T>(
   acquiring: Promise<T>,
   lockd: Pick<Lockd, "status">,
   request: WaitingAcquire,

@@ -41,7 +41,7 @@ interface TxnKind {
   /** Set in a distributed transaction. */
   readonly clusterId?: string | undefined;
   /** It is unknown whether the transaction is local or distributed. */
-  readonly isEither: boolean;
+  readonly isKindUnknown: boolean;
   readonly mode: Mode;
   /** The island's name, if `mode` does not have it. */
   readonly name: string | undefined;
@@ -51,8 +51,8 @@ interface TxnKind {
  * Exports whether the transaction is distributed. If it is, the earlier leases in it are listed, so
  * that they stay usable.
  */
-export function kindLines(lease: AcquireResult, kind: TxnKind, env: NodeJS.ProcessEnv): string {
-  const { clusterId, isEither, mode, name } = kind;
+export function txnKindLines(lease: AcquireResult, kind: TxnKind, env: NodeJS.ProcessEnv): string {
+  const { clusterId, isKindUnknown: isEither, mode, name } = kind;
   if (clusterId === undefined) {
     const either = isEither ? [exportLine(txnIslandsVariable, eitherKind)] : [];
     return asLines([...islandNames(env).map(unsetLine), ...either]);

@@ -11,7 +11,7 @@ import { withoutRetries } from "../../api/transport-call.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { plainText } from "../../platform/text.ts";
 import { firstGiven } from "../../platform/values.ts";
-import type { destructiveFlags, Given } from "../flags.ts";
+import type { destructiveFlags, ParsedFlags } from "../flags.ts";
 import { note } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
 import { type LookUp, wouldDecide } from "../txn/decide.ts";
@@ -102,7 +102,7 @@ export function releasePreviewText({ key, held, state, participants }: ReleasePr
   return asLines([`would be released: ${key}`, ...(rows.length === 0 ? nothing : rows)]);
 }
 
-type ForceFlags = LeaseFlags & Given<typeof destructiveFlags> & { readonly output: string };
+type ForceFlags = LeaseFlags & ParsedFlags<typeof destructiveFlags> & { readonly output: string };
 
 /**
  * The key's lease, once the user has agreed to end it; undefined if nobody holds the key.

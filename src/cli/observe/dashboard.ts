@@ -2,7 +2,7 @@
 
 import { UsageError } from "../../api/usage-error.ts";
 import { listItems, parseTimeLimit } from "../../platform/values.ts";
-import { Flags, type Given } from "../flags.ts";
+import { Flags, type ParsedFlags } from "../flags.ts";
 
 export const dashboardFlags = {
   namespace: Flags.string({
@@ -33,7 +33,7 @@ export const dashboardFlags = {
 
 /** @throws UsageError naming the flag */
 export function dashboardSettings(
-  flags: Given<typeof dashboardFlags> & { readonly refresh: string },
+  flags: ParsedFlags<typeof dashboardFlags> & { readonly refresh: string },
   refreshMsMin: number,
 ) {
   const refreshMs = parseTimeLimit(flags.refresh, "--refresh");
@@ -50,7 +50,7 @@ export function dashboardSettings(
 }
 
 /** @throws UsageError unless stdin and stdout are terminals */
-export function needTerminal(instead: string): void {
+export function requireTerminal(instead: string): void {
   if (process.stdin.isTTY && process.stdout.isTTY) return;
   throw new UsageError(`the dashboard needs a terminal; without one use ${instead}`);
 }

@@ -10,7 +10,7 @@ import { observationCalls } from "../../api/operations/observation.ts";
 import { appliedText } from "../../api/transactions.ts";
 import { isRefusal } from "../../client/queue/reconnect.ts";
 import { plainText, spanText } from "../../platform/text.ts";
-import { cellWidth, clean, cut, sized, wrapped } from "../output/cells.ts";
+import { cellWidth, clean, cut, fitText, wrapText } from "../output/cells.ts";
 import { jsonText, note, writeOut } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
 
@@ -99,7 +99,7 @@ class TableScreen {
     const [columns, rows] = [(process.stdout.columns || 80) - 1, process.stdout.rows || 24];
     if (this.#shown === undefined) return;
     const failure =
-      this.#failure === undefined ? [] : wrapped(`! ${this.#failure}`, Math.max(1, columns));
+      this.#failure === undefined ? [] : wrapText(`! ${this.#failure}`, Math.max(1, columns));
     const text = overviewText(this.#shown, columns, rows - 1 - failure.length);
     // Written as bytes, so that the escape sequences are not escaped.
     await writeOut(Buffer.from(tableScreen(asLines(failure) + text, rows)));
@@ -175,7 +175,7 @@ const txnColumns: readonly Column<Overview["transactions"][number]>[] = [
 /** At most `width` columns, and `height` lines if the headings allow; the tables share them. */
 export function overviewText(overview: Overview, width = Infinity, height = Infinity): string {
   const { leases, queues, transactions, counts, trouble, awaited = [] } = overview;
-  const wrap = (text: string) => (width === Infinity ? [text] : wrapped(text, width));
+  const wrap = (text: string) => (width === Infinity ? [text] : wrapText(text, width));
   const head = [
     cutTo(plainText(headline(overview)), width),
     ...[countLine(overview), ...islandLine(overview)].flatMap(wrap),
@@ -280,7 +280,7 @@ function table<Row>(columns: readonly Column<Row>[], rows: readonly Row[], room:
     row
       .map((text, at) => {
         const align = columns[at]?.right === true ? "right" : "left";
-        return sized(cutTo(text, widths[at] ?? 0), widths[at] ?? 0, { align });
+        return fitText(cutTo(text, widths[at] ?? 0), widths[at] ?? 0, { align });
       })
       .join(gap)
       .trimEnd(),

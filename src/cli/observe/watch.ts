@@ -11,8 +11,8 @@ import { reconnecting } from "../../client/queue/reconnect.ts";
 import { SystemClock } from "../../platform/clock.ts";
 import { plainText } from "../../platform/text.ts";
 import { firstGiven, parseTimeLimit, parseWhole } from "../../platform/values.ts";
-import { Flags, type Given, keyFlags } from "../flags.ts";
-import { type FormFlags, formOf, note, writeOut } from "../output/output.ts";
+import { Flags, keyFlags, type ParsedFlags } from "../flags.ts";
+import { type FormatFlags, formatOf, note, writeOut } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
 import { queueFlags, queueInput, wholeInput } from "../queue/queue-input.ts";
 
@@ -37,7 +37,7 @@ export const watchFlags = {
 
 /** @throws UsageError unless exactly one thing is watched */
 export function watchOptionsOf(
-  flags: Given<typeof watchFlags> & FormFlags,
+  flags: ParsedFlags<typeof watchFlags> & FormatFlags,
   argument: string | undefined,
 ) {
   const key = firstGiven(argument, flags.key);
@@ -65,7 +65,7 @@ export function watchOptionsOf(
     count: flags.count === undefined ? undefined : parseWhole(flags.count, "--count", 1),
     limitMs: flags.for === undefined ? undefined : parseTimeLimit(flags.for, "--for"),
     keepsStates,
-    asJson: formOf(flags) === "json",
+    asJson: formatOf(flags) === "json",
   };
 }
 
@@ -195,7 +195,7 @@ export interface WatchedQueue {
  * @throws UsageError
  */
 export function watchedQueue(
-  flags: Given<typeof watchedQueueFlags & typeof watchFlags> & FormFlags,
+  flags: ParsedFlags<typeof watchedQueueFlags & typeof watchFlags> & FormatFlags,
   subjects: readonly (string | boolean | undefined)[],
   env: NodeJS.ProcessEnv,
 ): WatchedQueue | undefined {

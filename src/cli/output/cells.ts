@@ -99,7 +99,7 @@ export function cut(raw: string, width: number, where: Cut = "end"): string {
 }
 
 /** Cleans text and wraps it to `width`, at spaces where possible. */
-export function wrapped(raw: string, width: number): readonly string[] {
+export function wrapText(raw: string, width: number): readonly string[] {
   const text = clean(raw);
   const lines: string[] = [];
   let from = 0;
@@ -120,7 +120,7 @@ export interface FitOptions {
 }
 
 /** Truncates or pads to exactly `width` cells. */
-export function sized(raw: string, width: number, options: FitOptions = {}): string {
+export function fitText(raw: string, width: number, options: FitOptions = {}): string {
   const text = cut(raw, width, options.cut);
   const space = " ".repeat(Math.max(0, width - cellWidth(text)));
   return options.align === "right" ? space + text : text + space;

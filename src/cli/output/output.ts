@@ -45,18 +45,18 @@ export function writeOut(content: string | Uint8Array): Promise<void> {
 }
 
 /** The flags that select the output format. */
-export interface FormFlags {
+export interface FormatFlags {
   readonly json?: boolean | undefined;
   readonly output?: string | undefined;
 }
 
 /** `--json` overrides `--output`. */
-export function formOf({ json, output = "text" }: FormFlags): string {
+export function formatOf({ json, output = "text" }: FormatFlags): string {
   return json === true ? "json" : output;
 }
 
-export async function writeResult(flags: FormFlags, json: unknown, text: string): Promise<void> {
-  await writeOut(formOf(flags) === "json" ? jsonText(json) : text);
+export async function writeResult(flags: FormatFlags, json: unknown, text: string): Promise<void> {
+  await writeOut(formatOf(flags) === "json" ? jsonText(json) : text);
 }
 
 /** The defined fields as `name: value` lines. */
@@ -71,12 +71,12 @@ export function fieldLines(value: object): string {
 
 /** Prints a list; the note that it is empty goes to stderr, to keep stdout parseable. */
 export async function writeList(
-  flags: FormFlags,
+  flags: FormatFlags,
   json: unknown,
   table: string,
   whenEmpty: string,
 ): Promise<void> {
-  if (table === "" && formOf(flags) !== "json") note(whenEmpty);
+  if (table === "" && formatOf(flags) !== "json") note(whenEmpty);
   else await writeResult(flags, json, table);
 }
 

@@ -6,7 +6,7 @@ import type { LockdCall } from "../../api/lockd.ts";
 import type { EnqueueResult, QueueAddress, Queues } from "../../api/queues.ts";
 import { reasonOf, UsageError } from "../../api/usage-error.ts";
 import { enqueueAll } from "../../client/queue/bulk-calls.ts";
-import type { Given } from "../flags.ts";
+import type { ParsedFlags } from "../flags.ts";
 import { commandInput } from "../input/input.ts";
 import { inputLines, lineText } from "../input/input-text.ts";
 import { delaySeconds, lifetimeSeconds } from "../input/moments.ts";
@@ -30,7 +30,7 @@ interface BulkTarget {
 
 /** Enqueues the file's messages and prints a summary. @throws the first failure */
 export async function runBulk(
-  flags: Given<typeof bulkFlags>,
+  flags: ParsedFlags<typeof bulkFlags>,
   target: BulkTarget,
   /** Print one JSON result per line on standard output. */
   asJson: boolean,

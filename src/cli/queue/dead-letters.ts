@@ -16,7 +16,7 @@ import { damagedLetters } from "../../client/queue/queue-terms.ts";
 import { abortLater } from "../../platform/pause.ts";
 import { isoTime } from "../../platform/text.ts";
 import { BaseCommand } from "../base-command.ts";
-import { destructiveFlags, Flags, outputIn, progressFlag } from "../flags.ts";
+import { destructiveFlags, Flags, outputFlag, progressFlag } from "../flags.ts";
 import { confirm } from "../input/prompt.ts";
 import { PartialFailure } from "../output/failure-report.ts";
 import { note, writeResult } from "../output/output.ts";
@@ -45,7 +45,7 @@ export abstract class DeadLettersCommand extends BaseCommand {
     all: Flags.boolean({ description: "all dead letters of the queue" }),
     ...destructiveFlags,
     ...progressFlag,
-    output: outputIn("text", "json"),
+    output: outputFlag("text", "json"),
   };
   protected abstract readonly kind: "redrive" | "purge";
 

@@ -9,7 +9,7 @@ import type { EnqueueRequest, EnqueueResult } from "../../api/queues.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { maxDeliveriesDefault } from "../../client/queue/queue-terms.ts";
 import { firstGiven } from "../../platform/values.ts";
-import { Flags, type Given } from "../flags.ts";
+import { Flags, type ParsedFlags } from "../flags.ts";
 import { commandInput } from "../input/input.ts";
 import { delaySeconds, lifetimeSeconds } from "../input/moments.ts";
 import { note } from "../output/output.ts";
@@ -52,7 +52,7 @@ export const bulkFlags = {
 export type MessageOptions = Omit<EnqueueRequest, "namespace" | "queue">;
 
 /** @throws UsageError */
-export function enqueueOptionsOf(flags: Given<typeof enqueueFlags>): MessageOptions {
+export function enqueueOptionsOf(flags: ParsedFlags<typeof enqueueFlags>): MessageOptions {
   const maxDeliveries = wholeInput(flags["max-deliveries"], "--max-deliveries", 0);
   const delay = delaySeconds(flags.delay, "--delay");
   const ttlSeconds = lifetimeSeconds(flags.ttl, "--ttl");

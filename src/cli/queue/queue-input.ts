@@ -4,7 +4,7 @@ import type { AckRequest, DequeueRequest, QueueAddress } from "../../api/queues.
 import { UsageError } from "../../api/usage-error.ts";
 import { defaultOwner } from "../../client/call-options.ts";
 import { firstGiven, parseDuration, parseWhole } from "../../platform/values.ts";
-import { Flags, type Given, optionalArg } from "../flags.ts";
+import { Flags, optionalArg, type ParsedFlags } from "../flags.ts";
 
 export const queueArgs = { queue: optionalArg("the queue") };
 
@@ -48,7 +48,7 @@ export const deliveryFlags = {
 } as const;
 
 /** Flags of the commands that dequeue messages. */
-export const takeFlags = {
+export const dequeueFlags = {
   ...queueFlags,
   owner: Flags.string({ description: "who takes it; default <hostname>-<pid>" }),
   visibility: Flags.string({
@@ -60,7 +60,7 @@ export const takeFlags = {
 type Env = NodeJS.ProcessEnv;
 
 export function queueNamespace(
-  { namespace }: Pick<Given<typeof queueFlags>, "namespace">,
+  { namespace }: Pick<ParsedFlags<typeof queueFlags>, "namespace">,
   env: Env,
 ): string | undefined {
   return firstGiven(namespace, env.LOCKD_QUEUE_NAMESPACE, env.LOCKD_CLIENT_NAMESPACE);
@@ -68,7 +68,7 @@ export function queueNamespace(
 
 /** @throws UsageError when no queue is given anywhere, or two different ones are */
 export function queueInput(
-  flags: Given<typeof queueFlags>,
+  flags: ParsedFlags<typeof queueFlags>,
   argument: string | undefined,
   env: Env,
 ): QueueAddress & { readonly queue: string } {
@@ -87,7 +87,7 @@ export function queueInput(
  * queue usually enqueues into a different one.
  */
 export function namedQueue(
-  flags: Given<typeof queueFlags>,
+  flags: ParsedFlags<typeof queueFlags>,
   argument: string | undefined,
   env: Env,
 ) {
@@ -98,7 +98,11 @@ export function namedQueue(
 }
 
 /** For a command whose arguments go on after the queue; `--queue` takes the place of the first. */
-export function queueAndRest(flags: Given<typeof queueFlags>, words: readonly string[], env: Env) {
+export function queueAndRest(
+  flags: ParsedFlags<typeof queueFlags>,
+  words: readonly string[],
+  env: Env,
+) {
   const hasQueue = flags.queue === undefined || flags.queue === words[0];
   if (flags.queue === undefined && words.length === 0) {
     throw new UsageError("QUEUE is missing: name it as the first argument, or with -q");
@@ -108,8 +112,8 @@ export function queueAndRest(flags: Given<typeof queueFlags>, words: readonly st
 }
 
 /** Builds the dequeue request. @throws UsageError */
-export function takeInput(
-  flags: Given<typeof takeFlags>,
+export function dequeueInput(
+  flags: ParsedFlags<typeof dequeueFlags>,
   argument: string | undefined,
   env: Env,
 ): DequeueRequest {
@@ -123,7 +127,7 @@ export function takeInput(
 
 /** @throws UsageError naming the flag and the variable of a missing value */
 export function deliveryInput(
-  flags: Given<typeof deliveryFlags> & { readonly "state-etag"?: string | undefined },
+  flags: ParsedFlags<typeof deliveryFlags> & { readonly "state-etag"?: string | undefined },
   env: Env,
   argument?: string,
 ): AckRequest {

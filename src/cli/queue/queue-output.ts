@@ -99,7 +99,7 @@ export function lostPayloadLines(queues: readonly QueueSummary[]): readonly stri
 }
 
 /** A count, followed by `+` when it is only a lower bound. */
-export function counted(
+export function countText(
   queue: QueueSummary,
   name: "ready" | "delayed" | "inFlight" | "dead",
 ): string {

@@ -7,7 +7,7 @@ import { closeTimeoutMsDefault } from "../../client/common-options.ts";
 import { parseDuration, parseTimeLimit, parseTtlSeconds } from "../../platform/values.ts";
 import { leaseTiming, runTtlSecondsMin, termGraceMsMax } from "../../runner/fencing/deadlines.ts";
 import type { RunKey } from "../../runner/run/acquire-keys.ts";
-import { Flags, type Given, keyFlags } from "../flags.ts";
+import { Flags, keyFlags, type ParsedFlags } from "../flags.ts";
 import { splitKey } from "../txn/txn-input.ts";
 import { waitFlags, waitSecondsOf } from "../wait-flags.ts";
 
@@ -42,7 +42,7 @@ export const runFlags = {
   quiet: Flags.boolean({ char: "q", description: "suppress lockd's own messages on stderr" }),
 };
 
-interface RunFlags extends Given<typeof runFlags> {
+interface RunFlags extends ParsedFlags<typeof runFlags> {
   readonly ttl: string;
   readonly "commit-on": string;
   readonly "close-timeout"?: string | undefined;

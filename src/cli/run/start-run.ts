@@ -1,7 +1,7 @@
 /** Connects the runner of `lockd run` to the command line's configuration and output. */
 import type { LockdCall } from "../../api/lockd.ts";
 import { type RunOptions, runUnderLease } from "../../runner/run/run-under-lease.ts";
-import { explainingWait, shortLeaseText } from "../lease/lease-notes.ts";
+import { shortLeaseText, withWaitNotice } from "../lease/lease-notes.ts";
 import { runEnvironment } from "./run-environment.ts";
 import { type RunnerInput, withIslands } from "./runner-connections.ts";
 
@@ -25,7 +25,7 @@ export function startRun(options: RunOptions, run: RunInput): Promise<number> {
         runEnvironment(main, leases, { mode, env, modes, transaction: { clusterId } }),
       say,
       reportWait: (acquiring, lockd, request) =>
-        explainingWait(acquiring, lockd, request, sayWaiting),
+        withWaitNotice(acquiring, lockd, request, sayWaiting),
       reportShortLease: (keys, grantedSeconds) =>
         say(shortLeaseText(keys, grantedSeconds, options.timing.ttlSeconds)),
     }),

@@ -20,7 +20,7 @@ import { UsageError } from "../../api/usage-error.ts";
 import { verifiedBody } from "../../client/attachments.ts";
 import { abortableChunks } from "../../platform/bytes/chunks.ts";
 import { firstGiven } from "../../platform/values.ts";
-import { Flags, type Given } from "../flags.ts";
+import { Flags, type ParsedFlags } from "../flags.ts";
 import { openFileBody } from "../input/input.ts";
 import { jsonText, writeOut, writeTo } from "../output/output.ts";
 import { Progress, type ProgressFlags, progressMode } from "../output/progress.ts";
@@ -35,7 +35,7 @@ export const selectorFlags = {
 } as const;
 
 /** @throws UsageError when neither is given */
-export function selectorInput(flags: Given<typeof selectorFlags>): AttachmentSelector {
+export function selectorInput(flags: ParsedFlags<typeof selectorFlags>): AttachmentSelector {
   const name = firstGiven(flags.name);
   const id = firstGiven(flags.id);
   if (name === undefined && id === undefined) {

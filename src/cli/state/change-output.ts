@@ -4,7 +4,7 @@ import { failure } from "../../api/errors.ts";
 import type { CasConditions, LeaseAddress, UpdateResult } from "../../api/keys.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { exportLine } from "../output/eval-output.ts";
-import { type FormFlags, fieldLines, formOf, writeResult } from "../output/output.ts";
+import { type FormatFlags, fieldLines, formatOf, writeResult } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
 
 export interface Change {
@@ -23,9 +23,9 @@ export function changeLines(output: string, change: Change): string {
 }
 
 /** Prints what update, mutate and set staged. */
-export async function writeChange(flags: FormFlags, result: UpdateResult): Promise<void> {
+export async function writeChange(flags: FormatFlags, result: UpdateResult): Promise<void> {
   const change = { version: result.newVersion, bytes: result.bytes, etag: result.newStateEtag };
-  await writeResult(flags, change, changeLines(formOf(flags), change));
+  await writeResult(flags, change, changeLines(formatOf(flags), change));
 }
 
 /** Dry run: prints what would be removed. @throws lease errors, version_conflict, etag_mismatch */
@@ -33,7 +33,7 @@ export async function writeWouldRemove(
   lockd: Lockd,
   { ifVersion, ifStateEtag, ...lease }: LeaseAddress & CasConditions,
   call: LockdCall,
-  flags: FormFlags,
+  flags: FormatFlags,
 ): Promise<void> {
   const { exists, version, etag, size, body } = await lockd.get(lease, call);
   if (!(body instanceof Uint8Array)) await body.close();
@@ -50,7 +50,7 @@ export async function writeWouldRemove(
 }
 
 /** Output of a dry run; for `eval` it is a shell comment, so that no variable changes. */
-export async function writeDryRun(flags: FormFlags, json: object, text: string): Promise<void> {
-  const shown = formOf(flags) === "text" ? text : text.replace(/^(?=.)/gm, "# ");
+export async function writeDryRun(flags: FormatFlags, json: object, text: string): Promise<void> {
+  const shown = formatOf(flags) === "text" ? text : text.replace(/^(?=.)/gm, "# ");
   await writeResult(flags, { dry_run: true, ...json }, shown);
 }

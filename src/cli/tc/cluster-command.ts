@@ -24,7 +24,7 @@ import {
 import { type Connection, connect } from "../connection/connect.ts";
 import { IslandNames } from "../connection/island-names.ts";
 import { type ConnectInput, inputAt } from "../connection/mode.ts";
-import { Flags, type Given, serverBundleFlag, trustFlags } from "../flags.ts";
+import { Flags, type ParsedFlags, serverBundleFlag, trustFlags } from "../flags.ts";
 import { note } from "../output/output.ts";
 import { waitFlags, waitMsOf } from "../wait-flags.ts";
 
@@ -76,7 +76,7 @@ export abstract class ClusterCommand extends BaseCommand {
     const { lockd, mode } = connection;
     const { backends = [] } = withRegistry ? await lockd.cluster.registry({}) : {};
     const queried = mode.kind === "server" ? mode.endpoints : undefined;
-    const names = await IslandNames.of(input, { status, asked: queried, others: backends });
+    const names = await IslandNames.of(input, { status, queried, others: backends });
     return { input, connection, status, names };
   }
 }
@@ -84,7 +84,7 @@ export abstract class ClusterCommand extends BaseCommand {
 /** A command whose change the leader carries out. */
 export abstract class LeaderCommand extends ClusterCommand {
   /** How long to wait for a leader. @throws UsageError */
-  protected waitMs(flags: Given<typeof leaderFlags>): number {
+  protected waitMs(flags: ParsedFlags<typeof leaderFlags>): number {
     return waitMsOf(flags, leaderWait);
   }
 
@@ -143,7 +143,7 @@ export interface Announcement {
 /** @throws UsageError */
 export async function announcement(
   provided: ConnectInput,
-  flags: Given<typeof announceFlags>,
+  flags: ParsedFlags<typeof announceFlags>,
 ): Promise<Announcement> {
   const text = flags.self ?? (await loadServerPaths(provided.flags, provided.env)).self();
   if (text === undefined) throw new UsageError("--self is required: the URL of the joining server");

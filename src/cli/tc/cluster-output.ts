@@ -11,7 +11,7 @@ import { writeFields } from "../../api/operations/fields.ts";
 import { islandCalls } from "../../api/operations/islands.ts";
 import { plainText, plural, spanText } from "../../platform/text.ts";
 import type { IslandNames } from "../connection/island-names.ts";
-import { type FormFlags, writeResult } from "../output/output.ts";
+import { type FormatFlags, writeResult } from "../output/output.ts";
 import { columns, paragraphs, table } from "../output/plain-text.ts";
 
 function labels(some: readonly Omit<Voter, "storeId">[], names: IslandNames): string {
@@ -87,7 +87,7 @@ function heldBack({ open, inDoubt }: IslandSighting): string {
 }
 
 /** The islands and voters after a change. */
-export async function writeConfig(flags: FormFlags, config: VoterConfig, names: IslandNames) {
+export async function writeConfig(flags: FormatFlags, config: VoterConfig, names: IslandNames) {
   const text = columns([
     ["islands", config.islands.map((hash) => names.label(hash)).join(", ")],
     ["voters", labels(config.voters, names)],
@@ -97,7 +97,7 @@ export async function writeConfig(flags: FormFlags, config: VoterConfig, names: 
 }
 
 /** The live members, one a line. */
-export async function writeEndpoints(flags: FormFlags, endpoints: readonly string[], more = {}) {
+export async function writeEndpoints(flags: FormatFlags, endpoints: readonly string[], more = {}) {
   const lines = endpoints.map((endpoint) => `${plainText(endpoint)}\n`);
   await writeResult(flags, { endpoints, ...more }, lines.join(""));
 }

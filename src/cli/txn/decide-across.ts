@@ -26,7 +26,7 @@ export async function withHashes(
   const names =
     status === undefined
       ? new IslandNames(await islandsByName(input), [])
-      : await IslandNames.of(input, { status, asked, others: registry?.backends ?? [] });
+      : await IslandNames.of(input, { status, queried: asked, others: registry?.backends ?? [] });
   const hashes = new Map<string | undefined, string>();
   for (const text of new Set(participants.flatMap(({ backendHash }) => backendHash ?? []))) {
     const hash = await names.find(text, input);

@@ -16,7 +16,7 @@ import { BaseCommand } from "../base-command.ts";
 import { type ConnectInput, clientConfig } from "../connection/mode.ts";
 import { retriesOf } from "../connection/server-options.ts";
 import { destructiveFlags } from "../flags.ts";
-import { type FormFlags, formOf, note, writeResult } from "../output/output.ts";
+import { type FormatFlags, formatOf, note, writeResult } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
 import type { TxnTarget } from "./decide-across.ts";
 import { joinTxn } from "./join-txn.ts";
@@ -79,7 +79,7 @@ export async function decide(
   target: TxnTarget,
   request: TxnDecisionRequest,
   call: Call,
-  flags: FormFlags,
+  flags: FormatFlags,
 ): Promise<void> {
   const result = await withRetries(
     () => sendDecision(target, request, call),
@@ -88,7 +88,7 @@ export async function decide(
   );
   await writeOutcome(flags, result);
   if (result.state === "pending") return;
-  if (formOf(flags) !== "json") await noteParticipants(target, result, call);
+  if (formatOf(flags) !== "json") await noteParticipants(target, result, call);
   if (result.state !== request.state) throw decidedOtherwiseError(result);
 }
 

@@ -5,7 +5,7 @@ import { UsageError } from "../../api/usage-error.ts";
 import { firstGiven, listItems } from "../../platform/values.ts";
 import { withTxnTarget } from "../connection/hand-off.ts";
 import type { ConnectInput } from "../connection/mode.ts";
-import { Flags, type Given, optionalArg, outputIn } from "../flags.ts";
+import { Flags, optionalArg, outputFlag, type ParsedFlags } from "../flags.ts";
 import { txnLocalOf } from "./txn-locality.ts";
 
 export const txnArgs = { txn: optionalArg("the transaction id") } as const;
@@ -14,7 +14,7 @@ export const txnFlags = {
   "txn-id": Flags.string({
     description: "transaction id, an xid, also as the first argument [env: LOCKD_CLIENT_TXN_ID]",
   }),
-  output: outputIn("text", "json"),
+  output: outputFlag("text", "json"),
 } as const;
 
 /** Flags that add participants to a transaction. */
@@ -32,7 +32,7 @@ export const participantFlags = {
   }),
 } as const;
 
-type TxnIdFlag = Pick<Given<typeof txnFlags>, "txn-id">;
+type TxnIdFlag = Pick<ParsedFlags<typeof txnFlags>, "txn-id">;
 
 /** @throws UsageError when the id is missing or malformed */
 export function txnIdInput(
@@ -63,7 +63,7 @@ export function txnInput(flags: TxnIdFlag, argument: string | undefined, provide
 
 /** Parses every `-p`; each may be a comma-separated list. @throws UsageError */
 export function participantsInput(
-  flags: Given<typeof participantFlags>,
+  flags: ParsedFlags<typeof participantFlags>,
 ): readonly TxnParticipant[] {
   const namespace = firstGiven(flags.namespace) ?? "default";
   return listItems(flags.participant).map((text) => participant(text, namespace));

@@ -5,7 +5,7 @@
 
 import { UsageError } from "../../api/usage-error.ts";
 import { parseDuration, parseTimeLimit } from "../../platform/values.ts";
-import { Flags, type Given } from "../flags.ts";
+import { Flags, type ParsedFlags } from "../flags.ts";
 import { wholeInput } from "../queue/queue-input.ts";
 import { closeTimeoutOf } from "../run/run-plan.ts";
 
@@ -39,7 +39,7 @@ export const workFlags = {
   }),
 } as const;
 
-type WorkFlags = Given<typeof workFlags> & {
+type WorkFlags = ParsedFlags<typeof workFlags> & {
   readonly "idle-exit"?: string | undefined;
   readonly "close-timeout"?: string | undefined;
   readonly stateful?: boolean | undefined;

@@ -1,7 +1,7 @@
 import { BaseCommand } from "../../cli/base-command.ts";
-import { keyArgs, leaseFlags, outputIn } from "../../cli/flags.ts";
+import { keyArgs, leaseFlags, outputFlag } from "../../cli/flags.ts";
 import { readerOf } from "../../cli/lease/lease-input.ts";
-import { formOf, writeOut } from "../../cli/output/output.ts";
+import { formatOf, writeOut } from "../../cli/output/output.ts";
 import { listText, publicFlag } from "../../cli/state/attachments.ts";
 
 export default class AttachmentsList extends BaseCommand {
@@ -17,7 +17,7 @@ export default class AttachmentsList extends BaseCommand {
   static override flags = {
     ...leaseFlags,
     ...publicFlag,
-    output: outputIn("json", "text"),
+    output: outputFlag("json", "text"),
   };
 
   protected override async run(): Promise<void> {
@@ -25,6 +25,6 @@ export default class AttachmentsList extends BaseCommand {
     const reader = readerOf(flags, args.key, { env: process.env, txn: "required" });
     const { lockd } = await this.connect();
     const list = await reader(lockd, (request) => lockd.attachments.list(request, this.call));
-    await writeOut(listText(list, formOf(flags)));
+    await writeOut(listText(list, formatOf(flags)));
   }
 }

@@ -1,6 +1,6 @@
 import { inFlag, inspectBundles, kindArgs } from "../../cli/auth/inspect-bundles.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
-import { outputIn } from "../../cli/flags.ts";
+import { outputFlag } from "../../cli/flags.ts";
 import type { BundleFamily } from "../../security/bundle-file.ts";
 
 export default class AuthInspect extends BaseCommand {
@@ -16,7 +16,7 @@ export default class AuthInspect extends BaseCommand {
   static override args = kindArgs;
   static override flags = {
     in: inFlag("file to show; may be repeated"),
-    output: outputIn("text", "json"),
+    output: outputFlag("text", "json"),
   };
 
   protected override async run(): Promise<void> {

@@ -1,7 +1,7 @@
 import path from "node:path";
 import { loadServerPaths, resolveConfigPath } from "../../cli/auth/bundle-places.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
-import { Flags, optionalArg, outputIn, serverBundleFlag } from "../../cli/flags.ts";
+import { Flags, optionalArg, outputFlag, serverBundleFlag } from "../../cli/flags.ts";
 import { note, writeResult } from "../../cli/output/output.ts";
 import { asLines } from "../../cli/output/plain-text.ts";
 import { plainText } from "../../platform/text.ts";
@@ -33,7 +33,7 @@ export default class AuthRevoke extends BaseCommand {
       allowNo: true,
       default: true,
     }),
-    output: outputIn("text", "json"),
+    output: outputFlag("text", "json"),
   };
 
   protected override async run(): Promise<void> {

@@ -1,6 +1,6 @@
 import { inFlag, kindArgs, verifyBundles } from "../../cli/auth/inspect-bundles.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
-import { outputIn, serverBundleFlag } from "../../cli/flags.ts";
+import { outputFlag, serverBundleFlag } from "../../cli/flags.ts";
 import type { BundleFamily } from "../../security/bundle-file.ts";
 
 export default class AuthVerify extends BaseCommand {
@@ -18,7 +18,7 @@ export default class AuthVerify extends BaseCommand {
   static override flags = {
     in: inFlag("file to check; may be repeated"),
     "server-in": serverBundleFlag,
-    output: outputIn("text", "json"),
+    output: outputFlag("text", "json"),
   };
 
   protected override async run(): Promise<void> {

@@ -1,7 +1,7 @@
 import { LockdTimeoutError } from "../../api/errors.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
-import { Flags, keyFlags, outputIn } from "../../cli/flags.ts";
+import { Flags, keyFlags, outputFlag } from "../../cli/flags.ts";
 import { fieldLines, writeResult } from "../../cli/output/output.ts";
 import { waitFlags, waitMsOf } from "../../cli/wait-flags.ts";
 import { firstGiven, timeLimitMsMax } from "../../platform/values.ts";
@@ -22,7 +22,7 @@ export default class IndexFlush extends BaseCommand {
       description: "start it, or wait for it; default async",
     }),
     ...waitFlags("for the flush", "0"),
-    output: outputIn("json", "text"),
+    output: outputFlag("json", "text"),
   };
 
   protected override async run(): Promise<void> {

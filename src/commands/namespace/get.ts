@@ -1,6 +1,6 @@
 import { BaseCommand } from "../../cli/base-command.ts";
-import { allIslandsFlag, keyFlags, outputIn } from "../../cli/flags.ts";
-import { formOf } from "../../cli/output/output.ts";
+import { allIslandsFlag, keyFlags, outputFlag } from "../../cli/flags.ts";
+import { formatOf } from "../../cli/output/output.ts";
 import { writeNamespaceConfig } from "../../cli/query.ts";
 import { firstGiven } from "../../platform/values.ts";
 
@@ -12,14 +12,14 @@ export default class NamespaceGet extends BaseCommand {
   static override examples = ["lockd namespace get -n orders", "lockd namespace get -o text"];
   static override flags = {
     namespace: keyFlags.namespace,
-    output: outputIn("json", "text"),
+    output: outputFlag("json", "text"),
     "all-islands": allIslandsFlag,
   };
 
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(NamespaceGet);
     const namespace = firstGiven(flags.namespace);
-    await this.onIslands(formOf(flags), async () => {
+    await this.onIslands(formatOf(flags), async () => {
       const { lockd } = await this.connect();
       const config = await lockd.queries.namespaceConfig({ namespace }, this.call);
       await writeNamespaceConfig(flags, config);

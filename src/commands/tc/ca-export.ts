@@ -1,6 +1,6 @@
 import { loadServerPaths, resolveConfigPath } from "../../cli/auth/bundle-places.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
-import { Flags, outputIn } from "../../cli/flags.ts";
+import { Flags, outputFlag } from "../../cli/flags.ts";
 import { writeResult } from "../../cli/output/output.ts";
 import { asLines } from "../../cli/output/plain-text.ts";
 
@@ -16,7 +16,7 @@ export default class TcCaExport extends BaseCommand {
       description: "default: the server's bundle setting, else <config-dir>/server.pem",
     }),
     out: Flags.string({ description: "file to write instead of printing" }),
-    output: outputIn("text", "json"),
+    output: outputFlag("text", "json"),
   };
 
   protected override async run(): Promise<void> {

@@ -1,6 +1,6 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { IslandNames } from "../../cli/connection/island-names.ts";
-import { formOf, note } from "../../cli/output/output.ts";
+import { formatOf, note } from "../../cli/output/output.ts";
 import { announceFlags, announcement, join } from "../../cli/tc/cluster-command.ts";
 import { adviceOf, writeEndpoints } from "../../cli/tc/cluster-output.ts";
 import { waitFlags, waitMsOf } from "../../cli/wait-flags.ts";
@@ -33,7 +33,7 @@ export default class TcJoin extends BaseCommand {
     const advice = adviceOf(status, names);
     const { backendHash, role } = island;
     await writeEndpoints(flags, status.members, { backend_hash: backendHash, role, advice });
-    if (formOf(flags) === "json") return;
+    if (formatOf(flags) === "json") return;
     const size = plural(status.config?.islands.length ?? 0, "island");
     note(plainText(`joined: ${names.server(announced.self)} is in a cluster of ${size}`));
     if (advice !== undefined) note(plainText(`advice: ${advice}`));

@@ -4,7 +4,7 @@ import { writeFields } from "../../api/operations/fields.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { clusterInput } from "../../cli/connection/cluster-servers.ts";
 import { allIslandsFlag } from "../../cli/flags.ts";
-import { fieldLines, formOf, writeResult } from "../../cli/output/output.ts";
+import { fieldLines, formatOf, writeResult } from "../../cli/output/output.ts";
 import { clusterFlags } from "../../cli/tc/cluster-command.ts";
 import { explainUnavailable } from "../../client/admin/cluster.ts";
 import { isoTime } from "../../platform/text.ts";
@@ -22,7 +22,7 @@ export default class TcLeader extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(TcLeader);
-    await this.onIslands(formOf(flags), async () => {
+    await this.onIslands(formatOf(flags), async () => {
       const { lockd } = await this.connect(await clusterInput(this.input, flags));
       const leader = await lockd.cluster
         .leader({}, this.call)

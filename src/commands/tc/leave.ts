@@ -1,7 +1,7 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { serverInput } from "../../cli/connection/cluster-servers.ts";
 import { serverBundleFlag } from "../../cli/flags.ts";
-import { formOf, note } from "../../cli/output/output.ts";
+import { formatOf, note } from "../../cli/output/output.ts";
 import { clusterFlags } from "../../cli/tc/cluster-command.ts";
 import { writeEndpoints } from "../../cli/tc/cluster-output.ts";
 import { explainUnavailable, statusOf } from "../../client/admin/cluster.ts";
@@ -32,7 +32,7 @@ export default class TcLeave extends BaseCommand {
     if (endpoints.includes(queried)) {
       const effect = "a server that still runs announces itself again; send this to that one";
       note(plainText(`warning: the bundle is not that of ${queried}, and ${effect}`));
-    } else if (formOf(flags) !== "json") {
+    } else if (formatOf(flags) !== "json") {
       note(plainText(`${queried} has left; its island stays until lockd tc remove`));
     }
   }

@@ -2,7 +2,7 @@ import { clusterCalls } from "../../api/operations/cluster.ts";
 import { writeFields } from "../../api/operations/fields.ts";
 import { clusterInput } from "../../cli/connection/cluster-servers.ts";
 import { allIslandsFlag, Flags } from "../../cli/flags.ts";
-import { formOf, writeList, writeResult } from "../../cli/output/output.ts";
+import { formatOf, writeList, writeResult } from "../../cli/output/output.ts";
 import { ClusterCommand, clusterFlags } from "../../cli/tc/cluster-command.ts";
 import { clusterJson, clusterText } from "../../cli/tc/cluster-output.ts";
 import { plainText } from "../../platform/text.ts";
@@ -28,7 +28,7 @@ export default class TcList extends ClusterCommand {
 
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(TcList);
-    await this.onIslands(formOf(flags), async () => {
+    await this.onIslands(formatOf(flags), async () => {
       if (flags.rm !== true) {
         const { status, names } = await this.view(flags);
         const text = clusterText(status, names, Date.now());

@@ -1,7 +1,7 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { namesTarget, targetExportLines } from "../../cli/connection/hand-off.ts";
 import { clientConfig, selectMode } from "../../cli/connection/mode.ts";
-import { Flags, outputIn } from "../../cli/flags.ts";
+import { Flags, outputFlag } from "../../cli/flags.ts";
 import { exportLine, unsetLine } from "../../cli/output/eval-output.ts";
 import { writeResult } from "../../cli/output/output.ts";
 import { asLines } from "../../cli/output/plain-text.ts";
@@ -22,7 +22,7 @@ export default class TxnBegin extends BaseCommand {
     islands: Flags.boolean({
       description: "keys on all islands of a cluster may join; a server that is named says which",
     }),
-    output: outputIn("text", "json"),
+    output: outputFlag("text", "json"),
   };
 
   protected override async run(): Promise<void> {

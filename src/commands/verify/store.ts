@@ -1,6 +1,6 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { loadConfig } from "../../cli/connection/config-file.ts";
-import { outputIn } from "../../cli/flags.ts";
+import { outputFlag } from "../../cli/flags.ts";
 import { writeResult } from "../../cli/output/output.ts";
 import { haOptionsOf } from "../../cli/serve/ha-plan.ts";
 import { readSettings, storeFlags, typedSettings } from "../../cli/serve/settings.ts";
@@ -28,7 +28,7 @@ export default class VerifyStore extends BaseCommand {
     "lockd verify store --store aws://bucket/lockd --aws-region eu-north-1",
     "LOCKD_AZURE_ACCOUNT_KEY=KEY lockd verify store --store azure://account/container/lockd",
   ];
-  static override flags = { ...storeFlags, output: outputIn("text", "json") };
+  static override flags = { ...storeFlags, output: outputFlag("text", "json") };
 
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(VerifyStore);

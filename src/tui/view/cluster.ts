@@ -7,7 +7,7 @@ import {
   shortHash,
 } from "../../api/island-health.ts";
 import type { IslandSighting, IslandsStatus, VoterSighting } from "../../api/islands.ts";
-import { cut, wrapped } from "../../cli/output/cells.ts";
+import { cut, wrapText } from "../../cli/output/cells.ts";
 import type { StoreServer } from "../../client/admin/owner-probes.ts";
 import {
   bodyRows,
@@ -163,7 +163,7 @@ function fieldLines(
   text: string,
   tone?: Tone,
 ): readonly Line[] {
-  return wrapped(text, state.size.columns - labelWidth - 2).map((part, at) =>
+  return wrapText(text, state.size.columns - labelWidth - 2).map((part, at) =>
     line(" ", span((at === 0 ? label : "").padEnd(labelWidth), "faint"), span(part, tone)),
   );
 }

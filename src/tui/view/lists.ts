@@ -2,7 +2,7 @@
 import type { OverviewLease } from "../../api/observation.ts";
 import type { QueueSummary } from "../../api/queues.ts";
 import { appliedText, type TxnSummary } from "../../api/transactions.ts";
-import { cellWidth, clean, sized, wrapped } from "../../cli/output/cells.ts";
+import { cellWidth, clean, fitText, wrapText } from "../../cli/output/cells.ts";
 import type { StoreEvent } from "../source/dashboard-source.ts";
 import { queueId } from "../view-model/polls.ts";
 import { keyId } from "../view-model/row.ts";
@@ -76,7 +76,7 @@ function withSelected(
 
 /** Wrapped, so that the cause at the end of an error is not lost. */
 export function noticeLines({ size }: DashboardState, { text, tone }: Span): readonly Line[] {
-  return wrapped(text, size.columns - 2).map((piece) => line(" ", span(piece, tone)));
+  return wrapText(text, size.columns - 2).map((piece) => line(" ", span(piece, tone)));
 }
 
 function emptyText(state: DashboardState, screen: ListScreen): Span {
@@ -164,7 +164,7 @@ function timeLeft(
     span(full, isSoon ? "caution" : "good"),
     span(rest, "faint"),
     span(
-      ` ${sized(left === 0 ? "ended" : ageText(left), timeWidth)}`,
+      ` ${fitText(left === 0 ? "ended" : ageText(left), timeWidth)}`,
       isSoon ? "caution" : "plain",
     ),
   ];

@@ -1,7 +1,7 @@
 /** The first screen: what is stuck, the totals, the leases that end first, the fullest queues. */
 import { islandsSummary } from "../../api/island-health.ts";
 import type { QueueCounted } from "../../api/queues.ts";
-import { cellWidth, cut, wrapped } from "../../cli/output/cells.ts";
+import { cellWidth, cut, wrapText } from "../../cli/output/cells.ts";
 import type { Snapshot } from "../source/dashboard-source.ts";
 import type { Note, Row } from "../view-model/row.ts";
 import { firstScreen, type Section, stuckItemsOf } from "../view-model/rows.ts";
@@ -101,7 +101,7 @@ function blockOf(context: RenderContext, { name, rows }: Section): Block {
   const items = rows.map(({ item }) => item as never);
   const notes = (margin: string) => (row: Row) => {
     const { text, tone } = row.item as Note;
-    const pieces = wrapped(text, state.size.columns - 2 - margin.length);
+    const pieces = wrapText(text, state.size.columns - 2 - margin.length);
     return pieces.map((piece) => line(" ", margin, span(piece, tone)));
   };
   switch (name) {
@@ -131,7 +131,7 @@ function summaryLines({ state, glyphs }: RenderContext): readonly Line[] {
   const tone = isHealthy ? "good" : lead.startsWith("Stuck") ? "bad" : "caution";
   const head = `${isHealthy ? glyphs.healthy : "!"} ${lead}`;
   let from = 0;
-  return wrapped(`${head} ${text}`, state.size.columns - 2).map((piece) => {
+  return wrapText(`${head} ${text}`, state.size.columns - 2).map((piece) => {
     const end = Math.max(0, head.length - from);
     from += piece.length;
     return line(" ", span(piece.slice(0, end), tone), piece.slice(end));
@@ -164,7 +164,7 @@ function totalLines(state: DashboardState): readonly Line[] {
   ] as const;
   const labelWidth = snapshot?.islands === undefined ? 7 : 9;
   return fields.flatMap(([label, text]) =>
-    (text ? wrapped(text, state.size.columns - labelWidth - 2) : []).map((piece, at) =>
+    (text ? wrapText(text, state.size.columns - labelWidth - 2) : []).map((piece, at) =>
       line(" ", span((at === 0 ? label : "").padEnd(labelWidth), "faint"), piece),
     ),
   );

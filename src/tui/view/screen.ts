@@ -1,6 +1,6 @@
 /** The whole screen as lines, exactly as many as the window has rows. Pure: state in, lines out. */
 
-import { cellWidth, clean, cut, sized, wrapped } from "../../cli/output/cells.ts";
+import { cellWidth, clean, cut, fitText, wrapText } from "../../cli/output/cells.ts";
 import { actionOn, confirmation, confirmationText, targetOf } from "../view-model/actions.ts";
 import { selectedLink } from "../view-model/pages.ts";
 import { rowsOf } from "../view-model/rows.ts";
@@ -43,7 +43,7 @@ export function screenLines(context: RenderContext): readonly Line[] {
   if (columns < columnsMin || windowRows < windowRowsMin) {
     const text = `lockd needs ${columnsMin}x${windowRowsMin}, this is ${columns}x${windowRows}`;
     return padded(
-      wrapped(text, Math.max(1, columns)).map((piece) => line(piece)),
+      wrapText(text, Math.max(1, columns)).map((piece) => line(piece)),
       rows,
     );
   }
@@ -72,7 +72,7 @@ function sheetBody(state: DashboardState, overlay: SheetOverlay): readonly Line[
   const top = Math.min(overlay.top, Math.max(0, lines.length - height));
   const seen = `${grouped(top + 1)}-${grouped(Math.min(lines.length, top + height))}`;
   const where = lines.length <= height ? "" : ` ${seen} of ${grouped(lines.length)}`;
-  const name = sized(title, columns - where.length - 2, { cut: "middle" });
+  const name = fitText(title, columns - where.length - 2, { cut: "middle" });
   const { links, index } = linksOf(sheet, overlay);
   const { first = 0, last = -1 } = links[index] ?? {};
   const selected = selectedLines(lines.slice(first, last + 1), columns);
@@ -91,8 +91,8 @@ function confirmationBody(
   const width = state.size.columns - 4;
   const room = bodyRows(state) + 1;
   const [question, result] = confirmationText(action);
-  const questionLines = wrapped(question, width).map((text) => line("  ", span(text, "caution")));
-  const resultLines = wrapped(result, width).map((text) => line("  ", text));
+  const questionLines = wrapText(question, width).map((text) => line("  ", span(text, "caution")));
+  const resultLines = wrapText(result, width).map((text) => line("  ", text));
   const prompt = `type ${confirmation} and Enter: `;
   const inputLine = line("  ", span(prompt, "strong"), ...typedSpans(typed, width - prompt.length));
   const whole = [emptyLine, ...questionLines, ...resultLines, emptyLine, inputLine];

@@ -1,5 +1,5 @@
 /** Lays out the fields, headings, texts and links of a page in a given width. */
-import { cellWidth, wrapped } from "../../cli/output/cells.ts";
+import { cellWidth, wrapText } from "../../cli/output/cells.ts";
 import type { Content, Subject } from "../source/dashboard-source.ts";
 import { emptyLine, type Line, line, span, type Tone } from "./line.ts";
 import { ageText, counted, momentText } from "./numbers.ts";
@@ -90,7 +90,7 @@ export class SheetWriter {
       this.#width - lead.length < valueWidthMin && cellWidth(lead + text) > this.#width;
     if (isBelow && lead.trim() !== "") this.lines.push(line(" ", " ", span(lead, "faint")));
     const first = isBelow ? "  " : lead;
-    wrapped(text, this.#width - first.length).forEach((piece, at) => {
+    wrapText(text, this.#width - first.length).forEach((piece, at) => {
       const before = at === 0 ? first : " ".repeat(first.length);
       this.lines.push(line(" ", " ", span(before, "faint"), span(piece, tone)));
     });

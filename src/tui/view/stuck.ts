@@ -1,7 +1,7 @@
 /** What is stuck: a health summary in one sentence, and the tables that follow it. */
 import { beginningOf, causeText } from "../../api/last-error.ts";
 import type { TxnSummary } from "../../api/transactions.ts";
-import { cellWidth, clean, cut, wrapped } from "../../cli/output/cells.ts";
+import { cellWidth, clean, cut, wrapText } from "../../cli/output/cells.ts";
 import { queueId } from "../view-model/polls.ts";
 import { type ContendedKey, keyId, type Row } from "../view-model/row.ts";
 import { stuckItemsOf } from "../view-model/rows.ts";
@@ -181,7 +181,7 @@ export function deadBlock(state: DashboardState, rows: readonly Row[]): Block {
 function withReason(row: Line, { text, tone }: Span, columns: number, beside?: number) {
   const indent = beside ?? 3;
   const width = columns - indent - 1;
-  const all = wrapped(beginningOf(text, 4 * causeLinesMax * width), width);
+  const all = wrapText(beginningOf(text, 4 * causeLinesMax * width), width);
   const last = cut(all.slice(causeLinesMax - 1).join(""), width);
   const pieces = [...all.slice(0, causeLinesMax - 1), last].filter((piece) => piece !== "");
   const below = pieces.map((piece) => line(" ", " ".repeat(indent - 1), span(piece, tone)));

@@ -1,5 +1,5 @@
 /** Tables whose columns share the window's width; narrow windows drop the least important ones. */
-import { cellWidth, clean, sized } from "../../cli/output/cells.ts";
+import { cellWidth, clean, fitText } from "../../cli/output/cells.ts";
 import { type Line, line, type Span, span, type Tone } from "./line.ts";
 import { compact } from "./numbers.ts";
 
@@ -59,7 +59,7 @@ export function table<Row>(
     line(" ", ...cells.flatMap((cell, at) => (at === 0 ? cell : [span(gap), ...cell])));
   return {
     head: lay(
-      shown.map((column, at) => [span(sized(column.title, widths[at] ?? 0, column), "faint")]),
+      shown.map((column, at) => [span(fitText(column.title, widths[at] ?? 0, column), "faint")]),
     ),
     row: (row) =>
       lay(
@@ -68,7 +68,7 @@ export function table<Row>(
           const cell = column.cell(row, room);
           if (Array.isArray(cell)) return cell as readonly Span[];
           const one = typeof cell === "string" ? span(cell) : (cell as Span);
-          return [span(sized(one.text, room, column), one.tone)];
+          return [span(fitText(one.text, room, column), one.tone)];
         }),
       ),
   };

@@ -1,13 +1,13 @@
 /** What `lockd doctor` says about the owner of a shared log, and about standbys. */
 import { expect, test } from "vitest";
 import type { HaStatus } from "../../../src/api/observation.ts";
-import { failed, okFinding } from "../../../src/cli/doctor/finding.ts";
+import { failFinding, okFinding } from "../../../src/cli/doctor/finding.ts";
 import { ownerFindings } from "../../../src/cli/doctor/log-findings.ts";
 import { roleFinding } from "../../../src/cli/doctor/server-findings.ts";
 
 test("an owner fails only if it is alive and none of its endpoints responds", async () => {
   const ask = async (at: string) => [
-    at === "up" ? okFinding("server", at) : failed("server", at, ""),
+    at === "up" ? okFinding("server", at) : failFinding("server", at, ""),
   ];
   const levels = async (endpoints: readonly string[], alive = true) => {
     const log = { frame: 2, checkpoint: 2, owner: { node: "a", endpoints, alive } };

@@ -1,7 +1,7 @@
 /** What `acquire` and `run` say while they wait for a key, and when they give up. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { failure, LockdTransportError } from "../../../src/api/errors.ts";
-import { explainingWait } from "../../../src/cli/lease/lease-notes.ts";
+import { withWaitNotice } from "../../../src/cli/lease/lease-notes.ts";
 import { failureReport } from "../../../src/cli/output/failure-report.ts";
 import { testEngine } from "../../support/test-engine.ts";
 
@@ -20,7 +20,7 @@ test.each([
   const lockd = { status: vi.fn().mockImplementation(async (at) => statuses[+(at.key !== "k")]) };
   const say = vi.fn();
   const granted = new Promise((resolve) => setTimeout(resolve, waitMs));
-  const waiting = explainingWait(granted, lockd, { key }, say);
+  const waiting = withWaitNotice(granted, lockd, { key }, say);
   await vi.advanceTimersByTimeAsync(10_000);
   await waiting;
   expect(say.mock.calls.flat()).toEqual(said);
@@ -30,7 +30,7 @@ test("a server that cannot be reached is named once", async () => {
   const away = new LockdTransportError("transport", "no connection", {});
   const say = vi.fn();
   const granted = new Promise((resolve) => setTimeout(resolve, 5_000));
-  const waiting = explainingWait(
+  const waiting = withWaitNotice(
     granted,
     { status: () => Promise.reject(away) },
     { key: "k" },

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { cellWidth, clean, cut, sized } from "../../../src/cli/output/cells.ts";
+import { cellWidth, clean, cut, fitText } from "../../../src/cli/output/cells.ts";
 import {
   asciiGlyphs,
   lineText,
@@ -35,7 +35,7 @@ test("a text is cut to what fits and padded to what is asked for, in cells", () 
       fc.constantFrom("end", "middle") as fc.Arbitrary<"end" | "middle">,
       (text, width, where) => {
         expect(cellWidth(cut(text, width, where))).toBeLessThanOrEqual(width);
-        expect(cellWidth(sized(text, width, { cut: where }))).toBe(width);
+        expect(cellWidth(fitText(text, width, { cut: where }))).toBe(width);
       },
     ),
   );
@@ -58,7 +58,7 @@ test("the end or the middle is left out", () => {
   expect(cut("reports/2026/q4", 10)).toBe("reports/2…");
   expect(cut("reports/2026/q4", 10, "middle")).toBe("repor…6/q4");
   expect(cut("漢字漢字漢字", 7)).toBe("漢字漢…");
-  expect(sized("ab", 5, { align: "right" })).toBe("   ab");
+  expect(fitText("ab", 5, { align: "right" })).toBe("   ab");
   expect(cellWidth("e\u0301")).toBe(1);
 });
 

@@ -1,6 +1,6 @@
 import { UsageError } from "../../../api/usage-error.ts";
 import { BaseCommand } from "../../../cli/base-command.ts";
-import { Flags, keyFlags, outputIn } from "../../../cli/flags.ts";
+import { Flags, keyFlags, outputFlag } from "../../../cli/flags.ts";
 import { writeNamespaceConfig } from "../../../cli/query.ts";
 import { firstGiven } from "../../../platform/values.ts";
 
@@ -24,7 +24,7 @@ export default class NamespaceSetQuery extends BaseCommand {
       description: "what to do when the preferred one is not available",
     }),
     "if-match": Flags.string({ description: "only when the configuration has this etag" }),
-    output: outputIn("json", "text"),
+    output: outputFlag("json", "text"),
   };
 
   protected override async run(): Promise<void> {
