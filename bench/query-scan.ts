@@ -114,7 +114,7 @@ async function evaluation(matches: (document: Uint8Array) => boolean): Promise<(
   await store.close();
   return () => {
     for (const record of records) {
-      const place = publishedState("k/default/k", record)?.state.place;
+      const place = publishedState("k/default/k", record)?.state.location;
       if (place?.kind !== "inline" || matches(place.bytes)) throw new Error("nothing may match");
     }
   };

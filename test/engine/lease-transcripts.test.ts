@@ -26,15 +26,15 @@ function stored(text: string): StoredState {
   return {
     etag: createHash("sha256").update(bytes).digest("hex").slice(0, 6),
     size: bytes.length,
-    place: text.length > 12 ? { kind: "object", name: `b/${text}` } : { kind: "inline", bytes },
+    location: text.length > 12 ? { kind: "object", name: `b/${text}` } : { kind: "inline", bytes },
   };
 }
 
 function shownState(state: StoredState | undefined): string {
   if (state === undefined) return "none";
-  return state.place.kind === "inline"
-    ? new TextDecoder().decode(state.place.bytes)
-    : `object:${state.place.name}`;
+  return state.location.kind === "inline"
+    ? new TextDecoder().decode(state.location.bytes)
+    : `object:${state.location.name}`;
 }
 
 function shownRecord(record: KeyRecord | undefined): string {

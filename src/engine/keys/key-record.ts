@@ -17,7 +17,7 @@ export interface StoredState {
   /** Lower-case hex SHA-256 of the bytes. */
   readonly etag: string;
   readonly size: number;
-  readonly place: StateLocation;
+  readonly location: StateLocation;
 }
 
 export interface Lease {
@@ -169,7 +169,7 @@ export interface StagedAttachments {
 }
 
 export function stateObjects(state: StoredState | undefined): readonly string[] {
-  return state?.place.kind === "object" ? [state.place.name] : [];
+  return state?.location.kind === "object" ? [state.location.name] : [];
 }
 
 export function payloadObjects(entries: readonly AttachmentEntry[]): readonly string[] {

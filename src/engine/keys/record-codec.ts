@@ -51,7 +51,7 @@ interface Header extends AttachmentHeader {
 }
 
 function inlineBytes(state: StoredState | undefined): Uint8Array | undefined {
-  return state?.place.kind === "inline" ? state.place.bytes : undefined;
+  return state?.location.kind === "inline" ? state.location.bytes : undefined;
 }
 
 /**
@@ -94,7 +94,7 @@ function headerText(record: KeyRecord, writeId: string): string {
   return `${text}}`;
 }
 
-function stateText({ etag, size, place }: StoredState): string {
+function stateText({ etag, size, location: place }: StoredState): string {
   return `["${etag}",${size},${place.kind === "object" ? JSON.stringify(place.name) : 0}]`;
 }
 
@@ -167,11 +167,11 @@ export function publishedState(
   if (object === 0 && inlineAt + size > bytes.length) {
     throw new StoreFailure("corrupt", `${name}: fields contradict`);
   }
-  const place: StoredState["place"] =
+  const place: StoredState["location"] =
     object === 0
       ? { kind: "inline", bytes: bytes.subarray(inlineAt, inlineAt + size) }
       : { kind: "object", name: object };
-  return { version, state: { etag, size, place } };
+  return { version, state: { etag, size, location: place } };
 }
 
 /** Verifies the envelope and finds the header's JSON and the start of the inline bytes. */
@@ -188,7 +188,7 @@ function openRecord(
 function recordOf(header: Header, inline: Buffer): KeyRecord {
   const { s, l, c, i } = header;
   const state = s && storedState(s, inline, 0);
-  const stagedAt = state?.place.kind === "inline" ? state.size : 0;
+  const stagedAt = state?.location.kind === "inline" ? state.size : 0;
   return {
     version: header.n[0],
     fencingToken: header.n[1],
@@ -206,10 +206,10 @@ function recordOf(header: Header, inline: Buffer): KeyRecord {
 
 function storedState(header: StateHeader, inline: Buffer, at: number): StoredState {
   const [etag, size, object] = header;
-  if (object !== 0) return { etag, size, place: { kind: "object", name: object } };
+  if (object !== 0) return { etag, size, location: { kind: "object", name: object } };
   // Copy: a view would keep the whole record's buffer alive as long as the state.
   const bytes = Uint8Array.prototype.slice.call(inline, at, at + size);
-  return { etag, size, place: { kind: "inline", bytes } };
+  return { etag, size, location: { kind: "inline", bytes } };
 }
 
 function leaseOf(fields: NonNullable<Header["l"]>, earlierMs: number | undefined): Lease {
@@ -246,7 +246,7 @@ function isConsistent(record: KeyRecord): boolean {
   if (!(record.fencingToken >= 1) || !(record.version >= 0)) return false;
   if (lease !== undefined && lease.fencingToken !== record.fencingToken) return false;
   if (staged !== undefined && staged.version <= record.version) return false;
-  if (state?.place.kind === "inline" && state.place.bytes.length !== state.size) return false;
+  if (state?.location.kind === "inline" && state.location.bytes.length !== state.size) return false;
   return isConsistentList(record.attachments, staged?.attachments);
 }
 

@@ -68,7 +68,7 @@ export class QueryExecutor {
     if (this.end !== undefined || this.#matched === this.#options.limit) return undefined;
     for (let entry = this.#current(); entry !== undefined; entry = this.#current()) {
       const document = this.#published(entry.key, entry.record);
-      if (document?.state.place.kind === "object") return undefined;
+      if (document?.state.location.kind === "object") return undefined;
       this.#pass(entry, document);
       const match = document && this.#matchInline(entry.key, document);
       if (match !== undefined) return this.#count(match);
@@ -171,13 +171,13 @@ export class QueryExecutor {
   /** True for an inline document that is small enough to be matched without yielding. */
   #isQuick({ state }: Document): boolean {
     const stepBytes = this.#options.matcher?.stepBytes ?? Infinity;
-    return state.place.kind === "inline" && state.size <= stepBytes;
+    return state.location.kind === "inline" && state.size <= stepBytes;
   }
 
   /** Matches a document that is stored inline in its record. */
   #matchInline(key: string, { version, state }: Document): Match | undefined {
     const { matcher, opens } = this.#options;
-    const { size, place } = state;
+    const { size, location: place } = state;
     if (place.kind !== "inline" || matcher?.matches(place.bytes) === false) return undefined;
     return { key, version, size, body: opens ? place.bytes : undefined };
   }
@@ -207,12 +207,12 @@ export class QueryExecutor {
       if (document === undefined) return undefined;
       const { version, state } = document;
       const match = { key, version, size: state.size };
-      if (state.place.kind === "inline") {
-        const { bytes } = state.place;
+      if (state.location.kind === "inline") {
+        const { bytes } = state.location;
         if (!(await this.#matchesInSteps([bytes]))) return undefined;
         return { ...match, body: opens ? bytes : undefined };
       }
-      const { name } = state.place;
+      const { name } = state.location;
       const matches = await this.#matchesObject(name);
       if (matches === false) return undefined;
       if (matches && !opens) return { ...match, body: undefined };

@@ -51,7 +51,7 @@ export type OpenState = (name: string) => Promise<ObjectStream | undefined>;
 
 /** Extracts the terms of a state and stores any new paths. A bad document never throws. */
 export async function stateTerms(
-  { place, size }: StoredState,
+  { location: place, size }: StoredState,
   open: OpenState,
   { root, paths }: { readonly root: number; readonly paths: StoredPaths },
 ): Promise<DocumentTerms> {

@@ -19,10 +19,10 @@ const etag = "e".repeat(64);
 
 const states: fc.Arbitrary<StoredState> = fc.oneof(
   fc.uint8Array({ maxLength: 40 }).map((bytes): StoredState => {
-    return { etag, size: bytes.length, place: { kind: "inline", bytes } };
+    return { etag, size: bytes.length, location: { kind: "inline", bytes } };
   }),
   fc.nat().map((size): StoredState => {
-    return { etag, size, place: { kind: "object", name: `b/n"s/${size}` } };
+    return { etag, size, location: { kind: "object", name: `b/n"s/${size}` } };
   }),
 );
 
@@ -76,11 +76,11 @@ test("a query sees the committed state and nothing staged", () => {
       const { version, state, queryHidden } = decodeRecord("k/n/a", bytes).record;
       if (version === 0 || state === undefined || queryHidden === true) {
         expect(seen).toBeUndefined();
-      } else if (state.place.kind === "inline") {
+      } else if (state.location.kind === "inline") {
         expect(seen).toMatchObject({ version, state: { etag, size: state.size } });
-        const { place } = seen?.state ?? {};
+        const { location: place } = seen?.state ?? {};
         expect(place?.kind === "inline" && Buffer.from(place.bytes)).toEqual(
-          Buffer.from(state.place.bytes),
+          Buffer.from(state.location.bytes),
         );
       } else {
         expect(seen).toEqual({ version, state });
@@ -94,7 +94,7 @@ test("a damaged record is named", () => {
     version: 1,
     fencingToken: 1,
     updatedAtMs: 1_000,
-    state: { etag, size: 2, place: { kind: "inline", bytes: Buffer.from("{}") } },
+    state: { etag, size: 2, location: { kind: "inline", bytes: Buffer.from("{}") } },
     queryHidden: undefined,
     attachments: [],
     lease: undefined,

@@ -27,7 +27,7 @@ export function effectsOf(truth: StoreTruth): TxnEffects {
   const b = recordOf(truth, "b");
   const names = a?.attachments.map(({ name }) => name) ?? [];
   const effects = new Map([
-    ["a's state", a?.version === 2 && a.state?.place.kind === "inline"],
+    ["a's state", a?.version === 2 && a.state?.location.kind === "inline"],
     ["a's new attachment", names.includes("new")],
     ["a's old attachment gone", !names.includes("old")],
     ["b's state", b?.version === 2],
@@ -92,7 +92,7 @@ function recordOf(truth: StoreTruth, key: string): KeyRecord | undefined {
 function missingBytes(truth: StoreTruth, key: string, record: KeyRecord): readonly string[] {
   const { state, attachments } = record;
   const objects = attachments.map(({ object }) => object);
-  if (state?.place.kind === "object") objects.push(state.place.name);
+  if (state?.location.kind === "object") objects.push(state.location.name);
   return objects
     .filter((object) => !truth.streams.has(object))
     .map((object) => `${key} points at ${object}, which is gone`);

@@ -20,7 +20,7 @@ async function scanned({ store }: IndexedStore): Promise<Map<string, Buffer>> {
   for (let more = true; more; ) {
     const page = await store.scan("k/default/", { after, limit: 100 });
     for (const { name, bytes } of page.objects) {
-      const place = decodeRecord(name, bytes).record.state?.place;
+      const place = decodeRecord(name, bytes).record.state?.location;
       if (place === undefined) continue;
       const parts: Uint8Array[] = [];
       if (place.kind === "inline") parts.push(place.bytes);

@@ -51,7 +51,7 @@ export async function storeBody(
   try {
     while (state.size <= inlineStateBytesMax) {
       const { done, value } = await chunks.next();
-      if (done === true) return { ...state, place: { kind: "inline", bytes: ownedBytes(head) } };
+      if (done === true) return { ...state, location: { kind: "inline", bytes: ownedBytes(head) } };
       // The compactor may reuse its buffer, so what is kept is copied.
       head.push(Uint8Array.prototype.slice.call(value));
     }
@@ -61,7 +61,7 @@ export async function storeBody(
       yield* chunks;
     }
     await callStore(() => store.putStream(name, whole(), options.signal));
-    return { ...state, place: { kind: "object", name } };
+    return { ...state, location: { kind: "object", name } };
   } finally {
     await chunks.return(undefined).catch(() => undefined);
   }
@@ -83,7 +83,7 @@ export function inlineBody(raw: SmallBody, bytesMax: number, options: IntakeOpti
   checkExpected(options, raw.length, () => hashOnce("sha256", raw));
   const bytes = ownedBytes([compact]);
   const etag = hashOnce("sha256", bytes);
-  return { etag, size: bytes.length, place: { kind: "inline", bytes } };
+  return { etag, size: bytes.length, location: { kind: "inline", bytes } };
 }
 
 /**

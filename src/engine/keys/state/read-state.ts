@@ -36,8 +36,8 @@ function noState(fencingToken: number | undefined): StateResult {
 export function inlineState(record: KeyRecord, fencingToken: number): StateResult | undefined {
   const { state } = record;
   if (state === undefined) return noState(fencingToken);
-  if (state.place.kind !== "inline") return undefined;
-  const { etag, size, place } = state;
+  if (state.location.kind !== "inline") return undefined;
+  const { etag, size, location: place } = state;
   return { exists: true, version: record.version, etag, size, body: place.bytes, fencingToken };
 }
 
@@ -49,7 +49,7 @@ export async function readState(deps: ReadDependencies, raw: GetRequest): Promis
     const { state, version, staged } = await find(deps, request);
     if (state === undefined) return noState(fencingToken);
     const base = { exists: true, version, etag: state.etag, size: state.size, fencingToken };
-    const { place } = state;
+    const { location: place } = state;
     if (place.kind === "inline") return { ...base, body: place.bytes };
     const opened = await callStore(() => deps.store.getStream(place.name));
     if (opened !== undefined) return { ...base, body: opened.body };

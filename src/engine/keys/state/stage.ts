@@ -128,8 +128,10 @@ function repeatedCommit(
 }
 
 function isSameObject(one: StoredState | undefined, other: StoredState): boolean {
-  const { place } = other;
-  return place.kind === "object" && one?.place.kind === "object" && one.place.name === place.name;
+  const { location: place } = other;
+  return (
+    place.kind === "object" && one?.location.kind === "object" && one.location.name === place.name
+  );
 }
 
 /**

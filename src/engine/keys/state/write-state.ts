@@ -237,7 +237,7 @@ export class StateWriter {
   /** The bytes of a small state; undefined for one that is better streamed. */
   async #inMemory(state: StoredState | undefined, bytesMax: number) {
     if (state === undefined) return emptyObject;
-    if (state.place.kind === "inline") return state.place.bytes;
+    if (state.location.kind === "inline") return state.location.bytes;
     if (state.size > bytesMax) return undefined;
     const chunks: Uint8Array[] = [];
     for await (const chunk of this.#open(state, undefined)) chunks.push(chunk);
@@ -248,7 +248,7 @@ export class StateWriter {
     state: StoredState | undefined,
     signal: AbortSignal | undefined,
   ): AsyncGenerator<Uint8Array> {
-    const { place } = state ?? {};
+    const { location: place } = state ?? {};
     if (place?.kind !== "object") throw new MissingObject("only objects are streamed");
     const opened = await callStore(() => this.#deps.store.getStream(place.name, signal));
     if (opened === undefined) throw new MissingObject(place.name);
@@ -327,7 +327,7 @@ function isSameView(one: HolderView, other: HolderView): boolean {
 }
 
 function objectOf(state: StoredState | undefined): string | undefined {
-  return state?.place.kind === "object" ? state.place.name : undefined;
+  return state?.location.kind === "object" ? state.location.name : undefined;
 }
 
 function responseOf({ fencingToken }: LeaseClaim, staged: StagedState): api.UpdateResult {
