@@ -94,8 +94,8 @@ function headerText(record: KeyRecord, writeId: string): string {
   return `${text}}`;
 }
 
-function stateText({ etag, size, location: place }: StoredState): string {
-  return `["${etag}",${size},${place.kind === "object" ? JSON.stringify(place.name) : 0}]`;
+function stateText({ etag, size, location }: StoredState): string {
+  return `["${etag}",${size},${location.kind === "object" ? JSON.stringify(location.name) : 0}]`;
 }
 
 /** The bytes of a record; `writeId` must be unique, so that no two writes are alike. */
@@ -167,11 +167,11 @@ export function publishedState(
   if (object === 0 && inlineAt + size > bytes.length) {
     throw new StoreFailure("corrupt", `${name}: fields contradict`);
   }
-  const place: StoredState["location"] =
+  const location: StoredState["location"] =
     object === 0
       ? { kind: "inline", bytes: bytes.subarray(inlineAt, inlineAt + size) }
       : { kind: "object", name: object };
-  return { version, state: { etag, size, location: place } };
+  return { version, state: { etag, size, location } };
 }
 
 /** Verifies the envelope and finds the header's JSON and the start of the inline bytes. */

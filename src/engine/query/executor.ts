@@ -177,9 +177,9 @@ export class QueryExecutor {
   /** Matches a document that is stored inline in its record. */
   #matchInline(key: string, { version, state }: Document): Match | undefined {
     const { matcher, opens } = this.#options;
-    const { size, location: place } = state;
-    if (place.kind !== "inline" || matcher?.matches(place.bytes) === false) return undefined;
-    return { key, version, size, body: opens ? place.bytes : undefined };
+    const { size, location } = state;
+    if (location.kind !== "inline" || matcher?.matches(location.bytes) === false) return undefined;
+    return { key, version, size, body: opens ? location.bytes : undefined };
   }
 
   /** A document whose object does not decrypt is logged and skipped, like a damaged record. */

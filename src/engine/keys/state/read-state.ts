@@ -37,8 +37,8 @@ export function inlineState(record: KeyRecord, fencingToken: number): StateResul
   const { state } = record;
   if (state === undefined) return noState(fencingToken);
   if (state.location.kind !== "inline") return undefined;
-  const { etag, size, location: place } = state;
-  return { exists: true, version: record.version, etag, size, body: place.bytes, fencingToken };
+  const { etag, size, location } = state;
+  return { exists: true, version: record.version, etag, size, body: location.bytes, fencingToken };
 }
 
 /** @throws validation errors, lease errors, staged_state_missing, store errors */
@@ -49,14 +49,14 @@ export async function readState(deps: ReadDependencies, raw: GetRequest): Promis
     const { state, version, staged } = await find(deps, request);
     if (state === undefined) return noState(fencingToken);
     const base = { exists: true, version, etag: state.etag, size: state.size, fencingToken };
-    const { location: place } = state;
-    if (place.kind === "inline") return { ...base, body: place.bytes };
-    const opened = await callStore(() => deps.store.getStream(place.name));
+    const { location } = state;
+    if (location.kind === "inline") return { ...base, body: location.bytes };
+    const opened = await callStore(() => deps.store.getStream(location.name));
     if (opened !== undefined) return { ...base, body: opened.body };
     // The state may have been replaced between the two reads: try again.
     if (attempt + 1 >= stateOpenAttemptsMax) {
       const code = staged ? "staged_state_missing" : "store_corrupt";
-      throw failure(code, `the bytes of ${place.name} are gone`);
+      throw failure(code, `the bytes of ${location.name} are gone`);
     }
   }
 }

@@ -128,9 +128,11 @@ function repeatedCommit(
 }
 
 function isSameObject(one: StoredState | undefined, other: StoredState): boolean {
-  const { location: place } = other;
+  const { location } = other;
   return (
-    place.kind === "object" && one?.location.kind === "object" && one.location.name === place.name
+    location.kind === "object" &&
+    one?.location.kind === "object" &&
+    one.location.name === location.name
   );
 }
 

@@ -248,10 +248,10 @@ export class StateWriter {
     state: StoredState | undefined,
     signal: AbortSignal | undefined,
   ): AsyncGenerator<Uint8Array> {
-    const { location: place } = state ?? {};
-    if (place?.kind !== "object") throw new MissingObject("only objects are streamed");
-    const opened = await callStore(() => this.#deps.store.getStream(place.name, signal));
-    if (opened === undefined) throw new MissingObject(place.name);
+    const { location } = state ?? {};
+    if (location?.kind !== "object") throw new MissingObject("only objects are streamed");
+    const opened = await callStore(() => this.#deps.store.getStream(location.name, signal));
+    if (opened === undefined) throw new MissingObject(location.name);
     try {
       for await (const chunk of readAhead(opened.body)) {
         signal?.throwIfAborted();
