@@ -25,7 +25,7 @@ import { StateCalls } from "./state-calls.ts";
 import type { AcquireRequest, Call, CallOptions, StateSnapshot, UpdateContext } from "./types.ts";
 
 /** How an attempt ended; `again`: nothing was committed, and a retry may succeed. */
-export type Outcome<T> =
+export type AttemptOutcome<T> =
   | { readonly kind: "done"; readonly value: T }
   | { readonly kind: "failed"; readonly error: unknown; readonly again: boolean };
 
@@ -59,7 +59,7 @@ export async function acquireForUpdate<T>(
       const { error, again } = outcome;
       // A second run might apply the change twice.
       if (lease.commitUnknown && lease.dirty) throw asUnknown(error);
-      if (again && lease.keeper?.starved === true) throw tooBusy(lease, error);
+      if (again && lease.keeper?.starved === true) throw tooBusyError(lease, error);
       throw again && retryHandler ? new AttemptFailed(error) : error;
     });
   } finally {
@@ -105,7 +105,7 @@ export async function startForUpdate(
 }
 
 /** The error for work that blocked the event loop until its lease expired. A retry would too. */
-export function tooBusy({ facts, dirty }: HeldLease, cause: unknown): LeaseLostError {
+export function tooBusyError({ facts, dirty }: HeldLease, cause: unknown): LeaseLostError {
   const message =
     `the lease of "${facts.key}" ended while its work kept this process too busy to renew ` +
     "it; nothing is committed. Take a longer ttlMs, or do such work in a thread or process";
@@ -117,7 +117,7 @@ async function runUnder<T>(
   session: Session,
   signal: AbortSignal | undefined,
   work: () => Promise<T>,
-): Promise<Outcome<T>> {
+): Promise<AttemptOutcome<T>> {
   const { lease } = session;
   let lost: { readonly error: unknown } | undefined;
   session.startKeepAlive((error) => {
@@ -185,7 +185,11 @@ async function rollBackDuring(acquiring: Promise<unknown>, lease: HeldLease): Pr
  * to expire. After a commit of unknown outcome, the handler runs again only if a lookup shows that
  * nothing was committed: once the lease has ended, the commit has either happened or never will.
  */
-async function commit<T>(session: Session, value: T, signal?: AbortSignal): Promise<Outcome<T>> {
+async function commit<T>(
+  session: Session,
+  value: T,
+  signal?: AbortSignal,
+): Promise<AttemptOutcome<T>> {
   const { lease } = session;
   const { clock, closeTimeoutMs, failureRetries, backoff, random } = lease.options;
   const isUnknown = (error: unknown): boolean => isOutcomeUnknown(error) && lease.dirty;

@@ -19,7 +19,7 @@ import {
   request,
   sessionFixture,
 } from "./session-fixture.ts";
-import { carrier, failureOf, lease, serve } from "./transports/http/http-fixture.ts";
+import { failureOf, httpLockdAt, lease, serve } from "./transports/http/http-fixture.ts";
 
 describe("a session's attachments", () => {
   let server: RealServer;
@@ -193,7 +193,7 @@ describe("over HTTP", () => {
   it("a body that can be read again goes to the next endpoint, another one does not", async () => {
     const broken = await serve([cut, cut]);
     const good = await serve([ok(attached, { "X-Fencing-Token": "7" })]);
-    const lockd = carrier([broken.url, good.url]);
+    const lockd = httpLockdAt([broken.url, good.url]);
     const again = await lockd.attachments.attach({ ...lease, name: "f" }, Buffer.from("four"));
     expect(again).toMatchObject({ attachment: { name: "f", sha256: "s" }, fencingToken: 7 });
     expect(good.requests[0]?.body.toString()).toBe("four");
@@ -201,7 +201,7 @@ describe("over HTTP", () => {
       yield Buffer.from("four");
     }
     // The first client has learnt which endpoint serves.
-    const { attachments } = carrier([broken.url, good.url]);
+    const { attachments } = httpLockdAt([broken.url, good.url]);
     const error = await failureOf(attachments.attach({ ...lease, name: "f" }, once()));
     expect(error).toMatchObject({ code: "transport", outcomeUnknown: true });
     expect(good.requests).toHaveLength(1);
@@ -209,7 +209,7 @@ describe("over HTTP", () => {
 
   it("sends options in the query and the lease in headers", async () => {
     const server = await serve(() => ok(attached));
-    const lockd = carrier(server.url);
+    const lockd = httpLockdAt(server.url);
     const options = { name: "ä b", contentType: "a/b", maxBytes: 0, preventOverwrite: true };
     await lockd.attachments.attach({ ...lease, ...options }, Buffer.from("four"));
     const [sent] = server.requests;
@@ -232,7 +232,7 @@ describe("over HTTP", () => {
     const name = "ä 日";
     const headers = { "X-Attachment-Name": Buffer.from(name).toString("latin1") };
     const server = await serve([{ kind: "answer", body: "four", headers }]);
-    const lockd = carrier(server.url, { httpLibrary: library });
+    const lockd = httpLockdAt(server.url, { httpLibrary: library });
     const { attachment } = await lockd.attachments.retrieve({ key: "k", public: true, id: "i" });
     expect(attachment).toMatchObject({ id: "i", name, size: 4 });
   });

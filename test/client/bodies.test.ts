@@ -9,7 +9,13 @@ import { ReadOnceBody } from "../../src/client/once-body.ts";
 import type { BodyInput } from "../../src/client/types.ts";
 import { Document, openLockd } from "../../src/index.ts";
 import { cut, ok } from "../support/scripted-server.ts";
-import { carrier, failureOf, lease, serve, updateAnswer } from "./transports/http/http-fixture.ts";
+import {
+  failureOf,
+  httpLockdAt,
+  lease,
+  serve,
+  updateResponse,
+} from "./transports/http/http-fixture.ts";
 
 async function textOf(body: Uint8Array | AsyncIterable<Uint8Array>): Promise<string> {
   if (body instanceof Uint8Array) return Buffer.from(body).toString();
@@ -63,8 +69,8 @@ describe("bodies in", () => {
     expect(kept.body).not.toBeInstanceOf(Uint8Array);
     const left = (await readdir(tmpdir())).filter((name) => name.startsWith("lockd-body-"));
     expect(left).toEqual([]);
-    const server = await serve([cut, ok(updateAnswer)]);
-    await carrier(server.url).update(lease, kept.body);
+    const server = await serve([cut, ok(updateResponse)]);
+    await httpLockdAt(server.url).update(lease, kept.body);
     await kept.dispose();
     const sums = server.requests.map(({ body }) => createHash("sha256").update(body).digest("hex"));
     expect(sums[0]).toBe(sums[1]);

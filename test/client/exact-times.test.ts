@@ -6,7 +6,7 @@ import { startRealServer } from "../support/real-server.ts";
 import { ok } from "../support/scripted-server.ts";
 import { testEngine } from "../support/test-engine.ts";
 import { until } from "../support/until.ts";
-import { leaseAnswer, serve } from "./transports/http/http-fixture.ts";
+import { leaseResponse, serve } from "./transports/http/http-fixture.ts";
 
 const mine = { key: "k", owner: "me" };
 const theirs = { key: "k", owner: "them", ttlMs: 5_000, waitMs: "none" } as const;
@@ -89,12 +89,12 @@ describe.each(["inline", "never", "first"] as const)("wire: %s", (way) => {
 });
 
 it("a server that knows whole seconds only gets them rounded up", async () => {
-  const server = await serve([ok(leaseAnswer)]);
+  const server = await serve([ok(leaseResponse)]);
   await using client = createClient({ endpoints: server.url });
   const lease = await client.acquire({ ...mine, ttlMs: 1_001, waitMs: 200 });
   const body = JSON.parse(String(server.requests[0]?.body));
   expect(body).toEqual({ ...mine, namespace: "default", ttl_seconds: 2, block_seconds: 1 });
-  expect(lease.expiresAt.getTime()).toBe(leaseAnswer.expires_at_unix * 1_000);
+  expect(lease.expiresAt.getTime()).toBe(leaseResponse.expires_at_unix * 1_000);
 });
 
 it("other callers keep whole seconds, and exact ones must agree with those", async () => {

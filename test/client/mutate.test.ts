@@ -9,7 +9,13 @@ import { mutate } from "../../src/client/free-functions.ts";
 import { JumpingClock } from "../support/jumping-clock.ts";
 import { cut, failed, ok } from "../support/scripted-server.ts";
 import { lostAnswer, request, sessionFixture } from "./session-fixture.ts";
-import { carrier, failureOf, lease, serve, updateAnswer } from "./transports/http/http-fixture.ts";
+import {
+  failureOf,
+  httpLockdAt,
+  lease,
+  serve,
+  updateResponse,
+} from "./transports/http/http-fixture.ts";
 
 const directory = mkdtempSync(path.join(tmpdir(), "lockd-mutate-"));
 afterAll(() => rmSync(directory, { recursive: true, force: true }));
@@ -140,8 +146,8 @@ describe("what is sent again", () => {
     ["a step under an etag is", { mutations: ["/n++"], ifStateEtag: "e3" }, 2],
     ["one that commits is not", { mutations: ["/n=1"], release: "commit" as const }, 1],
   ])("after a cut connection, %s", async (_name, part, tries) => {
-    const server = await serve([cut, ok(updateAnswer)]);
-    const lockd = carrier(server.url, { clock: new JumpingClock({ jumpBelowMs: 1_000 }) });
+    const server = await serve([cut, ok(updateResponse)]);
+    const lockd = httpLockdAt(server.url, { clock: new JumpingClock({ jumpBelowMs: 1_000 }) });
     const outcome = await lockd.mutate({ ...lease, ...part }).catch((error: unknown) => error);
     expect(server.requests).toHaveLength(tries);
     if (tries === 1) expect(outcome).toMatchObject({ code: "transport", outcomeUnknown: true });
@@ -149,8 +155,8 @@ describe("what is sent again", () => {
   });
 
   it("after node_passive even an increment is sent again", async () => {
-    const server = await serve([passive, passive, ok(updateAnswer)]);
-    const lockd = carrier(server.url, { clock: new JumpingClock({ jumpBelowMs: 1_000 }) });
+    const server = await serve([passive, passive, ok(updateResponse)]);
+    const lockd = httpLockdAt(server.url, { clock: new JumpingClock({ jumpBelowMs: 1_000 }) });
     await lockd.mutate({ ...lease, mutations: ["/n++"] });
     expect(server.requests).toHaveLength(3);
     expect(JSON.parse(server.requests[0]?.body.toString() ?? "")).toEqual({ mutations: ["/n++"] });
@@ -158,7 +164,7 @@ describe("what is sent again", () => {
 
   it("a retry that meets a conflict reports an unknown outcome", async () => {
     const server = await serve([cut, failed(409, "version_conflict", { current_version: 4 })]);
-    const lockd = carrier(server.url, { clock: new JumpingClock({ jumpBelowMs: 1_000 }) });
+    const lockd = httpLockdAt(server.url, { clock: new JumpingClock({ jumpBelowMs: 1_000 }) });
     const error = await failureOf(lockd.mutate({ ...lease, mutations: ["/n++"], ifVersion: 3 }));
     expect(error).toBeInstanceOf(ConflictError);
     expect(error).toMatchObject({ outcomeUnknown: true });

@@ -5,7 +5,7 @@ import type { Cluster } from "../../src/api/cluster.ts";
 import type { Lockd, LockdCall } from "../../src/api/lockd.ts";
 import { type Fields, writeFields } from "../../src/api/operations/fields.ts";
 import type { PlainOperation } from "../../src/api/operations/operation.ts";
-import { readMembers } from "../../src/client/transports/http/read-response.ts";
+import { readFields } from "../../src/client/transports/http/read-response.ts";
 import { pause } from "../../src/engine/ports/clock.ts";
 import type { PeerCall, Peers } from "../../src/engine/ports/peers.ts";
 import { forwardedCaller } from "../../src/server/access.ts";
@@ -138,5 +138,5 @@ function never(): Promise<never> {
 }
 
 export function throughJson<T>(fields: Fields<T>, value: T): T {
-  return readMembers(fields, JSON.parse(JSON.stringify(writeFields(fields, value))));
+  return readFields(fields, JSON.parse(JSON.stringify(writeFields(fields, value))));
 }

@@ -128,7 +128,7 @@ async function openInline(
       ...transportOptions(input, config, shared === undefined || input.isLongRunning === true),
       traceContext,
     },
-    onCarrier: (carrier) => {
+    onRouteKind: (carrier) => {
       inline = carrier === "inline";
     },
     onRoute: log && ((text) => log("debug", `client.route ${text}`)),

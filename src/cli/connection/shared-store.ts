@@ -28,7 +28,7 @@ export function sharedStore(
     log: { settings: commandBlobSettings(config, input.env) },
     // A command that holds a lease does not queue behind other writers, because its lease would run
     // down meanwhile.
-    takesTurn: !isUnderLease(input),
+    needsPermit: !isUnderLease(input),
     async ownerAccess(endpoint) {
       const server = { kind: "server", source: mode.source, endpoints: endpoint } as const;
       const { credentials, bundleAdvice } = await routeTo(asClient, config, server);

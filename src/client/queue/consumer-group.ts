@@ -21,8 +21,8 @@ import { isFatal, restartPauseMs, restartPolicy } from "./retry-pauses.ts";
 import {
   handleMessage,
   messages,
-  type SubscriptionTerms,
-  subscriptionTerms,
+  type SubscriptionConfig,
+  subscriptionConfig,
 } from "./subscription.ts";
 
 /**
@@ -132,7 +132,7 @@ class ConfiguredConsumer {
   readonly #client: InsideClient;
   readonly #config: ConsumerConfig;
   readonly #signal: AbortSignal;
-  readonly #options: SubscriptionTerms;
+  readonly #options: SubscriptionConfig;
   readonly #policy: RestartPolicy;
   /** Subscriptions so far. */
   #attempt = 0;
@@ -147,7 +147,7 @@ class ConfiguredConsumer {
     const { namespace, withState } = config;
     const owner = config.subscribe?.owner ?? this.#owner();
     const options = { ...config.subscribe, namespace, withState, owner };
-    this.#options = subscriptionTerms(client, config.queue, options);
+    this.#options = subscriptionConfig(client, config.queue, options);
   }
 
   /** Resolves once stopped. @throws the error that made the worker give up */

@@ -27,7 +27,7 @@ import type {
   StatefulMessage,
   SubscribeOptions,
 } from "./queue-types.ts";
-import { handleAll, messages, subscriptionTerms } from "./subscription.ts";
+import { handleAll, messages, subscriptionConfig } from "./subscription.ts";
 
 /** Milliseconds before a watch connects again. */
 const watchPauseMs = 100;
@@ -71,8 +71,8 @@ export class QueueCalls extends ClientBase implements QueueClient {
     o: SubscribeOptions & CallOptions,
     handler?: Handler,
   ): AsyncIterable<QueueMessage> | Promise<void> {
-    if (handler === undefined) return messages(this, subscriptionTerms(this, queue, o));
-    return (async () => handleAll(this, subscriptionTerms(this, queue, o), handler))();
+    if (handler === undefined) return messages(this, subscriptionConfig(this, queue, o));
+    return (async () => handleAll(this, subscriptionConfig(this, queue, o), handler))();
   }
 
   async *watch(queue: string, o?: InNamespace): AsyncGenerator<QueueWatchEvent> {

@@ -19,18 +19,18 @@ const subscribePauseMs = 1;
 /** The same after its server has gone. */
 const failoverPauseMs = 100;
 
-export interface SubscriptionTerms {
+export interface SubscriptionConfig {
   readonly request: DequeueRequest;
   readonly call: CallOptions;
   readonly onCloseDelayMs: number | undefined;
 }
 
 /** @throws LockdConfigError */
-export function subscriptionTerms(
+export function subscriptionConfig(
   client: ClientBase,
   queue: string,
   o: SubscribeOptions & CallOptions,
-): SubscriptionTerms {
+): SubscriptionConfig {
   const { signal, timeoutMs, correlationId, onCloseDelayMs, prefetch, withState = false } = o;
   try {
     normalizeQueue(queue);
@@ -56,7 +56,7 @@ export function subscriptionTerms(
  */
 export function messages(
   client: ClientBase,
-  { request, call, onCloseDelayMs }: SubscriptionTerms,
+  { request, call, onCloseDelayMs }: SubscriptionConfig,
 ): AsyncGenerator<Message> {
   const waits = (request.waitSeconds ?? 0) >= 0;
   const failsOver = waits && client.options.mayFailOver;
@@ -94,7 +94,7 @@ export function messages(
  */
 export async function handleAll(
   client: ClientBase,
-  terms: SubscriptionTerms,
+  terms: SubscriptionConfig,
   handler: (m: QueueMessage, signal: AbortSignal) => Promise<void>,
 ): Promise<void> {
   const ended = new AbortController();

@@ -6,7 +6,7 @@ import { framedDelivery } from "../../api/websocket/frame-forms.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { withinGrace } from "../../platform/pause.ts";
 import type { PairReader } from "./http/pair-reader.ts";
-import { jsonObject, readMembers } from "./http/read-response.ts";
+import { jsonObject, readFields } from "./http/read-response.ts";
 import type { PacketStream } from "./websocket/packet-stream.ts";
 
 /** The fields of a delivery that are needed to return it to the queue. */
@@ -91,9 +91,9 @@ export function deliveryInfoOf(meta: Uint8Array): UnreadDelivery {
   if (message === undefined) {
     throw new LockdProtocolError("protocol", "a delivery's metadata have no message");
   }
-  const info = readMembers(queueCalls.dequeue.response, message);
+  const info = readFields(queueCalls.dequeue.response, message);
   if (!message.state_lease_id) return { ...info, state: undefined };
-  const state = readMembers(deliveredState, message);
+  const state = readFields(deliveredState, message);
   return { ...info, state: { ...state, txnId: state.txnId || info.txnId } };
 }
 
@@ -169,7 +169,7 @@ export function withStateField(delivery: Delivery): Delivery {
 }
 
 export function deliveryIn(item: Readonly<Record<string, unknown>>): Delivery {
-  return withStateField(readMembers(framedDelivery, item));
+  return withStateField(readFields(framedDelivery, item));
 }
 
 /** The code of the error with which the server has ended a stream. */

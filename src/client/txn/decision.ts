@@ -14,7 +14,7 @@ import type { TransportCall } from "../../api/transport-call.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import type { HeldLease } from "../held-lease.ts";
 import type { ClusterMember } from "./one-cluster.ts";
-import { decideOverIslands, decideSurely, isRefusal, mayPass } from "./own-txn.ts";
+import { decideOverIslands, decideWithRetries, isRefusal, leavesOutcomeOpen } from "./own-txn.ts";
 
 /** A release, ack or nack that may decide the transaction. */
 export type HolderStep = (call: TransportCall) => Promise<unknown>;
@@ -57,7 +57,10 @@ export async function decideTransaction(decision: DecisionRequest): Promise<Deci
   if (txnLocal && home !== undefined) {
     const { transactions } = home;
     const request = { txnId, state, txnLocal, participants: participantsOf(home) };
-    return { state: await decideSurely({ ...limits, transactions, request }), wasRefused: false };
+    return {
+      state: await decideWithRetries({ ...limits, transactions, request }),
+      wasRefused: false,
+    };
   }
   const parts = holdings.flatMap((held) => {
     const { member } = held;
@@ -111,7 +114,7 @@ class IslandDecider {
     for (const step of this.#steps) {
       await step(call).catch((error: unknown) => {
         // The step may be refused because an earlier attempt took effect. The next call finds out.
-        if (mayPass(error) || !(error instanceof LockdApiError)) throw error;
+        if (leavesOutcomeOpen(error) || !(error instanceof LockdApiError)) throw error;
       });
       try {
         // An island that already has the outcome accepts this call from any certificate.

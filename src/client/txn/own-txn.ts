@@ -24,7 +24,7 @@ export const islandsCommitMsMax = 90_000;
 /** How long the first island has to respond before the request goes to the others too. */
 const headStartMs = 2_000;
 
-export interface SureDecision {
+export interface DecideOptions {
   readonly transactions: Transactions;
   readonly clock: ClientClock;
   readonly request: DecideRequest & { readonly txnId: string; readonly state: string };
@@ -38,7 +38,7 @@ export interface SureDecision {
  * @throws errors with `outcomeUnknown` if no server responded in time, or if one refused after an
  *   earlier attempt that may have decided
  */
-export async function decideSurely(decision: SureDecision): Promise<TxnState> {
+export async function decideWithRetries(decision: DecideOptions): Promise<TxnState> {
   const { transactions, clock, request, call } = decision;
   const endMs = clock.monotonicMs() + decision.msMax;
   let isInDoubt = false;
@@ -58,7 +58,7 @@ export async function decideSurely(decision: SureDecision): Promise<TxnState> {
     }
   };
   const policy: RetryPolicy = (error, failures) => {
-    if (!(error instanceof StillPending || mayPass(error))) {
+    if (!(error instanceof StillPending || leavesOutcomeOpen(error))) {
       return giveUp(isInDoubt ? asUnknown(error) : error);
     }
     isInDoubt ||= mayHaveTakenEffect(error);
@@ -88,7 +88,7 @@ export interface IslandPart {
   readonly participants: readonly KeyAddress[];
 }
 
-export interface IslandsDecision extends Pick<SureDecision, "clock" | "call" | "msMax"> {
+export interface DistributedDecideOptions extends Pick<DecideOptions, "clock" | "call" | "msMax"> {
   readonly txnId: string;
   readonly state: Outcome;
   /** The request goes to the first of these first. */
@@ -96,12 +96,12 @@ export interface IslandsDecision extends Pick<SureDecision, "clock" | "call" | "
 }
 
 /**
- * As `decideSurely`, for a distributed transaction. A request without a response stays open while
+ * As `decideWithRetries`, for a distributed transaction. A request without a response stays open while
  * other islands are tried: it may be waiting for a participant that is down.
  * @throws LockdTransportError with `outcomeUnknown`. Any other error means that every island
  *   refused the request before it reached the voters.
  */
-export async function decideOverIslands(decision: IslandsDecision): Promise<Outcome> {
+export async function decideOverIslands(decision: DistributedDecideOptions): Promise<Outcome> {
   const { clock, parts, txnId, state } = decision;
   const [over, first] = [new AbortController(), new AbortController()];
   const running: RunningDecision = { ...decision, signal: over.signal, failures: [], first };
@@ -125,7 +125,7 @@ export async function decideOverIslands(decision: IslandsDecision): Promise<Outc
   }
 }
 
-interface RunningDecision extends IslandsDecision {
+interface RunningDecision extends DistributedDecideOptions {
   /** Aborts when the time is up, or another island has answered. */
   readonly signal: AbortSignal;
   /** Aborted by the first failure. */
@@ -156,7 +156,7 @@ async function decideAtIsland(
     if (error instanceof StillPending) return retryAfter(updatePauseMs(failures));
     running.failures.push(error);
     running.first.abort();
-    return mayPass(error) ? retryAfter(updatePauseMs(failures)) : giveUp(error);
+    return leavesOutcomeOpen(error) ? retryAfter(updatePauseMs(failures)) : giveUp(error);
   };
   return await retry(attempt, { clock, signal, policy });
 }
@@ -196,7 +196,7 @@ export function isRefusal(error: unknown): boolean {
 }
 
 /** True for failures after which a decision is requested again. */
-export function mayPass(error: unknown): boolean {
+export function leavesOutcomeOpen(error: unknown): boolean {
   return isTransient(error) || (error instanceof LockdApiError && openCodes.has(error.code));
 }
 
@@ -204,7 +204,7 @@ export function mayPass(error: unknown): boolean {
 const openCodes: ReadonlySet<string> = new Set(["txn_pending", "tc_not_leader", "cas_mismatch"]);
 
 function outcomeUnknownError(
-  { txnId, state }: Pick<SureDecision["request"], "txnId" | "state">,
+  { txnId, state }: Pick<DecideOptions["request"], "txnId" | "state">,
   cause: unknown,
 ): LockdTransportError {
   const message =

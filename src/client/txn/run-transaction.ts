@@ -13,7 +13,7 @@ import {
 import type { Outcome } from "../../api/islands.ts";
 import type { TxnState } from "../../api/transactions.ts";
 import { untilAborted } from "../../platform/pause.ts";
-import { tooBusy } from "../acquire-for-update.ts";
+import { tooBusyError } from "../acquire-for-update.ts";
 import {
   anySignal,
   callOptions,
@@ -104,7 +104,7 @@ async function runOnce<T>(
     if (tx.mayHaveCommitted || !isWorthRerun(error)) return { kind: "failed", error, again: false };
     if (starved === undefined) return { kind: "failed", error, again: true };
     // A body that blocked the event loop until its leases expired would do so again.
-    return { kind: "failed", error: tooBusy(starved, error), again: false };
+    return { kind: "failed", error: tooBusyError(starved, error), again: false };
   }
 }
 

@@ -18,7 +18,7 @@ import {
 } from "../../support/scripted-queues.ts";
 import { cut, failed, ok, type Step } from "../../support/scripted-server.ts";
 import { standsStill, until } from "../../support/until.ts";
-import { carrier, failureOf, serve } from "../transports/http/http-fixture.ts";
+import { failureOf, httpLockdAt, serve } from "../transports/http/http-fixture.ts";
 
 let server: ScriptedQueueServer;
 let lockd: HttpLockd;
@@ -131,14 +131,14 @@ describe("enqueue", () => {
   test("an enqueue in a transaction fails unless the server confirms it", async () => {
     const one = await serve([ok(response)]);
     const request = { queue: "q", txnId: "t" };
-    const error = await failureOf(carrier(one.url).queues.enqueue(request, Buffer.from("x")));
+    const error = await failureOf(httpLockdAt(one.url).queues.enqueue(request, Buffer.from("x")));
     expect(error).toBeInstanceOf(LockdProtocolError);
   });
 
   test("a lost response is not repeated without a key", async () => {
     const one = await serve([cut]);
     const error = await failureOf(
-      carrier(one.url).queues.enqueue({ queue: "q" }, Buffer.from("x")),
+      httpLockdAt(one.url).queues.enqueue({ queue: "q" }, Buffer.from("x")),
     );
     expect(error).toBeInstanceOf(LockdTransportError);
     expect((error as LockdError).outcomeUnknown).toBe(true);
@@ -150,7 +150,7 @@ describe("enqueue", () => {
       if (request.path === "/v1/x/queue/list") return ok({ queues: [] });
       return index === 0 || index === 3 ? cut : ok({ ...response, duplicate: true });
     });
-    const { queues } = carrier(one.url);
+    const { queues } = httpLockdAt(one.url);
     const again = await queues.enqueue({ queue: "q" }, Buffer.from("x"), { repeatKey: "k1" });
     // What it found was its own first attempt.
     expect(again.duplicate).toBe(false);
@@ -164,7 +164,7 @@ describe("enqueue", () => {
       if (request.path === "/v1/x/queue/list") return failed(404, "not_found");
       return index === 0 ? cut : ok(response);
     });
-    const { queues } = carrier(one.url);
+    const { queues } = httpLockdAt(one.url);
     const call = { repeatKey: "k" };
     await failureOf(queues.enqueue({ queue: "q" }, Buffer.from("x"), call));
     const later = await queues.enqueue({ queue: "q" }, Buffer.from("x"), call);
@@ -176,10 +176,10 @@ describe("enqueue", () => {
   test("a passive node: the next one gets a body that can be sent again", async () => {
     const passive = await serve([failed(503, "node_passive"), failed(503, "node_passive")]);
     const active = await serve([ok(response)]);
-    const { queues } = carrier([passive.url, active.url]);
+    const { queues } = httpLockdAt([passive.url, active.url]);
     await queues.enqueue({ queue: "q" }, Buffer.from("x"));
     expect(active.requests).toHaveLength(1);
-    const fresh = carrier([passive.url, active.url]).queues;
+    const fresh = httpLockdAt([passive.url, active.url]).queues;
     const error = await failureOf(fresh.enqueue({ queue: "q" }, pieces("x".repeat(300_000))));
     expect((error as LockdError).code).toBe("node_passive");
     expect(active.requests).toHaveLength(1);
@@ -260,13 +260,13 @@ describe("deliveries", () => {
     ["no length and nothing flushed ahead", `${pairText("a\r", { counted: false })}--B--\r\n`],
     ["a closing delimiter without line end", `${pairText("a\r")}--B--`],
   ])("an old server's framing: %s", async (_name, body) => {
-    const { queues } = carrier((await serve([framed(body)])).url);
+    const { queues } = httpLockdAt((await serve([framed(body)])).url);
     const [got] = await queues.dequeue(ask);
     expect(Buffer.from((got?.payload ?? []) as Uint8Array).toString()).toBe("a\r");
   });
 
   test("no message at all is an empty page", async () => {
-    const { queues } = carrier((await serve([framed("--B--\r\n")])).url);
+    const { queues } = httpLockdAt((await serve([framed("--B--\r\n")])).url);
     expect(await queues.dequeue(ask)).toEqual([]);
   });
 
@@ -276,13 +276,15 @@ describe("deliveries", () => {
     ["no multipart", framed("{}", "application/json")],
     ["metadata of nothing", framed(pairText("x").replace('"message":', '"massage":'))],
   ])("%s breaks the protocol", async (_name, step) => {
-    const { queues } = carrier((await serve([step])).url);
+    const { queues } = httpLockdAt((await serve([step])).url);
     expect(await failureOf(queues.dequeue(ask))).toBeInstanceOf(LockdProtocolError);
   });
 
   test("a response that breaks off says so", async () => {
     const whole = pairText("x".repeat(200_000));
-    const { queues } = carrier((await serve([framed(whole), framed(whole.slice(0, 120_000))])).url);
+    const { queues } = httpLockdAt(
+      (await serve([framed(whole), framed(whole.slice(0, 120_000))])).url,
+    );
     const [got] = await queues.dequeue(ask);
     if (got === undefined) throw new Error("nothing came");
     expect(await failureOf(bytesOf(got.payload))).toMatchObject({ code: "truncated" });
@@ -359,7 +361,7 @@ describe("subscribe", () => {
 
     const text = pairText("x".repeat(70_000));
     const step: Step = { ...framed(`${text}${text}`), cutAfterBytes: text.length + 10 } as Step;
-    const broken = carrier((await serve([step, cut])).url, { failureRetries: 0 });
+    const broken = httpLockdAt((await serve([step, cut])).url, { failureRetries: 0 });
     const seen: string[] = [];
     const lost = (async () => {
       for await (const got of await broken.queues.subscribe(ask)) seen.push(got.messageId);

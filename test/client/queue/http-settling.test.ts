@@ -4,7 +4,7 @@ import { LockdApiError } from "../../../src/api/errors.ts";
 import { HttpLockd } from "../../../src/client/transports/http/http-lockd.ts";
 import { type ScriptedQueueServer, startScriptedQueues } from "../../support/scripted-queues.ts";
 import { cut, failed, type Step } from "../../support/scripted-server.ts";
-import { carrier, failureOf, serve } from "../transports/http/http-fixture.ts";
+import { failureOf, httpLockdAt, serve } from "../transports/http/http-fixture.ts";
 
 let server: ScriptedQueueServer;
 let lockd: HttpLockd;
@@ -68,7 +68,7 @@ describe("settling and inspecting", () => {
   test("an ack fails over to the next server, and reports an unknown outcome", async () => {
     const one = await serve([cut]);
     const two = await serve([failed(404, "not_found")]);
-    const error = await failureOf(carrier([one.url, two.url]).queues.ack(address));
+    const error = await failureOf(httpLockdAt([one.url, two.url]).queues.ack(address));
     expect(error).toBeInstanceOf(LockdApiError);
     expect(error).toMatchObject({ code: "not_found", outcomeUnknown: true });
   });
@@ -81,7 +81,7 @@ describe("settling and inspecting", () => {
     ] as const) {
       const one = await serve([cut]);
       const two = await serve([failed(409, "waiting")]);
-      const taken = carrier([one.url, two.url]).queues.dequeue({ ...taking, txnId });
+      const taken = httpLockdAt([one.url, two.url]).queues.dequeue({ ...taking, txnId });
       expect(await failureOf(taken)).toMatchObject({ outcomeUnknown: true });
       expect(two.requests).toHaveLength(requested);
     }
@@ -97,7 +97,7 @@ describe("settling and inspecting", () => {
       headers: { "content-type": "text/event-stream" },
       body: Buffer.from(text),
     };
-    const { queues } = carrier((await serve([step])).url);
+    const { queues } = httpLockdAt((await serve([step])).url);
     const seen: unknown[] = [];
     for await (const event of await queues.watch({ queue: "q" })) seen.push(event.headMessageId);
     expect(seen).toEqual(["ü", "ü"]);

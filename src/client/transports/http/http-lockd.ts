@@ -39,7 +39,7 @@ import { httpQueries } from "./http-queries.ts";
 import { type HttpQueues, httpQueues } from "./http-queues.ts";
 import { OutgoingBody } from "./outgoing-body.ts";
 import { collectedStateBytesMax, jsonResponseBytesMax } from "./outgoing-call.ts";
-import { readMembers, readResponse, smallBody } from "./read-response.ts";
+import { readFields, readResponse, smallBody } from "./read-response.ts";
 import { RemoteCaller } from "./remote-caller.ts";
 
 /** A lease that a retry finds later than this after the start of its acquire is renewed. */
@@ -123,7 +123,7 @@ export class HttpLockd implements Lockd {
 
   /** Releases a lease that arrived after its acquire was given up. If that fails, it expires. */
   #giveBack(grant: Record<string, unknown>): void {
-    const release = async () => await this.release(readMembers(keyCalls.acquire.response, grant));
+    const release = async () => await this.release(readFields(keyCalls.acquire.response, grant));
     release().catch(() => {});
   }
 

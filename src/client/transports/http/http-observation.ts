@@ -11,7 +11,7 @@ import { carried } from "../../../api/operations/operation.ts";
 import type { ClientClock } from "../../../platform/client-ports.ts";
 import type { PacketStream } from "../websocket/packet-stream.ts";
 import { EventDecoder } from "./event-decoder.ts";
-import { type Json, jsonObject, readMembers } from "./read-response.ts";
+import { type Json, jsonObject, readFields } from "./read-response.ts";
 import type { RemoteCaller } from "./remote-caller.ts";
 
 /** A change stream that is silent for this long, keepalives included, counts as broken. */
@@ -61,7 +61,7 @@ function changeStream(
     try {
       for await (const json of items) {
         if (typeof json.kind === "string" && !kinds.includes(json.kind)) continue;
-        yield { id: json.id as string, ...readMembers(observationCalls.changes.response, json) };
+        yield { id: json.id as string, ...readFields(observationCalls.changes.response, json) };
       }
     } catch (error) {
       if (signal?.aborted !== true) throw error;

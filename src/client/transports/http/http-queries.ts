@@ -11,7 +11,7 @@ import type {
   QueryKeys,
 } from "../../../api/queries.ts";
 import { headerDecimal, headerText, type RawResponse, type ResponseHeaders } from "../attempt.ts";
-import { jsonObject, readMembers, smallBody } from "./read-response.ts";
+import { jsonObject, readFields, smallBody } from "./read-response.ts";
 import type { RemoteCaller } from "./remote-caller.ts";
 import { ResponseStream } from "./response-stream.ts";
 import { RowReader } from "./row-reader.ts";
@@ -49,7 +49,7 @@ function keysResult(response: RawResponse): QueryKeys {
   checkMode(response.headers, "keys");
   const json = jsonObject(smallBody(response));
   const end = queryEnd(response.headers);
-  const { cursor, indexSeq, metadata, ...found } = readMembers(queryCalls.keys.response, json);
+  const { cursor, indexSeq, metadata, ...found } = readFields(queryCalls.keys.response, json);
   return {
     ...found,
     cursor: cursor ?? end.cursor,

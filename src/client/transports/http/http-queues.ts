@@ -36,7 +36,7 @@ import type { CallScope } from "./endpoint-sender.ts";
 import { EventDecoder } from "./event-decoder.ts";
 import { type BodyWrapper, OutgoingBody } from "./outgoing-body.ts";
 import { allPairs, collectedPayloadBytesMax, onlyPair, PairReader } from "./pair-reader.ts";
-import { type Json, jsonObject, readMembers, readResponse, smallBody } from "./read-response.ts";
+import { type Json, jsonObject, readFields, readResponse, smallBody } from "./read-response.ts";
 import type { SendOptions } from "./remote-call.ts";
 import type { RemoteCaller } from "./remote-caller.ts";
 
@@ -222,7 +222,7 @@ class StreamedCalls {
     if (pair === undefined || letter === undefined) {
       throw new LockdProtocolError("protocol", "the answer holds no dead letter");
     }
-    return { letter: readMembers(deadLetter.response, { ...letter }), payload: pair.payload };
+    return { letter: readFields(deadLetter.response, { ...letter }), payload: pair.payload };
   };
 
   /** Returns messages to the queue that arrived after their call was given up. */
@@ -297,7 +297,7 @@ async function* watchEvents(
   let before: string | undefined = seen.state;
   try {
     for await (const json of events) {
-      const event = readMembers(queueCalls.watch.response, json);
+      const event = readFields(queueCalls.watch.response, json);
       seen.state = `${event.available} ${event.headMessageId}`;
       if (seen.state !== before) yield event;
       before = undefined;

@@ -33,7 +33,7 @@ export function jsonObject(bytes: Uint8Array): Json {
 /** Parses the result in a packet; a stream is returned as it is. @throws LockdProtocolError */
 export function readPacket({ response: fields, streams }: FrameForm, packet: unknown): unknown {
   if (packet instanceof PacketStream) return packet;
-  if (isJsonObject(packet) && !streams) return readMembers(fields, packet);
+  if (isJsonObject(packet) && !streams) return readFields(fields, packet);
   throw new LockdProtocolError("protocol", "the answer is not a JSON object");
 }
 
@@ -43,7 +43,7 @@ export function readResponse<Response>(
   response: RawResponse,
   request: unknown = {},
 ): Response {
-  const value = readMembers(fields, jsonObject(smallBody(response))) as Record<string, unknown>;
+  const value = readFields(fields, jsonObject(smallBody(response))) as Record<string, unknown>;
   for (const { name, header, field } of rowsOf(fields)) {
     if (header === undefined) continue;
     const headerValue = inHeader(response.headers, header, field, (request as Json)[name]);
@@ -74,7 +74,7 @@ function inHeader(
 }
 
 /** The fields of `fields` in a JSON object. @throws LockdProtocolError */
-export function readMembers<Type>(fields: Fields<Type>, json: Json): Type {
+export function readFields<Type>(fields: Fields<Type>, json: Json): Type {
   const value: Record<string, unknown> = {};
   for (const { name, wire, header, field } of rowsOf(fields)) {
     if (header !== undefined) continue;
@@ -121,7 +121,7 @@ function readField(json: Json, wire: string, field: Field<unknown>): unknown {
   const value = json[wire];
   const isAbsent = value === undefined || value === null || (value === "" && kind === "string");
   if (isAbsent && !required) {
-    if (kind === "object" && !field.optional) return of === undefined ? {} : readMembers(of, {});
+    if (kind === "object" && !field.optional) return of === undefined ? {} : readFields(of, {});
     return kind === "list" && !field.optional ? [] : fallback;
   }
   const { wanted, is } = typeChecks[kind];
@@ -140,10 +140,10 @@ function readField(json: Json, wire: string, field: Field<unknown>): unknown {
     case "true":
       return value === true || fallback;
     case "object":
-      return of === undefined ? value : readMembers(of, value as Json);
+      return of === undefined ? value : readFields(of, value as Json);
     case "list":
       return (value as unknown[]).map((item) => {
-        if (isJsonObject(item)) return readMembers(of ?? {}, item);
+        if (isJsonObject(item)) return readFields(of ?? {}, item);
         throw wrongType(wire, "a list of objects", item);
       });
     default:

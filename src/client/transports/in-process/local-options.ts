@@ -9,7 +9,7 @@ export interface LocalLockdOptions extends InlineOptions {
   /** Store URL: `disk:///var/lib/lockd`, `aws://bucket/prefix`, `mem://`. */
   readonly store: string;
   /** Called whenever calls switch between the in-process engine and the owner. */
-  readonly onCarrier?: ((carrier: "inline" | "owner") => void) | undefined;
+  readonly onRouteKind?: ((carrier: "inline" | "owner") => void) | undefined;
   /** Called with a description of each change of route, for verbose output. */
   readonly onRoute?: ((text: string) => void) | undefined;
   /** How to talk to a server that owns the store. */
@@ -17,7 +17,7 @@ export interface LocalLockdOptions extends InlineOptions {
   /** Further options for the owner of a shared log, by its endpoint. */
   readonly ownerAccess?: OwnerAccess | undefined;
   /** Waits for a permit, as the other commands of this machine do, before opening a shared log. */
-  readonly takesTurn?: boolean | undefined;
+  readonly needsPermit?: boolean | undefined;
   readonly clock?: ClientClock | undefined;
 }
 
@@ -57,16 +57,16 @@ export async function openLink(
     onRoute,
     onNotice,
   });
-  let { takesTurn = false } = options;
+  let { takesTurn: needsPermit = false } = options;
   const open = (isCrowded: boolean): Promise<InlineEngine> =>
     openInlineEngine(store, {
       ...options,
       log: { ...log, isCrowded, stopsAtOwner: !link.wasFree },
     });
   const openEngine = async (): Promise<InlineEngine> => {
-    if (!takesTurn) return await open(false);
+    if (!needsPermit) return await open(false);
     // A later opening may be for a renewal, which must not wait.
-    takesTurn = false;
+    needsPermit = false;
     const { openWithPermit, waitQueueOf } = await import("./command-permit.ts");
     const queue = await waitQueueOf(location.url, log.settings?.env ?? process.env);
     return await openWithPermit({ queue, clock, signal: link.closing }, open);

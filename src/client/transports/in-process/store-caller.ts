@@ -335,7 +335,7 @@ export class StoreCaller {
   #reportRoute(kind: "inline" | "owner"): void {
     if (this.#routeKind === kind) return;
     this.#routeKind = kind;
-    this.#options.onCarrier?.(kind);
+    this.#options.onRouteKind?.(kind);
     // The link to a shared log names its owner itself.
     if (kind === "inline") this.#options.onRoute?.("on the store itself: no server owns it");
     else if (!this.#linked?.isLog) this.#options.onRoute?.("through the socket of the owner");

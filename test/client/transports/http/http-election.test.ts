@@ -2,7 +2,7 @@
 import { expect, it } from "vitest";
 import { JumpingClock } from "../../../support/jumping-clock.ts";
 import { failed, ok } from "../../../support/scripted-server.ts";
-import { carrier, failureOf, lease, serve, updateAnswer } from "./http-fixture.ts";
+import { failureOf, httpLockdAt, lease, serve, updateResponse } from "./http-fixture.ts";
 
 const leaderGone = failed(409, "tc_not_leader", { leader_endpoint: "https://a.test" });
 const noLeader = failed(503, "tc_unavailable", {}, { "retry-after": "1" });
@@ -14,14 +14,14 @@ function patient() {
 }
 
 it("an increment waits for the next leader", async () => {
-  const server = await serve([leaderGone, noLeader, ok(updateAnswer)]);
-  await carrier(server.url, patient()).mutate(increment);
+  const server = await serve([leaderGone, noLeader, ok(updateResponse)]);
+  await httpLockdAt(server.url, patient()).mutate(increment);
   expect(server.requests).toHaveLength(3);
 });
 
 it("the wait ends after a minute, or at the caller's limit", async () => {
   const options = patient();
-  const lockd = carrier((await serve(() => noLeader)).url, options);
+  const lockd = httpLockdAt((await serve(() => noLeader)).url, options);
   expect(await failureOf(lockd.remove(lease))).toMatchObject({ code: "tc_unavailable" });
   expect(options.clock.monotonicMs()).toBe(59_000);
   await failureOf(lockd.remove(lease, { timeoutMs: 30_000 }));
@@ -33,9 +33,9 @@ it.each([
   ["retries are off", leaderGone, {}, { failureRetries: 0 }],
   ["no election would help", failed(503, "tc_unavailable"), {}, {}],
 ] as const)("a change is sent once if %s", async (_, refusal, more, options) => {
-  const server = await serve([refusal, ok(updateAnswer)]);
+  const server = await serve([refusal, ok(updateResponse)]);
   await failureOf(
-    carrier(server.url, { ...patient(), ...options }).mutate({ ...increment, ...more }),
+    httpLockdAt(server.url, { ...patient(), ...options }).mutate({ ...increment, ...more }),
   );
   expect(server.requests).toHaveLength(1);
 });

@@ -11,7 +11,7 @@ import {
 import type { TransportCall } from "../../../../src/api/transport-call.ts";
 import { JumpingClock } from "../../../support/jumping-clock.ts";
 import { cut, failed, hang, ok, refusingUrl } from "../../../support/scripted-server.ts";
-import { carrier, failureOf, lease, serve, updateAnswer } from "./http-fixture.ts";
+import { failureOf, httpLockdAt, lease, serve, updateResponse } from "./http-fixture.ts";
 
 const state = Buffer.from('{"n":1}');
 const passive = failed(503, "node_passive", { retry_after_seconds: 3 }, { "retry-after": "3" });
@@ -24,7 +24,7 @@ async function* once(...chunks: string[]) {
 describe("failover", () => {
   it("uses the second endpoint when the first refuses", async () => {
     const b = await serve([ok(described)]);
-    const lockd = carrier([await refusingUrl(), b.url]);
+    const lockd = httpLockdAt([await refusingUrl(), b.url]);
     expect((await lockd.describe({ key: "orders/1" })).version).toBe(0);
     expect(b.requests).toHaveLength(1);
   });
@@ -32,7 +32,7 @@ describe("failover", () => {
   it("moves on from a passive node; without retries, two give NodePassiveError", async () => {
     const a = await serve([passive, passive]);
     const b = await serve([ok(described), passive]);
-    const lockd = carrier([a.url, b.url], { failureRetries: 0 });
+    const lockd = httpLockdAt([a.url, b.url], { failureRetries: 0 });
     await lockd.describe({ key: "k" });
     const error = await failureOf(lockd.describe({ key: "k" }));
     expect(error).toBeInstanceOf(NodePassiveError);
@@ -44,7 +44,7 @@ describe("failover", () => {
     async (answer) => {
       const a = await serve([answer]);
       const b = await serve([ok(described)]);
-      await carrier([a.url, b.url]).describe({ key: "k" });
+      await httpLockdAt([a.url, b.url]).describe({ key: "k" });
       expect([a.requests.length, b.requests.length]).toEqual([1, 1]);
     },
   );
@@ -53,13 +53,13 @@ describe("failover", () => {
     const [a, b] = [await serve([cut]), await serve([ok(described)])];
     let lost = 0;
     const call: TransportCall = { onLostAnswer: () => (lost += 1) };
-    await carrier([await refusingUrl(), a.url, b.url]).describe({ key: "k" }, call);
+    await httpLockdAt([await refusingUrl(), a.url, b.url]).describe({ key: "k" }, call);
     expect(lost).toBe(1);
   });
 
   it("names all endpoints when all refuse", async () => {
     const urls = [await refusingUrl(), await refusingUrl()];
-    const error = await failureOf(carrier(urls).describe({ key: "k" }));
+    const error = await failureOf(httpLockdAt(urls).describe({ key: "k" }));
     expect(error).toBeInstanceOf(LockdTransportError);
     expect(error).toMatchObject({ code: "transport", endpoints: urls, outcomeUnknown: false });
     expect(String(error)).toMatch(/all endpoints unreachable.*ECONNREFUSED/);
@@ -68,13 +68,13 @@ describe("failover", () => {
   it("tries the preferred endpoint first and shuffles by the given randomness", async () => {
     const a = await serve(() => ok(described));
     const b = await serve(() => ok(described));
-    const preferring = carrier([a.url, b.url]);
+    const preferring = httpLockdAt([a.url, b.url]);
     const call: TransportCall = { preferEndpoint: b.url };
     await preferring.describe({ key: "k" }, call);
     expect(b.requests).toHaveLength(1);
     const positions = [0.7, 0.2];
     const random = { fraction: () => positions.shift() ?? 0 };
-    const shuffled = carrier([a.url, b.url], { shuffle: true, random });
+    const shuffled = httpLockdAt([a.url, b.url], { shuffle: true, random });
     await shuffled.describe({ key: "k" });
     expect(b.requests).toHaveLength(2);
     expect(a.requests).toHaveLength(0);
@@ -83,8 +83,8 @@ describe("failover", () => {
 
 describe("update", () => {
   it("repeats after a cut connection with the same body", async () => {
-    const server = await serve([cut, ok(updateAnswer)]);
-    const result = await carrier(server.url).update(lease, state);
+    const server = await serve([cut, ok(updateResponse)]);
+    const result = await httpLockdAt(server.url).update(lease, state);
     expect(result).toEqual({
       newVersion: 4,
       newStateEtag: "e4",
@@ -101,11 +101,11 @@ describe("update", () => {
 
   it("waits for a passive node five times, not six", async () => {
     const clock = new JumpingClock({ jumpBelowMs: 1_000 });
-    const five = await serve([passive, passive, passive, passive, passive, ok(updateAnswer)]);
-    await carrier(five.url, { clock }).update(lease, state);
+    const five = await serve([passive, passive, passive, passive, passive, ok(updateResponse)]);
+    await httpLockdAt(five.url, { clock }).update(lease, state);
     expect(clock.jumps).toEqual([500, 500, 500, 500, 500]);
     const six = await serve(() => passive);
-    const error = await failureOf(carrier(six.url, { clock }).update(lease, state));
+    const error = await failureOf(httpLockdAt(six.url, { clock }).update(lease, state));
     expect(error).toBeInstanceOf(NodePassiveError);
     expect(six.requests).toHaveLength(6);
   });
@@ -113,7 +113,7 @@ describe("update", () => {
   it("doubles its pauses up to the cap", async () => {
     const clock = new JumpingClock({ jumpBelowMs: 1_000 });
     const server = await serve(() => cut);
-    const lockd = carrier(server.url, { clock, failureRetries: 7 });
+    const lockd = httpLockdAt(server.url, { clock, failureRetries: 7 });
     const error = await failureOf(lockd.update(lease, state));
     expect(error).toMatchObject({ code: "transport", outcomeUnknown: true });
     expect(clock.jumps).toEqual([10, 20, 40, 80, 160, 320, 500]);
@@ -121,7 +121,7 @@ describe("update", () => {
 
   it("is not retried after the client was closed, whatever the retry limit", async () => {
     const server = await serve(() => cut);
-    const lockd = carrier(server.url, { failureRetries: -1 });
+    const lockd = httpLockdAt(server.url, { failureRetries: -1 });
     const running = failureOf(lockd.update(lease, state));
     await server.received(2);
     await lockd.close();
@@ -130,7 +130,7 @@ describe("update", () => {
 
   it("sends a stream once and says that the outcome is unknown", async () => {
     const server = await serve(() => cut);
-    const error = await failureOf(carrier(server.url).update(lease, once('{"n":', "1}")));
+    const error = await failureOf(httpLockdAt(server.url).update(lease, once('{"n":', "1}")));
     expect(error).toBeInstanceOf(LockdTransportError);
     expect(error).toMatchObject({ outcomeUnknown: true, operation: "update" });
     expect(server.requests).toHaveLength(1);
@@ -138,8 +138,8 @@ describe("update", () => {
   });
 
   it("sends an untouched stream to the next endpoint when the first refuses", async () => {
-    const server = await serve([ok(updateAnswer)]);
-    const lockd = carrier([await refusingUrl(), server.url]);
+    const server = await serve([ok(updateResponse)]);
+    const lockd = httpLockdAt([await refusingUrl(), server.url]);
     await lockd.update(lease, once('{"n":', "1}"));
     expect(server.requests[0]?.body.toString()).toBe('{"n":1}');
   });
@@ -150,14 +150,16 @@ describe("update", () => {
       yield Buffer.from('{"n":');
       throw new RangeError("source broke");
     })();
-    const error = await failureOf(carrier(server.url).update(lease, broken));
+    const error = await failureOf(httpLockdAt(server.url).update(lease, broken));
     expect(error).toBeInstanceOf(RangeError);
     expect(server.requests).toHaveLength(0);
   });
 
   it("a conflict after a lost answer is marked as of unknown outcome", async () => {
     const server = await serve([cut, failed(409, "version_conflict", { current_version: 4 })]);
-    const error = await failureOf(carrier(server.url).update({ ...lease, ifVersion: 3 }, state));
+    const error = await failureOf(
+      httpLockdAt(server.url).update({ ...lease, ifVersion: 3 }, state),
+    );
     expect(error).toBeInstanceOf(ConflictError);
     expect(error).toMatchObject({ outcomeUnknown: true, currentVersion: 4 });
   });
@@ -169,7 +171,7 @@ describe("update", () => {
       failed(429, "throttled", {}, { "retry-after": at }),
       failed(429, "throttled", { retry_after_seconds: 2 }),
     ]);
-    const lockd = carrier(server.url);
+    const lockd = httpLockdAt(server.url);
     const first = await failureOf(lockd.update(lease, state));
     expect(first).toBeInstanceOf(ThrottledError);
     expect(first).toMatchObject({ retryAfterMs: 1_500, qrfState: "engaged" });
@@ -182,9 +184,9 @@ describe("update", () => {
   });
 
   it("sends conditions, checksums, metadata and the release flag", async () => {
-    const answer = ok(updateAnswer, { "x-lockd-released": "commit", "x-fencing-token": "7" });
+    const answer = ok(updateResponse, { "x-lockd-released": "commit", "x-fencing-token": "7" });
     const server = await serve([answer]);
-    const result = await carrier(server.url).update(
+    const result = await httpLockdAt(server.url).update(
       {
         ...lease,
         namespace: "a b",
@@ -218,10 +220,10 @@ describe("update", () => {
   });
 
   it("repeats a fused update whose answer was lost", async () => {
-    const released = ok(updateAnswer, { "x-lockd-released": "commit" });
+    const released = ok(updateResponse, { "x-lockd-released": "commit" });
     const server = await serve([cut, released]);
     const fused = { ...lease, release: "commit" as const };
-    expect((await carrier(server.url).update(fused, state)).released).toBe(true);
+    expect((await httpLockdAt(server.url).update(fused, state)).released).toBe(true);
     expect(server.requests).toHaveLength(2);
   });
 });
@@ -236,7 +238,7 @@ describe("limits", () => {
     ] as const) {
       const clock = new JumpingClock();
       const before = server.requests.length;
-      const running = failureOf(carrier([...urls], { clock }).remove(lease));
+      const running = failureOf(httpLockdAt([...urls], { clock }).remove(lease));
       await server.received(before + 1);
       clock.advance(limitMs - 1);
       expect(clock.timers).toBe(1);
@@ -255,7 +257,7 @@ describe("limits", () => {
     const a = await serve(() => hang);
     const b = await serve([ok({ released: true })]);
     const clock = new JumpingClock();
-    const lockd = carrier([a.url, b.url], { clock, httpTimeoutMs: 15_000 });
+    const lockd = httpLockdAt([a.url, b.url], { clock, httpTimeoutMs: 15_000 });
     const running = lockd.release(lease, { timeoutMs: 1_000 });
     await a.received(1);
     clock.advance(500);
@@ -266,7 +268,7 @@ describe("limits", () => {
   it("gives up at the caller's limit", async () => {
     const server = await serve(() => hang);
     const clock = new JumpingClock();
-    const running = failureOf(carrier(server.url, { clock }).get(lease, { timeoutMs: 70 }));
+    const running = failureOf(httpLockdAt(server.url, { clock }).get(lease, { timeoutMs: 70 }));
     await server.received(1);
     clock.advance(70);
     expect(await running).toMatchObject({ code: "timeout", outcomeUnknown: false });
@@ -275,7 +277,7 @@ describe("limits", () => {
   it("aborts with the signal's own reason and closes the request", async () => {
     const server = await serve(() => hang);
     const abort = new AbortController();
-    const running = failureOf(carrier(server.url).get(lease, { signal: abort.signal }));
+    const running = failureOf(httpLockdAt(server.url).get(lease, { signal: abort.signal }));
     await server.received(1);
     const reason = { my: "reason" };
     abort.abort(reason);
@@ -286,7 +288,7 @@ describe("limits", () => {
   it("does not send anything when the signal is aborted already", async () => {
     const server = await serve(() => hang);
     const signal = AbortSignal.abort("no");
-    expect(await failureOf(carrier(server.url).get(lease, { signal }))).toBe("no");
+    expect(await failureOf(httpLockdAt(server.url).get(lease, { signal }))).toBe("no");
     expect(server.requests).toHaveLength(0);
   });
 });
@@ -298,11 +300,11 @@ describe("responses that break the protocol", () => {
     ["no version", { new_state_etag: "x" }, {}],
     ["a version beyond 2^53", '{"new_version":9007199254740993,"new_state_etag":"x"}', {}],
     ["a version as text", { new_version: "4", new_state_etag: "x" }, {}],
-    ["a broken token header", updateAnswer, { "x-fencing-token": "7x" }],
-    ["a token beyond 2^53", updateAnswer, { "x-fencing-token": "9007199254740993" }],
+    ["a broken token header", updateResponse, { "x-fencing-token": "7x" }],
+    ["a token beyond 2^53", updateResponse, { "x-fencing-token": "9007199254740993" }],
   ])("%s", async (_name, body, headers) => {
     const server = await serve([ok(body, headers)]);
-    const error = await failureOf(carrier(server.url).update(lease, state));
+    const error = await failureOf(httpLockdAt(server.url).update(lease, state));
     expect(error).toBeInstanceOf(LockdProtocolError);
     expect(error).toMatchObject({
       operation: "update",
@@ -313,20 +315,26 @@ describe("responses that break the protocol", () => {
 
   it("refuses released: false", async () => {
     const server = await serve([ok({ released: false })]);
-    expect(await failureOf(carrier(server.url).release(lease))).toBeInstanceOf(LockdProtocolError);
+    expect(await failureOf(httpLockdAt(server.url).release(lease))).toBeInstanceOf(
+      LockdProtocolError,
+    );
   });
 
   it("keeps the text of an error that is not lockd's", async () => {
     const server = await serve([{ kind: "answer", status: 502, body: "<h1>Bad Gateway</h1>" }]);
-    const error = await failureOf(carrier(server.url).describe({ key: "k" }));
+    const error = await failureOf(httpLockdAt(server.url).describe({ key: "k" }));
     expect(error).toBeInstanceOf(LockdApiError);
     expect(error).toMatchObject({ code: "http_502", status: 502, body: "<h1>Bad Gateway</h1>" });
   });
 
   it("ignores members and headers it does not know", async () => {
-    const body = { ...updateAnswer, novel: { deep: 9007199254740993n.toString() }, metadata: null };
+    const body = {
+      ...updateResponse,
+      novel: { deep: 9007199254740993n.toString() },
+      metadata: null,
+    };
     const server = await serve([ok(body, { "x-novel": "1" })]);
-    expect((await carrier(server.url).update(lease, state)).newVersion).toBe(4);
+    expect((await httpLockdAt(server.url).update(lease, state)).newVersion).toBe(4);
   });
 
   it("says truncated when a short answer breaks off everywhere", async () => {
@@ -336,7 +344,7 @@ describe("responses that break the protocol", () => {
       headers: { "content-length": "500" },
       cutAfterBytes: 5,
     }));
-    const error = await failureOf(carrier(server.url).describe({ key: "k" }));
+    const error = await failureOf(httpLockdAt(server.url).describe({ key: "k" }));
     expect(error).toMatchObject({ code: "truncated", outcomeUnknown: false });
   });
 });

@@ -21,7 +21,7 @@ export async function serve(script: Script): Promise<ScriptedServer> {
 }
 
 /** A client with fixed endpoint order, closed after the test. */
-export function carrier(
+export function httpLockdAt(
   endpoints: string | string[],
   options: Omit<Partial<HttpLockdOptions>, "endpoints"> = {},
 ): HttpLockd {
@@ -47,7 +47,7 @@ export async function failureOf(promise: Promise<unknown>): Promise<unknown> {
   throw new Error("expected a rejection");
 }
 
-export const leaseAnswer = {
+export const leaseResponse = {
   namespace: "default",
   key: "orders/1",
   owner: "w1",
@@ -60,7 +60,7 @@ export const leaseAnswer = {
   correlation_id: "cid-1",
 };
 
-export const updateAnswer = { new_version: 4, new_state_etag: "e4", bytes: 7, metadata: {} };
+export const updateResponse = { new_version: 4, new_state_etag: "e4", bytes: 7, metadata: {} };
 
 /** A held lease as an address. */
 export const lease = {

@@ -15,7 +15,7 @@ import { credentialsIn } from "../../../../src/security/client-credentials.ts";
 import { TestCa } from "../../../support/certificates.ts";
 import { JumpingClock } from "../../../support/jumping-clock.ts";
 import { failed, hang, ok, ScriptedServer } from "../../../support/scripted-server.ts";
-import { carrier, failureOf, lease, serve } from "./http-fixture.ts";
+import { failureOf, httpLockdAt, lease, serve } from "./http-fixture.ts";
 import { tlsFront } from "./tls-front.ts";
 
 const stateHeaders = { etag: "e3", "x-key-version": "3", "x-fencing-token": "7" };
@@ -28,7 +28,7 @@ function streamOf(body: unknown): BodyOutStream {
 describe("get", () => {
   it("reads a short state whole, with lease headers", async () => {
     const server = await serve([ok('{"n":1}', { ...stateHeaders, etag: '"e3"' })]);
-    const result = await carrier(server.url).get(lease);
+    const result = await httpLockdAt(server.url).get(lease);
     expect(result).toMatchObject({ exists: true, version: 3, etag: "e3", size: 7 });
     expect(Buffer.from(result.body as Uint8Array).toString()).toBe('{"n":1}');
     expect(server.requests[0]).toMatchObject({
@@ -40,7 +40,7 @@ describe("get", () => {
 
   it("asks for the committed state without a lease, escaping the key", async () => {
     const server = await serve([{ kind: "answer", status: 204 }]);
-    const result = await carrier(server.url).get({ key: "a&b c/ü", public: true });
+    const result = await httpLockdAt(server.url).get({ key: "a&b c/ü", public: true });
     expect(result).toMatchObject({ exists: false, version: 0, etag: "", size: 0 });
     const [request] = server.requests;
     expect(request?.query.get("key")).toBe("a&b c/ü");
@@ -51,7 +51,7 @@ describe("get", () => {
   it("streams a long state", async () => {
     const long = Buffer.alloc(300_000, 0x20);
     const server = await serve([ok(long, stateHeaders)]);
-    const result = await carrier(server.url).get(lease);
+    const result = await httpLockdAt(server.url).get(lease);
     expect(result.size).toBe(300_000);
     let bytes = 0;
     for await (const chunk of streamOf(result.body)) bytes += chunk.byteLength;
@@ -63,7 +63,7 @@ describe("get", () => {
     const server = await serve([
       { kind: "answer", body: long, headers: stateHeaders, cutAfterBytes: 100_000 },
     ]);
-    const result = await carrier(server.url).get(lease);
+    const result = await httpLockdAt(server.url).get(lease);
     const reading = (async () => {
       for await (const _chunk of streamOf(result.body));
     })();
@@ -79,7 +79,7 @@ describe("get", () => {
       [{ timeoutMs: 20_000 }, true],
     ] as const) {
       const clock = new JumpingClock();
-      const result = await carrier(server.url, { clock }).get(lease, call);
+      const result = await httpLockdAt(server.url, { clock }).get(lease, call);
       clock.advance(20_000);
       const reading = (async () => {
         let chunks = 0;
@@ -98,7 +98,7 @@ describe("get", () => {
   it("an abort in the middle of a long state rejects with the reason", async () => {
     const { url, close } = await endlessServer();
     const abort = new AbortController();
-    const result = await carrier(url).get(lease, { signal: abort.signal });
+    const result = await httpLockdAt(url).get(lease, { signal: abort.signal });
     const reading = (async () => {
       for await (const _chunk of streamOf(result.body)) abort.abort("seen enough");
     })();
@@ -108,7 +108,7 @@ describe("get", () => {
 
   it("holds a bounded part of the state when nobody reads, and close cuts it", async () => {
     const server = await endlessServer();
-    const result = await carrier(server.url).get(lease);
+    const result = await httpLockdAt(server.url).get(lease);
     await server.stalled();
     const written = server.written();
     // Socket buffers of both sides and ours: far below what an unbounded reader would take.
@@ -140,7 +140,7 @@ describe("get", () => {
       }
     })();
     const abort = new AbortController();
-    const lockd = carrier(`http://127.0.0.1:${port}`);
+    const lockd = httpLockdAt(`http://127.0.0.1:${port}`);
     const sending = failureOf(lockd.update(lease, source, { signal: abort.signal }));
     await stalled;
     expect(taken).toBeLessThan(32 * 1024 * 1024);
@@ -152,15 +152,17 @@ describe("get", () => {
 
   it("refuses a state without etag", async () => {
     const server = await serve([ok("1", { "x-key-version": "1" })]);
-    expect(await failureOf(carrier(server.url).get(lease))).toBeInstanceOf(LockdProtocolError);
+    expect(await failureOf(httpLockdAt(server.url).get(lease))).toBeInstanceOf(LockdProtocolError);
   });
 
   it("refuses values that a header cannot carry before any request", async () => {
     const server = await serve(() => hang);
     const bad = { ...lease, leaseId: "a\r\nx-evil: 1" };
-    expect(await failureOf(carrier(server.url).get(bad))).toBeInstanceOf(LockdConfigError);
+    expect(await failureOf(httpLockdAt(server.url).get(bad))).toBeInstanceOf(LockdConfigError);
     const call = { correlationId: "ä" };
-    expect(await failureOf(carrier(server.url).get(lease, call))).toBeInstanceOf(LockdConfigError);
+    expect(await failureOf(httpLockdAt(server.url).get(lease, call))).toBeInstanceOf(
+      LockdConfigError,
+    );
     expect(server.requests).toHaveLength(0);
   });
 });
@@ -179,7 +181,7 @@ describe("status", () => {
   it("decodes a status response", async () => {
     const body = { ...described, held: true, fencing_token: 9, remaining_ms: 30_000, waiters: 2 };
     const server = await serve([ok({ ...body, staged: true })]);
-    expect(await carrier(server.url).status({ key: "k" })).toMatchObject({
+    expect(await httpLockdAt(server.url).status({ key: "k" })).toMatchObject({
       held: true,
       fencingToken: 9,
       remainingMs: 30_000,
@@ -192,7 +194,7 @@ describe("status", () => {
 
   it("falls back to describe on an old server", async () => {
     const server = await serve([failed(404, "not_found"), ok(described)]);
-    const lockd = carrier(server.url, { clock: new JumpingClock() });
+    const lockd = httpLockdAt(server.url, { clock: new JumpingClock() });
     expect(await lockd.status({ key: "k" })).toMatchObject({
       held: true,
       owner: "w1",
@@ -211,7 +213,7 @@ describe("other verbs", () => {
       ok({ removed: false }, { "x-key-version": "0" }),
       ok({ namespace: "default", key: "orders/1", version: 4, metadata: {} }),
     ]);
-    const lockd = carrier(server.url, { closeTimeoutMs: 5_000 });
+    const lockd = httpLockdAt(server.url, { closeTimeoutMs: 5_000 });
     expect(await lockd.keepAlive({ ...lease, ttlSeconds: 2.5 })).toEqual({
       expiresAtUnix: 5,
       fencingToken: 7,
@@ -237,7 +239,7 @@ describe("other verbs", () => {
   it("sends only the lease's address when it is given a whole acquire result", async () => {
     const server = await serve([ok({ expires_at_unix: 5 }), ok({ released: true })]);
     // The fixture's short `closeTimeoutMs` would also be the timeout of the keepalive.
-    const lockd = carrier(server.url, { closeTimeoutMs: 5_000 });
+    const lockd = httpLockdAt(server.url, { closeTimeoutMs: 5_000 });
     const answer = { ...lease, namespace: "default", owner: "w1", version: 3, expiresAtUnix: 1 };
     await lockd.keepAlive(answer);
     await lockd.release(answer);
@@ -251,7 +253,7 @@ describe("other verbs", () => {
     const directory = await mkdtemp(join(tmpdir(), "lockd-client-"));
     const socket = join(directory, "lockd.sock");
     const server = await ScriptedServer.start([ok({ released: true })], socket);
-    const lockd = carrier(`unix://${socket}?path=/base`);
+    const lockd = httpLockdAt(`unix://${socket}?path=/base`);
     await lockd.release(lease);
     expect(server.requests[0]).toMatchObject({ path: "/base/v1/release" });
     expect(server.requests[0]?.headers.host).toBe("unix");
@@ -266,9 +268,9 @@ describe("other verbs", () => {
     ]);
     const seen: unknown[] = [];
     const onDraining = (endpoint: string) => seen.push(endpoint);
-    await failureOf(carrier(server.url, { onDraining }).release(lease));
+    await failureOf(httpLockdAt(server.url, { onDraining }).release(lease));
     expect(seen).toEqual([]);
-    await failureOf(carrier(server.url, { onDraining }).release(lease));
+    await failureOf(httpLockdAt(server.url, { onDraining }).release(lease));
     expect(seen).toEqual([server.url]);
   });
 });
@@ -278,7 +280,7 @@ describe("TLS", () => {
     const server = createTcpServer((socket) => socket.end("nothing of TLS\n"));
     await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
     const { port } = server.address() as AddressInfo;
-    const error = await failureOf(carrier(`https://127.0.0.1:${port}`).describe({ key: "k" }));
+    const error = await failureOf(httpLockdAt(`https://127.0.0.1:${port}`).describe({ key: "k" }));
     expect(error).toMatchObject({ code: "transport", outcomeUnknown: false });
     server.close();
   });
@@ -301,7 +303,7 @@ describe("TLS", () => {
     // A client that trusts the server, but has no certificate to present.
     const own = credentialsIn(bundle.pem, "my.pem");
     const credentials = { ...own, tls: { ...own.tls, cert: "", key: "" } };
-    expect(await failureOf(carrier(front.url, { credentials }).release(lease))).toMatchObject({
+    expect(await failureOf(httpLockdAt(front.url, { credentials }).release(lease))).toMatchObject({
       code: "tls_fatal",
       message: expect.stringContaining("(certificate required)"),
       outcomeUnknown: false,

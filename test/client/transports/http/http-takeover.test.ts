@@ -4,7 +4,14 @@ import { LockdTransportError, NodePassiveError } from "../../../../src/api/error
 import { JumpingClock } from "../../../support/jumping-clock.ts";
 import { cut, failed, hang, ok, refusingUrl, type Step } from "../../../support/scripted-server.ts";
 import { until } from "../../../support/until.ts";
-import { carrier, failureOf, lease, leaseAnswer, serve, updateAnswer } from "./http-fixture.ts";
+import {
+  failureOf,
+  httpLockdAt,
+  lease,
+  leaseResponse,
+  serve,
+  updateResponse,
+} from "./http-fixture.ts";
 
 const passiveFor = (seconds: number): Step =>
   failed(503, "node_passive", {}, { "retry-after": String(seconds) });
@@ -24,14 +31,14 @@ async function* once(bytes: Uint8Array) {
 it.each([2_000, 12_000])("follows a takeover after %i ms within half a second", async (atMs) => {
   const options = patient();
   const b = await serve(() => (options.clock.monotonicMs() < atMs ? passive : described));
-  await carrier([await refusingUrl(), b.url], options).describe({ key: "k" });
+  await httpLockdAt([await refusingUrl(), b.url], options).describe({ key: "k" });
   expect(options.clock.monotonicMs()).toBeLessThanOrEqual(atMs + 500);
 });
 
 it("gives up when the takeover is overdue, once for all retries of a call", async () => {
   const options = patient();
   const b = await serve(() => passive);
-  const lockd = carrier([await refusingUrl(), b.url], options);
+  const lockd = httpLockdAt([await refusingUrl(), b.url], options);
   expect(await failureOf(lockd.update(lease, Buffer.from("1")))).toBeInstanceOf(NodePassiveError);
   expect(options.clock.monotonicMs()).toBeGreaterThan(15_000);
   expect(options.clock.monotonicMs()).toBeLessThan(20_000);
@@ -40,7 +47,7 @@ it("gives up when the takeover is overdue, once for all retries of a call", asyn
 it("waits neither beyond the caller's limit nor for a lease of minutes", async () => {
   const options = patient();
   const b = await serve((_, index) => (index === 0 ? passiveFor(300) : passive));
-  const lockd = carrier([await refusingUrl(), b.url], options);
+  const lockd = httpLockdAt([await refusingUrl(), b.url], options);
   expect(await failureOf(lockd.describe({ key: "k" }))).toMatchObject({ retryAfterMs: 300_000 });
   expect(options.clock.monotonicMs()).toBe(0);
   const error = await failureOf(lockd.describe({ key: "k" }, { timeoutMs: 4_000 }));
@@ -50,7 +57,7 @@ it("waits neither beyond the caller's limit nor for a lease of minutes", async (
 
 it("stays with the endpoint that serves", async () => {
   const [a, b] = [await serve(() => passive), await serve(() => described)];
-  const lockd = carrier([a.url, b.url]);
+  const lockd = httpLockdAt([a.url, b.url]);
   for (let call = 0; call < 3; call += 1) await lockd.describe({ key: "k" });
   expect([a.requests.length, b.requests.length]).toEqual([1, 3]);
 });
@@ -58,15 +65,17 @@ it("stays with the endpoint that serves", async () => {
 it("returns to a failed endpoint that is back", async () => {
   const a = await serve([cut, described]);
   const b = await serve(() => passive);
-  await carrier([a.url, b.url], patient()).describe({ key: "k" });
+  await httpLockdAt([a.url, b.url], patient()).describe({ key: "k" });
   expect(a.requests).toHaveLength(2);
 });
 
 it("takes a waiting acquire from a frozen server to its successor, under one key", async () => {
   const clock = new JumpingClock();
-  const [a, b] = [await serve([hang]), await serve([ok(leaseAnswer)])];
+  const [a, b] = [await serve([hang]), await serve([ok(leaseResponse)])];
   a.readiness = hang;
-  const acquiring = carrier([a.url, b.url], { clock, httpTimeoutMs: 3_600_000 }).acquire(waiting);
+  const acquiring = httpLockdAt([a.url, b.url], { clock, httpTimeoutMs: 3_600_000 }).acquire(
+    waiting,
+  );
   await a.received(1);
   await until(() => {
     clock.advance(500);
@@ -82,7 +91,7 @@ it("leaves a call at a silent server that nobody has replaced", async () => {
   const [a, b] = [await serve([hang]), await serve(() => passive)];
   [a.readiness, b.readiness] = [hang, passive];
   const stop = new AbortController();
-  const lockd = carrier([a.url, b.url], { clock, httpTimeoutMs: 3_600_000 });
+  const lockd = httpLockdAt([a.url, b.url], { clock, httpTimeoutMs: 3_600_000 });
   const failing = failureOf(lockd.acquire(waiting, { signal: stop.signal }));
   await a.received(1);
   await until(() => {
@@ -94,16 +103,16 @@ it("leaves a call at a silent server that nobody has replaced", async () => {
 });
 
 it("does not spend a long stream on a passive server", async () => {
-  const [a, b] = [await serve([]), await serve([ok(updateAnswer)])];
+  const [a, b] = [await serve([]), await serve([ok(updateResponse)])];
   a.readiness = passive;
-  await carrier([a.url, b.url]).update(lease, once(Buffer.alloc(300_000, "1")));
+  await httpLockdAt([a.url, b.url]).update(lease, once(Buffer.alloc(300_000, "1")));
   expect([a.requests.length, b.requests[0]?.body.length]).toEqual([0, 300_000]);
 });
 
 it("sends a short stream again after a passive answer, but not after a lost one", async () => {
   const a = await serve([passive]);
-  const b = await serve([ok(updateAnswer), cut]);
-  const lockd = carrier([a.url, b.url]);
+  const b = await serve([ok(updateResponse), cut]);
+  const lockd = httpLockdAt([a.url, b.url]);
   await lockd.update(lease, once(Buffer.from("12")));
   expect(b.requests[0]?.body.toString()).toBe("12");
   const error = await failureOf(lockd.update(lease, once(Buffer.from("3"))));

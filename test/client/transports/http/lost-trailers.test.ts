@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { LockdProtocolError } from "../../../../src/api/errors.ts";
 import { ok } from "../../../support/scripted-server.ts";
-import { carrier, failureOf, serve } from "./http-fixture.ts";
+import { failureOf, httpLockdAt, serve } from "./http-fixture.ts";
 
 const rows = '{"ns":"default","key":"a","ver":1,"doc":{}}\n{"ns":"default","key":"b","doc":{}}\n';
 const documents = ok(rows, {
@@ -18,7 +18,7 @@ function keysAnswer(keys: readonly string[], cursor: string) {
 }
 
 async function readAll(url: string) {
-  const page = await carrier(url).queries.documents({ selector: undefined, limit: 2 });
+  const page = await httpLockdAt(url).queries.documents({ selector: undefined, limit: 2 });
   const keys: string[] = [];
   for await (const { key } of page) keys.push(key);
   return { keys, end: page.end };

@@ -1,6 +1,6 @@
 /** A program may have been bundled without the HTTP library. */
 import { expect, test, vi } from "vitest";
-import { carrier, serve } from "./http-fixture.ts";
+import { httpLockdAt, serve } from "./http-fixture.ts";
 
 vi.mock("undici", () => {
   throw new Error("no such module");
@@ -8,7 +8,7 @@ vi.mock("undici", () => {
 
 test("without the HTTP library every call fails, and the client can be closed", async () => {
   const server = await serve([]);
-  const lockd = carrier(server.url);
+  const lockd = httpLockdAt(server.url);
   await expect(lockd.describe({ key: "k" })).rejects.toThrow();
   await expect(lockd.describe({ key: "k" })).rejects.toThrow();
   await lockd.close();

@@ -10,7 +10,7 @@ import { TodaysClock } from "../../../server/tls/tls-story.ts";
 import { bareLeaf, type TestBundle, TestCa } from "../../../support/certificates.ts";
 import { startRealServer } from "../../../support/real-server.ts";
 import { until } from "../../../support/until.ts";
-import { carrier, failureOf, serve } from "./http-fixture.ts";
+import { failureOf, httpLockdAt, serve } from "./http-fixture.ts";
 import { stallingLine, tlsFront } from "./tls-front.ts";
 
 const [ca, otherCa] = await Promise.all([TestCa.make(), TestCa.make("other")]);
@@ -30,7 +30,7 @@ const refused = (text: string) => ({
 
 describe.each(["undici", "node"] as const)("with %s", (httpLibrary) => {
   const client = (url: string, bundle: TestBundle = user, more: HttpLockdOptions = {}) =>
-    carrier(url, { httpLibrary, credentials: credentialsIn(bundle.pem, "my.pem"), ...more });
+    httpLockdAt(url, { httpLibrary, credentials: credentialsIn(bundle.pem, "my.pem"), ...more });
 
   test.each(["TLSv1.2", "TLSv1.3"] as const)(
     "%s: a server of the CA is accepted under any name, and its connection is kept",
@@ -180,7 +180,7 @@ describe.each(["undici", "node"] as const)("with %s", (httpLibrary) => {
     const front = await tlsFront(server, backend.url);
     const lockd = client(front.url, user, { backoff: { baseMs: 5, failureRetries: -1 } });
     const request = waiting();
-    const direct = carrier(backend.url);
+    const direct = httpLockdAt(backend.url);
     const first = await direct.acquire(request);
     const second = lockd.acquire(request);
     await until(async () => (await direct.status(request)).waiters === 1);
@@ -197,7 +197,7 @@ describe.each(["undici", "node"] as const)("with %s", (httpLibrary) => {
     const request = waiting();
     const first = await lockd.acquire(request);
     const second = lockd.acquire(request);
-    const direct = carrier(backend.url);
+    const direct = httpLockdAt(backend.url);
     await until(async () => (await direct.status(request)).waiters === 1);
     const before = front.seen.accepted;
     if (event === "cut") front.cut();
@@ -224,12 +224,12 @@ describe.each(["undici", "node"] as const)("with %s", (httpLibrary) => {
     await failureOf(lockd.acquire(request, { signal: stop.signal }));
     await lockd.close();
     await until(() => front.seen.accepted + front.seen.failed === front.seen.connections);
-    expect(await carrier(backend.url).status(request)).toMatchObject({ held: false });
+    expect(await httpLockdAt(backend.url).status(request)).toMatchObject({ held: false });
   });
 
   test("without a bundle, an unknown CA is refused with the advice to name one", async () => {
     const front = await tlsFront(server, backend.url);
-    const error = await failureOf(carrier(front.url, { httpLibrary }).acquire(waiting()));
+    const error = await failureOf(httpLockdAt(front.url, { httpLibrary }).acquire(waiting()));
     expect(error).toMatchObject(refused("needs bundlePath or bundlePem"));
     expect(front.seen.connections).toBe(1);
   });

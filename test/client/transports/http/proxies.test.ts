@@ -5,7 +5,7 @@ import { ManualClock } from "../../../support/manual-clock.ts";
 import { startRealServer } from "../../../support/real-server.ts";
 import { failed, ok, type Step } from "../../../support/scripted-server.ts";
 import { until } from "../../../support/until.ts";
-import { carrier, failureOf, lease, leaseAnswer, serve } from "./http-fixture.ts";
+import { failureOf, httpLockdAt, lease, leaseResponse, serve } from "./http-fixture.ts";
 import { MockProxy } from "./mock-proxy.ts";
 
 const key = { key: "k" };
@@ -28,7 +28,7 @@ async function behindProxy(failureRetries = 5) {
   const proxy = await MockProxy.before(server.url);
   const clock = new HastyClock();
   const engine = server.lockd;
-  const lockd = carrier(proxy.url, { clock, failureRetries, closeTimeoutMs: 5_000 });
+  const lockd = httpLockdAt(proxy.url, { clock, failureRetries, closeTimeoutMs: 5_000 });
   return {
     proxy,
     engine,
@@ -94,7 +94,7 @@ test("after a 504, waits for messages are short enough for the server to end the
     clock.work(Math.min(seconds, 60) * 1_000);
     return seconds < 60 ? failed(409, "waiting") : { kind: "answer", status: 504, body: "late" };
   });
-  const waiting = carrier(server.url, { clock }).queues.dequeue({ ...ask, waitSeconds: 170 });
+  const waiting = httpLockdAt(server.url, { clock }).queues.dequeue({ ...ask, waitSeconds: 170 });
   expect(await failureOf(waiting)).toMatchObject({ code: "waiting" });
   expect(requestedSeconds).toEqual([170, 48, 48, 14]);
 });
@@ -211,7 +211,7 @@ describe("a 502 for a change that was carried out", () => {
   test("of several endpoints, the next one gets what can be sent only once", async () => {
     const [dead, alive] = await Promise.all([serve([]), serve([ok({ new_version: 1 })])]);
     dead.readiness = { kind: "answer", status: 502, body: "Bad Gateway" };
-    await failureOf(carrier([dead.url, alive.url]).mutate({ ...lease, mutations: ["/n++"] }));
+    await failureOf(httpLockdAt([dead.url, alive.url]).mutate({ ...lease, mutations: ["/n++"] }));
     expect([dead.requests.length, alive.requests.length]).toEqual([0, 1]);
   });
 });
@@ -247,7 +247,7 @@ test.each([
   [answer(200, "<title>Sign in</title>"), /a proxy .* a web page.*login/],
   [ok(gzipSync("{}"), { "content-encoding": "gzip" }), /a proxy has compressed .* gzip/],
 ])("what a proxy answers is named in one line, and is not content: %#", async (step, words) => {
-  const lockd = carrier((await serve(() => step)).url, { failureRetries: 0 });
+  const lockd = httpLockdAt((await serve(() => step)).url, { failureRetries: 0 });
   const calls = [
     lockd.get(key),
     lockd.attachments.retrieve({ ...key, name: "a" }),
@@ -263,11 +263,11 @@ test.each([
 });
 
 test.each(["undici", "node"] as const)("%s goes past HTTP_PROXY", async (httpLibrary) => {
-  const [server, proxy] = await Promise.all([serve([ok(leaseAnswer)]), serve([])]);
+  const [server, proxy] = await Promise.all([serve([ok(leaseResponse)]), serve([])]);
   for (const name of ["HTTP_PROXY", "http_proxy"]) vi.stubEnv(name, proxy.url);
   vi.stubEnv("NODE_USE_ENV_PROXY", "1");
   onTestFinished(() => void vi.unstubAllEnvs());
-  await carrier(server.url, { httpLibrary }).acquire(taking);
+  await httpLockdAt(server.url, { httpLibrary }).acquire(taking);
   expect([server.requests.length, proxy.requests.length]).toEqual([1, 0]);
 });
 
@@ -275,7 +275,7 @@ test("an enqueue is not repeated once the server may have forgotten it", async (
   const { proxy, clock } = await behindProxy();
   // The response is lost, and the server is then away for a minute at a time.
   const insistence = { isAsked: true, onRetry: () => clock.work(60_000) };
-  const lockd = carrier(proxy.url, { clock, failureRetries: 100, insistence });
+  const lockd = httpLockdAt(proxy.url, { clock, failureRetries: 100, insistence });
   const after = Promise.withResolvers<void>();
   proxy.loses = { path: "/v1/queue/enqueue", after: after.promise };
   const sending = failureOf(lockd.queues.enqueue(queue, Buffer.from("m")));

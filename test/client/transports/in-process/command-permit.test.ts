@@ -107,7 +107,13 @@ test("a program waits for a permit, says so if that took long, and can close", a
   const notices: string[] = [];
   const log = { settings: { env: { LOCKD_CACHE_DIR: root } } };
   const program = () =>
-    new LocalLockd({ store, clock, log, takesTurn: true, onNotice: (text) => notices.push(text) });
+    new LocalLockd({
+      store,
+      clock,
+      log,
+      needsPermit: true,
+      onNotice: (text) => notices.push(text),
+    });
   const [leaving, staying] = [program(), program()];
   const left = leaving.status({ key: "k" }).catch(() => {});
   const status = staying.status({ key: "k" });
@@ -131,5 +137,5 @@ test.for([
   const mode = { kind: "inline", source: "flag", storeUrl: "aws://never-asked" } as const;
   const config = { path: undefined, values: {} };
   const { options } = sharedStore(input, config, { mode, client: undefined });
-  expect(options.takesTurn).toBe(takesTurn);
+  expect(options.needsPermit).toBe(takesTurn);
 });

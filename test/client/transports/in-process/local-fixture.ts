@@ -18,7 +18,7 @@ export function localLockd(directory: string): { lockd: LocalLockd; routes: stri
   const routes: string[] = [];
   const lockd = new LocalLockd({
     store: `disk://${directory}`,
-    onCarrier: (carrier) => routes.push(carrier),
+    onRouteKind: (carrier) => routes.push(carrier),
     // Limits a keepalive too: enough for a busy machine.
     owner: { closeTimeoutMs: 30_000 },
   });

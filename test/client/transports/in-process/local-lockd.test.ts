@@ -4,7 +4,7 @@ import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { LocalLockd } from "../../../../src/client/transports/in-process/local-lockd.ts";
 import { openLockd } from "../../../../src/index.ts";
 import { cut, failed, ok, type Script, ScriptedServer } from "../../../support/scripted-server.ts";
-import { failureOf, leaseAnswer } from "../http/http-fixture.ts";
+import { failureOf, leaseResponse } from "../http/http-fixture.ts";
 import { localLockd, storeDirectory, request as waiting } from "./local-fixture.ts";
 
 const request = { ...waiting, blockSeconds: -1 };
@@ -49,9 +49,9 @@ describe("LocalLockd", () => {
   });
 
   it("goes through the owner's socket without opening the store", async () => {
-    const server = await owner([ok(leaseAnswer), ok({ released: true })]);
+    const server = await owner([ok(leaseResponse), ok({ released: true })]);
     const { leaseId } = await lockd.acquire(request);
-    expect(leaseId).toBe(leaseAnswer.lease_id);
+    expect(leaseId).toBe(leaseResponse.lease_id);
     await lockd.release({ key: "orders/1", leaseId, fencingToken: 7 });
     expect(server.requests).toHaveLength(2);
     expect(routes).toEqual(["owner"]);

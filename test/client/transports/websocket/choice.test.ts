@@ -9,7 +9,7 @@ import { TestCa } from "../../../support/certificates.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
 import { startRealServer, tlsOptionsFor } from "../../../support/real-server.ts";
 import { until } from "../../../support/until.ts";
-import { carrier, failureOf } from "../http/http-fixture.ts";
+import { failureOf, httpLockdAt } from "../http/http-fixture.ts";
 import { Front } from "./front.ts";
 
 const key = { key: "k" };
@@ -28,7 +28,7 @@ async function behindFront(wire: WireUse = "first") {
   const server = await startRealServer({ serverOptions: { gate } });
   const front = await Front.before(server.url);
   const clock = new ManualClock();
-  const lockd = carrier(front.url, { wire, clock });
+  const lockd = httpLockdAt(front.url, { wire, clock });
   onTestFinished(() => {
     shut.resolve(undefined);
     return server.stop();
@@ -246,7 +246,7 @@ test("closing while the WebSocket opens leaves no connection without a byte", as
 
 test("responses that have arrived count, however soon the server closes after them", async () => {
   const server = await startRealServer({});
-  const lockd = carrier(server.url, { wire: "first", clock: new ManualClock() });
+  const lockd = httpLockdAt(server.url, { wire: "first", clock: new ManualClock() });
   await lockd.acquire(taking);
   const waits = Array.from({ length: 200 }, () => lockd.acquire({ ...taking, blockSeconds: -2 }));
   const errors = Promise.all(waits.map(failureOf));
@@ -303,9 +303,9 @@ describe("with mutual TLS", async () => {
     const credentials = credentialsIn(user.pem, "my.pem");
     const clock = new ManualClock();
     await clock.sleep(Date.now() - clock.wallMs());
-    const lockd = carrier(server.url, { wire: "first", credentials, clock });
+    const lockd = httpLockdAt(server.url, { wire: "first", credentials, clock });
     onTestFinished(() => server.stop());
-    return { server, lockd, http: carrier(server.url, { credentials }) };
+    return { server, lockd, http: httpLockdAt(server.url, { credentials }) };
   }
 
   test("rights and owners are those of the certificate, as over HTTP", async () => {
@@ -321,7 +321,7 @@ describe("with mutual TLS", async () => {
   test("a handshake that has failed for the WebSocket is not repeated for HTTP", async () => {
     const { server } = await secure();
     const front = await Front.before(server.url);
-    const distrusting = carrier(front.url.replace("http:", "https:"), { wire: "first" });
+    const distrusting = httpLockdAt(front.url.replace("http:", "https:"), { wire: "first" });
     expect(await failureOf(distrusting.status(key))).toMatchObject({ code: "tls_fatal" });
     expect(front.connections.made).toBe(1);
   });

@@ -7,7 +7,7 @@ import { bytesOf } from "../../../conformance/lockd-suite.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
 import { startRealServer } from "../../../support/real-server.ts";
 import { until } from "../../../support/until.ts";
-import { carrier, failureOf } from "../http/http-fixture.ts";
+import { failureOf, httpLockdAt } from "../http/http-fixture.ts";
 import { Front } from "./front.ts";
 
 const queue = { queue: "q" };
@@ -19,7 +19,7 @@ async function served() {
   const server = await startRealServer({});
   const front = await Front.before(server.url);
   const clock = new ManualClock();
-  const { queues } = carrier(front.url, { wire: "first", clock });
+  const { queues } = httpLockdAt(front.url, { wire: "first", clock });
   onTestFinished(() => server.stop());
   const engine = server.lockd.queues;
   return {
