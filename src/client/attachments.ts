@@ -130,7 +130,7 @@ async function* untilSessionEnds(
     if (!lease.over) throw error;
   }
   if (!lease.over) return;
-  const message = `the session of "${lease.facts.key}" was released while an attachment was read`;
+  const message = `the session of "${lease.info.key}" was released while an attachment was read`;
   throw new SessionClosedError("session_closed", message);
 }
 

@@ -49,7 +49,7 @@ interface ExpectedState {
 export class HeldLease {
   readonly lockd: Lockd;
   readonly options: ResolvedSessionOptions;
-  readonly facts: LeaseInfo;
+  readonly info: LeaseInfo;
   expiresAtUnix: number;
   /** Absent where the server counts whole seconds. */
   expiresAtMs: number | undefined;
@@ -84,33 +84,33 @@ export class HeldLease {
   #thrown: WeakSet<object> | undefined;
   #over = false;
 
-  constructor({ lockd, options }: LeaseHost, facts: LeaseInfo) {
+  constructor({ lockd, options }: LeaseHost, info: LeaseInfo) {
     this.lockd = lockd;
     this.options = options;
-    this.facts = facts;
-    this.expiresAtUnix = facts.expiresAtUnix ?? 0;
-    this.expiresAtMs = facts.expiresAtMs;
-    this.fencingToken = facts.fencingToken;
-    this.version = facts.version ?? 0;
-    this.etag = facts.stateEtag ?? "";
-    this.knowsState = facts.version !== undefined;
+    this.info = info;
+    this.expiresAtUnix = info.expiresAtUnix ?? 0;
+    this.expiresAtMs = info.expiresAtMs;
+    this.fencingToken = info.fencingToken;
+    this.version = info.version ?? 0;
+    this.etag = info.stateEtag ?? "";
+    this.knowsState = info.version !== undefined;
   }
 
   address(): LeaseAddress {
-    const { namespace, key, leaseId, txnId } = this.facts;
+    const { namespace, key, leaseId, txnId } = this.info;
     return { namespace, key, leaseId, txnId, fencingToken: this.fencingToken };
   }
 
   /** A call's options as the transport takes them. */
   carrierCall(call?: Call<object>): TransportCall {
-    const { signal, timeoutMs, correlationId = this.facts.correlationId } = callOptions(call);
-    return { signal, timeoutMs, correlationId, preferEndpoint: this.facts.endpoint };
+    const { signal, timeoutMs, correlationId = this.info.correlationId } = callOptions(call);
+    return { signal, timeoutMs, correlationId, preferEndpoint: this.info.endpoint };
   }
 
   /** Sends one renewal and records the new expiry. Without a TTL, `hold` stays as it is. */
-  async renew(call: TransportCall, ttlSeconds = this.facts.ttlSeconds): Promise<void> {
+  async renew(call: TransportCall, ttlSeconds = this.info.ttlSeconds): Promise<void> {
     const sentAt = this.options.clock.monotonicMs();
-    const exact = this.facts.wholeSeconds === true ? undefined : true;
+    const exact = this.info.wholeSeconds === true ? undefined : true;
     const result = await this.lockd.keepAlive({ ...this.address(), ttlSeconds, exact }, call);
     this.sawToken(result.fencingToken);
     this.expiresAtUnix = result.expiresAtUnix;
@@ -128,7 +128,7 @@ export class HeldLease {
 
   /** The status of the key, which may have another lease by now. */
   keyStatus(call: TransportCall): Promise<StatusResult> {
-    const { namespace, key } = this.facts;
+    const { namespace, key } = this.info;
     return this.lockd.status({ namespace, key }, call);
   }
 
@@ -204,7 +204,7 @@ export class HeldLease {
   async guarded<T>(operation: string, work: () => Promise<T>, stages = false): Promise<T> {
     try {
       if (!this.#over) return await work();
-      const { key } = this.facts;
+      const { key } = this.info;
       const message = `the session of "${key}" was released; acquire it again to ${operation}`;
       throw new SessionClosedError("session_closed", message, { operation });
     } catch (error) {

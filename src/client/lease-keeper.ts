@@ -71,7 +71,7 @@ const lostCodes = new Set([
 ]);
 
 /** True when the error means that the lease is gone, not just that a request failed. */
-export function saysLost(error: unknown): boolean {
+export function meansLeaseLost(error: unknown): boolean {
   return error instanceof LockdError && lostCodes.has(error.code);
 }
 
@@ -91,7 +91,7 @@ export interface KeeperOptions {
   /** Called after each successful renewal, and after each failed one that will be retried. */
   readonly renewed?: (hold: Hold) => void;
   readonly failed?: (error: unknown) => void;
-  /** Whether an error means that the lease is gone for good. Default: {@link saysLost}. */
+  /** Whether an error means that the lease is gone for good. Default: {@link meansLeaseLost}. */
   readonly isLost?: (error: unknown) => boolean;
 }
 
@@ -239,7 +239,7 @@ export class LeaseKeeper {
   }
 
   async #renew(limitMs: number): Promise<void> {
-    const { renew, clock, isLost = saysLost, renewed, failed } = this.#options;
+    const { renew, clock, isLost = meansLeaseLost, renewed, failed } = this.#options;
     this.#isRenewing = true;
     try {
       const hold = await renew(limitMs);

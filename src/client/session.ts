@@ -5,7 +5,7 @@ import type { Call } from "./call-types.ts";
 import { guard } from "./guard/guard.ts";
 import { sessionSignatures } from "./guard/signatures.ts";
 import { type HeldLease, isOutcomeUnknown } from "./held-lease.ts";
-import { type Hold, LeaseKeeper, saysLost } from "./lease-keeper.ts";
+import { type Hold, LeaseKeeper, meansLeaseLost } from "./lease-keeper.ts";
 import type { AttachmentStore, LeaseSession, StateSnapshot, UpdateSession } from "./lease-types.ts";
 import { releaseLease } from "./release.ts";
 import { clearlyShortenedTo, warnOfShort } from "./short-lease.ts";
@@ -43,15 +43,15 @@ export class Session extends StateCalls implements LeaseSession {
 
   constructor(lease: HeldLease, endedBy: LeaseEnd) {
     super(lease);
-    const { facts } = lease;
+    const { facts: info } = lease;
     this.#endedBy = endedBy;
-    this.namespace = facts.namespace;
-    this.key = facts.key;
-    this.leaseId = facts.leaseId;
-    this.txnId = facts.txnId;
-    this.owner = facts.owner ?? "";
-    this.endpoint = facts.endpoint ?? "";
-    if (facts.correlationId !== undefined) this.correlationId = facts.correlationId;
+    this.namespace = info.namespace;
+    this.key = info.key;
+    this.leaseId = info.leaseId;
+    this.txnId = info.txnId;
+    this.owner = info.owner ?? "";
+    this.endpoint = info.endpoint ?? "";
+    if (info.correlationId !== undefined) this.correlationId = info.correlationId;
   }
 
   get attachments(): AttachmentStore {
@@ -102,12 +102,12 @@ export class Session extends StateCalls implements LeaseSession {
     const { lease } = this;
     return lease.guarded("keep it alive", async () => {
       const { ttlMs } = callOptions(o);
-      const ttlSeconds = ttlMs === undefined ? lease.facts.ttlSeconds : wireSeconds("ttlMs", ttlMs);
+      const ttlSeconds = ttlMs === undefined ? lease.info.ttlSeconds : wireSeconds("ttlMs", ttlMs);
       try {
         await lease.renew(lease.carrierCall(o), ttlSeconds);
       } catch (error) {
         // Our own commit may be what ended the lease: wait for its response.
-        if (isAutomatic && saysLost(error)) await lease.committing;
+        if (isAutomatic && meansLeaseLost(error)) await lease.committing;
         throw error;
       }
       return lease.hold;

@@ -18,7 +18,7 @@ const statusMsMax = 2_000;
 /** Unless the store confirms it, a smaller difference may come from the clocks of two machines. */
 const clocksApartMsMax = 60_000;
 
-export interface AskedLease extends Pick<LeaseAddress, "namespace" | "key" | "leaseId"> {
+export interface RequestedLease extends Pick<LeaseAddress, "namespace" | "key" | "leaseId"> {
   readonly expiresAtUnix: number;
   /** The requested TTL. */
   readonly ttlSeconds: number;
@@ -33,7 +33,7 @@ export interface AskedLease extends Pick<LeaseAddress, "namespace" | "key" | "le
 export async function shortenedTo(
   lockd: Pick<Lockd, "status">,
   clock: Pick<ClientClock, "wallMs" | "monotonicMs">,
-  { namespace, key, leaseId, expiresAtUnix, ttlSeconds, renewedAt }: AskedLease,
+  { namespace, key, leaseId, expiresAtUnix, ttlSeconds, renewedAt }: RequestedLease,
 ): Promise<number | undefined> {
   const requestedMs = ttlSeconds * 1_000;
   const leftMs = expiresAtUnix * 1_000 - clock.wallMs();

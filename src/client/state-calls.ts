@@ -55,7 +55,7 @@ export class StateCalls implements StateAccess {
   }
 
   async load<T = unknown>(o?: Call): Promise<T> {
-    return await documentOf<T>(await this.get(o), this.lease.facts.key);
+    return await documentOf<T>(await this.get(o), this.lease.info.key);
   }
 
   async loadOr<T>(fallback: T, o?: Call): Promise<T> {

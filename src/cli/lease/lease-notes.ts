@@ -8,7 +8,7 @@ import type { Lockd } from "../../api/lockd.ts";
 import { acquiredKeyText, normalizeNamespace } from "../../api/names.ts";
 import type { Delivery, DequeueRequest } from "../../api/queues.ts";
 import { withoutRetries } from "../../api/transport-call.ts";
-import { type AskedLease, deliveryShortenedTo, shortenedTo } from "../../client/short-lease.ts";
+import { deliveryShortenedTo, type RequestedLease, shortenedTo } from "../../client/short-lease.ts";
 import { plainText, spanText, withoutSecrets } from "../../platform/text.ts";
 import { type ConnectInput, clientConfig, maxTtlSecondsOf } from "../connection/mode.ts";
 import { noteOnce } from "../output/output.ts";
@@ -99,7 +99,7 @@ const clock = { wallMs: () => Date.now(), monotonicMs: () => performance.now() }
  */
 export async function noteShortLease(
   lockd: Pick<Lockd, "status">,
-  lease: AskedLease,
+  lease: RequestedLease,
 ): Promise<number> {
   const { key = "", ttlSeconds } = lease;
   const granted = await shortenedTo(lockd, clock, lease);

@@ -13,8 +13,8 @@ import type { BackgroundExtenders } from "../client-base.ts";
 import { type Hold, LeaseKeeper } from "../lease-keeper.ts";
 import type { ClientOptions } from "../types.ts";
 import type { Extender, Message } from "./message.ts";
-import { OfferedRuns } from "./offered-runs.ts";
-import { isNotOurs } from "./queue-terms.ts";
+import { ExtensionOffers } from "./offered-runs.ts";
+import { meansMessageLost } from "./queue-terms.ts";
 
 /** How the thread reaches the queues by itself. */
 export type ExtendingTransport =
@@ -33,7 +33,7 @@ export type ExtendingTransport =
     };
 
 export interface ExtendingData {
-  readonly carrier: ExtendingTransport;
+  readonly transport: ExtendingTransport;
   /** The shared memory in which the main thread offers extensions. */
   readonly offers: SharedArrayBuffer;
 }
@@ -44,7 +44,7 @@ interface ExtensionId {
 }
 
 /** Sent from the main thread to the extending thread. */
-export type ExtendingOrder =
+export type ExtendingCommand =
   | (ExtensionId & {
       readonly kind: "start";
       readonly request: ExtendRequest;
@@ -55,7 +55,7 @@ export type ExtendingOrder =
   | (ExtensionId & { readonly kind: "stop" });
 
 /** Sent from the extending thread to the main thread. */
-export type ExtendingNews =
+export type ExtendingEvent =
   | (ExtensionId & {
       readonly kind: "extended";
       readonly sentAt: number;
@@ -89,7 +89,7 @@ export function loopExtender(
       await message.extendNow({ byMs: message.visibilityMs, timeoutMs });
       return message.hold;
     },
-    isLost: isNotOurs,
+    isLost: meansMessageLost,
     lost: (error) => {
       if (!message.settled) lost(error);
     },
@@ -139,7 +139,7 @@ export class ExtendingThread implements BackgroundExtenders {
   readonly #extensions = new BusyMap<number, Extension>();
   #count = 0;
   #worker: Worker | undefined;
-  #offers: OfferedRuns | undefined;
+  #offers: ExtensionOffers | undefined;
   #isGone = false;
 
   constructor(transport: ExtendingTransport) {
@@ -197,7 +197,7 @@ export class ExtendingThread implements BackgroundExtenders {
     // Keep the process alive until the message is settled.
     if (this.#extensions.size === 1) this.#worker?.ref();
     const { message } = extension;
-    const order: ExtendingOrder = {
+    const order: ExtendingCommand = {
       kind: "start",
       id,
       request: { ...message.address(), extendBySeconds: message.visibilityMs / 1_000, exact: true },
@@ -209,7 +209,7 @@ export class ExtendingThread implements BackgroundExtenders {
     return id;
   }
 
-  #send(order: ExtendingOrder): void {
+  #send(order: ExtendingCommand): void {
     this.#worker?.postMessage(order);
   }
 
@@ -236,14 +236,17 @@ export class ExtendingThread implements BackgroundExtenders {
     const file = threadFile(import.meta.url);
     this.isMissing = file === undefined;
     if (file === undefined) return false;
-    this.#offers = new OfferedRuns();
+    this.#offers = new ExtensionOffers();
     const worker = new Worker(file, {
-      workerData: { carrier: this.#transport, offers: this.#offers.memory } satisfies ExtendingData,
+      workerData: {
+        transport: this.#transport,
+        offers: this.#offers.memory,
+      } satisfies ExtendingData,
       // The program's own flags, such as --input-type, may be invalid for a file.
       execArgv: [],
       resourceLimits: { maxOldGenerationSizeMb: heapMegabytes },
     });
-    worker.on("message", (event: ExtendingNews) => this.#onEvent(event));
+    worker.on("message", (event: ExtendingEvent) => this.#onEvent(event));
     worker.on("error", () => this.#onExit(worker));
     worker.on("exit", () => this.#onExit(worker));
     worker.unref();
@@ -251,7 +254,7 @@ export class ExtendingThread implements BackgroundExtenders {
     return true;
   }
 
-  #onEvent(event: ExtendingNews): void {
+  #onEvent(event: ExtendingEvent): void {
     const extension = this.#extensions.get(event.id);
     if (extension === undefined) return;
     this.#withdraw(event.id);
@@ -278,7 +281,7 @@ export class ExtendingThread implements BackgroundExtenders {
   }
 }
 
-function errorOf({ code, message, status }: ExtendingNews & { readonly kind: "lost" }): Error {
+function errorOf({ code, message, status }: ExtendingEvent & { readonly kind: "lost" }): Error {
   if (status === undefined) return new LockdTransportError("transport", message);
   return apiErrorOf(code, message, { status, operation: "extend" });
 }

@@ -26,7 +26,13 @@ import { giveUp, type RetryDecision, retry, retryAfter } from "../retry/retry.ts
 import { SerialQueue } from "../serial-queue.ts";
 import { deliveryShortenedTo, warnOfShort } from "../short-lease.ts";
 import { QueueState } from "./queue-state.ts";
-import { addressOf, isNotOurs, isOldTag, visibilityOf, withNewestTag } from "./queue-terms.ts";
+import {
+  addressOf,
+  isStaleEtag,
+  meansMessageLost,
+  visibilityOf,
+  withCurrentEtag,
+} from "./queue-terms.ts";
 import type { QueueMessage } from "./queue-types.ts";
 import { redeliveryPauseMs } from "./retry-pauses.ts";
 
@@ -161,7 +167,7 @@ export class Message implements QueueMessage {
       const request = { ...this.address(), stateEtag };
       try {
         await queues.ack(request, call).catch(async (error: unknown) => {
-          if (!isOldTag(error)) throw error;
+          if (!isStaleEtag(error)) throw error;
           // Our etag is stale if the response to an extension was lost. The lease id alone is
           // enough.
           await queues.ack({ ...request, metaEtag: undefined }, call);
@@ -197,7 +203,7 @@ export class Message implements QueueMessage {
     const policy = (error: unknown, failures: number): RetryDecision => {
       const pauseMs = updatePauseMs(failures);
       const isLate = clock.monotonicMs() + pauseMs >= until;
-      const isFinal = isLate || isNotOurs(error) || !isRetryable(error);
+      const isFinal = isLate || meansMessageLost(error) || !isRetryable(error);
       return isFinal ? giveUp(error) : retryAfter(pauseMs);
     };
     const timeoutMs = Math.min(closeTimeoutMs, withinMs);
@@ -225,7 +231,7 @@ export class Message implements QueueMessage {
       const delaySeconds = secondsOf("delayMs", delayMs);
       const { queues } = this.#host.lockd;
       const fields = { ...this.address(), delaySeconds, exact: true, ...why };
-      await withNewestTag(fields, (request) => queues.nack(request, call));
+      await withCurrentEtag(fields, (request) => queues.nack(request, call));
     });
   }
 
@@ -245,7 +251,7 @@ export class Message implements QueueMessage {
       const fields = { ...this.address(), extendBySeconds, exact: true };
       const sentAt = this.#host.options.clock.monotonicMs();
       const call = this.#carrierCall(o);
-      this.adopt(await withNewestTag(fields, (request) => queues.extend(request, call)), sentAt);
+      this.adopt(await withCurrentEtag(fields, (request) => queues.extend(request, call)), sentAt);
       return this.leaseExpiresAt;
     }, signal);
   }
@@ -298,7 +304,7 @@ export class Message implements QueueMessage {
         await this.nack({ delayMs: this.#info.onCloseDelayMs, timeoutMs, error });
       }
     } catch (error) {
-      if (!(error instanceof MessageSettledError) && !isNotOurs(error)) throw error;
+      if (!(error instanceof MessageSettledError) && !meansMessageLost(error)) throw error;
     }
   }
 

@@ -21,7 +21,7 @@ const lengthsAt = slotCount;
 const countAt = 2 * slotCount;
 const textsAt = (countAt + 1) * Int32Array.BYTES_PER_ELEMENT;
 
-export class OfferedRuns {
+export class ExtensionOffers {
   readonly memory: SharedArrayBuffer;
   readonly #words: Int32Array<SharedArrayBuffer>;
   readonly #texts: Buffer;

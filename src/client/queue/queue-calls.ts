@@ -17,7 +17,7 @@ import {
 } from "../retry/retry.ts";
 import { type Message, receivedMessage } from "./message.ts";
 import { queueAdmin } from "./queue-admin.ts";
-import { consumerTerms, maxDeliveriesDefault } from "./queue-terms.ts";
+import { consumerFields, maxDeliveriesDefault } from "./queue-terms.ts";
 import type {
   DequeueOptions,
   EnqueueOptions,
@@ -102,7 +102,7 @@ export class QueueCalls extends ClientBase implements QueueClient {
   ): Promise<Message[]> {
     const call = this.notingCall(o);
     const { namespace = this.namespace, pageSize, onCloseDelayMs } = o;
-    const request = { ...consumerTerms(queue, o), pageSize, withState, namespace };
+    const request = { ...consumerFields(queue, o), pageSize, withState, namespace };
     try {
       const deliveries = await this.lockd.queues.dequeue(request, call);
       const { endpoint } = call;

@@ -24,11 +24,11 @@ export class QueueState extends StateCalls implements QueueStateHandle {
   }
 
   get key(): string {
-    return this.lease.facts.key;
+    return this.lease.info.key;
   }
 
   get leaseId(): string {
-    return this.lease.facts.leaseId;
+    return this.lease.info.leaseId;
   }
 
   get fencingToken(): number {

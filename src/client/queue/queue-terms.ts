@@ -2,14 +2,14 @@
 import { failure, LockdApiError } from "../../api/errors.ts";
 import type { DamagedLetter, Delivery, ExtendResult, MessageAddress } from "../../api/queues.ts";
 import { blockSeconds, checkOwner, secondsOf } from "../call-options.ts";
-import { saysLost } from "../lease-keeper.ts";
+import { meansLeaseLost } from "../lease-keeper.ts";
 import type { DequeueOptions } from "./queue-types.ts";
 
 /** Deliveries after which a message enqueued by the library or CLI becomes a dead letter. */
 export const maxDeliveriesDefault = 100;
 
 /** The request fields that dequeue and subscribe have in common. */
-export function consumerTerms(queue: string, o: DequeueOptions) {
+export function consumerFields(queue: string, o: DequeueOptions) {
   checkOwner(o.owner, "a consumer");
   return {
     queue,
@@ -33,16 +33,18 @@ export function visibilityOf(result: Delivery | ExtendResult) {
 }
 
 /** True when the message is somebody else's by now, or gone. */
-export function isNotOurs(error: unknown): boolean {
+export function meansMessageLost(error: unknown): boolean {
   if (!(error instanceof LockdApiError)) return false;
-  return saysLost(error) || ["not_found", "queue_message_lease_mismatch"].includes(error.code);
+  return (
+    meansLeaseLost(error) || ["not_found", "queue_message_lease_mismatch"].includes(error.code)
+  );
 }
 
 /**
  * Makes a call on a held message. If the response to an extension was lost, our etag is stale. The
  * refusal then carries the current one, and the call is repeated with it.
  */
-export async function withNewestTag<Request extends MessageAddress, Result>(
+export async function withCurrentEtag<Request extends MessageAddress, Result>(
   request: Request,
   send: (request: Request) => Promise<Result>,
 ): Promise<Result> {
@@ -50,13 +52,13 @@ export async function withNewestTag<Request extends MessageAddress, Result>(
     return await send(request);
   } catch (error) {
     const metaEtag = error instanceof LockdApiError ? error.currentEtag : undefined;
-    if (metaEtag === undefined || !isOldTag(error)) throw error;
+    if (metaEtag === undefined || !isStaleEtag(error)) throw error;
     return await send({ ...request, metaEtag });
   }
 }
 
 /** True when we hold the message, but our etag of it or of its state is stale. */
-export function isOldTag(error: unknown): boolean {
+export function isStaleEtag(error: unknown): boolean {
   return error instanceof LockdApiError && error.code === "cas_mismatch";
 }
 

@@ -10,7 +10,7 @@ import type { CallOptions } from "../types.ts";
 import { Consumer, idlePauseMs } from "./consumer.ts";
 import { loopExtender } from "./extending-thread.ts";
 import { type Message, receivedMessage } from "./message.ts";
-import { consumerTerms } from "./queue-terms.ts";
+import { consumerFields } from "./queue-terms.ts";
 import type { QueueMessage, SubscribeOptions } from "./queue-types.ts";
 
 /** Milliseconds before a subscription is reopened: just enough to avoid a busy loop. */
@@ -45,7 +45,7 @@ export function subscriptionConfig(
   if (prefetch !== undefined && !Number.isInteger(prefetch)) {
     throw new LockdConfigError("invalid_option", "prefetch must be a whole number");
   }
-  const request = { ...consumerTerms(queue, o), namespace, pageSize: prefetch, withState };
+  const request = { ...consumerFields(queue, o), namespace, pageSize: prefetch, withState };
   return { request, call: { signal, timeoutMs, correlationId }, onCloseDelayMs };
 }
 

@@ -16,7 +16,7 @@ import { type Hold, heldSince, LeaseKeeper } from "../lease-keeper.ts";
 import { loopExtender } from "../queue/extending-thread.ts";
 import { Message } from "../queue/message.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
-import { withNewestTag } from "../queue/queue-terms.ts";
+import { withCurrentEtag } from "../queue/queue-terms.ts";
 import type { DequeueOptions, QueueMessage, StatefulMessage } from "../queue/queue-types.ts";
 import type { HolderStep } from "./decision.ts";
 import type { EnqueuedInTransaction, TransactionDequeue, TransactionEnqueue } from "./txn-types.ts";
@@ -160,7 +160,9 @@ export class TransactionMessages {
     const settle = state === "commit" ? "ack" : "nack";
     return this.#held.map(
       (message) => (call) =>
-        withNewestTag<MessageAddress, unknown>(message.address(), (to) => queues[settle](to, call)),
+        withCurrentEtag<MessageAddress, unknown>(message.address(), (to) =>
+          queues[settle](to, call),
+        ),
     );
   }
 

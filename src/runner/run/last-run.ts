@@ -94,7 +94,7 @@ export class LastRun {
     const startedMs = Date.parse(last?.started_at ?? "");
     if (Number.isNaN(startedMs)) {
       throw new UsageError(
-        `--at-most-once-per needs the key ${lease.facts.key}, which has other state`,
+        `--at-most-once-per needs the key ${lease.info.key}, which has other state`,
       );
     }
     const dueMs = notBefore(startedMs, period.ms, clock.nowMs() + this.#storeAheadMs);
@@ -145,7 +145,7 @@ export class LastRun {
       clock,
       // The hold only paces the renewals: the store refuses the commit of a lease that has ended.
       hold: lease.heldFor(clock.nowMs(), ttlSeconds * 1_000),
-      what: `the lease of ${lease.facts.key}`,
+      what: `the lease of ${lease.info.key}`,
       isEndless: true,
       renew: (timeoutMs) => lease.renew({ timeoutMs }).then(() => lease.knownHold),
       lost: () => {},
@@ -185,7 +185,7 @@ export class LastRun {
     this.#lease = undefined;
     const { lost } = await lease.sendRelease({ rollback }, {});
     if (lost !== true || rollback) return;
-    const { key } = lease.facts;
+    const { key } = lease.info;
     throw failure("lease_expired", `the lease of ${key} ended before the start was recorded`);
   }
 }

@@ -7,8 +7,8 @@ import {
   clockDriftFraction,
   type Hold,
   heldSince,
+  meansLeaseLost,
   roundedMs,
-  saysLost,
 } from "../../client/lease-keeper.ts";
 import {
   type FencedLease,
@@ -30,7 +30,7 @@ export type RunGrant = Pick<Grant, "lease" | "result"> & OnIsland;
 export class LeaseSet implements FencedLease {
   /** Has the TTL that was granted, which may be less than the requested one. */
   timing: LeaseTiming;
-  readonly isLost = saysLost;
+  readonly isLost = meansLeaseLost;
   /** In the order in which they were acquired. */
   readonly grants: RunGrant[] = [];
   readonly #clock: RunClock;
@@ -85,7 +85,7 @@ export class LeaseSet implements FencedLease {
     const failures = results.flatMap((result) =>
       result.status === "rejected" ? [result.reason] : [],
     );
-    if (failures.length > 0) throw failures.find(saysLost) ?? failures[0];
+    if (failures.length > 0) throw failures.find(meansLeaseLost) ?? failures[0];
     return this.hold;
   }
 }
@@ -162,7 +162,7 @@ class MeasuredLease {
   async #needsNoRenewal(ttlSeconds: number): Promise<boolean> {
     const isDue = () => this.#clock.nowMs() - this.#sentAt >= ttlSeconds * 1000 * renewFraction;
     if (isDue()) return false;
-    const { expiresAtUnix = 0 } = this.#lease.facts;
+    const { expiresAtUnix = 0 } = this.#lease.info;
     const { acquiredAtUnix = Infinity } = await this.#measure();
     return expiresAtUnix - acquiredAtUnix >= ttlSeconds && !isDue();
   }
@@ -175,7 +175,7 @@ class MeasuredLease {
     let acquiredAtUnix: number | undefined;
     try {
       const status = await lease.keyStatus({ signal: AbortSignal.timeout(statusMsMax) });
-      leftMs = status.leaseId === lease.facts.leaseId ? (status.remainingMs ?? 0) : 0;
+      leftMs = status.leaseId === lease.info.leaseId ? (status.remainingMs ?? 0) : 0;
       if (leftMs > 0) acquiredAtUnix = status.acquiredAtUnix;
     } catch (error) {
       const isTimeout = error instanceof DOMException && error.name === "TimeoutError";

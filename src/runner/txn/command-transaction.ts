@@ -9,7 +9,7 @@ import path from "node:path";
 import { failure, type LockdError } from "../../api/errors.ts";
 import type { Lockd } from "../../api/lockd.ts";
 import { HeldLease } from "../../client/held-lease.ts";
-import { type Hold, heldSince, LeaseKeeper, saysLost } from "../../client/lease-keeper.ts";
+import { type Hold, heldSince, LeaseKeeper, meansLeaseLost } from "../../client/lease-keeper.ts";
 import {
   type CommitOptions,
   DelegatedTransaction,
@@ -250,7 +250,7 @@ export class NestedKeys {
     try {
       await lease.renew({ signal: AbortSignal.timeout(limitMs) });
     } catch (error) {
-      if (!saysLost(error)) throw error;
+      if (!meansLeaseLost(error)) throw error;
       const text = `the lease of ${key.key}, acquired in the transaction, is gone`;
       throw failure("lease_expired", text, { cause: error });
     }

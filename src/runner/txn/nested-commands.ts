@@ -16,7 +16,7 @@ import type {
 } from "../../api/lockd.ts";
 import { sameKey } from "../../api/names.ts";
 import { UsageError } from "../../api/usage-error.ts";
-import { saysLost } from "../../client/lease-keeper.ts";
+import { meansLeaseLost } from "../../client/lease-keeper.ts";
 import { firstGiven } from "../../platform/values.ts";
 import { runLeasesVariable } from "../process/process-tree.ts";
 import {
@@ -177,7 +177,7 @@ export async function ownLease(
     const { correlationId = "" } = call;
     return { ...renewed, namespace, key, leaseId, txnId, owner, correlationId, state: undefined };
   } catch (error) {
-    if (saysLost(error)) return undefined;
+    if (meansLeaseLost(error)) return undefined;
     throw error;
   }
 }

@@ -3,7 +3,7 @@
 import { LockdError } from "../../api/errors.ts";
 import { reasonOf } from "../../api/usage-error.ts";
 import { isOutcomeUnknown } from "../../client/held-lease.ts";
-import { isNotOurs } from "../../client/queue/queue-terms.ts";
+import { meansMessageLost } from "../../client/queue/queue-terms.ts";
 import { isRefusal } from "../../client/queue/reconnect.ts";
 import { rolledBackBy } from "../../client/txn/delegated-transaction.ts";
 import { killAt } from "../fencing/deadlines.ts";
@@ -138,7 +138,7 @@ export class MessageWork {
       await transaction?.releaseKeys();
     } catch (error) {
       // Do not roll back while the commit or nack may still take effect.
-      const isOver = end.kind === "ack" ? !isOutcomeUnknown(error) : isNotOurs(error);
+      const isOver = end.kind === "ack" ? !isOutcomeUnknown(error) : meansMessageLost(error);
       const recorded = isOver ? await transaction?.rollBack() : undefined;
       // The command may have decided the transaction itself, which settled the message.
       const isDecided = recorded === "commit" || (recorded === "rollback" && end.kind !== "ack");
@@ -180,7 +180,9 @@ function unsettledText(end: Settlement, error: unknown, lookupCommand: string | 
     return `${end.kind === "ack" ? "it was done, but " : ""}it is unknown whether it is ${what}`;
   }
   const what = end.kind === "ack" ? "it was done, but cannot be acked" : "it cannot be nacked";
-  const then = isNotOurs(error) ? "others may have it" : "it is redelivered when its lease expires";
+  const then = meansMessageLost(error)
+    ? "others may have it"
+    : "it is redelivered when its lease expires";
   return `${what}, ${then}`;
 }
 

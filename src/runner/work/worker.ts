@@ -11,7 +11,7 @@ import { reasonOf } from "../../api/usage-error.ts";
 import { checkedQueues } from "../../client/queue/bulk-calls.ts";
 import { Consumer } from "../../client/queue/consumer.ts";
 import { giveBack } from "../../client/queue/deliveries.ts";
-import { isNotOurs } from "../../client/queue/queue-terms.ts";
+import { meansMessageLost } from "../../client/queue/queue-terms.ts";
 import { isEmptyQueue, mayRetry, reconnectPauseMs } from "../../client/queue/reconnect.ts";
 import { abortLater, pause } from "../../platform/pause.ts";
 import { plural } from "../../platform/text.ts";
@@ -193,7 +193,7 @@ export class Worker {
           return await FencedMessage.prepare(this.#deps, delivery, sentAt, transaction);
         }
       } catch (error) {
-        if (!isNotOurs(error)) await giveBack(queues, delivery, warn);
+        if (!meansMessageLost(error)) await giveBack(queues, delivery, warn);
         throw error;
       }
       await giveBack(queues, delivery, warn);
@@ -204,7 +204,7 @@ export class Worker {
       const mayBeTaken = !(error instanceof LockdError) || error.outcomeUnknown;
       if (waiting.aborted || mayBeTaken) await transaction?.rollBack();
       if (isEmptyQueue(error)) await this.#reportLost();
-      if (waiting.aborted || isEmptyQueue(error) || isNotOurs(error)) return undefined;
+      if (waiting.aborted || isEmptyQueue(error) || meansMessageLost(error)) return undefined;
       throw error;
     } finally {
       waiting.removeEventListener("abort", cancel);

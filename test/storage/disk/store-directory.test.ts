@@ -17,7 +17,7 @@ import path from "node:path";
 import { Readable } from "node:stream";
 import { afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
 import { storeFindings } from "../../../src/cli/doctor/store-findings.ts";
-import { saysLost } from "../../../src/client/lease-keeper.ts";
+import { meansLeaseLost } from "../../../src/client/lease-keeper.ts";
 import { LocalLockd } from "../../../src/client/transports/in-process/local-lockd.ts";
 import { cacheRoot } from "../../../src/storage/log/cache/cache-place.ts";
 import { type AccessMode, openStore } from "../../../src/storage/open.ts";
@@ -150,7 +150,7 @@ test("a lease is lost with its store, though the key is held in the new one", as
   const error = await first
     .keepAlive({ ...lease, ttlSeconds: 600 })
     .catch((caught: unknown) => caught);
-  expect([error, saysLost(error)]).toMatchObject([{ code: "store_replaced" }, true]);
+  expect([error, meansLeaseLost(error)]).toMatchObject([{ code: "store_replaced" }, true]);
 });
 
 test("an owner whose directory was moved writes neither there nor in the new one", async () => {

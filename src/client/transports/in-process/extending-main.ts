@@ -6,13 +6,13 @@ import type { Lockd } from "../../../api/lockd.ts";
 import { SystemClock } from "../../../platform/clock.ts";
 import { heldSince, LeaseKeeper } from "../../lease-keeper.ts";
 import type {
+  ExtendingCommand,
   ExtendingData,
-  ExtendingNews,
-  ExtendingOrder,
+  ExtendingEvent,
   ExtendingTransport,
 } from "../../queue/extending-thread.ts";
-import { OfferedRuns } from "../../queue/offered-runs.ts";
-import { isNotOurs, visibilityOf, withNewestTag } from "../../queue/queue-terms.ts";
+import { ExtensionOffers } from "../../queue/offered-runs.ts";
+import { meansMessageLost, visibilityOf, withCurrentEtag } from "../../queue/queue-terms.ts";
 import { HttpLockd } from "../http/http-lockd.ts";
 import { LocalLockd } from "./local-lockd.ts";
 
@@ -22,16 +22,16 @@ function lockdOf(data: ExtendingTransport): Lockd {
   return new LocalLockd({ ...data, log: { settings: { ...data.log?.settings, onEndpoint() {} } } });
 }
 
-const { carrier, offers } = workerData as ExtendingData;
+const { transport: carrier, offers } = workerData as ExtendingData;
 const lockd = lockdOf(carrier);
 const clock = new SystemClock();
 const keepers = new Map<number, LeaseKeeper>();
 
-function post(event: ExtendingNews): void {
+function post(event: ExtendingEvent): void {
   parentPort?.postMessage(event);
 }
 
-function start({ id, request, hold, correlationId }: ExtendingOrder & { kind: "start" }): void {
+function start({ id, request, hold, correlationId }: ExtendingCommand & { kind: "start" }): void {
   let { metaEtag } = request;
   const keeper = new LeaseKeeper({
     clock,
@@ -40,14 +40,14 @@ function start({ id, request, hold, correlationId }: ExtendingOrder & { kind: "s
     renew: async (timeoutMs) => {
       const sentAt = clock.monotonicMs();
       const call = { timeoutMs, correlationId };
-      const result = await withNewestTag({ ...request, metaEtag }, (tagged) =>
+      const result = await withCurrentEtag({ ...request, metaEtag }, (tagged) =>
         lockd.queues.extend(tagged, call),
       );
       if (result.metaEtag !== "") metaEtag = result.metaEtag;
       post({ kind: "extended", id, sentAt, result });
       return heldSince(sentAt, visibilityOf(result).visibilityMs || hold.ttlMs);
     },
-    isLost: isNotOurs,
+    isLost: meansMessageLost,
     lost: (error) => {
       keepers.delete(id);
       const code = error instanceof LockdError ? error.code : "internal_error";
@@ -66,9 +66,9 @@ async function stop(id: number): Promise<void> {
   post({ kind: "stopped", id });
 }
 
-void new OfferedRuns(offers).takeAll((order) => start(JSON.parse(order)));
+void new ExtensionOffers(offers).takeAll((order) => start(JSON.parse(order)));
 
-parentPort?.on("message", (order: ExtendingOrder) => {
+parentPort?.on("message", (order: ExtendingCommand) => {
   if (order.kind === "start") start(order);
   else void stop(order.id);
 });
