@@ -10,7 +10,7 @@ import { joinTxn } from "../cli/txn/join-txn.ts";
 import { waitFlags, waitSecondsOf } from "../cli/wait-flags.ts";
 import { isEmptyQueue } from "../client/queue/reconnect.ts";
 import { firstGiven } from "../platform/values.ts";
-import { noteIsland } from "../runner/txn/nested-commands.ts";
+import { recordIsland } from "../runner/txn/nested-commands.ts";
 
 export default class Dequeue extends BaseCommand {
   static override summary = "Take one message from a queue";
@@ -65,7 +65,7 @@ export default class Dequeue extends BaseCommand {
       endEmpty(this.context.longForm);
       return;
     }
-    await noteIsland(txnId, joining, process.env);
+    await recordIsland(txnId, joining, process.env);
     const named = payloadPath === "-" ? "" : payloadPath;
     const target = targetExportLines("QUEUE", delivery.messageId, input, connection.mode);
     const lines = deliveryLines(delivery, named) + target + clusterLine(clusterId);

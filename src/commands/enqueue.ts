@@ -15,7 +15,7 @@ import {
 } from "../cli/queue/enqueue-input.ts";
 import { namedQueue, namedQueueFlags } from "../cli/queue/queue-input.ts";
 import { joinTxn } from "../cli/txn/join-txn.ts";
-import { noteIsland, ownTxnId } from "../runner/txn/nested-commands.ts";
+import { recordIsland, workerTxnId } from "../runner/txn/nested-commands.ts";
 
 export default class Enqueue extends BaseCommand {
   static override summary = "Put a message, or many, into a queue";
@@ -53,14 +53,14 @@ export default class Enqueue extends BaseCommand {
     const address = namedQueue(flags, queue, process.env);
     const provided = enqueueOptionsOf(flags);
     await noteLongVisibility(this.input, provided.visibilityTimeoutSeconds);
-    const txnId = provided.txnId ?? ownTxnId(process.env);
+    const txnId = provided.txnId ?? workerTxnId(process.env);
     const asJson = flags.json || flags.output === "json";
     const call = this.interruptibleCall();
     const isLongRunning = flags.jsonl !== undefined;
     const connection = await this.connect({ ...withTxnTarget(this.input, txnId), isLongRunning });
     const { queues } = connection.lockd;
     const joining = await joinTxn(connection, txnId, process.env, call);
-    await noteIsland(txnId, joining, process.env);
+    await recordIsland(txnId, joining, process.env);
     const messageOptions = { ...provided, txnId, txnLocal: joining.txnLocal };
     if (flags.jsonl !== undefined) {
       if ((typed ?? flags.data ?? flags.file) !== undefined) {

@@ -12,7 +12,7 @@ import {
 import { formatOf, writeOut, writeResult } from "../cli/output/output.ts";
 import { asLines } from "../cli/output/plain-text.ts";
 import { writeDryRun } from "../cli/state/change-output.ts";
-import { noteReleased, noteRollback, refuseToDecide } from "../runner/txn/nested-commands.ts";
+import { recordRelease, recordRollback, refuseToDecide } from "../runner/txn/nested-commands.ts";
 
 export default class Release extends BaseCommand {
   static override summary = "End a lease and commit what it staged";
@@ -52,8 +52,8 @@ export default class Release extends BaseCommand {
       return await writeDryRun(flags, json, releasePreviewText(preview));
     }
     refuseToDecide(request.txnId, env);
-    if (request.rollback) await noteRollback(request.txnId, env);
-    await noteReleased(request, env);
+    if (request.rollback) await recordRollback(request.txnId, env);
+    await recordRelease(request, env);
     const result = await releaseLease(lockd, request, this.call);
     if (formatOf(flags) === "env") await writeOut(releaseLines());
     else await writeResult(flags, result, asLines(`released: ${result.released}`));

@@ -5,7 +5,7 @@ import { dequeueFlags, dequeueInput, queueArgs, wholeInput } from "../cli/queue/
 import { printDeliveries } from "../cli/queue/receive.ts";
 import { clientEnvironment } from "../cli/run/run-environment.ts";
 import { waitFlags, waitSecondsOf } from "../cli/wait-flags.ts";
-import { workFlags, workTerms } from "../cli/work/work-plan.ts";
+import { workFlags, workOptionsOf } from "../cli/work/work-plan.ts";
 
 export default class Subscribe extends BaseCommand {
   static override summary = "Print messages as they come, or run a shell command for each";
@@ -32,7 +32,7 @@ export default class Subscribe extends BaseCommand {
     const { flags, args } = await this.parse(Subscribe);
     const waitSeconds = waitSecondsOf(flags, "forever");
     const idleExit = waitSeconds === 0 ? undefined : `${Math.max(0, waitSeconds)}s`;
-    const options = workTerms({ ...flags, "idle-exit": idleExit }, flags.exec);
+    const options = workOptionsOf({ ...flags, "idle-exit": idleExit }, flags.exec);
     const take = dequeueInput(flags, args.queue, process.env);
     const pageSize = wholeInput(flags.prefetch, "--prefetch", 1) ?? 1;
     const say = (text: string): void => note(`lockd subscribe: ${text}`);

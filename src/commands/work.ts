@@ -5,7 +5,7 @@ import { dequeueFlags, dequeueInput, queueArgs } from "../cli/queue/queue-input.
 import { clientEnvironment } from "../cli/run/run-environment.ts";
 import { splitCommand } from "../cli/run/run-plan.ts";
 import { waitAs, waitFlags } from "../cli/wait-flags.ts";
-import { workFlags, workTerms } from "../cli/work/work-plan.ts";
+import { workFlags, workOptionsOf } from "../cli/work/work-plan.ts";
 
 export default class Work extends BaseCommand {
   static override summary = "Run a command for each message of a queue";
@@ -38,7 +38,7 @@ export default class Work extends BaseCommand {
     const { own, command } = splitCommand(this.argv, "work QUEUE");
     const { flags, args } = await this.parse(Work, own);
     const idleExit = waitAs("--idle-exit", flags["idle-exit"], flags);
-    const terms = workTerms({ ...flags, "idle-exit": idleExit }, command);
+    const terms = workOptionsOf({ ...flags, "idle-exit": idleExit }, command);
     const take = dequeueInput(flags, args.queue, process.env);
     const connection = await this.connect();
     const { runWorker } = await import("../cli/work/run-worker.ts");

@@ -9,10 +9,15 @@ import { txnState } from "../../client/txn/by-id.ts";
 import { firstGiven } from "../../platform/values.ts";
 import { runLeasesVariable } from "../../runner/process/process-tree.ts";
 import type { OnIsland } from "../../runner/txn/keys-file.ts";
-import { ownLease, ownTxnId, recordKey, refuseOwnKeys } from "../../runner/txn/nested-commands.ts";
+import {
+  enclosingLease,
+  recordKey,
+  refuseEnclosingKeys,
+  workerTxnId,
+} from "../../runner/txn/nested-commands.ts";
 import type { Connection } from "../connection/connect.ts";
 import { type FormatFlags, note } from "../output/output.ts";
-import { type Joining, joinTxn } from "../txn/join-txn.ts";
+import { type JoinResult, joinTxn } from "../txn/join-txn.ts";
 import { txnLocalOf } from "../txn/txn-locality.ts";
 import { noteShortLease, withWaitNotice } from "./lease-notes.ts";
 
@@ -29,17 +34,17 @@ export async function acquireLease(
 ): Promise<AcquireResult> {
   if (env[runLeasesVariable] !== undefined) {
     const renewedAt = performance.now();
-    const own = await ownLease(lockd, { ...request, island }, env, call);
+    const own = await enclosingLease(lockd, { ...request, island }, env, call);
     if (own !== undefined) {
       await noteShortLease(lockd, { ...own, ttlSeconds: request.ttlSeconds, renewedAt });
       return own;
     }
-    await refuseOwnKeys(lockd, [request], env, call);
+    await refuseEnclosingKeys(lockd, [request], env, call);
   }
   const lease = await withWaitNotice(lockd.acquire(request, call), lockd, request, say);
   const { txnId } = request;
   // Under `lockd work --transaction` the lease must join the message's transaction, or fail.
-  if (txnId !== undefined && txnId === ownTxnId(env)) {
+  if (txnId !== undefined && txnId === workerTxnId(env)) {
     const { checkJoined } = await import("../../client/acquire.ts");
     await checkJoined(lockd, lease, txnId, call);
   }
@@ -70,7 +75,7 @@ export async function acquireTxn(
   env: NodeJS.ProcessEnv,
   connection: Connection,
   call: LockdCall,
-): Promise<Joining & { readonly txnId: string | undefined }> {
+): Promise<JoinResult & { readonly txnId: string | undefined }> {
   const txnId = await joinedId(flags, env, connection.lockd);
   if (txnId !== undefined) {
     // With --json nothing is exported, so the shell would not learn the transaction's cluster id.
@@ -89,7 +94,7 @@ export async function acquireTxn(
 async function joinedId(flags: TxnFlags, env: NodeJS.ProcessEnv, lockd: Lockd) {
   const named = firstGiven(flags["txn-id"]);
   if (named !== undefined) return named;
-  const own = ownTxnId(env);
+  const own = workerTxnId(env);
   const ofShell = firstGiven(env.LOCKD_CLIENT_TXN_ID, env.LOCKD_TXN_ID, own);
   if (own !== undefined && ofShell === own) return own;
   if (ofShell !== undefined && !(await hasEnded(lockd, ofShell, env))) return ofShell;
@@ -102,7 +107,7 @@ async function joinedId(flags: TxnFlags, env: NodeJS.ProcessEnv, lockd: Lockd) {
  */
 export async function mayBeDistributed(
   lockd: Lockd,
-  txn: Joining,
+  txn: JoinResult,
   call: LockdCall,
 ): Promise<boolean> {
   if (txn.txnLocal !== undefined) return false;

@@ -14,7 +14,7 @@ import { firstGiven } from "../../platform/values.ts";
 import type { destructiveFlags, ParsedFlags } from "../flags.ts";
 import { note } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
-import { type LookUp, wouldDecide } from "../txn/decide.ts";
+import { type TxnLookup, wouldDecide } from "../txn/decide.ts";
 import { nameOf, namesText } from "../txn/txn-output.ts";
 import { forcibleLease } from "./forcible-lease.ts";
 import { type LeaseFlags, typedKey } from "./lease-input.ts";
@@ -34,7 +34,7 @@ export async function releaseLease(
   // This preview only feeds the notes below, so it is cheap and may fail; the release reports any
   // error.
   const previewCall = withoutRetries(call);
-  const explain: LookUp = (_lockd, txnId) => lockd.transactions.explain({ txnId }, previewCall);
+  const explain: TxnLookup = (_lockd, txnId) => lockd.transactions.explain({ txnId }, previewCall);
   const before = await previewRelease(lockd, request, previewCall, explain).catch(() => undefined);
   const { released, lost } = await lockd.release(request, call);
   if (lost === true) return { released, lost };
@@ -67,7 +67,7 @@ export async function previewRelease(
   lockd: Lockd,
   request: ReleaseRequest,
   call: LockdCall,
-  lookUp?: LookUp,
+  lookUp?: TxnLookup,
 ): Promise<ReleasePreview> {
   const { leaseId, fencingToken, txnId = "", rollback } = request;
   const state = rollback === true ? "rollback" : "commit";

@@ -11,7 +11,7 @@ import {
 } from "../../client/txn/by-id.ts";
 import { SystemClock } from "../../platform/clock.ts";
 import { plainText } from "../../platform/text.ts";
-import { noteRollback, refuseToDecide } from "../../runner/txn/nested-commands.ts";
+import { recordRollback, refuseToDecide } from "../../runner/txn/nested-commands.ts";
 import { BaseCommand } from "../base-command.ts";
 import { type ConnectInput, clientConfig } from "../connection/mode.ts";
 import { retriesOf } from "../connection/server-options.ts";
@@ -40,7 +40,7 @@ export abstract class DecideCommand extends BaseCommand {
     const typed = { txnId, state, participants: participantsInput(flags), txnLocal };
     const isDry = flags["dry-run"] === true;
     if (!isDry) refuseToDecide(txnId, process.env);
-    if (!isDry && state === "rollback") await noteRollback(txnId, process.env);
+    if (!isDry && state === "rollback") await recordRollback(txnId, process.env);
     const call = this.interruptibleCall();
     const target = { input, connection: await this.connect(input) };
     const request = await resolveIslands(target, typed);
@@ -159,14 +159,18 @@ export interface DryRunResult {
 }
 
 /** Finds a transaction's state and participants. @throws txn_not_found */
-export type LookUp = (lockd: Lockd, txnId: string, call: LockdCall) => Promise<TxnWithParticipants>;
+export type TxnLookup = (
+  lockd: Lockd,
+  txnId: string,
+  call: LockdCall,
+) => Promise<TxnWithParticipants>;
 
 /** @throws txn_conflict when it is decided the other way */
 export async function wouldDecide(
   lockd: Lockd,
   { txnId, state, participants = [] }: TxnDecisionRequest,
   call: LockdCall,
-  lookUp: LookUp = txnWithParticipants,
+  lookUp: TxnLookup = txnWithParticipants,
 ): Promise<DryRunResult> {
   const known = await lookUp(lockd, txnId, call).catch((error: unknown) => {
     if (error instanceof LockdError && error.code === "txn_not_found") return undefined;

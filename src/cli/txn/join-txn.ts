@@ -5,7 +5,7 @@ import { UsageError } from "../../api/usage-error.ts";
 import { withoutSecrets, withoutToken } from "../../platform/text.ts";
 import { firstGiven } from "../../platform/values.ts";
 import type { IslandAddress } from "../../runner/txn/keys-file.ts";
-import { holderOf, ownClusterVariable, ownTxnId } from "../../runner/txn/nested-commands.ts";
+import { holderOf, workerClusterVariable, workerTxnId } from "../../runner/txn/nested-commands.ts";
 import type { Connection } from "../connection/connect.ts";
 import type { Mode } from "../connection/mode.ts";
 import { note } from "../output/output.ts";
@@ -20,7 +20,7 @@ export function islandAddressOf(mode: Mode): Omit<IslandAddress, "backendHash"> 
   return { store: withoutToken(mode.storeUrl), bundle };
 }
 
-export interface Joining {
+export interface JoinResult {
   /** Undefined for an id of which the environment knows nothing. */
   readonly txnLocal: boolean | undefined;
   /** `island` and `clusterId` are set in a distributed transaction. */
@@ -43,7 +43,7 @@ export async function joinTxn(
   txnId: string | undefined,
   env: Env,
   { mayExport = false, ...call }: LockdCall & { readonly mayExport?: boolean } = {},
-): Promise<Joining> {
+): Promise<JoinResult> {
   if (txnId === undefined) return { txnLocal: undefined };
   const { txnLocal, begunIn } = kindOf(txnId, env);
   if (txnLocal === true) await checkSameStore({ lockd, mode }, txnId, env, call);
@@ -72,10 +72,10 @@ export async function joinTxn(
  * shell's.
  */
 function kindOf(txnId: string, env: Env) {
-  if (txnId !== ownTxnId(env)) {
+  if (txnId !== workerTxnId(env)) {
     return { txnLocal: txnLocalOf(txnId, env), begunIn: firstGiven(env[txnClusterVariable]) };
   }
-  const begunIn = firstGiven(env[ownClusterVariable]);
+  const begunIn = firstGiven(env[workerClusterVariable]);
   return { txnLocal: begunIn === undefined, begunIn };
 }
 

@@ -6,9 +6,9 @@ import { note } from "../output/output.ts";
 import { lostPayloadLines } from "../queue/queue-output.ts";
 import { workEnvironment } from "../run/run-environment.ts";
 import { type RunnerInput, withIslands } from "../run/runner-connections.ts";
-import type { workTerms } from "./work-plan.ts";
+import type { workOptionsOf } from "./work-plan.ts";
 
-interface WorkInput extends Omit<ReturnType<typeof workTerms>, "overIslands">, RunnerInput {
+interface WorkInput extends Omit<ReturnType<typeof workOptionsOf>, "overIslands">, RunnerInput {
   readonly take: DequeueRequest;
   readonly command: readonly string[];
 }

@@ -46,7 +46,7 @@ type WorkFlags = ParsedFlags<typeof workFlags> & {
 };
 
 /** @throws UsageError */
-export function workTerms(flags: WorkFlags, command?: unknown) {
+export function workOptionsOf(flags: WorkFlags, command?: unknown) {
   const inTransaction = flags.transaction === true;
   if (inTransaction && command === undefined) {
     throw new UsageError("--transaction needs a command to work in it");

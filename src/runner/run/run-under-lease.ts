@@ -16,7 +16,7 @@ import { childScope, markedEnvironment, RunningChild } from "../process/child-pr
 import { survivorText } from "../process/process-tree.ts";
 import { SignalRelay } from "../process/signals.ts";
 import { CommandTransaction } from "../txn/command-transaction.ts";
-import { refuseOwnKeys, runKeysVariable } from "../txn/nested-commands.ts";
+import { refuseEnclosingKeys, runKeysVariable } from "../txn/nested-commands.ts";
 import type { TxnIslands } from "../txn/txn-islands.ts";
 import {
   type AcquireFields,
@@ -120,7 +120,12 @@ async function refuseEnclosingKey(
   for (let slot = 1; ; slot += 1) {
     const key = slots === undefined ? name : `${name}/${slot}`;
     try {
-      return await refuseOwnKeys(on?.lockd ?? lockd, [{ ...acquire, namespace, key }], env, call);
+      return await refuseEnclosingKeys(
+        on?.lockd ?? lockd,
+        [{ ...acquire, namespace, key }],
+        env,
+        call,
+      );
     } catch (error) {
       if (slot >= (slots ?? 1)) throw error;
     }

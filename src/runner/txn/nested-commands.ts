@@ -31,24 +31,24 @@ import {
 type Env = NodeJS.ProcessEnv;
 
 /** The transaction that the worker decides. */
-export const ownTxnVariable = "LOCKD_WORK_TXN_ID";
+export const workerTxnVariable = "LOCKD_WORK_TXN_ID";
 
 /** The cluster of that transaction, if it is distributed. */
-export const ownClusterVariable = "LOCKD_WORK_TXN_CLUSTER";
+export const workerClusterVariable = "LOCKD_WORK_TXN_CLUSTER";
 
 /**
  * The path of the keys file (see `keys-file.ts`) of the enclosing worker, and of the enclosing run.
  */
-export const ownKeysVariable = "LOCKD_WORK_KEYS";
+export const workerKeysVariable = "LOCKD_WORK_KEYS";
 export const runKeysVariable = "LOCKD_RUN_KEYS";
 
-export function ownTxnId(env: Env): string | undefined {
-  return firstGiven(env[ownTxnVariable]);
+export function workerTxnId(env: Env): string | undefined {
+  return firstGiven(env[workerTxnVariable]);
 }
 
 /** The enclosing command that decides the transaction, if there is one. */
 export function holderOf(txnId: string, env: Env): EnclosingKey["holder"] | undefined {
-  if (txnId === ownTxnId(env)) return "lockd work";
+  if (txnId === workerTxnId(env)) return "lockd work";
   return path.basename(env[runKeysVariable] ?? "") === keysFileName(txnId)
     ? "lockd run"
     : undefined;
@@ -59,7 +59,7 @@ export function holderOf(txnId: string, env: Env): EnclosingKey["holder"] | unde
  * leave the rest outside any transaction. @throws UsageError
  */
 export function refuseToDecide(txnId: string | undefined, env: Env): void {
-  if (txnId === undefined || txnId !== ownTxnId(env)) return;
+  if (txnId === undefined || txnId !== workerTxnId(env)) return;
   throw new UsageError(
     `transaction ${txnId} is decided by lockd work: exit with 0 and everything in it is ` +
       "committed, with any other code and it is rolled back",
@@ -72,7 +72,7 @@ interface EnclosingKey extends NestedKey {
 
 async function enclosingKeys(env: Env): Promise<readonly EnclosingKey[]> {
   const enclosing = [
-    { holder: "lockd work", file: firstGiven(env[ownKeysVariable]) },
+    { holder: "lockd work", file: firstGiven(env[workerKeysVariable]) },
     { holder: "lockd run", file: firstGiven(env[runKeysVariable]) },
   ] as const;
   const found = enclosing.map(async ({ holder, file = "" }) => {
@@ -93,23 +93,23 @@ export async function recordKey(
 }
 
 /** Records an island that holds a message of the transaction, so that it can be asked to decide. */
-export async function noteIsland(txnId: string | undefined, { island }: OnIsland, env: Env) {
+export async function recordIsland(txnId: string | undefined, { island }: OnIsland, env: Env) {
   if (island !== undefined) await append(txnId, entryLine({ island }), env).catch(() => {});
 }
 
 /** Records a release, so that the lease is no longer renewed. */
-export async function noteReleased({ txnId, leaseId }: LeaseAddress, env: Env): Promise<void> {
+export async function recordRelease({ txnId, leaseId }: LeaseAddress, env: Env): Promise<void> {
   await append(txnId, entryLine({ released: leaseId }), env).catch(() => {});
 }
 
 /** Records that the command rolled back on purpose, so that this is not reported as a failure. */
-export async function noteRollback(txnId: string | undefined, env: Env): Promise<void> {
+export async function recordRollback(txnId: string | undefined, env: Env): Promise<void> {
   await append(txnId, entryLine({ rolled_back: true }), env).catch(() => {});
 }
 
 async function append(txnId: string | undefined, line: string, env: Env): Promise<void> {
   if (txnId === undefined) return;
-  const files = [env[ownKeysVariable], env[runKeysVariable]];
+  const files = [env[workerKeysVariable], env[runKeysVariable]];
   const file = files.find((one) => one !== undefined && path.basename(one) === keysFileName(txnId));
   if (file === undefined) return;
   await mkdir(path.dirname(file), { recursive: true, mode: 0o700 });
@@ -121,7 +121,7 @@ async function append(txnId: string | undefined, line: string, env: Env): Promis
  * deadlock, as both keep the key until this process exits.
  * @throws already_held
  */
-export async function refuseOwnKeys(
+export async function refuseEnclosingKeys(
   lockd: Pick<Lockd, "describe">,
   requests: readonly AcquireRequest[],
   env: NodeJS.ProcessEnv,
@@ -153,7 +153,7 @@ export async function refuseOwnKeys(
  * acquire in the same transaction would wait for itself. Undefined if the transaction holds no
  * lease on the key, or has lost it.
  */
-export async function ownLease(
+export async function enclosingLease(
   lockd: Pick<Lockd, "keepAlive" | "describe">,
   request: AcquireRequest & OnIsland & { readonly ttlSeconds: number },
   env: NodeJS.ProcessEnv,

@@ -8,7 +8,11 @@ import type { SupervisedChild } from "../fencing/supervisor.ts";
 import { type CleanupOptions, markedEnvironment, RunningChild } from "../process/child-process.ts";
 import type { ProcessEntry } from "../process/process-tree.ts";
 import type { CommandTransaction } from "../txn/command-transaction.ts";
-import { ownClusterVariable, ownKeysVariable, ownTxnVariable } from "../txn/nested-commands.ts";
+import {
+  workerClusterVariable,
+  workerKeysVariable,
+  workerTxnVariable,
+} from "../txn/nested-commands.ts";
 import type { FencedMessage } from "./fenced-message.ts";
 
 export interface MessageCommandDependencies {
@@ -92,11 +96,12 @@ export class MessageCommand implements SupervisedChild {
     const base = commandEnvironment(delivery, this.#file, transaction);
     const env = markedEnvironment(base, [delivery.leaseId]);
     // The transaction of an enclosing worker must not leak into this message's command.
-    for (const name of [ownTxnVariable, ownKeysVariable, ownClusterVariable]) delete env[name];
+    for (const name of [workerTxnVariable, workerKeysVariable, workerClusterVariable])
+      delete env[name];
     if (transaction === undefined) return env;
-    env[ownTxnVariable] = transaction.txnId;
-    env[ownKeysVariable] = transaction.keysFile;
-    if (transaction.clusterId !== undefined) env[ownClusterVariable] = transaction.clusterId;
+    env[workerTxnVariable] = transaction.txnId;
+    env[workerKeysVariable] = transaction.keysFile;
+    if (transaction.clusterId !== undefined) env[workerClusterVariable] = transaction.clusterId;
     return env;
   }
 

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import type { Delivery } from "../../../src/api/queues.ts";
 import { workEnvironment } from "../../../src/cli/run/run-environment.ts";
-import { workTerms } from "../../../src/cli/work/work-plan.ts";
+import { workOptionsOf } from "../../../src/cli/work/work-plan.ts";
 import { markedEnvironment } from "../../../src/runner/process/child-process.ts";
 import { type CommandEnd, settlementOf } from "../../../src/runner/work/message-work.ts";
 
@@ -71,7 +71,7 @@ describe("the environment of a command", () => {
 
 describe("the flags of work", () => {
   test("by default one command runs at a time, forever", () => {
-    expect(workTerms({})).toMatchObject({
+    expect(workOptionsOf({})).toMatchObject({
       plan: { concurrency: 1, max: Infinity, idleExitMs: Infinity, closeTimeoutMs: 5_000 },
       maxDeliveries: Infinity,
       nackDelayMs: undefined,
@@ -80,13 +80,13 @@ describe("the flags of work", () => {
 
   test("durations and numbers are read, wrong ones refused", () => {
     const flags = { concurrency: "4", max: "9", "idle-exit": "0", "close-timeout": "1m" };
-    expect(workTerms({ ...flags, "nack-delay": "1500ms" })).toMatchObject({
+    expect(workOptionsOf({ ...flags, "nack-delay": "1500ms" })).toMatchObject({
       plan: { concurrency: 4, max: 9, idleExitMs: 0, closeTimeoutMs: 60_000 },
       nackDelayMs: 1_500,
     });
-    expect(() => workTerms({ concurrency: "0" })).toThrow(/--concurrency "0"/);
-    expect(() => workTerms({ concurrency: "999" })).toThrow(/256 at most/);
-    expect(() => workTerms({ max: "0" })).toThrow(/--max/);
-    expect(() => workTerms({ "idle-exit": "soon" })).toThrow(/--idle-exit "soon"/);
+    expect(() => workOptionsOf({ concurrency: "0" })).toThrow(/--concurrency "0"/);
+    expect(() => workOptionsOf({ concurrency: "999" })).toThrow(/256 at most/);
+    expect(() => workOptionsOf({ max: "0" })).toThrow(/--max/);
+    expect(() => workOptionsOf({ "idle-exit": "soon" })).toThrow(/--idle-exit "soon"/);
   });
 });
