@@ -4,7 +4,7 @@ import type { ErrorCode } from "../api/error-registry.ts";
 import { failure, type LockdApiError } from "../api/errors.ts";
 import { fieldTexts, isJsonObject, JsonText, keptJson } from "../api/json-text.ts";
 import { type AnyFields, type Field, type Json, rowsOf } from "../api/operations/fields.ts";
-import { isFrameBytes } from "../api/websocket/frame-bytes.ts";
+import { isJsonBytes } from "../api/websocket/frame-bytes.ts";
 import { openBraceByte, ValueSkip } from "../lql/json/scan-json.ts";
 import { listItemsMax, textLengthMax } from "./limits.ts";
 
@@ -100,7 +100,7 @@ function isOfKind(value: unknown, { kind, orText }: Field<unknown>): boolean {
   if (orText && typeof value === "string") return true;
   switch (kind) {
     case "bytes":
-      return isFrameBytes(value);
+      return isJsonBytes(value);
     case "string":
       return typeof value === "string";
     case "boolean":

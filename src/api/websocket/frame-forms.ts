@@ -13,7 +13,7 @@ import { queryCalls } from "../operations/queries.ts";
 import { deliveredState, queueCalls } from "../operations/queues.ts";
 import { txnCalls } from "../operations/transactions.ts";
 
-export interface FrameForm {
+export interface PacketForm {
   /** The call's name in packets. */
   readonly name: string;
   readonly operation: AnyOperation;
@@ -42,13 +42,13 @@ const state: is.Fields<api.StateResult> = {
 };
 
 /** A message as `dequeue` and `subscribe` deliver it. */
-export const framedDelivery = {
+export const packetDelivery = {
   ...queueCalls.dequeue.response,
   state: is.optionalObjectOf(deliveredState),
   payload: body,
 };
 
-const page = { deliveries: is.listOf(framedDelivery) };
+const page = { deliveries: is.listOf(packetDelivery) };
 
 const { acquire, get, mutate } = keyCalls;
 const { changes } = observationCalls;
@@ -60,8 +60,8 @@ const differences = new Map<AnyOperation, Difference>([
   [attachmentCalls.retrieve, { response: { attachment: is.objectOf(attachmentInfo), body } }],
   [queueCalls.dequeue, { response: page }],
   [queueCalls.dequeueWithState, { response: page }],
-  [queueCalls.subscribe, { response: framedDelivery, streams: true }],
-  [queueCalls.subscribeWithState, { response: framedDelivery, streams: true }],
+  [queueCalls.subscribe, { response: packetDelivery, streams: true }],
+  [queueCalls.subscribeWithState, { response: packetDelivery, streams: true }],
   [queueCalls.watch, { streams: true }],
   [changes, { response: { id: is.text, ...changes.response }, streams: true }],
 ]);
@@ -81,10 +81,10 @@ export const webSocketCalls: ReadonlySet<AnyOperation> = new Set(
     .filter((operation) => !httpOnlyCalls.has(operation)),
 );
 
-const forms = new Map<object, FrameForm>();
+const forms = new Map<object, PacketForm>();
 
 /** Undefined for a call that can be made only over HTTP. */
-export function frameFormOf(operation: object): FrameForm | undefined {
+export function packetFormOf(operation: object): PacketForm | undefined {
   let form = forms.get(operation);
   if (form === undefined && webSocketCalls.has(operation as AnyOperation)) {
     form = derive(operation as AnyOperation);
@@ -93,7 +93,7 @@ export function frameFormOf(operation: object): FrameForm | undefined {
   return form;
 }
 
-function derive(operation: AnyOperation): FrameForm {
+function derive(operation: AnyOperation): PacketForm {
   const { name, method = "POST", requestType } = operation;
   const { response = operation.response, streams = false } = differences.get(operation) ?? {};
   const isShared = [...webSocketCalls].some((other) => other.name === name && other !== operation);
@@ -127,7 +127,7 @@ function requestField(original: AnyField, isInUrl: boolean): AnyField {
  * False if a field has the wrong type, or is only white space. Such a call uses HTTP, where the
  * handling of odd values is defined: a header refuses `ifVersion: NaN`, but JSON would drop it.
  */
-export function isWellTyped({ operation }: FrameForm, request: Record<string, unknown>): boolean {
+export function isWellTyped({ operation }: PacketForm, request: Record<string, unknown>): boolean {
   for (const { name, field } of is.rowsOf(operation.request)) {
     const value = request[name];
     if (value !== undefined && !isOfType(value, field)) return false;

@@ -12,16 +12,16 @@ export const webSocketProtocol = "lockd.1";
 export const webSocketHeader = "x-lockd-wire";
 
 /** Longer bodies use HTTP, where they delay no other call. */
-export const frameBodyBytesMax = 64 * 1024;
+export const packetBodyBytesMax = 64 * 1024;
 
 /** Limit of a message from a client. */
 export const messageBytesMax = 1024 * 1024;
 
 /** Limit of a client's packet in characters; two fit into a message, even at 4 bytes each. */
-export const frameLengthMax = 128 * 1024;
+export const packetLengthMax = 128 * 1024;
 
 /** The close code of a graceful close: calls without a response were never started. */
-export const closedInOrder = 4000;
+export const gracefulCloseCode = 4000;
 
 /** The optional last element of a call's packet. */
 export interface MessageContext {
@@ -47,22 +47,22 @@ export interface Notice {
   readonly closing?: true;
 }
 
-export type WebSocketMessage = readonly [id: number, ...rest: unknown[]];
+export type Packet = readonly [id: number, ...rest: unknown[]];
 
 /** Fields whose values lockd only passes through. */
-export const callersMembers = ["attributes", "last_error"];
+export const passThroughFields = ["attributes", "last_error"];
 
 /** The packets of a WebSocket message; undefined if it is malformed. */
-export function messagesIn(text: string): readonly WebSocketMessage[] | undefined {
+export function packetsIn(text: string): readonly Packet[] | undefined {
   try {
-    const packets = parseJson(text, callersMembers);
+    const packets = parseJson(text, passThroughFields);
     return Array.isArray(packets) && packets.every(isPacket) ? packets : undefined;
   } catch {
     return undefined;
   }
 }
 
-function isPacket(value: unknown): value is WebSocketMessage {
+function isPacket(value: unknown): value is Packet {
   return Array.isArray(value) && Number.isSafeInteger(value[0]) && value[0] >= 0;
 }
 
@@ -81,7 +81,7 @@ export class Outbox {
       this.#packets = packet;
       process.nextTick(this.flush);
     } else this.#packets += `,${packet}`;
-    if (this.#packets.length >= frameLengthMax) this.flush();
+    if (this.#packets.length >= packetLengthMax) this.flush();
   }
 
   readonly flush = (): void => {

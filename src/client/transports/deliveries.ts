@@ -2,7 +2,7 @@
 import { LockdApiError, LockdProtocolError, LockdTransportError } from "../../api/errors.ts";
 import { deliveredState, queueCalls } from "../../api/operations/queues.ts";
 import type { Delivery, DeliveryStream } from "../../api/queues.ts";
-import { framedDelivery } from "../../api/websocket/frame-forms.ts";
+import { packetDelivery } from "../../api/websocket/frame-forms.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { withinGrace } from "../../platform/pause.ts";
 import type { PairReader } from "./http/pair-reader.ts";
@@ -169,7 +169,7 @@ export function withStateField(delivery: Delivery): Delivery {
 }
 
 export function deliveryIn(item: Readonly<Record<string, unknown>>): Delivery {
-  return withStateField(readFields(framedDelivery, item));
+  return withStateField(readFields(packetDelivery, item));
 }
 
 /** The code of the error with which the server has ended a stream. */

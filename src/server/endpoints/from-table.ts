@@ -19,8 +19,8 @@ import type {
   Operation,
   PlainOperation,
 } from "../../api/operations/operation.ts";
-import { bytesOf, type FrameBytes } from "../../api/websocket/frame-bytes.ts";
-import type { FrameForm } from "../../api/websocket/frame-forms.ts";
+import { fromJsonBytes, type JsonBytes } from "../../api/websocket/frame-bytes.ts";
+import type { PacketForm } from "../../api/websocket/frame-forms.ts";
 import type { Exchange } from "../http/exchange.ts";
 import type { Query } from "../http/query-string.ts";
 import { collectText } from "../http/request-body.ts";
@@ -189,13 +189,13 @@ function fieldValue(row: Row, body: Readonly<Json>, exchange: Exchange): unknown
 }
 
 /** Reads a request from the arguments of a WebSocket packet. @throws invalid_body */
-export function requestOfPacket({ request: fields, operation }: FrameForm, args: unknown): Json {
+export function requestOfPacket({ request: fields, operation }: PacketForm, args: unknown): Json {
   if (!isJsonObject(args)) throw failure("invalid_body", "the arguments must be one JSON object");
   checkFields(args, fields, operation);
   const request: Json = {};
   for (const { name, wire, field } of rowsOf(fields)) {
     const value = args[wire];
-    if (field.kind === "bytes") request[name] = bytesOf((value ?? "") as FrameBytes);
+    if (field.kind === "bytes") request[name] = fromJsonBytes((value ?? "") as JsonBytes);
     else if (field.kind === "strings" && typeof value === "string") {
       request[name] = listOfText(value);
     } else request[name] = field.of === undefined ? value : fromWireNames(value, field.of, wire);

@@ -8,8 +8,8 @@ import type { AnswerReader } from "../../api/lockd.ts";
 import type { HaStatus } from "../../api/observation.ts";
 import { type AnyFields, type Json, writeFields } from "../../api/operations/fields.ts";
 import {
-  frameBodyBytesMax,
   type MessageContext,
+  packetBodyBytesMax,
   windowDefault,
 } from "../../api/websocket/protocol.ts";
 import { requestOfPacket } from "../endpoints/from-table.ts";
@@ -44,7 +44,7 @@ export class WebSocketCall implements RoutedCall, AnswerReader, OpenCall {
   readonly correlationId: string;
   readonly caller: Caller | undefined;
   readonly timeoutMs = undefined;
-  readonly payloadBytesMax = frameBodyBytesMax;
+  readonly payloadBytesMax = packetBodyBytesMax;
   readonly #deps: CallDependencies;
   #name = "";
   #abort: AbortController | undefined;

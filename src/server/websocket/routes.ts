@@ -10,8 +10,8 @@ import { observationCalls } from "../../api/operations/observation.ts";
 import type { AnyPlainOperation, Operation } from "../../api/operations/operation.ts";
 import { queueCalls } from "../../api/operations/queues.ts";
 import type { Delivery, DeliveryStream, DequeueRequest, ServedQueues } from "../../api/queues.ts";
-import { type FrameForm, frameFormOf, webSocketCalls } from "../../api/websocket/frame-forms.ts";
-import { frameBodyBytesMax } from "../../api/websocket/protocol.ts";
+import { type PacketForm, packetFormOf, webSocketCalls } from "../../api/websocket/frame-forms.ts";
+import { packetBodyBytesMax } from "../../api/websocket/protocol.ts";
 import { ClientGone } from "../http/exchange.ts";
 
 /** What a route may use of its call. */
@@ -24,7 +24,7 @@ export interface RoutedCall extends LockdCall {
 type Run<Request> = (lockd: ServedLockd, request: Request, call: RoutedCall) => Promise<unknown>;
 
 export interface WebSocketRoute {
-  readonly form: FrameForm;
+  readonly form: PacketForm;
   readonly run: Run<never>;
 }
 
@@ -89,7 +89,7 @@ const handWritten = new Map([
 /** The routes by the names that calls have in packets. */
 export const webSocketRoutes: ReadonlyMap<string, WebSocketRoute> = new Map(
   [...webSocketCalls].map((operation) => {
-    const form = frameFormOf(operation);
+    const form = packetFormOf(operation);
     const run = handWritten.get(operation) ?? (operation as Partial<AnyPlainOperation>).run;
     if (!form || !run) throw new RangeError(`the WebSocket call ${operation.name} has no handler`);
     return [form.name, { form, run }];
@@ -99,7 +99,7 @@ export const webSocketRoutes: ReadonlyMap<string, WebSocketRoute> = new Map(
 /** Reads the body of a read-only call into memory. @throws use_http if too long for a packet */
 async function shortBody(body: BodyOut, size: number): Promise<Uint8Array> {
   try {
-    if (size > frameBodyBytesMax) throw failure("use_http", `the body has ${size} bytes`);
+    if (size > packetBodyBytesMax) throw failure("use_http", `the body has ${size} bytes`);
     return body instanceof Uint8Array ? body : Buffer.concat(await Array.fromAsync(body));
   } finally {
     if (!(body instanceof Uint8Array)) await body.close();

@@ -6,12 +6,12 @@ import { failure } from "../../api/errors.ts";
 import { isJsonObject } from "../../api/json-text.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import {
-  closedInOrder,
+  gracefulCloseCode,
   messageBytesMax,
-  messagesIn,
   type Notice,
   Outbox,
-  type WebSocketMessage,
+  type Packet,
+  packetsIn,
   webSocketProtocol,
 } from "../../api/websocket/protocol.ts";
 import { BusyMap } from "../../platform/bytes/busy-map.ts";
@@ -107,10 +107,10 @@ class WebSocketSession implements CallSession {
   };
 
   /** Undefined for a message that is not an array of packets, or exceeds a limit. */
-  #packetsOf(message: Buffer): readonly WebSocketMessage[] | undefined {
+  #packetsOf(message: Buffer): readonly Packet[] | undefined {
     const packets = orUndefined(() => {
       checkOutline(message, { code: "invalid_body", valuesMax: messageValuesMax });
-      return messagesIn(message.toString());
+      return packetsIn(message.toString());
     });
     const calls = packets?.filter(([, action]) => typeof action === "string").length ?? 0;
     return calls <= Math.max(messageCallsMax, this.#deps.callsMax) ? packets : undefined;
@@ -130,7 +130,7 @@ class WebSocketSession implements CallSession {
   }
 
   /** False for a malformed packet. */
-  #dispatch([id, action, args, context = {}]: WebSocketMessage): boolean {
+  #dispatch([id, action, args, context = {}]: Packet): boolean {
     const open = this.#calls.get(id);
     if (action === undefined) open?.cancel();
     else if (Number.isSafeInteger(action)) open?.addWindow(action as number);
@@ -168,7 +168,7 @@ class WebSocketSession implements CallSession {
     if (this.#calls.size > 0 || this.#isOver) return;
     this.#outbox.flush();
     this.#isOver = true;
-    this.#deps.webSocket.close(closedInOrder);
+    this.#deps.webSocket.close(gracefulCloseCode);
   }
 
   #abandon(): void {

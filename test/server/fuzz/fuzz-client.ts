@@ -8,7 +8,7 @@ import { WebSocket } from "ws";
 import { rowsOf } from "../../../src/api/operations/fields.ts";
 import type { AnyOperation } from "../../../src/api/operations/operation.ts";
 import { orUndefined } from "../../../src/api/or-undefined.ts";
-import { frameFormOf } from "../../../src/api/websocket/frame-forms.ts";
+import { packetFormOf } from "../../../src/api/websocket/frame-forms.ts";
 import type { Rng } from "../../sim/rng.ts";
 import { Http2Client } from "../tls-clients.ts";
 import { print, RequestDrawer } from "./draw-request.ts";
@@ -79,7 +79,7 @@ export class FuzzClient {
       values.body = rng.chance(0.1) ? drawer.odd() : rng.pick(bodies);
     const extra = rng.pick(["correlation_id", "traceparent", "window", "exact_seconds"]);
     const context = rng.chance(0.1) ? { [extra]: drawer.odd() } : {};
-    const sent = print([[id, frameFormOf(operation)?.name, values, context]]);
+    const sent = print([[id, packetFormOf(operation)?.name, values, context]]);
     socket.send(sent);
     const cancel = (): void => socket.send(`[[${id},${rng.pick([1, -1, 2 ** 52])}],[${id}]]`);
     const timer = mayWait.test(operation.path) ? setTimeout(cancel, patienceMs) : undefined;

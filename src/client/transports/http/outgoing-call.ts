@@ -10,11 +10,11 @@ import {
   written,
 } from "../../../api/operations/fields.ts";
 import type { Operation } from "../../../api/operations/operation.ts";
-import { frameBytes } from "../../../api/websocket/frame-bytes.ts";
-import { type FrameForm, frameFormOf, isWellTyped } from "../../../api/websocket/frame-forms.ts";
+import { toJsonBytes } from "../../../api/websocket/frame-bytes.ts";
+import { isWellTyped, type PacketForm, packetFormOf } from "../../../api/websocket/frame-forms.ts";
 import {
-  frameBodyBytesMax,
-  frameLengthMax,
+  packetBodyBytesMax,
+  packetLengthMax,
   windowDefault,
 } from "../../../api/websocket/protocol.ts";
 import { isRepeatable } from "../../retry/may-resend.ts";
@@ -72,7 +72,7 @@ export class OutgoingCall {
   readonly collectBytesMax: number;
   readonly mayStream: HttpLimits["mayStream"];
   /** Undefined if only HTTP carries this kind of call. */
-  readonly form: FrameForm | undefined;
+  readonly form: PacketForm | undefined;
   /** The headers of the call's trace, as a flat list of names and values. */
   trace: readonly string[] = [];
   readonly #entry: Entry;
@@ -93,7 +93,7 @@ export class OutgoingCall {
     this.collectBytesMax =
       details.collectBytesMax ?? entry.responseBytesMax ?? jsonResponseBytesMax;
     this.mayStream = details.mayStream ?? false;
-    this.form = details.onlyByHttp === true ? undefined : frameFormOf(entry);
+    this.form = details.onlyByHttp === true ? undefined : packetFormOf(entry);
   }
 
   /** True if the call stages a change and does not commit it; a commit may fail after staging. */
@@ -142,10 +142,10 @@ export class OutgoingCall {
     const bytes = body?.whole;
     const { whole, exact } = splitExact(this.#entry.request, this.#request);
     if (form === undefined || !isWellTyped(form, whole)) return undefined;
-    if (body !== undefined && (bytes === undefined || bytes.length > frameBodyBytesMax))
+    if (body !== undefined && (bytes === undefined || bytes.length > packetBodyBytesMax))
       return undefined;
     const args = writeFields(form.request, whole);
-    args.body = bytes && frameBytes(bytes);
+    args.body = bytes && toJsonBytes(bytes);
     const window = form.streams ? (this.#details.window ?? windowDefault) : undefined;
     let text = `"${form.name}",${printJson(args)}`;
     if ((correlationId ?? window ?? exact) !== undefined || trace.length > 0) {
@@ -154,7 +154,7 @@ export class OutgoingCall {
       for (let at = 0; at < trace.length; at += 2) context[trace[at] ?? ""] = trace[at + 1];
       text += `,${JSON.stringify(context)}`;
     }
-    if (text.length > frameLengthMax) return undefined;
+    if (text.length > packetLengthMax) return undefined;
     const { changes, neverShed: isUrgent = false } = this.#entry;
     return { text, changes, isUrgent, window, unwanted: this.#details.unwanted };
   }

@@ -3,9 +3,9 @@ import { acceptedCorrelationId } from "../../../api/correlation-id.ts";
 import { LockdProtocolError } from "../../../api/errors.ts";
 import { isJsonObject, JsonText, parseJson } from "../../../api/json-text.ts";
 import { type Field, type Fields, rowsOf } from "../../../api/operations/fields.ts";
-import { bytesOf, type FrameBytes, isFrameBytes } from "../../../api/websocket/frame-bytes.ts";
-import type { FrameForm } from "../../../api/websocket/frame-forms.ts";
-import { callersMembers } from "../../../api/websocket/protocol.ts";
+import { fromJsonBytes, isJsonBytes, type JsonBytes } from "../../../api/websocket/frame-bytes.ts";
+import type { PacketForm } from "../../../api/websocket/frame-forms.ts";
+import { passThroughFields } from "../../../api/websocket/protocol.ts";
 import { utf8Text } from "../../../platform/bytes/utf8-text.ts";
 import { headerDecimal, headerText, type RawResponse, type ResponseHeaders } from "../attempt.ts";
 import { PacketStream } from "../websocket/packet-stream.ts";
@@ -22,7 +22,7 @@ export function smallBody({ body }: RawResponse): Uint8Array {
 export function jsonObject(bytes: Uint8Array): Json {
   let value: unknown;
   try {
-    value = parseJson(utf8Text(bytes), callersMembers);
+    value = parseJson(utf8Text(bytes), passThroughFields);
   } catch (cause) {
     throw new LockdProtocolError("protocol", "the answer is not JSON", { cause });
   }
@@ -31,7 +31,7 @@ export function jsonObject(bytes: Uint8Array): Json {
 }
 
 /** Parses the result in a packet; a stream is returned as it is. @throws LockdProtocolError */
-export function readPacket({ response: fields, streams }: FrameForm, packet: unknown): unknown {
+export function readPacket({ response: fields, streams }: PacketForm, packet: unknown): unknown {
   if (packet instanceof PacketStream) return packet;
   if (isJsonObject(packet) && !streams) return readFields(fields, packet);
   throw new LockdProtocolError("protocol", "the answer is not a JSON object");
@@ -112,7 +112,7 @@ const typeChecks: Readonly<
     is: (value) => (value instanceof JsonText ? value.text.startsWith("{") : isJsonObject(value)),
   },
   any: { wanted: "anything", is: () => true },
-  bytes: { wanted: "bytes", is: isFrameBytes },
+  bytes: { wanted: "bytes", is: isJsonBytes },
   list: { wanted: "a list", is: Array.isArray },
 };
 
@@ -134,7 +134,7 @@ function readField(json: Json, wire: string, field: Field<unknown>): unknown {
       return texts.length === 0 ? fallback : texts;
     }
     case "bytes":
-      return bytesOf(value as FrameBytes);
+      return fromJsonBytes(value as JsonBytes);
     case "milliseconds":
       return Math.round(value as number);
     case "true":

@@ -2,7 +2,7 @@
 
 import { LockdTransportError } from "../../../api/errors.ts";
 import { isJsonObject } from "../../../api/json-text.ts";
-import type { WebSocketMessage } from "../../../api/websocket/protocol.ts";
+import type { Packet } from "../../../api/websocket/protocol.ts";
 import {
   type AttemptLimits,
   type Interruptible,
@@ -61,7 +61,7 @@ export class WebSocketCall implements Interruptible {
   }
 
   /** Takes a packet from the server; true if it is the call's last. */
-  take([, value, error]: WebSocketMessage): boolean {
+  take([, value, error]: Packet): boolean {
     const window = this.#window;
     const isLast = window === undefined || value === undefined || error !== undefined;
     if (this.#isGivenUp && this.#stream === undefined) {

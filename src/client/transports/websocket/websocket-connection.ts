@@ -4,11 +4,11 @@ import type { Socket } from "node:net";
 import { type ClientOptions, WebSocket } from "ws";
 import { isJsonObject } from "../../../api/json-text.ts";
 import {
-  closedInOrder,
-  messagesIn,
+  gracefulCloseCode,
   type Notice,
   Outbox,
-  type WebSocketMessage,
+  type Packet,
+  packetsIn,
   webSocketProtocol,
 } from "../../../api/websocket/protocol.ts";
 import { BusyMap } from "../../../platform/bytes/busy-map.ts";
@@ -68,7 +68,7 @@ export class WebSocketConnection implements CallChannel {
   readonly #cancelled = new Set<number>();
   readonly #opening = Promise.withResolvers<Error | undefined>();
   readonly #end = Promise.withResolvers<CloseReason>();
-  #arrived: WebSocketMessage[] = [];
+  #arrived: Packet[] = [];
   #lastId = 0;
   /** The last call that was sent before the most recent traffic from the server. */
   #confirmedId = 0;
@@ -98,7 +98,9 @@ export class WebSocketConnection implements CallChannel {
         this.#cause ??= error;
       })
       // After an error, responses before the close code may have been lost.
-      .on("close", (code) => this.#onClose(code === closedInOrder && this.#cause === undefined));
+      .on("close", (code) =>
+        this.#onClose(code === gracefulCloseCode && this.#cause === undefined),
+      );
     this.#check = clock.schedule(pingMs, () => this.#checkSilence());
   }
 
@@ -148,7 +150,7 @@ export class WebSocketConnection implements CallChannel {
 
   #read(text: string): void {
     this.#onActivity();
-    const packets = messagesIn(text);
+    const packets = packetsIn(text);
     if (packets === undefined)
       this.destroy(new Error("the server sent something other than frames"));
     const isWorking = this.#arrived.length > 0;
