@@ -4,10 +4,10 @@
 export type Access = "any" | "read" | "write" | "read and write";
 
 /** Stands for all namespaces in a `Permission`. */
-export const everywhere = Symbol("everywhere");
+export const allNamespaces = Symbol("everywhere");
 
 /** Stands for at least one namespace, whichever it is. */
-export const somewhere = Symbol("somewhere");
+export const anyNamespace = Symbol("somewhere");
 
 /** A role in distributed transactions; every server is a coordinator too. */
 export type PeerRole = "coordinator" | "server";
@@ -16,7 +16,7 @@ export type Permission =
   | {
       readonly access: Access;
       /** As requested, not validated; undefined: the default namespace. */
-      readonly namespace: string | undefined | typeof everywhere | typeof somewhere;
+      readonly namespace: string | undefined | typeof allNamespaces | typeof anyNamespace;
     }
   | { readonly role: PeerRole };
 

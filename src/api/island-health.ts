@@ -79,11 +79,11 @@ export interface IslandProblem {
 /** The problems, blocking ones first. None for a store that is not part of a cluster. */
 export function islandProblems(status: IslandsStatus): readonly IslandProblem[] {
   const { config, selfEndpoint } = status;
-  if (selfEndpoint === undefined) return hasCompany(status) ? [notServed] : [];
+  if (selfEndpoint === undefined) return isClustered(status) ? [notServed] : [];
   if (config === undefined) return [notBootstrapped(status)];
   const quorum = quorumOf(status);
   const lacksMajority = quorum.answering < quorum.needed;
-  const lacksLeader = status.leaderEndpoint === undefined && hasCompany(status);
+  const lacksLeader = status.leaderEndpoint === undefined && isClustered(status);
   return [
     ...(lacksMajority ? [{ ...noMajority(quorum), ...whileCatchingUp(status, quorum) }] : []),
     ...(lacksLeader ? [noLeader] : []),
@@ -100,7 +100,7 @@ export function islandProblems(status: IslandsStatus): readonly IslandProblem[] 
 }
 
 /** True if other islands or a witness belong to this store's cluster. */
-export function hasCompany({ config }: IslandsStatus): boolean {
+export function isClustered({ config }: IslandsStatus): boolean {
   if (config === undefined) return false;
   return config.islands.length > 1 || config.voters.some(({ store }) => store !== undefined);
 }

@@ -30,7 +30,7 @@ export function isJsonObject(value: unknown): value is Record<string, unknown> {
 }
 
 /** One JSON value: plain, or `JsonText` where JavaScript would change it. @throws SyntaxError */
-export function keptJson(text: string): unknown {
+export function parsePassThrough(text: string): unknown {
   return parseOrKeepText(valueAt(text, 0).compact);
 }
 
@@ -51,7 +51,7 @@ function printsAs(value: unknown, text: string): boolean {
 }
 
 /**
- * Like JSON.parse, but fields with these names, at any depth, are parsed by `keptJson`, which takes
+ * Like JSON.parse, but fields with these names, at any depth, are parsed by `parsePassThrough`, which takes
  * their whole value.
  * @throws SyntaxError
  */

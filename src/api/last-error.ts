@@ -1,6 +1,6 @@
 /** The last error of a message, in the form in which it is stored. */
 import { LockdError } from "./errors.ts";
-import { keptJson, mapStrings, plainJson, printJson } from "./json-text.ts";
+import { mapStrings, parsePassThrough, plainJson, printJson } from "./json-text.ts";
 
 /** Limit of a last error as JSON: it is part of a record that is written often. */
 const lastErrorBytesMax = 16 * 1024;
@@ -42,7 +42,7 @@ export function lastErrorOf(value: unknown): unknown {
   if (isShort(text)) return error;
   for (const length of textLengths) {
     const shorter = mapStrings(text, (one) => cutText(one, length));
-    if (isShort(shorter)) return keptJson(shorter);
+    if (isShort(shorter)) return parsePassThrough(shorter);
   }
   return { message: cutText(text, summaryLength) };
 }

@@ -3,11 +3,11 @@ import type { X509Certificate } from "node:crypto";
 import type { CallerRights } from "../api/access.ts";
 import {
   type Access,
+  allNamespaces,
+  anyNamespace,
   type Caller,
-  everywhere,
   type PeerRole,
   type Permission,
-  somewhere,
 } from "../api/access.ts";
 import { failure } from "../api/errors.ts";
 import { normalizeNamespace } from "../api/names.ts";
@@ -107,13 +107,13 @@ function callerWith(
 function accessRefusal(
   claims: Claims,
   access: Access,
-  namespace: string | typeof everywhere | typeof somewhere,
+  namespace: string | typeof allNamespaces | typeof anyNamespace,
 ): string | undefined {
-  if (namespace === somewhere) {
+  if (namespace === anyNamespace) {
     const isEnough = [...claims.values()].some((perm) => grants(perm, access));
     return isEnough ? undefined : `has ${access} access to no namespace`;
   }
-  if (namespace === everywhere) {
+  if (namespace === allNamespaces) {
     // A namespace's own claim narrows the wildcard, so a call on all of them must respect it too.
     if (!claims.has(wildcard)) return `lacks ${access} access to all namespaces`;
     const narrow = [...claims].find(([, perm]) => !grants(perm, access));

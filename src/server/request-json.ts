@@ -2,7 +2,7 @@
 import { isInt64 } from "../api/decimals.ts";
 import type { ErrorCode } from "../api/error-registry.ts";
 import { failure, type LockdApiError } from "../api/errors.ts";
-import { fieldTexts, isJsonObject, JsonText, keptJson } from "../api/json-text.ts";
+import { fieldTexts, isJsonObject, JsonText, parsePassThrough } from "../api/json-text.ts";
 import { type AnyFields, type Field, type Json, rowsOf } from "../api/operations/fields.ts";
 import { isJsonBytes } from "../api/websocket/frame-bytes.ts";
 import { openBraceByte, ValueSkip } from "../lql/json/scan-json.ts";
@@ -42,7 +42,7 @@ export function decodeBody(text: string, fields: AnyFields, options: DecodeOptio
   const checked = checkFields(value, fields, options);
   // Pass-through values belong to the caller and keep their original text.
   for (const name of passThrough)
-    if (checked[name] !== undefined) checked[name] = keptJson(textOf(name));
+    if (checked[name] !== undefined) checked[name] = parsePassThrough(textOf(name));
   return checked;
 }
 

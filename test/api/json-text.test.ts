@@ -3,9 +3,9 @@
 import { describe, expect, test } from "vitest";
 import {
   JsonText,
-  keptJson,
   mapStrings,
   parseJson,
+  parsePassThrough,
   plainJson,
   printJson,
 } from "../../src/api/json-text.ts";
@@ -18,17 +18,17 @@ const delicate = [
 
 describe("one value", () => {
   test.each(delicate)("%s is printed as it was written", (text) => {
-    expect(printJson(keptJson(text))).toBe(text);
-    expect(printJson({ a: [{ b: keptJson(text) }], c: 1, d: undefined })).toBe(
+    expect(printJson(parsePassThrough(text))).toBe(text);
+    expect(printJson({ a: [{ b: parsePassThrough(text) }], c: 1, d: undefined })).toBe(
       `{"a":[{"b":${text}}],"c":1}`,
     );
-    expect(plainJson(keptJson(text))).toEqual(JSON.parse(text));
+    expect(plainJson(parsePassThrough(text))).toEqual(JSON.parse(text));
   });
 
   test("values that JavaScript preserves stay plain, and so do all strings", () => {
-    expect(keptJson(' { "a" : [ 1, "x y" ] } ')).toEqual({ a: [1, "x y"] });
-    expect(keptJson('"M\\u00fcller"')).toBe("Müller");
-    expect(() => keptJson("{")).toThrow(SyntaxError);
+    expect(parsePassThrough(' { "a" : [ 1, "x y" ] } ')).toEqual({ a: [1, "x y"] });
+    expect(parsePassThrough('"M\\u00fcller"')).toBe("Müller");
+    expect(() => parsePassThrough("{")).toThrow(SyntaxError);
   });
 });
 
@@ -54,8 +54,8 @@ describe("fields of a larger value", () => {
       fc.property(tree, tree, tree, (free, e, other) => {
         const text = `{"list":[{"free": ${free} ,"n":1}],"other":"free\\":1","e":${e}}`;
         const parsed = parseJson(text, names) as { list: [{ free: unknown }]; e: unknown };
-        expect(parsed.list[0].free).toEqual(keptJson(free));
-        expect(parsed.e).toEqual(keptJson(e));
+        expect(parsed.list[0].free).toEqual(parsePassThrough(free));
+        expect(parsed.e).toEqual(parsePassThrough(e));
         expect(parsed).toMatchObject({ list: [{ n: 1 }], other: 'free":1' });
         const around = parseJson(`{"x":${other}}`, ["nowhere"]);
         expect(around).toEqual(JSON.parse(`{"x":${other}}`));
@@ -74,7 +74,7 @@ describe("lone surrogates", () => {
     expect(printJson({ "\ud83e": "a🤖\ud83e" })).toBe('{"\ufffd":"a🤖\ufffd"}');
     expect(printJson("\\ud83e")).toBe('"\\\\ud83e"');
     const escaped = '{"n":1.0,"a":"\\ud83e\\udd16 \\udd16"}';
-    expect(printJson(keptJson(escaped))).toBe('{"n":1.0,"a":"\\ud83e\\udd16 \ufffd"}');
+    expect(printJson(parsePassThrough(escaped))).toBe('{"n":1.0,"a":"\\ud83e\\udd16 \ufffd"}');
   });
 
   test("mapStrings changes strings in place and leaves numbers alone", () => {

@@ -3,7 +3,7 @@ import { AssertionError } from "node:assert";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { everywhere, type Permission, somewhere } from "../../src/api/access.ts";
+import { allNamespaces, anyNamespace, type Permission } from "../../src/api/access.ts";
 import { failure } from "../../src/api/errors.ts";
 import type { ServedLockd } from "../../src/api/lockd.ts";
 import { noCluster } from "../../src/engine/consensus/no-island.ts";
@@ -49,8 +49,8 @@ afterAll(() => {
 function said(permission: Permission): string {
   if ("role" in permission) return permission.role;
   const { access, namespace } = permission;
-  if (namespace === somewhere) return `${access} somewhere`;
-  return `${access} in ${namespace === everywhere ? "all" : namespace}`;
+  if (namespace === anyNamespace) return `${access} somewhere`;
+  return `${access} in ${namespace === allNamespaces ? "all" : namespace}`;
 }
 
 test.each(rules)("%s needs %s", async (route, needs, { search = "", ...asking } = {}) => {

@@ -1,6 +1,6 @@
 /** The backup and restore calls. Both stream bytes of any length. */
 
-import { everywhere } from "../access.ts";
+import { allNamespaces } from "../access.ts";
 import type { BackupCounts, BackupRequest, Backups, RestoreResult } from "../backups.ts";
 import * as is from "./fields.ts";
 import type { AnyOperation, Operation } from "./operation.ts";
@@ -24,7 +24,7 @@ const save: Operation<BackupRequest, Record<never, never>> = {
   methods: ["GET"],
   access: ({ namespaces = [] }) =>
     namespaces.length === 0
-      ? [{ access: "read", namespace: everywhere }]
+      ? [{ access: "read", namespace: allNamespaces }]
       : namespaces.map((namespace) => ({ access: "read", namespace })),
   changes: false,
   request: { namespaces: is.optionalTexts },
@@ -37,7 +37,7 @@ const restore: Operation<Record<never, never>, RestoreResult> = {
   path: "/v1/x/restore",
   requestType: "application/octet-stream",
   methods: ["POST"],
-  access: () => [{ access: "write", namespace: everywhere }],
+  access: () => [{ access: "write", namespace: allNamespaces }],
   changes: true,
   noTimeout: true,
   repeatable: () => false,

@@ -5,15 +5,15 @@ import type * as api from "../cluster.ts";
 import * as is from "./fields.ts";
 import { clusterStatus, config } from "./islands.ts";
 import { type AnyPlainOperation, type Operation, plainOperations } from "./operation.ts";
-import { betweenServers, toCoordinate, toOperate } from "./transactions.ts";
+import { betweenServers, coordinatorPermissions, operatorPermissions } from "./transactions.ts";
 
-const asServer = (): readonly Permission[] => [{ role: "server" }, ...toOperate()];
+const asServer = (): readonly Permission[] => [{ role: "server" }, ...operatorPermissions()];
 
 const writing = { ...betweenServers, standby: true } as const;
 const reading = {
   method: "GET",
   methods: ["GET"],
-  access: toCoordinate,
+  access: coordinatorPermissions,
   changes: false,
   standby: true,
   routine: true,
@@ -95,7 +95,7 @@ export const clusterCalls = plainOperations("cluster", {
     ...writing,
     name: "tc.lease.acquire",
     path: "/v1/tc/lease/acquire",
-    access: toOperate,
+    access: operatorPermissions,
     request: {
       candidateId: is.optionalText,
       candidateEndpoint: is.optionalText,
@@ -109,7 +109,7 @@ export const clusterCalls = plainOperations("cluster", {
     ...writing,
     name: "tc.lease.renew",
     path: "/v1/tc/lease/renew",
-    access: toOperate,
+    access: operatorPermissions,
     request: { ...holder, ttlMs: is.optionalInteger },
     response: grant,
   },
@@ -118,7 +118,7 @@ export const clusterCalls = plainOperations("cluster", {
     ...writing,
     name: "tc.lease.release",
     path: "/v1/tc/lease/release",
-    access: toOperate,
+    access: operatorPermissions,
     request: holder,
     response: { released: is.yes },
   },

@@ -1,10 +1,10 @@
 /** The calls by which islands vote, and operators choose the voters. */
 
-import { somewhere } from "../access.ts";
+import { anyNamespace } from "../access.ts";
 import type * as api from "../islands.ts";
 import * as is from "./fields.ts";
 import { type AnyPlainOperation, plainOperations } from "./operation.ts";
-import { betweenServers, toOperate } from "./transactions.ts";
+import { betweenServers, operatorPermissions } from "./transactions.ts";
 
 const outcomes = ["commit", "rollback"] as const;
 const outcome = is.oneOf<api.Outcome>(outcomes);
@@ -91,7 +91,7 @@ export const islandsStatus: is.Fields<api.IslandsStatus> = {
   ...clusterStatus,
 };
 
-const changing = { ...betweenServers, routine: false, access: toOperate };
+const changing = { ...betweenServers, routine: false, access: operatorPermissions };
 const changed = { config: is.objectOf(configFields) };
 
 export const islandCalls = plainOperations("islands", {
@@ -101,7 +101,7 @@ export const islandCalls = plainOperations("islands", {
     path: "/v1/x/islands",
     method: "GET",
     methods: ["GET"],
-    access: () => [{ access: "any", namespace: somewhere }],
+    access: () => [{ access: "any", namespace: anyNamespace }],
     changes: false,
     request: {},
     response: islandsStatus,
@@ -111,7 +111,7 @@ export const islandCalls = plainOperations("islands", {
     ...betweenServers,
     name: "tc.vote",
     path: "/v1/tc/vote",
-    access: toOperate,
+    access: operatorPermissions,
     request: {
       storeId: is.optionalText,
       epoch: is.optionalInteger,
@@ -132,7 +132,7 @@ export const islandCalls = plainOperations("islands", {
     ...betweenServers,
     name: "tc.book",
     path: "/v1/tc/book",
-    access: toOperate,
+    access: operatorPermissions,
     request: {
       storeId: is.optionalText,
       after: is.optionalText,
@@ -157,7 +157,7 @@ export const islandCalls = plainOperations("islands", {
     ...betweenServers,
     name: "tc.standing",
     path: "/v1/tc/standing",
-    access: toOperate,
+    access: operatorPermissions,
     changes: false,
     request: { withHeld: is.optionalFlag },
     response: standing,
@@ -167,7 +167,7 @@ export const islandCalls = plainOperations("islands", {
     ...betweenServers,
     name: "tc.admit",
     path: "/v1/tc/admit",
-    access: toOperate,
+    access: operatorPermissions,
     request: {
       storeId: is.optionalText,
       epoch: is.optionalInteger,
@@ -182,7 +182,7 @@ export const islandCalls = plainOperations("islands", {
     ...betweenServers,
     name: "txn.close",
     path: "/v1/txn/close",
-    access: toOperate,
+    access: operatorPermissions,
     request: { joinsFrom: is.optionalInteger },
     response: { open: is.count },
   },

@@ -1,6 +1,6 @@
 /** The monitoring calls: overview, names, messages and the stream of changes. */
 
-import { everywhere, type Permission } from "../access.ts";
+import { allNamespaces, type Permission } from "../access.ts";
 import type * as api from "../observation.ts";
 import { changeKinds, haModes, messageStates } from "../observation.ts";
 import type { TxnParticipantStatus, TxnSummary } from "../transactions.ts";
@@ -49,7 +49,7 @@ const transaction: is.Fields<TxnSummary> = {
 
 /** Read access to each named namespace, or to all if none is named. */
 function toRead(namespaces: readonly (string | undefined)[]): readonly Permission[] {
-  if (namespaces.length === 0) return [{ access: "read", namespace: everywhere }];
+  if (namespaces.length === 0) return [{ access: "read", namespace: allNamespaces }];
   return namespaces.map((namespace) => ({ access: "read", namespace }));
 }
 

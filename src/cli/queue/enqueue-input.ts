@@ -1,7 +1,7 @@
 /** Input and output of `lockd enqueue`. */
 
 import { fstatSync } from "node:fs";
-import { keptJson } from "../../api/json-text.ts";
+import { parsePassThrough } from "../../api/json-text.ts";
 import type { BodyIn } from "../../api/lockd.ts";
 import { writeFields } from "../../api/operations/fields.ts";
 import { queueCalls } from "../../api/operations/queues.ts";
@@ -91,7 +91,7 @@ export function attributesInput(
   }
   if (fields.size === 0) return undefined;
   const json = [...fields].map(([name, value]) => `${JSON.stringify(name)}:${value}`);
-  return keptJson(`{${json.join(",")}}`) as Readonly<Record<string, unknown>>;
+  return parsePassThrough(`{${json.join(",")}}`) as Readonly<Record<string, unknown>>;
 }
 
 function pairOf(text: string, flag: string): { readonly name: string; readonly value: string } {

@@ -1,7 +1,7 @@
 /** An operator's work on a cluster: reading its status, calling its leader, joining an island. */
 
 import { failure, LockdApiError, LockdTransportError } from "../../api/errors.ts";
-import { hasCompany, islandProblems } from "../../api/island-health.ts";
+import { isClustered, islandProblems } from "../../api/island-health.ts";
 import type { IslandsStatus } from "../../api/islands.ts";
 import type { Lockd } from "../../api/lockd.ts";
 import { UsageError } from "../../api/usage-error.ts";
@@ -111,7 +111,7 @@ export async function joinCluster(own: Lockd, other: Lockd, options: JoinOptions
   const theirs = await statusOf(other).catch(explainDistrust);
   checkIsIsland(theirs, "the other server");
   // Once announced, the servers of two clusters would elect one leader.
-  if (!isSameCluster(before, theirs) && hasCompany(before) && hasCompany(theirs)) {
+  if (!isSameCluster(before, theirs) && isClustered(before) && isClustered(theirs)) {
     const why = "each already has other islands or a witness, and clusters never merge";
     throw failure("tc_not_joined", `${self} was not announced: ${why}`);
   }

@@ -2,7 +2,7 @@
 import { failure, LockdApiError } from "../../api/errors.ts";
 import type { Islands, StoreStanding, Voter, VoterConfig, VotingStore } from "../../api/islands.ts";
 import { islandCalls } from "../../api/operations/islands.ts";
-import { carried, type PlainOperation } from "../../api/operations/operation.ts";
+import { methodsOf, type PlainOperation } from "../../api/operations/operation.ts";
 import type { IslandServices, PolledIsland } from "./dependencies.ts";
 import { isAmong, nameOf } from "./voters.ts";
 import { type WitnessDependencies, Witnesses } from "./witnesses.ts";
@@ -225,7 +225,7 @@ export class Directory {
 
   island(backendHash: string): RemoteIsland {
     if (backendHash === this.#deps.backendHash) return this.#own;
-    return carried(islandCalls, (operation, request) =>
+    return methodsOf(islandCalls, (operation, request) =>
       this.callIsland(backendHash, operation, request),
     );
   }

@@ -3,11 +3,15 @@
  * file validates requests and connects the layers; `route/router.ts` is where a commit begins.
  */
 
-import { type Caller, everywhere, somewhere } from "../../api/access.ts";
+import { allNamespaces, anyNamespace, type Caller } from "../../api/access.ts";
 import { failure, LockdApiError } from "../../api/errors.ts";
 import type { Islands } from "../../api/islands.ts";
 import type { LockdCall } from "../../api/lockd.ts";
-import { toCoordinate, toDecideFor, toOperate } from "../../api/operations/transactions.ts";
+import {
+  coordinatorPermissions,
+  decidePermissions,
+  operatorPermissions,
+} from "../../api/operations/transactions.ts";
 import type * as api from "../../api/transactions.ts";
 import { noIslands } from "../consensus/no-island.ts";
 import { checkTxnId } from "../consensus/txn-ids.ts";
@@ -144,7 +148,7 @@ export class EngineTransactions implements api.Transactions {
     if (isFanOut) {
       // Other islands learn the outcome from this one's votes, so the caller needs rights in all
       // namespaces, and not only in those that take part here.
-      call?.caller?.require(toOperate());
+      call?.caller?.require(operatorPermissions());
       return { txnId, state: stateOrThrow(await distributed.learn(checked)) };
     }
     const caller = call?.caller && (await this.#checkLeaseRights(txnId, call.caller));
@@ -160,7 +164,7 @@ export class EngineTransactions implements api.Transactions {
     await this.recovery.catchUp(txnId, caller);
     if (caller !== undefined) {
       const { participants } = (await log.find(txnId)) ?? (await log.requireMarker(txnId));
-      caller.require(toDecideFor(participants, somewhere));
+      caller.require(decidePermissions(participants, anyNamespace));
     }
     return { txnId, state: await this.recovery.replay(txnId) };
   }
@@ -378,12 +382,12 @@ function authorizerOf(
   hasOtherIslands = false,
 ): Authorizer | undefined {
   if (caller === undefined) return undefined;
-  const otherwise = txnLocal === true ? somewhere : everywhere;
+  const otherwise = txnLocal === true ? anyNamespace : allNamespaces;
   const namesIslands = named.some(({ backendHash = "" }) => backendHash !== "");
   return ({ participants, isDistributed, isFinal }) => {
     // A holder that has decided by a release or an ack may ask what the outcome is.
     const isInquiry = (): boolean => !namesIslands && isFinal();
-    if (isDistributed && hasOtherIslands && !isInquiry()) caller.require(toCoordinate());
-    caller.require(toDecideFor([...named, ...participants], otherwise));
+    if (isDistributed && hasOtherIslands && !isInquiry()) caller.require(coordinatorPermissions());
+    caller.require(decidePermissions([...named, ...participants], otherwise));
   };
 }

@@ -5,7 +5,7 @@
 
 import type { Caller } from "../../api/access.ts";
 import { failure, LockdApiError } from "../../api/errors.ts";
-import { toOperate } from "../../api/operations/transactions.ts";
+import { operatorPermissions } from "../../api/operations/transactions.ts";
 import type { ResolveResult } from "../../api/transactions.ts";
 import { txnReplayIntervalMs, txnReplayRecordsMax, txnReplayRunMsMax } from "../limits.ts";
 import { type Monotonic, within } from "../ports/clock.ts";
@@ -167,7 +167,7 @@ export class Recovery {
     const { scope, log, paxos, distributed, island } = this.#deps;
     if (!(await scope.readIsDistributed(txnId))) return;
     const hasOthers = island()?.hasOthers === true;
-    if (hasOthers) caller?.require(toOperate());
+    if (hasOthers) caller?.require(operatorPermissions());
     const own = await log.findOutcome(txnId);
     if (own !== undefined) {
       // If the voters cannot be asked, this island's record is all that is known.

@@ -7,9 +7,9 @@ import type { Lockd } from "../../api/lockd.ts";
 import {
   type AnyFields,
   type Field,
+  type FieldRow,
   type Fields,
   type Json,
-  type Row,
   rowsOf,
   writeFields,
 } from "../../api/operations/fields.ts";
@@ -125,7 +125,7 @@ export function readHead<Request>(
 /** The header's value; undefined if the field has `allowed` and the value is not among them. */
 function headerOf(
   exchange: Exchange,
-  { header = "", field: { allowed } }: Row,
+  { header = "", field: { allowed } }: FieldRow,
 ): string | undefined {
   const text = exchange.header(header);
   return allowed === undefined || allowed.includes(text ?? "") ? text : undefined;
@@ -146,7 +146,7 @@ export function requestReader<Request>(
   };
 }
 
-function parameter(query: Query, { wire, field: { kind } }: Row): unknown {
+function parameter(query: Query, { wire, field: { kind } }: FieldRow): unknown {
   if (kind === "boolean") return query.flag(wire);
   const text = query.get(wire);
   if (kind === "strings") return text === undefined ? undefined : listOfText(text);
@@ -175,7 +175,7 @@ export function bodyReader<Request>(
   };
 }
 
-function fieldValue(row: Row, body: Readonly<Json>, exchange: Exchange): unknown {
+function fieldValue(row: FieldRow, body: Readonly<Json>, exchange: Exchange): unknown {
   const { wire, header, field } = row;
   const { orQuery, inQuery, of } = field;
   if (header !== undefined) return headerOf(exchange, row);
@@ -224,7 +224,7 @@ function fromWireNames(value: unknown, fields: AnyFields, within: string): unkno
 }
 
 /** Reads a nested field. The engine reports missing top-level fields, but not nested ones. */
-function nestedValue(object: Json, { wire, field }: Row, within: string): unknown {
+function nestedValue(object: Json, { wire, field }: FieldRow, within: string): unknown {
   const { kind, required, optional, fallback, allowed, of } = field;
   const value = object[wire];
   const name = `${within}.${wire}`;

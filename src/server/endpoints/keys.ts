@@ -1,5 +1,5 @@
 /** The hand-written endpoints for leases and states. */
-import { somewhere } from "../../api/access.ts";
+import { anyNamespace } from "../../api/access.ts";
 import { parseDecimal } from "../../api/decimals.ts";
 import { failure, LockdApiError } from "../../api/errors.ts";
 import type { AcquireRequest, UpdateResult } from "../../api/lockd.ts";
@@ -120,7 +120,7 @@ const readMutate = bodyReader(keyCalls.mutate);
 
 async function mutate(exchange: Exchange): Promise<void> {
   // The minimum permission for a mutate, whichever namespace the body turns out to name.
-  const namespace = nonBlank(exchange.query.get("namespace")) ?? somewhere;
+  const namespace = nonBlank(exchange.query.get("namespace")) ?? anyNamespace;
   const { jsonBytesMax } = exchange.lockdFor(
     { access: () => [{ access: "write", namespace }] },
     {},

@@ -1,5 +1,5 @@
 /** Reads request bodies, whole or as streams, within their size limits. */
-import { type Access, somewhere } from "../../api/access.ts";
+import { type Access, anyNamespace } from "../../api/access.ts";
 import type { ErrorCode } from "../../api/error-registry.ts";
 import { failure } from "../../api/errors.ts";
 import type { BodyIn } from "../../api/lockd.ts";
@@ -156,7 +156,7 @@ export async function collectLongText(exchange: Exchange, rules: LongBodyRules):
   if (isShort || hasNoBody(request)) {
     return bodyText(await collect(exchange, bytesMax, tooLargeCode), "invalid_body", true);
   }
-  if (!isPermitted) exchange.permit([{ access, namespace: somewhere }]);
+  if (!isPermitted) exchange.permit([{ access, namespace: anyNamespace }]);
   // A missing right is reported first, and the namespace may be in the body's first bytes.
   if (length > bodyBytesMaxDefault && (isPermitted || !exchange.caller)) rules.checkHead?.();
   const code = "invalid_body";

@@ -23,8 +23,8 @@ import { rowsOf } from "../../../api/operations/fields.ts";
 import { islandCalls } from "../../../api/operations/islands.ts";
 import { keyCalls, mutateCounters } from "../../../api/operations/keys.ts";
 import { haStatus } from "../../../api/operations/observation.ts";
-import { carried, type Operation } from "../../../api/operations/operation.ts";
-import { carriedTransactions } from "../../../api/operations/transactions.ts";
+import { methodsOf, type Operation } from "../../../api/operations/operation.ts";
+import { transactionMethodsOf } from "../../../api/operations/transactions.ts";
 import { renewalPath } from "../../../api/owner-path.ts";
 import type { Queries } from "../../../api/queries.ts";
 import type { Transactions } from "../../../api/transactions.ts";
@@ -77,9 +77,9 @@ export class HttpLockd implements Lockd {
     this.attachments = httpAttachments(this.#caller);
     this.queries = httpQueries(this.#caller);
     this.backups = httpBackups(this.#caller);
-    this.transactions = carriedTransactions(this.#caller.sendCall);
-    this.cluster = carried(clusterCalls, this.#caller.sendCall);
-    this.islands = carried(islandCalls, this.#caller.sendCall);
+    this.transactions = transactionMethodsOf(this.#caller.sendCall);
+    this.cluster = methodsOf(clusterCalls, this.#caller.sendCall);
+    this.islands = methodsOf(islandCalls, this.#caller.sendCall);
   }
 
   readonly acquire: Lockd["acquire"] = async (provided, call: TransportCall = {}) => {
@@ -278,7 +278,7 @@ function statusOfDescription(description: DescribeResult, wallMs: number): Statu
 function httpAttachments(caller: RemoteCaller): Attachments {
   const { attach, retrieve } = attachmentCalls;
   return {
-    ...carried(attachmentCalls, caller.sendCall),
+    ...methodsOf(attachmentCalls, caller.sendCall),
     /** Fails over to another endpoint only if the body can still be sent from its start. */
     attach: async (request, content, call) =>
       await caller.call(attach, request, call, { body: new OutgoingBody(content) }),

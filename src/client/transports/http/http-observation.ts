@@ -7,7 +7,7 @@ import {
   type Observation,
 } from "../../../api/observation.ts";
 import { observationCalls } from "../../../api/operations/observation.ts";
-import { carried } from "../../../api/operations/operation.ts";
+import { methodsOf } from "../../../api/operations/operation.ts";
 import type { ClientClock } from "../../../platform/client-ports.ts";
 import type { PacketStream } from "../websocket/packet-stream.ts";
 import { EventDecoder } from "./event-decoder.ts";
@@ -24,7 +24,7 @@ const changeSilenceMsMax = 60_000;
 export function httpObservation(caller: RemoteCaller): Observation {
   const readable = caller.options.credentials?.readable;
   return {
-    ...carried(observationCalls, caller.sendCall),
+    ...methodsOf(observationCalls, caller.sendCall),
     overview: (request, call) => {
       const requested = request.namespaces;
       const namespaces = requested?.length ? requested : (readable ?? requested);

@@ -1,7 +1,7 @@
 import { chunksOf } from "../../../api/bodies.ts";
 import { LockdProtocolError, LockdTransportError } from "../../../api/errors.ts";
 import type { BodyOut } from "../../../api/lockd.ts";
-import { carried } from "../../../api/operations/operation.ts";
+import { methodsOf } from "../../../api/operations/operation.ts";
 import { queryCalls, queryEndHeader } from "../../../api/operations/queries.ts";
 import type {
   DocumentRow,
@@ -31,7 +31,7 @@ export function httpQueries(caller: RemoteCaller): Queries {
       read: (response) => new HttpDocuments(response, request.namespace ?? "", sameKeys),
     });
   };
-  return { ...carried(queryCalls, caller.sendCall), keys, documents };
+  return { ...methodsOf(queryCalls, caller.sendCall), keys, documents };
 }
 
 /** Checks the return mode, by its header or else the content type. @throws LockdProtocolError */

@@ -4,7 +4,7 @@ import { splitExact } from "../../../api/exact-seconds.ts";
 import { printJson } from "../../../api/json-text.ts";
 import type { BodyIn } from "../../../api/lockd.ts";
 import { writeFields } from "../../../api/operations/fields.ts";
-import { carried } from "../../../api/operations/operation.ts";
+import { methodsOf } from "../../../api/operations/operation.ts";
 import { queueCalls } from "../../../api/operations/queues.ts";
 import type {
   Delivery,
@@ -46,7 +46,7 @@ const giveBackMsMax = 5_000;
 export type HttpQueues = Queues & StreamedCalls;
 
 export function httpQueues(caller: RemoteCaller): HttpQueues {
-  const plain = carried(queueCalls, (operation, request, call) => {
+  const plain = methodsOf(queueCalls, (operation, request, call) => {
     // A command knows only the id of its lease, so the server must recognise a repeated request.
     const isKeyed = operation.changes && caller.options.insistence !== undefined;
     const details = isKeyed ? { headers: ["x-idempotency-key", mintRepeatKey()] } : {};

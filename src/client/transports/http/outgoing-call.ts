@@ -3,11 +3,11 @@ import { exactHeader, splitExact } from "../../../api/exact-seconds.ts";
 import { headerValue } from "../../../api/header-value.ts";
 import { printJson } from "../../../api/json-text.ts";
 import {
+  type FieldRow,
   type Json,
-  type Row,
+  jsonValueOf,
   rowsOf,
   writeFields,
-  written,
 } from "../../../api/operations/fields.ts";
 import type { Operation } from "../../../api/operations/operation.ts";
 import { toJsonBytes } from "../../../api/websocket/frame-bytes.ts";
@@ -175,7 +175,7 @@ function spread<Request>(
       addHeader(headers, header, flagOrValue(row, value));
       continue;
     }
-    const encoded = written(field, value);
+    const encoded = jsonValueOf(field, value);
     if (method !== undefined || field.inQuery) {
       query += parameter(query, wire, encoded ?? field.fallback);
       continue;
@@ -190,7 +190,7 @@ function spread<Request>(
 }
 
 /** A flag with `allowed` is sent as its first word if true, and omitted otherwise. */
-function flagOrValue({ field: { kind, allowed } }: Row, value: unknown): unknown {
+function flagOrValue({ field: { kind, allowed } }: FieldRow, value: unknown): unknown {
   if (kind !== "boolean" || allowed === undefined) return value;
   return value === true ? allowed[0] : undefined;
 }

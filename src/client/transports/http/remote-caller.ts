@@ -1,6 +1,6 @@
 import { callerCorrelationId } from "../../../api/correlation-id.ts";
 import { LockdConfigError, LockdTransportError } from "../../../api/errors.ts";
-import type { Carry, Operation } from "../../../api/operations/operation.ts";
+import type { Operation, PlainCallSender } from "../../../api/operations/operation.ts";
 import { closedError, type TransportCall } from "../../../api/transport-call.ts";
 import { pause } from "../../../platform/pause.ts";
 import { anySignal } from "../../call-options.ts";
@@ -77,7 +77,8 @@ export class RemoteCaller {
   }
 
   /** Makes any call of the table that is JSON both ways. */
-  readonly sendCall: Carry = (operation, request, call) => this.call(operation, request, call);
+  readonly sendCall: PlainCallSender = (operation, request, call) =>
+    this.call(operation, request, call);
 
   /** `begin` and `send` in one. The response is read as JSON unless `options` has a `read`. */
   async call<Request, Response, Result = Response>(

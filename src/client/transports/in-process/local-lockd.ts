@@ -12,10 +12,10 @@ import { clusterCalls } from "../../../api/operations/cluster.ts";
 import { islandCalls } from "../../../api/operations/islands.ts";
 import { keyCalls } from "../../../api/operations/keys.ts";
 import { observationCalls } from "../../../api/operations/observation.ts";
-import { carried } from "../../../api/operations/operation.ts";
+import { methodsOf } from "../../../api/operations/operation.ts";
 import { queryCalls } from "../../../api/operations/queries.ts";
 import { queueCalls } from "../../../api/operations/queues.ts";
-import { carriedTransactions } from "../../../api/operations/transactions.ts";
+import { transactionMethodsOf } from "../../../api/operations/transactions.ts";
 import type { DocumentRow, Queries, QueryDocuments } from "../../../api/queries.ts";
 import type { Delivery, DeliveryStream, DequeueRequest, Queues } from "../../../api/queues.ts";
 import type { Transactions } from "../../../api/transactions.ts";
@@ -59,12 +59,12 @@ export class LocalLockd implements Lockd {
   constructor(options: LocalLockdOptions) {
     const caller = new StoreCaller(options);
     this.#caller = caller;
-    Object.assign(this, carried(keyCalls, caller.sendCall));
+    Object.assign(this, methodsOf(keyCalls, caller.sendCall));
     this.queues = localQueues(caller);
     this.attachments = localAttachments(caller);
-    this.transactions = carriedTransactions(caller.sendCall);
-    this.cluster = carried(clusterCalls, caller.sendCall);
-    this.islands = carried(islandCalls, caller.sendCall);
+    this.transactions = transactionMethodsOf(caller.sendCall);
+    this.cluster = methodsOf(clusterCalls, caller.sendCall);
+    this.islands = methodsOf(islandCalls, caller.sendCall);
     this.observation = localObservation(caller);
     this.queries = localQueries(caller);
     this.backups = localBackups(caller);
@@ -113,7 +113,7 @@ export class LocalLockd implements Lockd {
 
 function localAttachments(caller: StoreCaller): Attachments {
   return {
-    ...carried(attachmentCalls, caller.sendCall),
+    ...methodsOf(attachmentCalls, caller.sendCall),
     attach: (request, content, call) =>
       caller.upload(attachmentCalls.attach, request, { content, call }, (lockd, body, limited) =>
         lockd.attachments.attach(request, body, limited),
@@ -140,7 +140,7 @@ function localBackups(caller: StoreCaller): Backups {
 
 function localObservation(caller: StoreCaller): Observation {
   return {
-    ...carried(observationCalls, caller.sendCall),
+    ...methodsOf(observationCalls, caller.sendCall),
     /** Ends when a server takes the store over or leaves it; call again to continue. */
     async changes(request, call) {
       const stream = await caller.call(
@@ -157,7 +157,7 @@ function localObservation(caller: StoreCaller): Observation {
 
 function localQueries(caller: StoreCaller): Queries {
   return {
-    ...carried(queryCalls, caller.sendCall),
+    ...methodsOf(queryCalls, caller.sendCall),
     keys: (request, call) =>
       caller.call(queryCalls.keys, request, { call }, ({ queries }, limited) =>
         queries.keys(request, limited),
@@ -202,7 +202,7 @@ async function* awakeRows(
 /** The queues of one store: through its owner, or in this process. */
 function localQueues(caller: StoreCaller): Queues {
   return {
-    ...carried(queueCalls, caller.sendCall),
+    ...methodsOf(queueCalls, caller.sendCall),
     /** Not repeated after a lost response unless a dedupe key makes that harmless. */
     async enqueue(request, payload, provided: TransportCall = {}) {
       const isKeyless = provided.repeatKey === undefined && isReplayable(payload);

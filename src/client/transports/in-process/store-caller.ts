@@ -2,7 +2,7 @@ import assert from "node:assert";
 import { LockdError, LockdTimeoutError, LockdTransportError } from "../../../api/errors.ts";
 import type { Exact } from "../../../api/exact-seconds.ts";
 import type { BodyIn, Lockd, LockdCall } from "../../../api/lockd.ts";
-import type { Carry, Operation } from "../../../api/operations/operation.ts";
+import type { Operation, PlainCallSender } from "../../../api/operations/operation.ts";
 import { closedError } from "../../../api/transport-call.ts";
 import { LogOwned } from "../../../engine/ports/store.ts";
 import type { ClientClock } from "../../../platform/client-ports.ts";
@@ -176,7 +176,7 @@ export class StoreCaller {
   }
 
   /** Makes any JSON call of the operation table. */
-  readonly sendCall: Carry = (operation, request, call) =>
+  readonly sendCall: PlainCallSender = (operation, request, call) =>
     this.call(operation, request, { call }, (lockd, limited) =>
       operation.run(lockd, request, limited),
     );

@@ -5,7 +5,7 @@ import { failure } from "../../../api/errors.ts";
 import { islandProblems, voterName } from "../../../api/island-health.ts";
 import type { Islands } from "../../../api/islands.ts";
 import type { LockdCall } from "../../../api/lockd.ts";
-import { toCoordinate } from "../../../api/operations/transactions.ts";
+import { coordinatorPermissions } from "../../../api/operations/transactions.ts";
 import type * as api from "../../../api/transactions.ts";
 import { readRestoreMark } from "../../backup/restore-mark.ts";
 import { birthOf, checkTxnId } from "../../consensus/txn-ids.ts";
@@ -148,7 +148,7 @@ export class TxnViews {
       voters,
       nowMs: keys.nowMs(),
     });
-    if (isAllowed(call?.caller, toCoordinate())) return explanation;
+    if (isAllowed(call?.caller, coordinatorPermissions())) return explanation;
     // The details from other islands were fetched with the server's rights, which the caller lacks.
     const participants = explanation.participants.map((one) =>
       isLocal(this.#deps.settings, one)
