@@ -1,7 +1,7 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { Flags } from "../cli/flags.ts";
 import { retiredFlags } from "../cli/serve/retired-settings.ts";
-import { serveFlags, typedSettings } from "../cli/serve/settings.ts";
+import { flagSettings, serveFlags } from "../cli/serve/settings.ts";
 
 export default class Serve extends BaseCommand {
   static override summary = "Serve a store over HTTP, with mTLS if there is a server bundle";
@@ -37,7 +37,7 @@ export default class Serve extends BaseCommand {
     process.exitCode = await serve({
       bootstrap: flags.bootstrap,
       config: flags.config,
-      typed: typedSettings(flags),
+      typed: flagSettings(flags),
       flags,
       isRestored: flags.restored === true,
       version: this.context.version,

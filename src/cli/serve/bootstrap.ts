@@ -18,7 +18,7 @@ import { asLines } from "../output/plain-text.ts";
 import { blobSettingsOf } from "../store/blob-settings.ts";
 import type { ConfigConflict } from "./config-conflicts.ts";
 import { listenAddressOf } from "./listener-options.ts";
-import { configText, readers, readSettings, type SettingValues } from "./settings.ts";
+import { configText, readSettings, type SettingValues, settingReaders } from "./settings.ts";
 
 export interface BootstrapInput {
   readonly directory: string;
@@ -94,7 +94,7 @@ async function storeOf(
 
 /** The listener's settings are saved, so that a later start without flags uses this address. */
 function addressOf(provided: SettingValues) {
-  const { text, isOn } = readers(provided);
+  const { text, isOn } = settingReaders(provided);
   const listen = listenAddressOf(provided, true);
   const defaults = {
     "listen-proto": listen.proto,

@@ -3,7 +3,7 @@ import { realpathSync } from "node:fs";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { expandStoreUrl } from "../../platform/home-directory.ts";
 import { type LoadedConfig, serverValue } from "../connection/config-file.ts";
-import { readers, type SettingValues } from "./settings.ts";
+import { type SettingValues, settingReaders } from "./settings.ts";
 
 export interface ConfigConflict {
   readonly problem: string;
@@ -15,7 +15,7 @@ export async function configConflictsOf(
   config: LoadedConfig,
   env: NodeJS.ProcessEnv,
 ): Promise<ConfigConflict[]> {
-  const { text, isOn } = readers(settings);
+  const { text, isOn } = settingReaders(settings);
   const found: ConfigConflict[] = [];
   const stores = [text("store"), serverValue(config, "store") ?? ""];
   const [served, inFile] = await Promise.all(

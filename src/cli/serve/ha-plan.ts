@@ -8,7 +8,7 @@ import { knownConfigDirectory } from "../../platform/home-directory.ts";
 import { parseDuration, parseTimeLimit, parseWhole } from "../../platform/values.ts";
 import { expandPath } from "../../security/bundle-file.ts";
 import type { HaOptions, IslandSettings } from "../../server/node/options.ts";
-import { defaultOf, readers, type SettingName, type SettingValues } from "./settings.ts";
+import { defaultOf, type SettingName, type SettingValues, settingReaders } from "./settings.ts";
 
 const leaseMsMin = 5_000;
 const leaseMsMax = 30 * 60_000;
@@ -16,7 +16,7 @@ const singleLeaseMsDefault = 5 * 60_000;
 
 /** @throws UsageError naming the setting */
 export function haOptionsOf(settings: SettingValues): HaOptions {
-  const { text, ms } = readers(settings);
+  const { text, ms } = settingReaders(settings);
   const mode = text("ha") === "auto" ? "failover" : haModes.find((one) => one === text("ha"));
   if (mode === undefined) {
     throw new UsageError(`ha "${text("ha")}" must be one of ${haModes.join(", ")}, auto`);
@@ -57,7 +57,7 @@ export function islandSettingsOf(
   env: NodeJS.ProcessEnv,
   server: { readonly hasTls: boolean; readonly isRestored: boolean },
 ): IslandSettings | undefined {
-  const { text } = readers(settings);
+  const { text } = settingReaders(settings);
   const self = normalEndpoint(text("self"));
   const join = joinList(text("tc-join"));
   const fanOut = fanOutOf(settings);
@@ -109,7 +109,7 @@ function checkSecure(endpoints: readonly string[], hasTls: boolean): void {
 /** A value that would disable its setting, such as 0, selects the default. */
 function fanOutOf(settings: SettingValues): FanOutSettings {
   const read = (name: SettingName, parse: (text: string, name: string) => number, above = 0) => {
-    const text = readers(settings).text(name);
+    const text = settingReaders(settings).text(name);
     const value = /^-\d/.test(text) ? 0 : parse(text, name);
     return value > above ? value : parse(defaultOf(name), name);
   };

@@ -9,14 +9,14 @@ import { defaultServerBundle, knownConfigDirectory } from "../../platform/home-d
 import { expandPath, readBundleFile } from "../../security/bundle-file.ts";
 import type { ListenerAddress } from "../../server/listener.ts";
 import type { CertificateOptions } from "../../server/node/options.ts";
-import { readers, type SettingName, type SettingValues } from "./settings.ts";
+import { type SettingName, type SettingValues, settingReaders } from "./settings.ts";
 
 /** Undefined for plain HTTP. @throws UsageError, invalid_bundle */
 export function certificateOptionsOf(
   settings: SettingValues,
   env: NodeJS.ProcessEnv,
 ): CertificateOptions | undefined {
-  const { text, whole, isOn } = readers(settings);
+  const { text, whole, isOn } = settingReaders(settings);
   const directory = knownConfigDirectory(env);
   const named = (name: SettingName) =>
     text(name) === "" ? undefined : expandPath(text(name), env);
@@ -41,7 +41,7 @@ export function certificateOptionsOf(
 
 /** The bundle from the settings, or else the default one. @throws invalid_bundle if missing */
 export function serverBundlePath(settings: SettingValues, env: NodeJS.ProcessEnv) {
-  const named = readers(settings).text("bundle");
+  const named = settingReaders(settings).text("bundle");
   if (named !== "") {
     const file = expandPath(named, env);
     readBundleFile(file, "server");
@@ -65,7 +65,7 @@ export function defaultListenFor(settings: SettingValues, env: NodeJS.ProcessEnv
 }
 
 export function listenAddressOf(settings: SettingValues, hasTls: boolean): ListenerAddress {
-  const { text, isOn } = readers(settings);
+  const { text, isOn } = settingReaders(settings);
   const listen = text("listen") || defaultListen(hasTls);
   const protos = ["tcp", "tcp4", "tcp6", "unix"] as const;
   const proto = oneOf("listen-proto", settings["listen-proto"].text, protos);

@@ -5,7 +5,7 @@ import { parseDuration, parseSize } from "../../platform/values.ts";
 import type { GuardLimits } from "../../server/protection/connection-guard.ts";
 import type { SheddingOptions } from "../../server/protection/load-shedder.ts";
 import type { Limits } from "../../server/protection/shedding-rules.ts";
-import { defaultOf, readers, type SettingName, type SettingValues } from "./settings.ts";
+import { defaultOf, type SettingName, type SettingValues, settingReaders } from "./settings.ts";
 
 /** The default soft limit of consumers, as a share of the hard one. */
 const consumerSoftShare = 0.75;
@@ -21,12 +21,12 @@ export function protectionOptionsOf(settings: SettingValues, server: ProtectedSe
   const shedding = sheddingOptionsOf(settings, server.consumersMax);
   return {
     guard: guardLimitsOf(settings, server.isPlainLoopback),
-    shedding: readers(settings).isOn("qrf-disabled") ? undefined : shedding,
+    shedding: settingReaders(settings).isOn("qrf-disabled") ? undefined : shedding,
   };
 }
 
 function guardLimitsOf(settings: SettingValues, isPlainLoopback: boolean): GuardLimits | undefined {
-  const { text, whole, isOn } = readers(settings);
+  const { text, whole, isOn } = settingReaders(settings);
   const limits = {
     threshold: whole("connguard-failure-threshold", 2),
     windowMs: msOrDefault(settings, "connguard-failure-window"),
@@ -47,7 +47,7 @@ function guardLimitsOf(settings: SettingValues, isPlainLoopback: boolean): Guard
 }
 
 function sheddingOptionsOf(settings: SettingValues, consumersMax: number): SheddingOptions {
-  const { ms, whole } = readers(settings);
+  const { ms, whole } = settingReaders(settings);
   const delays = ["qrf-soft-delay", "qrf-engaged-delay", "qrf-recovery-delay"] as const;
   const defaultLimit = (name: SettingName): number => Number(defaultOf(name));
   const headroom = "qrf-memory-strict-headroom-percent";
@@ -70,7 +70,7 @@ function limitsOf(
   defaultLimit: (name: SettingName) => number,
   consumersMax: number,
 ): Limits {
-  const { text, whole } = readers(settings);
+  const { text, whole } = settingReaders(settings);
   const both = (read: (level: "soft" | "hard") => number) => ({
     soft: read("soft"),
     hard: read("hard"),
@@ -113,11 +113,11 @@ function isChosen(settings: SettingValues, name: SettingName): boolean {
 }
 
 function msOrDefault(settings: SettingValues, name: SettingName): number {
-  return readers(settings).ms(name) || parseDuration(defaultOf(name), name);
+  return settingReaders(settings).ms(name) || parseDuration(defaultOf(name), name);
 }
 
 function numberOf(settings: SettingValues, name: SettingName): number {
-  const text = readers(settings).text(name);
+  const text = settingReaders(settings).text(name);
   if (/^\d+(\.\d+)?$/.test(text)) return Number(text);
   throw new UsageError(`${name} "${text}" must be a number of at least 0, such as 80 or 2.5`);
 }

@@ -17,7 +17,12 @@ import {
   serverBundlePath,
 } from "./listener-options.ts";
 import { protectionOptionsOf } from "./protection-options.ts";
-import { readers, requiredStoreUrl, type SettingName, type SettingValues } from "./settings.ts";
+import {
+  requiredStoreUrl,
+  type SettingName,
+  type SettingValues,
+  settingReaders,
+} from "./settings.ts";
 
 export interface ServeOptions extends NodeOptions {
   readonly logLevel: LogLevel;
@@ -29,7 +34,7 @@ export function serveOptionsOf(
   env: NodeJS.ProcessEnv,
   { isPlain = false, isRestored = false } = {},
 ): ServeOptions {
-  const { text, ms, whole, isOn } = readers(settings);
+  const { text, ms, whole, isOn } = settingReaders(settings);
   const storeUrl = requiredStoreUrl(settings, env);
   const engineSettings = engineSettingsOf(settings);
   checkUnused(settings);
@@ -72,7 +77,7 @@ export function serveOptionsOf(
 }
 
 function engineSettingsOf(settings: SettingValues): EngineSettings {
-  const { text, ms } = readers(settings);
+  const { text, ms } = settingReaders(settings);
   const wholeSeconds = (name: SettingName): number => Math.max(1, Math.ceil(ms(name) / 1000));
   const defaultTtlSeconds = wholeSeconds("default-ttl");
   const maxTtlSeconds = wholeSeconds("max-ttl");
@@ -107,7 +112,7 @@ function logLevelOf(text: string) {
 const consumersMaxDefault = 10_000;
 
 function queueSettingsOf(settings: SettingValues, storeUrl: string) {
-  const { ms, whole, isOn } = readers(settings);
+  const { ms, whole, isOn } = settingReaders(settings);
   return {
     consumersMax: whole("queue-max-consumers", 0) || consumersMaxDefault,
     pollMs: Math.max(1, ms("queue-poll-interval")),
@@ -122,7 +127,7 @@ function queueSettingsOf(settings: SettingValues, storeUrl: string) {
 
 /** Validates settings that have no effect, or that apply only to the other kind of store. */
 function checkUnused(settings: SettingValues): void {
-  const { text, ms, whole, isOn } = readers(settings);
+  const { text, ms, whole, isOn } = settingReaders(settings);
   oneOf("json-util", text("json-util"), ["lockd", "jsonv2", "stdlib"]);
   parseSize(text("payload-spool-mem"), "payload-spool-mem");
   ms("queue-decision-cache-ttl");

@@ -260,7 +260,7 @@ function valueIn(source: (key: string) => string | undefined, name: SettingName)
 }
 
 /** Typed accessors for the settings; they throw a UsageError naming the setting. */
-export function readers(settings: SettingValues) {
+export function settingReaders(settings: SettingValues) {
   const text = (name: SettingName): string => settings[name].text.trim();
   return {
     text,
@@ -319,7 +319,7 @@ function flagOf(name: SettingName, [value, help, options]: ServerSetting) {
 export const secretSettings: readonly SettingName[] = ["azure-key", "azure-sas-token"];
 
 /** The settings with their secrets masked. */
-export function shownSettings(provided: SettingValues): SettingValues {
+export function maskedSettings(provided: SettingValues): SettingValues {
   const shown = serverSettings.map(([name]) => {
     const { text, source } = provided[name];
     const isSecret = text !== "" && secretSettings.includes(name);
@@ -343,7 +343,7 @@ export const storeFlags = Object.fromEntries(
 ) as Interfaces.FlagInput;
 
 /** The settings given on the command line, as strings. */
-export function typedSettings(
+export function flagSettings(
   flags: Readonly<Record<string, unknown>>,
 ): Partial<Record<SettingName, string>> {
   const provided = serverSettings.filter(([name]) => flags[flagNameOf(name)] !== undefined);

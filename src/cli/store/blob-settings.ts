@@ -6,11 +6,16 @@ import { parseSize, parseTimeLimit } from "../../platform/values.ts";
 import type { BlobSettings, RetryPolicy } from "../../storage/blobs/blob-settings.ts";
 import type { LoadedConfig } from "../connection/config-file.ts";
 import { noteOnce } from "../output/output.ts";
-import { readers, readSettings, type SettingName, type SettingValues } from "../serve/settings.ts";
+import {
+  readSettings,
+  type SettingName,
+  type SettingValues,
+  settingReaders,
+} from "../serve/settings.ts";
 
 /** The vendors' own variables are left to the adapters, which get `env`. @throws UsageError */
 export function blobSettingsOf(settings: SettingValues, env: NodeJS.ProcessEnv): BlobSettings {
-  const { text } = readers(settings);
+  const { text } = settingReaders(settings);
   const provided = (name: SettingName): string | undefined => text(name) || undefined;
   const size = (name: SettingName): number => parseSize(text(name), name);
   size("s3-max-part-size");
@@ -58,7 +63,7 @@ function encryptionByS3(text: string): BlobSettings["s3Sse"] {
 
 /** Only what is set, since the defaults depend on the kind of store. */
 function retryOf(settings: SettingValues): Partial<RetryPolicy> {
-  const { text, whole } = readers(settings);
+  const { text, whole } = settingReaders(settings);
   const retry: { -readonly [Name in keyof RetryPolicy]?: number } = {};
   if (text("storage-retry-attempts") !== "") retry.attempts = whole("storage-retry-attempts", 1);
   for (const [field, name] of [

@@ -5,7 +5,7 @@ import type { LogOptions } from "../../storage/lasting-store.ts";
 import { type LoadedConfig, loadConfig } from "../connection/config-file.ts";
 import { type ConnectInput, clientConfig, selectMode } from "../connection/mode.ts";
 import { commandEncryption } from "../serve/encryption-plan.ts";
-import { serverStore, typedSettings } from "../serve/settings.ts";
+import { flagSettings, serverStore } from "../serve/settings.ts";
 
 /** Undefined unless the store is a shared log. @throws invalid_store, UsageError */
 export async function logOptionsOf(
@@ -17,7 +17,7 @@ export async function logOptionsOf(
   const { locationOf } = await import("../../storage/store-place.ts");
   if ((await locationOf(store)).kind !== "log") return undefined;
   const { commandBlobSettings } = await import("./blob-settings.ts");
-  return { settings: commandBlobSettings(config, env, typedSettings(flags)) };
+  return { settings: commandBlobSettings(config, env, flagSettings(flags)) };
 }
 
 type StoreTargetFlags = Parameters<typeof serverStore>[0] & {

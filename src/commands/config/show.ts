@@ -3,7 +3,7 @@ import { clientConfig, type Mode, selectMode } from "../../cli/connection/mode.t
 import { jsonText, writeOut } from "../../cli/output/output.ts";
 import { asLines } from "../../cli/output/plain-text.ts";
 import { defaultListenFor } from "../../cli/serve/listener-options.ts";
-import { readSettings, shownSettings } from "../../cli/serve/settings.ts";
+import { maskedSettings, readSettings } from "../../cli/serve/settings.ts";
 import { withoutSecrets } from "../../platform/text.ts";
 
 export default class ConfigShow extends BaseCommand {
@@ -20,7 +20,7 @@ export default class ConfigShow extends BaseCommand {
     const client = shownMode(selectMode(this.input, config));
     const provided = readSettings({ flags: {}, env: process.env, config });
     const listen = provided.listen.text || defaultListenFor(provided, process.env);
-    const server = { ...shownSettings(provided), listen: { ...provided.listen, text: listen } };
+    const server = { ...maskedSettings(provided), listen: { ...provided.listen, text: listen } };
     if (flags.json) {
       const context = config.context?.name;
       await writeOut(jsonText({ config_file: config.path ?? null, context, client, server }));

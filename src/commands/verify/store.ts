@@ -3,7 +3,7 @@ import { loadConfig } from "../../cli/connection/config-file.ts";
 import { outputFlag } from "../../cli/flags.ts";
 import { writeResult } from "../../cli/output/output.ts";
 import { haOptionsOf } from "../../cli/serve/ha-plan.ts";
-import { readSettings, storeFlags, typedSettings } from "../../cli/serve/settings.ts";
+import { flagSettings, readSettings, storeFlags } from "../../cli/serve/settings.ts";
 import { serverStoreTarget } from "../../cli/store/store-options.ts";
 import { verifyText } from "../../cli/store/verify-output.ts";
 import { verifyStoreAndTransactions } from "../../client/admin/verify-store.ts";
@@ -35,7 +35,7 @@ export default class VerifyStore extends BaseCommand {
     const { env } = process;
     const target = await serverStoreTarget(flags, env);
     const config = await loadConfig(flags.config, env);
-    const settings = readSettings({ flags: typedSettings(flags), env, config });
+    const settings = readSettings({ flags: flagSettings(flags), env, config });
     const shared = target.log && { leaseMs: haOptionsOf(settings).leaseMs };
     const report = await verifyStoreAndTransactions({
       ...target,
