@@ -7,7 +7,7 @@ import path from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { type RealServer, startRealServer } from "../support/real-server.ts";
 import { until } from "../support/until.ts";
-import { type Answer, type Call, call, RawConnection } from "./raw-http.ts";
+import { type Call, call, RawConnection, type RawHttpResponse } from "./raw-http.ts";
 
 let directory: string;
 let server: RealServer;
@@ -26,7 +26,7 @@ afterAll(async () => {
 interface Held {
   readonly key: string;
   readonly headers: Readonly<Record<string, string>>;
-  readonly release: (rollback?: boolean) => Promise<Answer>;
+  readonly release: (rollback?: boolean) => Promise<RawHttpResponse>;
 }
 
 async function held(key = `wire/${keys++}`): Promise<Held> {
@@ -49,12 +49,12 @@ async function held(key = `wire/${keys++}`): Promise<Held> {
   };
 }
 
-function send(held: Held, target: string, options: Call = {}): Promise<Answer> {
+function send(held: Held, target: string, options: Call = {}): Promise<RawHttpResponse> {
   const joined = `${server.url}/v1/${target}${target.includes("?") ? "&" : "?"}key=${held.key}`;
   return call(joined, { ...options, headers: { ...held.headers, ...options.headers } });
 }
 
-function publicly(key: string, target: string): Promise<Answer> {
+function publicly(key: string, target: string): Promise<RawHttpResponse> {
   return call(`${server.url}/v1/${target}${target.includes("?") ? "&" : "?"}public=1&key=${key}`);
 }
 
@@ -138,7 +138,7 @@ test("an upload right after a download on one connection does not count as pipel
   const download = `GET ${target} HTTP/1.1\r\nHost: x\r\n${headers.join("")}\r\n`;
   const upload = uploadHead(lease, "name=g", "Transfer-Encoding: chunked");
   for (let round = 0; round < 100; round += 1) {
-    raw.heard = "";
+    raw.received = "";
     raw.say(download);
     await raw.until(/x{20000}$/);
     raw.say(`${upload}5\r\nround\r\n0\r\n\r\n`);

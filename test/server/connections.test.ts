@@ -12,7 +12,7 @@ import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
 import { type RealServer, startRealServer } from "../support/real-server.ts";
 import { until } from "../support/until.ts";
 import { chunked } from "./raw-chunks.ts";
-import { type Answer, call, RawConnection } from "./raw-http.ts";
+import { call, RawConnection, type RawHttpResponse } from "./raw-http.ts";
 
 const open: { stop(): Promise<void> }[] = [];
 
@@ -186,7 +186,7 @@ test("an upload that breaks off changes nothing", async () => {
 });
 
 /** The three headers of lease-bound calls. */
-function leaseHeaders({ json }: Answer): Record<string, string> {
+function leaseHeaders({ json }: RawHttpResponse): Record<string, string> {
   return {
     "x-lease-id": String(json.lease_id),
     "x-txn-id": String(json.txn_id),
@@ -259,8 +259,8 @@ test("an HTTP/1.0 client gets the documents of a query, without trailers", async
   const raw = new RawConnection(url);
   raw.say("GET /v1/query?return=documents&refresh=wait_for HTTP/1.0\r\n\r\n");
   await raw.closed();
-  expect(raw.heard).toMatch(/^HTTP\/1\.1 200 OK\r\n/);
-  expect(raw.heard).toMatch(/\r\n\r\n\{"ns":"default","key":"old","ver":1,"doc":\{"n":1\}\}\n$/);
+  expect(raw.received).toMatch(/^HTTP\/1\.1 200 OK\r\n/);
+  expect(raw.received).toMatch(/\r\n\r\n\{"ns":"default","key":"old","ver":1,"doc":\{"n":1\}\}\n$/);
 });
 
 test("a drain announces itself, refuses acquires, and lets holders finish", async () => {

@@ -58,7 +58,7 @@ async function responseTo(text: string): Promise<string> {
   raw.say(text);
   raw.hangUp();
   await raw.closed();
-  return raw.heard;
+  return raw.received;
 }
 
 async function untilWaiters(key: string, waiters: number): Promise<void> {
@@ -151,7 +151,7 @@ test("a waiter that half-closes later gets an error, and never the lease", async
   raw.hangUp();
   await untilWaiters(lease.key, 0);
   await raw.closed();
-  expect(raw.heard).toMatch(/^HTTP\/1\.1 409 Conflict\r\n/);
+  expect(raw.received).toMatch(/^HTTP\/1\.1 409 Conflict\r\n/);
   await release();
   expect((await acquired(lease.key)).token).toBe("2");
 });
@@ -176,7 +176,7 @@ test("waiters that hang up during a release leave the key free for the next call
     });
     await Promise.all([release(), ...leaving]);
     // One may have been granted before its hang-up was noticed; only that one got a lease.
-    const served = waiters.filter((raw) => raw.heard.includes("200 OK")).length;
+    const served = waiters.filter((raw) => raw.received.includes("200 OK")).length;
     expect(served).toBeLessThanOrEqual(1);
     const body = JSON.stringify({ key: lease.key, owner: "next", block_seconds: -1 });
     const next = await call(`${url}/v1/acquire`, { body });
@@ -201,7 +201,7 @@ test("a consumer that half-closes while waiting gets an error and no message", a
   await until(async () => expect((await stats(queue)).waiting_consumers).toBe(1));
   raw.hangUp();
   await raw.closed();
-  expect(raw.heard).toMatch(/^HTTP\/1\.1 409 Conflict\r\n/);
+  expect(raw.received).toMatch(/^HTTP\/1\.1 409 Conflict\r\n/);
   await enqueue(queue);
   expect(await stats(queue)).toMatchObject({ available: true, waiting_consumers: 0 });
 });
@@ -214,7 +214,7 @@ test("a subscription ends cleanly when its client stops sending, and leases no m
   await raw.until(/hello/);
   raw.hangUp();
   await raw.closed();
-  expect(raw.heard).toMatch(/\r\n0\r\n\r\n$/);
+  expect(raw.received).toMatch(/\r\n0\r\n\r\n$/);
   await enqueue(queue);
   expect((await stats(queue)).available).toBe(true);
 });
@@ -237,7 +237,7 @@ test("streams of changes end cleanly, too", async () => {
     await raw.until(/text\/event-stream/);
     raw.hangUp();
     await raw.closed();
-    expect(raw.heard).toMatch(/\r\n0\r\n\r\n$/);
+    expect(raw.received).toMatch(/\r\n0\r\n\r\n$/);
   }
 });
 

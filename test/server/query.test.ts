@@ -92,7 +92,7 @@ describe("keys", () => {
     const connection = new RawConnection(url);
     connection.say("POST /v1/query HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
     await connection.closed();
-    expect(connection.heard).toContain('"keys":["a","b","c/d"]');
+    expect(connection.received).toContain('"keys":["a","b","c/d"]');
   });
 
   test("limits and cursors", async () => {
@@ -185,7 +185,7 @@ async function received(target: string, method = "GET"): Promise<string> {
   const connection = new RawConnection(url);
   connection.say(`${method} ${target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n`);
   await connection.closed();
-  return connection.heard;
+  return connection.received;
 }
 
 /** Head, body without chunk sizes, and trailers of a chunked response. */
@@ -335,7 +335,7 @@ describe("documents", () => {
     await until(() => vi.advanceTimersByTime(500) && connection.socket.closed);
     vi.useRealTimers();
     store.scan = scan;
-    expect(connection.heard).toMatch(/^HTTP\/1\.1 409 Conflict\r\n/);
+    expect(connection.received).toMatch(/^HTTP\/1\.1 409 Conflict\r\n/);
   });
 });
 

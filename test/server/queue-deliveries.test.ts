@@ -180,7 +180,7 @@ describe("dequeue", () => {
       const connection = connected();
       connection.say(post("/v1/queue/dequeue", JSON.stringify(ask)));
       await connection.closed();
-      expect(connection.heard).not.toMatch(/--\r\n/);
+      expect(connection.received).not.toMatch(/--\r\n/);
     }
   });
 

@@ -199,7 +199,7 @@ describe.each(["mem://", "disk://"])("over %s", (store) => {
         const connection = new RawConnection(server.url);
         connection.say(post("/v1/queue/subscribe", JSON.stringify({ queue, owner: "go" })));
         const arrived = (): string | undefined => {
-          const { head, body } = dechunked(connection.heard);
+          const { head, body } = dechunked(connection.received);
           const boundary = boundaryIn(head);
           const at = /name="payload"[\s\S]*?\r\n\r\n/.exec(body);
           if (boundary === "" || at === null) return undefined;
@@ -221,8 +221,8 @@ describe.each(["mem://", "disk://"])("over %s", (store) => {
       );
       await connection.until(/one\r\n--[0-9a-f]+\r\n$/);
       await new Promise((resolve) => setTimeout(resolve, 300));
-      expect(connection.heard).not.toContain("two");
-      const meta = /\{"message".*\}/.exec(connection.heard)?.[0] ?? "{}";
+      expect(connection.received).not.toContain("two");
+      const meta = /\{"message".*\}/.exec(connection.received)?.[0] ?? "{}";
       const { message } = JSON.parse(meta) as { message: Record<string, unknown> };
       const { message_id, lease_id, fencing_token } = message;
       const ack = JSON.stringify({ queue, message_id, lease_id, fencing_token });

@@ -209,7 +209,7 @@ describe("stats and watch", () => {
       vi.advanceTimersByTime(19_999);
       vi.advanceTimersByTime(1);
       await connection.until(/: keepalive\n\n/);
-      expect(connection.heard.split(": keepalive\n\n")).toHaveLength(2);
+      expect(connection.received.split(": keepalive\n\n")).toHaveLength(2);
       connection.socket.destroy();
     } finally {
       vi.useRealTimers();

@@ -4,7 +4,7 @@ import { connect as connectTls } from "node:tls";
 import { request } from "undici";
 import { clientFor, dispatcherFor } from "./tls-clients.ts";
 
-export interface Answer {
+export interface RawHttpResponse {
   readonly status: number;
   readonly headers: Readonly<Record<string, string>>;
   readonly text: string;
@@ -18,7 +18,7 @@ export interface Call {
 }
 
 /** One request through a usual client, on a connection that no server may have closed meanwhile. */
-export async function call(url: string, options: Call = {}): Promise<Answer> {
+export async function call(url: string, options: Call = {}): Promise<RawHttpResponse> {
   const response = await request(url, {
     method: options.method ?? (options.body === undefined ? "GET" : "POST"),
     headers: { ...options.headers },
@@ -41,14 +41,14 @@ export async function call(url: string, options: Call = {}): Promise<Answer> {
 /** A connection for sending and receiving raw bytes. */
 export class RawConnection {
   readonly socket: Socket;
-  heard = "";
+  received = "";
 
   constructor(url: string, tls = clientFor(url)) {
     const { hostname: host, port } = new URL(url);
     const to = { host, port: Number(port) };
     this.socket = tls === undefined ? connect(to) : connectTls({ ...to, ...tls });
     this.socket.on("data", (chunk) => {
-      this.heard += chunk.toString("latin1");
+      this.received += chunk.toString("latin1");
     });
     this.socket.on("error", () => {});
   }
@@ -66,12 +66,12 @@ export class RawConnection {
   until(pattern: RegExp): Promise<string> {
     return new Promise((resolve, reject) => {
       const check = (): void => {
-        if (!pattern.test(this.heard)) return;
+        if (!pattern.test(this.received)) return;
         this.socket.off("data", check);
         this.socket.off("close", gone);
-        resolve(this.heard);
+        resolve(this.received);
       };
-      const gone = (): void => reject(new Error(`closed after: ${this.heard}`));
+      const gone = (): void => reject(new Error(`closed after: ${this.received}`));
       this.socket.on("data", check);
       this.socket.once("close", gone);
       check();

@@ -25,7 +25,7 @@ async function refusal(text: string): Promise<Heard> {
   const raw = new RawConnection(url);
   raw.say(text);
   await raw.closed();
-  const [head = "", body = ""] = raw.heard.split("\r\n\r\n");
+  const [head = "", body = ""] = raw.received.split("\r\n\r\n");
   expect(headerIn(head, "Content-Type")).toBe("application/json");
   expect(headerIn(head, "Content-Length")).toBe(String(body.length));
   expect(headerIn(head, "Connection")).toBe("close");
@@ -72,7 +72,7 @@ describe.concurrent("refused and closed", () => {
   test("a connection that never sends a request is closed without a response", async () => {
     const raw = new RawConnection(url);
     await raw.closed();
-    expect(raw.heard).toBe("");
+    expect(raw.received).toBe("");
   });
 
   test("413: extensions of chunks", async () => {
@@ -121,7 +121,7 @@ test("no error is written while an earlier request awaits its response", async (
   raw.say(`POST /v1/acquire HTTP/1.1\r\nContent-Length: ${waiting.length}\r\n\r\n${waiting}`);
   raw.say("garbage\r\n\r\n");
   await raw.closed();
-  expect(raw.heard).toBe("");
+  expect(raw.received).toBe("");
   const check = async () => (await call(`${url}/v1/x/status?key=held`)).json.waiters;
   await until(async () => expect(await check()).toBe(0));
 });
@@ -147,7 +147,7 @@ describe("unusual but served", () => {
     const raw = new RawConnection(url);
     raw.say("GET /v1/describe?key=k HTTP/1.0\r\n\r\n");
     await raw.closed();
-    expect(raw.heard).toMatch(/^HTTP\/1\.1 200 OK\r\n[\s\S]*"key":"k"/);
+    expect(raw.received).toMatch(/^HTTP\/1\.1 200 OK\r\n[\s\S]*"key":"k"/);
   });
 
   test("an Upgrade header is ignored", async () => {

@@ -226,9 +226,9 @@ export function httpSubscribeCases(http: HttpFixture): void {
     await queue.put("first");
     const raw = queue.subscribe({ wait_seconds: 5, page_size: 2 });
     await raw.until(/first\r\n--[0-9a-f]+\r\n$/);
-    const before = raw.heard;
+    const before = raw.received;
     await sleep(10_500);
-    expect(raw.heard).toBe(before);
+    expect(raw.received).toBe(before);
     await queue.put("second");
     expect(await raw.until(/second\r\n--[0-9a-f]+\r\n$/)).not.toContain("filename");
     raw.socket.destroy();
@@ -242,7 +242,7 @@ export function httpSubscribeCases(http: HttpFixture): void {
     raw.socket.destroy();
     await until(async () => (await queue.post("stats")).json.waiting_consumers === 0);
     await queue.expectEmpty();
-    const { message } = JSON.parse(/\{"message".*\}/.exec(raw.heard)?.[0] ?? "");
+    const { message } = JSON.parse(/\{"message".*\}/.exec(raw.received)?.[0] ?? "");
     const left = { message, payload: "", payloadHead: "", metaHead: "" };
     const short = await queue.post("extend", { ...identityIn(left), extend_by_seconds: 1 });
     const again = await queue.take();
@@ -255,7 +255,7 @@ export function httpSubscribeCases(http: HttpFixture): void {
     await queue.put("x");
     const raw = queue.subscribe({ wait_seconds: -1 }, "subscribeWithState");
     await raw.until(/\r\n0\r\n\r\n$/);
-    const { head, body } = dechunked(raw.heard);
+    const { head, body } = dechunked(raw.received);
     const [first] = deliveriesIn(body, boundaryIn(head));
     raw.socket.destroy();
     if (first === undefined) throw new Error("no delivery");

@@ -2,7 +2,7 @@
  * Which error is reported when a request has several: each row fixes the error that was reported
  * and names the next.
  */
-import type { Answer } from "../../server/raw-http.ts";
+import type { RawHttpResponse } from "../../server/raw-http.ts";
 import { expect, freshKey, longAgo, sha256, test } from "../lockd-suite.ts";
 import type { HttpFixture } from "./http-fixture.ts";
 
@@ -85,7 +85,7 @@ export function httpErrorOrderCases(http: HttpFixture): void {
   const send = (
     path: string,
     { key, namespace, body, headers }: RequestFields,
-  ): Promise<Answer> => {
+  ): Promise<RawHttpResponse> => {
     const query = new URLSearchParams();
     if (key !== undefined) query.set("key", key);
     if (namespace !== undefined) query.set("namespace", namespace);

@@ -4,7 +4,7 @@
 import { afterAll, beforeAll, describe, expect } from "vitest";
 import type { Store } from "../../../src/engine/ports/store.ts";
 import type { NamespaceIndex } from "../../../src/engine/query/candidates.ts";
-import { type Answer, type Call, call } from "../../server/raw-http.ts";
+import { type Call, call, type RawHttpResponse } from "../../server/raw-http.ts";
 import { type RealServer, startRealServer } from "../../support/real-server.ts";
 import { freshKey } from "../lockd-suite.ts";
 
@@ -24,7 +24,7 @@ const envelope = new Map<string, (value: unknown) => boolean>([
 ]);
 
 /** Checks what must hold for every response, whatever the request was. */
-function checkResponse({ status, headers, json, text }: Answer): void {
+function checkResponse({ status, headers, json, text }: RawHttpResponse): void {
   expect(Object.values(headers)).not.toContain("");
   expect(headers["x-correlation-id"]).toMatch(/^[\x20-\x7e]{1,128}$/);
   for (const name of integerHeaders) expect(headers[name] ?? "0").toMatch(/^(0|[1-9]\d*)$/);
@@ -41,7 +41,7 @@ function checkResponse({ status, headers, json, text }: Answer): void {
 
 export interface HttpLease {
   readonly key: string;
-  readonly response: Answer;
+  readonly response: RawHttpResponse;
   /** `?key=…`, and the three headers of lease-bound calls. */
   readonly query: string;
   readonly headers: Readonly<Record<string, string>>;
@@ -52,7 +52,7 @@ export interface HttpLease {
 export class HttpFixture {
   url = "";
 
-  async ask(path: string, options: Call = {}): Promise<Answer> {
+  async ask(path: string, options: Call = {}): Promise<RawHttpResponse> {
     const response = await call(`${this.url}${path}`, options);
     checkResponse(response);
     return response;
@@ -64,12 +64,12 @@ export class HttpFixture {
   }
 
   /** The code and status a request is refused with. */
-  async refused(response: Promise<Answer>): Promise<string> {
+  async refused(response: Promise<RawHttpResponse>): Promise<string> {
     const { status, json } = await response;
     return `${status} ${json.error}`;
   }
 
-  acquire(more: object = {}): Promise<Answer> {
+  acquire(more: object = {}): Promise<RawHttpResponse> {
     return this.post("/v1/acquire", { owner: "w", ttl_seconds: 600, block_seconds: -1, ...more });
   }
 
@@ -94,7 +94,7 @@ export class HttpFixture {
     return this.post(`/v1/update${lease.query}`, body, { ...lease.headers, ...headers });
   }
 
-  release(lease: HttpLease, more: object = {}): Promise<Answer> {
+  release(lease: HttpLease, more: object = {}): Promise<RawHttpResponse> {
     return this.post("/v1/release", { ...lease.body, ...more }, lease.headers);
   }
 
@@ -105,11 +105,11 @@ export class HttpFixture {
     expect((await this.release(lease)).json).toEqual({ released: true });
   }
 
-  getPublic(key: string): Promise<Answer> {
+  getPublic(key: string): Promise<RawHttpResponse> {
     return this.post(`/v1/get?key=${key}&public=1`);
   }
 
-  describe(key: string): Promise<Answer> {
+  describe(key: string): Promise<RawHttpResponse> {
     return this.ask(`/v1/describe?key=${key}`);
   }
 }

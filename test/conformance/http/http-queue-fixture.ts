@@ -1,7 +1,7 @@
 /** Queue calls as raw HTTP: builds the multipart requests and parses the multipart responses. */
 import { expect } from "vitest";
 import { boundaryIn, dechunked, post } from "../../server/raw-chunks.ts";
-import { type Answer, RawConnection } from "../../server/raw-http.ts";
+import { RawConnection, type RawHttpResponse } from "../../server/raw-http.ts";
 import { until } from "../../support/until.ts";
 import { freshQueue } from "../queue-story.ts";
 import type { HttpFixture } from "./http-fixture.ts";
@@ -61,7 +61,11 @@ export class HttpQueueFixture {
   }
 
   /** Sends a multipart body unchanged. */
-  send(form: string, headers: Readonly<Record<string, string>> = {}, search = ""): Promise<Answer> {
+  send(
+    form: string,
+    headers: Readonly<Record<string, string>> = {},
+    search = "",
+  ): Promise<RawHttpResponse> {
     const type = { "Content-Type": "multipart/related; boundary=b" };
     return this.http.post(`/v1/queue/enqueue${search}`, form, { ...type, ...headers });
   }
@@ -76,7 +80,7 @@ export class HttpQueueFixture {
     return this.http.post(`/v1/queue/${verb}`, { queue: this.queue, ...more }, headers);
   }
 
-  ask(more: object = {}, verb = "dequeue"): Promise<Answer> {
+  ask(more: object = {}, verb = "dequeue"): Promise<RawHttpResponse> {
     return this.post(verb, { owner: "w", wait_seconds: -1, ...more });
   }
 
@@ -118,7 +122,7 @@ export function identityIn({ message }: HttpDelivery): Record<string, unknown> {
 
 /** What arrived on a stream so far, without its chunk sizes. */
 export function receivedText(raw: RawConnection): string {
-  return dechunked(raw.heard).body;
+  return dechunked(raw.received).body;
 }
 
 /** Waits for a text on a stream, wherever flow control has cut its chunks. */

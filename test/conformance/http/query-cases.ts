@@ -37,8 +37,8 @@ export class HttpDataset {
     const path = `/v1/query?namespace=${this.namespace}&return=documents${search}`;
     raw.say(`GET ${path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n`);
     await raw.closed();
-    const { head, body } = dechunked(raw.heard);
-    const behind = raw.heard.slice(raw.heard.lastIndexOf("\r\n0\r\n") + 5);
+    const { head, body } = dechunked(raw.received);
+    const behind = raw.received.slice(raw.received.lastIndexOf("\r\n0\r\n") + 5);
     expect(behind.endsWith("\r\n\r\n")).toBe(true);
     return { head, body, trailers: behind.slice(0, -4).split("\r\n") };
   }

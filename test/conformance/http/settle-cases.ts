@@ -1,7 +1,7 @@
 /** Watch, stats, ack, nack, extend and the state of a message as raw HTTP. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { post } from "../../server/raw-chunks.ts";
-import { type Answer, RawConnection } from "../../server/raw-http.ts";
+import { RawConnection, type RawHttpResponse } from "../../server/raw-http.ts";
 import { expect, lasts, longAgo, test } from "../lockd-suite.ts";
 import type { HttpFixture } from "./http-fixture.ts";
 import {
@@ -87,7 +87,7 @@ export function httpObserverCases(http: HttpFixture): void {
 }
 
 export function httpSettleCases(http: HttpFixture): void {
-  const refused = (response: Promise<Answer>) => http.refused(response);
+  const refused = (response: Promise<RawHttpResponse>) => http.refused(response);
 
   test("a message is acked only once", async () => {
     const queue = new HttpQueueFixture(http);

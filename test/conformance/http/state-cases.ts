@@ -130,7 +130,7 @@ export function httpUpdateCases(http: HttpFixture): void {
     for (const part of ["[1,", " 2]"]) raw.say(`${part.length.toString(16)}\r\n${part}\r\n`);
     raw.say("0\r\n\r\n");
     await raw.closed();
-    const { head, body } = dechunked(raw.heard);
+    const { head, body } = dechunked(raw.received);
     expect(head).toMatch(/^HTTP\/1\.1 200 /);
     expect(JSON.parse(body)).toMatchObject({ new_version: 1, bytes: 5 });
     expect(headerIn(head, "ETag")).toBe(sha256("[1,2]"));

@@ -96,7 +96,7 @@ test("an unread query over HTTP/1.1 is cut for another, and does not look comple
   await afterStall(query);
   raw.socket.resume();
   await closed;
-  expect(raw.heard.slice(-10)).not.toContain("\r\n0\r\n");
+  expect(raw.received.slice(-10)).not.toContain("\r\n0\r\n");
 });
 
 test("an unread query over HTTP/2 is cut for another", async () => {

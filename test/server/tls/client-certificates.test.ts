@@ -42,7 +42,7 @@ describe("the handshake", () => {
     const raw = fixture.http1({ ...nobody, maxVersion });
     raw.say(health);
     const [error] = await once(raw.socket, "error");
-    expect([raw.heard, error.message]).toEqual(["", expect.stringMatching(/ alert /)]);
+    expect([raw.received, error.message]).toEqual(["", expect.stringMatching(/ alert /)]);
     await fixture.logged({ remote: "127.0.0.1", reason: "the client presented no certificate" });
   });
 
@@ -122,11 +122,11 @@ describe.each([
     for (const bundle of [user, foreigner]) {
       const raw = fixture.http1(as(bundle));
       raw.socket.on("session", () => {
-        raw.heard = "a ticket";
+        raw.received = "a ticket";
       });
       raw.say(health);
       await raw.closed();
-      expect(raw.heard).toBe("");
+      expect(raw.received).toBe("");
       await fixture.logged({ level: "warn", event: `mtls: certificate ${bundle.serial} revoked` });
     }
   });
@@ -319,7 +319,7 @@ test("over HTTP/1.1 a client may still pipeline requests, stop sending and read 
   await once(raw.socket, "secureConnect");
   raw.socket.end(acquire({ owner: "a" }) + acquire({ owner: "b", block_seconds: 600 }));
   await raw.closed();
-  expect(raw.heard.match(/HTTP\/1.1 \d+/g)).toEqual(["HTTP/1.1 200", "HTTP/1.1 409"]);
+  expect(raw.received.match(/HTTP\/1.1 \d+/g)).toEqual(["HTTP/1.1 200", "HTTP/1.1 409"]);
 });
 
 test("spans say that the caller was identified", async () => {

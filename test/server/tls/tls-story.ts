@@ -72,7 +72,7 @@ export async function tlsFixture(options: Options = {}) {
       raw.say(health);
       return raw.until(/^HTTP\/1.1 200 /).then(
         () => "served",
-        () => raw.heard,
+        () => raw.received,
       );
     },
     reload: (tls: Partial<TestTls>) =>
