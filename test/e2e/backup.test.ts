@@ -224,7 +224,7 @@ test("an empty backup gets a warning when it is saved and when it is restored", 
 });
 
 test("backup and restore name a transaction that other islands may commit", async () => {
-  const rig = await Islands.founded({ servers: ["a1", "b1"] });
+  const rig = await Islands.bootstrapped({ servers: ["a1", "b1"] });
   const txnId = rig.txnId();
   await stage(rig, "b1", txnId);
   const store = await openStore(sandbox.storeUrl, { accessMode: "shared" });

@@ -37,7 +37,7 @@ export interface IslandsOptions {
   readonly servers: readonly string[];
   /** The `--join` list of each server; default: all servers. */
   readonly join?: (name: string) => readonly string[];
-  /** For `founded`: the first two islands and the witness vote. */
+  /** For `bootstrapped`: the first two islands and the witness vote. */
   readonly witness?: boolean;
   /** The leader's lease; default 2 s, so a membership lasts 6 s. */
   readonly leaseMs?: number;
@@ -95,15 +95,15 @@ export class Islands extends IslandNetwork {
   }
 
   /** All servers run, have voters and a leader, and know where each island listens. */
-  static async founded(options: IslandsOptions): Promise<Islands> {
+  static async bootstrapped(options: IslandsOptions): Promise<Islands> {
     const rig = new Islands(options);
     await rig.run(Promise.all(options.servers.map((name) => rig.start(name))));
-    await rig.agreed();
+    await rig.untilConverged();
     if (options.witness !== true) return rig;
     const hashes = [...new Set(options.servers.map(hashOf))].slice(0, 2);
     const voters = [...hashes.map((backendHash) => ({ backendHash })), { store: witnessUrl }];
     await rig.run(rig.engine(await rig.elected()).islands.nameVoters({ voters }));
-    await rig.agreed();
+    await rig.untilConverged();
     return rig;
   }
 
@@ -250,7 +250,7 @@ export class Islands extends IslandNetwork {
   }
 
   /** Waits until the running islands are one cluster whose voters have started, with a leader. */
-  async agreed(): Promise<void> {
+  async untilConverged(): Promise<void> {
     await this.until(async () => {
       const active = this.running.filter((name) => this.#life(name).engine !== undefined);
       const all = await Promise.all(active.map((name) => this.engine(name).islands.status({})));

@@ -101,7 +101,7 @@ test.for([
 ] as const)(
   "a local %s refuses another island, but not an unrelated store",
   async ([holder, around]) => {
-    const rig = await Islands.founded({ servers: ["a1", "b1"] });
+    const rig = await Islands.bootstrapped({ servers: ["a1", "b1"] });
     const connection = { lockd: rig.engine("b1"), mode: modeOf("us") };
     const join = (home: string, more: object = around) =>
       joinTxn(connection, txnId, {

@@ -47,7 +47,7 @@ export function late<T extends object>(find: () => T, own: Partial<T> = {}): T {
 }
 
 export async function founded(options: Partial<IslandsOptions> = {}) {
-  const rig = await Islands.founded({ servers: ["a1", "b1"], witness: true, ...options });
+  const rig = await Islands.bootstrapped({ servers: ["a1", "b1"], witness: true, ...options });
   const leader = await rig.elected();
   const other = leader === "a1" ? "b1" : "a1";
   const [here, there] = [clientOf(rig, leader), clientOf(rig, other)];

@@ -295,7 +295,7 @@ describe("nothing is sent to", () => {
   test("an island of another cluster", async () => {
     const { rig, here } = await founded();
     // The rig's ids count its servers, so only a third one founds under another id.
-    const stranger = await Islands.founded({ servers: ["x1", "y1", "c1"] });
+    const stranger = await Islands.bootstrapped({ servers: ["x1", "y1", "c1"] });
     await refuses(rig, here.client, clientOf(stranger, "c1").client, /different clusters/);
   });
 

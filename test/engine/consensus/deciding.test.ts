@@ -5,7 +5,7 @@ import { decide, participant, roles, shown, stage, stateOrCode } from "./story.t
 
 /** Two islands and a witness, with a change staged on each. */
 async function stagedOnTwo(options: Partial<IslandsOptions> = {}) {
-  const rig = await Islands.founded({ servers: ["a1", "b1"], witness: true, ...options });
+  const rig = await Islands.bootstrapped({ servers: ["a1", "b1"], witness: true, ...options });
   const { leader, other } = await roles(rig);
   const txnId = rig.txnId();
   const leases = [await stage(rig, leader, txnId), await stage(rig, other, txnId)] as const;
@@ -76,7 +76,7 @@ describe("without faults", () => {
   });
 
   test("nothing joins after the decision, also on an island that has not learned it", async () => {
-    const rig = await Islands.founded({ servers: ["a1", "b1"] });
+    const rig = await Islands.bootstrapped({ servers: ["a1", "b1"] });
     const { leader, other } = await roles(rig);
     const txnId = rig.txnId();
     const late = await rig.engine(other).acquire({ key: "k", owner: "test", txnId });
@@ -88,7 +88,7 @@ describe("without faults", () => {
   });
 
   test("a local transaction of the same id is a different transaction", async () => {
-    const rig = await Islands.founded({ servers: ["a1", "b1"] });
+    const rig = await Islands.bootstrapped({ servers: ["a1", "b1"] });
     const { leader, other } = await roles(rig);
     const txnId = rig.txnId();
     const local = await rig
@@ -187,7 +187,7 @@ describe("when an island is down", () => {
   });
 
   test("without a majority a key stays held beyond its lease, without a busy wait", async () => {
-    const rig = await Islands.founded({ servers: ["a1", "b1"] });
+    const rig = await Islands.bootstrapped({ servers: ["a1", "b1"] });
     const txnId = rig.txnId();
     await stage(rig, "b1", txnId, { ttlSeconds: 5 });
     rig.abort("a1");
@@ -204,7 +204,7 @@ describe("when an island is down", () => {
   });
 
   test("a thousand transactions in doubt cause as few calls as one", async () => {
-    const rig = await Islands.founded({ servers: ["a1", "b1"] });
+    const rig = await Islands.bootstrapped({ servers: ["a1", "b1"] });
     for (let at = 0; at < 1_000; at += 1) {
       const txnId = rig.txnId();
       const lease = await rig
@@ -228,7 +228,7 @@ describe("when an island is down", () => {
 
   test("an operator may force an outcome in doubt, and is warned if it was wrong", async () => {
     const { reached, island } = gate();
-    const rig = await Islands.founded({ servers: ["a1", "b1"], island });
+    const rig = await Islands.bootstrapped({ servers: ["a1", "b1"], island });
     const txnId = rig.txnId();
     await stage(rig, "b1", txnId);
     const resolve = (force: boolean) =>
@@ -249,7 +249,7 @@ describe("when an island is down", () => {
   });
 
   test("a leader that was forced passes on the voters' outcome, not its own", async () => {
-    const rig = await Islands.founded({ servers: ["a1", "b1", "c1"] });
+    const rig = await Islands.bootstrapped({ servers: ["a1", "b1", "c1"] });
     const { leader, other } = await roles(rig);
     const others = rig.running.filter((name) => name !== leader);
     const txnId = rig.txnId();
@@ -265,7 +265,7 @@ describe("when an island is down", () => {
 
 describe("leases and messages", () => {
   test("a lease that ends on one island rolls back the other", async () => {
-    const rig = await Islands.founded({ servers: ["a1", "b1"], witness: true });
+    const rig = await Islands.bootstrapped({ servers: ["a1", "b1"], witness: true });
     const txnId = rig.txnId();
     await stage(rig, "a1", txnId, { ttlSeconds: 90 });
     await stage(rig, "b1", txnId, { ttlSeconds: 5 });
@@ -275,7 +275,7 @@ describe("leases and messages", () => {
   });
 
   test("a renewal keeps the transaction open at the leader too", async () => {
-    const rig = await Islands.founded({ servers: ["a1", "b1"] });
+    const rig = await Islands.bootstrapped({ servers: ["a1", "b1"] });
     const { leader, other } = await roles(rig);
     const txnId = rig.txnId();
     const lease = await stage(rig, other, txnId, { ttlSeconds: 5 });
@@ -288,7 +288,7 @@ describe("leases and messages", () => {
   test.each(["ack", "nack"] as const)(
     "an %s decides for a message sent on another island",
     async (verb) => {
-      const rig = await Islands.founded({ servers: ["a1", "b1"], witness: true });
+      const rig = await Islands.bootstrapped({ servers: ["a1", "b1"], witness: true });
       const [from, to] = [rig.engine("b1").queues, rig.engine("a1").queues];
       const txnId = rig.txnId();
       await from.enqueue({ queue: "in" }, Buffer.from("order"));
@@ -305,7 +305,7 @@ describe("leases and messages", () => {
   test.each(["leader", "other"] as const)(
     "a message sent at the %s waits as long as a lease elsewhere lasts",
     async (who) => {
-      const rig = await Islands.founded({
+      const rig = await Islands.bootstrapped({
         servers: ["a1", "b1"],
         engine: { defaultTtlSeconds: 5 },
       });
@@ -324,7 +324,7 @@ describe("leases and messages", () => {
   );
 
   test("a bound delivery goes to nobody else until the outcome is known", async () => {
-    const rig = await Islands.founded({ servers: ["a1", "b1"] });
+    const rig = await Islands.bootstrapped({ servers: ["a1", "b1"] });
     const { queues } = rig.engine("b1");
     await queues.enqueue({ queue: "in" }, Buffer.from("order"));
     const bound = { txnId: rig.txnId(), txnBound: true, visibilityTimeoutSeconds: 5 };

@@ -11,7 +11,7 @@ import { decide, roles, stage } from "./story.ts";
 
 /** A change staged on each of the first two islands. */
 async function stagedOnTwo(options: Partial<IslandsOptions> = {}, ttlSeconds = 300) {
-  const rig = await Islands.founded({ servers: ["a1", "b1"], witness: true, ...options });
+  const rig = await Islands.bootstrapped({ servers: ["a1", "b1"], witness: true, ...options });
   const txnId = rig.txnId();
   for (const server of ["a1", "b1"]) await stage(rig, server, txnId, { ttlSeconds });
   const explain = (server: string, id = txnId) =>
@@ -25,14 +25,14 @@ async function problemsAt(rig: Islands, server: string) {
 
 describe("a witness that fails", () => {
   test("is reported within a minute", async () => {
-    const rig = await Islands.founded({ servers: ["a1", "b1"], witness: true });
+    const rig = await Islands.bootstrapped({ servers: ["a1", "b1"], witness: true });
     rig.down("witness");
     await rig.clock.advance(70_000);
     expect((await problemsAt(rig, "a1"))[0]?.text).toMatch(/witness .* does not answer/);
   });
 
   test("is reported at once when an island is down too", async () => {
-    const rig = await Islands.founded({ servers: ["a1", "b1"], witness: true });
+    const rig = await Islands.bootstrapped({ servers: ["a1", "b1"], witness: true });
     rig.down("witness");
     rig.abort("b1");
     await rig.clock.advance(15_000);
@@ -42,7 +42,7 @@ describe("a witness that fails", () => {
   test("for one island only shows on the others, and is logged once", async () => {
     let isDenied = false;
     const openWitness = () => Promise.reject(new Error("access denied"));
-    const rig = await Islands.founded({
+    const rig = await Islands.bootstrapped({
       servers: ["a1", "b1"],
       witness: true,
       island: (server) => (server === "b1" && isDenied ? { openWitness } : {}),
@@ -64,7 +64,7 @@ describe("a witness that fails", () => {
 
 describe("explain", () => {
   test("asks no other island about a plain lease, or an id that is called local", async () => {
-    const rig = await Islands.founded({ servers: ["a1", "b1"] });
+    const rig = await Islands.bootstrapped({ servers: ["a1", "b1"] });
     const engine = rig.engine("b1");
     const { txnId } = await engine.acquire({ key: "k", owner: "test" });
     const before = rig.calls.length;
@@ -100,7 +100,7 @@ describe("explain", () => {
   });
 
   test("a local transaction of the same id is a different transaction", async () => {
-    const rig = await Islands.founded({ servers: ["a1", "b1"] });
+    const rig = await Islands.bootstrapped({ servers: ["a1", "b1"] });
     const txnId = rig.txnId();
     const lease = await rig.engine("a1").acquire({ key: "own", owner: "x", txnId, txnLocal: true });
     await rig.engine("a1").update(lease, Buffer.from("{}"));
@@ -168,7 +168,7 @@ describe("explain claims only what it knows", () => {
   });
 
   test("an island that does not respond may hold participants that nobody else knows", async () => {
-    const rig = await Islands.founded({ servers: ["a1", "b1", "c1"] });
+    const rig = await Islands.bootstrapped({ servers: ["a1", "b1", "c1"] });
     const { leader, other } = await roles(rig);
     const txnId = rig.txnId();
     await stage(rig, leader, txnId);
@@ -196,7 +196,7 @@ describe("explain claims only what it knows", () => {
     );
     rig.heal();
     await rig.run(rig.start(leader));
-    await rig.agreed();
+    await rig.untilConverged();
     const txn = await explain(other);
     expect(txn).toMatchObject({ state: "commit", waitsFor: "an operator" });
     expect(txn.story).not.toContain(followed);
@@ -249,7 +249,7 @@ describe("without a majority", () => {
   });
 
   test("what an island has only voted on is listed, page by page, and explained", async () => {
-    const rig = await Islands.founded({ servers: ["a1", "b1", "c1"] });
+    const rig = await Islands.bootstrapped({ servers: ["a1", "b1", "c1"] });
     const ids = [rig.txnId(), rig.txnId(), rig.txnId()] as const;
     await stage(rig, "c1", ids[1]);
     const { islands, transactions } = rig.engine("c1");
@@ -291,7 +291,7 @@ describe("problems", () => {
   });
 
   test("two islands are advised to add a witness, until they have one", async () => {
-    const bare = await Islands.founded({ servers: ["a1", "b1"] });
+    const bare = await Islands.bootstrapped({ servers: ["a1", "b1"] });
     expect(await problemsAt(bare, "b1")).toMatchObject([{ kind: "no witness", blocks: false }]);
     expect(await problemsAt((await stagedOnTwo()).rig, "b1")).toEqual([]);
   });

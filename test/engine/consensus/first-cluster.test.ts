@@ -22,7 +22,7 @@ test("a server that is still starting is not taken for a standby", async () => {
   await logged(rig, "b1", "tc.founding.waiting", "a1");
   expect(await configOf(rig, "b1")).toBeUndefined();
   await rig.run(rig.takeOver("a1"));
-  await rig.agreed();
+  await rig.untilConverged();
   expect((await configOf(rig, "b1"))?.islands).toEqual(["a1", "b1"].map(hashOf));
 });
 
@@ -35,7 +35,7 @@ test("a lone island does not take an empty store away from those of its list", a
   await rig.run(Promise.all([rig.start("a1"), rig.start("c1")]));
   await logged(rig, "a1", "tc.admission.waiting", "waits for the others");
   await rig.run(rig.start("b1"));
-  await rig.agreed();
+  await rig.untilConverged();
   expect((await configOf(rig, "a1"))?.islands).toEqual(["b1", "c1", "a1"].map(hashOf));
 });
 
@@ -46,7 +46,7 @@ test("an empty store joins a single island only after its whole list has respond
   await logged(rig, "a1", "tc.admission.waiting", "has yet to hear from");
   expect(await configOf(rig, "b1")).toBeUndefined();
   await rig.run(rig.start("c1"));
-  await rig.agreed();
+  await rig.untilConverged();
   expect((await configOf(rig, "b1"))?.islands).toHaveLength(3);
 });
 
@@ -56,7 +56,7 @@ test("the second of two islands is admitted at the first attempt", async () => {
   await rig.run(rig.start("a1", { passive: true }));
   await rig.clock.advance(1_500);
   await rig.run(rig.takeOver("a1"));
-  await rig.agreed();
+  await rig.untilConverged();
   expect(rig.calls.filter(({ name }) => name === "tc.admit")).toHaveLength(1);
 });
 
@@ -64,7 +64,7 @@ test("the voters are recovered although an island leads that belongs to no clust
   const lists: Record<string, string[]> = { b1: ["b1", "c1"], c1: ["b1", "c1"], a1: ["a1", "c1"] };
   const rig = new Islands({ servers: ["a1", "b1", "c1"], join: (name) => lists[name] ?? [] });
   await rig.run(Promise.all([rig.start("b1"), rig.start("c1")]));
-  await rig.agreed();
+  await rig.untilConverged();
   for (const name of ["b1", "c1"]) rig.abort(name);
   await rig.run(rig.start("a1"));
   await rig.elected();
@@ -81,7 +81,7 @@ test("the voters are recovered although an island leads that belongs to no clust
 });
 
 test("an outcome that is on its way to an island is not sent again after its removal", async () => {
-  const rig = await Islands.founded({ servers: ["a1", "b1"] });
+  const rig = await Islands.bootstrapped({ servers: ["a1", "b1"] });
   rig.abort("b1");
   await rig.elected();
   const { promise: timeout, reject } = Promise.withResolvers<void>();
@@ -113,10 +113,10 @@ test("a store that was moved still gives up a bootstrap that has lost to a rival
   await rig.until(() => configOf(rig, "a1"));
   rig.abort("a1");
   rig.intercept = undefined;
-  await rig.agreed();
+  await rig.untilConverged();
   suffix = ", moved";
   await rig.run(rig.start("a1"));
-  await rig.agreed();
+  await rig.untilConverged();
   expect((await configOf(rig, "a1"))?.islands).toEqual(["b1", "c1", "a1"].map(hashOf));
 });
 
@@ -125,7 +125,7 @@ describe("an empty store and a cluster that its list does not name", () => {
   async function twoLists() {
     const lists: Record<string, string[]> = { a1: ["a1", "e1"], e1: ["a1", "e1"] };
     const servers = ["b1", "c1", "d1"];
-    const rig = await Islands.founded({ servers, join: (name) => lists[name] ?? servers });
+    const rig = await Islands.bootstrapped({ servers, join: (name) => lists[name] ?? servers });
     const introduce = async (): Promise<void> => {
       await rig.run(rig.stop("b1"));
       lists.b1 = [...servers, "e1"];
@@ -175,21 +175,21 @@ describe("an empty store and a cluster that its list does not name", () => {
     await rig.clock.advance(10_000);
     expect(await configOf(rig, "e1")).toBeUndefined();
     isSlow = false;
-    await rig.agreed();
+    await rig.untilConverged();
     expect((await configOf(rig, "e1"))?.islands).toHaveLength(5);
   });
 
   test("an emptied voter returns to it, although no server of its list responds", async () => {
     const servers = ["a1", "b1", "c1"];
     const lists: Record<string, string[]> = {};
-    const rig = await Islands.founded({ servers, join: (name) => lists[name] ?? servers });
+    const rig = await Islands.bootstrapped({ servers, join: (name) => lists[name] ?? servers });
     rig.abort("c1");
     await rig.run(
       rig.store("c1").apply([{ kind: "delete", name: acceptorStateName, when: { kind: "any" } }]),
     );
     lists.c1 = ["c1", "z1"];
     await rig.run(rig.start("c1"));
-    await rig.agreed();
+    await rig.untilConverged();
     expect(rig.logs.map(({ event }) => event)).toContain("tc.cluster.joined");
   });
 });

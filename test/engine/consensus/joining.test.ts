@@ -10,7 +10,7 @@ const owner = "o";
 const forbidden = { code: "namespace_forbidden" };
 
 async function threeIslands() {
-  const rig = await Islands.founded({ servers: ["a1", "b1", "c1"] });
+  const rig = await Islands.bootstrapped({ servers: ["a1", "b1", "c1"] });
   const leader = await rig.elected();
   const [first = "", second = ""] = rig.running.filter((name) => name !== leader);
   const txnId = rig.txnId();
@@ -73,7 +73,7 @@ describe("rights", () => {
     rig.abort(servers.leader);
     await rig.elected();
     await rig.run(rig.start(servers.leader));
-    await rig.agreed();
+    await rig.untilConverged();
     const leader = await rig.elected();
     const other = leader === servers.first ? servers.second : servers.first;
     expect(rig.calls.filter(({ name }) => name === "txn.decide").at(-1)).toMatchObject({

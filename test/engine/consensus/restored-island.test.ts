@@ -11,7 +11,7 @@ const followed = "every known participant has followed";
 
 /** Three islands and a transaction that has staged on the leader; `other` will be restored. */
 async function cluster() {
-  const rig = await Islands.founded({ servers: ["a1", "b1", "c1"] });
+  const rig = await Islands.bootstrapped({ servers: ["a1", "b1", "c1"] });
   const { leader, other } = await roles(rig);
   const txnId = rig.txnId();
   await stage(rig, leader, txnId);
@@ -27,7 +27,7 @@ async function restore(rig: Islands, backup: Buffer, server: string) {
   const ports = { store, clock: rig.clock, random: countingRandom() };
   const result = await restoreBackup(ports, inPieces(backup));
   await rig.run(rig.start(server));
-  await rig.agreed();
+  await rig.untilConverged();
   return result;
 }
 
@@ -61,7 +61,7 @@ describe("a backup with an undecided transaction", () => {
   });
 
   test("names none on an island that is alone, and the restore decides it", async () => {
-    const rig = await Islands.founded({ servers: ["a1"] });
+    const rig = await Islands.bootstrapped({ servers: ["a1"] });
     const txnId = rig.txnId();
     await stage(rig, "a1", txnId);
     const backup = await backupOf(rig.engine("a1"));

@@ -12,7 +12,7 @@ const ballotOf = (round: number): Ballot => [round, "0".repeat(16)];
 /** Five islands, of which a, b and c vote. A proposer that has died wanted a, d and e to vote. */
 async function cluster({ voters = ["a1", "b1", "c1"] } = {}) {
   const moves = new Map<string, string>();
-  const rig = await Islands.founded({
+  const rig = await Islands.bootstrapped({
     servers,
     island: (name) => ({ place: moves.get(name) ?? name }),
   });
@@ -23,7 +23,7 @@ async function cluster({ voters = ["a1", "b1", "c1"] } = {}) {
   const name = async (...names: readonly string[]) =>
     rig.run((await operator()).nameVoters({ voters: names.map(holderOf) }));
   const { config } = await name(...voters);
-  await rig.agreed();
+  await rig.untilConverged();
   const wanted = ["a1", "d1", "e1"].map(async (server) => ({
     ...holderOf(server),
     storeId: (await standingOf(server)).storeId,
@@ -63,7 +63,7 @@ describe("a change that its proposer has given up", () => {
     expect(await voters()).toBe("ade");
     for (const server of ["d1", "e1"]) {
       await move(server);
-      await rig.agreed();
+      await rig.untilConverged();
     }
     expect(await commits(rig)).toBe(true);
   });
@@ -79,7 +79,7 @@ describe("a change that its proposer has given up", () => {
   test("is dropped if only a minority has accepted it and its stores were moved", async () => {
     const { rig, config, accept, voters, epoch, move, name } = await cluster();
     await move("d1", "e1");
-    await rig.agreed();
+    await rig.untilConverged();
     await accept("a1");
     // The first promises to arrive include the one that names the moved stores.
     for (const server of servers) rig.delay("c1", server, 100);
@@ -126,7 +126,7 @@ describe("a change that a majority has accepted, and whose voters do not respond
   test("is overcome by a recovery that keeps every outcome", async () => {
     const { rig, config, accept, move, operator, name } = await cluster();
     await move("d1", "e1");
-    await rig.agreed();
+    await rig.untilConverged();
     await Promise.all(["a1", "b1"].map(accept));
     await rig.clock.advance(15_000);
     expect(JSON.stringify(rig.logs)).toContain("run `lockd tc recover`");
@@ -142,7 +142,7 @@ describe("a change that a majority has accepted, and whose voters do not respond
       expect(standing.config?.epoch).toBe(config.epoch + 1);
     }
     await rig.run(islands.recover({ outcomes: [{ txnId: open, state: "commit" }] }));
-    await rig.agreed();
+    await rig.untilConverged();
     await rig.until(async () => (await shown(rig, "c1")) === open);
     expect(await decide(rig, "a1", decided, "rollback")).toBe("txn_conflict");
     await name("b1");

@@ -31,7 +31,7 @@ describe("who votes", () => {
     const counts = [];
     for (const server of ["a1", "b1", "c1", "d1", "e1"]) {
       await rig.run(rig.start(server));
-      await rig.agreed();
+      await rig.untilConverged();
       await rig.clock.advance(6_000);
       counts.push((await votersOf(rig, server)).length);
     }
@@ -39,7 +39,7 @@ describe("who votes", () => {
   });
 
   test("new voters that share nothing with the old ones know every outcome", async () => {
-    const rig = await Islands.founded({ servers: ["a1", "b1", "c1", "d1"] });
+    const rig = await Islands.bootstrapped({ servers: ["a1", "b1", "c1", "d1"] });
     // More than a page, and the last island learns none of them.
     const ids = Array.from({ length: 1_100 }, () => rig.txnId());
     rig.intercept = ({ to, name }) => {
@@ -55,7 +55,7 @@ describe("who votes", () => {
   });
 
   test("a reconfiguration whose proposer dies is finished by another server", async () => {
-    const rig = await Islands.founded({ servers: ["a1", "b1", "c1"] });
+    const rig = await Islands.bootstrapped({ servers: ["a1", "b1", "c1"] });
     const leader = await rig.elected();
     const rest = rig.running.filter((server) => server !== leader);
     const txnId = rig.txnId();
@@ -72,7 +72,7 @@ describe("who votes", () => {
       .islands.nameVoters({ voters })
       .catch(() => {});
     await rig.until(() => !rig.running.includes(leader));
-    await rig.agreed();
+    await rig.untilConverged();
     expect(await votersOf(rig, rest[0] ?? "")).toEqual([...rest.map(hashOf), witnessUrl]);
     expect(await decide(rig, rest[0] ?? "", txnId, "commit")).toBe("commit");
   });
@@ -83,13 +83,13 @@ describe("who votes", () => {
     [["a1", "a1", "b1"], "named twice"],
     [["a1", "b1", "mem://other"], "does not open"],
   ])("%j are refused", async (holders, reason) => {
-    const rig = await Islands.founded({ servers: ["a1", "b1"] });
+    const rig = await Islands.bootstrapped({ servers: ["a1", "b1"] });
     await expect(name(rig, ...holders)).rejects.toThrow(new RegExp(`invalid_voters.*${reason}`));
   });
 
   test("a restored store has no vote until the others have admitted it anew", async () => {
     let isRestored = false;
-    const rig = await Islands.founded({
+    const rig = await Islands.bootstrapped({
       servers: ["a1", "b1", "c1"],
       island: () => ({ isRestored }),
     });
@@ -101,7 +101,7 @@ describe("who votes", () => {
     await rig.elected();
     expect(await decide(rig, "a1", rig.txnId(), "commit")).toBe("tc_unavailable");
     await rig.run(rig.start("b1"));
-    await rig.agreed();
+    await rig.untilConverged();
     expect((await rig.engine("c1").islands.standing({})).storeId).not.toBe(before);
     rig.abort("b1");
     await rig.elected();
@@ -121,7 +121,7 @@ describe("who votes", () => {
     await rig.run(Promise.all(["c1", "b1", "a1"].map((server) => rig.start(server))));
     await rig.clock.advance(5_000);
     rig.intercept = undefined;
-    await rig.agreed();
+    await rig.untilConverged();
     expect(rig.logs.map(({ event }) => event)).toContain("tc.founding.abandoned");
   });
 });
@@ -164,7 +164,7 @@ describe("an island that was alone", () => {
     await stage(rig, "b1", open);
     expect(await decide(rig, "b1", decided, "commit")).toBe("commit");
     await join(rig, "b1", "a1");
-    await rig.agreed();
+    await rig.untilConverged();
     expect(await votersOf(rig, "b1")).toEqual([hashOf("a1")]);
     expect(await decide(rig, "a1", decided, "rollback")).toBe("txn_conflict");
     await stage(rig, "a1", open);
@@ -189,7 +189,7 @@ describe("an island that was alone", () => {
       );
     };
     await join(rig, "b1", "a1");
-    await rig.agreed();
+    await rig.untilConverged();
     expect(committed.length).toBeGreaterThan(0);
     for (const txnId of committed)
       expect(await decide(rig, "a1", txnId, "rollback")).toBe("txn_conflict");
@@ -217,7 +217,7 @@ describe("old transactions", () => {
   };
 
   test("are refused, then forgotten, and their votes deleted", async () => {
-    const rig = await Islands.founded({ servers: ["a1", "b1"], witness: true, ...brief });
+    const rig = await Islands.bootstrapped({ servers: ["a1", "b1"], witness: true, ...brief });
     const [txnId, unused] = [rig.txnId(), rig.txnId()];
     expect(await decide(rig, "b1", txnId, "commit")).toBe("commit");
     const held = await rig.engine("b1").acquire({ key: "k", owner: "test", txnId: unused });
@@ -230,7 +230,7 @@ describe("old transactions", () => {
   });
 
   test("are remembered while an island is down, until it is removed", async () => {
-    const rig = await Islands.founded({ servers: ["a1", "b1"], ...brief });
+    const rig = await Islands.bootstrapped({ servers: ["a1", "b1"], ...brief });
     const txnId = rig.txnId();
     expect(await decide(rig, "a1", txnId, "commit")).toBe("commit");
     rig.abort("b1");
@@ -242,7 +242,7 @@ describe("old transactions", () => {
   });
 
   test("are remembered while an island holds one", async () => {
-    const rig = await Islands.founded({ servers: ["a1", "b1"], ...brief });
+    const rig = await Islands.bootstrapped({ servers: ["a1", "b1"], ...brief });
     const txnId = rig.txnId();
     await stage(rig, "b1", txnId, { ttlSeconds: 1_000 });
     await rig.clock.advance(200_000);
@@ -254,7 +254,7 @@ describe("old transactions", () => {
 });
 
 test("after a lost majority, what was accepted counts and the rest is asked for", async () => {
-  const rig = await Islands.founded({ servers: ["a1", "b1", "c1"] });
+  const rig = await Islands.bootstrapped({ servers: ["a1", "b1", "c1"] });
   const [accepted, unknown] = [rig.txnId(), rig.txnId()];
   await stage(rig, "c1", accepted, { key: "accepted" });
   await stage(rig, "c1", unknown);

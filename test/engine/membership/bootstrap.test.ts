@@ -9,7 +9,7 @@ test.each([
 ])(
   "$servers bootstrap, elect, and commit over $participants",
   async ({ servers, witness, participants }) => {
-    const rig = await Islands.founded({ servers, witness });
+    const rig = await Islands.bootstrapped({ servers, witness });
     expect((await rig.engine("b1").islands.status({})).config?.voters).toHaveLength(3);
     const { commitOn } = await staged(rig, participants);
     expect(await versions(rig, participants)).toEqual([0, 0]);

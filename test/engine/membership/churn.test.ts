@@ -30,7 +30,7 @@ const seeds = Array.from({ length: Number(process.env.CHURN_SEEDS ?? 3) }, (_, a
 
 test.each(seeds)("seed %i", async (seed) => {
   const rng = new Rng(seed, "churn");
-  const rig = await Islands.founded({ servers, seed });
+  const rig = await Islands.bootstrapped({ servers, seed });
   for (let step = 0; step < 20; step += 1) {
     await disturb(rig, rng);
     await rig.clock.advance(rng.below(2) === 0 ? rng.below(200) : rng.below(5_000));

@@ -22,7 +22,7 @@ test("a lone server leads before it serves, and in a higher term after each rest
 });
 
 test("a leader keeps leading for as long as nothing fails", async () => {
-  const rig = await Islands.founded({ servers: ["a1", "a2", "b1"] });
+  const rig = await Islands.bootstrapped({ servers: ["a1", "a2", "b1"] });
   const [leader, logs, writes] = [rig.leader(), rig.logs.length, rig.store("b1").applies];
   for (let ms = 0; ms < 20_000; ms += 250) {
     await rig.clock.advance(250);
@@ -33,7 +33,7 @@ test("a leader keeps leading for as long as nothing fails", async () => {
 });
 
 test("a dead leader is named until its lease ends, and replaced soon after", async () => {
-  const rig = await Islands.founded({ servers: three, leaseMs: 15_000 });
+  const rig = await Islands.bootstrapped({ servers: three, leaseMs: 15_000 });
   const leader = await rig.elected();
   const [one = "", other = ""] = three.filter((name) => name !== leader);
   const { term = 0, expiresAtMs = 0 } = rig.node(one).liveLeader() ?? {};
@@ -50,7 +50,7 @@ test("a dead leader is named until its lease ends, and replaced soon after", asy
 test("a lease counts from the start of its round, and ends even if the loop hangs", async () => {
   let isHanging = false;
   const beforeRenewRound = () => (isHanging ? new Promise<void>(() => {}) : Promise.resolve());
-  const rig = await Islands.founded({ servers: three, hooks: () => ({ beforeRenewRound }) });
+  const rig = await Islands.bootstrapped({ servers: three, hooks: () => ({ beforeRenewRound }) });
   const leader = await rig.elected();
   for (const name of three) rig.delay(name, leader, 300);
   await rig.clock.advance(3_000);
@@ -69,7 +69,7 @@ test("a lease counts from the start of its round, and ends even if the loop hang
 
 test("peers that each take half a round still elect", async () => {
   const servers = [...three, "d1", "e1"];
-  const rig = await Islands.founded({ servers });
+  const rig = await Islands.bootstrapped({ servers });
   const leader = await rig.elected();
   for (const from of servers) for (const to of servers) rig.delay(from, to, 300);
   rig.abort(leader);
@@ -80,7 +80,7 @@ test("peers that each take half a round still elect", async () => {
 });
 
 test("without a quorum candidacies become rare, and the terms do not grow", async () => {
-  const rig = await Islands.founded({ servers: three });
+  const rig = await Islands.bootstrapped({ servers: three });
   const term = termOf(rig, "a1");
   muteElection(rig);
   await rig.until(() => three.every((name) => rig.node(name).liveLeader() === undefined));
@@ -98,7 +98,7 @@ test("without a quorum candidacies become rare, and the terms do not grow", asyn
 test("nobody leads without its own grant, or in a term that it could not store", async () => {
   const rig = new Islands({ servers: ["a1", "a2", "a3"] });
   await rig.run(Promise.all(["a1", "a2", "a3"].map((name) => rig.start(name))));
-  await rig.agreed();
+  await rig.untilConverged();
   const term = termOf(rig, "a1");
   muteElection(rig);
   await rig.until(() => rig.node("a1").liveLeader() === undefined);
@@ -121,7 +121,7 @@ test("nobody leads without its own grant, or in a term that it could not store",
 });
 
 test("a restart of the leader or of its only peer needs no election", async () => {
-  const rig = await Islands.founded({ servers: ["a1", "b1"] });
+  const rig = await Islands.bootstrapped({ servers: ["a1", "b1"] });
   const [leader, term] = [await rig.elected(), termOf(rig, "a1")];
   for (const name of rig.running) {
     rig.abort(name);
@@ -133,7 +133,10 @@ test("a restart of the leader or of its only peer needs no election", async () =
 });
 
 test.each([3_600_000, -3_600_000])("a clock that is off by %i ms delays nothing", async (ms) => {
-  const rig = await Islands.founded({ servers: three, skewMs: (name) => (name === "c1" ? ms : 0) });
+  const rig = await Islands.bootstrapped({
+    servers: three,
+    skewMs: (name) => (name === "c1" ? ms : 0),
+  });
   const [leader, term] = [await rig.elected(), termOf(rig, "a1")];
   rig.abort("c1");
   await rig.run(rig.start("c1"));
@@ -145,7 +148,7 @@ test.each([3_600_000, -3_600_000])("a clock that is off by %i ms delays nothing"
 });
 
 test("a leader that loses its store steps down, and a standby never leads", async () => {
-  const rig = await Islands.founded({ servers: ["a2", "a1"] });
+  const rig = await Islands.bootstrapped({ servers: ["a2", "a1"] });
   const term = termOf(rig, "a1");
   expect(rig.leader()).toBe("a2");
   await rig.takeOver("a1");
@@ -154,7 +157,7 @@ test("a leader that loses its store steps down, and a standby never leads", asyn
 });
 
 test("each side of a long partition has a leader, and one remains after it", async () => {
-  const rig = await Islands.founded({ servers: three });
+  const rig = await Islands.bootstrapped({ servers: three });
   const { commitOn } = await staged(rig, ["a1", "c1"]);
   for (const name of ["a1", "b1"]) rig.cut("c1", name);
   await rig.elected(["c1"]);
@@ -168,7 +171,7 @@ test("each side of a long partition has a leader, and one remains after it", asy
 });
 
 test("a server that has seen a higher term is not left without a leader", async () => {
-  const rig = await Islands.founded({ servers: three });
+  const rig = await Islands.bootstrapped({ servers: three });
   const leader = await rig.elected();
   const node = rig.node(three.find((name) => name !== leader) ?? "");
   await node.releaseLead({ leaderId: `node-${leader}`, term: node.liveLeader()?.term });
@@ -179,7 +182,7 @@ test("a server that has seen a higher term is not left without a leader", async 
 });
 
 test("after the quorum was lost, a new leader commits what was pending", async () => {
-  const rig = await Islands.founded({ servers: ["a1", "a2", "b1", "b2"], witness: true });
+  const rig = await Islands.bootstrapped({ servers: ["a1", "a2", "b1", "b2"], witness: true });
   const { txnId, commitOn } = await staged(rig, ["a1", "b1"]);
   const tcTerm = termOf(rig, "a1");
   const apply = () => rig.run(rig.engine("b1").transactions.apply("commit", { txnId, tcTerm }));
@@ -195,7 +198,7 @@ test("after the quorum was lost, a new leader commits what was pending", async (
 });
 
 test("the last of two leads once the other's membership is over", async () => {
-  const rig = await Islands.founded({ servers: ["a1", "b1"], witness: true });
+  const rig = await Islands.bootstrapped({ servers: ["a1", "b1"], witness: true });
   const { commitOn } = await staged(rig, ["b1"]);
   const term = termOf(rig, "b1");
   rig.abort("a1");
@@ -206,7 +209,7 @@ test("the last of two leads once the other's membership is over", async () => {
 });
 
 test("terms go on after all have restarted, also without the last leader", async () => {
-  const rig = await Islands.founded({ servers: three });
+  const rig = await Islands.bootstrapped({ servers: three });
   const { commitOn } = await staged(rig, three);
   while (termOf(rig, await rig.elected()) < 7) {
     const leader = await rig.elected();
@@ -219,13 +222,13 @@ test("terms go on after all have restarted, also without the last leader", async
   await rig.run(Promise.all(three.filter((one) => one !== leader).map((one) => rig.start(one))));
   expect(termOf(rig, await rig.elected())).toBeGreaterThan(term);
   await rig.run(rig.start(leader));
-  await rig.agreed();
+  await rig.untilConverged();
   await commitOn(leader);
   expect(await versions(rig, three)).toEqual([1, 1, 1]);
 });
 
 test("requests for the lease are checked, and a refusal names the leader", async () => {
-  const rig = await Islands.founded({ servers: ["a1"] });
+  const rig = await Islands.bootstrapped({ servers: ["a1"] });
   const node = rig.node("a1");
   const good = { candidateId: "x", candidateEndpoint: "https://x", term: "2", ttlMs: 1 };
   const calls = [
@@ -262,7 +265,7 @@ test("a grant shows no leader until it is renewed", async () => {
 });
 
 test("a server follows the leader again after a late release from its earlier run", async () => {
-  const rig = await Islands.founded({ servers: three });
+  const rig = await Islands.bootstrapped({ servers: three });
   const leader = await rig.elected();
   const follower = three.find((name) => name !== leader) ?? "";
   const { leaderId, term } = await rig.node(leader).leader();

@@ -14,12 +14,12 @@ async function joinedByHand(): Promise<Islands> {
   const rig = new Islands({ servers: three, join: () => [] });
   for (const name of three) await rig.start(name);
   for (const name of three) await announce(rig, name, "a1");
-  await rig.agreed();
+  await rig.untilConverged();
   return rig;
 }
 
 test("a lone server calls nobody, and leaves its store alone", async () => {
-  const rig = await Islands.founded({ servers: ["a1"], leaseMs: 15_000 });
+  const rig = await Islands.bootstrapped({ servers: ["a1"], leaseMs: 15_000 });
   const use = () => [rig.store("a1").applies, rig.store("a1").gets];
   const before = use();
   await rig.clock.advance(200_000);
@@ -39,7 +39,7 @@ test("one member is enough to find all, and newcomers do not unseat the leader",
   const rig = new Islands({ servers: three, join: () => ["a1"] });
   for (const name of three) await rig.run(rig.start(name));
   expect(await lists(rig)).toEqual(all);
-  await rig.agreed();
+  await rig.untilConverged();
   expect(eventsOf(rig, "tc.leader.elected").map(({ server }) => server)).toEqual(["a1"]);
 });
 
@@ -74,7 +74,11 @@ function isWarning({ level }: { readonly level: string }): boolean {
 test("a copy of a store that was alone does not call its original's standby", async () => {
   let place = "here";
   const join = (name: string) => (name === "a2" ? ["a1"] : []);
-  const rig = await Islands.founded({ servers: ["a1", "a2"], join, island: () => ({ place }) });
+  const rig = await Islands.bootstrapped({
+    servers: ["a1", "a2"],
+    join,
+    island: () => ({ place }),
+  });
   for (const name of rig.running) rig.abort(name);
   place = "elsewhere";
   rig.calls.length = 0;
@@ -84,7 +88,7 @@ test("a copy of a store that was alone does not call its original's standby", as
 });
 
 test("a crashed member is listed until its lease ends, a stopped one is out at once", async () => {
-  const rig = await Islands.founded({ servers: three });
+  const rig = await Islands.bootstrapped({ servers: three });
   const { expiresAtMs = 0 } = await announce(rig, "c1", "a1");
   rig.abort("c1");
   await rig.clock.advance(expiresAtMs - rig.clock.wallMs() - 1);
@@ -97,7 +101,7 @@ test("a crashed member is listed until its lease ends, a stopped one is out at o
 });
 
 test("a stop waits two seconds at most, and still notifies the servers that respond", async () => {
-  const rig = await Islands.founded({ servers: three, leaseMs: 15_000 });
+  const rig = await Islands.bootstrapped({ servers: three, leaseMs: 15_000 });
   const leader = await rig.elected();
   const [silent = "", other = ""] = three.filter((name) => name !== leader);
   rig.cut(leader, silent);
@@ -107,14 +111,14 @@ test("a stop waits two seconds at most, and still notifies the servers that resp
 });
 
 test("a restarted server knows the members at once", async () => {
-  const rig = await Islands.founded({ servers: three });
+  const rig = await Islands.bootstrapped({ servers: three });
   rig.abort("c1");
   await rig.run(rig.start("c1"), 0);
   expect(await lists(rig)).toEqual(all);
 });
 
 test("a leader that leaves is replaced at once, and stays out until it is announced", async () => {
-  const rig = await Islands.founded({ servers: three, leaseMs: 15_000 });
+  const rig = await Islands.bootstrapped({ servers: three, leaseMs: 15_000 });
   const leaver = await rig.elected();
   const rest = three.filter((name) => name !== leaver);
   const without = three.map(() => rest.join(" "));
@@ -132,7 +136,7 @@ test("a leader that leaves is replaced at once, and stays out until it is announ
 });
 
 test("an announcement in flight does not undo a leave", async () => {
-  const rig = await Islands.founded({ servers: three });
+  const rig = await Islands.bootstrapped({ servers: three });
   rig.delay("c1", "a1", 500);
   const count = rig.calls.length;
   await rig.until(() =>
@@ -145,13 +149,13 @@ test("an announcement in flight does not undo a leave", async () => {
 });
 
 test("a leave that is sent to another server changes only that one's list", async () => {
-  const rig = await Islands.founded({ servers: three });
+  const rig = await Islands.bootstrapped({ servers: three });
   await rig.run(rig.node("b1").leave({}, asServer("c1")), 0);
   expect(await lists(rig)).toEqual(["a1 b1 c1", "a1 b1", "a1 b1 c1"]);
 });
 
 test("a leave that does not reach everybody is undone", async () => {
-  const rig = await Islands.founded({ servers: three });
+  const rig = await Islands.bootstrapped({ servers: three });
   rig.cut("c1", "b1");
   await expect(rig.run(rig.node("c1").leave({}, asServer("c1")))).rejects.toMatchObject({
     code: "tc_cluster_unavailable",
@@ -161,14 +165,14 @@ test("a leave that does not reach everybody is undone", async () => {
 });
 
 test("a leave is repeated after a failure", async () => {
-  const rig = await Islands.founded({ servers: three });
+  const rig = await Islands.bootstrapped({ servers: three });
   rig.dropResponse("c1", "b1", 2);
   await rig.run(rig.node("c1").leave({}, asServer("c1")));
   expect(await lists(rig, ["a1", "b1"])).toEqual(["a1 b1", "a1 b1"]);
 });
 
 test("a server that shares this one's bundle does not remove it by stopping", async () => {
-  const rig = await Islands.founded({ servers: ["a1"] });
+  const rig = await Islands.bootstrapped({ servers: ["a1"] });
   await rig.node("a1").announce({ selfEndpoint: endpointOf("a2") }, asServer("a1"));
   await rig.node("a1").leave({ fanout: "1" }, asServer("a1"));
   expect([await lists(rig), rig.leader()]).toEqual([["a1"], "a1"]);
@@ -176,7 +180,7 @@ test("a server that shares this one's bundle does not remove it by stopping", as
 });
 
 test("an identity has one endpoint, and comes from the certificate alone", async () => {
-  const rig = await Islands.founded({ servers: ["a1"] });
+  const rig = await Islands.bootstrapped({ servers: ["a1"] });
   const node = rig.node("a1");
   await announce(rig, "x1", "a1");
   expect(

@@ -15,7 +15,7 @@ function having(rig: Islands, { backendHash, endpoint } = pair): readonly string
 }
 
 test("a change reaches all members, and repeating it changes nothing", async () => {
-  const rig = await Islands.founded({ servers: ["a1", "a2", "b1"] });
+  const rig = await Islands.bootstrapped({ servers: ["a1", "a2", "b1"] });
   const first = await rig.run(rig.node("a2").register({ ...pair, endpoint: " https://pg.test/" }));
   expect(first).toEqual({
     backendHash: "pg",
@@ -41,7 +41,7 @@ test("a change reaches all members, and repeating it changes nothing", async () 
 });
 
 test("servers that replicate at the same time do not wait for each other", async () => {
-  const rig = await Islands.founded({ servers: three });
+  const rig = await Islands.bootstrapped({ servers: three });
   const registering = (name: string) =>
     rig.node(name).register({ ...own(name), backendHash: "pg" });
   await rig.run(Promise.all(three.map(registering)), 0);
@@ -50,7 +50,7 @@ test("servers that replicate at the same time do not wait for each other", async
 });
 
 test("nothing changes while a member is down; it does once that is back, or out", async () => {
-  const rig = await Islands.founded({ servers: three });
+  const rig = await Islands.bootstrapped({ servers: three });
   const node = rig.node("a1");
   rig.abort("c1");
   await expect(rig.run(node.register(pair))).rejects.toMatchObject({
@@ -71,7 +71,7 @@ test("nothing changes while a member is down; it does once that is back, or out"
 });
 
 test("a failure after the checks is undone, only where something was changed", async () => {
-  const rig = await Islands.founded({ servers: [...three, "d1"] });
+  const rig = await Islands.bootstrapped({ servers: [...three, "d1"] });
   await rig.node("d1").register({ ...pair, replicate: "1" });
   rig.intercept = ({ name, to }) => {
     if (name === "tc.rm.register" && to === "c1") rig.dropResponse("a1", "c1");
@@ -86,7 +86,7 @@ test("a failure after the checks is undone, only where something was changed", a
 });
 
 test("what cannot be stored is not registered", async () => {
-  const rig = await Islands.founded({ servers: three });
+  const rig = await Islands.bootstrapped({ servers: three });
   rig.store("a1").scripts.push({ kind: "fail", failure: new StoreFailure("closed", "no disk") });
   await expect(rig.run(rig.node("a1").register(pair))).rejects.toMatchObject({
     code: "tc_rm_unavailable",
@@ -95,7 +95,7 @@ test("what cannot be stored is not registered", async () => {
 });
 
 test("a standby stores its registry when it becomes the owner, and registers", async () => {
-  const rig = await Islands.founded({ servers: ["a1", "b1"], join: () => ["a1", "b1"] });
+  const rig = await Islands.bootstrapped({ servers: ["a1", "b1"], join: () => ["a1", "b1"] });
   const [old, kept] = ["old", "kept"].map((backendHash) => ({ ...pair, backendHash }));
   for (const one of [old, kept]) await rig.run(rig.node("a1").register({ ...one }));
   await rig.run(rig.stop("a1"));
@@ -123,7 +123,7 @@ test("an island's registration is repeated after a second where it failed", asyn
 });
 
 test("a backend is removed on all members that respond, whatever endpoints each has", async () => {
-  const rig = await Islands.founded({ servers: three });
+  const rig = await Islands.bootstrapped({ servers: three });
   await rig.run(rig.node("a1").register(pair));
   await rig.node("b1").register({ ...pair, endpoint: "https://pg2.test", replicate: "1" });
   rig.abort("c1");
@@ -133,7 +133,7 @@ test("a backend is removed on all members that respond, whatever endpoints each 
 });
 
 test("a registration needs a hash and an endpoint", async () => {
-  const node = (await Islands.founded({ servers: ["a1"] })).node("a1");
+  const node = (await Islands.bootstrapped({ servers: ["a1"] })).node("a1");
   const wrong = [
     { backendHash: " " },
     { backendHash: "x".repeat(257) },
