@@ -9,13 +9,13 @@ import { LockdConfigError } from "./api/errors.ts";
 import type { Lockd as Transport } from "./api/lockd.ts";
 import { clientOver } from "./client/client.ts";
 import type { DrainListener } from "./client/client-base.ts";
-import { checkOptions, isObject, mistake } from "./client/guard/argument-checks.ts";
+import { checkOptions, invalidOption, isObject } from "./client/guard/argument-checks.ts";
 import { atCaller } from "./client/guard/guard.ts";
 import {
   bundleOptions,
   clientOptions,
+  type OptionKinds,
   sessionOptions,
-  type Table,
 } from "./client/guard/signatures.ts";
 import { needClientNode, needNativeNode } from "./client/old-node.ts";
 import { parseEndpoints } from "./client/transports/http/endpoints.ts";
@@ -82,7 +82,9 @@ export function createClient(options: ClientOptions): Lockd {
   try {
     needClientNode();
     if (!isObject(options) || ("store" in options && !(options.endpoints ?? options.transport))) {
-      throw mistake('createClient takes { endpoints: "host:9341" }; for a store, use openLockd');
+      throw invalidOption(
+        'createClient takes { endpoints: "host:9341" }; for a store, use openLockd',
+      );
     }
     const isStrict = (options.endpoints ?? options.transport) === undefined;
     checkOptions("createClient", clientOptions, options, { isStrict });
@@ -146,7 +148,7 @@ const openOptions = {
   jsonBytesMax: "number",
   defaultTtlMs: "ms",
   maxTtlMs: "ms",
-} as const satisfies Table<OpenOptions>;
+} as const satisfies OptionKinds<OpenOptions>;
 
 /**
  * Opens a client on a store. While a server owns the store, calls go through that server: by its
@@ -166,7 +168,9 @@ export async function openLockd(options: OpenOptions): Promise<Lockd> {
     const isStrict = typeof options?.store !== "string";
     if (isObject(options)) checkOptions("openLockd", openOptions, options, { isStrict });
     if (typeof options?.store !== "string") {
-      throw mistake('openLockd takes { store: "disk:///path" }; for servers, use createClient');
+      throw invalidOption(
+        'openLockd takes { store: "disk:///path" }; for servers, use createClient',
+      );
     }
     return await localClient(options);
   } catch (error) {

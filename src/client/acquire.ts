@@ -4,7 +4,7 @@ import { failure, LockdApiError, LockdConfigError, LockdTimeoutError } from "../
 import type { AcquireResult, AcquireRequest as ProtocolRequest, StateResult } from "../api/keys.ts";
 import type { Lockd } from "../api/lockd.ts";
 import type { TransportCall } from "../api/transport-call.ts";
-import { blockSeconds, checkOwner, slotsMax, wireSeconds } from "./call-options.ts";
+import { blockSeconds, checkOwner, protocolSeconds, slotsMax } from "./call-options.ts";
 import type { CallOptions } from "./call-types.ts";
 import type { ClientBase } from "./client-base.ts";
 import { HeldLease, type LeaseHost } from "./held-lease.ts";
@@ -65,7 +65,7 @@ export async function acquireLease(
   const { lockd } = client;
   const { clock, closeTimeoutMs } = client.options;
   const call = Object.assign(client.notingCall(options), { backoff: input.backoff });
-  const ttlSeconds = wireSeconds("ttlMs", input.ttlMs);
+  const ttlSeconds = protocolSeconds("ttlMs", input.ttlMs);
   checkOwner(input.owner, "acquire");
   const { key, namespace = client.namespace, owner, ifNotExists, txnId, txnLocal } = input;
   // All retries of this call share the key, so that they find a grant whose response was lost.

@@ -6,7 +6,7 @@ import type { BodyOut, BodyOutStream } from "../api/lockd.ts";
 import { streamedBody } from "./body-input.ts";
 import type { Call } from "./call-types.ts";
 import { guard } from "./guard/guard.ts";
-import { atOnce, attachmentSignatures, readerSignatures } from "./guard/signatures.ts";
+import { attachmentSignatures, readerSignatures, synchronousMethods } from "./guard/signatures.ts";
 import type { HeldLease } from "./held-lease.ts";
 import type {
   AttachmentBody,
@@ -46,7 +46,7 @@ export function attachmentReader(
       }
     },
   };
-  return guard(reader, readerSignatures, atOnce);
+  return guard(reader, readerSignatures, synchronousMethods);
 }
 
 /** Attachments under a session's lease. Bodies still open when the session ends are closed. */

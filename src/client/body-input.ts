@@ -2,15 +2,15 @@
 import { isReplayable, type ReplayableBody } from "../api/bodies.ts";
 import { failure } from "../api/errors.ts";
 import type { BodyIn } from "../api/lockd.ts";
-import { type KeptBody, keepBody } from "../platform/body-spool.ts";
+import { type SpooledBody, spoolBody } from "../platform/body-spool.ts";
 import { NotText, toUtf8 } from "../platform/bytes/text-encoding.ts";
 import type { BodyInput, BodySource } from "./call-types.ts";
-import { mistake } from "./guard/argument-checks.ts";
+import { invalidOption } from "./guard/argument-checks.ts";
 
 /** A body that can be resent: a function is called once per attempt, a stream is spooled. */
-export async function replayableBody(input: BodyInput): Promise<KeptBody> {
+export async function replayableBody(input: BodyInput): Promise<SpooledBody> {
   const body = streamedBody(input);
-  return isReplayable(body) ? { body, dispose: () => Promise.resolve() } : await keepBody(body);
+  return isReplayable(body) ? { body, dispose: () => Promise.resolve() } : await spoolBody(body);
 }
 
 /** A body that is never spooled; it can be resent only if its source can be read again. */
@@ -37,7 +37,7 @@ export async function oneShotBody(input: BodyInput): Promise<BodyIn> {
 export function jsonBody(value: unknown): Uint8Array {
   const text: unknown = JSON.stringify(value);
   if (typeof text === "string") return Buffer.from(text);
-  throw mistake("a value without JSON form cannot be saved");
+  throw invalidOption("a value without JSON form cannot be saved");
 }
 
 /** Converts JSON that has a byte-order mark or is in UTF-16 to plain UTF-8. @throws invalid_body */
@@ -64,7 +64,7 @@ async function* chunksOf(source: BodySource): AsyncGenerator<Uint8Array> {
     for await (const chunk of source) {
       if (chunk instanceof Uint8Array) yield chunk;
       else if (typeof chunk === "string") yield Buffer.from(chunk);
-      else throw mistake("the body stream yields something other than bytes");
+      else throw invalidOption("the body stream yields something other than bytes");
     }
-  } else throw mistake("a body must be text, bytes, a Blob or a stream");
+  } else throw invalidOption("a body must be text, bytes, a Blob or a stream");
 }

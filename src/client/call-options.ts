@@ -35,20 +35,20 @@ export function positiveMs(name: string, value: number): number {
  * Converts to seconds with a fraction, for a request that sets `exact`.
  * @throws LockdConfigError unless above 0
  */
-export function wireSeconds(name: string, milliseconds: number): number {
+export function protocolSeconds(name: string, milliseconds: number): number {
   return Math.ceil(positiveMs(name, milliseconds)) / 1_000;
 }
 
-/** As {@link wireSeconds}, but undefined and 0 give undefined. */
+/** As {@link protocolSeconds}, but undefined and 0 give undefined. */
 export function secondsOf(name: string, milliseconds: number | undefined): number | undefined {
   if (milliseconds === undefined || milliseconds === 0) return undefined;
-  return wireSeconds(name, milliseconds);
+  return protocolSeconds(name, milliseconds);
 }
 
 /** In the library 0 means "do not wait". In the protocol that is -1, and 0 means "forever". */
 export function blockSeconds(waitMs: AcquireRequest["waitMs"]): number {
   if (waitMs === undefined || waitMs === "forever" || waitMs === Infinity) return 0;
-  return waitMs === "none" || waitMs === 0 ? -1 : wireSeconds("waitMs", waitMs);
+  return waitMs === "none" || waitMs === 0 ? -1 : protocolSeconds("waitMs", waitMs);
 }
 
 /**

@@ -149,15 +149,15 @@ export class ClientBase {
 }
 
 /** A client together with its internals. */
-export type InsideClient = LockdClient & ClientBase;
+export type InternalClient = LockdClient & ClientBase;
 
 /**
  * Gives access to a client's internals. Avoids `instanceof`, as the client may come from another
  * copy of this library; the members of `ClientBase` must therefore keep their names.
  * @throws LockdConfigError for any other object
  */
-export function insideOf(client: LockdClient, caller: string): InsideClient {
-  if ("carrierCall" in Object(client)) return client as InsideClient;
+export function internalsOf(client: LockdClient, caller: string): InternalClient {
+  if ("carrierCall" in Object(client)) return client as InternalClient;
   const hint = client instanceof Promise ? ": await openLockd" : " as its first argument";
   throw new LockdConfigError("invalid_option", `${caller} needs a client of this library${hint}`);
 }

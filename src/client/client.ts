@@ -6,15 +6,15 @@ import { acquireForUpdate, startForUpdate } from "./acquire-for-update.ts";
 import { attachmentReader } from "./attachments.ts";
 import { callOptions } from "./call-options.ts";
 import type { Call } from "./call-types.ts";
-import { ClientShared, type DrainListener, insideOf } from "./client-base.ts";
+import { ClientShared, type DrainListener, internalsOf } from "./client-base.ts";
 import { checkedNamespace, resolveSessionOptions, type TransportInfo } from "./client-options.ts";
 import { guard } from "./guard/guard.ts";
 import {
-  atOnce,
   clientSignatures,
   leaseSignatures,
   observationSignatures,
   queueAdminSignatures,
+  synchronousMethods,
   txnSignatures,
 } from "./guard/signatures.ts";
 import { HeldLease } from "./held-lease.ts";
@@ -54,9 +54,9 @@ class Client extends QueryCalls implements LockdClient {
 
   constructor(shared: ClientShared, correlationId: string | undefined) {
     super(shared, correlationId);
-    guard<Client>(this, { ...leaseSignatures, ...clientSignatures }, atOnce);
-    guard(this.queues, queueAdminSignatures, [...atOnce, "list"]);
-    guard(this.observation, observationSignatures, atOnce);
+    guard<Client>(this, { ...leaseSignatures, ...clientSignatures }, synchronousMethods);
+    guard(this.queues, queueAdminSignatures, [...synchronousMethods, "list"]);
+    guard(this.observation, observationSignatures, synchronousMethods);
     guard(this.txn, txnSignatures);
   }
 
@@ -204,5 +204,5 @@ class Client extends QueryCalls implements LockdClient {
  * @throws LockdConfigError for an invalid id or a client that is not of this library
  */
 export function withCorrelation(client: LockdClient, id: string): LockdClient {
-  return (insideOf(client, "withCorrelation") as Client).correlated(id);
+  return (internalsOf(client, "withCorrelation") as Client).correlated(id);
 }

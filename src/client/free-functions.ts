@@ -1,7 +1,7 @@
 /** Methods of clients and sessions as standalone functions, for programs that prefer that style. */
 import { v7 } from "uuid";
 import type { BodyInput, Call } from "./call-types.ts";
-import { insideOf } from "./client-base.ts";
+import { internalsOf } from "./client-base.ts";
 import { atCaller } from "./guard/guard.ts";
 import type {
   AcquireRequest,
@@ -133,7 +133,7 @@ export async function keepAliveLease(
 /** Runs a function once under a lease, like `client.withLease`. */
 export function withLease<T>(client: LockdClient, ...call: LeaseWork<T>): Promise<T> {
   try {
-    if (typeof client?.acquire !== "function") insideOf(client, "withLease");
+    if (typeof client?.acquire !== "function") internalsOf(client, "withLease");
     if (typeof client.withLease === "function") return client.withLease(...call);
     return withAcquired(client, leaseCall(client, "withLease", call));
   } catch (error) {

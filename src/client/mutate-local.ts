@@ -23,7 +23,7 @@ import type { OpenFile } from "../lql/mutation/file-value.ts";
 import { splitExpressions } from "../lql/mutation/lql-text.ts";
 import type { Mutation } from "../lql/mutation/mutation.ts";
 import { parseMutations } from "../lql/mutation/parse-mutations.ts";
-import { keepBody } from "../platform/body-spool.ts";
+import { spoolBody } from "../platform/body-spool.ts";
 
 export interface MutateLocal {
   readonly lease: LeaseAddress;
@@ -60,7 +60,7 @@ async function openDocument(
   if (body instanceof Uint8Array) return { source: body, dispose };
   if (!readsTwice(mutations)) return { source: body, dispose: () => body.close() };
   // Spool rather than fetch twice: the state may change between two reads.
-  const spooled = await keepBody(body).finally(() => body.close());
+  const spooled = await spoolBody(body).finally(() => body.close());
   const { body: source } = spooled;
   return { ...spooled, source: source instanceof Uint8Array ? source : () => source };
 }

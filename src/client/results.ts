@@ -19,7 +19,7 @@ import type { TxnInfo, TxnParticipantInfo, TxnStory } from "./txn/txn-types.ts";
 type NonEmpty<Fields> = { [Name in keyof Fields]?: Exclude<Fields[Name], undefined> };
 
 /** Drops the fields that are undefined or empty strings. */
-export function given<Fields extends object>(fields: Fields): NonEmpty<Fields> {
+export function withoutEmpty<Fields extends object>(fields: Fields): NonEmpty<Fields> {
   const present: Partial<Fields> = {};
   for (const name in fields) {
     if (fields[name] !== undefined && fields[name] !== "") present[name] = fields[name];
@@ -44,10 +44,10 @@ export function keyDescription(result: DescribeResult): KeyDescription {
     key,
     version,
     stateEtag: result.stateEtag ?? "",
-    ...given({ owner, leaseId }),
-    ...given({ expiresAt: dateOf(expiresAtUnix), updatedAt: dateOf(updatedAtUnix) }),
+    ...withoutEmpty({ owner, leaseId }),
+    ...withoutEmpty({ expiresAt: dateOf(expiresAtUnix), updatedAt: dateOf(updatedAtUnix) }),
     ...result.metadata,
-    raw: given({ expiresAtUnix, updatedAtUnix }),
+    raw: withoutEmpty({ expiresAtUnix, updatedAtUnix }),
   };
 }
 
@@ -55,10 +55,10 @@ export function attachmentInfo(info: ProtocolAttachment): AttachmentInfo {
   const { id, name, size, sha256, contentType, createdAtUnix, updatedAtUnix } = info;
   const createdAt = dateOf(createdAtUnix || undefined);
   const updatedAt = dateOf(updatedAtUnix || undefined);
-  return { id, name, size, ...given({ sha256, contentType, createdAt, updatedAt }) };
+  return { id, name, size, ...withoutEmpty({ sha256, contentType, createdAt, updatedAt }) };
 }
 
-export function enqueued(result: protocol.EnqueueResult): EnqueueResult {
+export function enqueueResult(result: protocol.EnqueueResult): EnqueueResult {
   return {
     namespace: result.namespace,
     queue: result.queue,
@@ -69,7 +69,7 @@ export function enqueued(result: protocol.EnqueueResult): EnqueueResult {
     duplicate: result.duplicate,
     notVisibleUntil: dateOf(result.notVisibleUntilUnix),
     visibilityMs: result.visibilityTimeoutSeconds * 1_000,
-    ...given({ correlationId: result.correlationId, txnId: result.txnId }),
+    ...withoutEmpty({ correlationId: result.correlationId, txnId: result.txnId }),
   };
 }
 
@@ -78,7 +78,7 @@ export function queueStats(result: protocol.QueueStats): QueueStats {
   const { pendingAtLeast, headMessageId, correlationId, ...known } = same;
   return {
     ...known,
-    ...given({
+    ...withoutEmpty({
       pendingAtLeast,
       headMessageId,
       correlationId,
@@ -92,13 +92,27 @@ export function queueStats(result: protocol.QueueStats): QueueStats {
 export function queueEvent(event: protocol.QueueWatchEvent): QueueWatchEvent {
   const { namespace, queue, available, headMessageId, correlationId } = event;
   const changedAt = dateOf(event.changedAtUnix);
-  return { namespace, queue, available, changedAt, ...given({ headMessageId, correlationId }) };
+  return {
+    namespace,
+    queue,
+    available,
+    changedAt,
+    ...withoutEmpty({ headMessageId, correlationId }),
+  };
 }
 
 export function queueSummary(result: protocol.QueueSummary): QueueSummary {
   const { namespace, queue, ready, delayed, inFlight, dead, oldestAgeSeconds, atLeast } = result;
   const oldestAgeMs = msOf(oldestAgeSeconds);
-  return { namespace, queue, ready, delayed, inFlight, dead, ...given({ oldestAgeMs, atLeast }) };
+  return {
+    namespace,
+    queue,
+    ready,
+    delayed,
+    inFlight,
+    dead,
+    ...withoutEmpty({ oldestAgeMs, atLeast }),
+  };
 }
 
 export function deadLetter(letter: protocol.DeadLetter): DeadLetter {
@@ -112,7 +126,10 @@ export function deadLetter(letter: protocol.DeadLetter): DeadLetter {
     diedAt: dateOf(letter.diedAtUnix),
     attributes: plainJson(letter.attributes) as Record<string, unknown>,
     contentType: letter.payloadContentType,
-    ...given({ correlationId: letter.correlationId, lastError: plainJson(letter.lastError) }),
+    ...withoutEmpty({
+      correlationId: letter.correlationId,
+      lastError: plainJson(letter.lastError),
+    }),
   };
 }
 
@@ -138,14 +155,14 @@ export function txnStory(txn: TxnExplanation): TxnStory {
     participants: txn.participants.map(({ now, owner, leaseExpiresAtUnix, ...participant }) => ({
       ...txnParticipant(participant),
       now,
-      ...given({ owner, leaseExpiresAt: dateOf(leaseExpiresAtUnix) }),
+      ...withoutEmpty({ owner, leaseExpiresAt: dateOf(leaseExpiresAtUnix) }),
     })),
-    ...given({ createdAt: dateOf(txn.createdAtUnix), decidedAt: dateOf(txn.decidedAtUnix) }),
+    ...withoutEmpty({ createdAt: dateOf(txn.createdAtUnix), decidedAt: dateOf(txn.decidedAtUnix) }),
     expiresAt: dateOf(txn.expiresAtUnix),
   };
 }
 
 function txnParticipant(participant: TxnParticipantStatus): TxnParticipantInfo {
   const { namespace, key, backendHash, applied } = participant;
-  return { namespace, key, applied, ...given({ backendHash }) };
+  return { namespace, key, applied, ...withoutEmpty({ backendHash }) };
 }

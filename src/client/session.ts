@@ -1,6 +1,6 @@
 import { ServerDrainingError } from "../api/errors.ts";
 import { attachmentStore } from "./attachments.ts";
-import { callOptions, wireSeconds } from "./call-options.ts";
+import { callOptions, protocolSeconds } from "./call-options.ts";
 import type { Call } from "./call-types.ts";
 import { guard } from "./guard/guard.ts";
 import { sessionSignatures } from "./guard/signatures.ts";
@@ -102,7 +102,8 @@ export class Session extends StateCalls implements LeaseSession {
     const { lease } = this;
     return lease.guarded("keep it alive", async () => {
       const { ttlMs } = callOptions(o);
-      const ttlSeconds = ttlMs === undefined ? lease.info.ttlSeconds : wireSeconds("ttlMs", ttlMs);
+      const ttlSeconds =
+        ttlMs === undefined ? lease.info.ttlSeconds : protocolSeconds("ttlMs", ttlMs);
       try {
         await lease.renew(lease.carrierCall(o), ttlSeconds);
       } catch (error) {

@@ -11,7 +11,7 @@ import { callOptions, defaultOwner, ttlMsDefault } from "./call-options.ts";
 import type { CallOptions } from "./call-types.ts";
 import type { ClientBase } from "./client-base.ts";
 import { isBusy, isLeaseLost } from "./error-tests.ts";
-import { checkOptions, isObject, mismatch, mistake } from "./guard/argument-checks.ts";
+import { checkOptions, invalidOption, isObject, mismatch } from "./guard/argument-checks.ts";
 import { leaseOptions } from "./guard/signatures.ts";
 import type { AcquireRequest, Busy, Holder, LeaseOptions, LeaseSession } from "./lease-types.ts";
 import { giveUp, type RetryDecision, retry, retryAtOnce } from "./retry/retry.ts";
@@ -48,7 +48,7 @@ export function leaseCall<Work>(
   if (typeof first !== "string" && !isObject(first)) throw mismatch(usage(), "key", "text", first);
   if (needsWork && work === undefined) throw mismatch(usage(), "work", "function", second);
   if (work !== undefined && !needsWork && method !== "acquireForUpdate") {
-    throw mistake(`${usage()} runs no function; withLease does`);
+    throw invalidOption(`${usage()} runs no function; withLease does`);
   }
   if (last !== undefined && !isObject(last)) throw mismatch(usage(), "options", {}, last);
   const own: LeaseArguments = callOptions(last);
@@ -68,7 +68,7 @@ export function leaseCall<Work>(
     return { request: all as AcquireRequest, options, work };
   }
   if (!key?.trim() && ("key" in all || !isRequest)) {
-    throw mistake(`${usage()}: the key is missing or empty`);
+    throw invalidOption(`${usage()}: the key is missing or empty`);
   }
   const { owner = defaultOwner(), ttlMs = ttlMsDefault } = all;
   return { request: { ...all, owner, ttlMs }, options, work };
@@ -95,7 +95,7 @@ function mergeOptions(own: LeaseArguments, named: LeaseArguments): LeaseArgument
  */
 export function checkNamespace(method: string, used: string, requested: string | undefined): void {
   if (requested === undefined || requested === used) return;
-  throw mistake(`${method}: "namespace" belongs in the first argument, beside the key`);
+  throw invalidOption(`${method}: "namespace" belongs in the first argument, beside the key`);
 }
 
 export async function openSession(

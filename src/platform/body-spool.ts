@@ -11,7 +11,7 @@ const bufferedBodyBytesMax = 4 * 1024 * 1024;
 const readBytes = 256 * 1024;
 
 /** A buffered body that can be sent several times. */
-export interface KeptBody {
+export interface SpooledBody {
   readonly body: Uint8Array | ReplayableBody;
   /** Frees its temporary file, if it has one. */
   dispose(): Promise<void>;
@@ -21,10 +21,10 @@ export interface KeptBody {
  * Buffers a one-shot body so that it can be sent again: in memory up to `bytesMax` (4 MiB),
  * otherwise in a temporary file that is unlinked at once, so that a crash leaves nothing behind.
  */
-export async function keepBody(
+export async function spoolBody(
   source: AsyncIterable<Uint8Array>,
   bytesMax = bufferedBodyBytesMax,
-): Promise<KeptBody> {
+): Promise<SpooledBody> {
   const chunks: Uint8Array[] = [];
   let bytes = 0;
   let file: FileHandle | undefined;

@@ -102,7 +102,7 @@ export function checkOptions(
     if (kind === undefined) {
       const advice = misplacedOptionAdvice(name, call) ?? spellingAdvice(name, options, values);
       if (advice === undefined) continue;
-      const error = mistake(`${method}: unknown option "${shown(name)}"; ${advice}`);
+      const error = invalidOption(`${method}: unknown option "${shown(name)}"; ${advice}`);
       throwOrWarn(error, call, commonNames.has(name));
     } else if (typeof kind === "string" ? !kindChecks[kind].is(value) : !isObject(value)) {
       throwOrWarn(mismatch(method, name, kind, value), call, isCoercible(kind, value));
@@ -155,10 +155,10 @@ function spellingAdvice(name: string, options: Options, values: Fields): string 
 
 export function mismatch(where: string, name: string, kind: Kind, value: unknown): Error {
   const expected = typeof kind === "string" ? kindChecks[kind].expected : "an object";
-  return mistake(`${where}: ${name} must be ${expected}, not ${describeValue(value)}`);
+  return invalidOption(`${where}: ${name} must be ${expected}, not ${describeValue(value)}`);
 }
 
-export function mistake(message: string): LockdConfigError {
+export function invalidOption(message: string): LockdConfigError {
   return new LockdConfigError("invalid_option", message);
 }
 

@@ -28,13 +28,13 @@ type KindOfObject<Type> = [Type] extends [AbortSignal]
       : [Type] extends [library.BodyInput]
         ? "body"
         : [Type] extends [object]
-          ? "object" | Table<Exclude<Type, AbortSignal>>
+          ? "object" | OptionKinds<Exclude<Type, AbortSignal>>
           : never;
 
 type Method = (...args: never[]) => unknown;
 
 /** The kind of each option of `Type`. The compiler reports a missing option or a wrong kind. */
-export type Table<Type> = {
+export type OptionKinds<Type> = {
   readonly [Name in keyof Type]-?: "any" | KindOf<NonNullable<Type[Name]>>;
 };
 
@@ -55,7 +55,7 @@ export const call = {
   signal: "signal",
   timeoutMs: "ms",
   correlationId: "text",
-} as const satisfies Table<library.CallOptions>;
+} as const satisfies OptionKinds<library.CallOptions>;
 
 const callParameter = ["options?", call] as const;
 const inNamespace = { namespace: "namespace", ...call } as const;
@@ -66,7 +66,7 @@ export const bundleOptions = {
   bundlePath: "text",
   bundlePathExpand: "flag",
   bundlePem: "any",
-} as const satisfies Table<BundleOptions>;
+} as const satisfies OptionKinds<BundleOptions>;
 
 export const sessionOptions = {
   namespace: "text",
@@ -78,7 +78,7 @@ export const sessionOptions = {
   keepAliveTimeoutMs: "ms",
   clock: "object",
   random: "object",
-} as const satisfies Table<library.SessionOptions>;
+} as const satisfies OptionKinds<library.SessionOptions>;
 
 export const clientOptions = {
   ...sessionOptions,
@@ -90,7 +90,7 @@ export const clientOptions = {
   httpTimeoutMs: "ms",
   traceContext: "function",
   transport: "object",
-} as const satisfies Table<library.ClientOptions>;
+} as const satisfies OptionKinds<library.ClientOptions>;
 
 export const leaseOptions = {
   // Checked where the namespace is known, which it may begin with.
@@ -106,8 +106,8 @@ export const leaseOptions = {
   retryHandler: "flag",
   ...inTxn,
   ...inNamespace,
-} as const satisfies Table<library.AcquireRequest> &
-  Table<library.CallOptions> & { retryHandler: "flag" };
+} as const satisfies OptionKinds<library.AcquireRequest> &
+  OptionKinds<library.CallOptions> & { retryHandler: "flag" };
 
 const enqueue = {
   delayMs: "ms",
@@ -123,7 +123,7 @@ const enqueue = {
   dedupeWindowMs: "ms",
   ...inTxn,
   ...inNamespace,
-} as const satisfies Table<queues.EnqueueOptions>;
+} as const satisfies OptionKinds<queues.EnqueueOptions>;
 
 const consumeOptions = {
   owner: "text",
@@ -139,7 +139,7 @@ const dequeue = {
   txnBound: "flag",
   ...inTxn,
   ...inNamespace,
-} as const satisfies Table<queues.DequeueOptions>;
+} as const satisfies OptionKinds<queues.DequeueOptions>;
 
 const subscribe = {
   ...consumeOptions,
@@ -147,7 +147,7 @@ const subscribe = {
   withState: "flag",
   startAfter: "text",
   ...inNamespace,
-} as const satisfies Table<queues.SubscribeOptions>;
+} as const satisfies OptionKinds<queues.SubscribeOptions>;
 
 export const consumerOptions = {
   queue: "text",
@@ -162,7 +162,7 @@ export const consumerOptions = {
   onStart: "function",
   onStop: "function",
   onError: "function",
-} as const satisfies Table<ConsumerConfig>;
+} as const satisfies OptionKinds<ConsumerConfig>;
 
 const transaction = {
   owner: "text",
@@ -171,7 +171,7 @@ const transaction = {
   retries: "number",
   islands: "flag",
   ...call,
-} as const satisfies Table<TransactionOptions>;
+} as const satisfies OptionKinds<TransactionOptions>;
 
 const query = {
   lql: "text",
@@ -182,7 +182,7 @@ const query = {
   engine: "text",
   refresh: "text",
   fields: "object",
-} as const satisfies Table<QueryRequest>;
+} as const satisfies OptionKinds<QueryRequest>;
 
 const key = ["key", "key"] as const;
 const queue = ["queue", "queue"] as const;
@@ -234,7 +234,7 @@ export const clientSignatures = {
 } as const satisfies Signatures<library.LockdClient, keyof typeof leaseSignatures | Unchecked>;
 
 /** Methods that return no promise, unless they are given a handler. */
-export const atOnce = [
+export const synchronousMethods = [
   ...["attachSession", "publicAttachments", "useNamespace", "subscribe", "watch", "queryAll"],
   ...["deadLetters", "events", "retrieveAll"],
 ];
@@ -356,7 +356,7 @@ const changes = {
   txnId: "text",
   after: "text",
   fromVersion: "any",
-} as const satisfies Table<Omit<ChangesRequest, "slotWaiter">>;
+} as const satisfies OptionKinds<Omit<ChangesRequest, "slotWaiter">>;
 
 const overview = {
   namespaces: "list",
@@ -364,7 +364,7 @@ const overview = {
   limit: "number",
   order: "text",
   filter: "text",
-} as const satisfies Table<OverviewRequest>;
+} as const satisfies OptionKinds<OverviewRequest>;
 
 export const observationSignatures = {
   overview: [["request?", overview], callParameter],

@@ -12,7 +12,7 @@ import { callOptions } from "../call-options.ts";
 import type { Call } from "../call-types.ts";
 import { ReadOnceBody } from "../once-body.ts";
 import { QueueCalls } from "../queue/queue-calls.ts";
-import { given } from "../results.ts";
+import { withoutEmpty } from "../results.ts";
 import type {
   DocumentRows,
   KeysResult,
@@ -52,7 +52,7 @@ export class QueryCalls extends QueueCalls implements QueryMethods {
     const { mode = "async" } = callOptions(o);
     const result = await this.lockd.queries.flushIndex({ namespace, mode }, this.carrierCall(o));
     const { indexSeq, flushId, ...rest } = result;
-    return { ...rest, ...given({ indexSeq, flushId }) };
+    return { ...rest, ...withoutEmpty({ indexSeq, flushId }) };
   };
 
   readonly getNamespaceConfig: QueryMethods["getNamespaceConfig"] = async (ns, o) => {
@@ -94,7 +94,7 @@ function keysResult({ namespace, keys, cursor, indexSeq, metadata }: QueryKeys):
 }
 
 function configState({ preferredEngine, fallbackEngine, etag }: ConfigResult) {
-  return { config: { preferredEngine, fallbackEngine }, ...given({ etag }) };
+  return { config: { preferredEngine, fallbackEngine }, ...withoutEmpty({ etag }) };
 }
 
 class DocumentRowStream implements DocumentRows {

@@ -4,7 +4,7 @@ import { LockdConfigError } from "../../api/errors.ts";
 import { withinGrace } from "../../platform/pause.ts";
 import { callOptions } from "../call-options.ts";
 import type { Call } from "../call-types.ts";
-import { type InsideClient, insideOf } from "../client-base.ts";
+import { type InternalClient, internalsOf } from "../client-base.ts";
 import { checkArguments, checkOptions } from "../guard/argument-checks.ts";
 import { atCaller } from "../guard/guard.ts";
 import { call, consumerOptions } from "../guard/signatures.ts";
@@ -41,7 +41,7 @@ export function startConsumers(
   o?: Call<object>,
 ): ConsumerGroup {
   try {
-    const inside = insideOf(client, "startConsumers");
+    const inside = internalsOf(client, "startConsumers");
     const signature = { client: "any", consumers: "list", "options?": call } as const;
     checkArguments("startConsumers", Object.entries(signature), [client, configs, o]);
     return startGroup(inside, configs, o);
@@ -51,7 +51,7 @@ export function startConsumers(
 }
 
 function startGroup(
-  inside: InsideClient,
+  inside: InternalClient,
   configs: readonly ConsumerConfig[],
   o: Call<object> | undefined,
 ): ConsumerGroup {
@@ -129,7 +129,7 @@ class StoppedByHook extends Error {
 class ConfiguredConsumer {
   /** Workers created in this process; makes each owner name unique. */
   static #count = 0;
-  readonly #client: InsideClient;
+  readonly #client: InternalClient;
   readonly #config: ConsumerConfig;
   readonly #signal: AbortSignal;
   readonly #options: SubscriptionConfig;
@@ -138,7 +138,7 @@ class ConfiguredConsumer {
   #attempt = 0;
 
   /** @throws LockdConfigError */
-  constructor(client: InsideClient, config: ConsumerConfig, signal: AbortSignal) {
+  constructor(client: InternalClient, config: ConsumerConfig, signal: AbortSignal) {
     this.#client = client;
     this.#config = config;
     // A signal of its own, because adding a listener gets slower with each one that a signal has.

@@ -47,7 +47,7 @@ export class QueueCalls extends ClientBase implements QueueClient {
     const isRepeatable = dedupeKey === undefined && isReplayable(body);
     const repeatKey = isRepeatable ? randomUUID() : undefined;
     const keyed: TransportCall = { ...call, repeatKey };
-    return results.enqueued(await this.lockd.queues.enqueue(request, body, keyed));
+    return results.enqueueResult(await this.lockd.queues.enqueue(request, body, keyed));
   };
 
   readonly dequeue: QueueClient["dequeue"] = async (queue, o) => {

@@ -23,7 +23,7 @@ import {
   ttlMsDefault,
 } from "../call-options.ts";
 import type { Call } from "../call-types.ts";
-import { type ClientBase, type ClientShared, insideOf } from "../client-base.ts";
+import { type ClientBase, type ClientShared, internalsOf } from "../client-base.ts";
 import { isRetryable } from "../error-tests.ts";
 import { type HeldLease, isOwnConflict } from "../held-lease.ts";
 import type { AcquireRequest } from "../lease-types.ts";
@@ -202,7 +202,7 @@ export class RunningTransaction implements Transaction {
     this.#home.enqueue(queue, payload, o);
 
   readonly on: Transaction["on"] = (client) => {
-    const other: ClientBase = insideOf(client, "tx.on");
+    const other: ClientBase = internalsOf(client, "tx.on");
     if (this.#context.cluster !== undefined || other.shared === this.#home.client.shared) {
       return this.#partOf(other as QueueCalls);
     }

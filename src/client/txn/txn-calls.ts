@@ -2,7 +2,7 @@ import { LockdConfigError } from "../../api/errors.ts";
 import type { ApplyRequest } from "../../api/transactions.ts";
 import type { Call } from "../call-types.ts";
 import type { ClientBase } from "../client-base.ts";
-import { given, txnInfo, txnStory } from "../results.ts";
+import { txnInfo, txnStory, withoutEmpty } from "../results.ts";
 import { decideById } from "./by-id.ts";
 import type { TcApi, TxnApi, TxnApplied, TxnDecision } from "./txn-types.ts";
 
@@ -30,7 +30,7 @@ export function txnCalls(client: ClientBase): TxnApi {
       ),
     list: async (r = {}, o) => {
       const { damaged, cursor, ...page } = await transactions().list(r, client.carrierCall(o));
-      return { transactions: page.transactions.map(txnInfo), damaged, ...given({ cursor }) };
+      return { transactions: page.transactions.map(txnInfo), damaged, ...withoutEmpty({ cursor }) };
     },
     explain: async (txnId, o) =>
       txnStory(await transactions().explain({ txnId: checkedId(txnId) }, client.carrierCall(o))),

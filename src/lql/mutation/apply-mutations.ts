@@ -8,7 +8,7 @@ import { type ArrayLengths, MutationPass } from "./mutation-pass.ts";
 import type { OutputPart } from "./pass-output.ts";
 
 /** Largest document that is mutated synchronously, without yielding. */
-export const oneGoBytesMax = 64 * 1024;
+export const synchronousBytesMax = 64 * 1024;
 
 /** Most bytes buffered when a stream must be read twice but cannot be reopened. */
 const bufferedStreamBytesMax = 64 * 1024 * 1024;
@@ -55,7 +55,7 @@ export async function* applyMutations(
   if (reads !== undefined && openFile === undefined) {
     throw new LockdConfigError("invalid_option", "file values need a way to open files");
   }
-  if (source instanceof Uint8Array && source.length <= oneGoBytesMax && reads === undefined) {
+  if (source instanceof Uint8Array && source.length <= synchronousBytesMax && reads === undefined) {
     yield applyToBytes(source, mutations, options);
     return;
   }
@@ -136,8 +136,8 @@ async function bufferStream(source: AsyncIterable<Uint8Array>): Promise<Uint8Arr
 
 /** Splits a buffer so that the work on it yields between chunks. */
 async function* slices(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
-  for (let from = 0; from < bytes.length; from += oneGoBytesMax) {
-    yield bytes.subarray(from, from + oneGoBytesMax);
+  for (let from = 0; from < bytes.length; from += synchronousBytesMax) {
+    yield bytes.subarray(from, from + synchronousBytesMax);
   }
 }
 

@@ -1,7 +1,7 @@
 /** Messages stay with their handlers, whatever becomes of an extension. */
 import { expect, test } from "vitest";
 import { LockdTransportError } from "../../../src/api/errors.ts";
-import type { InsideClient } from "../../../src/client/client-base.ts";
+import type { InternalClient } from "../../../src/client/client-base.ts";
 import { startConsumers } from "../../../src/client/queue/consumer-group.ts";
 import { advanceUntil, all, queueFixture } from "./queue-fixture.ts";
 
@@ -43,7 +43,7 @@ test("a bundle without the thread that extends leases says so at once", async ()
     extender: () => ({ start, stop: async () => {} }),
     close: async () => {},
   };
-  Object.assign((fixture.client as InsideClient).shared, { extending });
+  Object.assign((fixture.client as InternalClient).shared, { extending });
   await fixture.client.enqueue("q", "a");
   await using _group = startConsumers(fixture.client, [{ queue: "q", handler: () => {} }]);
   await advanceUntil(fixture, () => fixture.requests("ack").length === 1);

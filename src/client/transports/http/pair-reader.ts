@@ -1,7 +1,7 @@
 import { chunksOf } from "../../../api/bodies.ts";
 import { LockdProtocolError, LockdTransportError } from "../../../api/errors.ts";
 import type { BodyOut } from "../../../api/lockd.ts";
-import { keepBody } from "../../../platform/body-spool.ts";
+import { spoolBody } from "../../../platform/body-spool.ts";
 import {
   MultipartDecoder,
   type MultipartEvent,
@@ -138,7 +138,7 @@ export async function allPairs(reader: PairReader): Promise<Pair[]> {
 
 async function spool(payload: BodyOut): Promise<BodyOut> {
   if (payload instanceof Uint8Array) return payload;
-  const { body, dispose } = await keepBody(payload, batchPayloadBytesMax);
+  const { body, dispose } = await spoolBody(payload, batchPayloadBytesMax);
   if (body instanceof Uint8Array) return body;
   return {
     async *[Symbol.asyncIterator]() {

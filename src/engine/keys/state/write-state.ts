@@ -222,8 +222,8 @@ export class StateWriter {
       const detail = `the document is larger than json-max (${jsonBytesMax} bytes)`;
       throw failure("document_too_large", detail);
     }
-    const { applyMutations, applyToBytes, oneGoBytesMax } = await this.#deps.lql();
-    const whole = await this.#inMemory(state, oneGoBytesMax);
+    const { applyMutations, applyToBytes, synchronousBytesMax } = await this.#deps.lql();
+    const whole = await this.#inMemory(state, synchronousBytesMax);
     // Stored states are compact, and mutations keep them so.
     const limits = { compact: true, bytesMax: jsonBytesMax };
     if (whole !== undefined) {
