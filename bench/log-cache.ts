@@ -36,8 +36,8 @@ async function measured<T>(title: string, work: () => Promise<T>): Promise<T> {
 async function fill(store: Store, count: number): Promise<void> {
   const step = () => {
     const bytes = Buffer.from(JSON.stringify({ id: randomUUID(), note: "some words ".repeat(14) }));
-    const place = { kind: "inline", bytes } as const;
-    const state = { etag: randomBytes(32).toString("hex"), size: bytes.length, place };
+    const location = { kind: "inline", bytes } as const;
+    const state = { etag: randomBytes(32).toString("hex"), size: bytes.length, location };
     const record = encodeRecord({ ...absentRecord, version: 1, state }, randomUUID());
     const name = recordName("default", randomUUID());
     return { kind: "put", name, bytes: record, when: { kind: "any" } } as const;

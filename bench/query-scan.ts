@@ -114,8 +114,9 @@ async function evaluation(matches: (document: Uint8Array) => boolean): Promise<(
   await store.close();
   return () => {
     for (const record of records) {
-      const place = publishedState("k/default/k", record)?.state.location;
-      if (place?.kind !== "inline" || matches(place.bytes)) throw new Error("nothing may match");
+      const location = publishedState("k/default/k", record)?.state.location;
+      if (location?.kind !== "inline" || matches(location.bytes))
+        throw new Error("nothing may match");
     }
   };
 }

@@ -53,7 +53,7 @@ async function putDocuments(store: Store, count: number, version: number): Promi
   for (let n = 0; n < count; n += 1) {
     const bytes = Buffer.from(documentOf(n + version - 1));
     const etag = `${n}-${version}`.padStart(64, "0");
-    const state = { etag, size: bytes.length, place: { kind: "inline" as const, bytes } };
+    const state = { etag, size: bytes.length, location: { kind: "inline" as const, bytes } };
     const record = { ...absentRecord, version, fencingToken: version, updatedAtMs: 1_000, state };
     const name = recordName("default", `key-${n.toString().padStart(8, "0")}`);
     steps.push({ kind: "put", name, bytes: encodeRecord(record, etag), when: { kind: "any" } });

@@ -121,7 +121,7 @@ function putOf({ n, key, document }: ReturnType<typeof rowOf>) {
   const state = {
     etag: `${n}-1`.padStart(64, "0"),
     size: bytes.length,
-    place: { kind: "inline" as const, bytes },
+    location: { kind: "inline" as const, bytes },
   };
   const record = { ...absentRecord, version: 1, fencingToken: 1, updatedAtMs: 1_000, state };
   return {

@@ -10,7 +10,7 @@ import { type AccessMode, openStore } from "../../src/storage/open.ts";
 
 const [directory = "", accessMode = "shared"] = process.argv.slice(2);
 const storeUrl = `disk://${directory}`;
-const store = await openStore(storeUrl, { accessMode as AccessMode });
+const store = await openStore(storeUrl, { accessMode: accessMode as AccessMode });
 const bytes = Buffer.from("one");
 await store.apply([{ kind: "put", name: "k/1", bytes, when: { kind: "any" } }]);
 const clock = new SystemClock();

@@ -7,7 +7,7 @@ import type { AccessMode } from "../../src/storage/open.ts";
 import { openStore } from "../../src/storage/open.ts";
 
 const [directory = "", accessMode = "shared", first = "0"] = process.argv.slice(2);
-const store = await openStore(`disk://${directory}`, { accessMode as AccessMode });
+const store = await openStore(`disk://${directory}`, { accessMode: accessMode as AccessMode });
 process.stdout.write("ready\n");
 const names = 16;
 for (let number = Number(first); ; number += names) {

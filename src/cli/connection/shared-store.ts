@@ -8,7 +8,7 @@ import type { ConnectInput, Mode, Variables } from "./mode.ts";
 import { routeTo } from "./server-options.ts";
 
 interface SharedStore {
-  readonly options: Pick<LocalLockdOptions, "log" | "takesTurn" | "ownerAccess">;
+  readonly options: Pick<LocalLockdOptions, "log" | "needsPermit" | "ownerAccess">;
   readonly variables: Variables;
 }
 

@@ -52,15 +52,15 @@ class World {
     const state = {
       etag: "a".repeat(64),
       size: 2,
-      place: { kind: "inline" as const, bytes: Buffer.from("{}") },
+      location: { kind: "inline" as const, bytes: Buffer.from("{}") },
     };
     const after: KeyRecord = { ...before, version, state, updatedAtMs: 1_000 };
     const bytes = encodeRecord(after, "0000000000000000000g");
     const { ring } = this;
     await this.store.apply([{ kind: "put", name, bytes, when: { kind: "any" } }]);
     this.records.set(name, after);
-    const place = subjectOf(name, 1_000);
-    for (const change of recordChanges(place, snapshotOf(before), snapshotOf(after)))
+    const location = subjectOf(name, 1_000);
+    for (const change of recordChanges(location, snapshotOf(before), snapshotOf(after)))
       ring.publish(change);
   }
 

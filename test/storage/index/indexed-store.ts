@@ -67,10 +67,10 @@ export class IndexedStore {
   }
 
   static async onDisk(accessMode: AccessMode, options: StoreOptions = {}): Promise<IndexedStore> {
-    const place = options.directory ?? (await mkdtemp(path.join(tmpdir(), "lockd-index-")));
+    const location = options.directory ?? (await mkdtemp(path.join(tmpdir(), "lockd-index-")));
     const encryption = { bundle: options.bundle };
-    const store = await openStore(`disk://${place}`, { accessMode, encryption });
-    return new IndexedStore(store, place, options.limits);
+    const store = await openStore(`disk://${location}`, { accessMode, encryption });
+    return new IndexedStore(store, location, options.limits);
   }
 
   /** A store that is open already. `directory` is deleted when it is closed. */
@@ -102,7 +102,7 @@ export class IndexedStore {
     const etag = createHash("sha256").update(bytes).digest("hex");
     const object = `b/${namespace}/${name}/${this.#version}`;
     if (options.apart === true) await this.store.putStream(object, once(bytes));
-    const place =
+    const location =
       options.apart === true
         ? ({ kind: "object", name: object } as const)
         : ({ kind: "inline", bytes } as const);
@@ -111,7 +111,7 @@ export class IndexedStore {
       version: this.#version,
       fencingToken: this.#version,
       updatedAtMs: this.#version * 1000,
-      state: document === undefined ? undefined : { etag, size: bytes.length, place },
+      state: document === undefined ? undefined : { etag, size: bytes.length, location },
       queryHidden: options.hidden,
     };
     await this.store.apply([

@@ -20,10 +20,10 @@ let sequence = 0;
 function record(key: string, document?: object): NamedObject {
   sequence += 1;
   const bytes = Buffer.from(JSON.stringify(document ?? {}));
-  const place = document
+  const location = document
     ? { kind: "inline" as const, bytes }
     : { kind: "object" as const, name: key };
-  const state = { etag: String(sequence).padStart(64, "0"), size: bytes.length, place };
+  const state = { etag: String(sequence).padStart(64, "0"), size: bytes.length, location };
   const stored = { ...absentRecord, version: 1, fencingToken: 1, updatedAtMs: 1_000, state };
   const tag = String(sequence) as VersionTag;
   return { name: recordName("default", key), tag, bytes: encodeRecord(stored, "w") };

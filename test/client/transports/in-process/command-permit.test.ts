@@ -128,14 +128,14 @@ test("a program waits for a permit, says so if that took long, and can close", a
 });
 
 test.for([
-  { typed: [], env: { LOCKD_HA_LEASE_TTL: "10s" }, takesTurn: true },
-  { typed: ["lease"], env: {}, takesTurn: false },
-  { typed: [], env: { LOCKD_CLIENT_LEASE: "x" }, takesTurn: false },
-  { typed: [], env: { LOCKD_QUEUE_LEASE: "x" }, takesTurn: false },
-])("only a command without a lease queues: $typed $env", ({ typed, env, takesTurn }) => {
+  { typed: [], env: { LOCKD_HA_LEASE_TTL: "10s" }, needsPermit: true },
+  { typed: ["lease"], env: {}, needsPermit: false },
+  { typed: [], env: { LOCKD_CLIENT_LEASE: "x" }, needsPermit: false },
+  { typed: [], env: { LOCKD_QUEUE_LEASE: "x" }, needsPermit: false },
+])("only a command without a lease queues: $typed $env", ({ typed, env, needsPermit }) => {
   const input = { flags: {}, typed: new Set<string>(typed), env };
   const mode = { kind: "inline", source: "flag", storeUrl: "aws://never-asked" } as const;
   const config = { path: undefined, values: {} };
   const { options } = sharedStore(input, config, { mode, client: undefined });
-  expect(options.needsPermit).toBe(takesTurn);
+  expect(options.needsPermit).toBe(needsPermit);
 });
