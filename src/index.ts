@@ -219,7 +219,7 @@ async function localClient(options: OpenOptions): Promise<Lockd> {
   const isInMemory = store.trim().toLowerCase().startsWith("mem:");
   if (!isInMemory) needNativeNode();
   const extending = { kind: "local" as const, store, encryption, log, owner: access };
-  const { locationOf } = await import("./storage/store-place.ts");
+  const { locationOf } = await import("./storage/store-location.ts");
   const mayFailOver = (await locationOf(store)).kind === "log";
   const client = clientOver(open, { ...rest, mayFailOver }, isInMemory ? undefined : extending);
   try {

@@ -15,11 +15,11 @@ const writingFiles = new Set([
 
 /** Files that make the layout, or whose line breaks separate the parts of a hash or a script. */
 const otherLineFiles = new Set([
-  "src/cli/completion/answer-shell.ts",
+  "src/cli/completion/complete-command.ts",
   "src/cli/lease/lease-input.ts",
   "src/cli/output/output.ts",
   "src/cli/output/plain-text.ts",
-  "src/cli/run/run-plan.ts",
+  "src/cli/run/run-options.ts",
   "src/cli/run/start-plan.ts",
   "src/cli/work/owned-directories.ts",
 ]);

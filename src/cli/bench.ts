@@ -10,7 +10,7 @@ import {
   runBench,
 } from "../client/admin/bench.ts";
 import { parseWhole } from "../platform/values.ts";
-import type { LogOptions } from "../storage/lasting-store.ts";
+import type { LogOptions } from "../storage/persistent-store.ts";
 import type { Connection } from "./connection/connect.ts";
 import { locationText, type Mode } from "./connection/mode.ts";
 import { note } from "./output/output.ts";

@@ -71,7 +71,7 @@ async function dispatch(words: readonly string[], program: Program): Promise<voi
 
 /** Bypasses the command machinery, so that none of it is loaded while the shell waits. */
 async function runCompletion(program: Program, words: readonly string[]): Promise<void> {
-  const { printCompletions } = await import("./completion/answer-shell.ts");
+  const { printCompletions } = await import("./completion/complete-command.ts");
   const { oclif } = JSON.parse(readFileSync(path.join(program.root, "package.json"), "utf8")) as {
     readonly oclif: { readonly topics: Outline["topics"] };
   };

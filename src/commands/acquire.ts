@@ -1,7 +1,7 @@
 import { writeFields } from "../api/operations/fields.ts";
 import { keyCalls } from "../api/operations/keys.ts";
 import { BaseCommand } from "../cli/base-command.ts";
-import { withTxnTarget } from "../cli/connection/hand-off.ts";
+import { withTxnTarget } from "../cli/connection/exported-target.ts";
 import { Flags, keyArgs, keyFlags, leaseFlags, outputFlag } from "../cli/flags.ts";
 import { acquireLease, acquireTxn, mayBeDistributed } from "../cli/lease/acquire.ts";
 import { typedKey } from "../cli/lease/lease-input.ts";

@@ -1,6 +1,6 @@
 import type { Delivery } from "../api/queues.ts";
 import { BaseCommand } from "../cli/base-command.ts";
-import { targetExportLines, withTxnTarget } from "../cli/connection/hand-off.ts";
+import { targetExportLines, withTxnTarget } from "../cli/connection/exported-target.ts";
 import { Flags } from "../cli/flags.ts";
 import { jsonText, note, noteIfFormatName, noteLines, writeOut } from "../cli/output/output.ts";
 import { dequeueFlags, dequeueInput, queueArgs } from "../cli/queue/queue-input.ts";

@@ -36,7 +36,7 @@ export default class Dev extends BaseCommand {
     const logLevel = flags.tui ? "none" : "info";
     const own = { store: "mem://", listen: flags.listen, "log-level": logLevel };
     const settings = readSettings({ flags: { ...own, "drain-grace": "0s" }, env: {}, config });
-    const { serveOptionsOf } = await import("../cli/serve/serve-plan.ts");
+    const { serveOptionsOf } = await import("../cli/serve/serve-options.ts");
     const { runServer } = await import("../cli/serve/serve.ts");
     const { openTelemetry } = await import("../platform/telemetry.ts");
     const { lockdSource } = await import("../tui/source/lockd-source.ts");

@@ -4,7 +4,7 @@ import { clientConfig, selectMode } from "../cli/connection/mode.ts";
 import { progressFlag } from "../cli/flags.ts";
 import { writeResult } from "../cli/output/output.ts";
 import { progressMode } from "../cli/output/progress.ts";
-import { commandEncryption } from "../cli/serve/encryption-plan.ts";
+import { commandEncryption } from "../cli/serve/encryption-options.ts";
 import {
   encryptedJson,
   encryptedText,

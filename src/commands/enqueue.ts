@@ -1,6 +1,6 @@
 import { UsageError } from "../api/usage-error.ts";
 import { BaseCommand } from "../cli/base-command.ts";
-import { withTxnTarget } from "../cli/connection/hand-off.ts";
+import { withTxnTarget } from "../cli/connection/exported-target.ts";
 import { Flags, optionalArg, outputFlag } from "../cli/flags.ts";
 import { noteLongVisibility } from "../cli/lease/lease-notes.ts";
 import { writeResult } from "../cli/output/output.ts";

@@ -5,7 +5,7 @@ import { keyArgs } from "../cli/flags.ts";
 import { keyInput } from "../cli/lease/lease-input.ts";
 import { noteUnless } from "../cli/output/output.ts";
 import { clientEnvironment } from "../cli/run/run-environment.ts";
-import { runFlags, runKeys, runOptionsOf, splitCommand } from "../cli/run/run-plan.ts";
+import { runFlags, runKeys, runOptionsOf, splitCommand } from "../cli/run/run-options.ts";
 import { defaultOwner } from "../client/call-options.ts";
 
 export default class Run extends BaseCommand {

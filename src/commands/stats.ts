@@ -1,7 +1,7 @@
 import { writeFields } from "../api/operations/fields.ts";
 import { queueCalls } from "../api/operations/queues.ts";
 import { BaseCommand } from "../cli/base-command.ts";
-import { withQueueTarget } from "../cli/connection/hand-off.ts";
+import { withQueueTarget } from "../cli/connection/exported-target.ts";
 import { allIslandsFlag, outputFlag } from "../cli/flags.ts";
 import { fieldLines, formatOf, writeResult } from "../cli/output/output.ts";
 import { queueArgs, queueFlags, queueInput } from "../cli/queue/queue-input.ts";

@@ -5,7 +5,7 @@ import { dequeueFlags, dequeueInput, queueArgs, wholeInput } from "../cli/queue/
 import { printDeliveries } from "../cli/queue/receive.ts";
 import { clientEnvironment } from "../cli/run/run-environment.ts";
 import { waitFlags, waitSecondsOf } from "../cli/wait-flags.ts";
-import { workFlags, workOptionsOf } from "../cli/work/work-plan.ts";
+import { workFlags, workOptionsOf } from "../cli/work/work-options.ts";
 
 export default class Subscribe extends BaseCommand {
   static override summary = "Print messages as they come, or run a shell command for each";

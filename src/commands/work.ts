@@ -3,9 +3,9 @@ import { Flags } from "../cli/flags.ts";
 import { note } from "../cli/output/output.ts";
 import { dequeueFlags, dequeueInput, queueArgs } from "../cli/queue/queue-input.ts";
 import { clientEnvironment } from "../cli/run/run-environment.ts";
-import { splitCommand } from "../cli/run/run-plan.ts";
+import { splitCommand } from "../cli/run/run-options.ts";
 import { waitAs, waitFlags } from "../cli/wait-flags.ts";
-import { workFlags, workOptionsOf } from "../cli/work/work-plan.ts";
+import { workFlags, workOptionsOf } from "../cli/work/work-options.ts";
 
 export default class Work extends BaseCommand {
   static override summary = "Run a command for each message of a queue";

@@ -6,9 +6,9 @@ import type { Witness } from "../engine/ports/peers.ts";
 import { azureAccess } from "./blobs/azure-access.ts";
 import type { BlobSettings } from "./blobs/blob-settings.ts";
 import { type OpenStoreOptions, openStore } from "./open.ts";
-import { locationOf } from "./store-place.ts";
+import { locationOf } from "./store-location.ts";
 import { type LogUrl, parseStoreUrl } from "./store-url.ts";
-import { voterLocation } from "./voting-place.ts";
+import { voterLocation } from "./voter-location.ts";
 
 /**
  * A new witness is plaintext: islands share no storage key, and votes hold only ids and outcomes.

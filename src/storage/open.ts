@@ -15,12 +15,12 @@ import type {
   LogOptions,
   PersistentStore,
   PersistentStoreOptions,
-} from "./lasting-store.ts";
-import { locationOf, type StoreLocation, wantsLog } from "./store-place.ts";
+} from "./persistent-store.ts";
+import { locationOf, type StoreLocation, wantsLog } from "./store-location.ts";
 import { parseStoreUrl, storeLabel } from "./store-url.ts";
 
-export type { AccessMode } from "./lasting-store.ts";
-export { networkNotice } from "./store-place.ts";
+export type { AccessMode } from "./persistent-store.ts";
+export { networkNotice } from "./store-location.ts";
 
 /** For a caller whose access mode is fixed, such as a standby. */
 export interface StoreOptions

@@ -14,7 +14,7 @@ import {
   type StoreOptions,
   withEncryption,
 } from "./open.ts";
-import { locationOf, type StoreLocation } from "./store-place.ts";
+import { locationOf, type StoreLocation } from "./store-location.ts";
 import { type LogUrl, storeLabel } from "./store-url.ts";
 
 /** Describes the store's owner, when that is another process. */

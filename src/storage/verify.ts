@@ -7,7 +7,7 @@ import {
 } from "./checks/report.ts";
 import type { EncryptionOptions } from "./encryption/encryption-options.ts";
 import { openPersistentStore, storeEncryption } from "./open.ts";
-import { locationOf } from "./store-place.ts";
+import { locationOf } from "./store-location.ts";
 import { storeLabel } from "./store-url.ts";
 
 export type { StoreCheck, StoreReport, VerifyOptions } from "./checks/report.ts";

@@ -4,7 +4,7 @@ import { UsageError } from "../../src/api/usage-error.ts";
 import { arrangeWords } from "../../src/cli/launch.ts";
 import { exportLine } from "../../src/cli/output/eval-output.ts";
 import { prettyJson } from "../../src/cli/output/output.ts";
-import { parseCommitOn } from "../../src/cli/run/run-plan.ts";
+import { parseCommitOn } from "../../src/cli/run/run-options.ts";
 import { spanText } from "../../src/platform/text.ts";
 import {
   parseDuration,

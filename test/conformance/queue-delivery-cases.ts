@@ -3,7 +3,7 @@
 import { LockdConfigError } from "../../src/api/errors.ts";
 import { until } from "../support/until.ts";
 import { expect, freshKey, type LockdFixture, test } from "./lockd-suite.ts";
-import { freshQueue, identityOf, QueueFixture, textOf } from "./queue-story.ts";
+import { freshQueue, identityOf, QueueFixture, textOf } from "./queue-fixture.ts";
 
 const uuid7 = /^[0-9a-f]{8}-[0-9a-f]{4}-7[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$/;
 

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { until } from "../support/until.ts";
 import { bytesOf, expect, inTime, type LockdFixture, lasts, longAgo, test } from "./lockd-suite.ts";
-import { identityOf, QueueFixture, textOf } from "./queue-story.ts";
+import { identityOf, QueueFixture, textOf } from "./queue-fixture.ts";
 
 const mismatch = { code: "queue_message_lease_mismatch" };
 

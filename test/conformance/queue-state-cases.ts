@@ -3,7 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Delivery } from "../../src/api/queues.ts";
 import { until } from "../support/until.ts";
 import { expect, json, type LockdFixture, test } from "./lockd-suite.ts";
-import { identityOf, QueueFixture, textOf } from "./queue-story.ts";
+import { identityOf, QueueFixture, textOf } from "./queue-fixture.ts";
 
 export function subscribeCases(fixture: LockdFixture): void {
   test("an empty queue refuses a subscription after its wait", async ({ expect }) => {

@@ -12,7 +12,7 @@ import {
   longAgo,
   test,
 } from "./lockd-suite.ts";
-import { identityOf, QueueFixture, textOf } from "./queue-story.ts";
+import { identityOf, QueueFixture, textOf } from "./queue-fixture.ts";
 
 const random = systemRandom();
 

@@ -90,7 +90,7 @@ calls in a WebSocket message | server/websocket/session messageCallsMax
 a body that is read over | api/websocket/protocol frameBodyBytesMax
 waiters for one key | engine/keys/leases/wait-queues waitersPerKeyMax
 waiters for all keys | engine/keys/leases/wait-queues waitersMax
-consumers that wait | cli/serve/serve-plan consumersMaxDefault
+consumers that wait | cli/serve/serve-options consumersMaxDefault
 subscriptions and queue watches | engine/queues/queue-directory queueStreamsMax
 event streams | engine/observe/engine-observation changeStreamsMax
 running queries | engine/query/engine-queries queriesRunningMax

@@ -14,7 +14,7 @@ import { restoreBackup } from "../../src/engine/backup/restore-backup.ts";
 import { systemRandom } from "../../src/platform/random.ts";
 import { MemoryStore } from "../../src/storage/memory/memory-store.ts";
 import { openStore } from "../../src/storage/open.ts";
-import { stage } from "../engine/consensus/story.ts";
+import { stage } from "../engine/consensus/steps.ts";
 import { Islands } from "../support/islands.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
 import { testEngine } from "../support/test-engine.ts";

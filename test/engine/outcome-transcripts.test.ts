@@ -14,7 +14,7 @@ import type { LeaseAddress } from "../../src/api/lockd.ts";
 import type { Delivery } from "../../src/api/queues.ts";
 import type { Engine } from "../../src/engine/engine.ts";
 import { StoreFailure } from "../../src/engine/ports/store.ts";
-import { identityOf } from "../conformance/queue-story.ts";
+import { identityOf } from "../conformance/queue-fixture.ts";
 import { ManualClock, settled } from "../support/manual-clock.ts";
 import { type Script, ScriptedStore } from "../support/scripted-store.ts";
 import { countingRandom, testEngine } from "../support/test-engine.ts";

@@ -12,7 +12,7 @@ import { startRealServer } from "../support/real-server.ts";
 import { until } from "../support/until.ts";
 import { logLines } from "./protection/log-lines.ts";
 import { RawConnection } from "./raw-http.ts";
-import { ca, guardLimits, health, tlsFixture, user } from "./tls/tls-story.ts";
+import { ca, guardLimits, health, tlsFixture, user } from "./tls/tls-fixture.ts";
 import { presenting } from "./tls-clients.ts";
 
 function guardEvents(lines: readonly { readonly event: string }[]): string[] {

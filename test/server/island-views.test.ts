@@ -1,6 +1,6 @@
 /** Explanations, gauges and probes of real islands. */
 import { expect, test } from "vitest";
-import { probeIslands } from "../../src/cli/check/facts.ts";
+import { probeIslands } from "../../src/cli/check/probes.ts";
 import { serverFindings } from "../../src/cli/doctor/server-findings.ts";
 import { overviewText } from "../../src/cli/observe/top.ts";
 import { systemRandom } from "../../src/platform/random.ts";

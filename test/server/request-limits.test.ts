@@ -10,10 +10,10 @@ import * as limits from "../../src/server/limits.ts";
 import { everyRoute } from "../../src/server/router.ts";
 import { webSocketRoutes } from "../../src/server/websocket/routes.ts";
 import { messageCallsMax, messageValuesMax } from "../../src/server/websocket/session.ts";
-import { RawWebSocket } from "../support/raw-wire.ts";
+import { RawWebSocket } from "../support/raw-websocket.ts";
 import { fc } from "../support/seeded-fc.ts";
 import { until } from "../support/until.ts";
-import { ca, tlsFixture, user } from "./tls/tls-story.ts";
+import { ca, tlsFixture, user } from "./tls/tls-fixture.ts";
 import { type Http2Client, presenting } from "./tls-clients.ts";
 
 const tenant = presenting(await ca.client({ own: "rw" }));

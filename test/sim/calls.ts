@@ -3,9 +3,9 @@
 import { LockdError } from "../../src/api/errors.ts";
 import type { CasConditions, KeepAliveResult, StateResult } from "../../src/api/keys.ts";
 import type { Lockd } from "../../src/api/lockd.ts";
-import { type CallResponse, type LeaseRef, sha256, wholeBody } from "./answer.ts";
 import { type FileCall, fileResponse } from "./file-calls.ts";
 import { CallerGone } from "./links.ts";
+import { type CallResponse, type LeaseRef, sha256, wholeBody } from "./response.ts";
 
 export interface AcquireCall {
   readonly verb: "acquire";

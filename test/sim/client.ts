@@ -1,10 +1,10 @@
 /** Seeded client programs: take a key, work with it, end the lease in one of many ways. */
 
-import { type CallResponse, type LeaseRef, sha256 } from "./answer.ts";
 import type { Belief, Beliefs } from "./beliefs.ts";
 import { type AcquireCall, type Call, type Outcome, uniqueState } from "./calls.ts";
 import type { Network } from "./network.ts";
 import type { SimNode } from "./node.ts";
+import { type CallResponse, type LeaseRef, sha256 } from "./response.ts";
 import type { Rng } from "./rng.ts";
 import type { Scheduler } from "./scheduler.ts";
 import { epochMs } from "./sim-clock.ts";

@@ -10,10 +10,10 @@ import {
   stateObjectPrefix,
 } from "../../src/engine/keys/key-record.ts";
 import { decodeRecord } from "../../src/engine/keys/record-codec.ts";
-import { sha256 } from "./answer.ts";
 import type { AcquireCall, Outcome } from "./calls.ts";
 import { filesText } from "./files.ts";
 import { maxTtlSeconds, type SimNode } from "./node.ts";
+import { sha256 } from "./response.ts";
 import type { World } from "./world.ts";
 
 /** Virtual milliseconds within which a waiter is served once the key is free. */

@@ -2,8 +2,8 @@
 import type { AttachmentInfo } from "../../src/api/attachments.ts";
 import { LockdError } from "../../src/api/errors.ts";
 import type { Lockd } from "../../src/api/lockd.ts";
-import { type CallResponse, type LeaseRef, sha256, wholeBody } from "./answer.ts";
 import { filesText } from "./files.ts";
+import { type CallResponse, type LeaseRef, sha256, wholeBody } from "./response.ts";
 
 export interface AttachCall {
   readonly verb: "attach";

@@ -1,8 +1,9 @@
 /** What the sequential specification says of attachments. */
-import type { CallResponse } from "./answer.ts";
+
 import type { AttachCall, DetachCall, FileCall } from "./file-calls.ts";
 import { countOf, type Files, shortSum, sumOf, withFile, without } from "./files.ts";
 import type { KeyState } from "./model.ts";
+import type { CallResponse } from "./response.ts";
 
 /** The attachments ignoring a staged removal; a later update would bring them back. */
 function besideRemoval(state: KeyState): Files {

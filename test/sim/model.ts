@@ -2,11 +2,12 @@
  * The sequential specification of one key: what each response says about the state before it, and
  * what each call does to it. Leases are named by their fencing tokens.
  */
-import type { CallResponse } from "./answer.ts";
+
 import type { AcquireCall, RemoveCall, UpdateCall } from "./calls.ts";
 import { afterFileCall, afterFileChange, hasStaged, versionInView } from "./file-model.ts";
 import type { Files } from "./files.ts";
 import type { Operation } from "./history.ts";
+import type { CallResponse } from "./response.ts";
 
 /** The lease of a caller who never got the response to its acquire. */
 const ghost = -1;

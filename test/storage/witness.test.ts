@@ -4,9 +4,9 @@ import path from "node:path";
 import { expect, test } from "vitest";
 import { openStore } from "../../src/storage/open.ts";
 import { openWitness, witnessUrl } from "../../src/storage/open-witness.ts";
-import { locationOf } from "../../src/storage/store-place.ts";
+import { locationOf } from "../../src/storage/store-location.ts";
 import { parseStoreUrl } from "../../src/storage/store-url.ts";
-import { voterLocation } from "../../src/storage/voting-place.ts";
+import { voterLocation } from "../../src/storage/voter-location.ts";
 import { TestCa } from "../support/certificates.ts";
 
 const settings = { env: {}, awsRegion: "eu-north-1", azureKey: "c2VjcmV0" };

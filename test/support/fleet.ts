@@ -1,6 +1,6 @@
 /** Servers in this process that share one log in memory, or a directory. */
 import type { TestContext } from "vitest";
-import { serveOptionsOf } from "../../src/cli/serve/serve-plan.ts";
+import { serveOptionsOf } from "../../src/cli/serve/serve-options.ts";
 import { readSettings, type SettingName } from "../../src/cli/serve/settings.ts";
 import type { Instant, MachineClock } from "../../src/engine/ports/clock.ts";
 import { StoreFailure } from "../../src/engine/ports/store.ts";

@@ -10,7 +10,7 @@
 
 import { failure } from "../../src/api/errors.ts";
 import { Engine } from "../../src/engine/engine.ts";
-import type { ClusterHooks } from "../../src/engine/membership/node-parts.ts";
+import type { ClusterHooks } from "../../src/engine/membership/dependencies.ts";
 import { ServerNode } from "../../src/engine/membership/server-node.ts";
 import type { EngineOptions } from "../../src/engine/options.ts";
 import type { Clock, Instant } from "../../src/engine/ports/clock.ts";

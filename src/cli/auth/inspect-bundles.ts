@@ -23,7 +23,7 @@ import {
 import { Flags, optionalArg } from "../flags.ts";
 import { type FormatFlags, note, writeResult } from "../output/output.ts";
 import { asLines, columns, paragraphs } from "../output/plain-text.ts";
-import { loadServerPaths, resolveConfigPath, type ServerPaths } from "./bundle-places.ts";
+import { loadServerPaths, resolveConfigPath, type ServerPaths } from "./bundle-paths.ts";
 
 export const kindArgs = { kind: optionalArg("default: all", { options: [...bundleFamilies] }) };
 

@@ -21,10 +21,10 @@ import type { CertificateOptions } from "../../security/issue.ts";
 import type { WrittenBundle } from "../../security/issue-bundle.ts";
 import { type BundleTarget, blocksAt, fileFor } from "../../security/save-bundle.ts";
 import { Flags, outputFlag, type ParsedFlags } from "../flags.ts";
-import { msUntil } from "../input/moments.ts";
+import { msUntil } from "../input/dates.ts";
 import { type FormatFlags, note, writeResult } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
-import { resolveConfigPath } from "./bundle-places.ts";
+import { resolveConfigPath } from "./bundle-paths.ts";
 
 /** X.509 allows no longer common name. */
 const commonNameLengthMax = 64;

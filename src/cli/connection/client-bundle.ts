@@ -11,7 +11,7 @@ import { bundleFilesIn, expandPath } from "../../security/bundle-file.ts";
 import { type Role, rolesOf } from "../../security/certificate.ts";
 import { readCredentials } from "../../security/client-credentials.ts";
 import { clientValue, type LoadedConfig } from "./config-file.ts";
-import { addedNames, overridesExportedServer } from "./hand-off.ts";
+import { addedNames, overridesExportedServer } from "./exported-target.ts";
 import { type ConnectInput, islandNames, type Mode } from "./mode.ts";
 
 type ClientRole = Exclude<Role, "server">;

@@ -6,7 +6,7 @@ import { withoutSecrets } from "../../platform/text.ts";
 import { readBundleFile } from "../../security/bundle-file.ts";
 import { alsoTrusting, credentialsIn } from "../../security/client-credentials.ts";
 import { readTrustDirectory } from "../../security/trust-directory.ts";
-import { loadServerPaths } from "../auth/bundle-places.ts";
+import { loadServerPaths } from "../auth/bundle-paths.ts";
 import { isTcBundle } from "./client-bundle.ts";
 import { type Connection, connect } from "./connect.ts";
 import { islandAt, islandsByName } from "./island-names.ts";

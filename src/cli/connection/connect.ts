@@ -9,7 +9,7 @@ import { firstGiven, listItems } from "../../platform/values.ts";
 import { note, noteOnce } from "../output/output.ts";
 import { clientLog } from "./client-log.ts";
 import { clientValue, type LoadedConfig, serverValue } from "./config-file.ts";
-import { variablesToExport } from "./hand-off.ts";
+import { variablesToExport } from "./exported-target.ts";
 import {
   allIslandNames,
   type ConnectInput,
@@ -96,7 +96,7 @@ async function openInline(
   mode: Mode & { readonly kind: "inline" },
 ): Promise<Connection> {
   const { inlineKeys } = await import("./inline-keys.ts");
-  const { locationOf } = await import("../../storage/store-place.ts");
+  const { locationOf } = await import("../../storage/store-location.ts");
   const keys = await inlineKeys(input, config);
   const { encryption, ignored } = keys;
   // An invalid URL is reported by the first call.

@@ -5,7 +5,7 @@ import { orUndefined } from "../../api/or-undefined.ts";
 import { expandHome } from "../../platform/home-directory.ts";
 import { firstGiven } from "../../platform/values.ts";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
-import { commandEncryption } from "../serve/encryption-plan.ts";
+import { commandEncryption } from "../serve/encryption-options.ts";
 import type { LoadedConfig } from "./config-file.ts";
 import type { ConnectInput, Variables } from "./mode.ts";
 

@@ -12,7 +12,7 @@ import { firstGiven, parseSwitch, parseTimeout, parseWhole } from "../../platfor
 import { note } from "../output/output.ts";
 import { clientLog } from "./client-log.ts";
 import { clientSetting, clientValue, type LoadedConfig } from "./config-file.ts";
-import { addedNames, overridesExportedServer } from "./hand-off.ts";
+import { addedNames, overridesExportedServer } from "./exported-target.ts";
 import type { ConnectFlags, ConnectInput, Mode, Variables } from "./mode.ts";
 
 interface Route extends Pick<HttpLockdOptions, "credentials" | "bundleAdvice"> {

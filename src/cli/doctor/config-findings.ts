@@ -8,7 +8,7 @@ import { knownConfigDirectory } from "../../platform/home-directory.ts";
 import { shellWord, withoutSecrets } from "../../platform/text.ts";
 import { bundleFilesIn, readBlocks } from "../../security/bundle-file.ts";
 import { clientValue, type LoadedConfig, serverValue } from "../connection/config-file.ts";
-import { serveOptionsOf } from "../serve/serve-plan.ts";
+import { serveOptionsOf } from "../serve/serve-options.ts";
 import { readSettings, secretSettings, serverSettings, unknownKeys } from "../serve/settings.ts";
 import { type Finding, failFinding, okFinding, warnFinding } from "./finding.ts";
 

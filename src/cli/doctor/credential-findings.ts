@@ -28,7 +28,7 @@ import {
 } from "../../security/inspect-bundle.ts";
 import { rootKeysIn } from "../../security/storage-keys.ts";
 import { readTrustDirectory } from "../../security/trust-directory.ts";
-import { type ServerPaths, serverPathsIn } from "../auth/bundle-places.ts";
+import { type ServerPaths, serverPathsIn } from "../auth/bundle-paths.ts";
 import type { SettingValues } from "../serve/settings.ts";
 import { bundlesMax, openDirectoryFindings, readableFindings, statOf } from "./config-findings.ts";
 import { type Finding, failFinding, okFinding, warnFinding } from "./finding.ts";

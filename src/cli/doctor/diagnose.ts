@@ -22,8 +22,8 @@ import {
   type Mode,
   selectMode,
 } from "../connection/mode.ts";
-import { encryptionOptionsOf } from "../serve/encryption-plan.ts";
-import { haOptionsOf } from "../serve/ha-plan.ts";
+import { encryptionOptionsOf } from "../serve/encryption-options.ts";
+import { haOptionsOf } from "../serve/ha-options.ts";
 import { readSettings } from "../serve/settings.ts";
 import { logOptionsOf } from "../store/store-options.ts";
 import { configFindings } from "./config-findings.ts";

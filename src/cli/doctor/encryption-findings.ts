@@ -4,7 +4,7 @@ import { orUndefined } from "../../api/or-undefined.ts";
 import { reasonOf } from "../../api/usage-error.ts";
 import { shellWord, withoutSecrets } from "../../platform/text.ts";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
-import type { LogOptions } from "../../storage/lasting-store.ts";
+import type { LogOptions } from "../../storage/persistent-store.ts";
 import { type Finding, failFinding, okFinding, warnFinding } from "./finding.ts";
 import { storeSocket } from "./server-findings.ts";
 

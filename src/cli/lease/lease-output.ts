@@ -1,7 +1,7 @@
 /** Output of the lease commands: assignments for `eval`, text and JSON. */
 import type { AcquireResult, StatusResult } from "../../api/keys.ts";
 import { isoTime, plainText, spanText, withoutToken } from "../../platform/text.ts";
-import { addedNames, addedVariable, targetIdVariable } from "../connection/hand-off.ts";
+import { addedNames, addedVariable, targetIdVariable } from "../connection/exported-target.ts";
 import type { Mode } from "../connection/mode.ts";
 import { exportLine, unsetLine } from "../output/eval-output.ts";
 import { note } from "../output/output.ts";

@@ -12,7 +12,7 @@ import type {
 } from "../../api/queues.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { deadLetterSteps, previewDeadLetters } from "../../client/queue/bulk-calls.ts";
-import { damagedLetters } from "../../client/queue/queue-terms.ts";
+import { damagedLetters } from "../../client/queue/message-fields.ts";
 import { abortLater } from "../../platform/pause.ts";
 import { isoTime } from "../../platform/text.ts";
 import { BaseCommand } from "../base-command.ts";

@@ -3,7 +3,7 @@
  * counts.
  */
 import type { Delivery, QueueSummary } from "../../api/queues.ts";
-import { queueTargetVariables } from "../connection/hand-off.ts";
+import { queueTargetVariables } from "../connection/exported-target.ts";
 import { exportLine, unsetLine } from "../output/eval-output.ts";
 import { txnClusterVariable } from "../txn/txn-locality.ts";
 

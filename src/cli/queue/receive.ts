@@ -11,7 +11,7 @@ import type { BodyOut, LockdCall } from "../../api/lockd.ts";
 import type { Delivery, DequeueRequest, Queues } from "../../api/queues.ts";
 import { reasonOf } from "../../api/usage-error.ts";
 import { receiveOne, savePayload } from "../../client/queue/deliveries.ts";
-import { addressOf } from "../../client/queue/queue-terms.ts";
+import { addressOf } from "../../client/queue/message-fields.ts";
 import { isEmptyQueue, reconnecting } from "../../client/queue/reconnect.ts";
 import { collected } from "../../platform/bytes/chunks.ts";
 import { SystemClock } from "../../platform/clock.ts";

@@ -8,7 +8,7 @@ import { printJson } from "../../api/json-text.ts";
 import { stateKeyOf } from "../../api/message-keys.ts";
 import type { Delivery } from "../../api/queues.ts";
 import type { CommandLease } from "../../runner/run/run-under-lease.ts";
-import { queueTargetVariables } from "../connection/hand-off.ts";
+import { queueTargetVariables } from "../connection/exported-target.ts";
 import type { ConnectFlags, Mode } from "../connection/mode.ts";
 import { leaseEntry, leasesVariable } from "../lease/listed-leases.ts";
 import { deliveryVariables } from "../queue/queue-output.ts";

@@ -12,7 +12,7 @@ import { expandHome, expandStoreUrl } from "../../platform/home-directory.ts";
 import { shellWord, withoutSecrets, withoutToken } from "../../platform/text.ts";
 import { admissionOf, bundleProblems } from "../../security/inspect-bundle.ts";
 import type { BootstrapFiles, BootstrapStore } from "../../server/node/bootstrap.ts";
-import { resolveConfigPath, serverPathsIn } from "../auth/bundle-places.ts";
+import { resolveConfigPath, serverPathsIn } from "../auth/bundle-paths.ts";
 import { loadConfig } from "../connection/config-file.ts";
 import { asLines } from "../output/plain-text.ts";
 import { blobSettingsOf } from "../store/blob-settings.ts";

@@ -11,7 +11,7 @@ import { type LoadedConfig, loadConfig } from "../connection/config-file.ts";
 import { writeOut } from "../output/output.ts";
 import { type ConfigConflict, configConflictsOf } from "./config-conflicts.ts";
 import { ignoredSettings } from "./retired-settings.ts";
-import { serveOptionsOf } from "./serve-plan.ts";
+import { serveOptionsOf } from "./serve-options.ts";
 import { readSettings, type SettingName, type SettingValues, unknownKeys } from "./settings.ts";
 
 export interface ServeInput {

@@ -1,10 +1,10 @@
 /** The store that a maintenance command opens itself, and where its keys are. */
 
 import type { StoreTarget } from "../../client/admin/existing-store.ts";
-import type { LogOptions } from "../../storage/lasting-store.ts";
+import type { LogOptions } from "../../storage/persistent-store.ts";
 import { type LoadedConfig, loadConfig } from "../connection/config-file.ts";
 import { type ConnectInput, clientConfig, selectMode } from "../connection/mode.ts";
-import { commandEncryption } from "../serve/encryption-plan.ts";
+import { commandEncryption } from "../serve/encryption-options.ts";
 import { flagSettings, serverStore } from "../serve/settings.ts";
 
 /** Undefined unless the store is a shared log. @throws invalid_store, UsageError */
@@ -14,7 +14,7 @@ export async function logOptionsOf(
   env: NodeJS.ProcessEnv,
   flags: Readonly<Record<string, unknown>> = {},
 ): Promise<LogOptions | undefined> {
-  const { locationOf } = await import("../../storage/store-place.ts");
+  const { locationOf } = await import("../../storage/store-location.ts");
   if ((await locationOf(store)).kind !== "log") return undefined;
   const { commandBlobSettings } = await import("./blob-settings.ts");
   return { settings: commandBlobSettings(config, env, flagSettings(flags)) };

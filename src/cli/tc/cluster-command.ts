@@ -12,7 +12,7 @@ import {
 } from "../../client/admin/cluster.ts";
 import { SystemClock } from "../../platform/clock.ts";
 import { plainText } from "../../platform/text.ts";
-import { loadServerPaths } from "../auth/bundle-places.ts";
+import { loadServerPaths } from "../auth/bundle-paths.ts";
 import { BaseCommand } from "../base-command.ts";
 import {
   type ClusterServerFlags,

@@ -3,7 +3,7 @@ import { isXidText } from "../../api/names.ts";
 import type { TxnParticipant } from "../../api/transactions.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { firstGiven, listItems } from "../../platform/values.ts";
-import { withTxnTarget } from "../connection/hand-off.ts";
+import { withTxnTarget } from "../connection/exported-target.ts";
 import type { ConnectInput } from "../connection/mode.ts";
 import { Flags, optionalArg, outputFlag, type ParsedFlags } from "../flags.ts";
 import { txnLocalOf } from "./txn-locality.ts";

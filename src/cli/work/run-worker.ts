@@ -6,7 +6,7 @@ import { note } from "../output/output.ts";
 import { lostPayloadLines } from "../queue/queue-output.ts";
 import { workEnvironment } from "../run/run-environment.ts";
 import { type RunnerInput, withIslands } from "../run/runner-connections.ts";
-import type { workOptionsOf } from "./work-plan.ts";
+import type { workOptionsOf } from "./work-options.ts";
 
 interface WorkInput extends Omit<ReturnType<typeof workOptionsOf>, "overIslands">, RunnerInput {
   readonly take: DequeueRequest;

@@ -6,7 +6,7 @@ import { Agent, request } from "node:http";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { Worker } from "node:worker_threads";
-import type { LogOptions } from "../../storage/lasting-store.ts";
+import type { LogOptions } from "../../storage/persistent-store.ts";
 import type { LogUrl } from "../../storage/store-url.ts";
 import { type Baseline, loadOf, runLoad } from "./bench.ts";
 
@@ -32,7 +32,7 @@ export async function measureBaselines(options: BaselineOptions): Promise<Baseli
   const { store, transport } = options;
   const baselines: Baseline[] = [];
   if (store !== undefined) {
-    const { locationOf } = await import("../../storage/store-place.ts");
+    const { locationOf } = await import("../../storage/store-location.ts");
     const location = await locationOf(store.url);
     if (location.kind === "sqlite") {
       baselines.push(await syncedWriteBaseline(location.directory, options));

@@ -7,7 +7,7 @@ import type { Delivery, DequeueRequest, Queues } from "../../api/queues.ts";
 import { reasonOf } from "../../api/usage-error.ts";
 import { abortLater } from "../../platform/pause.ts";
 import { writing } from "../../platform/replace-file.ts";
-import { addressOf } from "./queue-terms.ts";
+import { addressOf } from "./message-fields.ts";
 
 /** Timeout of the nack that returns a message. */
 const giveBackMsMax = 5_000;

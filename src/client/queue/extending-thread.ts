@@ -12,9 +12,9 @@ import type { ClientClock } from "../../platform/client-ports.ts";
 import type { BackgroundExtenders } from "../client-base.ts";
 import { type Hold, LeaseKeeper } from "../lease-keeper.ts";
 import type { ClientOptions } from "../types.ts";
+import { ExtensionOffers } from "./extension-offers.ts";
 import type { Extender, Message } from "./message.ts";
-import { ExtensionOffers } from "./offered-runs.ts";
-import { meansMessageLost } from "./queue-terms.ts";
+import { meansMessageLost } from "./message-fields.ts";
 
 /** How the thread reaches the queues by itself. */
 export type ExtendingTransport =

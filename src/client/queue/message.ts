@@ -25,14 +25,14 @@ import { updatePauseMs } from "../retry/backoff.ts";
 import { giveUp, type RetryDecision, retry, retryAfter } from "../retry/retry.ts";
 import { SerialQueue } from "../serial-queue.ts";
 import { deliveryShortenedTo, warnOfShort } from "../short-lease.ts";
-import { QueueState } from "./queue-state.ts";
 import {
   addressOf,
   isStaleEtag,
   meansMessageLost,
   visibilityOf,
   withCurrentEtag,
-} from "./queue-terms.ts";
+} from "./message-fields.ts";
+import { QueueState } from "./queue-state.ts";
 import type { QueueMessage } from "./queue-types.ts";
 import { redeliveryPauseMs } from "./retry-pauses.ts";
 

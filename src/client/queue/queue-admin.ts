@@ -5,7 +5,7 @@ import type { InNamespace } from "../call-types.ts";
 import type { ClientBase } from "../client-base.ts";
 import { ReadOnceBody } from "../once-body.ts";
 import * as results from "../results.ts";
-import { damagedLetters, visibilityOf } from "./queue-terms.ts";
+import { damagedLetters, visibilityOf } from "./message-fields.ts";
 import type { MessageIds, QueueAdmin } from "./queue-types.ts";
 
 /** Whole queues, dead letters, and deliveries known only by their ids. */

@@ -16,8 +16,8 @@ import {
   StreamEnded,
 } from "../retry/retry.ts";
 import { type Message, receivedMessage } from "./message.ts";
+import { consumerFields, maxDeliveriesDefault } from "./message-fields.ts";
 import { queueAdmin } from "./queue-admin.ts";
-import { consumerFields, maxDeliveriesDefault } from "./queue-terms.ts";
 import type {
   DequeueOptions,
   EnqueueOptions,

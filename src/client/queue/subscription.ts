@@ -10,7 +10,7 @@ import type { CallOptions } from "../types.ts";
 import { Consumer, idlePauseMs } from "./consumer.ts";
 import { loopExtender } from "./extending-thread.ts";
 import { type Message, receivedMessage } from "./message.ts";
-import { consumerFields } from "./queue-terms.ts";
+import { consumerFields } from "./message-fields.ts";
 import type { QueueMessage, SubscribeOptions } from "./queue-types.ts";
 
 /** Milliseconds before a subscription is reopened: just enough to avoid a busy loop. */

@@ -2,7 +2,7 @@
 import { LockdApiError, LockdProtocolError, LockdTransportError } from "../../api/errors.ts";
 import { deliveredState, queueCalls } from "../../api/operations/queues.ts";
 import type { Delivery, DeliveryStream } from "../../api/queues.ts";
-import { packetDelivery } from "../../api/websocket/frame-forms.ts";
+import { packetDelivery } from "../../api/websocket/packet-forms.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { withinGrace } from "../../platform/pause.ts";
 import type { PairReader } from "./http/pair-reader.ts";

@@ -1,5 +1,5 @@
 import path from "node:path";
-import { loadServerPaths, resolveConfigPath } from "../../cli/auth/bundle-places.ts";
+import { loadServerPaths, resolveConfigPath } from "../../cli/auth/bundle-paths.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags, optionalArg, outputFlag, serverBundleFlag } from "../../cli/flags.ts";
 import { note, writeResult } from "../../cli/output/output.ts";

@@ -29,7 +29,7 @@ export default class CheckKey extends CheckCommand {
 
   protected override async prepare(): Promise<Probe> {
     const { flags, args } = await this.parse(CheckKey);
-    const { probeKey, keyMetrics } = await import("../../cli/check/facts.ts");
+    const { probeKey, keyMetrics } = await import("../../cli/check/probes.ts");
     const { namespace, key = "" } = keyInput(flags, args.key, process.env);
     const probe = { namespace, key, expect: flags.expect, owner: firstGiven(flags.owner) };
     const collect: Probe["collect"] = (lockd, call) => probeKey(lockd, probe, call);

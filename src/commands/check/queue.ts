@@ -17,7 +17,7 @@ export default class CheckQueue extends CheckCommand {
 
   protected override async prepare(): Promise<Probe> {
     const { flags, args } = await this.parse(CheckQueue);
-    const { probeQueue, queueMetrics } = await import("../../cli/check/facts.ts");
+    const { probeQueue, queueMetrics } = await import("../../cli/check/probes.ts");
     const probe = queueInput(flags, args.queue, process.env);
     const collect: Probe["collect"] = (lockd, call) => probeQueue(lockd, probe, call);
     return { flags, metrics: queueMetrics, collect };

@@ -23,7 +23,7 @@ export default class CheckServer extends CheckCommand {
 
   protected override async prepare(): Promise<Probe> {
     const { flags } = await this.parse(CheckServer);
-    const { probeServer, serverMetrics } = await import("../../cli/check/facts.ts");
+    const { probeServer, serverMetrics } = await import("../../cli/check/probes.ts");
     const probe = { namespace: firstGiven(flags.namespace), write: flags.write };
     const collect: Probe["collect"] = (lockd, call, credentials) =>
       probeServer(lockd, { ...probe, readable: credentials?.readable }, call);

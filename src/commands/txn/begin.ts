@@ -1,5 +1,5 @@
 import { BaseCommand } from "../../cli/base-command.ts";
-import { namesTarget, targetExportLines } from "../../cli/connection/hand-off.ts";
+import { namesTarget, targetExportLines } from "../../cli/connection/exported-target.ts";
 import { clientConfig, selectMode } from "../../cli/connection/mode.ts";
 import { Flags, outputFlag } from "../../cli/flags.ts";
 import { exportLine, unsetLine } from "../../cli/output/eval-output.ts";

@@ -1,7 +1,7 @@
 import { writeFields } from "../../api/operations/fields.ts";
 import { txnCalls } from "../../api/operations/transactions.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
-import { withTxnTarget } from "../../cli/connection/hand-off.ts";
+import { withTxnTarget } from "../../cli/connection/exported-target.ts";
 import { writeResult } from "../../cli/output/output.ts";
 import { txnArgs, txnFlags, txnIdInput } from "../../cli/txn/txn-input.ts";
 import { explanationText, namesFor } from "../../cli/txn/txn-output.ts";

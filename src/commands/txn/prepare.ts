@@ -1,6 +1,6 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags } from "../../cli/flags.ts";
-import { msUntil } from "../../cli/input/moments.ts";
+import { msUntil } from "../../cli/input/dates.ts";
 import { decide, resolveIslands } from "../../cli/txn/decide.ts";
 import {
   participantFlags,

@@ -2,7 +2,7 @@ import { BaseCommand } from "../../cli/base-command.ts";
 import { loadConfig } from "../../cli/connection/config-file.ts";
 import { outputFlag } from "../../cli/flags.ts";
 import { writeResult } from "../../cli/output/output.ts";
-import { haOptionsOf } from "../../cli/serve/ha-plan.ts";
+import { haOptionsOf } from "../../cli/serve/ha-options.ts";
 import { flagSettings, readSettings, storeFlags } from "../../cli/serve/settings.ts";
 import { serverStoreTarget } from "../../cli/store/store-options.ts";
 import { verifyText } from "../../cli/store/verify-output.ts";

@@ -12,9 +12,9 @@ import { majorityOf } from "../../api/island-health.ts";
 import { clusterCalls } from "../../api/operations/cluster.ts";
 import type { PlainOperation } from "../../api/operations/operation.ts";
 import type { Leader } from "../ports/peers.ts";
+import { callPeer, type NodeServices, type PeerAccess, reasonOf } from "./dependencies.ts";
 import { Grantor } from "./grantor.ts";
 import { Loop } from "./loop.ts";
-import { callPeer, type NodeServices, type PeerAccess, reasonOf } from "./node-parts.ts";
 
 /**
  * Staggers the first candidacies, so that servers do not split the vote after losing their leader.

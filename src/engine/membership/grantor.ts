@@ -11,7 +11,7 @@ import { parseDecimal } from "../../api/decimals.ts";
 import { endpointRule, normalEndpoint } from "../../api/endpoints.ts";
 import { failure } from "../../api/errors.ts";
 import type { Decimal } from "../../api/lockd.ts";
-import type { NodeServices } from "./node-parts.ts";
+import type { NodeServices } from "./dependencies.ts";
 
 type Dependencies = Pick<NodeServices, "clock" | "leaseMs">;
 

@@ -1,6 +1,6 @@
 /** A background loop that can be woken, and a mutex. */
 import { pause } from "../ports/clock.ts";
-import { type NodeServices, reasonOf } from "./node-parts.ts";
+import { type NodeServices, reasonOf } from "./dependencies.ts";
 
 /** Milliseconds after a step that has failed. */
 const retryMs = 1_000;

@@ -8,8 +8,8 @@ import { failure } from "../../api/errors.ts";
 import { clusterCalls } from "../../api/operations/cluster.ts";
 import { pause, within } from "../ports/clock.ts";
 import { fanOutDelayMs } from "../ports/peers.ts";
+import { callPeer, type NodeServices, type PeerAccess, reasonOf } from "./dependencies.ts";
 import { Loop, Mutex } from "./loop.ts";
-import { callPeer, type NodeServices, type PeerAccess, reasonOf } from "./node-parts.ts";
 import type { Member } from "./owned-store.ts";
 
 const sys = "tc.cluster.membership";

@@ -7,8 +7,8 @@ import type * as api from "../../api/cluster.ts";
 import { endpointRule, normalEndpoint } from "../../api/endpoints.ts";
 import { failure } from "../../api/errors.ts";
 import { clusterCalls } from "../../api/operations/cluster.ts";
+import { callPeer, type NodeServices, type PeerAccess, reasonOf } from "./dependencies.ts";
 import { Loop, Mutex } from "./loop.ts";
-import { callPeer, type NodeServices, type PeerAccess, reasonOf } from "./node-parts.ts";
 import type { OwnedStore } from "./owned-store.ts";
 
 /** Milliseconds until an island registers with a member again: after a success, after a failure. */

@@ -7,9 +7,9 @@ import { failure } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import { within } from "../ports/clock.ts";
 import type { ActiveIsland, ClusterNode, Leader } from "../ports/peers.ts";
+import { type ClusterOptions, leaderLeaseMsMin, type NodeServices } from "./dependencies.ts";
 import { Election } from "./election.ts";
 import { Membership } from "./membership.ts";
-import { type ClusterOptions, leaderLeaseMsMin, type NodeServices } from "./node-parts.ts";
 import { OwnedStore, Ownership } from "./owned-store.ts";
 import { Registry } from "./registry.ts";
 

@@ -3,7 +3,7 @@ import type { Delivery, Queues } from "../../api/queues.ts";
 import { callOptions } from "../../client/call-options.ts";
 import type { Hold } from "../../client/lease-keeper.ts";
 import { Message } from "../../client/queue/message.ts";
-import { meansMessageLost } from "../../client/queue/queue-terms.ts";
+import { meansMessageLost } from "../../client/queue/message-fields.ts";
 import { systemClientRandom } from "../../platform/client-ports.ts";
 import {
   type FencedLease,

@@ -3,7 +3,7 @@
 import { LockdError } from "../../api/errors.ts";
 import { reasonOf } from "../../api/usage-error.ts";
 import { isOutcomeUnknown } from "../../client/held-lease.ts";
-import { meansMessageLost } from "../../client/queue/queue-terms.ts";
+import { meansMessageLost } from "../../client/queue/message-fields.ts";
 import { isRefusal } from "../../client/queue/reconnect.ts";
 import { rolledBackBy } from "../../client/txn/delegated-transaction.ts";
 import { killAt } from "../fencing/deadlines.ts";

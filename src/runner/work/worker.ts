@@ -11,7 +11,7 @@ import { reasonOf } from "../../api/usage-error.ts";
 import { checkedQueues } from "../../client/queue/bulk-calls.ts";
 import { Consumer } from "../../client/queue/consumer.ts";
 import { giveBack } from "../../client/queue/deliveries.ts";
-import { meansMessageLost } from "../../client/queue/queue-terms.ts";
+import { meansMessageLost } from "../../client/queue/message-fields.ts";
 import { isEmptyQueue, mayRetry, reconnectPauseMs } from "../../client/queue/reconnect.ts";
 import { abortLater, pause } from "../../platform/pause.ts";
 import { plural } from "../../platform/text.ts";

@@ -20,7 +20,7 @@ import type {
   PlainOperation,
 } from "../../api/operations/operation.ts";
 import { fromJsonBytes, type JsonBytes } from "../../api/websocket/frame-bytes.ts";
-import type { PacketForm } from "../../api/websocket/frame-forms.ts";
+import type { PacketForm } from "../../api/websocket/packet-forms.ts";
 import type { Exchange } from "../http/exchange.ts";
 import type { Query } from "../http/query-string.ts";
 import { collectText } from "../http/request-body.ts";

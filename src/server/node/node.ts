@@ -14,7 +14,7 @@ import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import { systemRandom } from "../../platform/random.ts";
 import { usableSocketPath } from "../../platform/socket-path.ts";
 import type { Standby } from "../../storage/standby.ts";
-import type { StoreLocation } from "../../storage/store-place.ts";
+import type { StoreLocation } from "../../storage/store-location.ts";
 import type { ListenerAddress } from "../listener.ts";
 import type { LockdMetrics } from "../metrics/lockd-metrics.ts";
 import type { GuardDependencies } from "../protection/connection-guard.ts";

@@ -64,7 +64,7 @@ async function prepareStore(
   rawStore: Store,
 ) {
   const { telemetry } = observers;
-  const { openClock } = await import("../../engine/time/store-clock.ts");
+  const { openClock } = await import("../../engine/store-clock/store-clock.ts");
   const { backendHash } = await import("../../storage/open.ts");
   // The bundle may be unreadable by the time of a takeover; a plaintext store does not need it.
   logEncryption(rawStore, await bundleHasKey(options.encryption).catch(() => false), telemetry);

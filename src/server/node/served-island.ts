@@ -8,12 +8,12 @@ import { writeFile } from "node:fs/promises";
 import path from "node:path";
 import { failure, type LockdApiError } from "../../api/errors.ts";
 import { reasonOf, UsageError } from "../../api/usage-error.ts";
-import type { ClusterOptions } from "../../engine/membership/node-parts.ts";
+import type { ClusterOptions } from "../../engine/membership/dependencies.ts";
 import type { ServerNode } from "../../engine/membership/server-node.ts";
 import { pause } from "../../engine/ports/clock.ts";
 import type { IslandOptions, Peers } from "../../engine/ports/peers.ts";
 import { nodeIdIn } from "../../security/certificate.ts";
-import type { StoreLocation } from "../../storage/store-place.ts";
+import type { StoreLocation } from "../../storage/store-location.ts";
 import { PeerCertificates, type ServerCertificates } from "./certificates.ts";
 import { HttpPeers } from "./http-peers.ts";
 import type { IslandSettings } from "./options.ts";
@@ -33,7 +33,7 @@ export async function openIsland(
 ): Promise<ServedIsland> {
   const [{ ServerNode }, { leaderLeaseMsDefault, leaderLeaseMsMin }] = await Promise.all([
     import("../../engine/membership/server-node.ts"),
-    import("../../engine/membership/node-parts.ts"),
+    import("../../engine/membership/dependencies.ts"),
   ]);
   const leaseMs = Math.max(leaderLeaseMsMin, settings.leaseMs ?? leaderLeaseMsDefault);
   return new ServedIsland(deps, settings, (options) => new ServerNode({ ...options, leaseMs }));
@@ -82,7 +82,7 @@ export class ServedIsland {
 
   /** The island options for a new engine; the store must be open. */
   async options(location: StoreLocation): Promise<IslandOptions> {
-    const { voterLocation } = await import("../../storage/voting-place.ts");
+    const { voterLocation } = await import("../../storage/voter-location.ts");
     const { options, observers } = this.#deps;
     const { fanOut, fanOutGate } = this.#settings;
     const blobs = loggedSettings(options.blobs, observers.telemetry);

@@ -10,7 +10,7 @@ import { observationCalls } from "../../api/operations/observation.ts";
 import type { AnyPlainOperation, Operation } from "../../api/operations/operation.ts";
 import { queueCalls } from "../../api/operations/queues.ts";
 import type { Delivery, DeliveryStream, DequeueRequest, ServedQueues } from "../../api/queues.ts";
-import { type PacketForm, packetFormOf, webSocketCalls } from "../../api/websocket/frame-forms.ts";
+import { type PacketForm, packetFormOf, webSocketCalls } from "../../api/websocket/packet-forms.ts";
 import { packetBodyBytesMax } from "../../api/websocket/protocol.ts";
 import { ClientGone } from "../http/exchange.ts";
 

@@ -7,7 +7,7 @@ import { encryptedStore, unlock } from "../encryption/encrypted-store.ts";
 import type { EncryptionOptions } from "../encryption/encryption-options.ts";
 import { keysOfStore } from "../encryption/find-keys.ts";
 import { ValueCipher } from "../encryption/value-cipher.ts";
-import type { PersistentStore } from "../lasting-store.ts";
+import type { PersistentStore } from "../persistent-store.ts";
 
 /** Milliseconds of reading records, and as many of reading bodies; a large store is sampled. */
 const readMsDefault = 10_000;

@@ -1,7 +1,7 @@
 /** The report of `verify store`, and how a list of checks is run to fill it. */
 
 import type { EncryptionOptions } from "../encryption/encryption-options.ts";
-import type { LogOptions } from "../lasting-store.ts";
+import type { LogOptions } from "../persistent-store.ts";
 export interface StoreCheck {
   readonly name: string;
   readonly ok: boolean;

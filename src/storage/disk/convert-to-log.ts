@@ -18,9 +18,9 @@ import { listLimitMax, type Store, StoreFailure } from "../../engine/ports/store
 import { FileBlobs } from "../blobs/file-blobs.ts";
 import { entriesOf } from "../files/atomic-file.ts";
 import { writeNewFile } from "../inherited-access.ts";
-import type { PersistentStoreOptions } from "../lasting-store.ts";
 import { openError, openLogStore } from "../log/open-log.ts";
 import { makeStorePart } from "../make-directory.ts";
+import type { PersistentStoreOptions } from "../persistent-store.ts";
 import { ContentFiles, syncDirectory } from "./content-files.ts";
 import { convertingDirectoryOf, logDirectoryOf } from "./directory-layout.ts";
 import { withOwnership } from "./open-disk-store.ts";

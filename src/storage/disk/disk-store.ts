@@ -8,7 +8,7 @@ import type {
 } from "../../engine/ports/store.ts";
 import { type Snapshot, StoreFailure } from "../../engine/ports/store.ts";
 import { RecordStore } from "../common/record-store.ts";
-import type { PersistentStore } from "../lasting-store.ts";
+import type { PersistentStore } from "../persistent-store.ts";
 import type { ContentFiles } from "./content-files.ts";
 import { whenFree } from "./sqlite-failure.ts";
 import { SqliteRows } from "./sqlite-rows.ts";

@@ -3,7 +3,7 @@ import { readdirSync, readFileSync, readlinkSync, realpathSync } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { StoreFailure } from "../../engine/ports/store.ts";
-import type { PersistentStoreOptions } from "../lasting-store.ts";
+import type { PersistentStoreOptions } from "../persistent-store.ts";
 import { OwnerLock } from "./ownership.ts";
 
 /**

@@ -6,7 +6,7 @@ import { failure } from "../../api/errors.ts";
 import { StoreFailure } from "../../engine/ports/store.ts";
 import { entriesOf } from "../files/atomic-file.ts";
 import { writeNewFile } from "../inherited-access.ts";
-import type { PersistentStore, PersistentStoreOptions } from "../lasting-store.ts";
+import type { PersistentStore, PersistentStoreOptions } from "../persistent-store.ts";
 import { ContentFiles, syncDirectory } from "./content-files.ts";
 import { fileSystemOf, freeBytesMin, hasFreeSpace, whyNoDatabase } from "./file-systems.ts";
 import { segmentsIn } from "./journal/segment-format.ts";

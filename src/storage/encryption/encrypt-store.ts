@@ -6,8 +6,8 @@
 import { failure } from "../../api/errors.ts";
 import { listLimitMax } from "../../engine/ports/store.ts";
 import type { StorageKeys } from "../../security/storage-keys.ts";
-import type { LogOptions, PersistentStore } from "../lasting-store.ts";
 import { openPersistentStore, storeEncryption } from "../open.ts";
+import type { LogOptions, PersistentStore } from "../persistent-store.ts";
 import { parseStoreUrl, storeLabel } from "../store-url.ts";
 import {
   decodeMetadata,

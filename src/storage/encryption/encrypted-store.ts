@@ -12,7 +12,7 @@ import {
 import type { StorageKeys } from "../../security/storage-keys.ts";
 import { scanPage } from "../common/record-store.ts";
 import { storeWith } from "../decorators/store-with.ts";
-import type { PersistentStore } from "../lasting-store.ts";
+import type { PersistentStore } from "../persistent-store.ts";
 import { isCorrupt } from "./data-keys.ts";
 import { EncryptedBodies } from "./encrypted-bodies.ts";
 import {

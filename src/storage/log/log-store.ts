@@ -13,7 +13,7 @@ import {
   type WriteBatch,
 } from "../../engine/ports/store.ts";
 import { RecordStore, type Records } from "../common/record-store.ts";
-import type { PersistentStore } from "../lasting-store.ts";
+import type { PersistentStore } from "../persistent-store.ts";
 import { internalPrefix, LogBodies } from "./log-bodies.ts";
 import type { LogFrame, LogPosition } from "./log-frame.ts";
 import { LogMaintenance } from "./log-maintenance.ts";

@@ -4,7 +4,7 @@ import { LogOwned, StoreFailure } from "../../engine/ports/store.ts";
 import { silentTelemetry } from "../../engine/ports/telemetry.ts";
 import type { RetryPolicy } from "../blobs/blob-settings.ts";
 import { openBlobs } from "../blobs/open-blobs.ts";
-import type { PersistentStore, PersistentStoreOptions } from "../lasting-store.ts";
+import type { PersistentStore, PersistentStoreOptions } from "../persistent-store.ts";
 import type { LogUrl } from "../store-url.ts";
 import { openReplica } from "./cache/cached-replica.ts";
 import { CommandWriter } from "./command-writer.ts";

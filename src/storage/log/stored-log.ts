@@ -10,7 +10,7 @@ import {
   type StoreReport,
   StoreUnfitError,
 } from "../checks/report.ts";
-import type { PersistentStore } from "../lasting-store.ts";
+import type { PersistentStore } from "../persistent-store.ts";
 import type { LogHandle, LogNode } from "./log-handle.ts";
 import type { LogRequests } from "./log-requests.ts";
 import { LogStore } from "./log-store.ts";

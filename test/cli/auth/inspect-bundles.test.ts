@@ -5,7 +5,16 @@ import { readCa } from "../../../src/security/bundle-file.ts";
 import { claimsFrom } from "../../../src/security/claims.ts";
 import { writeClient } from "../../../src/security/issue-bundle.ts";
 import { TestCa } from "../../support/certificates.ts";
-import { at, blocksOf, inspect, issue, rewrite, run, textAt, useAuthPlace } from "./auth-place.ts";
+import {
+  at,
+  blocksOf,
+  inspect,
+  issue,
+  rewrite,
+  run,
+  textAt,
+  useAuthPlace,
+} from "./auth-sandbox.ts";
 
 useAuthPlace();
 

@@ -15,7 +15,16 @@ import { usages } from "../../../src/security/certificate.ts";
 import { writeCa, writeClient } from "../../../src/security/issue-bundle.ts";
 import { formatPem } from "../../../src/security/pem.ts";
 import { isStorageBlock } from "../../../src/security/storage-keys.ts";
-import { at, blocksOf, inspect, issue, rewrite, run, textAt, useAuthPlace } from "./auth-place.ts";
+import {
+  at,
+  blocksOf,
+  inspect,
+  issue,
+  rewrite,
+  run,
+  textAt,
+  useAuthPlace,
+} from "./auth-sandbox.ts";
 
 useAuthPlace();
 

@@ -3,7 +3,7 @@ import { beforeEach, expect, test } from "vitest";
 import { readServer } from "../../../src/security/bundle-file.ts";
 import { revoke } from "../../../src/security/revoke.ts";
 import { changeBundlesIn } from "../../../src/storage/file-lock.ts";
-import { at, blocksOf, issue, rewrite, run, textAt, useAuthPlace } from "./auth-place.ts";
+import { at, blocksOf, issue, rewrite, run, textAt, useAuthPlace } from "./auth-sandbox.ts";
 
 useAuthPlace();
 beforeEach(async () => {

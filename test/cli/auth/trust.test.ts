@@ -3,7 +3,7 @@ import { hash } from "node:crypto";
 import { copyFileSync, existsSync, readdirSync, statSync, writeFileSync } from "node:fs";
 import { beforeEach, expect, test } from "vitest";
 import { formatPem } from "../../../src/security/pem.ts";
-import { at, blocksOf, issue, run, textAt, useAuthPlace } from "./auth-place.ts";
+import { at, blocksOf, issue, run, textAt, useAuthPlace } from "./auth-sandbox.ts";
 
 useAuthPlace();
 

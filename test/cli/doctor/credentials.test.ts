@@ -20,7 +20,7 @@ import type { EncryptionOptions } from "../../../src/storage/encryption/encrypti
 import { keysFor } from "../../../src/storage/encryption/find-keys.ts";
 import { openPersistentStore, openStore } from "../../../src/storage/open.ts";
 import { TestCa } from "../../support/certificates.ts";
-import { at, blocksOf, inspect, issue, rewrite, run, useAuthPlace } from "../auth/auth-place.ts";
+import { at, blocksOf, inspect, issue, rewrite, run, useAuthPlace } from "../auth/auth-sandbox.ts";
 
 useAuthPlace();
 beforeEach(async () => {

@@ -5,7 +5,7 @@ import { type AddressInfo, createServer } from "node:net";
 import { afterAll, beforeEach, expect, onTestFinished, test } from "vitest";
 import { TestCa } from "../../support/certificates.ts";
 import { startRealServer } from "../../support/real-server.ts";
-import { at, run, useAuthPlace } from "../auth/auth-place.ts";
+import { at, run, useAuthPlace } from "../auth/auth-sandbox.ts";
 
 const ca = await TestCa.make();
 const server = await startRealServer({ tls: { server: await ca.server() } });

@@ -6,7 +6,7 @@ import { leaseInput } from "../../../src/cli/lease/lease-input.ts";
 import { txnKindLines } from "../../../src/cli/lease/lease-output.ts";
 import { leaseEntry } from "../../../src/cli/lease/listed-leases.ts";
 import { runEnvironment } from "../../../src/cli/run/run-environment.ts";
-import { runKeys } from "../../../src/cli/run/run-plan.ts";
+import { runKeys } from "../../../src/cli/run/run-options.ts";
 import { joinTxn } from "../../../src/cli/txn/join-txn.ts";
 import { txnLocalOf } from "../../../src/cli/txn/txn-locality.ts";
 import { orphanRenewalsOf } from "../../../src/runner/fencing/watchdog.ts";

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { serveOptionsOf } from "../../../src/cli/serve/serve-plan.ts";
+import { serveOptionsOf } from "../../../src/cli/serve/serve-options.ts";
 import { readSettings } from "../../../src/cli/serve/settings.ts";
 
 const root = mkdtempSync(path.join(tmpdir(), "lockd-tls-plan-"));

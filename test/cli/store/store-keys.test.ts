@@ -2,7 +2,7 @@
 import { copyFileSync, existsSync, rmSync } from "node:fs";
 import { beforeEach, expect, test } from "vitest";
 import { storeEncryption } from "../../../src/storage/open.ts";
-import { at, inspect, issue, run, useAuthPlace } from "../auth/auth-place.ts";
+import { at, inspect, issue, run, useAuthPlace } from "../auth/auth-sandbox.ts";
 
 useAuthPlace();
 beforeEach(async () => {

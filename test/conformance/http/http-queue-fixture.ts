@@ -3,7 +3,7 @@ import { expect } from "vitest";
 import { boundaryIn, dechunked, post } from "../../server/raw-chunks.ts";
 import { RawConnection, type RawHttpResponse } from "../../server/raw-http.ts";
 import { until } from "../../support/until.ts";
-import { freshQueue } from "../queue-story.ts";
+import { freshQueue } from "../queue-fixture.ts";
 import type { HttpFixture } from "./http-fixture.ts";
 
 export interface HttpDelivery {

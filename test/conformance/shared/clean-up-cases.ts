@@ -19,7 +19,7 @@ import {
   LockdFixture,
   type OpenedLockd,
 } from "../lockd-suite.ts";
-import { QueueFixture, textOf } from "../queue-story.ts";
+import { QueueFixture, textOf } from "../queue-fixture.ts";
 import { faultyBlobs, shiftedBlobs } from "./faulty-blobs.ts";
 import { labelOf, large, stage } from "./large-body.ts";
 import { type OpenedServer, openInline, openServer } from "./open-store.ts";

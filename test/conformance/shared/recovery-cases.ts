@@ -20,7 +20,7 @@ import {
   refusal,
 } from "../lockd-suite.ts";
 import { Dataset } from "../query-cases.ts";
-import { QueueFixture, textOf } from "../queue-story.ts";
+import { QueueFixture, textOf } from "../queue-fixture.ts";
 import { large, stage } from "./large-body.ts";
 import { serverSettings } from "./open-store.ts";
 

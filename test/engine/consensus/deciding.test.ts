@@ -1,7 +1,7 @@
 /** One outcome on all islands, whoever is asked and whoever dies. */
 import { describe, expect, test } from "vitest";
 import { hashOf, Islands, type IslandsOptions } from "../../support/islands.ts";
-import { decide, participant, roles, shown, stage, stateOrCode } from "./story.ts";
+import { decide, participant, roles, shown, stage, stateOrCode } from "./steps.ts";
 
 /** Two islands and a witness, with a change staged on each. */
 async function stagedOnTwo(options: Partial<IslandsOptions> = {}) {

@@ -7,7 +7,7 @@ import { explanationText, listText } from "../../../src/cli/txn/txn-output.ts";
 import { explainDistributed } from "../../../src/engine/transactions/explain/explain-distributed.ts";
 import { hashOf, Islands, type IslandsOptions } from "../../support/islands.ts";
 import { meterTotal, recordedSeries } from "../../support/recording-meter.ts";
-import { decide, roles, stage } from "./story.ts";
+import { decide, roles, stage } from "./steps.ts";
 
 /** A change staged on each of the first two islands. */
 async function stagedOnTwo(options: Partial<IslandsOptions> = {}, ttlSeconds = 300) {

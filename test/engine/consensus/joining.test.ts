@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import type { LockdCall } from "../../../src/api/lockd.ts";
 import { callWith } from "../../support/callers.ts";
 import { asServer, hashOf, Islands } from "../../support/islands.ts";
-import { decide, participant, shown, stage } from "./story.ts";
+import { decide, participant, shown, stage } from "./steps.ts";
 
 const body = Buffer.from("{}");
 const owner = "o";

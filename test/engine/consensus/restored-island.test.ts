@@ -5,7 +5,7 @@ import { restoreBackup } from "../../../src/engine/backup/restore-backup.ts";
 import { hashOf, Islands } from "../../support/islands.ts";
 import { countingRandom } from "../../support/test-engine.ts";
 import { backupOf, inPieces, restored } from "../backup/restored-store.ts";
-import { decide, participant, roles, shown, stage, stateOrCode } from "./story.ts";
+import { decide, participant, roles, shown, stage, stateOrCode } from "./steps.ts";
 
 const followed = "every known participant has followed";
 

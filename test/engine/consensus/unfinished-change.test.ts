@@ -4,7 +4,7 @@ import type { Ballot, Vote, VoteRequest } from "../../../src/api/islands.ts";
 import { highest, leastBinding, noVote } from "../../../src/engine/consensus/ballots.ts";
 import { successor } from "../../../src/engine/consensus/voters.ts";
 import { hashOf, Islands, witnessUrl } from "../../support/islands.ts";
-import { decide, shown, stage } from "./story.ts";
+import { decide, shown, stage } from "./steps.ts";
 
 const servers = ["a1", "b1", "c1", "d1", "e1"];
 const ballotOf = (round: number): Ballot => [round, "0".repeat(16)];

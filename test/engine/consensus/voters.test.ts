@@ -4,7 +4,7 @@ import { failure } from "../../../src/api/errors.ts";
 import { pause, within } from "../../../src/engine/ports/clock.ts";
 import { asServer, endpointOf, hashOf, Islands, witnessUrl } from "../../support/islands.ts";
 import { backupOf, restored } from "../backup/restored-store.ts";
-import { decide, participant, shown, stage, stateOrCode } from "./story.ts";
+import { decide, participant, shown, stage, stateOrCode } from "./steps.ts";
 
 async function votersOf(rig: Islands, server: string): Promise<readonly string[]> {
   const { config } = await rig.engine(server).islands.status({});

@@ -6,7 +6,7 @@ import { expect, test } from "vitest";
 import type { Delivery } from "../../../src/api/queues.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
 import { MemoryBackend, MemoryStore } from "../../../src/storage/memory/memory-store.ts";
-import { identityOf } from "../../conformance/queue-story.ts";
+import { identityOf } from "../../conformance/queue-fixture.ts";
 import { dyingStore } from "../../support/dying-store.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";
 import type { ScriptedStore } from "../../support/scripted-store.ts";

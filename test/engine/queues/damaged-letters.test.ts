@@ -1,6 +1,6 @@
 /** A dead letter that cannot be read hides no other, and nothing overwrites it. */
 import { describe, expect, test } from "vitest";
-import { identityOf } from "../../conformance/queue-story.ts";
+import { identityOf } from "../../conformance/queue-fixture.ts";
 import { testEngine } from "../../support/test-engine.ts";
 
 const queue = "jobs";

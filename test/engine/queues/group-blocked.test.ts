@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import type { ApplyResult, WriteBatch } from "../../../src/engine/ports/store.ts";
 import { StoreFailure } from "../../../src/engine/ports/store.ts";
-import { identityOf } from "../../conformance/queue-story.ts";
+import { identityOf } from "../../conformance/queue-fixture.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { type TestEngine, testEngine } from "../../support/test-engine.ts";

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { Engine } from "../../../src/engine/engine.ts";
 import { silentTelemetry } from "../../../src/engine/ports/telemetry.ts";
 import { MemoryBackend, MemoryStore } from "../../../src/storage/memory/memory-store.ts";
-import { identityOf } from "../../conformance/queue-story.ts";
+import { identityOf } from "../../conformance/queue-fixture.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { countingRandom, testEngine } from "../../support/test-engine.ts";

@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import { StoreFailure, type VersionTag } from "../../../src/engine/ports/store.ts";
 import { silentTelemetry } from "../../../src/engine/ports/telemetry.ts";
 import { dedupeKeyGraceMs } from "../../../src/engine/queues/groups-and-dedupe.ts";
-import { identityOf } from "../../conformance/queue-story.ts";
+import { identityOf } from "../../conformance/queue-fixture.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { meterTotal } from "../../support/recording-meter.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";

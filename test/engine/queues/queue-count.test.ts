@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import type { NamePage, PageOptions } from "../../../src/engine/ports/store.ts";
 import { queueCountScanMax } from "../../../src/engine/queues/inspect.ts";
-import { identityOf } from "../../conformance/queue-story.ts";
+import { identityOf } from "../../conformance/queue-fixture.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { testEngine } from "../../support/test-engine.ts";
 

@@ -6,7 +6,7 @@ import type { ApplyResult, WriteBatch } from "../../../src/engine/ports/store.ts
 import { silentTelemetry } from "../../../src/engine/ports/telemetry.ts";
 import { LiveQueue, queueSettings } from "../../../src/engine/queues/live-queue.ts";
 import type { Message, QueueName } from "../../../src/engine/queues/message.ts";
-import { identityOf } from "../../conformance/queue-story.ts";
+import { identityOf } from "../../conformance/queue-fixture.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { countingRandom } from "../../support/test-engine.ts";

@@ -9,7 +9,7 @@ import type { NamedObject } from "../../../src/engine/ports/store.ts";
 import { decodeMessage } from "../../../src/engine/queues/message-codec.ts";
 import { MemoryBackend, MemoryStore } from "../../../src/storage/memory/memory-store.ts";
 import { bytesOf } from "../../conformance/lockd-suite.ts";
-import { identityOf } from "../../conformance/queue-story.ts";
+import { identityOf } from "../../conformance/queue-fixture.ts";
 import { dyingStore } from "../../support/dying-store.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";
 import type { ScriptedStore } from "../../support/scripted-store.ts";

@@ -9,7 +9,7 @@ import {
   StoreFailure,
   type WriteBatch,
 } from "../../../src/engine/ports/store.ts";
-import { identityOf } from "../../conformance/queue-story.ts";
+import { identityOf } from "../../conformance/queue-fixture.ts";
 import type { ManualClock } from "../../support/manual-clock.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { testEngine } from "../../support/test-engine.ts";

@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { apiErrorOf, LockdTransportError } from "../../../src/api/errors.ts";
 import { UsageError } from "../../../src/api/usage-error.ts";
-import { runKeys, runOptionsOf } from "../../../src/cli/run/run-plan.ts";
+import { runKeys, runOptionsOf } from "../../../src/cli/run/run-options.ts";
 import { requestLease } from "../../../src/client/acquire.ts";
 import { leaseHost, leaseTiming, RunClock } from "../../../src/runner/fencing/deadlines.ts";
 import { inLockOrder } from "../../../src/runner/run/acquire-keys.ts";

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import type { Delivery } from "../../../src/api/queues.ts";
 import { workEnvironment } from "../../../src/cli/run/run-environment.ts";
-import { workOptionsOf } from "../../../src/cli/work/work-plan.ts";
+import { workOptionsOf } from "../../../src/cli/work/work-options.ts";
 import { markedEnvironment } from "../../../src/runner/process/child-process.ts";
 import { type CommandEnd, settlementOf } from "../../../src/runner/work/message-work.ts";
 

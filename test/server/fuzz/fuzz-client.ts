@@ -8,7 +8,7 @@ import { WebSocket } from "ws";
 import { rowsOf } from "../../../src/api/operations/fields.ts";
 import type { AnyOperation } from "../../../src/api/operations/operation.ts";
 import { orUndefined } from "../../../src/api/or-undefined.ts";
-import { packetFormOf } from "../../../src/api/websocket/frame-forms.ts";
+import { packetFormOf } from "../../../src/api/websocket/packet-forms.ts";
 import type { Rng } from "../../sim/rng.ts";
 import { Http2Client } from "../tls-clients.ts";
 import { print, RequestDrawer } from "./draw-request.ts";

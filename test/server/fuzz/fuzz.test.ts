@@ -9,7 +9,7 @@ import { test } from "vitest";
 import { keyCalls } from "../../../src/api/operations/keys.ts";
 import type { AnyOperation } from "../../../src/api/operations/operation.ts";
 import { queueCalls } from "../../../src/api/operations/queues.ts";
-import { webSocketCalls } from "../../../src/api/websocket/frame-forms.ts";
+import { webSocketCalls } from "../../../src/api/websocket/packet-forms.ts";
 import { everyRoute } from "../../../src/server/router.ts";
 import { Rng } from "../../sim/rng.ts";
 import type { Settings } from "../../support/fleet.ts";

@@ -6,7 +6,7 @@ import { describe, expect, test } from "vitest";
 import type { Store } from "../../../src/engine/ports/store.ts";
 import { storeWith } from "../../../src/storage/decorators/store-with.ts";
 import { standsStill, until } from "../../support/until.ts";
-import { tlsFixture } from "../tls/tls-story.ts";
+import { tlsFixture } from "../tls/tls-fixture.ts";
 import type { Http2Call, Http2Client } from "../tls-clients.ts";
 
 const { NGHTTP2_INTERNAL_ERROR, NGHTTP2_NO_ERROR } = constants;

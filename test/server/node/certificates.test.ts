@@ -8,7 +8,7 @@ import { ServerCertificates } from "../../../src/server/node/certificates.ts";
 import type { TlsMaterial } from "../../../src/server/tls/client-trust.ts";
 import { TestCa } from "../../support/certificates.ts";
 import { logLines } from "../protection/log-lines.ts";
-import { ca, serverBundle, TodaysClock, user } from "../tls/tls-story.ts";
+import { ca, serverBundle, TodaysClock, user } from "../tls/tls-fixture.ts";
 
 const dayMs = 24 * 3_600_000;
 const other = (await TestCa.make()).issued.certificate;

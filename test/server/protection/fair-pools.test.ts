@@ -4,10 +4,10 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { Fleet } from "../../support/fleet.ts";
-import { RawWebSocket } from "../../support/raw-wire.ts";
+import { RawWebSocket } from "../../support/raw-websocket.ts";
 import { until } from "../../support/until.ts";
 import { RawConnection } from "../raw-http.ts";
-import { ca, serverBundle, tlsFixture, user } from "../tls/tls-story.ts";
+import { ca, serverBundle, tlsFixture, user } from "../tls/tls-fixture.ts";
 import { Http2Client, presenting } from "../tls-clients.ts";
 
 const other = await ca.client({ ALL: "rw" });

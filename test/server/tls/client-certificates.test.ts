@@ -16,7 +16,7 @@ import { until } from "../../support/until.ts";
 import { post } from "../raw-chunks.ts";
 import { call } from "../raw-http.ts";
 import { presenting } from "../tls-clients.ts";
-import { ca, health, serverBundle, tlsFixture, user } from "./tls-story.ts";
+import { ca, health, serverBundle, tlsFixture, user } from "./tls-fixture.ts";
 
 const dayMs = 24 * 3_600_000;
 

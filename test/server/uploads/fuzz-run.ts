@@ -16,7 +16,7 @@ import { openStore } from "../../../src/storage/open.ts";
 import type { Rng } from "../../sim/rng.ts";
 import { nodeOptionsOf } from "../../support/fleet.ts";
 import { until } from "../../support/until.ts";
-import { serverBundle, user } from "../tls/tls-story.ts";
+import { serverBundle, user } from "../tls/tls-fixture.ts";
 import { Http2Client, presenting } from "../tls-clients.ts";
 import { drawRound, inlineBytesMax, keys } from "./fuzz-draws.ts";
 import { contentsOf, type FuzzClient, playRound, stateOf } from "./fuzz-round.ts";

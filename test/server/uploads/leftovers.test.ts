@@ -4,10 +4,10 @@ import { writeFileSync } from "node:fs";
 import { gzipSync } from "node:zlib";
 import { describe, expect, type TestContext, test } from "vitest";
 import { Fleet, type Member } from "../../support/fleet.ts";
-import { RawWebSocket } from "../../support/raw-wire.ts";
+import { RawWebSocket } from "../../support/raw-websocket.ts";
 import { ownDirectory } from "../../support/test-blobs.ts";
 import { until } from "../../support/until.ts";
-import { serverBundle, user } from "../tls/tls-story.ts";
+import { serverBundle, user } from "../tls/tls-fixture.ts";
 import { Http2Client, presenting } from "../tls-clients.ts";
 import {
   contentFiles,

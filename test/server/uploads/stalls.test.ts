@@ -5,7 +5,7 @@ import { everyRoute } from "../../../src/server/router.ts";
 import { storeWith } from "../../../src/storage/decorators/store-with.ts";
 import { nodeOptionsOf } from "../../support/fleet.ts";
 import { until } from "../../support/until.ts";
-import { tlsFixture, user } from "../tls/tls-story.ts";
+import { tlsFixture, user } from "../tls/tls-fixture.ts";
 import { presenting } from "../tls-clients.ts";
 import { type Headers, leaseHeaders, overHttp1, overHttp2 } from "./open-request.ts";
 

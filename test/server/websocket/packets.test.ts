@@ -7,7 +7,7 @@ import { ownerPath } from "../../../src/api/owner-path.ts";
 import type { OwnershipGate } from "../../../src/server/gate.ts";
 import { webSocketRoutes } from "../../../src/server/websocket/routes.ts";
 import { startObservedServer } from "../../support/observed-server.ts";
-import { RawWebSocket } from "../../support/raw-wire.ts";
+import { RawWebSocket } from "../../support/raw-websocket.ts";
 import { startRealServer } from "../../support/real-server.ts";
 import { until } from "../../support/until.ts";
 

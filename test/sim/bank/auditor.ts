@@ -7,9 +7,15 @@
 import { LockdError } from "../../../src/api/errors.ts";
 import type { AcquireResult, StateResult } from "../../../src/api/keys.ts";
 import type { Lockd } from "../../../src/api/lockd.ts";
-import { wholeBody } from "../answer.ts";
 import { Caller } from "../caller.ts";
-import { type Account, accountOf, type BankDependencies, bytesOf, statementName } from "./book.ts";
+import { wholeBody } from "../response.ts";
+import {
+  type Account,
+  accountOf,
+  type BankDependencies,
+  bytesOf,
+  statementName,
+} from "./accounts.ts";
 
 /** How an account is read: under a lease, or publicly. */
 type Address =

@@ -6,7 +6,7 @@ import {
   type BankAttempt,
   type BankHistory,
   emptyHistory,
-} from "./book.ts";
+} from "./accounts.ts";
 import { BankChecks } from "./checks.ts";
 
 /** Transaction `number`, which moved 5 from `a` to `b`. */

@@ -6,7 +6,7 @@
 import { checkLists } from "../txn/checks.ts";
 import { Precedence } from "../txn/precedence.ts";
 import type { Violation } from "../violation.ts";
-import { type Account, type BankAttempt, type BankHistory, startBalance } from "./book.ts";
+import { type Account, type BankAttempt, type BankHistory, startBalance } from "./accounts.ts";
 
 export interface BankEnd {
   readonly accounts: ReadonlyMap<string, Account>;

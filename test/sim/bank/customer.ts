@@ -1,8 +1,8 @@
 /** A seeded customer: enqueues transfer orders, and never retries one with an unknown outcome. */
 
 import { Caller } from "../caller.ts";
-import type { BankDependencies } from "./book.ts";
-import { type Order, ordersQueue } from "./book.ts";
+import type { BankDependencies } from "./accounts.ts";
+import { type Order, ordersQueue } from "./accounts.ts";
 
 export class Customer {
   readonly #deps: BankDependencies;

@@ -13,7 +13,7 @@ import { markerPrefix } from "../../../src/engine/transactions/txn-record.ts";
 import type { Scheduler } from "../scheduler.ts";
 import { epochMs } from "../sim-clock.ts";
 import type { StoreTruth } from "../store-truth.ts";
-import { ordersQueue } from "./book.ts";
+import { ordersQueue } from "./accounts.ts";
 
 /** Shorter than the shortest lease of a message. */
 const pollMs = 500;

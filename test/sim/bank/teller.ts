@@ -6,8 +6,8 @@
 import type { AcquireResult, LeaseAddress } from "../../../src/api/keys.ts";
 import type { Delivery } from "../../../src/api/queues.ts";
 import type { TxnState } from "../../../src/api/transactions.ts";
-import { wholeBody } from "../answer.ts";
 import { Caller, GaveUp, type NodeCall } from "../caller.ts";
+import { wholeBody } from "../response.ts";
 import {
   accountOf,
   type BankAttempt,
@@ -17,7 +17,7 @@ import {
   type Order,
   ordersQueue,
   statementName,
-} from "./book.ts";
+} from "./accounts.ts";
 
 /** Old calls a teller remembers. */
 const oldCallsMax = 8;

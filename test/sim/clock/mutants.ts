@@ -1,6 +1,6 @@
 /** The seeded bugs in the handling of clock changes. */
 import { RecordKind } from "../../../src/engine/records/record-kind.ts";
-import { StoreClock } from "../../../src/engine/time/store-clock.ts";
+import { StoreClock } from "../../../src/engine/store-clock/store-clock.ts";
 import type { Mutant } from "../mutant.ts";
 import { replaced } from "../replaced.ts";
 

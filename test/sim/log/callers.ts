@@ -10,7 +10,7 @@ import {
 } from "../../../src/engine/ports/store.ts";
 import type { LogStore } from "../../../src/storage/log/log-store.ts";
 import type { Replica } from "../../../src/storage/log/replica.ts";
-import { wholeBody } from "../answer.ts";
+import { wholeBody } from "../response.ts";
 import type { Rng } from "../rng.ts";
 import { shortTimes } from "./log-faults.ts";
 import type { Violate } from "./log-truth.ts";

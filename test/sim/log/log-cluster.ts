@@ -10,8 +10,8 @@ import { encryptedStore } from "../../../src/storage/encryption/encrypted-store.
 import { ValueCipher } from "../../../src/storage/encryption/value-cipher.ts";
 import { type BodyParts, partCountOf, partName } from "../../../src/storage/log/body-parts.ts";
 import { internalPrefix } from "../../../src/storage/log/log-bodies.ts";
-import { wholeBody } from "../answer.ts";
 import type { Faults } from "../faults.ts";
+import { wholeBody } from "../response.ts";
 import type { Rng } from "../rng.ts";
 import type { Scheduler } from "../scheduler.ts";
 import type { StoreTruth } from "../store-truth.ts";

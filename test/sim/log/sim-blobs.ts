@@ -8,8 +8,8 @@ import type {
   Created,
   Got,
 } from "../../../src/storage/blobs/blobs.ts";
-import { wholeBody } from "../answer.ts";
 import type { SimProcess } from "../process.ts";
+import { wholeBody } from "../response.ts";
 import type { Rng } from "../rng.ts";
 import type { Scheduler } from "../scheduler.ts";
 import type { Bucket } from "./bucket.ts";

@@ -4,7 +4,7 @@ import type {
   DeliveredState,
   EnqueueRequest,
 } from "../../../src/api/queues.ts";
-import { wholeBody } from "../answer.ts";
+import { wholeBody } from "../response.ts";
 import { payloadText, type SeenDelivery, seen } from "./delivery.ts";
 import type { QueueCall } from "./queue-network.ts";
 

@@ -1,7 +1,7 @@
 /** A seeded client that moves messages from queue to queue, each in a transaction of its own. */
 import type { Delivery, EnqueueResult } from "../../../src/api/queues.ts";
 import type { TxnState } from "../../../src/api/transactions.ts";
-import { identityOf } from "../../conformance/queue-story.ts";
+import { identityOf } from "../../conformance/queue-fixture.ts";
 import { Caller, type CallerDependencies, GaveUp } from "../caller.ts";
 
 /** One transaction as its client saw it. */

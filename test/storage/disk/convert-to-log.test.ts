@@ -6,7 +6,7 @@ import type { Store } from "../../../src/engine/ports/store.ts";
 import { openDiskStore } from "../../../src/storage/disk/open-disk-store.ts";
 import { SqliteRows } from "../../../src/storage/disk/sqlite-rows.ts";
 import { openPersistentStore, openStore, prepareLocation } from "../../../src/storage/open.ts";
-import { locationOf } from "../../../src/storage/store-place.ts";
+import { locationOf } from "../../../src/storage/store-location.ts";
 import { bytesOf, inPieces } from "../../engine/backup/restored-store.ts";
 import { ownDirectory } from "../../support/test-blobs.ts";
 

@@ -19,7 +19,7 @@ import { afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
 import { storeFindings } from "../../../src/cli/doctor/store-findings.ts";
 import { meansLeaseLost } from "../../../src/client/lease-keeper.ts";
 import { LocalLockd } from "../../../src/client/transports/in-process/local-lockd.ts";
-import { cacheRoot } from "../../../src/storage/log/cache/cache-place.ts";
+import { cacheRoot } from "../../../src/storage/log/cache/cache-layout.ts";
 import { type AccessMode, openStore } from "../../../src/storage/open.ts";
 
 let top: string;

@@ -5,7 +5,7 @@ import path from "node:path";
 import { assert, describe, expect, onTestFinished, test, vi } from "vitest";
 import { openInlineEngine } from "../../../src/client/transports/in-process/inline-engine.ts";
 import type { Store } from "../../../src/engine/ports/store.ts";
-import { cacheRoot } from "../../../src/storage/log/cache/cache-place.ts";
+import { cacheRoot } from "../../../src/storage/log/cache/cache-layout.ts";
 import { checkpointBytesMin } from "../../../src/storage/log/cache/cached-replica.ts";
 import { beforeFirstFrame } from "../../../src/storage/log/log-frame.ts";
 import { logTimes } from "../../../src/storage/log/log-ports.ts";

@@ -4,12 +4,12 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { onTestFinished } from "vitest";
 import type { Store } from "../../../src/engine/ports/store.ts";
-import type { PersistentStore } from "../../../src/storage/lasting-store.ts";
 import {
   type AccessMode,
   type OpenStoreOptions,
   openPersistentStore,
 } from "../../../src/storage/open.ts";
+import type { PersistentStore } from "../../../src/storage/persistent-store.ts";
 import { MemoryBlobs } from "../../support/memory-blobs.ts";
 
 export const logUrl = "aws://unused";

@@ -31,10 +31,10 @@ import {
   WebSocketDeliveries,
   withStateField,
 } from "../deliveries.ts";
+import { type BodyWrapper, OutgoingBody } from "../outgoing-body.ts";
 import type { PacketStream } from "../websocket/packet-stream.ts";
 import type { CallScope } from "./endpoint-sender.ts";
 import { EventDecoder } from "./event-decoder.ts";
-import { type BodyWrapper, OutgoingBody } from "./outgoing-body.ts";
 import { allPairs, collectedPayloadBytesMax, onlyPair, PairReader } from "./pair-reader.ts";
 import { type Json, jsonObject, readFields, readResponse, smallBody } from "./read-response.ts";
 import type { SendOptions } from "./remote-call.ts";

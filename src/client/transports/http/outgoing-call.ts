@@ -11,16 +11,16 @@ import {
 } from "../../../api/operations/fields.ts";
 import type { Operation } from "../../../api/operations/operation.ts";
 import { toJsonBytes } from "../../../api/websocket/frame-bytes.ts";
-import { isWellTyped, type PacketForm, packetFormOf } from "../../../api/websocket/frame-forms.ts";
+import { isWellTyped, type PacketForm, packetFormOf } from "../../../api/websocket/packet-forms.ts";
 import {
   packetBodyBytesMax,
   packetLengthMax,
   windowDefault,
 } from "../../../api/websocket/protocol.ts";
 import { isRepeatable } from "../../retry/may-resend.ts";
+import type { BodyWrapper, OutgoingBody } from "../outgoing-body.ts";
 import type { OutgoingPacket } from "../websocket/websocket-call.ts";
 import type { HttpLimits, OutgoingRequest } from "./http-transport.ts";
-import type { BodyWrapper, OutgoingBody } from "./outgoing-body.ts";
 
 /** Additions to, and overrides of, the operation table for one call. */
 export interface CallDetails extends Partial<Pick<HttpLimits, "collectBytesMax" | "mayStream">> {

@@ -4,7 +4,7 @@ import { LockdProtocolError } from "../../../api/errors.ts";
 import { isJsonObject, JsonText, parseJson } from "../../../api/json-text.ts";
 import { type Field, type Fields, rowsOf } from "../../../api/operations/fields.ts";
 import { fromJsonBytes, isJsonBytes, type JsonBytes } from "../../../api/websocket/frame-bytes.ts";
-import type { PacketForm } from "../../../api/websocket/frame-forms.ts";
+import type { PacketForm } from "../../../api/websocket/packet-forms.ts";
 import { passThroughFields } from "../../../api/websocket/protocol.ts";
 import { utf8Text } from "../../../platform/bytes/utf8-text.ts";
 import { headerDecimal, headerText, type RawResponse, type ResponseHeaders } from "../attempt.ts";

@@ -65,7 +65,7 @@ export async function waitQueueOf(
   env: NodeJS.ProcessEnv,
 ): Promise<WaitQueue | undefined> {
   const [{ cacheRoot, storeDirectory }, { makeDirectory }] = await Promise.all([
-    import("../../../storage/log/cache/cache-place.ts"),
+    import("../../../storage/log/cache/cache-layout.ts"),
     import("../../../storage/make-directory.ts"),
   ]);
   const root = cacheRoot(env);

@@ -11,8 +11,8 @@ import type {
   ExtendingEvent,
   ExtendingTransport,
 } from "../../queue/extending-thread.ts";
-import { ExtensionOffers } from "../../queue/offered-runs.ts";
-import { meansMessageLost, visibilityOf, withCurrentEtag } from "../../queue/queue-terms.ts";
+import { ExtensionOffers } from "../../queue/extension-offers.ts";
+import { meansMessageLost, visibilityOf, withCurrentEtag } from "../../queue/message-fields.ts";
 import { HttpLockd } from "../http/http-lockd.ts";
 import { LocalLockd } from "./local-lockd.ts";
 

@@ -8,7 +8,7 @@ import type { Store, StoreFailure } from "../../../engine/ports/store.ts";
 import { silentTelemetry } from "../../../engine/ports/telemetry.ts";
 import { SystemClock } from "../../../platform/clock.ts";
 import type { EncryptionOptions } from "../../../storage/encryption/encryption-options.ts";
-import type { LogOptions } from "../../../storage/lasting-store.ts";
+import type { LogOptions } from "../../../storage/persistent-store.ts";
 import type { StoreUrl } from "../../../storage/store-url.ts";
 
 /** Settings of an in-process engine; all have defaults. */
@@ -66,7 +66,7 @@ async function loadEngineCode() {
   const urls = await import("../../../storage/store-url.ts");
   const [engine, clocks, limits, stores, random, indexing, marks, failures] = await Promise.all([
     import("../../../engine/engine.ts"),
-    import("../../../engine/time/store-clock.ts"),
+    import("../../../engine/store-clock/store-clock.ts"),
     import("../../../engine/limits.ts"),
     import("../../../storage/open.ts"),
     import("../../../platform/random.ts"),

@@ -34,7 +34,7 @@ export async function openLink(
   clock: ClientClock,
   onDied: () => void,
 ): Promise<StoreLink> {
-  const { locationOf } = await import("../../../storage/store-place.ts");
+  const { locationOf } = await import("../../../storage/store-location.ts");
   const { store, log = {}, onRoute = () => {}, onNotice = () => {} } = options;
   const location = await locationOf(store);
   const owner = { ...options.owner, clock };

@@ -18,7 +18,7 @@ import type { LogOwner } from "../../../engine/ports/shared-log.ts";
 import { LogOwned, type Store, StoreFailure } from "../../../engine/ports/store.ts";
 import type { ClientClock } from "../../../platform/client-ports.ts";
 import { pause } from "../../../platform/pause.ts";
-import type { LogOptions } from "../../../storage/lasting-store.ts";
+import type { LogOptions } from "../../../storage/persistent-store.ts";
 import type { LogUrl } from "../../../storage/store-url.ts";
 import type { HttpLockd } from "../http/http-lockd.ts";
 import { storeFailureIn } from "./inline-engine.ts";

@@ -8,7 +8,7 @@ import type { Cipher, Store } from "../../../engine/ports/store.ts";
 import { SystemClock } from "../../../platform/clock.ts";
 import { systemRandom } from "../../../platform/random.ts";
 import type { EncryptionOptions } from "../../../storage/encryption/encryption-options.ts";
-import type { LogOptions } from "../../../storage/lasting-store.ts";
+import type { LogOptions } from "../../../storage/persistent-store.ts";
 
 interface RestoreTarget {
   readonly storeUrl: string;
@@ -30,7 +30,7 @@ export async function restoreInline(
     import("../../../storage/open.ts"),
     import("../../../engine/backup/restore-backup.ts"),
     import("../../../engine/backup/backup-format.ts"),
-    import("../../../engine/time/store-clock.ts"),
+    import("../../../engine/store-clock/store-clock.ts"),
   ]);
   if (parseStoreUrl(storeUrl).kind === "memory") {
     const detail = "what is in memory ends with this process; restore into that of a server";

@@ -20,7 +20,7 @@ import {
   type StoreCallHistory,
 } from "../../retry/store-policy.ts";
 import type { HttpLockd } from "../http/http-lockd.ts";
-import { OutgoingBody } from "../http/outgoing-body.ts";
+import { OutgoingBody } from "../outgoing-body.ts";
 import { InProcessTransport } from "./in-process-transport.ts";
 import { type InlineEngine, storeFailureIn } from "./inline-engine.ts";
 import { InlineEngines } from "./inline-engines.ts";

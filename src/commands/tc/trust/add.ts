@@ -1,4 +1,4 @@
-import { loadServerPaths, resolveConfigPath } from "../../../cli/auth/bundle-places.ts";
+import { loadServerPaths, resolveConfigPath } from "../../../cli/auth/bundle-paths.ts";
 import { BaseCommand } from "../../../cli/base-command.ts";
 import { Flags, trustFlags } from "../../../cli/flags.ts";
 import { note, writeResult } from "../../../cli/output/output.ts";

@@ -1,4 +1,4 @@
-import { loadServerPaths } from "../../../cli/auth/bundle-places.ts";
+import { loadServerPaths } from "../../../cli/auth/bundle-paths.ts";
 import { BaseCommand } from "../../../cli/base-command.ts";
 import { trustFlags } from "../../../cli/flags.ts";
 import { writeResult } from "../../../cli/output/output.ts";

@@ -1,5 +1,5 @@
 import { UsageError } from "../../../api/usage-error.ts";
-import { loadServerPaths } from "../../../cli/auth/bundle-places.ts";
+import { loadServerPaths } from "../../../cli/auth/bundle-paths.ts";
 import { BaseCommand } from "../../../cli/base-command.ts";
 import { Flags, trustFlags } from "../../../cli/flags.ts";
 import { note, writeResult } from "../../../cli/output/output.ts";

@@ -9,7 +9,7 @@ import type {
   StoreCapabilities,
   WriteBatch,
 } from "../../../engine/ports/store.ts";
-import type { PersistentStore } from "../../lasting-store.ts";
+import type { PersistentStore } from "../../persistent-store.ts";
 import type { ContentFiles } from "../content-files.ts";
 import { DiskStore, takeSnapshot } from "../disk-store.ts";
 import { whenFree } from "../sqlite-failure.ts";

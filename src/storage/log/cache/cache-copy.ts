@@ -32,7 +32,7 @@ import {
   stateOf,
   type WrittenCheckpoint,
 } from "./cache-file.ts";
-import { cacheFullError, removeCopy, sizeOfCopy } from "./cache-place.ts";
+import { cacheFullError, removeCopy, sizeOfCopy } from "./cache-layout.ts";
 
 /** A segment is sealed when it has this size, or this long after its first frame. */
 const segmentBytes = 2 * 1024 * 1024;

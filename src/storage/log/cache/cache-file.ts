@@ -24,7 +24,7 @@ import { SqliteRows } from "../../disk/sqlite-rows.ts";
 import { encodeCheckpoint, recordsOf } from "../checkpoint.ts";
 import type { LogPosition } from "../log-frame.ts";
 import type { RecordBlocks } from "../replica.ts";
-import { databaseOf, erasedFileOf, textOf } from "./cache-place.ts";
+import { databaseOf, erasedFileOf, textOf } from "./cache-layout.ts";
 
 /** Its value is a `CacheState` as JSON. A lockd that lays out its rows otherwise takes another. */
 const stateKey = "cache 1";

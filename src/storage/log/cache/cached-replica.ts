@@ -5,7 +5,7 @@
  */
 import type { LogCache } from "../../../engine/ports/shared-log.ts";
 import { StoreFailure } from "../../../engine/ports/store.ts";
-import type { PersistentStoreOptions } from "../../lasting-store.ts";
+import type { PersistentStoreOptions } from "../../persistent-store.ts";
 import type { LogUrl } from "../../store-url.ts";
 import type { LogPosition } from "../log-frame.ts";
 import { MemoryReplica, type RecordBlocks, type Replica } from "../replica.ts";
@@ -18,7 +18,7 @@ import {
   slotOf,
   slotsWithOldData,
   storeDirectory,
-} from "./cache-place.ts";
+} from "./cache-layout.ts";
 import type { FileCache } from "./file-cache.ts";
 
 /** A command makes a cache from a checkpoint of this size, and reopens a database of that size. */

@@ -15,7 +15,7 @@ import type { LogPosition } from "../log-frame.ts";
 import type { RecordBlocks } from "../replica.ts";
 import { CacheCopy } from "./cache-copy.ts";
 import { createCopy, reopenCopy } from "./cache-file.ts";
-import { copiesIn, removeCopy, slotOf, slotsIn, storesIn } from "./cache-place.ts";
+import { copiesIn, removeCopy, slotOf, slotsIn, storesIn } from "./cache-layout.ts";
 
 interface FileCacheOptions {
   readonly store: string;

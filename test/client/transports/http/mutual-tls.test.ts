@@ -6,7 +6,7 @@ import { afterAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import type { HttpLockdOptions } from "../../../../src/client/transports/http/http-options.ts";
 import { SystemClock } from "../../../../src/platform/clock.ts";
 import { credentialsIn } from "../../../../src/security/client-credentials.ts";
-import { TodaysClock } from "../../../server/tls/tls-story.ts";
+import { TodaysClock } from "../../../server/tls/tls-fixture.ts";
 import { bareLeaf, type TestBundle, TestCa } from "../../../support/certificates.ts";
 import { startRealServer } from "../../../support/real-server.ts";
 import { until } from "../../../support/until.ts";

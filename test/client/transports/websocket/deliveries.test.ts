@@ -2,7 +2,7 @@
 import { describe, expect, onTestFinished, test } from "vitest";
 import { JsonText } from "../../../../src/api/json-text.ts";
 import type { Delivery, DeliveryStream } from "../../../../src/api/queues.ts";
-import { addressOf } from "../../../../src/client/queue/queue-terms.ts";
+import { addressOf } from "../../../../src/client/queue/message-fields.ts";
 import { bytesOf } from "../../../conformance/lockd-suite.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
 import { startRealServer } from "../../../support/real-server.ts";

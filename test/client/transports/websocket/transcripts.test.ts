@@ -1,6 +1,6 @@
 import path from "node:path";
 import { onTestFinished } from "vitest";
-import { ClientTranscript } from "../../../support/client-story.ts";
+import { ClientTranscript } from "../../../support/client-transcript.ts";
 import { describeTranscripts } from "../../../support/transcript.ts";
 
 describeTranscripts(path.join(import.meta.dirname, "../../../transcripts/websocket/client"), () => {

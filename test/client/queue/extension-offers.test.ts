@@ -1,6 +1,6 @@
 /** An offer goes to exactly one side. */
 import { expect, test } from "vitest";
-import { ExtensionOffers } from "../../../src/client/queue/offered-runs.ts";
+import { ExtensionOffers } from "../../../src/client/queue/extension-offers.ts";
 import { until } from "../../support/until.ts";
 
 test("the thread takes the offers that stay, also after it has slept", async () => {

@@ -8,7 +8,7 @@ import path from "node:path";
 import { orUndefined } from "../api/or-undefined.ts";
 import { azureAccess } from "./blobs/azure-access.ts";
 import type { BlobSettings } from "./blobs/blob-settings.ts";
-import type { StoreLocation } from "./store-place.ts";
+import type { StoreLocation } from "./store-location.ts";
 
 /** All of these lead to the same bucket; a load balancer at AWS does not. */
 const s3OfAws = /^(?!.*\.elb\.)(.*\.)?s3([.-].*)?\.amazonaws\.com(\.cn)?$/;

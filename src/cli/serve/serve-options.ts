@@ -6,8 +6,8 @@ import { type LogLevel, parseLogLevel } from "../../platform/telemetry.ts";
 import { parseSize } from "../../platform/values.ts";
 import type { EngineSettings, NodeOptions } from "../../server/node/options.ts";
 import { blobSettingsOf } from "../store/blob-settings.ts";
-import { encryptionOptionsOf } from "./encryption-plan.ts";
-import { haOptionsOf, islandSettingsOf } from "./ha-plan.ts";
+import { encryptionOptionsOf } from "./encryption-options.ts";
+import { haOptionsOf, islandSettingsOf } from "./ha-options.ts";
 import {
   certificateOptionsOf,
   isLoopback,

@@ -7,7 +7,7 @@ import { createServer, type Server } from "node:http";
 import type { AddressInfo } from "node:net";
 import { LockdError } from "../../src/api/errors.ts";
 import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
-import { boundary, visible } from "./served-story.ts";
+import { boundary, visible } from "./server-transcript.ts";
 
 interface ScriptedResponse {
   readonly status: number;

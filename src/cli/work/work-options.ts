@@ -7,7 +7,7 @@ import { UsageError } from "../../api/usage-error.ts";
 import { parseDuration, parseTimeLimit } from "../../platform/values.ts";
 import { Flags, type ParsedFlags } from "../flags.ts";
 import { wholeInput } from "../queue/queue-input.ts";
-import { closeTimeoutOf } from "../run/run-plan.ts";
+import { closeTimeoutOf } from "../run/run-options.ts";
 
 /** Commands at once, at most: each is a process, and a few open files of ours. */
 const concurrencyMax = 256;

@@ -1,6 +1,6 @@
-import { isReplayable } from "../../../api/bodies.ts";
-import type { BodyIn } from "../../../api/lockd.ts";
-import type { BodyState } from "../../retry/may-resend.ts";
+import { isReplayable } from "../../api/bodies.ts";
+import type { BodyIn } from "../../api/lockd.ts";
+import type { BodyState } from "../retry/may-resend.ts";
 
 /** A stream of at most this size is copied, in case its server refuses the request. */
 const copiedBytesMax = 256 * 1024;

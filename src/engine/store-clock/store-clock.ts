@@ -11,7 +11,7 @@ import {
   type StoreTime,
   stepReading,
   storeTimeName,
-} from "../store-clock/readings.ts";
+} from "./readings.ts";
 
 /** While the clock is in use, its reading is saved at this interval. */
 const saveEveryMs = 60_000;
@@ -38,7 +38,7 @@ export async function openClock(options: StoreClockOptions): Promise<Clock> {
   if (store.log === undefined) return StoreClock.open(options);
   // Only a directory can have been converted into a shared log.
   if (!store.label.startsWith("disk:")) return store.log.clock;
-  const { inheritedClock } = await import("../store-clock/inherited-clock.ts");
+  const { inheritedClock } = await import("./inherited-clock.ts");
   return inheritedClock({ store, machine, log: store.log.clock });
 }
 

@@ -1,8 +1,8 @@
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import { delaySeconds, lifetimeSeconds, msUntil } from "../../src/cli/input/moments.ts";
-import { note } from "../../src/cli/output/output.ts";
+import { delaySeconds, lifetimeSeconds, msUntil } from "../../../src/cli/input/dates.ts";
+import { note } from "../../../src/cli/output/output.ts";
 
-vi.mock("../../src/cli/output/output.ts", () => ({ note: vi.fn() }));
+vi.mock("../../../src/cli/output/output.ts", () => ({ note: vi.fn() }));
 
 beforeEach(() => void vi.stubEnv("TZ", "Europe/Berlin"));
 afterEach(() => void vi.unstubAllEnvs());

@@ -1,6 +1,6 @@
 import path from "node:path";
 import { onTestFinished } from "vitest";
-import { ServerTranscript } from "../support/served-story.ts";
+import { ServerTranscript } from "../support/server-transcript.ts";
 import { describeTranscripts } from "../support/transcript.ts";
 
 describeTranscripts(path.join(import.meta.dirname, "../transcripts/websocket/server"), () => {
