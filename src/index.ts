@@ -27,9 +27,9 @@ import type { BlobSettings } from "./storage/blobs/blob-settings.ts";
 
 /** The protocol's types for cluster members and the election, as `TcApi` uses them. */
 export type * as clusterWire from "./api/cluster.ts";
-export { isValidCorrelationId } from "./api/correlation-id.ts";
 export type { BundleOptions, Credentials } from "./api/credentials.ts";
 export * from "./api/errors.ts";
+export { isValidCorrelationId } from "./api/header-value.ts";
 /** The protocol's types for islands and voters, as `TcApi` uses them. */
 export type * as islandsWire from "./api/islands.ts";
 /** The protocol's types for leases and states, for implementing a `Transport`. */

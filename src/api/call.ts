@@ -1,5 +1,5 @@
 /** What all calls have in common, whichever operation they are. */
-import type { Caller } from "./access.ts";
+import { type Caller } from "./access.ts";
 
 /** Options that every call accepts. */
 export interface LockdCall {
@@ -40,3 +40,17 @@ export type Decimal = number | string;
 
 /** The request of a call that has no fields. */
 export type NoRequest = Readonly<Record<never, never>>;
+
+/** Yields the pages of a list in order, until the last one or until `pagesMax` were read. */
+export async function* pagesOf<Page extends { readonly cursor?: string | undefined }>(
+  read: (cursor: string | undefined) => Promise<Page>,
+  pagesMax = Number.POSITIVE_INFINITY,
+): AsyncGenerator<Page> {
+  let cursor: string | undefined;
+  for (let pages = 0; pages < pagesMax; pages += 1) {
+    const page = await read(cursor);
+    yield page;
+    cursor = page.cursor;
+    if (cursor === undefined) return;
+  }
+}

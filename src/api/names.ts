@@ -2,7 +2,7 @@
  * Names and identifiers. A normalised name has its own type, so unchecked ones cannot be stored.
  */
 import { failure } from "./errors.ts";
-import type { KeyAddress } from "./keys.ts";
+import { type KeyAddress } from "./keys.ts";
 
 /** A namespace after trimming, defaulting, lower-casing and checking. */
 export type Namespace = string & { readonly __brand: "namespace" };
@@ -109,4 +109,23 @@ export function keyName({ namespace, key }: KeyAddress): string {
 
 export function sameKey(one: KeyAddress, other: KeyAddress): boolean {
   return keyName(one) === keyName(other);
+}
+
+/**
+ * The keys of a message and of its state. Their format is part of the protocol: clients name the
+ * first as a transaction participant and address the second like any other key.
+ */
+interface MessageName {
+  readonly queue: string;
+  readonly messageId: string;
+}
+
+/** The key under which a message takes part in a transaction. */
+export function messageKeyOf({ queue, messageId }: MessageName): string {
+  return `q/${queue}/msg/${messageId}`;
+}
+
+/** The key of a message's workflow state. */
+export function stateKeyOf({ queue, messageId }: MessageName): string {
+  return `q/${queue}/state/${messageId}`;
 }

@@ -1,6 +1,7 @@
 /** The internals of a client that its sessions, consumers and transactions share. */
-import { callerCorrelationId } from "../api/correlation-id.ts";
+
 import { LockdConfigError } from "../api/errors.ts";
+import { callerCorrelationId } from "../api/header-value.ts";
 import type { Lockd } from "../api/lockd.ts";
 import { closedError, type TransportCall } from "../api/transport-call.ts";
 import { BusyMap, BusySet } from "../platform/bytes/busy-map.ts";

@@ -1,6 +1,6 @@
 import { applyToBytes } from "../lql/mutation/apply-mutations.ts";
 import { parseMutations } from "../lql/mutation/parse-mutations.ts";
-import { utf8Text } from "../platform/bytes/utf8-text.ts";
+import { utf8Text } from "../platform/bytes/buffers.ts";
 import { jsonBody, plainJsonBytes } from "./body-input.ts";
 import type { OnceBody } from "./call-types.ts";
 

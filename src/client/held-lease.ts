@@ -1,15 +1,15 @@
 import assert from "node:assert";
-import type { AttachmentInfo } from "../api/attachments.ts";
+import { type AttachmentInfo } from "../api/attachments.ts";
 import { LeaseLostError, LockdError, SessionClosedError } from "../api/errors.ts";
-import type { LeaseAddress, ReleaseRequest, ReleaseResult } from "../api/keys.ts";
-import type { BodyOut, Lockd, StatusResult } from "../api/lockd.ts";
-import type { TransportCall } from "../api/transport-call.ts";
+import { type LeaseAddress, type ReleaseRequest, type ReleaseResult } from "../api/keys.ts";
+import { type BodyOut, type Lockd, type StatusResult } from "../api/lockd.ts";
+import { type TransportCall } from "../api/transport-call.ts";
 import { withDetails } from "../api/with-details.ts";
+import { untilAborted } from "../platform/pause.ts";
 import { callOptions } from "./call-options.ts";
-import type { Call } from "./call-types.ts";
-import type { ResolvedSessionOptions } from "./client-options.ts";
+import { type Call } from "./call-types.ts";
+import { type ResolvedSessionOptions } from "./client-options.ts";
 import { clockDriftFraction, type Hold, heldSince, type LeaseKeeper } from "./lease-keeper.ts";
-import { SerialQueue } from "./serial-queue.ts";
 
 /** The parts of a client that a lease uses. */
 export interface LeaseHost {
@@ -277,4 +277,19 @@ export function isOutcomeUnknown(error: unknown): boolean {
 export function isOwnConflict(error: unknown): boolean {
   if (!(error instanceof LockdError) || !error.outcomeUnknown) return false;
   return error.code === "version_conflict" || error.code === "etag_mismatch";
+}
+
+/** Runs pieces of work one after the other, in call order; a failed one does not stop the next. */
+export class SerialQueue {
+  #last: Promise<unknown> = Promise.resolve();
+
+  /** Work is dropped if its signal aborts before it starts. */
+  run<T>(work: () => Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+    const result = this.#last.then(() => {
+      signal?.throwIfAborted();
+      return work();
+    });
+    this.#last = result.catch(() => {});
+    return untilAborted(result, signal);
+  }
 }

@@ -2,8 +2,8 @@ import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { chunksOf } from "../api/bodies.ts";
 import type { BodyOut, StateResult } from "../api/lockd.ts";
+import { utf8Text } from "../platform/bytes/buffers.ts";
 import { lenientText } from "../platform/bytes/text-encoding.ts";
-import { utf8Text } from "../platform/bytes/utf8-text.ts";
 import type { OnceBody } from "./call-types.ts";
 import type { StateSnapshot } from "./lease-types.ts";
 

@@ -4,8 +4,8 @@ import * as http from "node:http";
 import * as https from "node:https";
 import type { Socket } from "node:net";
 import { buffer, json } from "node:stream/consumers";
+import { ownerPath, renewalPath } from "../api/endpoints.ts";
 import { failure, LockdApiError } from "../api/errors.ts";
-import { ownerPath, renewalPath } from "../api/owner-path.ts";
 import { type Clock, pause } from "../engine/ports/clock.ts";
 import { type ClientBundle, tlsOptionsOf } from "../security/bundle.ts";
 import {

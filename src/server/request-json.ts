@@ -2,9 +2,14 @@
 import { isInt64 } from "../api/decimals.ts";
 import type { ErrorCode } from "../api/error-registry.ts";
 import { failure, type LockdApiError } from "../api/errors.ts";
-import { fieldTexts, isJsonObject, JsonText, parsePassThrough } from "../api/json-text.ts";
+import {
+  fieldTexts,
+  isJsonBytes,
+  isJsonObject,
+  JsonText,
+  parsePassThrough,
+} from "../api/json-text.ts";
 import { type AnyFields, type Field, type Json, rowsOf } from "../api/operations/fields.ts";
-import { isJsonBytes } from "../api/websocket/frame-bytes.ts";
 import { openBraceByte, ValueSkip } from "../lql/json/scan-json.ts";
 import { listItemsMax, textLengthMax } from "./limits.ts";
 

@@ -6,7 +6,7 @@ import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { expect, type TestContext, test } from "vitest";
-import { renewalPath } from "../../src/api/owner-path.ts";
+import { renewalPath } from "../../src/api/endpoints.ts";
 import { createClient } from "../../src/index.ts";
 import { authority, type TestBundle, TestCa } from "../support/certificates.ts";
 import { Fleet, leaseMs } from "../support/fleet.ts";

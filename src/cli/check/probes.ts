@@ -2,10 +2,10 @@
  * The probes of `lockd check`. Each collects metrics, which `verdict.ts` compares with thresholds.
  */
 import { hostname } from "node:os";
+import { pagesOf } from "../../api/call.ts";
 import { islandProblems, islandsSummary, quorumOf } from "../../api/island-health.ts";
 import type { StatusResult } from "../../api/keys.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
-import { pagesOf } from "../../api/pages.ts";
 import type { QueueAddress } from "../../api/queues.ts";
 import type { DamagedTxn, TxnSummary } from "../../api/transactions.ts";
 import { listedQueues } from "../../client/queue/bulk-calls.ts";

@@ -1,6 +1,7 @@
 /** Decodes the text input of commands. A file in an unsupported encoding is a usage error. */
 
 import { UsageError } from "../../api/usage-error.ts";
+import { utf8Text } from "../../platform/bytes/buffers.ts";
 import {
   checkedUtf8,
   NotText,
@@ -8,7 +9,6 @@ import {
   readTextChunks,
   toUtf8Chunks,
 } from "../../platform/bytes/text-encoding.ts";
-import { utf8Text } from "../../platform/bytes/utf8-text.ts";
 
 /** The content as a string. @throws UsageError with the name, position and likely encoding */
 export function fileText(bytes: Uint8Array, name: string): string {

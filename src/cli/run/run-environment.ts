@@ -5,7 +5,7 @@
 
 import path from "node:path";
 import { printJson } from "../../api/json-text.ts";
-import { stateKeyOf } from "../../api/message-keys.ts";
+import { stateKeyOf } from "../../api/names.ts";
 import type { Delivery } from "../../api/queues.ts";
 import type { CommandLease } from "../../runner/run/run-under-lease.ts";
 import { queueTargetVariables } from "../connection/exported-target.ts";

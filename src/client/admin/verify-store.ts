@@ -1,5 +1,5 @@
 /** Verifies a store: the checks of storage, and one of transaction records that needs an engine. */
-import { pagesOf } from "../../api/pages.ts";
+import { pagesOf } from "../../api/call.ts";
 import type { Transactions } from "../../api/transactions.ts";
 import { reasonOf } from "../../api/usage-error.ts";
 import type { StoreCheck, StoreReport, VerifyOptions } from "../../storage/verify.ts";

@@ -1,6 +1,7 @@
 /** The client's methods for queries, the index and the configuration of namespaces. */
+
+import { pagesOf } from "../../api/call.ts";
 import { LockdConfigError } from "../../api/errors.ts";
-import { pagesOf } from "../../api/pages.ts";
 import type {
   NamespaceConfig as ConfigResult,
   QueryRequest as ProtocolRequest,

@@ -1,8 +1,8 @@
 /** Queue operations that take many calls: listing, changing dead letters, enqueueing in bulk. */
 
+import { pagesOf } from "../../api/call.ts";
 import { LockdApiError, LockdError } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
-import { pagesOf } from "../../api/pages.ts";
 import type {
   DamagedLetter,
   DeadLetter,

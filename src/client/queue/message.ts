@@ -17,13 +17,12 @@ import type { ResolvedSessionOptions } from "../client-options.ts";
 import { isRetryable } from "../error-tests.ts";
 import { guard } from "../guard/guard.ts";
 import { messageSignatures } from "../guard/signatures.ts";
-import { isOutcomeUnknown, type LeaseHost } from "../held-lease.ts";
+import { isOutcomeUnknown, type LeaseHost, SerialQueue } from "../held-lease.ts";
 import { type Hold, heldSince } from "../lease-keeper.ts";
 import { ReadOnceBody } from "../once-body.ts";
 import { asUnknown, mayHaveTakenEffect, statedOutcome } from "../outcome.ts";
 import { updatePauseMs } from "../retry/backoff.ts";
 import { giveUp, type RetryDecision, retry, retryAfter } from "../retry/retry.ts";
-import { SerialQueue } from "../serial-queue.ts";
 import { deliveryShortenedTo, warnOfShort } from "../short-lease.ts";
 import {
   addressOf,

@@ -1,4 +1,4 @@
-import { pagesOf } from "../../api/pages.ts";
+import { pagesOf } from "../../api/call.ts";
 import type { DamagedLetter, MessageAddress } from "../../api/queues.ts";
 import { callOptions, secondsOf } from "../call-options.ts";
 import type { InNamespace } from "../call-types.ts";

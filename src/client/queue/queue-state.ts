@@ -1,5 +1,5 @@
 import { LockdConfigError } from "../../api/errors.ts";
-import { stateKeyOf } from "../../api/message-keys.ts";
+import { stateKeyOf } from "../../api/names.ts";
 import type { DeliveredState, Delivery } from "../../api/queues.ts";
 import { HeldLease, type LeaseHost } from "../held-lease.ts";
 import type { UpdateResult } from "../lease-types.ts";

@@ -9,7 +9,7 @@ import { ForbiddenError, failure, LockdApiError, LockdError } from "../../api/er
 import type { Outcome } from "../../api/islands.ts";
 import type { ReleaseRequest } from "../../api/keys.ts";
 import type { Lockd } from "../../api/lockd.ts";
-import { messageKeyOf } from "../../api/message-keys.ts";
+import { messageKeyOf } from "../../api/names.ts";
 import type { TxnState } from "../../api/transactions.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import type { HeldLease } from "../held-lease.ts";

@@ -7,7 +7,7 @@ import {
   SessionClosedError,
 } from "../../api/errors.ts";
 import type { Outcome } from "../../api/islands.ts";
-import { messageKeyOf, stateKeyOf } from "../../api/message-keys.ts";
+import { messageKeyOf, stateKeyOf } from "../../api/names.ts";
 import type { MessageAddress } from "../../api/queues.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import { anySignal, callOptions, ttlMsDefault } from "../call-options.ts";

@@ -5,7 +5,7 @@
 
 import type { AttachmentInfo } from "../../api/attachments.ts";
 import type { Key, Namespace } from "../../api/names.ts";
-import { byBytes } from "../../platform/bytes/byte-order.ts";
+import { byBytes } from "../../platform/bytes/buffers.ts";
 import type { PrecisionMs } from "../time/seconds.ts";
 
 /** Where the bytes of a state are: inside the record, or an object of their own. */

@@ -9,8 +9,8 @@
 
 import type { Caller } from "../../api/access.ts";
 import { failure } from "../../api/errors.ts";
-import { messageKeyOf, stateKeyOf } from "../../api/message-keys.ts";
 import type { Key } from "../../api/names.ts";
+import { messageKeyOf, stateKeyOf } from "../../api/names.ts";
 import type { Delivery } from "../../api/queues.ts";
 import type { TokenFloor } from "../backup/restore-mark.ts";
 import type { KeyRepository } from "../keys/key-repository.ts";

@@ -4,9 +4,9 @@
  */
 
 import type { BodyIn, LockdCall } from "../../api/lockd.ts";
-import { messageKeyOf } from "../../api/message-keys.ts";
+import { messageKeyOf } from "../../api/names.ts";
 import type { EnqueueRequest, EnqueueResult } from "../../api/queues.ts";
-import { ownedBytes } from "../../platform/bytes/owned-bytes.ts";
+import { ownedBytes } from "../../platform/bytes/buffers.ts";
 import type { TtlLimits } from "../keys/leases/lease-rules.ts";
 import { oneChunk } from "../keys/state/body-intake.ts";
 import type { EnginePorts, Publish } from "../ports/engine-ports.ts";

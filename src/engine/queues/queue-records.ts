@@ -2,7 +2,7 @@
  * Reads and writes the records of queues. A message, its group's tail, its dedupe key and its state
  * change atomically, in one write batch.
  */
-import { stateKeyOf } from "../../api/message-keys.ts";
+import { stateKeyOf } from "../../api/names.ts";
 import type { ChangeKind } from "../../api/observation.ts";
 import type { Delivery } from "../../api/queues.ts";
 import { leaseEventFields, recordName } from "../keys/key-record.ts";

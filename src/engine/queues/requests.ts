@@ -4,14 +4,13 @@
  */
 
 import type { Caller } from "../../api/access.ts";
-import { acceptedCorrelationId } from "../../api/correlation-id.ts";
 import { parseDecimal } from "../../api/decimals.ts";
 import { failure } from "../../api/errors.ts";
 import { type Exact, msOfSeconds } from "../../api/exact-seconds.ts";
+import { acceptedCorrelationId } from "../../api/header-value.ts";
 import { printJson } from "../../api/json-text.ts";
 import { lastErrorOf } from "../../api/last-error.ts";
-import { stateKeyOf } from "../../api/message-keys.ts";
-import { type Key, normalizeNamespace, normalizeQueue } from "../../api/names.ts";
+import { type Key, normalizeNamespace, normalizeQueue, stateKeyOf } from "../../api/names.ts";
 import type * as api from "../../api/queues.ts";
 import { checkOwner, chosenTxnId, declaresDistributed, present } from "../keys/checked-requests.ts";
 import type { LeaseClaim } from "../keys/leases/lease-rules.ts";

@@ -5,7 +5,7 @@
 
 import { failure } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
-import { messageKeyOf, stateKeyOf } from "../../api/message-keys.ts";
+import { messageKeyOf, stateKeyOf } from "../../api/names.ts";
 import type * as api from "../../api/queues.ts";
 import { exists } from "../keys/key-record.ts";
 import { claimError, endingAt, type LeaseClaim } from "../keys/leases/lease-rules.ts";

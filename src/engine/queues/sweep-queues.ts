@@ -5,7 +5,7 @@
  * An enqueue writes its payload before its record, and the sweep must not delete it in between. So
  * an orphan is deleted only after it has been seen as one twice, a day apart.
  */
-import { messageKeyOf } from "../../api/message-keys.ts";
+import { messageKeyOf } from "../../api/names.ts";
 import type { NamedObject } from "../ports/store.ts";
 import { callStore, deleteUnchanged } from "../store-failure.ts";
 import type { Orphans, SweepPhase, SweepRun } from "../sweep/sweeper.ts";

@@ -6,7 +6,7 @@
  */
 
 import { failure, type LockdApiError } from "../../api/errors.ts";
-import { byBytes } from "../../platform/bytes/byte-order.ts";
+import { byBytes } from "../../platform/bytes/buffers.ts";
 import { floorToSecond } from "../time/seconds.ts";
 
 export type Outcome = "commit" | "rollback";

@@ -1,12 +1,12 @@
 /** Contents of local files as JSON strings, streamed. */
 import { failure } from "../../api/errors.ts";
+import { utf8Text } from "../../platform/bytes/buffers.ts";
 import {
   type Encoding,
   encodingOf,
   NotText,
   readTextChunks,
 } from "../../platform/bytes/text-encoding.ts";
-import { utf8Text } from "../../platform/bytes/utf8-text.ts";
 import type { FileValue } from "./built-value.ts";
 
 /** Opens a local file; called once or twice for each file value. */

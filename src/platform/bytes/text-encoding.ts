@@ -4,7 +4,7 @@
  * name.
  */
 import { isUtf8 } from "node:buffer";
-import { utf8Text } from "./utf8-text.ts";
+import { utf8Text } from "./buffers.ts";
 
 /** The message names the source, the position and the likely encoding. */
 export class NotText extends Error {

@@ -2,7 +2,7 @@
 import { hash } from "node:crypto";
 import { failure } from "../../api/errors.ts";
 import { exactHeader, joinExact } from "../../api/exact-seconds.ts";
-import { isJsonObject, printJson } from "../../api/json-text.ts";
+import { fromJsonBytes, isJsonObject, type JsonBytes, printJson } from "../../api/json-text.ts";
 import type { Lockd } from "../../api/lockd.ts";
 import {
   type AnyFields,
@@ -19,7 +19,6 @@ import type {
   Operation,
   PlainOperation,
 } from "../../api/operations/operation.ts";
-import { fromJsonBytes, type JsonBytes } from "../../api/websocket/frame-bytes.ts";
 import type { PacketForm } from "../../api/websocket/packet-forms.ts";
 import type { Exchange } from "../http/exchange.ts";
 import type { Query } from "../http/query-string.ts";

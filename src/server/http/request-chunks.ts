@@ -1,4 +1,4 @@
-import { freeBytes } from "../../platform/bytes/free-bytes.ts";
+import { freeBytes } from "../../platform/bytes/buffers.ts";
 import { ClientGone } from "./exchange.ts";
 import type { HttpRequest } from "./messages.ts";
 

@@ -15,7 +15,7 @@ import type {
   PageOptions,
   StreamPage,
 } from "../../engine/ports/store.ts";
-import { byBytes } from "../../platform/bytes/byte-order.ts";
+import { byBytes } from "../../platform/bytes/buffers.ts";
 import { crc32, hash } from "../../platform/bytes/checksums.ts";
 import { entriesOf, isAlive, removeAbandoned, writeAtomically } from "../files/atomic-file.ts";
 import { makeStorePart } from "../make-directory.ts";

@@ -16,7 +16,7 @@ import {
   type VersionTag,
   type WriteBatch,
 } from "../../engine/ports/store.ts";
-import { byBytes } from "../../platform/bytes/byte-order.ts";
+import { byBytes } from "../../platform/bytes/buffers.ts";
 import { type JournalEntry, tagOf } from "../common/entry-frame.ts";
 import { firstFailingStep, scanPage } from "../common/record-store.ts";
 import { freeBytesMin, hasFreeSpace, requireFreeSpace } from "./file-systems.ts";

@@ -7,9 +7,9 @@
 
 import { createCipheriv, createDecipheriv, type KeyObject } from "node:crypto";
 import type { BodyStream, ObjectStream } from "../../engine/ports/store.ts";
+import { freeBytes } from "../../platform/bytes/buffers.ts";
 import { collected } from "../../platform/bytes/chunks.ts";
 import { ExactReads } from "../../platform/bytes/exact-reads.ts";
-import { freeBytes } from "../../platform/bytes/free-bytes.ts";
 import type { StorageKeys } from "../../security/storage-keys.ts";
 import { streamOf } from "../common/record-store.ts";
 import { Compression } from "./compression.ts";

@@ -3,7 +3,7 @@
 import { randomUUID } from "node:crypto";
 import { type FileHandle, open, readdir, rename, rm, stat } from "node:fs/promises";
 import path from "node:path";
-import { freeBytes } from "../../platform/bytes/free-bytes.ts";
+import { freeBytes } from "../../platform/bytes/buffers.ts";
 import { codeOf, failureOfFile, unless } from "../disk/sqlite-failure.ts";
 import { inherit } from "../inherited-access.ts";
 

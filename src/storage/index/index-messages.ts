@@ -3,7 +3,7 @@
  * this protocol: after an upgrade in place, a running server may start a newer worker.
  */
 import type { MessagePort } from "node:worker_threads";
-import { freeBytes } from "../../platform/bytes/free-bytes.ts";
+import { freeBytes } from "../../platform/bytes/buffers.ts";
 import type { StorageKeys } from "../../security/storage-keys.ts";
 import type { RecordBatch } from "./term-store.ts";
 

@@ -10,8 +10,8 @@
 import { statSync } from "node:fs";
 import path from "node:path";
 import { StoreFailure } from "../../engine/ports/store.ts";
+import { freeBytes } from "../../platform/bytes/buffers.ts";
 import { ExactReads } from "../../platform/bytes/exact-reads.ts";
-import { freeBytes } from "../../platform/bytes/free-bytes.ts";
 import type { StorageKeys } from "../../security/storage-keys.ts";
 import { openBody } from "../disk/content-files.ts";
 import { fileSystemOf } from "../disk/file-systems.ts";

@@ -7,7 +7,7 @@ import {
   type PageOptions,
   type StoredObject,
 } from "../../engine/ports/store.ts";
-import { byBytes } from "../../platform/bytes/byte-order.ts";
+import { byBytes } from "../../platform/bytes/buffers.ts";
 import { type JournalEntry, tagOf } from "../common/entry-frame.ts";
 import { changePage, type Records, scanPage, sequenceOf } from "../common/record-store.ts";
 

@@ -1,7 +1,7 @@
 /** Knowing a transaction's id gives nobody power over another namespace. */
 import { describe, expect, test } from "vitest";
 import type { AcquireResult, LockdCall } from "../../../src/api/lockd.ts";
-import { stateKeyOf } from "../../../src/api/message-keys.ts";
+import { stateKeyOf } from "../../../src/api/names.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
 import { callWith } from "../../support/callers.ts";
 import { testEngine } from "../../support/test-engine.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { freeBytes } from "../../../src/platform/bytes/free-bytes.ts";
+import { freeBytes } from "../../../src/platform/bytes/buffers.ts";
 
 test("a buffer that owns its memory is freed at once", () => {
   const before = process.memoryUsage().arrayBuffers;

@@ -1,9 +1,9 @@
 /** The WebSocket protocol as any client sees it. */
 import { readFileSync } from "node:fs";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { ownerPath } from "../../../src/api/endpoints.ts";
 import { failure } from "../../../src/api/errors.ts";
 import type { ChangeEvent } from "../../../src/api/observation.ts";
-import { ownerPath } from "../../../src/api/owner-path.ts";
 import type { OwnershipGate } from "../../../src/server/gate.ts";
 import { webSocketRoutes } from "../../../src/server/websocket/routes.ts";
 import { startObservedServer } from "../../support/observed-server.ts";

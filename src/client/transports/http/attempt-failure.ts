@@ -1,11 +1,12 @@
 /** Classifies a failed attempt at a server for the retry policy, and words the caller's error. */
+
+import { ownerPath } from "../../../api/endpoints.ts";
 import {
   type LockdApiError,
   LockdTimeoutError,
   LockdTransportError,
   NodePassiveError,
 } from "../../../api/errors.ts";
-import { ownerPath } from "../../../api/owner-path.ts";
 import type { TransportCall } from "../../../api/transport-call.ts";
 import {
   type AttemptFailure,

@@ -5,6 +5,7 @@ import type {
 } from "../../../api/attachments.ts";
 import type { Backups } from "../../../api/backups.ts";
 import type { Cluster } from "../../../api/cluster.ts";
+import { renewalPath } from "../../../api/endpoints.ts";
 import { LockdApiError, LockdProtocolError } from "../../../api/errors.ts";
 import type { Islands } from "../../../api/islands.ts";
 import type {
@@ -25,7 +26,6 @@ import { keyCalls, mutateCounters } from "../../../api/operations/keys.ts";
 import { haStatus } from "../../../api/operations/observation.ts";
 import { methodsOf, type Operation } from "../../../api/operations/operation.ts";
 import { transactionMethodsOf } from "../../../api/operations/transactions.ts";
-import { renewalPath } from "../../../api/owner-path.ts";
 import type { Queries } from "../../../api/queries.ts";
 import type { Transactions } from "../../../api/transactions.ts";
 import type { TransportCall } from "../../../api/transport-call.ts";

@@ -1,7 +1,7 @@
 /** Encodes a call as an HTTP request or a WebSocket packet, as the operation table describes it. */
 import { exactHeader, splitExact } from "../../../api/exact-seconds.ts";
 import { headerValue } from "../../../api/header-value.ts";
-import { printJson } from "../../../api/json-text.ts";
+import { printJson, toJsonBytes } from "../../../api/json-text.ts";
 import {
   type FieldRow,
   type Json,
@@ -10,7 +10,6 @@ import {
   writeFields,
 } from "../../../api/operations/fields.ts";
 import type { Operation } from "../../../api/operations/operation.ts";
-import { toJsonBytes } from "../../../api/websocket/frame-bytes.ts";
 import { isWellTyped, type PacketForm, packetFormOf } from "../../../api/websocket/packet-forms.ts";
 import {
   packetBodyBytesMax,

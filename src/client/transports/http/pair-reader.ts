@@ -5,8 +5,8 @@ import { spoolBody } from "../../../platform/body-spool.ts";
 import {
   MultipartDecoder,
   type MultipartEvent,
+  MultipartReader,
 } from "../../../platform/multipart/multipart-decoder.ts";
-import { MultipartReader } from "../../../platform/multipart/multipart-reader.ts";
 import {
   MalformedMultipart,
   parseHeaderValue,

@@ -1,12 +1,19 @@
 /** Parses responses as the operation table describes them; unknown fields are ignored. */
-import { acceptedCorrelationId } from "../../../api/correlation-id.ts";
+
 import { LockdProtocolError } from "../../../api/errors.ts";
-import { isJsonObject, JsonText, parseJson } from "../../../api/json-text.ts";
+import { acceptedCorrelationId } from "../../../api/header-value.ts";
+import {
+  fromJsonBytes,
+  isJsonBytes,
+  isJsonObject,
+  type JsonBytes,
+  JsonText,
+  parseJson,
+} from "../../../api/json-text.ts";
 import { type Field, type Fields, rowsOf } from "../../../api/operations/fields.ts";
-import { fromJsonBytes, isJsonBytes, type JsonBytes } from "../../../api/websocket/frame-bytes.ts";
 import type { PacketForm } from "../../../api/websocket/packet-forms.ts";
 import { passThroughFields } from "../../../api/websocket/protocol.ts";
-import { utf8Text } from "../../../platform/bytes/utf8-text.ts";
+import { utf8Text } from "../../../platform/bytes/buffers.ts";
 import { headerDecimal, headerText, type RawResponse, type ResponseHeaders } from "../attempt.ts";
 import { PacketStream } from "../websocket/packet-stream.ts";
 

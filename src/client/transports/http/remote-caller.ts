@@ -1,5 +1,5 @@
-import { callerCorrelationId } from "../../../api/correlation-id.ts";
 import { LockdConfigError, LockdTransportError } from "../../../api/errors.ts";
+import { callerCorrelationId } from "../../../api/header-value.ts";
 import type { Operation, PlainCallSender } from "../../../api/operations/operation.ts";
 import { closedError, type TransportCall } from "../../../api/transport-call.ts";
 import { pause } from "../../../platform/pause.ts";

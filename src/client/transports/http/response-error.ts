@@ -1,8 +1,9 @@
 /** Turns an error response of lockd, or any response of a proxy, into the caller's error. */
-import { acceptedCorrelationId } from "../../../api/correlation-id.ts";
+
 import { apiErrorOf, type LockdApiError, type LockdErrorDetails } from "../../../api/errors.ts";
+import { acceptedCorrelationId } from "../../../api/header-value.ts";
 import { isJsonObject } from "../../../api/json-text.ts";
-import { utf8Text } from "../../../platform/bytes/utf8-text.ts";
+import { utf8Text } from "../../../platform/bytes/buffers.ts";
 import { headerText, type RawResponse, type ResponseHeaders } from "../attempt.ts";
 
 /** How many bytes of an error response that is not JSON are passed to the caller. */

@@ -1,8 +1,8 @@
 /** Acquire: try at once if the key has no waiters, otherwise join its wait queue. */
 
-import { acceptedCorrelationId } from "../../../api/correlation-id.ts";
 import { failure, type LockdError } from "../../../api/errors.ts";
 import { msOfSeconds } from "../../../api/exact-seconds.ts";
+import { acceptedCorrelationId } from "../../../api/header-value.ts";
 import type { AcquireRequest, AcquireResult, LockdCall } from "../../../api/lockd.ts";
 import { acquiredKeyText, normalizeKey, normalizeNamespace } from "../../../api/names.ts";
 import type { TokenFloor } from "../../backup/restore-mark.ts";

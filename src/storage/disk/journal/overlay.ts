@@ -9,8 +9,8 @@ import {
   type PageOptions,
   type StoredObject,
 } from "../../../engine/ports/store.ts";
+import { byBytes } from "../../../platform/bytes/buffers.ts";
 import { BusySet } from "../../../platform/bytes/busy-map.ts";
-import { byBytes } from "../../../platform/bytes/byte-order.ts";
 import { type JournalEntry, tagOf } from "../../common/entry-frame.ts";
 import { changePage, scanPage, sequenceOf } from "../../common/record-store.ts";
 import type { SqliteRows } from "../sqlite-rows.ts";

@@ -2,7 +2,7 @@
 import { unlinkSync } from "node:fs";
 import path from "node:path";
 import { StoreFailure } from "../../../engine/ports/store.ts";
-import { freeBytes } from "../../../platform/bytes/free-bytes.ts";
+import { freeBytes } from "../../../platform/bytes/buffers.ts";
 import type { JournalEntry } from "../../common/entry-frame.ts";
 import { syncDirectory } from "../content-files.ts";
 import { codeOf, storeFailureOf } from "../sqlite-failure.ts";

@@ -8,7 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import Database from "better-sqlite3";
 import { afterEach, describe, expect, test } from "vitest";
 import { type Store, StoreFailure } from "../../../../src/engine/ports/store.ts";
-import { byBytes } from "../../../../src/platform/bytes/byte-order.ts";
+import { byBytes } from "../../../../src/platform/bytes/buffers.ts";
 import { encodeFrame } from "../../../../src/storage/common/entry-frame.ts";
 import {
   Checkpointer,

@@ -1,0 +1,55 @@
+/** Decodes UTF-8; the fastest way for the short bodies of this protocol. */
+export function utf8Text(bytes: Uint8Array): string {
+  if (Buffer.isBuffer(bytes)) return bytes.toString();
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString("utf8");
+}
+
+/**
+ * Compares in UTF-8 byte order, which differs from UTF-16 order beyond the basic plane. Works on
+ * code units, because encoding both strings would dominate the cost of a listing.
+ */
+export function byBytes(a: string, b: string): number {
+  const end = Math.min(a.length, b.length);
+  for (let at = 0; at < end; at += 1) {
+    const [one, other] = [a.charCodeAt(at), b.charCodeAt(at)];
+    if (one !== other) return rankOf(one) - rankOf(other);
+  }
+  return a.length - b.length;
+}
+
+/** Surrogates encode code points above U+FFFF, so they sort after all other code units. */
+function rankOf(unit: number): number {
+  return unit >= 0xd800 && unit <= 0xdfff ? unit + 0x10000 : unit;
+}
+
+/**
+ * Copies the parts into a buffer of their own, for long-lived data: a slice would keep its whole
+ * parent alive, such as the pool from which Node allocates small buffers.
+ */
+export function ownedBytes(parts: readonly Uint8Array[]): Uint8Array {
+  const whole = new Uint8Array(parts.reduce((size, { length }) => size + length, 0));
+  let at = 0;
+  for (const part of parts) {
+    whole.set(part, at);
+    at += part.length;
+  }
+  return whole;
+}
+
+/** Smaller buffers may share Node's pool, and are not worth freeing. */
+const freedBytesMin = 4096;
+
+/**
+ * Frees a buffer's memory at once. Nothing may use the bytes afterwards, not even a call in
+ * progress. A view of a larger buffer is left alone.
+ *
+ * V8 collects buffers only after about 64 MiB have accumulated, so a server that streams a long
+ * body would otherwise grow by that much.
+ *
+ * @example freeBytes(chunk); // all of it was copied
+ */
+export function freeBytes({ buffer, length }: Uint8Array): void {
+  if (length < freedBytesMin || buffer.byteLength !== length) return;
+  // Transferring to a zero-length buffer is the only way to free the memory explicitly.
+  if (buffer instanceof ArrayBuffer) buffer.transfer(0);
+}
