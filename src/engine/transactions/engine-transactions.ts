@@ -271,13 +271,10 @@ export class EngineTransactions implements api.Transactions {
       return record;
     }
     if (record.sends !== true) return undefined;
-    const { tcTerm, shared } = record;
-    return router
-      .resolveExpiredLease({ txnId, tcTerm, state: "rollback", trigger: "cleanup" })
-      .then(
-        () => undefined,
-        (error: unknown) => this.#reportInDoubt(error, { txn_id: txnId }, shared),
-      );
+    return router.resolveExpiredDelivery(record).then(
+      () => undefined,
+      (error: unknown) => this.#reportInDoubt(error, { txn_id: txnId }, record.shared),
+    );
   }
 
   /** True if an implicit lease's transaction has got a record, as far as this process knows. */

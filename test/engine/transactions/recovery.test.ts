@@ -94,3 +94,23 @@ test("an unreadable record is reported and kept; the others are recovered", asyn
   expect(meterTotal(engine, "txn.sweep.load_errors")).toBe(1);
   expect(store.objects.has("t/00000000000000000000")).toBe(true);
 });
+
+test("a dequeue rolls back a local transaction without calling other stores", async () => {
+  const { engine, clock } = testEngine();
+  await engine.queues.enqueue({ queue: "q" }, Buffer.from("x"));
+  const dequeue = { queue: "q", owner: "w", waitSeconds: -1, visibilityTimeoutSeconds: 1 };
+  await engine.queues.dequeue({ ...dequeue, txnId, txnBound: true });
+  const participants = [{ namespace: "default", key: "k", backendHash: "other" }];
+  const expiresAtUnix = Math.ceil(clock.wallMs() / 1000) + 100;
+  await engine.transactions.decide({ txnId, state: "pending", expiresAtUnix, participants });
+  await clock.advance(3_000);
+  expect(await engine.queues.dequeue(dequeue)).toHaveLength(1);
+  expect(meterTotal(engine, "txn.fanout.failed")).toBe(0);
+});
+
+test("explain prints a deadline that is beyond the range of dates", async () => {
+  const { engine } = testEngine();
+  await engine.transactions.decide({ txnId, state: "pending", expiresAtUnix: 1e13 });
+  const { story } = await engine.transactions.explain({ txnId });
+  expect(story.join("\n")).toContain("Unix time 10000000000000");
+});

@@ -131,8 +131,9 @@ function missingText(participants: readonly TxnParticipantStory[]): readonly str
   ];
 }
 
+/** A client may set a deadline beyond the range of `Date`; that one is printed as a number. */
 export function time(unixSeconds: number): string {
-  return new Date(unixSeconds * 1000).toISOString();
+  return new Date(unixSeconds * 1000).toJSON() ?? `Unix time ${unixSeconds}`;
 }
 
 export function counted(count: number, noun: string): string {

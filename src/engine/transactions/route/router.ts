@@ -124,6 +124,15 @@ export class TxnRouter {
     });
   }
 
+  /** As `resolveExpiredLease`, for a dequeue, which must not wait for a fan-out to other stores. */
+  resolveExpiredDelivery({ txnId, tcTerm, shared }: TxnRecord): Promise<TxnStatus> {
+    const request = { txnId, tcTerm, state: "rollback", trigger: "cleanup" } as const;
+    return this.#timed(shared === true ? "decide" : "rollback", request, async () => {
+      const routed = await this.#routeByLease(request, undefined);
+      return "wanted" in routed ? this.resolveInDoubt(request) : this.#here(routed);
+    });
+  }
+
   /** Gets the outcome of a distributed transaction from the leader, and applies it. */
   resolveInDoubt(request: OutcomeRequest): Promise<TxnStatus> {
     return this.#resolveOnce(request, async () =>
