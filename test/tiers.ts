@@ -46,7 +46,7 @@ export const slowFiles = [
   "test/storage/index/encrypted-index.test.ts",
   "test/client/transports/in-process/shared-log.test.ts",
   "test/client/transports/in-process/streams-follow.test.ts",
-  "test/client/transports/in-process/watch-storm.test.ts",
+  "test/client/transports/in-process/watch-chaos.test.ts",
   "test/lql/mutation/apply.test.ts",
   "test/lql/scan-json.test.ts",
   "test/lql/selector-fuzz.test.ts",

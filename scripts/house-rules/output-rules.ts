@@ -20,8 +20,7 @@ const otherLineFiles = new Set([
   "src/cli/output/output.ts",
   "src/cli/output/plain-text.ts",
   "src/cli/run/run-options.ts",
-  "src/cli/run/start-plan.ts",
-  "src/cli/work/owned-directories.ts",
+  "src/runner/process/spawn-arguments.ts",
 ]);
 
 /** Functions whose result has no line break that a user could have supplied. */

@@ -105,9 +105,9 @@ export async function startForUpdate(
 }
 
 /** The error for work that blocked the event loop until its lease expired. A retry would too. */
-export function tooBusyError({ info: facts, dirty }: HeldLease, cause: unknown): LeaseLostError {
+export function tooBusyError({ info, dirty }: HeldLease, cause: unknown): LeaseLostError {
   const message =
-    `the lease of "${facts.key}" ended while its work kept this process too busy to renew ` +
+    `the lease of "${info.key}" ended while its work kept this process too busy to renew ` +
     "it; nothing is committed. Take a longer ttlMs, or do such work in a thread or process";
   return new LeaseLostError("lease_expired", message, { cause, staged: dirty });
 }

@@ -84,8 +84,8 @@ async function releaseOnce(
  * gone. So if the lease may have expired, check what was committed.
  */
 async function hasExpiredUncommitted(lease: HeldLease, limit: CallLimit): Promise<boolean> {
-  const { hold, staged, dirty, info: facts, options } = lease;
-  if (!dirty || facts.joined || staged === undefined) return false;
+  const { hold, staged, dirty, info, options } = lease;
+  if (!dirty || info.joined || staged === undefined) return false;
   if (hold === undefined || options.clock.monotonicMs() < hold.sureUntil) return false;
   return (await wasCommitted(lease, limit)) === false;
 }
@@ -109,11 +109,11 @@ export function wasCommitted(
 }
 
 async function isInCommittedState(
-  { lockd, info: facts, staged, knowsState, attached }: HeldLease,
+  { lockd, info, staged, knowsState, attached }: HeldLease,
   limit: CallLimit,
   isEndedByUs: boolean,
 ): Promise<boolean | undefined> {
-  const { namespace, key } = facts;
+  const { namespace, key } = info;
   if (staged === undefined) return undefined;
   const { version, stateEtag = "" } = await lockd.describe({ namespace, key }, limit.left);
   if (version < staged.version) return false;
@@ -129,23 +129,20 @@ async function isInCommittedState(
   return [...attached.values()].every(({ id, sha256 }) => found.get(id) === sha256);
 }
 
-function stillUnknownError({ info: facts }: HeldLease, cause: unknown): unknown {
+function stillUnknownError({ info }: HeldLease, cause: unknown): unknown {
   if (isOutcomeUnknown(cause)) return cause;
   const details = { operation: "release", outcomeUnknown: true, cause };
-  return new LockdTransportError("transport", `"${facts.key}" may have been released`, details);
+  return new LockdTransportError("transport", `"${info.key}" may have been released`, details);
 }
 
-function maybeLostError({ info: facts }: HeldLease, cause: LockdApiError): LeaseLostError {
-  const detail = `the lease of "${facts.key}" is gone; an earlier release may have committed`;
+function maybeLostError({ info }: HeldLease, cause: LockdApiError): LeaseLostError {
+  const detail = `the lease of "${info.key}" is gone; an earlier release may have committed`;
   const details = { operation: "release", staged: true, outcomeUnknown: true, cause };
   return new LeaseLostError("lease_required", detail, details);
 }
 
-function stagedLostError(
-  { info: facts }: HeldLease,
-  cause: LockdApiError | undefined,
-): LeaseLostError {
-  const gone = `the lease of "${facts.key}" was gone before the release`;
+function stagedLostError({ info }: HeldLease, cause: LockdApiError | undefined): LeaseLostError {
+  const gone = `the lease of "${info.key}" was gone before the release`;
   const details = { operation: "release", staged: true, cause };
   return new LeaseLostError("lease_required", `${gone}; its staged changes are lost`, details);
 }

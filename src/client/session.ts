@@ -43,7 +43,7 @@ export class Session extends StateCalls implements LeaseSession {
 
   constructor(lease: HeldLease, endedBy: LeaseEnd) {
     super(lease);
-    const { info: info } = lease;
+    const { info } = lease;
     this.#endedBy = endedBy;
     this.namespace = info.namespace;
     this.key = info.key;

@@ -68,9 +68,9 @@ export default class Acquire extends BaseCommand {
     const json = writeFields(keyCalls.acquire.response, lease);
     const isStoreTyped = ["store", "context"].some((name) => this.input.typed.has(name));
     if (flags.json || flags.output === "json") return await writeResult(flags, json, "");
-    const isEither = txnId !== undefined && (await mayBeDistributed(lockd, txn, call));
+    const isKindUnknown = txnId !== undefined && (await mayBeDistributed(lockd, txn, call));
     const name = this.input.typed.has("context") ? flags.context : undefined;
-    const kind = txnKindLines(lease, { ...txn, isKindUnknown: isEither, mode, name }, env);
+    const kind = txnKindLines(lease, { ...txn, isKindUnknown, mode, name }, env);
     await writeResult(flags, json, acquireLines(lease, mode, isStoreTyped) + kind);
   }
 }

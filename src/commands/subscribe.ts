@@ -40,7 +40,7 @@ export default class Subscribe extends BaseCommand {
     if (flags.exec === undefined) {
       process.exitCode = await printDeliveries(connection.lockd.queues, {
         take: { ...take, pageSize, waitSeconds },
-        max: options.plan.max,
+        max: options.limits.max,
         say,
         ack: flags.ack,
         payloadDirectory: options.payloadDirectory,
@@ -53,6 +53,6 @@ export default class Subscribe extends BaseCommand {
     const env = clientEnvironment(flags, process.env);
     const dependencies = { ...options, connection, input: this.input, take, command, env, say };
     process.exitCode = await runWorker(dependencies);
-    setTimeout(() => process.exit(), options.plan.closeTimeoutMs).unref();
+    setTimeout(() => process.exit(), options.limits.closeTimeoutMs).unref();
   }
 }

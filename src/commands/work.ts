@@ -38,12 +38,12 @@ export default class Work extends BaseCommand {
     const { own, command } = splitCommand(this.argv, "work QUEUE");
     const { flags, args } = await this.parse(Work, own);
     const idleExit = waitAs("--idle-exit", flags["idle-exit"], flags);
-    const terms = workOptionsOf({ ...flags, "idle-exit": idleExit }, command);
+    const options = workOptionsOf({ ...flags, "idle-exit": idleExit }, command);
     const take = dequeueInput(flags, args.queue, process.env);
     const connection = await this.connect();
     const { runWorker } = await import("../cli/work/run-worker.ts");
     process.exitCode = await runWorker({
-      ...terms,
+      ...options,
       connection,
       input: this.input,
       take,
@@ -52,6 +52,6 @@ export default class Work extends BaseCommand {
       say: (text) => (flags.quiet ? undefined : note(`lockd work: ${text}`)),
     });
     // A hung call (a dead network disk) must not keep the process from exiting.
-    setTimeout(() => process.exit(), terms.plan.closeTimeoutMs).unref();
+    setTimeout(() => process.exit(), options.limits.closeTimeoutMs).unref();
   }
 }

@@ -88,11 +88,7 @@ test("a command against a server loads neither engine nor store", () => {
 });
 
 // An update needs these without a server too: the body that can be sent again, and JSON's syntax.
-const ofUpdates = under(
-  "src/client/transports/outgoing-body",
-  "src/lql/json/compact",
-  "src/lql/json/scan-json",
-);
+const ofUpdates = under("src/lql/json/compact", "src/lql/json/scan-json");
 
 test.each([
   ["a database", []],

@@ -16,7 +16,7 @@ a namespace | api/names namespaceBytesMax
 a key | api/names keyBytesMax
 the key of a message's state | api/names queueStateKeyBytesMax
 an owner | engine/limits ownerLengthMax
-an idempotency key | engine/keys/leases/idempotency idempotencyKeyLengthMax
+an idempotency key | engine/keys/leases/grant idempotencyKeyLengthMax
 the TTL of a lease or delivery | engine/limits leaseTtlSecondsMaxDefault
 a state | engine/limits jsonBytesMaxDefault
 nesting of a state | engine/limits jsonDepthMax
@@ -82,19 +82,19 @@ time to send the headers | server/limits headersTimeoutMs
 a .pause in a body | server/http/stalled-bodies announced
 a pause in a body of unknown | server/http/stalled-bodies unannounced
 minimum progress of a body | server/http/stalled-bodies bytesMin
-requests pipelined behind one | server/http/pipelines pipelinedRequestsMax
+requests pipelined behind one | server/http/http1-server pipelinedRequestsMax
 open calls on an HTTP/2 | server/websocket/upgrade callsMaxDefault
 a WebSocket message | api/websocket/protocol messageBytesMax
 values and field names | server/websocket/session messageValuesMax
 calls in a WebSocket message | server/websocket/session messageCallsMax
-a body that is read over | api/websocket/protocol frameBodyBytesMax
+a body that is read over | api/websocket/protocol packetBodyBytesMax
 waiters for one key | engine/keys/leases/wait-queues waitersPerKeyMax
 waiters for all keys | engine/keys/leases/wait-queues waitersMax
 consumers that wait | cli/serve/serve-options consumersMaxDefault
 subscriptions and queue watches | engine/queues/queue-directory queueStreamsMax
 event streams | engine/observe/engine-observation changeStreamsMax
 running queries | engine/query/engine-queries queriesRunningMax
-namespaces whose index is being | engine/query/index-flushes backgroundFlushesMax
+namespaces whose index is being | engine/query/engine-queries backgroundFlushesMax
 the bodies of one certificate's | server/http/body-budgets heldBytesMax
 Brotli bodies of one | server/http/body-budgets decodersMax
 one certificate's share of what | engine/pool certificateShare

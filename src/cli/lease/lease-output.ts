@@ -52,9 +52,9 @@ interface TxnKind {
  * that they stay usable.
  */
 export function txnKindLines(lease: AcquireResult, kind: TxnKind, env: NodeJS.ProcessEnv): string {
-  const { clusterId, isKindUnknown: isEither, mode, name } = kind;
+  const { clusterId, isKindUnknown, mode, name } = kind;
   if (clusterId === undefined) {
-    const either = isEither ? [exportLine(txnIslandsVariable, eitherKind)] : [];
+    const either = isKindUnknown ? [exportLine(txnIslandsVariable, eitherKind)] : [];
     return asLines([...islandNames(env).map(unsetLine), ...either]);
   }
   const entry = leaseEntry(lease, mode, name);

@@ -22,11 +22,11 @@ export async function withHashes(
   const status = await lockd.islands.status({}).catch(() => undefined);
   const isIsland = status?.selfEndpoint !== undefined;
   const registry = isIsland ? await lockd.cluster.registry({}).catch(() => undefined) : undefined;
-  const asked = mode.kind === "server" ? mode.endpoints : undefined;
+  const queried = mode.kind === "server" ? mode.endpoints : undefined;
   const names =
     status === undefined
       ? new IslandNames(await islandsByName(input), [])
-      : await IslandNames.of(input, { status, queried: asked, others: registry?.backends ?? [] });
+      : await IslandNames.of(input, { status, queried, others: registry?.backends ?? [] });
   const hashes = new Map<string | undefined, string>();
   for (const text of new Set(participants.flatMap(({ backendHash }) => backendHash ?? []))) {
     const hash = await names.find(text, input);

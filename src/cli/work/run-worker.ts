@@ -20,7 +20,7 @@ export function runWorker(work: WorkInput): Promise<number> {
   return withIslands(work, (islands) =>
     runMessages({
       ...work,
-      limits: work.plan,
+      limits: work.limits,
       lockd,
       islands,
       commandEnvironment: (delivery, payloadPath, transaction) =>

@@ -71,7 +71,7 @@ export function workOptionsOf(flags: WorkFlags, command?: unknown) {
   const termGraceMs = durationOf("term-grace");
   const nackDelay = flags["nack-delay"];
   return {
-    plan: {
+    limits: {
       concurrency,
       max: wholeInput(flags.max, "--max", 1) ?? Infinity,
       idleExitMs: durationOf("idle-exit") ?? Infinity,

@@ -16,7 +16,7 @@ export default class CheckIslands extends CheckCommand {
 
   protected override async prepare(): Promise<Probe> {
     const { flags } = await this.parse(CheckIslands);
-    const { probeIslands: islandFacts, islandMetrics } = await import("../../cli/check/probes.ts");
-    return { flags, metrics: islandMetrics, collect: islandFacts };
+    const { probeIslands, islandMetrics } = await import("../../cli/check/probes.ts");
+    return { flags, metrics: islandMetrics, collect: probeIslands };
   }
 }

@@ -51,12 +51,12 @@ export type OpenState = (name: string) => Promise<ObjectStream | undefined>;
 
 /** Extracts the terms of a state and stores any new paths. A bad document never throws. */
 export async function stateTerms(
-  { location: place, size }: StoredState,
+  { location, size }: StoredState,
   open: OpenState,
   { root, paths }: { readonly root: number; readonly paths: StoredPaths },
 ): Promise<DocumentTerms> {
   if (size > documentBytesIndexedMax) return beyondLimits;
-  const bytes = place.kind === "inline" ? place.bytes : await readWhole(place.name, open);
+  const bytes = location.kind === "inline" ? location.bytes : await readWhole(location.name, open);
   if (bytes === undefined) return beyondLimits;
   const text = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("utf8");
   try {

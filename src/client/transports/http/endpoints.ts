@@ -4,6 +4,7 @@ import { LockdConfigError } from "../../../api/errors.ts";
 /** Port of an endpoint that names none. */
 const endpointPortDefault = 9341;
 
+/** The address of one server. */
 export interface Endpoint {
   /** Canonical text, as shown in errors and compared for preference: `https://a:9341`. */
   readonly url: string;
@@ -15,6 +16,7 @@ export interface Endpoint {
   readonly basePath: string;
 }
 
+/** Options of `parseEndpoints`. */
 export interface EndpointOptions {
   /** Plain http for endpoints that name no scheme. */
   readonly disableMtls?: boolean | undefined;

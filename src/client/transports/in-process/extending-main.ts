@@ -22,8 +22,8 @@ function lockdOf(data: ExtendingTransport): Lockd {
   return new LocalLockd({ ...data, log: { settings: { ...data.log?.settings, onEndpoint() {} } } });
 }
 
-const { transport: carrier, offers } = workerData as ExtendingData;
-const lockd = lockdOf(carrier);
+const { transport, offers } = workerData as ExtendingData;
+const lockd = lockdOf(transport);
 const clock = new SystemClock();
 const keepers = new Map<number, LeaseKeeper>();
 

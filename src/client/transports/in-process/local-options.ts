@@ -57,7 +57,7 @@ export async function openLink(
     onRoute,
     onNotice,
   });
-  let { needsPermit: needsPermit = false } = options;
+  let { needsPermit = false } = options;
   const open = (isCrowded: boolean): Promise<InlineEngine> =>
     openInlineEngine(store, {
       ...options,
