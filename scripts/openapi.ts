@@ -89,8 +89,14 @@ function objectSchema(rows: readonly DescribedField[]): Json {
       };
     }
   }
-  const requiredNames = rows.filter(({ field }) => field.required && !field.within).map(({ wire }) => wire);
-  return { type: "object", properties, ...(requiredNames.length === 0 ? {} : { required: requiredNames }) };
+  const requiredNames = rows
+    .filter(({ field }) => field.required && !field.within)
+    .map(({ wire }) => wire);
+  return {
+    type: "object",
+    properties,
+    ...(requiredNames.length === 0 ? {} : { required: requiredNames }),
+  };
 }
 
 function inBody({ header, inQuery, orBody }: Field<unknown>): boolean {
@@ -203,7 +209,8 @@ function responseContent(
     return content({ type: "object", properties: { [part]: schema } }, responseType);
   }
   // Keys or documents, as the request says.
-  if (responseType === "application/x-ndjson") return { ...content(schema), ...content({}, responseType) };
+  if (responseType === "application/x-ndjson")
+    return { ...content(schema), ...content({}, responseType) };
   return content(schema, responseType);
 }
 

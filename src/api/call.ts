@@ -1,5 +1,5 @@
 /** What all calls have in common, whichever operation they are. */
-import { type Caller } from "./access.ts";
+import type { Caller } from "./access.ts";
 
 /** Options that every call accepts. */
 export interface LockdCall {

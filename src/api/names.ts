@@ -2,7 +2,7 @@
  * Names and identifiers. A normalised name has its own type, so unchecked ones cannot be stored.
  */
 import { failure } from "./errors.ts";
-import { type KeyAddress } from "./keys.ts";
+import type { KeyAddress } from "./keys.ts";
 
 /** A namespace after trimming, defaulting, lower-casing and checking. */
 export type Namespace = string & { readonly __brand: "namespace" };

@@ -1,14 +1,14 @@
 import assert from "node:assert";
-import { type AttachmentInfo } from "../api/attachments.ts";
+import type { AttachmentInfo } from "../api/attachments.ts";
 import { LeaseLostError, LockdError, SessionClosedError } from "../api/errors.ts";
-import { type LeaseAddress, type ReleaseRequest, type ReleaseResult } from "../api/keys.ts";
-import { type BodyOut, type Lockd, type StatusResult } from "../api/lockd.ts";
-import { type TransportCall } from "../api/transport-call.ts";
+import type { LeaseAddress, ReleaseRequest, ReleaseResult } from "../api/keys.ts";
+import type { BodyOut, Lockd, StatusResult } from "../api/lockd.ts";
+import type { TransportCall } from "../api/transport-call.ts";
 import { withDetails } from "../api/with-details.ts";
 import { untilAborted } from "../platform/pause.ts";
 import { callOptions } from "./call-options.ts";
-import { type Call } from "./call-types.ts";
-import { type ResolvedSessionOptions } from "./client-options.ts";
+import type { Call } from "./call-types.ts";
+import type { ResolvedSessionOptions } from "./client-options.ts";
 import { clockDriftFraction, type Hold, heldSince, type LeaseKeeper } from "./lease-keeper.ts";
 
 /** The parts of a client that a lease uses. */

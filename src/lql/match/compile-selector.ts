@@ -3,9 +3,9 @@ import { ChunkedInput } from "../json/chunked-input.ts";
 import { checkSelector } from "../selector/check-selector.ts";
 import type { CheckedSelector, Clause, Selector } from "../selector/selector.ts";
 import { compileClause } from "./clause-test.ts";
-import { Evaluation, SelectorTree } from "./evaluation.ts";
 import { DocumentScan, type ScanSetup } from "./document-scan.ts";
-import { PathTree, PathStateCache } from "./path-automaton.ts";
+import { Evaluation, SelectorTree } from "./evaluation.ts";
+import { PathStateCache, PathTree } from "./path-automaton.ts";
 
 /**
  * Longer numbers have no comparison text; longer strings are searched in chunks and equal nothing.

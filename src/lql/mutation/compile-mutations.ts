@@ -6,9 +6,9 @@ import {
   type BuiltValue,
   type Cursor,
   type Edit,
+  type EditResult,
   elementSteps,
   memberSteps,
-  type EditResult,
   opaqueScalar,
   replay,
 } from "./built-value.ts";

@@ -2,7 +2,7 @@
 import { failure, LqlSyntaxError } from "../../api/errors.ts";
 import { checkClause } from "./check-selector.ts";
 import { addMember, type Literal, literalOf } from "./clause-text.ts";
-import { combineClauses, type AddressedClause, readAddress } from "./node-draft.ts";
+import { type AddressedClause, combineClauses, readAddress } from "./node-draft.ts";
 import { parseSelector } from "./parse-selector.ts";
 import {
   type Selector,

@@ -3,7 +3,7 @@
 import { permissionsFor } from "../../api/access.ts";
 import type { Credentials } from "../../api/credentials.ts";
 import { apiErrorOf, LockdApiError, LockdTransportError } from "../../api/errors.ts";
-import { type PlainOperation } from "../../api/operations/operation.ts";
+import type { PlainOperation } from "../../api/operations/operation.ts";
 import { RemoteCaller } from "../../client/transports/http/remote-caller.ts";
 import { namesakeAdvice, TlsRefusal } from "../../client/transports/http/tls-refusal.ts";
 import type { PeerCall, Peers } from "../../engine/ports/peers.ts";

@@ -53,9 +53,7 @@ describe("after a recovery", () => {
     const ballot = [9, "0".repeat(16)] as const;
     const txnId = countingRandom().xid();
     const votes: TxnVote[] = [{ txnId, promised: ballot, accepted: { ballot, state: "commit" } }];
-    await expect(acceptor.book({ storeId: "c", config: first, votes })).rejects.toThrow(
-      /recovery/,
-    );
+    await expect(acceptor.book({ storeId: "c", config: first, votes })).rejects.toThrow(/recovery/);
     expect((await acceptor.book({ storeId: "c" })).votes).toEqual([]);
   });
 });

@@ -72,7 +72,7 @@ describe("the environment of a command", () => {
 describe("the flags of work", () => {
   test("by default one command runs at a time, forever", () => {
     expect(workOptionsOf({})).toMatchObject({
-      plan: { concurrency: 1, max: Infinity, idleExitMs: Infinity, closeTimeoutMs: 5_000 },
+      limits: { concurrency: 1, max: Infinity, idleExitMs: Infinity, closeTimeoutMs: 5_000 },
       maxDeliveries: Infinity,
       nackDelayMs: undefined,
     });
@@ -81,7 +81,7 @@ describe("the flags of work", () => {
   test("durations and numbers are read, wrong ones refused", () => {
     const flags = { concurrency: "4", max: "9", "idle-exit": "0", "close-timeout": "1m" };
     expect(workOptionsOf({ ...flags, "nack-delay": "1500ms" })).toMatchObject({
-      plan: { concurrency: 4, max: 9, idleExitMs: 0, closeTimeoutMs: 60_000 },
+      limits: { concurrency: 4, max: 9, idleExitMs: 0, closeTimeoutMs: 60_000 },
       nackDelayMs: 1_500,
     });
     expect(() => workOptionsOf({ concurrency: "0" })).toThrow(/--concurrency "0"/);
