@@ -99,7 +99,9 @@ export class ClientBase {
   }
 
   /**
-   * Converts a call's options for the transport. @throws LockdConfigError if the client is closed
+   * Converts a call's options for the transport. Other installed versions of this library call the
+   * method by this name, so it cannot be renamed.
+   * @throws LockdConfigError if the client is closed
    */
   carrierCall(options: Call<object> | undefined): TransportCall {
     if (this.shared.isOver) throw closedError();

@@ -128,8 +128,8 @@ async function openInline(
       ...transportOptions(input, config, shared === undefined || input.isLongRunning === true),
       traceContext,
     },
-    onRouteKind: (carrier) => {
-      inline = carrier === "inline";
+    onRouteKind: (kind) => {
+      inline = kind === "inline";
     },
     onRoute: log && ((text) => log("debug", `client.route ${text}`)),
   });

@@ -96,8 +96,8 @@ export interface DistributedDecideOptions extends Pick<DecideOptions, "clock" | 
 }
 
 /**
- * As `decideWithRetries`, for a distributed transaction. A request without a response stays open while
- * other islands are tried: it may be waiting for a participant that is down.
+ * As `decideWithRetries`, for a distributed transaction. A request without a response stays open
+ * while other islands are tried: it may be waiting for a participant that is down.
  * @throws LockdTransportError with `outcomeUnknown`. Any other error means that every island
  *   refused the request before it reached the voters.
  */

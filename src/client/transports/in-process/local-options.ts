@@ -9,7 +9,7 @@ export interface LocalLockdOptions extends InlineOptions {
   /** Store URL: `disk:///var/lib/lockd`, `aws://bucket/prefix`, `mem://`. */
   readonly store: string;
   /** Called whenever calls switch between the in-process engine and the owner. */
-  readonly onRouteKind?: ((carrier: "inline" | "owner") => void) | undefined;
+  readonly onRouteKind?: ((kind: "inline" | "owner") => void) | undefined;
   /** Called with a description of each change of route, for verbose output. */
   readonly onRoute?: ((text: string) => void) | undefined;
   /** How to talk to a server that owns the store. */

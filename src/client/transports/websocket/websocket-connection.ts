@@ -152,7 +152,7 @@ export class WebSocketConnection implements CallChannel {
     this.#onActivity();
     const packets = packetsIn(text);
     if (packets === undefined)
-      this.destroy(new Error("the server sent something other than frames"));
+      this.destroy(new Error("the server sent something other than packets"));
     const isWorking = this.#arrived.length > 0;
     this.#arrived = this.#arrived.concat(packets ?? []);
     if (!isWorking) this.#dispatch(packetsPerTick);
