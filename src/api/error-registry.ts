@@ -260,6 +260,23 @@ export const errorRegistry = {
     "the stores of a distributed transaction are not servers of one cluster",
     "serve each with --self and a common --join list; see `lockd tc list`",
   ),
+  database_unavailable: unavailable(
+    "the database does not respond, or the outcome of its commit is unknown",
+    "try again when it is back; `lockd txn settle --postgres URL` finishes what waits for it",
+    { status: 0 },
+  ),
+  database_unusable: misuse(
+    "the database refuses the login, lacks a right or a setting, or is a read-only standby",
+    "do what the message says; `lockd doctor --postgres URL` checks the database",
+  ),
+  database_mismatch: misuse(
+    "the connection now leads to another database than the one that was opened",
+    "point it at the first database again, or restart the program",
+  ),
+  server_too_old: localFailure(
+    "the server cannot prepare a transaction for a database; nothing was committed",
+    "upgrade the server",
+  ),
   invalid_store: misuse("the store URL is wrong", "see `lockd verify store --help`"),
   store_unusable: localUnavailable(
     "the store cannot be opened",
@@ -541,6 +558,10 @@ export const errorRegistry = {
   txn_conflict: conflict(
     "the transaction is decided already, or cannot be joined here",
     "see `lockd txn explain ID`; start a new transaction",
+  ),
+  txn_prepared: conflict(
+    "the transaction is prepared, and only its database can decide it",
+    "wait for the program that began it, or run `lockd txn settle --postgres URL`",
   ),
   txn_backend_mismatch: conflict(
     "the request is for another store",

@@ -37,6 +37,11 @@ export interface DecideRequest {
    * distributed. On a store that no server with `--self` has served, all transactions are local.
    */
   readonly txnLocal?: boolean | undefined;
+  /**
+   * The database whose commit decides this local transaction. With `pending`, the request prepares
+   * the transaction. With `commit` or `rollback`, it reports what the database has decided.
+   */
+  readonly decider?: string | undefined;
   /** "1" if a server forwards the request to the leader, which then does not forward it again. */
   readonly forwarded?: string | undefined;
   /** With `forwarded`: the client whose rights the leader checks against all participants. */
@@ -55,6 +60,8 @@ export interface TxnResult {
   readonly txnId: string;
   /** The recorded state; differs from the requested one if an earlier decision stands. */
   readonly state: TxnState;
+  /** Repeats the request's `decider`. An older server ignores that field, and omits this one. */
+  readonly decider?: string | undefined;
   /** Between servers, while it is pending: the latest deadline that the leader knows. */
   readonly expiresAtUnix?: number | undefined;
 }
@@ -80,6 +87,8 @@ export interface TxnSummary {
    * participants, or was voted on by this island, which has not learned the outcome.
    */
   readonly inDoubt: boolean;
+  /** The database that decides it, from the time when it is prepared. */
+  readonly decider?: string | undefined;
   /** True for a distributed transaction, which votes decide. */
   readonly shared?: true | undefined;
   /**
@@ -98,6 +107,8 @@ export function appliedText({ participants }: TxnSummary): string {
 export interface TxnListRequest {
   readonly state?: string | undefined;
   readonly inDoubt?: boolean | undefined;
+  /** Lists only the prepared transactions that wait for this database, and that one may decide. */
+  readonly decider?: string | undefined;
   readonly cursor?: string | undefined;
   /** 1 to 1000; default 100. */
   readonly limit?: number | undefined;

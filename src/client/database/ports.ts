@@ -1,0 +1,90 @@
+/**
+ * What lockd needs from a database that takes part in its transactions. One database decides each
+ * transaction (`DatabaseAdapter`); any further ones follow it by two-phase commit
+ * (`ResourceManager`). Only the program that holds their connections talks to them.
+ */
+import type { Outcome } from "../../api/islands.ts";
+
+/**
+ * A database whose own commit decides a transaction. It keeps a table of outcome rows, with the id
+ * as the primary key. A row is never changed. Ids are up to 160 visible ASCII characters.
+ *
+ * A method rejects with the code `database_unavailable` if the database cannot be reached.
+ */
+export interface DatabaseAdapter<Handle> {
+  /** Names this database and no other, in 1 to 128 visible ASCII characters. */
+  readonly decider: string;
+  /** Begins a database transaction on a connection of its own. */
+  begin(): Promise<DecidingTransaction<Handle>>;
+  /**
+   * Waits until any open transaction that has written the id's row has ended, durably inserts the
+   * row `rollback` unless there is one, and returns the row's state. It rejects while it cannot
+   * tell, and if the connection leads to a standby or to a database other than `decider`.
+   */
+  outcome(txnId: string): Promise<Outcome>;
+  /** A page of the committed rows whose ids follow `after`, in order; empty at the end. */
+  rows(after?: string): Promise<readonly OutcomeRow[]>;
+  /** Deletes these rows. A row that is absent is no error. */
+  forget(txnIds: readonly string[]): Promise<void>;
+  /**
+   * True if a transaction that failed with this error may succeed when it is run again: after a
+   * serialization failure, a deadlock or a lost connection.
+   */
+  isTransient?(error: unknown): boolean;
+}
+
+/** An open transaction of the deciding database. `commit` or `rollback` is called exactly once. */
+export interface DecidingTransaction<Handle> {
+  /** What the program runs its statements on. */
+  readonly db: Handle;
+  /**
+   * Inserts the row `commit` for each id, makes the transaction's commit synchronous, and has the
+   * database end the transaction after 30 s of silence. It rejects if a statement has failed
+   * before, if the program has ended the transaction itself, or if the database is not `decider`.
+   */
+  prepare(txnIds: readonly string[]): Promise<void>;
+  /** Resolves only if the commit is durable. After a rejection, lockd asks for the outcome. */
+  commit(): Promise<void>;
+  /** Ends the transaction, or else closes its connection. It never rejects. */
+  rollback(): Promise<void>;
+}
+
+/** The outcome that the deciding database has recorded for one participant of a transaction. */
+export interface OutcomeRow {
+  readonly txnId: string;
+  readonly state: Outcome;
+}
+
+/**
+ * A further database, which takes part by two-phase commit as in XA. It names a prepared
+ * transaction by the deciding database and an id of 20 characters.
+ *
+ * A method rejects with the code `database_unavailable` if the database cannot be reached.
+ */
+export interface ResourceManager<Handle> {
+  /** Names this database and no other, in 1 to 128 visible ASCII characters. */
+  readonly name: string;
+  /** Begins a database transaction on a connection of its own. */
+  begin(): Promise<ResourceTransaction<Handle>>;
+  /** Durably commits a prepared transaction. One that is absent from this database is no error. */
+  commit(decider: string, txnId: string): Promise<void>;
+  /** Rolls a prepared transaction back. One that is absent from this database is no error. */
+  rollback(decider: string, txnId: string): Promise<void>;
+  /** The ids of all transactions that are prepared here and wait for `decider`. */
+  prepared(decider: string): Promise<readonly string[]>;
+  /** As in `DatabaseAdapter`. */
+  isTransient?(error: unknown): boolean;
+}
+
+/** An open transaction of a resource manager. `prepare` or `abort` is called exactly once. */
+export interface ResourceTransaction<Handle> {
+  /** What the program runs its statements on. */
+  readonly db: Handle;
+  /**
+   * Resolves only if the transaction is durably prepared, so that its commit cannot fail any more.
+   * The connection is given up in either case. After a rejection it may be prepared or not.
+   */
+  prepare(decider: string, txnId: string): Promise<void>;
+  /** Ends the transaction, or else closes its connection. It never rejects. */
+  abort(): Promise<void>;
+}
