@@ -1,20 +1,30 @@
 #!/usr/bin/env bash
-# Real object stores on loopback, for tests and for trying lockd, and other versions of Node.js.
+# Real object stores and databases on loopback, for tests and for trying lockd, and other versions
+# of Node.js.
 #
 #   scripts/service.sh install minio|azurite       into tmp/services, or $TEST_SERVICES
 #   scripts/service.sh install node-MAJOR          the current release, into the same folder
-#   scripts/service.sh run minio|azurite|ceph PORT [--tied]
+#   scripts/service.sh install postgres|pgbouncer  Debian's package as root, else conda-forge's
+#   scripts/service.sh run minio|azurite|ceph|postgres|pgbouncer PORT [--tied]
 #
 # `run` prints the endpoint when the service is ready. When it is interrupted, or with --tied when
 # its input closes, it ends the service and deletes the data. Exit code 3: not installed.
 # S3 key and secret: lockd-test, lockd-test-secret. Azure account and key: lockdtest, bG9ja2Q=.
 # With AZURITE_PEM, a file of certificate and key, Azurite speaks TLS and takes Entra ID's tokens.
 # Ceph comes from the Debian packages radosgw, ceph-mon, ceph-osd and ceph-common.
+#
+# PostgreSQL has the superuser postgres, and the role app, which owns the database app. The password
+# of both is lockd-test-secret. POSTGRES_SETTINGS="NAME=VALUE ..." changes the stock settings. With
+# POSTGRES_PRIMARY=PORT it is a read-only standby of that one; PgBouncer pools that one in
+# transaction mode. With --tied, the input line `kill` crashes PostgreSQL, and `start` restarts it.
 set -euo pipefail
 
 root=$(cd "$(dirname "$0")/.." && pwd)
 home=${TEST_SERVICES:-$root/tmp/services}
 PATH=$home/minio-server/bin:$home/azurite/node_modules/.bin:$PATH
+# Debian keeps PostgreSQL's server programs off the PATH. The newest version comes first.
+for bin in /usr/lib/postgresql/*/bin "$home"/{postgres,pgbouncer}/bin; do PATH=$bin:$PATH; done
+PATH=$PATH:/usr/sbin
 verb=${1:-} name=${2:-} port=${3:-}
 
 needs() {
@@ -34,6 +44,21 @@ install_azurite() {
   npm install --prefix "$home/azurite" --ignore-scripts --no-audit --no-fund --loglevel error \
     azurite@3.35.0
 }
+
+# PROGRAM PACKAGE. Debian and conda-forge use the same names for these packages.
+install_package() {
+  command -v "$1" >/dev/null && return
+  if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
+    apt-get update -qq && DEBIAN_FRONTEND=noninteractive \
+      apt-get install -y -qq --no-install-recommends "$2" && return
+  fi
+  needs micromamba "or install the package $2"
+  micromamba create --yes --quiet --prefix "$home/$name" --channel conda-forge "$2"
+}
+
+install_postgres() { install_package initdb postgresql; }
+
+install_pgbouncer() { install_package pgbouncer pgbouncer; }
 
 install_node() {
   local prefix=$home/$name
@@ -122,30 +147,120 @@ run_ceph() {
   echo "http://127.0.0.1:$port"
 }
 
+# PostgreSQL and PgBouncer refuse to run as root, so `owner` runs a program as nobody in that case.
+owner=(env)
+hand_over_data() {
+  if [ "$(id -u)" = 0 ]; then
+    needs setpriv "apt-get install util-linux"
+    owner=(setpriv --reuid nobody --regid "$(id -g nobody)" --clear-groups)
+    # Root's own temporary folder may be closed to other users.
+    "${owner[@]}" test -x "${data%/*}" || { rmdir "$data" && data=$(mktemp -d /tmp/lockd-XXXXXX); }
+    chown nobody "$data"
+  fi
+  cd "$data"
+  # The caller's settings must not lead these programs to another server.
+  unset "${!PG@}"
+  export PGHOST=127.0.0.1 PGUSER=postgres PGPASSWORD=lockd-test-secret
+}
+
+run_postgres() {
+  needs initdb "scripts/service.sh install postgres"
+  hand_over_data
+  if [ -n "${POSTGRES_PRIMARY:-}" ]; then
+    "${owner[@]}" pg_basebackup --port "$POSTGRES_PRIMARY" --pgdata db --write-recovery-conf \
+      --checkpoint fast --no-sync
+  else
+    echo "$PGPASSWORD" | "${owner[@]}" tee password >/dev/null
+    "${owner[@]}" initdb --pgdata db --username postgres --pwfile password --auth scram-sha-256 \
+      --encoding UTF8 --locale C --no-sync >>log
+    printf '%s\n' "CREATE ROLE app LOGIN PASSWORD '$PGPASSWORD'" "CREATE DATABASE app OWNER app" |
+      "${owner[@]}" postgres --single -F -D db postgres >>log 2>&1
+  fi
+  # shellcheck disable=SC2086 # several words
+  printf '%s\n' "listen_addresses='127.0.0.1'" "unix_socket_directories=''" "port=$port" \
+    ${POSTGRES_SETTINGS:-} >>db/postgresql.conf
+  start_postgres
+}
+
+start_postgres() {
+  SECONDS=0
+  if [ ${#pids[@]} = 0 ]; then spawn "${owner[@]}" postgres -D db; fi
+  await pg_isready --port "$port"
+  echo "postgres://app:$PGPASSWORD@127.0.0.1:$port/app"
+}
+
+# Each backend leads its own process group. The postmaster is stopped first, so that it starts no
+# more of them, and killed last, so that it cannot restart them.
+kill_postgres() {
+  if [ ${#pids[@]} -gt 0 ]; then
+    kill -STOP "${pids[0]}"
+    local backend backends
+    backends=$(cat "/proc/${pids[0]}/task/${pids[0]}/children" || pgrep -P "${pids[0]}")
+    # shellcheck disable=SC2086 # several words
+    kill -9 $backends "${pids[0]}" || true
+    wait "${pids[0]}" || true
+    # A new postmaster refuses to start while a backend still has the shared memory.
+    for backend in $backends; do
+      while grep -q . "/proc/$backend/maps"; do sleep 0.01; done
+    done
+    pids=()
+    rm db/postmaster.pid
+  fi
+  echo killed
+} 2>/dev/null
+
+# Only PostgreSQL itself frees its shared memory: when it quits, or when it starts after a crash.
+end_postgres() {
+  if [ ${#pids[@]} -gt 0 ]; then kill -QUIT "${pids[0]}" && wait "${pids[0]}"; fi
+  if [ ${#pids[@]} = 0 ]; then "${owner[@]}" postgres --single -F -D "$data/db" </dev/null; fi
+  pids=()
+} >/dev/null
+
+run_pgbouncer() {
+  needs pgbouncer "scripts/service.sh install pgbouncer"
+  hand_over_data
+  echo "\"app\" \"$PGPASSWORD\"" | "${owner[@]}" tee users >/dev/null
+  printf '%s\n' "[databases]" "*=host=127.0.0.1 port=${POSTGRES_PRIMARY:?}" "[pgbouncer]" \
+    listen_addr=127.0.0.1 "listen_port=$port" unix_socket_dir= pool_mode=transaction \
+    auth_type=scram-sha-256 auth_file=users | "${owner[@]}" tee pgbouncer.ini >/dev/null
+  spawn "${owner[@]}" pgbouncer pgbouncer.ini
+  await listens
+  echo "postgres://app:$PGPASSWORD@127.0.0.1:$port/app"
+}
+
+follow_input() {
+  while read -r line; do
+    case "$line $name" in "kill postgres" | "start postgres") "${line}_postgres" ;; esac
+  done
+}
+
 end() {
+  if [ "$name" = postgres ]; then end_postgres || true; fi
   if [ ${#pids[@]} -gt 0 ]; then kill -9 "${pids[@]}" || true; fi
   wait || true
   rm -rf "$data"
 } 2>/dev/null
 
 case "$verb $name ${port:+port}" in
-  "install minio " | "install azurite " | "install node-"[0-9][0-9]" ")
+  "install minio " | "install azurite " | "install node-"[0-9][0-9]" " | "install postgres " | \
+    "install pgbouncer ")
     await_installation
     mkdir -p "$home"
     echo $$ >"$home/$name.installing"
     trap 'rm -f "$home/$name.installing"' EXIT
     "install_${name%-*}"
     ;;
-  "run minio port" | "run azurite port" | "run ceph port")
+  "run minio port" | "run azurite port" | "run ceph port" | "run postgres port" | \
+    "run pgbouncer port")
     await_installation
     SECONDS=0
     data=$(mktemp -d "${TMPDIR:-/tmp}/lockd-$name-XXXXXX")
     trap end EXIT
     "run_$name"
-    if [ "${4:-}" = --tied ]; then while read -r _; do :; done; else wait; fi
+    if [ "${4:-}" = --tied ]; then follow_input; else wait; fi
     ;;
   *)
-    sed -n '2,12s/^# \{0,1\}//p' "$0" >&2
+    sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2
     exit 2
     ;;
 esac

@@ -4,42 +4,74 @@
  */
 import { spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
+import { once } from "node:events";
 import type { Socket } from "node:net";
 import path from "node:path";
+import { createInterface } from "node:readline";
 import type { TestContext } from "vitest";
 import { freePort } from "../chaos/server-process.ts";
 
-type Service = "minio" | "azurite" | "ceph";
+type Service = "minio" | "azurite" | "ceph" | "postgres" | "pgbouncer";
 
 /** Gets the reason, and must not return. */
-type Skips = Pick<TestContext, "skip"> | { skip(why: string): never };
+export type Skips = Pick<TestContext, "skip"> | { skip(why: string): never };
 
-/** The endpoint, or why there is none. */
-type Started = { readonly endpoint: string } | { readonly missing: string };
+export interface RunningService {
+  readonly endpoint: string;
+  /** Gives the script a line of input, and waits until it has acted on it. */
+  send(line: "kill" | "start"): Promise<void>;
+  /** Ends the service and deletes its data. */
+  stop(): Promise<void>;
+}
+
+/** The service, or why there is none. */
+type Started = RunningService | { readonly missing: string };
 
 const script = path.join(import.meta.dirname, "../../scripts/service.sh");
 const notInstalled = 3;
 const running = new Map<Service, Promise<Started>>();
 
-async function start(name: Service, more: NodeJS.ProcessEnv = {}): Promise<Started> {
+/** Starts a service of its own; `more` is added to the environment of the script. */
+export async function start(name: Service, more: NodeJS.ProcessEnv = {}): Promise<Started> {
   const env = { ...process.env, ...more };
   const child = spawn(script, ["run", name, String(await freePort()), "--tied"], { env });
   let stderr = "";
   child.stderr.on("data", (chunk: Buffer) => {
     stderr += chunk.toString();
   });
-  return new Promise((resolve, reject) => {
-    child.on("error", reject);
-    child.on("close", (code) => {
-      if (code === notInstalled) resolve({ missing: stderr.trim() });
-      else reject(new Error(`${name} ended with ${code}:\n${stderr}`));
+  const closed = once(child, "close");
+  const lines = createInterface(child.stdout)[Symbol.asyncIterator]();
+  const handles = [child, ...(child.stdio as Socket[])];
+  let waiting = 0;
+  // The service keeps this process alive only while somebody waits for it.
+  const awaited = async <T>(event: Promise<T>): Promise<T> => {
+    waiting += 1;
+    for (const handle of handles) handle.ref();
+    return event.finally(() => {
+      if (--waiting === 0) for (const handle of handles) handle.unref();
     });
-    child.stdout.once("data", (line: Buffer) => {
-      child.unref();
-      for (const pipe of child.stdio) (pipe as Socket).unref();
-      resolve({ endpoint: line.toString().trim() });
-    });
-  });
+  };
+  const nextLine = async (): Promise<string> => {
+    const { done, value } = await lines.next();
+    if (done) throw new Error(`${name} ended with ${(await closed)[0]}:\n${stderr}`);
+    return value;
+  };
+  try {
+    return {
+      endpoint: await awaited(nextLine()),
+      async send(line) {
+        child.stdin.write(`${line}\n`);
+        await awaited(nextLine());
+      },
+      async stop() {
+        child.stdin.end();
+        await awaited(closed);
+      },
+    };
+  } catch (error) {
+    if (child.exitCode === notInstalled) return { missing: stderr.trim() };
+    throw error;
+  }
 }
 
 async function endpointOf(name: Service, context: Skips): Promise<string> {
