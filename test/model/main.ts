@@ -1,8 +1,11 @@
 /**
- * `npm run model`: searches every scene with all rules, and then without each rule in turn.
+ * `npm run model`: searches every scene with all rules, and then without each rule in turn, first
+ * for the islands' protocol and then for that of databases.
  * Exits 1 if the protocol fails, or if the absence of a rule goes unnoticed.
  */
 import { parseArgs } from "node:util";
+import * as databases from "./databases/rules.ts";
+import { search as searchDatabases } from "./databases/search.ts";
 import { isRule, rules } from "./rules.ts";
 import { type SceneName, scenes } from "./scenes.ts";
 import { search } from "./search.ts";
@@ -39,21 +42,49 @@ const [runs, seed] = [Number(values.runs), Number(values.seed)];
 if (![runs, seed].every((one) => Number.isSafeInteger(one) && one > 0)) {
   refuse("--runs and --seed take a whole number above 0");
 }
-const known = [...Object.keys(scenes), ...Object.keys(rules)];
+const known = [scenes, rules, databases.scenes, databases.rules].flatMap(Object.keys);
 const unknown = positionals.find((name) => !known.includes(name));
 if (unknown !== undefined) refuse(`${unknown} is none of: ${known.join(" ")}`);
 
-for (const name of positionals.length === 0 ? known : positionals) {
+interface Result {
+  readonly isRuleMissing: boolean;
+  readonly text: string;
+  /** Of the shortest failure, if there was one. */
+  readonly trace: string | undefined;
+}
+
+function ofIslands(name: string): Result | undefined {
   const without = isRule(name) ? name : undefined;
   const scene = isScene(name) ? name : without && rules[without].scene;
-  if (scene === undefined) continue;
+  if (scene === undefined) return undefined;
   const { shortest, ...found } = search({ scene, without, seed, runs, failuresMax });
-  const isGood = (shortest === undefined) === (without === undefined);
   const result = shortest
     ? `${found.failures} failed; shortest: seed ${shortest.seed}, ${shortest.violation.verdict}`
     : `${found.steps} steps, ${found.recovered} with a recovery, none failed`;
-  const title = `${without ? "without" : "scene"} ${name}`.padEnd(21);
-  console.log(`${isGood ? "ok " : "BAD"} ${title} ${found.runs} runs, ${result}`);
-  if (shortest && (values.traces || !isGood)) console.log(`${shortest.trace}\n`);
+  return {
+    isRuleMissing: !!without,
+    text: `${found.runs} runs, ${result}`,
+    trace: shortest?.trace,
+  };
+}
+
+function ofDatabases(name: string): Result | undefined {
+  const without = databases.isRule(name) ? name : undefined;
+  const scene = databases.isScene(name) ? name : without && databases.rules[without].scene;
+  if (scene === undefined) return undefined;
+  const { states, failure } = searchDatabases(scene, without);
+  const text = `${states} states, ${failure?.verdict ?? "none failed"}`;
+  const trace = failure && [scene, ...failure.trace, failure.verdict].join("\n  ");
+  return { isRuleMissing: !!without, text, trace };
+}
+
+for (const name of positionals.length === 0 ? known : positionals) {
+  const result = ofIslands(name) ?? ofDatabases(name);
+  if (result === undefined) continue;
+  const { isRuleMissing, text, trace } = result;
+  const isGood = isRuleMissing === (trace !== undefined);
+  const title = `${isRuleMissing ? "without" : "scene"} ${name}`.padEnd(32);
+  console.log(`${isGood ? "ok " : "BAD"} ${title} ${text}`);
+  if (trace && (values.traces || !isGood)) console.log(`${trace}\n`);
   if (!isGood) process.exitCode = 1;
 }
