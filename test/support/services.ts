@@ -41,7 +41,7 @@ export async function start(name: Service, more: NodeJS.ProcessEnv = {}): Promis
   });
   const closed = once(child, "close");
   const lines = createInterface(child.stdout)[Symbol.asyncIterator]();
-  const handles = [child, ...(child.stdio as Socket[])];
+  const handles = [child, ...child.stdio.map((pipe) => pipe as Socket)];
   let waiting = 0;
   // The service keeps this process alive only while somebody waits for it.
   const awaited = async <T>(event: Promise<T>): Promise<T> => {
