@@ -51,7 +51,7 @@ export interface DecideRequest {
 }
 
 /** A decision made elsewhere, to be applied to this store only. */
-export interface ApplyRequest extends DecideRequest {
+export interface ApplyRequest extends Omit<DecideRequest, "decider"> {
   readonly targetBackendHash?: string | undefined;
 }
 
@@ -83,8 +83,9 @@ export interface TxnSummary {
   readonly expiresAtUnix: number;
   readonly tcTerm: number;
   /**
-   * True if the transaction is pending beyond its deadline, is decided but not applied on all
-   * participants, or was voted on by this island, which has not learned the outcome.
+   * True if the transaction is pending beyond its deadline, is prepared for more than 10 s, is
+   * decided but not applied on all participants, or was voted on by this island, which has not
+   * learned the outcome.
    */
   readonly inDoubt: boolean;
   /** The database that decides it, from the time when it is prepared. */
@@ -92,10 +93,11 @@ export interface TxnSummary {
   /** True for a distributed transaction, which votes decide. */
   readonly shared?: true | undefined;
   /**
-   * What a distributed transaction in doubt waits for, in words such as "a leader". Only such a
-   * transaction has this and `inDoubtSinceUnix`.
+   * What a prepared transaction waits for, or a distributed one that is in doubt, in words such as
+   * "PostgreSQL shop" or "a leader".
    */
   readonly waitsFor?: string | undefined;
+  /** Only a prepared or distributed transaction that is in doubt has this. */
   readonly inDoubtSinceUnix?: number | undefined;
 }
 
@@ -163,9 +165,11 @@ export interface TxnExplanation {
   /** Human-readable sentences: what happened and what remains to be done. */
   readonly story: readonly string[];
   readonly shared?: true | undefined;
+  /** The database that decides it, from the time when it is prepared. */
+  readonly decider?: string | undefined;
   /**
-   * What a distributed transaction waits for, in words; absent: nothing. This and `islands` are set
-   * only if the cluster has other islands.
+   * What a prepared or distributed transaction waits for, in words; absent: nothing. A distributed
+   * one has this and `islands` only if the cluster has other islands.
    */
   readonly waitsFor?: string | undefined;
   readonly islands?: readonly TxnIslandState[] | undefined;
@@ -187,12 +191,12 @@ export interface ExplainRequest extends TxnIdRequest {
 export interface ResolveRequest extends TxnIdRequest {
   /** The outcome that `force` applies: `commit` or `rollback`. */
   readonly state?: string | undefined;
-  /** If the outcome cannot be found out, apply `state` on this island alone. */
+  /** If the outcome cannot be found out, or is a database's, apply `state` on this island alone. */
   readonly force?: boolean | undefined;
 }
 
 export interface ResolveResult extends TxnResult {
-  /** The outcome was forced, and other islands may end up with the opposite one. */
+  /** The outcome was forced, and other islands or the database may have the opposite one. */
   readonly heuristic?: true | undefined;
 }
 

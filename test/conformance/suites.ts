@@ -16,6 +16,7 @@ import { stagedMessageCases } from "./staged-message-cases.ts";
 import { fusedCases, removalCases, updateCases } from "./state-cases.ts";
 import { txnApplyCases } from "./txn-apply-cases.ts";
 import { idempotencyCases, txnCommitCases, txnDecisionCases } from "./txn-cases.ts";
+import { txnPreparedCases } from "./txn-prepared-cases.ts";
 import { txnQueueCases } from "./txn-queue-cases.ts";
 import { txnWatchCases } from "./txn-watch-cases.ts";
 
@@ -55,6 +56,7 @@ export const suites = {
     txnApplyCases,
     idempotencyCases,
     txnQueueCases,
+    txnPreparedCases,
     stagedMessageCases,
     txnWatchCases,
   ],

@@ -39,6 +39,9 @@ const overtimeMsMax = 2_000;
 const fillMsPerMessage = 5;
 const fillMsMax = 40;
 
+/** The errors by which a consumer's transaction refuses a delivery. */
+const joinRefusals = new Set<unknown>(["txn_conflict", "txn_prepared", "namespace_forbidden"]);
+
 /** Returns a candidate to its position in the queue. */
 const untouched: Obstacle = { kind: "later", untilMs: 0 };
 
@@ -239,7 +242,7 @@ async function tryCandidate(
   } catch (error) {
     const code = error instanceof LockdError ? error.code : undefined;
     // A refusal to join is no fault of the message, so other consumers may have it at once.
-    const isRefused = code === "txn_conflict" || code === "namespace_forbidden";
+    const isRefused = joinRefusals.has(code);
     const retryMs = isRefused ? 0 : candidateRetryMs;
     queue.retryLater(messageId, code === "store_corrupt" ? damagedHideMs : retryMs);
     if (!(error instanceof LockdError) || isRefused) throw error;

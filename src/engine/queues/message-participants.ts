@@ -75,6 +75,7 @@ export class MessageParticipants {
     if (lease === undefined) return { now: "clean" };
     return {
       now: lease.txnId === txnId ? "leased" : "other transaction",
+      explicit: lease.explicit,
       owner: lease.owner,
       leaseExpiresAtUnix: toSeconds(message.notVisibleUntilMs),
       fencingToken: lease.fencingToken,

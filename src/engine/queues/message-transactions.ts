@@ -35,6 +35,8 @@ export type Membership =
 /** A participant's current status, as `explain` shows it. */
 export interface ParticipantStatus {
   readonly now: string;
+  /** Of a delivery: whether its consumer has named the transaction. */
+  readonly explicit?: boolean;
   readonly owner?: string | undefined;
   readonly leaseExpiresAtUnix?: number | undefined;
   readonly fencingToken?: number | undefined;

@@ -46,7 +46,22 @@ export function checkDecide(request: DecideRequest): CheckedRequest<TxnState> {
       `"${shown}" is not a transaction state; use pending, commit or rollback`,
     );
   }
-  return { txnId, state, ...checkCommonFields(request) };
+  const checked = { txnId, state, ...checkCommonFields(request) };
+  const decider = checkDecider(request.decider);
+  if (decider === undefined) return checked;
+  // Only a local transaction has a decider. Its outcome stands even if a delivery was given back,
+  // so the caller gets no error about that.
+  return {
+    ...checked,
+    decider,
+    declaresDistributed: request.txnLocal === false,
+    trigger: "cleanup",
+  };
+}
+
+function checkDecider(decider: string | undefined): string | undefined {
+  if (decider === undefined || /^[!-~]{1,128}$/.test(decider)) return decider;
+  throw failure("invalid_body", "a decider must be 1 to 128 visible ASCII characters");
 }
 
 export function checkApply(state: Outcome, request: ApplyRequest): CheckedRequest<Outcome> {
@@ -112,5 +127,6 @@ export function checkList(request: TxnListRequest) {
   if (!Number.isInteger(limit) || limit < 1 || limit > txnListMax) {
     throw failure("invalid_body", `the limit must be 1 to ${txnListMax}`);
   }
-  return { state, inDoubt: request.inDoubt ?? false, after: request.cursor, limit };
+  const decider = checkDecider(request.decider);
+  return { state, inDoubt: request.inDoubt ?? false, after: request.cursor, limit, decider };
 }

@@ -41,9 +41,12 @@ import {
   conflict,
   type DecidedRecord,
   isDecided,
+  isPrepared,
   localParticipant,
+  notLocal,
   type Outcome,
   type ParticipantAddress,
+  preparedError,
 } from "./txn-record.ts";
 import { requireRights } from "./txn-rights.ts";
 import type { LeasedTxns } from "./txn-scope.ts";
@@ -52,7 +55,7 @@ import type { LeasedTxns } from "./txn-scope.ts";
 type DecidingLease = Omit<JoinOptions, "sends">;
 
 /** Errors that leave the outcome in doubt: the lease and its staged changes must be kept. */
-const inDoubtCodes = /^(txn_conflict|txn_not_found|txn_coordinator_unavailable|tc_.*)$/;
+const inDoubtCodes = /^(txn_(conflict|prepared|not_found|coordinator_unavailable)|tc_.*)$/;
 
 export class EngineTransactions implements api.Transactions {
   readonly recovery: Recovery;
@@ -103,9 +106,10 @@ export class EngineTransactions implements api.Transactions {
     const { router, distributed, votes } = this.#layers;
     const authorize = authorizerOf(request, call, this.#served?.island.hasOthers);
     const checked = checkDecide(request);
-    const { txnId } = checked;
+    const { txnId, decider } = checked;
     const { forwarded, clusterId, onBehalfOf } = request;
     if (forwarded !== undefined) {
+      if (decider !== undefined) throw notLocal(txnId);
       const caller = onBehalfOf && call?.caller?.actingFor?.(onBehalfOf);
       const status = await distributed.decideForwarded({ ...checked, caller }, clusterId);
       const { expiresAtMs } = status;
@@ -116,7 +120,8 @@ export class EngineTransactions implements api.Transactions {
     if (clusterId !== undefined) distributed.checkCluster(clusterId);
     try {
       const caller = call?.caller && (await this.#checkLeaseRights(txnId, call.caller));
-      return { txnId, state: stateOrThrow(await router.decide({ ...checked, authorize, caller })) };
+      const state = stateOrThrow(await router.decide({ ...checked, authorize, caller }));
+      return { txnId, state, ...(decider && { decider }) };
     } catch (error) {
       // A release or an ack takes fewer rights than this call, and its sender must be able to find
       // out the outcome.
@@ -142,7 +147,7 @@ export class EngineTransactions implements api.Transactions {
     if (checked.participants.length === 0) {
       const record = await log.find(txnId);
       if (record === undefined) return { txnId, state: (await log.requireMarker(txnId)).state };
-      if (!isDecided(record)) throw pending(txnId);
+      if (!isDecided(record)) throw isPrepared(record) ? preparedError(record) : pending(txnId);
       return { txnId, state: stateOrThrow(await router.finishHere(record, "client")) };
     }
     if (isFanOut) {
@@ -175,8 +180,8 @@ export class EngineTransactions implements api.Transactions {
     return this.recovery.resolve(txnId, request.force === true ? state : undefined);
   }
 
-  list(request: api.TxnListRequest): Promise<api.TxnListResult> {
-    return this.#views.list(request);
+  list(request: api.TxnListRequest, call?: LockdCall): Promise<api.TxnListResult> {
+    return this.#views.list(request, call?.caller);
   }
 
   explain(request: api.ExplainRequest, call?: LockdCall): Promise<api.TxnExplanation> {
@@ -346,7 +351,9 @@ export class EngineTransactions implements api.Transactions {
     if (!(error instanceof LockdApiError)) throw error;
     if (!isDistributed && !inDoubtCodes.test(error.code)) throw error;
     // The in-doubt resolver warns of distributed transactions, once for all calls that wait.
-    const level = isDistributed && this.#served !== undefined ? "debug" : "warn";
+    // Waiting for a prepared one is normal, and its waiters ask every second.
+    const isQuiet = error.code === "txn_prepared" || (isDistributed && this.#served !== undefined);
+    const level = isQuiet ? "debug" : "warn";
     this.#layers.meter.log(level, "txn.in_doubt", { ...fields, code: error.code });
     return "in doubt";
   }
@@ -374,7 +381,7 @@ function addressOf(name: string): ParticipantAddress {
  * any could belong to anybody's transaction, unless the caller declares it local.
  */
 function authorizerOf(
-  { participants: named = [], txnLocal }: api.DecideRequest,
+  { participants: named = [], decider, txnLocal = decider !== undefined }: api.DecideRequest,
   { caller }: LockdCall = {},
   hasOtherIslands = false,
 ): Authorizer | undefined {

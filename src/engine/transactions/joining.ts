@@ -20,10 +20,12 @@ import {
   conflict,
   isDecided,
   isKey,
+  isPrepared,
   isSameParticipant,
   localParticipant,
   type Participant,
   type ParticipantAddress,
+  preparedError,
 } from "./txn-record.ts";
 import { type RequiredRight, requireRights, rightsFor } from "./txn-rights.ts";
 import type { LeasedTxns, TxnScope } from "./txn-scope.ts";
@@ -89,12 +91,13 @@ export class Joining {
 
   /**
    * The participants of an open transaction; empty if it has no record.
-   * @throws txn_conflict when it is decided already
+   * @throws txn_conflict when it is decided already, txn_prepared
    */
   async participants(txnId: string): Promise<readonly Participant[]> {
     const known = await this.#deps.log.find(txnId);
     if (known === undefined) return [];
     if (isDecided(known)) throw conflict(txnId, known.state);
+    if (isPrepared(known)) throw preparedError(known);
     return known.participants;
   }
 
@@ -133,7 +136,7 @@ export class Joining {
    * A user's shell keeps sending the id that it exported, so once that transaction has ended the id
    * is "over", and the lease gets a new one. The exception is an id that still has leases: the
    * remainder of that transaction must not commit on its own.
-   * @throws txn_conflict if the call contradicts an open transaction
+   * @throws txn_conflict if the call contradicts an open transaction, txn_prepared
    */
   openness(
     view: View,
@@ -146,6 +149,7 @@ export class Joining {
     const known = "value" in read ? read.value : { record: undefined, marker: undefined };
     const { record, marker } = known;
     const isDistributed = (): boolean => scope.isDistributed(view, txnId, known, declared);
+    if (isPrepared(record)) throw preparedError(record);
     if (record !== undefined && !isDecided(record)) {
       return {
         openness: record.expiresAtMs <= nowMs ? "overdue" : "open",
@@ -197,7 +201,8 @@ export class Joining {
 
   /**
    * The writes that add keys and messages to a transaction, for the write batch that stages or
-   * delivers them. @throws txn_conflict when it is decided already, namespace_forbidden
+   * delivers them. @throws txn_conflict when it is decided already, txn_prepared,
+   * namespace_forbidden
    */
   joinWrites(view: View, txnId: string, { addresses, ...options }: JoinOptions): readonly Write[] {
     const { log, meter, leased, scope, enlister } = this.#deps;

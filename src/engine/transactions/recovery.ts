@@ -25,8 +25,10 @@ import type { SweepMode } from "./txn-meter.ts";
 import {
   isDecided,
   isLocal,
+  isPrepared,
   markerPrefix,
   type Outcome,
+  preparedError,
   type TxnRecord,
   type TxnState,
   txnName,
@@ -182,9 +184,14 @@ export class Recovery {
 
   /**
    * An operator's last resort. Applies the real outcome if it can be found out; otherwise `forced`,
-   * on this island only. @throws txn_pending, tc_unavailable
+   * on this island only. @throws txn_pending, txn_prepared, tc_unavailable
    */
   async resolve(txnId: string, forced: Outcome | undefined): Promise<ResolveResult> {
+    const own = await this.#deps.log.find(txnId);
+    if (isPrepared(own)) {
+      if (forced === undefined) throw preparedError(own);
+      return this.#force(txnId, forced, own.decider);
+    }
     try {
       await this.catchUp(txnId);
       const state = await this.replay(txnId);
@@ -332,10 +339,15 @@ export class Recovery {
     return mode === "manual" ? status : { state: status.state };
   }
 
-  async #force(txnId: string, state: Outcome): Promise<ResolveResult> {
-    const { meter, recorder, applier } = this.#deps;
-    const decision = await recorder.recordForced({ txnId, state, trigger: "cleanup" });
-    const status = await applier.applyHere(decision);
+  /** The operator takes the place of the voters, or of the database `decider`. */
+  async #force(txnId: string, state: Outcome, decider?: string): Promise<ResolveResult> {
+    const { meter, recorder, applier, router } = this.#deps;
+    const request = { txnId, state, decider, trigger: "cleanup" } as const;
+    const status = await (decider === undefined
+      ? applier.applyHere(await recorder.recordForced(request))
+      : router.decideForLease(request));
+    // The database's own report has come first.
+    if (status.state !== state) return { txnId, state: stateOrThrow(status) };
     meter.count("txn.heuristic");
     meter.log("error", "txn.heuristic", { txn_id: txnId, state, reason: "forced by an operator" });
     return { txnId, state: stateOrThrow(status), heuristic: true };

@@ -4,7 +4,7 @@ import { decodeJsonRecord, encodeJsonRecord } from "../records/envelope.ts";
 import type { Codec } from "../records/record-kind.ts";
 import { shiftInSeconds } from "../time/clock-steps.ts";
 import { toSeconds } from "../time/seconds.ts";
-import type { DecisionMarker, Participant, TxnRecord } from "./txn-record.ts";
+import { type DecisionMarker, isPrepared, type Participant, type TxnRecord } from "./txn-record.ts";
 
 const txnEnvelope = { letter: "T", noun: "transaction" };
 /**
@@ -12,6 +12,8 @@ const txnEnvelope = { letter: "T", noun: "transaction" };
  * never decides one.
  */
 const distributedEnvelope = { letter: "S", noun: "transaction" };
+/** So have prepared ones, which an older version would roll back at their deadline. */
+const preparedEnvelope = { letter: "P", noun: "transaction" };
 const markerEnvelope = { letter: "D", noun: "transaction" };
 
 /** [hash, namespace, key, applied, staged] */
@@ -29,6 +31,8 @@ interface Fields<State, Numbers> {
   q?: 1;
   /** in a marker: shared */
   x?: 1;
+  /** decider */
+  d?: string | undefined;
 }
 
 /** expires, term, created, updated (Unix seconds); decided at (ms) once it is */
@@ -38,7 +42,8 @@ type TxnNumbers = [number, number, number, number, number?];
 type MarkerNumbers = [number, number, number, number];
 
 export const txnCodec: Codec<TxnRecord> = {
-  encode({ txnId, state, participants, decidedAtMs, sends, ...record }, writeId) {
+  encode(record, writeId) {
+    const { txnId, state, participants, decidedAtMs, sends } = record;
     const numbers: TxnNumbers = [
       toSeconds(record.expiresAtMs),
       record.tcTerm,
@@ -53,18 +58,22 @@ export const txnCodec: Codec<TxnRecord> = {
       p: participants.map(fieldsOf),
       n: numbers,
       ...(sends === true ? { q: 1 } : {}),
+      d: record.decider,
     };
+    if (isPrepared(record)) return encodeJsonRecord(preparedEnvelope, fields);
     return encodeJsonRecord(record.shared === true ? distributedEnvelope : txnEnvelope, fields);
   },
 
   decode(name, stored) {
     const isShared = stored[1] === distributedEnvelope.letter.charCodeAt(0);
-    const envelope = isShared ? distributedEnvelope : txnEnvelope;
+    const local =
+      stored[1] === preparedEnvelope.letter.charCodeAt(0) ? preparedEnvelope : txnEnvelope;
+    const envelope = isShared ? distributedEnvelope : local;
     const fields = decodeJsonRecord(name, envelope, stored) as Fields<
       TxnRecord["state"],
       TxnNumbers
     >;
-    const { i: txnId, s: state, p, n, q } = fields;
+    const { i: txnId, s: state, p, n, q, d } = fields;
     const [expiresAtUnix, tcTerm, createdAtUnix, updatedAtUnix, decidedAtMs = 0] = n;
     const value: TxnRecord = {
       txnId,
@@ -78,6 +87,7 @@ export const txnCodec: Codec<TxnRecord> = {
       decidedAtMs: state === "pending" || decidedAtMs > 0 ? decidedAtMs : updatedAtUnix * 1000,
       ...(q === 1 ? { sends: true } : {}),
       ...(isShared ? { shared: true } : {}),
+      ...(d && { decider: d }),
     };
     return { value, writeId: fields.w };
   },
@@ -99,12 +109,13 @@ export const markerCodec: Codec<DecisionMarker> = {
       p: participants.map(fieldsOf),
       n: [toSeconds(expiresAtMs), tcTerm, toSeconds(createdAtMs), toSeconds(decidedAtMs)],
       ...(marker.shared === true ? { x: 1 } : {}),
+      d: marker.decider,
     };
     return encodeJsonRecord(markerEnvelope, fields);
   },
 
   decode(name, stored) {
-    const { w, i, s, p, n, x } = decodeJsonRecord(name, markerEnvelope, stored) as Fields<
+    const { w, i, s, p, n, x, d } = decodeJsonRecord(name, markerEnvelope, stored) as Fields<
       DecisionMarker["state"],
       MarkerNumbers
     >;
@@ -115,9 +126,9 @@ export const markerCodec: Codec<DecisionMarker> = {
       createdAtMs: createdAtUnix * 1000,
       decidedAtMs: decidedAtUnix * 1000,
     };
-    const shared = x === 1 ? { shared: true as const } : {};
+    const kind = { ...(x === 1 && { shared: true as const }), ...(d && { decider: d }) };
     return {
-      value: { txnId: i, state: s, participants: p.map(participantOf), ...numbers, ...shared },
+      value: { txnId: i, state: s, participants: p.map(participantOf), ...numbers, ...kind },
       writeId: w,
     };
   },

@@ -5,6 +5,7 @@
  * have applied it, the record is replaced by a marker that remembers the outcome.
  */
 
+import { deciderName } from "../../api/deciders.ts";
 import { failure, type LockdApiError } from "../../api/errors.ts";
 import { byBytes } from "../../platform/bytes/buffers.ts";
 import { floorToSecond } from "../time/seconds.ts";
@@ -53,6 +54,17 @@ export interface TxnRecord {
   readonly sends?: true;
   /** True for a distributed transaction, which votes decide. The name is part of the protocol. */
   readonly shared?: true;
+  /** The database that decides it; set when it is prepared, and kept with the outcome. */
+  readonly decider?: string;
+}
+
+/**
+ * A local transaction that only its database can end. Its record is not written again until then,
+ * so `updatedAtMs` is the time when it was prepared, and `expiresAtMs` no longer counts.
+ */
+export interface PreparedRecord extends TxnRecord {
+  readonly state: "pending";
+  readonly decider: string;
 }
 
 export interface DecidedRecord extends TxnRecord {
@@ -74,6 +86,7 @@ export interface DecisionMarker {
   /** The first `markerParticipantsMax` participants, for `explain`. */
   readonly participants: readonly Participant[];
   readonly shared?: true;
+  readonly decider?: string;
 }
 
 /** What a store has of one transaction. The marker is read only if there is no record. */
@@ -95,6 +108,19 @@ export function conflict(txnId: string, state: string): LockdApiError {
 
 export function isDecided(record: TxnRecord): record is DecidedRecord {
   return record.state !== "pending";
+}
+
+export function isPrepared(record: TxnRecord | undefined): record is PreparedRecord {
+  return record?.decider !== undefined && record.state === "pending";
+}
+
+export function preparedError({ txnId, decider }: PreparedRecord): LockdApiError {
+  const detail = `transaction ${txnId} is prepared, and waits for ${deciderName(decider)}`;
+  return failure("txn_prepared", detail);
+}
+
+export function notLocal(txnId: string): LockdApiError {
+  return failure("txn_conflict", `transaction ${txnId} is not local, so no database can decide it`);
 }
 
 export const txnPrefix = "t/";
@@ -198,5 +224,6 @@ function toMarker(record: DecidedRecord, times: MarkerTimes): DecisionMarker {
     expiresAtMs: Math.max(record.expiresAtMs, floorToSecond(times.nowMs) + times.retentionMs),
     participants: participants.slice(0, markerParticipantsMax),
     ...(record.shared === true ? { shared: true } : {}),
+    ...(record.decider && { decider: record.decider }),
   };
 }

@@ -46,7 +46,7 @@ export interface StageStateRequest {
 /** The record with changes on top of what this transaction has staged so far. */
 export function withStaged(
   record: KeyRecord,
-  { txnId = "" }: LeaseClaim,
+  { txnId = "" }: Pick<LeaseClaim, "txnId">,
   changes: Partial<StagedChanges>,
   nowMs: number,
 ): KeyRecord & { readonly staged: StagedChanges } {

@@ -3,10 +3,11 @@
  * so it can be interrupted anywhere and repeated.
  */
 
-import { LockdError } from "../../../api/errors.ts";
+import { failure, LockdError } from "../../../api/errors.ts";
 import { type KeyRecord, recordName } from "../../keys/key-record.ts";
-import { discarded } from "../../keys/leases/lease-rules.ts";
+import { discarded, runningLease } from "../../keys/leases/lease-rules.ts";
 import { committed } from "../../keys/leases/release.ts";
+import { withStaged } from "../../keys/state/stage.ts";
 import type { Cleaned } from "../../keys/transition.ts";
 import { pause } from "../../ports/clock.ts";
 import type { ParticipantStatus } from "../../queues/message-transactions.ts";
@@ -25,6 +26,7 @@ import {
   isKey,
   isLocal,
   messagePart,
+  notLocal,
   type Participant,
   type TxnRecord,
 } from "../txn-record.ts";
@@ -96,6 +98,36 @@ export class ParticipantApplier {
     meter.count("txn.apply.failed", [state], report.failed.length);
     meter.count("txn.apply.retries", [state], report.retries);
     return report;
+  }
+
+  /**
+   * The writes that keep the keys of a transaction that is being prepared beyond their leases. An
+   * explicit lease with staged changes lasts until the outcome is known, so a key without changes
+   * gets an empty one. @throws txn_conflict if a key or a message is no longer the transaction's
+   */
+  holdWrites(view: View, txnId: string, participants: readonly Participant[]): readonly Write[] {
+    const { keys: repository, settings } = this.#deps;
+    const lost = ({ namespace, key }: Participant): Error =>
+      failure("txn_conflict", `transaction ${txnId} does not hold ${namespace}/${key} any more`);
+    for (const one of participants) {
+      if (!isLocal(settings, one)) throw notLocal(txnId);
+      const { now = "staged", explicit } = this.messageStatus(view, one, txnId) ?? {};
+      // An implicit delivery is acked and redelivered without a look at any transaction.
+      if (now !== "staged" && !(now === "leased" && explicit === true)) throw lost(one);
+    }
+    const keys = participants.filter(isKey);
+    const refOf = ({ namespace, key }: Participant) => repository.ref(recordName(namespace, key));
+    const records = view.readAll(keys.map(refOf));
+    return keys.flatMap((one, at) => {
+      const record = records[at];
+      const lease = record && runningLease(record, view.nowMs);
+      if (record === undefined || lease?.txnId !== txnId) throw lost(one);
+      if (lease.shared === true) throw notLocal(txnId);
+      if (lease.explicit && record.staged !== undefined) return [];
+      const explicit = { ...record, lease: { ...lease, explicit: true } };
+      const held = withStaged(explicit, { txnId }, {}, view.nowMs);
+      return repository.put(refOf(one).name, record, { record: held, garbage: [] });
+    });
   }
 
   /** The first message on this island that no longer belongs to the transaction. */

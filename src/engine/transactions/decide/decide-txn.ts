@@ -7,9 +7,14 @@ import {
   type DecisionMarker,
   type DecisionTimes,
   isDecided,
+  isKey,
+  isPrepared,
   mergedParticipants,
+  notLocal,
   type Outcome,
   type Participant,
+  type PreparedRecord,
+  preparedError,
   type StoredTxn,
   type TxnRecord,
   type TxnState,
@@ -30,6 +35,10 @@ export interface RecordUpdate {
   readonly sends?: true;
   /** Sets `TxnRecord.shared`. An outcome in `state` is then final: no deadline overrules it. */
   readonly shared?: boolean | undefined;
+  /** With `pending`, prepares the transaction; otherwise `state` is this database's outcome. */
+  readonly decider?: string | undefined;
+  /** The request adds nothing, and only extends the deadline. */
+  readonly renewal?: boolean | undefined;
 }
 
 type TxnDecision =
@@ -49,20 +58,23 @@ export function decideTxn(
   request: RecordUpdate,
   times: DecisionTimes,
 ): TxnDecision {
-  const { txnId, state, sends } = request;
+  const { txnId, state, sends, decider } = request;
   const { nowMs } = times;
   const marker = stored !== undefined && stored.expiresAtMs > nowMs ? stored : undefined;
+  if (isPrepared(record)) return fromPrepared(record, request, times);
   if (record === undefined && marker !== undefined) {
-    if (state !== "pending") return fromMarker(marker, request);
+    if (state !== "pending" || decider !== undefined) return fromMarker(marker, request);
     // A rolled-back id cannot start a new transaction while its marker exists: a client unaware of
     // the rollback would commit the remainder of what it takes for one transaction. A committed id
     // may be reused, but not by a message: its producer would take it for part of that commit.
-    if (marker.state === "rollback" || sends === true || marker.shared === true) {
+    // Nor after a database's commit, whose repeated report must find that outcome.
+    const isFinal = marker.shared === true || marker.decider !== undefined;
+    if (marker.state === "rollback" || sends === true || isFinal) {
       return { kind: "refuse", error: conflict(txnId, marker.state) };
     }
   }
   const base = record ?? freshRecord(txnId, nowMs);
-  const refused = termError(base, request);
+  const refused = deciderError(record, request) ?? termError(base, request);
   if (refused !== undefined) return { kind: "refuse", error: refused };
   // A stored decision never changes.
   if (isDecided(base) && base.state !== state) {
@@ -78,7 +90,36 @@ export function decideTxn(
  */
 export function dueOutcome(record: TxnRecord, nowMs: number): Outcome | undefined {
   if (isDecided(record)) return record.state;
-  return record.expiresAtMs <= nowMs ? "rollback" : undefined;
+  return record.expiresAtMs <= nowMs && !isPrepared(record) ? "rollback" : undefined;
+}
+
+/** Only its database ends a prepared transaction. A renewal or a second prepare changes nothing. */
+function fromPrepared(
+  record: PreparedRecord,
+  request: RecordUpdate,
+  times: DecisionTimes,
+): TxnDecision {
+  const { state, decider, renewal, participants = [] } = request;
+  const isOwn = decider === record.decider;
+  if (isOwn && state !== "pending") return merge(record, false, request, times);
+  const { length } = mergedParticipants(record.participants, participants);
+  const isRepeat = isOwn && length === record.participants.length;
+  if (isRepeat || renewal === true) return { kind: "recorded", record, changed: false };
+  return { kind: "refuse", error: preparedError(record) };
+}
+
+/** Why a request with a decider does not fit a transaction that is not prepared. */
+function deciderError(record: TxnRecord | undefined, request: RecordUpdate) {
+  const { txnId, state, decider, participants = [] } = request;
+  if (decider === undefined || (record !== undefined && isDecided(record))) return undefined;
+  // A transaction that only holds keys has no record before its prepare.
+  if (record === undefined && !(state === "pending" && participants.some(isKey))) {
+    return failure("txn_not_found", `nothing is known of transaction ${txnId}`);
+  }
+  if (state === "commit") {
+    return failure("txn_conflict", `transaction ${txnId} is not prepared for a database`);
+  }
+  return hasTerms(record ?? { tcTerm: 0 }, request) ? notLocal(txnId) : undefined;
 }
 
 /** Responds from the marker of a finished transaction. */
@@ -151,8 +192,10 @@ function merge(
   const updatedAtMs = floorToSecond(nowMs);
   const latest = Math.max(base.expiresAtMs, request.expiresAtMs ?? 0);
   const deadline = latest === 0 ? updatedAtMs + defaultTtlMs : latest;
-  const isLate =
-    !isDistributed && !isDecided(base) && request.state === "commit" && deadline <= nowMs;
+  const decider = request.state === "pending" ? request.decider : undefined;
+  const hasDeadline = !isDistributed && !isDecided(base) && !isPrepared(base);
+  const isBinding = request.state === "commit" || decider !== undefined;
+  const isLate = hasDeadline && isBinding && deadline <= nowMs;
   const state = isLate ? "rollback" : request.state;
   const record: TxnRecord = {
     ...base,
@@ -163,6 +206,8 @@ function merge(
     updatedAtMs,
     ...(request.sends === true ? { sends: true as const } : {}),
     ...(isDistributed ? { shared: true as const } : {}),
+    // `sends` keeps the deliveries of a prepared transaction beyond their leases.
+    ...(decider !== undefined && !isLate ? { decider, sends: true as const } : {}),
     decidedAtMs: state === "pending" || isDecided(base) ? base.decidedAtMs : nowMs,
   };
   // A late commit is stored as a rollback; with terms, the coordinator then reports a conflict.
@@ -171,6 +216,7 @@ function merge(
 
 function differs(before: TxnRecord, after: TxnRecord): boolean {
   if (before.state !== after.state || before.tcTerm !== after.tcTerm) return true;
+  if (before.decider !== after.decider) return true;
   if (before.participants.length !== after.participants.length) return true;
   // A stored decision is not rewritten just to extend its retention.
   if (after.state !== "pending") return false;

@@ -31,7 +31,7 @@ import type { TxnScope } from "../txn-scope.ts";
 import { decideTxn, type RecordUpdate } from "./decide-txn.ts";
 
 /** A request to commit, roll back or join a transaction. */
-export interface DecisionRequest extends Omit<RecordUpdate, "sends" | "shared"> {
+export interface DecisionRequest extends Omit<RecordUpdate, "sends" | "shared" | "renewal"> {
   readonly trigger: Trigger;
   /** The client's certificate, if there is one; `txn-rights.ts` says which rights it needs. */
   readonly caller?: Caller | undefined;
@@ -115,7 +115,8 @@ export class DecisionRecorder {
     };
     const recordOnly = () => (changed ? log.recordWrites(view, record, done) : []);
     // A "pending" request only joins; it never applies an outcome, even an existing one.
-    if (request.state === "pending" || !isDecided(record)) {
+    // The exception is a prepare that comes too late, and has itself rolled the transaction back.
+    if ((request.state === "pending" && !changed) || !isDecided(record)) {
       return { kind: "write", writes: recordOnly(), result: { state } };
     }
     const batch = hasRoomToApply ? applier.batch(view, record, trigger, done) : undefined;

@@ -2,13 +2,17 @@
  * Decides local transactions. The transaction's record in this store is the only authority: the
  * first outcome that is written there by compare-and-swap is final.
  */
-import type { Decision, View, Write } from "../../records/decision.ts";
+import { failure } from "../../../api/errors.ts";
+import { batchStepsMax } from "../../ports/store.ts";
+import { also, type Decision, type View, type Write } from "../../records/decision.ts";
 import type { DurableDecision } from "../apply/outcome-applier.ts";
 import type { ParticipantApplier } from "../apply/participant-applier.ts";
 import type { TxnServices } from "../dependencies.ts";
 import {
   conflict,
   isDecided,
+  isPrepared,
+  mergedParticipants,
   type Participant,
   type StoredTxn,
   type TxnState,
@@ -44,6 +48,10 @@ export class LocalDecider {
       return recorder.record(attempt, stored, rollback, report);
     }
     const decision = recorder.record(attempt, stored, request);
+    const isPrepare = request.decider !== undefined && !isPrepared(stored.record);
+    if (isPrepare && decision.kind === "write" && decision.result.state === "pending") {
+      return also(decision, this.#holdWrites(attempt, stored, request));
+    }
     if (decision.kind === "refuse" || request.state !== "commit") return decision;
     const { state, unapplied } = decision.result;
     if (state !== "rollback" || unapplied?.kind !== "record") return decision;
@@ -69,6 +77,23 @@ export class LocalDecider {
    */
   lostDelivery(view: View, { record }: StoredTxn, wanted: TxnState): Participant | undefined {
     if (wanted !== "commit" || record?.sends !== true || isDecided(record)) return undefined;
-    return this.#deps.participants.firstLost(view, record);
+    // The prepare has checked the deliveries, and the database has committed since.
+    return isPrepared(record) ? undefined : this.#deps.participants.firstLost(view, record);
+  }
+
+  /** The writes to keys that go into one batch with a prepared record. */
+  #holdWrites(
+    { view, hasRoomToApply }: BatchAttempt,
+    { record }: StoredTxn,
+    { txnId, participants: named = [] }: DecisionRequest,
+  ): readonly Write[] {
+    if (!hasRoomToApply) {
+      // The record takes one step of the batch, and a new record takes two.
+      const limit = `${batchStepsMax - 2} of them, or fewer if their states are large`;
+      const detail = `transaction ${txnId} holds too many unchanged keys; a prepare takes ${limit}`;
+      throw failure("invalid_body", detail);
+    }
+    const participants = mergedParticipants(record?.participants ?? [], named);
+    return this.#deps.participants.holdWrites(view, txnId, participants);
   }
 }

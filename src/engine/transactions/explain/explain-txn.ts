@@ -1,21 +1,36 @@
 /** Human-readable explanations of a transaction. Pure. */
 
+import { deciderName, settleAdvice } from "../../../api/deciders.ts";
 import type { TxnExplanation, TxnParticipantStory, TxnSummary } from "../../../api/transactions.ts";
 import type { RestoreMark } from "../../backup/restore-mark.ts";
 import { birthOf } from "../../consensus/txn-ids.ts";
 import type { KeyRecord } from "../../keys/key-record.ts";
 import type { ParticipantStatus } from "../../queues/message-transactions.ts";
 import { toSeconds } from "../../time/seconds.ts";
-import { type DecisionMarker, isDecided, type Participant, type TxnRecord } from "../txn-record.ts";
+import {
+  type DecisionMarker,
+  isDecided,
+  isPrepared,
+  type Participant,
+  type TxnRecord,
+} from "../txn-record.ts";
 
-/** True if it needs attention: pending past its deadline, or decided but not fully applied. */
+/** Milliseconds after which a prepared transaction is in doubt; its program needs far fewer. */
+const preparedMsMax = 10_000;
+
+/**
+ * True if it needs attention: prepared for too long, pending past its deadline, or decided but not
+ * fully applied.
+ */
 export function isInDoubt(record: TxnRecord, nowMs: number): boolean {
+  if (isPrepared(record)) return nowMs - record.updatedAtMs > preparedMsMax;
   if (!isDecided(record)) return record.expiresAtMs <= nowMs;
   return record.participants.some(({ applied }) => !applied);
 }
 
 export function summaryOf(record: TxnRecord, nowMs: number): TxnSummary {
-  const { txnId, state, participants, tcTerm, shared } = record;
+  const { txnId, state, participants, tcTerm, shared, decider } = record;
+  const inDoubt = isInDoubt(record, nowMs);
   return {
     txnId,
     state,
@@ -25,7 +40,12 @@ export function summaryOf(record: TxnRecord, nowMs: number): TxnSummary {
     createdAtUnix: toSeconds(record.createdAtMs),
     updatedAtUnix: toSeconds(record.updatedAtMs),
     ...(shared && { shared }),
-    inDoubt: isInDoubt(record, nowMs),
+    inDoubt,
+    ...(decider && { decider }),
+    ...(isPrepared(record) && {
+      waitsFor: deciderName(record.decider),
+      ...(inDoubt && { inDoubtSinceUnix: toSeconds(record.updatedAtMs + preparedMsMax) }),
+    }),
   };
 }
 
@@ -54,13 +74,20 @@ export function explainRecord(
   participants: readonly TxnParticipantStory[],
   nowMs: number,
 ): TxnExplanation {
-  const { txnId, state, createdAtUnix, expiresAtUnix, tcTerm } = summaryOf(record, nowMs);
+  const summary = summaryOf(record, nowMs);
+  const { txnId, state, createdAtUnix, expiresAtUnix, tcTerm, shared, decider, waitsFor } = summary;
   const decidedAtUnix = isDecided(record) ? toSeconds(record.decidedAtMs) : undefined;
   const story = [
     `began at ${time(createdAtUnix)} and has ${counted(participants.length, "participant")}`,
   ];
   if (decidedAtUnix !== undefined) {
     story.push(`was decided at ${time(decidedAtUnix)}: ${state}`, ...missingText(participants));
+  } else if (decider !== undefined) {
+    story.push(
+      `was prepared at ${time(summary.updatedAtUnix)}, and waits for ${waitsFor}`,
+      `keeps its keys and messages until then; if its program has ended, ${settleAdvice(decider)}`,
+      "if that database is gone for good, `lockd txn resolve --force` applies your own outcome",
+    );
   } else if (record.expiresAtMs <= nowMs) {
     story.push(`is not decided; its time ran out at ${time(expiresAtUnix)}`);
     story.push("will be rolled back by the next recovery pass: `lockd txn replay` does it now");
@@ -70,14 +97,15 @@ export function explainRecord(
     );
   }
   const known = { txnId, state, participants, createdAtUnix, decidedAtUnix, expiresAtUnix, tcTerm };
-  return { ...known, ...(record.shared && { shared: true }), record: "recorded", story };
+  const kind = { ...(shared && { shared }), ...(decider && { decider, waitsFor }) };
+  return { ...known, ...kind, record: "recorded", story };
 }
 
 export function explainMarker(
   marker: DecisionMarker,
   participants: readonly TxnParticipantStory[],
 ): TxnExplanation {
-  const { txnId, state, tcTerm, shared } = marker;
+  const { txnId, state, tcTerm, shared, decider } = marker;
   const createdAtUnix = toSeconds(marker.createdAtMs);
   const decidedAtUnix = toSeconds(marker.decidedAtMs);
   const expiresAtUnix = toSeconds(marker.expiresAtMs);
@@ -94,7 +122,8 @@ export function explainMarker(
     `is remembered until ${time(expiresAtUnix)}`,
   ];
   const known = { txnId, state, participants, expiresAtUnix, tcTerm, createdAtUnix, decidedAtUnix };
-  return { ...known, ...(shared && { shared }), record: "finished", story };
+  const kind = { ...(shared && { shared }), ...(decider && { decider }) };
+  return { ...known, ...kind, record: "finished", story };
 }
 
 /**

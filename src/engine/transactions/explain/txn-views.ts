@@ -1,11 +1,11 @@
 /** Lists and explains transactions. Changes nothing. */
 
-import { isAllowed } from "../../../api/access.ts";
+import { anyNamespace, type Caller, isAllowed } from "../../../api/access.ts";
 import { failure } from "../../../api/errors.ts";
 import { islandProblems, voterName } from "../../../api/island-health.ts";
 import type { Islands } from "../../../api/islands.ts";
 import type { LockdCall } from "../../../api/lockd.ts";
-import { coordinatorPermissions } from "../../../api/operations/transactions.ts";
+import { coordinatorPermissions, decidePermissions } from "../../../api/operations/transactions.ts";
 import type * as api from "../../../api/transactions.ts";
 import { readRestoreMark } from "../../backup/restore-mark.ts";
 import { birthOf, checkTxnId } from "../../consensus/txn-ids.ts";
@@ -54,12 +54,19 @@ export class TxnViews {
     this.#deps = deps;
   }
 
-  async list(request: api.TxnListRequest): Promise<api.TxnListResult> {
-    const { state, inDoubt, after, limit } = checkList(request);
+  async list(request: api.TxnListRequest, caller?: Caller): Promise<api.TxnListResult> {
+    const { state, inDoubt, after, limit, decider } = checkList(request);
+    // A listing by decider takes no right to read, so it shows only what its caller may decide.
+    const isForDecider = (txn: api.TxnSummary | api.DamagedTxn): boolean =>
+      "state" in txn &&
+      txn.state === "pending" &&
+      txn.decider === decider &&
+      isAllowed(caller, decidePermissions(txn.participants, anyNamespace));
     const found: api.TxnSummary[] = [];
     const damaged: api.DamagedTxn[] = [];
     let cursor: string | undefined;
     for await (const txn of this.#all(after)) {
+      if (decider !== undefined && !isForDecider(txn)) continue;
       if ("detail" in txn) damaged.push(txn);
       else if ((state ?? txn.state) === txn.state && (!inDoubt || txn.inDoubt)) found.push(txn);
       if (found.length + damaged.length < limit) continue;

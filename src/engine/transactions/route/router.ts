@@ -24,6 +24,7 @@ import { participantsText, sweepModeOf, type Trigger } from "../txn-meter.ts";
 import {
   conflict,
   isDecided,
+  notLocal,
   type Participant,
   type StoredTxn,
   type TxnRecord,
@@ -200,6 +201,7 @@ export class TxnRouter {
         requireRights(caller, txnId, rightsFor(stored.record.participants));
       }
       if (isLocal) return local.decide(attempt, stored, request);
+      if (request.decider !== undefined) throw notLocal(txnId);
       const hasLost = local.lostDelivery(attempt.view, stored, state) !== undefined;
       return { kind: "keep", result: { wanted: hasLost ? "rollback" : state } };
     });
