@@ -37,6 +37,7 @@ export type * as wire from "./api/lockd.ts";
 /** The protocol's types for queues, for implementing a `Transport`. */
 export type * as queueWire from "./api/queues.ts";
 export { withCorrelation } from "./client/client.ts";
+export type * from "./client/database/ports.ts";
 export { Document, type DocumentInput } from "./client/document.ts";
 export * from "./client/error-tests.ts";
 export * from "./client/free-functions.ts";

@@ -27,6 +27,7 @@ import { keyDescription } from "./results.ts";
 import { Session } from "./session.ts";
 import { documentOf } from "./state-calls.ts";
 import { runTransaction } from "./txn/run-transaction.ts";
+import { RunningTransaction } from "./txn/running-transaction.ts";
 import { tcCalls, txnCalls } from "./txn/txn-calls.ts";
 import type { LockdClient, SessionOptions } from "./types.ts";
 import { leaseCall, openSession, trySession, tryWithLease, withLease } from "./with-lease.ts";
@@ -50,7 +51,11 @@ class Client extends QueryCalls implements LockdClient {
   readonly observation = observationOf(this);
   readonly txn = txnCalls(this);
   readonly tc = tcCalls(this);
-  readonly transaction: LockdClient["transaction"] = (work, o) => runTransaction(this, work, o);
+  readonly transaction: LockdClient["transaction"] = (work, o) =>
+    runTransaction(this, work, o, (options) => new RunningTransaction(this, options));
+
+  readonly database: LockdClient["database"] = async (adapter) =>
+    await (await import("./database/database.ts")).openDatabase(this, adapter);
 
   constructor(shared: ClientShared, correlationId: string | undefined) {
     super(shared, correlationId);

@@ -3,6 +3,7 @@ import type { BundleOptions } from "../api/credentials.ts";
 import type { Lockd } from "../api/lockd.ts";
 import type { CommonOptions, ServerOptions } from "../platform/client-ports.ts";
 import type { Call, InNamespace } from "./call-types.ts";
+import type { DatabaseAdapter, ResourceManager, SettleResult } from "./database/ports.ts";
 import type {
   AcquireRequest,
   AttachmentReader,
@@ -103,6 +104,58 @@ export interface TransactionMethods {
    * when it is unknown whether the commit was recorded (ask `txn.replay` later)
    */
   transaction<T>(work: (tx: Transaction) => Promise<T>, o?: Call<TransactionOptions>): Promise<T>;
+  /** As `postgres`, for any database that has an adapter. */
+  database<Handle>(adapter: DatabaseAdapter<Handle>): Promise<Database<Handle>>;
+}
+
+/**
+ * A database that decides transactions of one client. While it is open, it finishes the
+ * transactions that other programs have left waiting for it. It closes with its client.
+ */
+export interface Database<Handle> extends AsyncDisposable {
+  /** The name under which stores know the database. */
+  readonly decider: string;
+  /**
+   * As `client.transaction`, with SQL: rows, keys and messages commit together or not at all.
+   * `retries` also covers serialization failures, deadlocks and lost connections.
+   *
+   * @example await shop.transaction(async (tx) => {
+   *   await tx.sql((db) => db.query("INSERT INTO users VALUES ($1)", [name]));
+   *   await tx.enqueue("mails", name);
+   * });
+   * @throws what `work` throws; database_unavailable, with `outcomeUnknown` if the database went
+   * away during its commit
+   */
+  transaction<T>(
+    work: (tx: DatabaseTransaction<Handle>) => Promise<T>,
+    o?: Call<Omit<TransactionOptions, "islands">>,
+  ): Promise<T>;
+  /**
+   * Adds a further database, which takes part by two-phase commit. Call it at the start, so that
+   * recovery covers it, and pass the result to `tx.on`.
+   */
+  with<Other>(manager: ResourceManager<Other>): Promise<ResourceManager<Other>>;
+  /** Runs recovery once, now. It also runs by itself, every 5 s. */
+  settle(): Promise<SettleResult>;
+  /** Stops recovery, and deletes the outcome rows that are done with. The pool stays open. */
+  close(): Promise<void>;
+}
+
+/** What a transaction does in one database. */
+export interface SqlCalls<Handle> {
+  /**
+   * Runs `work` in the database's transaction, and returns its result. The first call begins that
+   * transaction, and the end of the body commits it. Never send `COMMIT` or `ROLLBACK` yourself.
+   */
+  sql<T>(work: (db: Handle) => T | PromiseLike<T>): Promise<T>;
+}
+
+/** What the body of a transaction with a database works with. */
+export interface DatabaseTransaction<Handle> extends Omit<Transaction, "on">, SqlCalls<Handle> {
+  /** The same transaction on another store: that of the client which has opened `database`. */
+  on(database: Database<unknown>): TransactionCalls;
+  /** The same transaction in a further database, as `with` has returned it. */
+  on<Other>(further: ResourceManager<Other>): SqlCalls<Other>;
 }
 
 /** What the body of a transaction works with. */

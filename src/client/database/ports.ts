@@ -4,6 +4,7 @@
  * (`ResourceManager`). Only the program that holds their connections talks to them.
  */
 import type { Outcome } from "../../api/islands.ts";
+import type { TxnResult } from "../../api/transactions.ts";
 
 /**
  * A database whose own commit decides a transaction. It keeps a table of outcome rows, with the id
@@ -87,4 +88,12 @@ export interface ResourceTransaction<Handle> {
   prepare(decider: string, txnId: string): Promise<void>;
   /** Ends the transaction, or else closes its connection. It never rejects. */
   abort(): Promise<void>;
+}
+
+/** What one pass of recovery has done with the transactions that waited for a database. */
+export interface SettleResult {
+  /** Those that it has finished, with their outcomes. */
+  readonly settled: readonly TxnResult[];
+  /** Those that still wait, for example because their program is running. */
+  readonly unsettled: readonly { readonly txnId: string; readonly error: unknown }[];
 }

@@ -156,6 +156,7 @@ export const consumerOptions = {
   withState: "flag",
   handler: "function",
   settle: "text",
+  database: "any",
   workers: "number",
   subscribe: { ...consumeOptions, prefetch: "number" },
   restart: { ...backoffOptions, immediateRetries: "number", maxFailures: "number" },
@@ -216,6 +217,7 @@ export const clientSignatures = {
     ["work", "function"],
     ["options?", transaction],
   ],
+  database: [["adapter", "any"]],
   enqueue: enqueueParameters,
   dequeue: dequeueParameters,
   dequeueWithState: dequeueParameters,
@@ -332,6 +334,13 @@ export const transactionSignatures = {
   dequeue: [queue, ["options?", dequeue]],
   dequeueWithState: [queue, ["options?", dequeue]],
 } as const satisfies Signatures<TransactionCalls>;
+
+export const databaseSignatures = {
+  transaction: clientSignatures.transaction,
+  with: [["pool", "any"]],
+} as const;
+
+export const sqlSignatures = { sql: [["work", "function"]] } as const;
 
 const decisionParameters = [["decision", "object"], callParameter] as const;
 const ofTxn = [["txnId", "text"], callParameter] as const;

@@ -1,11 +1,11 @@
 /** `startConsumers` and `runConsumers`: subscriptions with handlers, restarted after failures. */
 import { hostname } from "node:os";
-import { LockdConfigError } from "../../api/errors.ts";
 import { withinGrace } from "../../platform/pause.ts";
-import { callOptions } from "../call-options.ts";
+import { anySignal, callOptions } from "../call-options.ts";
 import type { Call } from "../call-types.ts";
 import { type InternalClient, internalsOf } from "../client-base.ts";
-import { checkArguments, checkOptions } from "../guard/argument-checks.ts";
+import type { MessageTransactions } from "../database/message-transactions.ts";
+import { checkArguments, checkOptions, invalidOption } from "../guard/argument-checks.ts";
 import { atCaller } from "../guard/guard.ts";
 import { call, consumerOptions } from "../guard/signatures.ts";
 import type { LockdClient } from "../types.ts";
@@ -14,9 +14,11 @@ import type {
   ConsumerConfig,
   ConsumerEvent,
   ConsumerGroup,
+  DatabaseConsumerConfig,
   RestartPolicy,
 } from "./consumer-types.ts";
 import type { Message } from "./message.ts";
+import type { SubscribeOptions } from "./queue-types.ts";
 import { isFatal, restartPauseMs, restartPolicy } from "./retry-pauses.ts";
 import {
   handleMessage,
@@ -35,16 +37,16 @@ import {
  *   await group.done;
  * @throws LockdConfigError when nothing, or something impossible, is to be consumed
  */
-export function startConsumers(
+export function startConsumers<Handle = unknown>(
   client: LockdClient,
-  configs: readonly ConsumerConfig[],
+  configs: readonly (ConsumerConfig | DatabaseConsumerConfig<Handle>)[],
   o?: Call<object>,
 ): ConsumerGroup {
   try {
     const inside = internalsOf(client, "startConsumers");
     const signature = { client: "any", consumers: "list", "options?": call } as const;
     checkArguments("startConsumers", Object.entries(signature), [client, configs, o]);
-    return startGroup(inside, configs, o);
+    return startGroup(inside, configs as readonly ConsumerConfig[], o);
   } catch (error) {
     throw atCaller(error, startConsumers);
   }
@@ -90,9 +92,9 @@ function startGroup(
 }
 
 /** As {@link startConsumers}; resolves when all have stopped. */
-export async function runConsumers(
+export async function runConsumers<Handle = unknown>(
   client: LockdClient,
-  configs: readonly ConsumerConfig[],
+  configs: readonly (ConsumerConfig | DatabaseConsumerConfig<Handle>)[],
   o?: Call<object>,
 ): Promise<void> {
   try {
@@ -103,21 +105,39 @@ export async function runConsumers(
 }
 
 function checkConfigs(configs: readonly ConsumerConfig[]): readonly ConsumerConfig[] {
-  const invalid = (message: string) => new LockdConfigError("invalid_option", message);
-  if (configs.length === 0) throw invalid("name at least one queue to consume");
+  if (configs.length === 0) throw invalidOption("name at least one queue to consume");
   for (const config of configs) {
     const { queue, handler, workers = 1, settle = "auto" } = config ?? {};
     if (typeof config === "object") checkOptions("a consumer", consumerOptions, { ...config });
-    if (typeof queue !== "string" || queue.trim() === "") throw invalid("a consumer needs a queue");
-    if (typeof handler !== "function") throw invalid(`the consumer of "${queue}" needs a handler`);
+    if (typeof queue !== "string" || queue.trim() === "")
+      throw invalidOption("a consumer needs a queue");
+    if (typeof handler !== "function")
+      throw invalidOption(`the consumer of "${queue}" needs a handler`);
     if (!Number.isInteger(workers) || workers < 1) {
-      throw invalid(`the consumer of "${queue}" needs 1 or more workers`);
+      throw invalidOption(`the consumer of "${queue}" needs 1 or more workers`);
     }
     if (settle !== "auto" && settle !== "manual") {
-      throw invalid(`settle of the consumer of "${queue}" must be "auto" or "manual"`);
+      throw invalidOption(`settle of the consumer of "${queue}" must be "auto" or "manual"`);
     }
   }
   return configs;
+}
+
+/** @throws LockdConfigError */
+function transactionsOf(
+  client: InternalClient,
+  { queue, database, settle }: ConsumerConfig,
+): MessageTransactions<unknown> | undefined {
+  if (database === undefined) return undefined;
+  // The database's code is loaded only by programs that open one.
+  const opened: { client?: InternalClient; messageTransactions(): MessageTransactions<unknown> } =
+    Object(database);
+  const consumer = `the consumer of "${queue}"`;
+  if (opened.client?.shared !== client.shared) {
+    throw invalidOption(`the database of ${consumer} must be await client.postgres(pool)`);
+  }
+  if (settle === "manual") throw invalidOption(`${consumer} settles by its database's commit`);
+  return opened.messageTransactions();
 }
 
 /** An `onError` hook threw or returned an error: the consumer gives up with that as the cause. */
@@ -133,7 +153,10 @@ class ConfiguredConsumer {
   readonly #config: ConsumerConfig;
   readonly #signal: AbortSignal;
   readonly #options: SubscriptionConfig;
+  readonly #subscribeOptions: SubscribeOptions;
   readonly #policy: RestartPolicy;
+  /** Set for a consumer with a database. */
+  readonly #transactions: MessageTransactions<unknown> | undefined;
   /** Subscriptions so far. */
   #attempt = 0;
 
@@ -146,8 +169,9 @@ class ConfiguredConsumer {
     this.#policy = restartPolicy(config.restart);
     const { namespace, withState } = config;
     const owner = config.subscribe?.owner ?? this.#owner();
-    const options = { ...config.subscribe, namespace, withState, owner };
-    this.#options = subscriptionConfig(client, config.queue, options);
+    this.#subscribeOptions = { ...config.subscribe, namespace, withState, owner };
+    this.#options = subscriptionConfig(client, config.queue, this.#subscribeOptions);
+    this.#transactions = transactionsOf(client, config);
   }
 
   /** Resolves once stopped. @throws the error that made the worker give up */
@@ -167,7 +191,8 @@ class ConfiguredConsumer {
     await this.#config.onStart?.(this.#event());
     let failed = false;
     try {
-      yield* messages(this.#client, { ...this.#options, call: { signal } });
+      yield* this.#transactions?.messages(this.#config.queue, this.#subscribeOptions, signal) ??
+        messages(this.#client, { ...this.#options, call: { signal } });
     } catch (error) {
       failed = !signal.aborted;
       if (failed) throw error;
@@ -182,10 +207,15 @@ class ConfiguredConsumer {
     const { handler, settle } = this.#config;
     const manual = settle === "manual";
     const { state, attempts: attempt } = message;
+    const transactions = this.#transactions;
+    const tx = transactions?.tx;
+    let inTransaction: AbortSignal | undefined;
     const handled = await handleMessage(client, message, this.#signal, (signal) => {
       const context = {
         get signal() {
-          return signal();
+          if (tx === undefined) return signal();
+          inTransaction ??= anySignal(signal(), tx.signal);
+          return inTransaction;
         },
         message,
         client,
@@ -193,16 +223,21 @@ class ConfiguredConsumer {
         name: this.#name,
         attempt,
         ...(state && { state }),
+        ...(tx && { tx }),
       };
       return this.#withinLimit((async () => handler(context))());
     });
     let failure = handled.kind === "done" ? undefined : { error: handled.error };
+    const failed = handled.kind !== "stopped" && !this.#signal.aborted;
     try {
-      if (handled.kind === "done" && !manual && !message.settled) {
-        await message.ackSurely(this.#signal.aborted ? closeTimeoutMs : undefined);
+      if (transactions !== undefined) {
+        await transactions.settle(message, failure && { failed, ...failure });
+      } else {
+        if (handled.kind === "done" && !manual && !message.settled) {
+          await message.ackSurely(this.#signal.aborted ? closeTimeoutMs : undefined);
+        }
+        await message.giveBack({ failed, ...failure });
       }
-      const isStopped = handled.kind === "stopped" || this.#signal.aborted;
-      await message.giveBack({ failed: !isStopped, ...failure });
     } catch (error) {
       const { queue, messageId } = message;
       const fields = { queue, messageId, error: String(error) };
@@ -211,6 +246,8 @@ class ConfiguredConsumer {
     }
     if (failure === undefined || failure.error === this.#signal.reason) return;
     if (manual && handled.kind === "failed") throw failure.error;
+    // A failure of the database concerns the next messages too, so the worker pauses.
+    if (transactions?.isDatabaseSuspect === true) throw failure.error;
     // A handler's failure concerns its own message only: the stream goes on.
     await this.#report(0, failure.error, 0);
   }

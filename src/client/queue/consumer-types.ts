@@ -1,7 +1,8 @@
 /**
  * The library's public types for `startConsumers` and `runConsumers`. Durations are milliseconds.
  */
-import type { ClientLogger, LockdClient } from "../types.ts";
+import type { TransactionMessage } from "../txn/txn-types.ts";
+import type { ClientLogger, Database, DatabaseTransaction, LockdClient } from "../types.ts";
 import type { QueueMessage, QueueStateHandle, SubscribeOptions } from "./queue-types.ts";
 
 /** What a consumer's handler receives for each message. */
@@ -57,6 +58,8 @@ export interface ConsumerConfig {
   name?: string | undefined;
   namespace?: string | undefined;
   withState?: boolean | undefined;
+  /** See `DatabaseConsumerConfig`. */
+  database?: undefined;
   handler: (context: ConsumerContext) => Promise<void> | void;
   /**
    * "auto" (default): ack when the handler resolves, nack with its error when it throws, unless it
@@ -72,6 +75,25 @@ export interface ConsumerConfig {
   onStop?: ((event: ConsumerEvent) => Promise<void> | void) | undefined;
   /** Throwing or returning an Error stops the whole group, whose `done` rejects with it. */
   onError?: ((event: ConsumerFailure) => unknown) | undefined;
+}
+
+/**
+ * A consumer whose handler runs in a transaction with a database: the message is acked if and only
+ * if the handler's SQL, keys and messages commit. If the handler throws, all of that is rolled back
+ * and the message is nacked. An outage of the database, a serialization failure or a deadlock does
+ * not count against the message; the worker pauses as `restart` says.
+ */
+export interface DatabaseConsumerConfig<Handle>
+  extends Omit<ConsumerConfig, "database" | "handler" | "settle"> {
+  /** Opened by the consumer's client. Each worker needs one connection at a time. */
+  database: Database<Handle>;
+  handler: (context: DatabaseConsumerContext<Handle>) => Promise<void> | void;
+}
+
+/** What the handler of a consumer with a database receives for each message. */
+export interface DatabaseConsumerContext<Handle> extends Omit<ConsumerContext, "message"> {
+  readonly message: TransactionMessage;
+  readonly tx: DatabaseTransaction<Handle>;
 }
 
 /** Consumers that run until they are stopped. */

@@ -1,4 +1,4 @@
-import { LockdApiError, MessageSettledError } from "../../api/errors.ts";
+import { LockdApiError, LockdConfigError, MessageSettledError } from "../../api/errors.ts";
 import { plainJson } from "../../api/json-text.ts";
 import { errorInfo } from "../../api/last-error.ts";
 import type {
@@ -105,6 +105,8 @@ export class Message implements QueueMessage {
   hold: Hold;
   /** Extends the lease in the background; set by whoever runs a handler. */
   extender: Extender | undefined;
+  /** True if a database decides its transaction, which an ack would commit without the SQL. */
+  hasDatabase = false;
   readonly #host: MessageHost;
   readonly #info: MessageInfo;
   readonly #calls = new SerialQueue();
@@ -161,6 +163,10 @@ export class Message implements QueueMessage {
 
   ack(o?: Call): Promise<void> {
     return this.#settle("ack", o, async (call) => {
+      if (this.hasDatabase) {
+        const advice = "the commit of the database acks this message: return, or throw";
+        throw new LockdConfigError("invalid_option", advice);
+      }
       const { queues } = this.#host.lockd;
       const stateEtag = this.#info.delivery.state?.etag || undefined;
       const request = { ...this.address(), stateEtag };

@@ -7,7 +7,7 @@
 import { LockdApiError, LockdError, LockdTransportError } from "../../api/errors.ts";
 import type { Outcome } from "../../api/islands.ts";
 import type { KeyAddress } from "../../api/lockd.ts";
-import type { DecideRequest, Transactions, TxnState } from "../../api/transactions.ts";
+import type { DecideRequest, Transactions, TxnResult, TxnState } from "../../api/transactions.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { pause } from "../../platform/pause.ts";
@@ -25,12 +25,14 @@ export const islandsCommitMsMax = 90_000;
 const headStartMs = 2_000;
 
 export interface DecideOptions {
-  readonly transactions: Transactions;
+  readonly transactions: Pick<Transactions, "decide">;
   readonly clock: ClientClock;
   readonly request: DecideRequest & { readonly txnId: string; readonly state: string };
   readonly call: TransportCall;
   /** Timeout of all attempts together. */
   readonly msMax: number;
+  /** Reads the response. Default: it must be an outcome, or the request is sent again. */
+  readonly stateOf?: (result: TxnResult) => TxnState;
 }
 
 /**
@@ -45,12 +47,8 @@ export async function decideWithRetries(decision: DecideOptions): Promise<TxnSta
   const attempt = async (): Promise<TxnState> => {
     const timeoutMs = Math.max(1, endMs - clock.monotonicMs());
     try {
-      const { state } = await transactions.decide(request, {
-        ...call,
-        signal: undefined,
-        timeoutMs,
-      });
-      return requireOutcome(state);
+      const result = await transactions.decide(request, { ...call, signal: undefined, timeoutMs });
+      return decision.stateOf?.(result) ?? requireOutcome(result.state);
     } catch (error) {
       const stated = statedOutcome(error);
       if (stated === undefined) throw error;

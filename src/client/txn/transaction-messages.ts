@@ -35,6 +35,8 @@ export interface RunContext {
   readonly isOver: () => boolean;
   /** Called when a key, a delivery or the transaction itself cannot be kept alive. */
   readonly lost: (error: unknown) => void;
+  /** True if a database decides the transaction. */
+  readonly hasDatabase?: boolean;
 }
 
 interface MessagesContext extends RunContext {
@@ -46,6 +48,8 @@ type TxnDequeueOptions = DequeueOptions & CallOptions & { readonly signal: Abort
 
 /** The messages that a transaction dequeued and enqueued; they commit or roll back with it. */
 export class TransactionMessages {
+  /** True once an enqueue has surely staged a message. */
+  hasStaged = false;
   readonly #client: QueueCalls;
   readonly #context: MessagesContext;
   readonly #held: Message[] = [];
@@ -111,6 +115,7 @@ export class TransactionMessages {
     try {
       const sent = await sending;
       if (admit && sent.txnId === txnId) this.#firstEnqueued ??= sent;
+      this.hasStaged ||= !sent.duplicate || sent.txnId === txnId;
       if (!sent.duplicate && !this.#isOver) this.#keepOpen();
       return sent;
     } finally {
@@ -228,6 +233,7 @@ export class TransactionMessages {
       throw failure("txn_conflict", detail, { operation: "dequeue" });
     }
     this.#held.push(message);
+    message.hasDatabase = this.#context.hasDatabase === true;
     message.extender = loopExtender(message, this.#client.options.clock, this.#context.lost);
     message.extender.start();
     return message;

@@ -1,6 +1,7 @@
 /** A transaction's keys and messages on one store, and the time that its acquires may wait. */
 import { LeaseLostError, LockdConfigError } from "../../api/errors.ts";
 import type { Outcome } from "../../api/islands.ts";
+import type { KeyAddress } from "../../api/keys.ts";
 import { normalizeKey, normalizeNamespace } from "../../api/names.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
@@ -99,6 +100,15 @@ export class TransactionPart implements TransactionCalls {
   /** True if a key may be held that only a decision can release. */
   get hasUnconfirmedKeys(): boolean {
     return this.#unconfirmed.size > 0;
+  }
+
+  /** The keys that it surely holds, and the messages that it has taken. */
+  get held(): readonly KeyAddress[] {
+    const keys = [...this.#granted.values()].map(({ lease }) => lease.address());
+    return [...keys, ...this.messages.participants()].map(({ namespace, key }) => ({
+      namespace,
+      key,
+    }));
   }
 
   /** What takes part in a decision for `state`. */

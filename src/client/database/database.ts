@@ -1,0 +1,89 @@
+import { closedError } from "../../api/transport-call.ts";
+import { invalidOption } from "../guard/argument-checks.ts";
+import { guard } from "../guard/guard.ts";
+import { databaseSignatures } from "../guard/signatures.ts";
+import type { QueueCalls } from "../queue/queue-calls.ts";
+import { runTransaction } from "../txn/run-transaction.ts";
+import type { RunOptions } from "../txn/running-transaction.ts";
+import type { Database } from "../types.ts";
+import { type OpenedDatabase, RunningDatabaseTransaction } from "./database-transaction.ts";
+import { MessageTransactions } from "./message-transactions.ts";
+import type { DatabaseAdapter, ResourceManager, SettleResult } from "./ports.ts";
+import { Recovery } from "./recovery.ts";
+
+/** Opens a database for a client, and settles what waits for it. */
+export async function openDatabase<Handle>(
+  client: QueueCalls,
+  adapter: DatabaseAdapter<Handle>,
+): Promise<Database<Handle>> {
+  if (!isDatabaseName(adapter?.decider) || typeof adapter.outcome !== "function") {
+    throw invalidOption("database takes a DatabaseAdapter; for a pool of pg, use postgres");
+  }
+  if (client.shared.closed !== undefined) throw closedError();
+  const database = new ClientDatabase(client, adapter);
+  await database.recovery.start();
+  return database;
+}
+
+function isDatabaseName(name: unknown): boolean {
+  return typeof name === "string" && /^[!-~]{1,128}$/.test(name);
+}
+
+class ClientDatabase<Handle> implements Database<Handle>, OpenedDatabase<Handle> {
+  readonly decider: string;
+  readonly client: QueueCalls;
+  readonly recovery: Recovery<Handle>;
+  readonly managers = new Set<object>();
+  readonly #unregister: () => void;
+
+  constructor(client: QueueCalls, adapter: DatabaseAdapter<Handle>) {
+    const { clock, logger } = client.options;
+    const { transactions } = client.lockd;
+    this.decider = adapter.decider;
+    this.client = client;
+    this.recovery = new Recovery({ transactions, clock, logger }, adapter);
+    this.#unregister = client.atClose(() => this.close());
+    guard<Database<Handle>>(this, databaseSignatures);
+  }
+
+  readonly transaction: Database<Handle>["transaction"] = (work, o) =>
+    runTransaction(
+      this.client,
+      work,
+      o,
+      (options: RunOptions) => new RunningDatabaseTransaction(this, options),
+    );
+
+  /** For one worker of a consumer. */
+  messageTransactions(): MessageTransactions<Handle> {
+    return new MessageTransactions(this);
+  }
+
+  async with<Other>(source: object): Promise<ResourceManager<Other>> {
+    const manager = (await resourceManagerOf(source)) as ResourceManager<Other>;
+    if (!isDatabaseName(manager.name) || manager.name === this.decider) {
+      throw invalidOption("with takes another database than the deciding one, with a valid name");
+    }
+    this.managers.add(manager);
+    await this.recovery.add(manager);
+    return manager;
+  }
+
+  settle(): Promise<SettleResult> {
+    return this.recovery.settle();
+  }
+
+  async close(): Promise<void> {
+    this.#unregister();
+    await this.recovery.close();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+}
+
+async function resourceManagerOf(source: object): Promise<ResourceManager<unknown>> {
+  if ("prepared" in Object(source)) return source as ResourceManager<unknown>;
+  throw invalidOption("with takes a resource manager");
+}

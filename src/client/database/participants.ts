@@ -1,0 +1,147 @@
+/**
+ * The participants of a transaction that a database decides: stores, and further databases. Each
+ * has an outcome row of its own in the deciding database, and follows only that row, because a row
+ * is deleted as soon as its participant has finished.
+ */
+import { failure, LockdApiError } from "../../api/errors.ts";
+import type { Outcome } from "../../api/islands.ts";
+import type { KeyAddress } from "../../api/keys.ts";
+import type { Transactions, TxnResult, TxnState } from "../../api/transactions.ts";
+import type { TransportCall } from "../../api/transport-call.ts";
+import type { ClientClock } from "../../platform/client-ports.ts";
+import { decideWithRetries } from "../txn/own-txn.ts";
+import type { ResourceManager, ResourceTransaction } from "./ports.ts";
+
+/** Milliseconds for a store's prepare. The database ends its transaction after twice as long. */
+const prepareMsMax = 15_000;
+
+/** Milliseconds for reporting an outcome to a store. Recovery repeats a report that fails. */
+const reportMsMax = 5_000;
+
+export interface Participant {
+  /** The id of its outcome row. */
+  readonly rowId: string;
+  /** Resolves once the participant holds its changes until it is told the outcome. */
+  prepare(): Promise<void>;
+  /** Rolls back, whether or not it is prepared. Only before the database's `COMMIT` is sent. */
+  abort(): Promise<void>;
+  /**
+   * Applies the state of its row, which may be deleted when this resolves. A row that reads
+   * `rollback` may stand in for a deleted `commit`, so only the result tells the outcome. It is
+   * undefined if the participant does not know that any more.
+   */
+  report(state: Outcome): Promise<Outcome | undefined>;
+}
+
+/** A local transaction on one store. */
+export interface StoreTransaction {
+  readonly txnId: string;
+  readonly transactions: Pick<Transactions, "decide">;
+  /** Its keys, the unchanged ones too, and the messages that it has taken. */
+  readonly participants?: readonly KeyAddress[];
+  readonly call?: TransportCall;
+}
+
+export function storeParticipant(
+  { txnId, transactions, participants, call = {} }: StoreTransaction,
+  decider: string,
+  clock: ClientClock,
+): Participant {
+  const common = { transactions, clock, call, msMax: reportMsMax };
+  const id = { txnId, txnLocal: true };
+  // An older server ignores `decider`. It would confirm a prepare that promises nothing, and the
+  // outcome of a transaction that it has never seen.
+  const stateOf = (result: TxnResult): TxnState => {
+    if (result.decider === decider) return result.state;
+    throw failure("server_too_old", "this lockd server cannot prepare transactions; upgrade it");
+  };
+  const report = async (state: Outcome): Promise<Outcome | undefined> => {
+    const request = { ...id, state, decider };
+    const recorded = await decideWithRetries({ ...common, request, stateOf });
+    if (recorded !== "pending") return recorded;
+    throw failure("txn_pending", `transaction ${txnId} is not decided yet`);
+  };
+  return {
+    rowId: txnId,
+    report,
+    async prepare() {
+      const request = { ...id, state: "pending", decider, participants };
+      const state = await decideWithRetries({ ...common, request, stateOf, msMax: prepareMsMax });
+      if (state === "commit") throw new CommittedWithoutSql(txnId);
+      if (state === "pending") return;
+      const detail = `transaction ${txnId} was rolled back: it ran out, or somebody decided it`;
+      throw failure("txn_conflict", detail, { operation: "commit" });
+    },
+    async abort() {
+      // An ordinary rollback also releases the unchanged keys, and refuses a late prepare.
+      const request = { ...id, state: "rollback", participants };
+      const state = await decideWithRetries({ ...common, request }).catch((error: unknown) => {
+        if (error instanceof LockdApiError && error.code === "txn_prepared") {
+          return report("rollback");
+        }
+        throw error;
+      });
+      if (state === "commit") throw new CommittedWithoutSql(txnId);
+    },
+  };
+}
+
+/** Somebody has committed a store's transaction by its id, before it was prepared. */
+export class CommittedWithoutSql extends LockdApiError {
+  constructor(txnId: string, cause?: unknown) {
+    const detail =
+      `transaction ${txnId} was committed by its id before its database could decide: its keys ` +
+      "and messages are committed, and its SQL is rolled back";
+    super("txn_conflict", detail, { operation: "commit", outcomeUnknown: true, cause });
+  }
+}
+
+/** `open` is the database's transaction; recovery has none, and only reports. */
+export function databaseParticipant(
+  manager: ResourceManager<unknown>,
+  decider: string,
+  txnId: string,
+  open?: ResourceTransaction<unknown>,
+): Participant {
+  let mayBePrepared = false;
+  return {
+    rowId: databaseRowId(txnId, manager.name),
+    async prepare() {
+      mayBePrepared = true;
+      await open?.prepare(decider, txnId);
+    },
+    async abort() {
+      await (mayBePrepared ? manager.rollback(decider, txnId) : open?.abort());
+    },
+    async report(state) {
+      // Its row is not deleted while it is prepared, so then the row that was read is the real one.
+      const isCertain = state === "commit" || (await manager.prepared(decider)).includes(txnId);
+      await manager[state](decider, txnId);
+      return isCertain ? state : undefined;
+    },
+  };
+}
+
+/**
+ * Stands in where nothing but the deciding database takes part, so that the outcome of a failed
+ * `COMMIT` can be looked up. No other program deletes its row.
+ */
+export function soleParticipant(decider: string, txnId: string): Participant {
+  return {
+    rowId: databaseRowId(txnId, decider),
+    prepare: async () => {},
+    abort: async () => {},
+    report: async (state) => state,
+  };
+}
+
+function databaseRowId(txnId: string, database: string): string {
+  return `${txnId}@${database}`;
+}
+
+/** The parts of a row's id. The row of a store names no database. */
+export function parseRowId(rowId: string): { txnId: string; database: string | undefined } {
+  const at = rowId.indexOf("@");
+  if (at === -1) return { txnId: rowId, database: undefined };
+  return { txnId: rowId.slice(0, at), database: rowId.slice(at + 1) };
+}

@@ -1,0 +1,243 @@
+/**
+ * Finishes the transactions that wait for a database because their program has died, and deletes
+ * the outcome rows that nobody needs any more. Every step is safe at any time and in any number of
+ * programs at once: looking an outcome up waits for a transaction that is still open.
+ */
+import { LockdApiError } from "../../api/errors.ts";
+import type { Transactions, TxnResult } from "../../api/transactions.ts";
+import { pause } from "../../engine/ports/clock.ts";
+import type { ClientClock } from "../../platform/client-ports.ts";
+import { withinGrace } from "../../platform/pause.ts";
+import { mintTxnId } from "../txn/own-txn.ts";
+import type { ClientLogger } from "../types.ts";
+import {
+  databaseParticipant,
+  type Participant,
+  parseRowId,
+  storeParticipant,
+} from "./participants.ts";
+import type { DatabaseAdapter, ResourceManager, SettleResult } from "./ports.ts";
+
+/** Milliseconds between searches for prepared transactions, and between deletions of rows. */
+const recoveryIntervalMs = 5_000;
+
+/** Milliseconds between searches for rows that a crash has left behind. */
+const leftOverIntervalMs = 3_600_000;
+
+/** A transaction that was prepared less than this long ago is left to its own program. */
+const preparedMsMin = 2_000;
+
+/** Milliseconds that starting and closing wait for a store or database that does not respond. */
+const waitMsMax = 5_000;
+
+export interface RecoveryDependencies {
+  readonly transactions: Pick<Transactions, "decide" | "list">;
+  readonly clock: ClientClock;
+  readonly logger: Pick<ClientLogger, "warn">;
+}
+
+/** A prepared participant. A further database does not say when it was prepared. */
+interface Prepared {
+  readonly participant: Participant;
+  readonly sinceMs?: number;
+}
+
+/** The recovery of one store, and of the further databases that were added, from one database. */
+export class Recovery<Handle> {
+  readonly adapter: DatabaseAdapter<Handle>;
+  readonly clock: ClientClock;
+  readonly logger: RecoveryDependencies["logger"];
+  readonly #transactions: RecoveryDependencies["transactions"];
+  readonly #managers = new Map<string, ResourceManager<unknown>>();
+  /** The ids of rows whose participants have finished. */
+  readonly #finished = new Set<string>();
+  readonly #closing = new AbortController();
+  readonly #loops: Promise<void>[] = [];
+  /** The row ids that the previous search found prepared. */
+  #seen: ReadonlySet<string> = new Set();
+
+  constructor(deps: RecoveryDependencies, adapter: DatabaseAdapter<Handle>) {
+    this.adapter = adapter;
+    this.clock = deps.clock;
+    this.logger = deps.logger;
+    this.#transactions = deps.transactions;
+  }
+
+  get isClosed(): boolean {
+    return this.#closing.signal.aborted;
+  }
+
+  /** Settles what is prepared now, and then goes on in the background. Never rejects. */
+  async start(): Promise<void> {
+    await this.#settleFirst();
+    this.#loops.push(
+      this.#repeat(recoveryIntervalMs, () => this.#settleDue()),
+      this.#repeat(recoveryIntervalMs, () => this.#deleteRows()),
+      this.#repeat(leftOverIntervalMs, () => this.#reportLeftOver(), 0),
+    );
+  }
+
+  /** Includes a further database from now on, and settles what is prepared in it. */
+  async add(manager: ResourceManager<unknown>): Promise<void> {
+    this.#managers.set(manager.name, manager);
+    if (this.#loops.length > 0) await this.#settleFirst();
+  }
+
+  /** Does all of the work once. @throws when a store or database cannot be searched */
+  async settle(): Promise<SettleResult> {
+    const result = await this.#settlePrepared(() => true);
+    await this.#reportLeftOver();
+    await this.#deleteRows();
+    return result;
+  }
+
+  /** Has a row deleted with the next batch. Its participant must have finished. Never rejects. */
+  async forget(rowId: string): Promise<void> {
+    this.#finished.add(rowId);
+    if (this.isClosed) await this.#briefly(this.#deleteRows());
+  }
+
+  /** Tries whether a transaction could commit now. @throws the reason why not */
+  async probe(): Promise<void> {
+    const open = await this.adapter.begin();
+    await open.prepare([mintTxnId(this.clock.wallMs())]).finally(() => open.rollback());
+  }
+
+  /** Stops, and deletes the finished rows. Never rejects. */
+  async close(): Promise<void> {
+    this.#closing.abort();
+    await this.#briefly(Promise.all(this.#loops).then(() => this.#deleteRows()));
+  }
+
+  async #settleFirst(): Promise<void> {
+    await this.#briefly(this.#settlePrepared(() => true));
+  }
+
+  async #settleDue(): Promise<void> {
+    const seen = this.#seen;
+    const dueMs = this.clock.wallMs() - preparedMsMin;
+    // What was seen before is due whatever the clocks say.
+    const { unsettled } = await this.#settlePrepared(
+      ({ participant, sinceMs = Infinity }) => sinceMs <= dueMs || seen.has(participant.rowId),
+    );
+    if (unsettled[0] !== undefined) throw unsettled[0].error;
+  }
+
+  async #settlePrepared(isDue: (prepared: Prepared) => boolean): Promise<SettleResult> {
+    // A participant that is down must not keep the others waiting.
+    const searches = [...this.#managers.values()].map((manager) => this.#preparedIn(manager));
+    const settled: TxnResult[] = [];
+    const unsettled: { txnId: string; error: unknown }[] = [];
+    const seen = new Set<string>();
+    const settleAll = async (search: Promise<Prepared[]>): Promise<void> => {
+      for (const prepared of await search) {
+        const { participant } = prepared;
+        const { txnId } = parseRowId(participant.rowId);
+        seen.add(participant.rowId);
+        if (this.isClosed || !isDue(prepared)) continue;
+        try {
+          const state = await participant.report(await this.adapter.outcome(participant.rowId));
+          await this.forget(participant.rowId);
+          if (state !== undefined) settled.push({ txnId, state });
+        } catch (error) {
+          unsettled.push({ txnId, error });
+        }
+      }
+    };
+    const results = await Promise.allSettled([this.#preparedInStore(), ...searches].map(settleAll));
+    this.#seen = seen;
+    for (const result of results) if (result.status === "rejected") throw result.reason;
+    return { settled, unsettled };
+  }
+
+  async #preparedInStore(): Promise<Prepared[]> {
+    const { decider } = this.adapter;
+    const call = { signal: this.#closing.signal };
+    const found: Prepared[] = [];
+    let cursor: string | undefined;
+    do {
+      const page = await this.#transactions.list({ state: "pending", decider, cursor }, call);
+      // An older server ignores the filter.
+      for (const txn of page.transactions.filter((one) => one.decider === decider)) {
+        found.push({ participant: this.#store(txn.txnId), sinceMs: txn.updatedAtUnix * 1_000 });
+      }
+      cursor = page.cursor || undefined;
+    } while (cursor !== undefined);
+    return found;
+  }
+
+  async #preparedIn(manager: ResourceManager<unknown>): Promise<Prepared[]> {
+    const { decider } = this.adapter;
+    const txnIds = await manager.prepared(decider);
+    return txnIds.map((txnId) => ({ participant: databaseParticipant(manager, decider, txnId) }));
+  }
+
+  /** Reports every row once more, since its program may have died before it could delete it. */
+  async #reportLeftOver(): Promise<void> {
+    let rows = await this.adapter.rows();
+    for (; rows.length > 0; rows = await this.adapter.rows(rows.at(-1)?.txnId)) {
+      for (const { txnId: rowId, state } of rows) {
+        if (this.isClosed) return;
+        const participant = this.#participantOf(rowId);
+        if (participant === undefined || this.#finished.has(rowId)) continue;
+        try {
+          await participant.report(state);
+          await this.forget(rowId);
+        } catch (error) {
+          if (!isOfOtherStore(error)) throw error;
+        }
+      }
+    }
+  }
+
+  /** Undefined for a database that this program has not added. */
+  #participantOf(rowId: string): Participant | undefined {
+    const { txnId, database } = parseRowId(rowId);
+    if (database === undefined) return this.#store(txnId);
+    const manager = this.#managers.get(database);
+    return manager && databaseParticipant(manager, this.adapter.decider, txnId);
+  }
+
+  #store(txnId: string): Participant {
+    const store = { txnId, transactions: this.#transactions };
+    return storeParticipant(store, this.adapter.decider, this.clock);
+  }
+
+  async #deleteRows(): Promise<void> {
+    const rowIds = [...this.#finished];
+    if (rowIds.length === 0) return;
+    await this.adapter.forget(rowIds);
+    for (const rowId of rowIds) this.#finished.delete(rowId);
+  }
+
+  /** Runs a task until closed, without keeping the process alive. An outage is logged once. */
+  async #repeat(intervalMs: number, task: () => Promise<void>, firstMs = intervalMs) {
+    const { signal } = this.#closing;
+    if (firstMs > 0) await pause(this.clock, firstMs, signal);
+    for (let isFailing = false; !signal.aborted; await pause(this.clock, intervalMs, signal)) {
+      try {
+        await task();
+        isFailing = false;
+      } catch (error) {
+        if (!isFailing && !signal.aborted) this.#warn(error);
+        isFailing = true;
+      }
+    }
+  }
+
+  /** Waits a short time for work that goes on by itself afterwards, and logs its failure. */
+  async #briefly(work: Promise<unknown>): Promise<void> {
+    const logged = work.catch((error: unknown) => this.#warn(error));
+    await withinGrace(this.clock, logged, AbortSignal.abort(), waitMsMax);
+  }
+
+  #warn(error: unknown): void {
+    const fields = { decider: this.adapter.decider, error: String(error) };
+    this.logger.warn("client.database.recovery_failed", fields);
+  }
+}
+
+/** True if the store does not know the row's transaction, or this client may not decide it. */
+function isOfOtherStore(error: unknown): boolean {
+  return error instanceof LockdApiError && (error.status === 404 || error.status === 403);
+}
