@@ -1,6 +1,7 @@
 /** Values as they appear in messages: counts, times, shell words, and URLs without secrets. */
 import { controlCharacters } from "../api/control-characters.ts";
 import { LockdApiError, LockdError } from "../api/errors.ts";
+import { isPostgresUrl, shownPostgresUrl } from "./postgres/url.ts";
 
 /** Replaces each control character by `?`, for a cell or a field whose width matters. */
 export function plainText(text: string): string {
@@ -29,17 +30,19 @@ export function spanText(ms: number): string {
 export function withoutSecrets(text: string): string {
   return (
     text
-      // A secret key of S3 may contain a slash.
-      .replace(/\b((?:s3|aws|azure):\/\/)[^\s?]*@/gi, "$1***@")
+      // A secret key of S3 or a password may contain a slash.
+      .replace(/\b((?:s3|aws|azure|postgres(?:ql)?):\/\/)[^\s?]*@/gi, "$1***@")
       .replace(/(:\/\/)[^/@\s,]*@/g, "$1***@")
       .replace(/([?&]sas=)[^\s"']*?(?=&endpoint=|[\s"']|$)/gi, "$1***")
       .replace(/((?:\b|%26|%3F)sig(?:=|%3D))[^\s&"']+/gi, "$1***")
+      .replace(/([?&](?:ssl)?password=)[^\s&]+/gi, "$1***")
       .replace(/(--azure-(?:key|sas-token)=)\S+/g, "$1***")
   );
 }
 
-/** A store URL without its SAS token; it works where the environment has one. */
+/** A store URL without its SAS token or password; it works where the environment has one. */
 export function withoutToken(url: string): string {
+  if (isPostgresUrl(url)) return shownPostgresUrl(url);
   if (!/^\s*azure:.*[?&]sas=/is.test(url)) return url;
   const endpoint = /[?&](endpoint=[^&]*)/.exec(url)?.[1];
   return url.replace(/\?.*/s, () => (endpoint === undefined ? "" : `?${endpoint}`));

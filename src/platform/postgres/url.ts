@@ -1,0 +1,46 @@
+/** PostgreSQL's connection URLs. No message quotes one that is wrong: it may hold a password. */
+import { orUndefined } from "../../api/or-undefined.ts";
+import { UsageError } from "../../api/usage-error.ts";
+
+export function isPostgresUrl(text: string): boolean {
+  return /^\s*postgres(ql)?:\/\//i.test(text);
+}
+
+/** Stands in for the missing host of `postgres://user@/db`, which the standard parser refuses. */
+const noHost = "none.invalid";
+
+function parsed(text: string): URL | undefined {
+  const url = URL.parse(text.replace(/(?<=\/\/[^/]*@)(?=\/)/, noHost));
+  if (url === null || !isPostgresUrl(text)) return undefined;
+  // These show that a character of the password has cut it in two.
+  const afterHost = [url.pathname, ...url.searchParams.keys()].join();
+  if (afterHost.includes("@") || text.includes("#")) return undefined;
+  const escaped = [url.username, url.password, url.hostname, url.pathname].join();
+  if (orUndefined(() => decodeURIComponent(escaped)) === undefined) return undefined;
+  if (url.hostname !== noHost) return url;
+  const moved = new URL(`${url.protocol}//${url.pathname}${url.search}`);
+  if (url.username) moved.searchParams.set("user", decodeURIComponent(url.username));
+  if (url.password) moved.searchParams.set("password", decodeURIComponent(url.password));
+  return moved;
+}
+
+/** @throws UsageError naming `what` */
+export function parsePostgresUrl(text: string, what: string): URL {
+  const url = parsed(text);
+  if (url !== undefined) return url;
+  throw new UsageError(
+    `${what} must be a URL like postgres://user@host:5432/database, with one host; ` +
+      "put the password into PGPASSWORD or ~/.pgpass, or percent-encode it",
+  );
+}
+
+/** The URL without its password; it works where the environment has one. */
+export function shownPostgresUrl(text: string): string {
+  const url = parsed(text);
+  if (url === undefined) return "postgres://***";
+  url.password = "";
+  for (const name of [...url.searchParams.keys()]) {
+    if (/password/i.test(name)) url.searchParams.delete(name);
+  }
+  return url.href;
+}
