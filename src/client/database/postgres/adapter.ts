@@ -1,0 +1,175 @@
+/** PostgreSQL as the deciding database. */
+import { randomUUID } from "node:crypto";
+import { failure, LockdConfigError } from "../../../api/errors.ts";
+import type { Outcome } from "../../../api/islands.ts";
+import { databaseFailure } from "../../../platform/postgres/failures.ts";
+import type { DatabaseAdapter, DecidingTransaction, OutcomeRow } from "../ports.ts";
+import { answerMsMax, type Connections, connectionsOf, openMark, type Row } from "./connections.ts";
+import {
+  type ClientOf,
+  isPool,
+  type PostgresDriver,
+  type PostgresPool,
+  type PostgresSource,
+} from "./driver.ts";
+import {
+  checkConstraints,
+  constraintsPatience,
+  type Identity,
+  isTransient,
+  literal,
+  openSchema,
+  synchronous,
+} from "./schema.ts";
+
+/** Limits that tests shorten. */
+export interface PostgresOptions {
+  /** How long lockd waits for one of its own statements. Default 15 000. */
+  readonly timeoutMs?: number | undefined;
+  /** After this silence the database ends a transaction that has outcome rows. Default 30 000. */
+  readonly idleMs?: number | undefined;
+}
+
+const rowsPerPage = 1000;
+
+/** Creates the schema `lockd` if it is missing. */
+export function postgresAdapter<Pool extends PostgresPool>(
+  pool: Pool,
+  options?: PostgresOptions,
+): Promise<DatabaseAdapter<ClientOf<Pool>>>;
+export function postgresAdapter<Handle>(
+  driver: PostgresDriver<Handle>,
+  options?: PostgresOptions,
+): Promise<DatabaseAdapter<Handle>>;
+export function postgresAdapter(
+  source: PostgresSource,
+  options?: PostgresOptions,
+): Promise<DatabaseAdapter<unknown>>;
+export async function postgresAdapter(
+  source: PostgresSource,
+  { timeoutMs = answerMsMax, idleMs = 30_000 }: PostgresOptions = {},
+): Promise<DatabaseAdapter<unknown>> {
+  const connections = connectionsOf(source, timeoutMs);
+  try {
+    const identity = await openSchema(connections);
+    const adapter = new PostgresAdapter(connections, identity, { timeoutMs, idleMs });
+    if (!isPool(source)) await adapter.probe();
+    return adapter;
+  } catch (error) {
+    throw databaseFailure(error);
+  }
+}
+
+function textArray(texts: readonly string[]): string {
+  return `ARRAY[${texts.map(literal).join()}]::text[]`;
+}
+
+class PostgresAdapter implements DatabaseAdapter<unknown> {
+  readonly decider: string;
+  readonly isTransient = isTransient;
+  readonly #connections: Connections;
+  readonly #identity: Identity;
+  readonly #timeoutMs: number;
+  /** Columns that set up a transaction which writes outcome rows. */
+  readonly #settings: string;
+
+  constructor(
+    connections: Connections,
+    identity: Identity,
+    limits: { timeoutMs: number; idleMs: number },
+  ) {
+    this.decider = identity.name;
+    this.#connections = connections;
+    this.#identity = identity;
+    this.#timeoutMs = limits.timeoutMs;
+    const idle = `set_config('idle_in_transaction_session_timeout', '${limits.idleMs}', true)`;
+    this.#settings = `${synchronous}, ${idle} AS idle`;
+  }
+
+  async begin(): Promise<DecidingTransaction<unknown>> {
+    const identity = this.#identity;
+    const connection = await this.#connections.begin().catch(identity.fail);
+    let written: string | undefined;
+    return {
+      db: connection.db,
+      prepare: async (txnIds) => {
+        const insert = `WITH written AS (INSERT INTO lockd.outcomes
+          SELECT unnest(${textArray(txnIds)}), 'commit'
+          FROM ${identity.here} AND ${openMark} = 'yes') ${identity.select(this.#settings)}`;
+        const [, rows] = await connection
+          .run([checkConstraints, insert], this.#timeoutMs * constraintsPatience)
+          .catch(identity.failAtEnd);
+        identity.verify(rows, true);
+        [written] = txnIds;
+      },
+      commit: async () => {
+        const isConfirmed = await connection.commit().catch(identity.failAtEnd);
+        if (isConfirmed || written === undefined || (await this.#isCommitted(written))) return;
+        throw failure("database_unavailable", "PostgreSQL has not committed the transaction");
+      },
+      rollback: () => connection.rollback(),
+    };
+  }
+
+  /** The primary key makes the insert wait for an open transaction that has written the row. */
+  async outcome(txnId: string): Promise<Outcome> {
+    const [row] = await this.#run(`INSERT INTO lockd.outcomes
+      SELECT ${literal(txnId)}, 'rollback' FROM ${this.#identity.here}
+      ON CONFLICT (txn_id) DO UPDATE SET state = outcomes.state RETURNING state`);
+    return outcomeOf(row);
+  }
+
+  async rows(after = ""): Promise<readonly OutcomeRow[]> {
+    const rows = await this.#run(`SELECT txn_id AS id, state FROM lockd.outcomes
+      WHERE txn_id COLLATE "C" > ${literal(after)}
+      ORDER BY txn_id COLLATE "C" LIMIT ${rowsPerPage}`);
+    return rows.map((row) => ({ txnId: row.id ?? "", state: outcomeOf(row) }));
+  }
+
+  async forget(txnIds: readonly string[]): Promise<void> {
+    if (txnIds.length === 0) return;
+    await this.#run(`DELETE FROM lockd.outcomes
+      USING ${this.#identity.here} AND txn_id = ANY (${textArray(txnIds)})`);
+  }
+
+  /** Shows that `query` runs inside the transaction, and that `transaction` rolls back. */
+  async probe(): Promise<void> {
+    const txnId = `probe-${randomUUID()}`;
+    const transaction = await this.begin();
+    const isInside = await transaction
+      .prepare([txnId])
+      .then(
+        () => true,
+        (error) => (error instanceof LockdConfigError ? false : Promise.reject(error)),
+      )
+      .finally(transaction.rollback);
+    if (isInside && !(await this.#isCommitted(txnId))) return;
+    await this.forget([txnId]);
+    const message = isInside
+      ? "the driver's transaction(work) must roll back when work throws"
+      : "the driver's query(db, text) must run the statement on db, the transaction it is given";
+    throw new LockdConfigError("invalid_option", message);
+  }
+
+  async #isCommitted(txnId: string): Promise<boolean> {
+    const select = `SELECT state FROM lockd.outcomes WHERE txn_id = ${literal(txnId)}`;
+    const [[row] = []] = await this.#connections.alone([select]).catch(this.#identity.fail);
+    return row?.state === "commit";
+  }
+
+  /** Runs a statement in a transaction of its own, and rejects on any other database. */
+  async #run(statement: string): Promise<Row[]> {
+    const identity = this.#identity;
+    const check = identity.select(this.#settings, "set_config('lock_timeout', '1s', true) AS wait");
+    const [found, rows = []] = await this.#connections
+      .alone([check, statement])
+      .catch(identity.fail);
+    identity.verify(found);
+    return rows;
+  }
+}
+
+function outcomeOf(row: Row | undefined): Outcome {
+  if (row?.state === "commit" || row?.state === "rollback") return row.state;
+  throw failure("database_unusable", "lockd.outcomes has a row that lockd did not write");
+}

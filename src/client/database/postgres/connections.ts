@@ -1,0 +1,256 @@
+/**
+ * One interface over a `pg` pool and over the two functions of another driver. Every wait for one
+ * of lockd's own statements has a limit, because a dead connection may never report an error.
+ */
+import { failure, LockdConfigError, SessionClosedError } from "../../../api/errors.ts";
+import type { PostgresClient, PostgresDriver, PostgresPool, PostgresSource } from "./driver.ts";
+import { checkSource, isPool } from "./driver.ts";
+
+/**
+ * Columns are text, with one-word names, so that no setting of a driver converts or renames them.
+ */
+export type Row = Readonly<Record<string, string | null | undefined>>;
+
+/** An open transaction. It ends with `commit` or `rollback`. */
+export interface Connection {
+  readonly db: unknown;
+  /** Runs lockd's last statements of the transaction, and returns the rows of each. */
+  run(statements: readonly string[], limitMs: number): Promise<Row[][]>;
+  /** False if the driver does not show whether the server has answered with a rollback. */
+  commit(): Promise<boolean>;
+  rollback(): Promise<void>;
+}
+
+export interface Connections {
+  /** Waits for a connection as long as the program's own settings allow. */
+  begin(): Promise<Connection>;
+  /** Runs the statements in a transaction of their own, and returns the rows of each. */
+  alone(statements: readonly string[]): Promise<Row[][]>;
+}
+
+/** Longer than a commit on a slow disk, and short enough to ask twice for an unknown outcome. */
+export const answerMsMax = 15_000;
+
+/** Closing the connection is as good as a rollback, so that gets only a part of the limit. */
+const rollbackShare = 1 / 5;
+
+/** Lasts as long as the transaction, and so shows whether the program has ended that itself. */
+const markOpen = "SET LOCAL lockd.open = 'yes'";
+export const openMark = "current_setting('lockd.open', true)";
+
+/** At a higher level, a statement that has waited for a row would fail instead of seeing it. */
+const readCommitted = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED";
+
+/** The errors with which connections of a pool broke. The program's statements get the same. */
+export const connectionErrors = new WeakSet<object>();
+
+export function connectionsOf(source: PostgresSource, limitMs: number): Connections {
+  checkSource(source);
+  return isPool(source) ? new PoolConnections(source, limitMs) : overDriver(source, limitMs);
+}
+
+function within<T>(limitMs: number, work: PromiseLike<T>, hint = (): string => ""): Promise<T> {
+  const late = Promise.withResolvers<never>();
+  const timer = setTimeout(() => {
+    const text = `PostgreSQL has not answered within ${limitMs / 1000} s${hint()}`;
+    late.reject(failure("database_unavailable", text));
+  }, limitMs);
+  return Promise.race([work, late.promise]).finally(() => clearTimeout(timer));
+}
+
+export class PoolConnections implements Connections {
+  readonly #pool: PostgresPool;
+  readonly #limitMs: number;
+
+  constructor(pool: PostgresPool, limitMs: number) {
+    this.#pool = pool;
+    this.#limitMs = limitMs;
+    // lockd leaves idle connections in the pool. Without a listener, losing one ends the process.
+    if (pool.listenerCount("error") === 0) pool.on("error", () => {});
+  }
+
+  async begin(): Promise<PooledConnection> {
+    const connection = new PooledConnection(await this.#pool.connect(), this.#limitMs);
+    await connection.send(`BEGIN; ${markOpen}`).catch((error) => {
+      connection.release(true);
+      throw error;
+    });
+    return connection;
+  }
+
+  /** The server runs statements that arrive together as one transaction. */
+  async alone(statements: readonly string[]): Promise<Row[][]> {
+    const all = [readCommitted, ...statements];
+    return (await this.borrow((connection) => connection.run(all, this.#limitMs))).slice(1);
+  }
+
+  /** Lends a connection that is in no transaction. */
+  async borrow<T>(work: (connection: PooledConnection) => Promise<T>): Promise<T> {
+    const pool = this.#pool;
+    const hint = (): string =>
+      pool.waitingCount === 0
+        ? ""
+        : `: all ${pool.totalCount} connections of the pool are in use; raise its max, ` +
+          "and take keys before the first tx.sql";
+    const connecting = pool.connect();
+    const client = await within(this.#limitMs, connecting, hint).catch((error) => {
+      connecting.then((late) => late.release()).catch(() => {});
+      throw error;
+    });
+    const connection = new PooledConnection(client, this.#limitMs);
+    return work(connection).finally(() => connection.release());
+  }
+}
+
+interface Result {
+  readonly command: string;
+  readonly rows: Row[];
+}
+
+export class PooledConnection implements Connection {
+  readonly #client: PostgresClient;
+  readonly #limitMs: number;
+  #lost: Error | undefined;
+  #isSuspect = false;
+  #isOpenToProgram = true;
+  readonly #onError = (error: Error): void => {
+    this.#lost ??= error;
+    connectionErrors.add(error);
+  };
+
+  constructor(client: PostgresClient, limitMs: number) {
+    this.#client = client;
+    this.#limitMs = limitMs;
+    client.on("error", this.#onError);
+  }
+
+  /** A late statement on the client itself would commit alone, or join another transaction. */
+  get db(): PostgresClient {
+    const client = this.#client;
+    const query = (...args: unknown[]): unknown => {
+      if (this.#isOpenToProgram) return Reflect.apply(client.query, client, args);
+      throw new SessionClosedError("session_closed", "the transaction of this client has ended");
+    };
+    const release = (): never => {
+      throw new LockdConfigError("invalid_option", "do not release the client of tx.sql");
+    };
+    return new Proxy(client, {
+      get: (_, name) =>
+        name === "query" ? query : name === "release" ? release : Reflect.get(client, name),
+    });
+  }
+
+  async send(text: string, limitMs = this.#limitMs): Promise<Result[]> {
+    if (this.#lost !== undefined) throw this.#lost;
+    try {
+      return [await within(limitMs, this.#client.query(text))].flat() as Result[];
+    } catch (error) {
+      // Only after an ordinary error of the server is the connection known to be in step.
+      this.#isSuspect ||= (error as { severity?: string }).severity !== "ERROR";
+      throw error;
+    }
+  }
+
+  async run(statements: readonly string[], limitMs: number): Promise<Row[][]> {
+    this.#isOpenToProgram = false;
+    return (await this.send(statements.join(";"), limitMs)).map(({ rows }) => rows);
+  }
+
+  /** Ends the transaction with `COMMIT` or `PREPARE TRANSACTION`. */
+  async commit(statement = "COMMIT"): Promise<boolean> {
+    this.#isOpenToProgram = false;
+    const [result] = await this.send(statement).finally(() => this.release());
+    if (result?.command !== "ROLLBACK") return true;
+    throw failure("database_unavailable", "PostgreSQL has rolled the transaction back");
+  }
+
+  async rollback(): Promise<void> {
+    this.#isOpenToProgram = false;
+    const fail = (): void => this.release(true);
+    if (this.#isSuspect) return fail();
+    await this.send("ROLLBACK", this.#limitMs * rollbackShare).then(() => this.release(), fail);
+  }
+
+  release(destroy = false): void {
+    this.#client.release(destroy || this.#isSuspect);
+    this.#client.off("error", this.#onError);
+  }
+}
+
+function overDriver(driver: PostgresDriver<unknown>, limitMs: number): Connections {
+  const start = async (opening: Promise<Connection>, statements: readonly string[]) => {
+    const connection = await opening;
+    const rows = await connection.run(statements, limitMs).catch(async (error) => {
+      await connection.rollback();
+      throw error;
+    });
+    return { connection, rows };
+  };
+  return {
+    begin: async () => (await start(openTransaction(driver, limitMs), [markOpen])).connection,
+    async alone(statements) {
+      const opening = openTransaction(driver, limitMs);
+      const hint = (): string => ", or all connections of the driver are in use";
+      await within(limitMs, opening, hint).catch((error) => {
+        opening.then((late) => late.rollback()).catch(() => {});
+        throw error;
+      });
+      const { connection, rows } = await start(opening, [readCommitted, ...statements]);
+      await connection.commit();
+      return rows.slice(1);
+    },
+  };
+}
+
+/** Keeps the driver's `work` waiting until the transaction is to end. */
+async function openTransaction(
+  driver: PostgresDriver<unknown>,
+  limitMs: number,
+): Promise<Connection> {
+  const begun = Promise.withResolvers<{ db: unknown }>();
+  const end = Promise.withResolvers<void>();
+  const done = Promise.resolve(
+    driver.transaction((db) => {
+      begun.resolve({ db });
+      return end.promise;
+    }),
+  );
+  // If the driver gives up by itself, its connection may serve others, and must be left alone.
+  let isOver = false;
+  const over = done
+    .then((): never => {
+      const message = "the driver's transaction(work) must call work, and wait for its promise";
+      throw new LockdConfigError("invalid_option", message);
+    })
+    .finally(() => {
+      isOver = true;
+    });
+  end.promise.catch(() => {});
+  const { db } = await Promise.race([begun.promise, over]);
+  return {
+    db,
+    async run(statements, runMsMax) {
+      const results: Row[][] = [];
+      for (const text of statements) {
+        const answer = isOver ? over : Promise.race([driver.query(db, text), over]);
+        const rows = await within(runMsMax, answer);
+        if (!Array.isArray(rows)) {
+          const message = "the driver's query(db, text) must return the rows as an array";
+          throw new LockdConfigError("invalid_option", message);
+        }
+        results.push(rows);
+      }
+      return results;
+    },
+    async commit() {
+      if (isOver) await over;
+      end.resolve();
+      await within(limitMs, done);
+      return false;
+    },
+    async rollback() {
+      if (!isOver) end.reject(new Error("lockd rolls the transaction back"));
+      await within(limitMs * rollbackShare, done).catch(() => {});
+    },
+  };
+}

@@ -1,0 +1,188 @@
+/** lockd's two tables, and the checks that a database is usable and is still the same one. */
+import { failure, LockdConfigError, type LockdError } from "../../../api/errors.ts";
+import {
+  databaseFailure,
+  diagnose,
+  innermost,
+  sqlState,
+} from "../../../platform/postgres/failures.ts";
+import { type Connections, connectionErrors, openMark, type Row } from "./connections.ts";
+
+/** Quotes text whatever `standard_conforming_strings` is. Drivers differ in their parameters. */
+export function literal(text: string): string {
+  return `E'${text.replace(/['\\]/g, "$&$&")}'`;
+}
+
+const createSchema = "CREATE SCHEMA IF NOT EXISTS lockd";
+const createTables = [
+  "CREATE TABLE IF NOT EXISTS lockd.identity (id text PRIMARY KEY)",
+  "CREATE TABLE IF NOT EXISTS lockd.outcomes " +
+    '(txn_id text COLLATE "C" PRIMARY KEY, state text NOT NULL)',
+];
+const insertIdentity =
+  "INSERT INTO lockd.identity SELECT gen_random_uuid() WHERE NOT EXISTS (TABLE lockd.identity)";
+
+/** Lets one program at a time create the schema. The number is "lockd" in ASCII. */
+const creationLock = "SELECT pg_advisory_xact_lock(x'6c6f636b64'::bigint)::text AS locked";
+
+/** What creating an object fails with when another session, such as a store, has just done it. */
+const duplicateStates = ["23505", "42P06", "42P07", "42710"];
+const creationsMax = 3;
+
+const ourTables = `FROM pg_class WHERE relnamespace = to_regnamespace('lockd')
+  AND relname IN ('identity', 'outcomes')`;
+
+/** Needs no right, and works without the schema. */
+const survey = `SELECT current_database()::text AS name, quote_ident(current_user) AS role,
+  current_setting('server_version') AS version, current_setting('fsync') AS fsync,
+  current_setting('transaction_read_only') AS frozen, pg_is_in_recovery()::text AS standby,
+  current_setting('max_prepared_transactions') AS slots, to_regnamespace('lockd')::text AS schema,
+  has_database_privilege(current_database(), 'CREATE')::text AS creates,
+  (SELECT count(*) ${ourTables})::text AS tables,
+  (SELECT bool_and(has_schema_privilege(relnamespace, 'USAGE')
+    AND has_table_privilege(oid, 'SELECT') AND (relname = 'identity'
+      OR has_table_privilege(oid, 'INSERT') AND has_table_privilege(oid, 'UPDATE')
+      AND has_table_privilege(oid, 'DELETE'))) ${ourTables})::text AS rights`;
+
+export async function surveyOf(connections: Connections): Promise<Row> {
+  const [[found] = []] = await connections.alone([survey]);
+  if (found?.version !== undefined) return found;
+  const message = "the driver's query(db, text) must return each row as an object";
+  throw new LockdConfigError("invalid_option", message);
+}
+
+const usePrimary = "connect to the primary";
+
+/** Why this server cannot take part at all, and the fix. */
+export function refusalOf({ version, standby, frozen }: Row): [string, string] | undefined {
+  if (Number.parseInt(version ?? "", 10) < 13) {
+    return [`PostgreSQL ${version} is too old`, "upgrade it to version 13 or newer"];
+  }
+  if (standby === "true") return ["PostgreSQL is a read-only standby", usePrimary];
+  if (frozen !== "on") return undefined;
+  return ["PostgreSQL is read-only for this role", "turn default_transaction_read_only off"];
+}
+
+/** What an administrator runs for a role that may not create the schema. */
+export function setupSql({ role }: Row): string {
+  const grants = [
+    "USAGE ON SCHEMA lockd",
+    "SELECT ON lockd.identity",
+    "SELECT, INSERT, UPDATE, DELETE ON lockd.outcomes",
+  ].map((right) => `GRANT ${right} TO ${role}`);
+  return `${[createSchema, ...createTables, insertIdentity, ...grants].join("; ")};`;
+}
+
+/** Creates what is missing, and returns the database's identity. */
+export async function openSchema(connections: Connections, needsSlots = false): Promise<Identity> {
+  for (let creations = 0; ; creations += 1) {
+    const found = await surveyOf(connections);
+    const refusal = refusalOf(found);
+    if (refusal !== undefined) throw failure("database_unusable", refusal.join("; "));
+    if (needsSlots && found.slots === "0") {
+      const detail =
+        `PostgreSQL "${found.name}" has max_prepared_transactions = 0; a further database needs ` +
+        "ALTER SYSTEM SET max_prepared_transactions = 100, and then a restart of its server";
+      throw failure("database_unusable", detail);
+    }
+    const hasTables = found.tables === "2";
+    if (hasTables && found.rights !== "true") throw lacksRights(found);
+    // `IF NOT EXISTS` needs the right to create even where nothing is missing.
+    const missing = [...(found.schema ? [] : [createSchema]), ...(hasTables ? [] : createTables)];
+    const id = hasTables ? await idOf(connections) : undefined;
+    if (id) return new Identity(found.name ?? "", id);
+    if (creations === creationsMax) throw lacksRights(found);
+    await connections.alone([creationLock, ...missing, insertIdentity]).catch((error) => {
+      if (sqlState(error) === "42501") throw lacksRights(found);
+      if (!duplicateStates.includes(sqlState(error) ?? "")) throw error;
+    });
+  }
+}
+
+export async function idOf(connections: Connections): Promise<string | undefined> {
+  const [[row] = []] = await connections.alone(["SELECT min(id) AS id FROM lockd.identity"]);
+  return row?.id ?? undefined;
+}
+
+function lacksRights(found: Row): LockdError {
+  const problem = `the role ${found.role} cannot create or use the schema lockd`;
+  const fix = `have an administrator run this in the database "${found.name}": ${setupSql(found)}`;
+  return failure("database_unusable", `${problem}; ${fix}`);
+}
+
+/** A column that makes this transaction's commit wait for the disk, and keeps stricter settings. */
+export const synchronous = `CASE current_setting('synchronous_commit')
+  WHEN 'off' THEN set_config('synchronous_commit', 'on', true) END AS sync`;
+
+/** Checks the program's deferred constraints now, while a failure is still a plain rollback. */
+export const checkConstraints = "SET CONSTRAINTS ALL IMMEDIATE";
+
+/** Those checks are the program's own work, and get this many times the usual limit. */
+export const constraintsPatience = 20;
+
+export class Identity {
+  /** The decider. It contains the database's name, so a copy under another name is another one. */
+  readonly name: string;
+  /** Has one row in this database, and none in any other. */
+  readonly here: string;
+
+  constructor(database: string, id: string) {
+    this.name = `postgres:${encodeURIComponent(database).slice(0, 64)}:${id}`;
+    const isSame = `id = ${literal(id)} AND current_database()::text = ${literal(database)}`;
+    this.here = `lockd.identity WHERE ${isSame}`;
+  }
+
+  /** A statement whose rows `verify` checks. */
+  select(...columns: string[]): string {
+    const all = ["pg_is_in_recovery()::text AS standby", `${openMark} AS open`, ...columns];
+    return `SELECT ${all.join(", ")} FROM ${this.here}`;
+  }
+
+  verify([row]: readonly Row[] = [], mustBeOpen = false): void {
+    if (row === undefined) throw this.#mismatch();
+    if (row.standby !== "false") {
+      throw failure("database_unusable", `PostgreSQL is a read-only standby; ${usePrimary}`);
+    }
+    if (!mustBeOpen || row.open === "yes") return;
+    const message = "the transaction was ended inside tx.sql; never send COMMIT or ROLLBACK there";
+    throw new LockdConfigError("invalid_option", message);
+  }
+
+  /** Throws what a failure of lockd's own statements means. */
+  readonly fail = (error: unknown): never => {
+    throw lacksTable(error) ? this.#mismatch(error) : databaseFailure(error);
+  };
+
+  /** Like `fail` for the end of a transaction, where the program's own errors may surface. */
+  readonly failAtEnd = (error: unknown): never => {
+    const isOfSql = diagnose(error).kind === "other" && !lacksTable(error);
+    if (isOfSql || isConflict(error) || innermost(error).where !== undefined) throw error;
+    return this.fail(error);
+  };
+
+  #mismatch(cause?: unknown): LockdError {
+    const detail =
+      `the connection no longer leads to ${this.name}, or its schema lockd was dropped or ` +
+      "emptied; point it at that database again, or restart the program";
+    return failure("database_mismatch", detail, { cause });
+  }
+}
+
+function lacksTable(error: unknown): boolean {
+  return sqlState(error) === "42P01" || sqlState(error) === "3F000";
+}
+
+/** A serialization failure or a deadlock. */
+function isConflict(error: unknown): boolean {
+  return sqlState(error) === "40001" || sqlState(error) === "40P01";
+}
+
+/** How the server, `pg`, postgres.js and Prisma say that a connection is gone. */
+const lostConnection =
+  /^(08...|57P0[1235]|25P0[34]|CONNECTION_CLOSED|P1017) |Connection terminated|is not queryable/;
+
+export function isTransient(error: unknown): boolean {
+  const inner = innermost(error);
+  const isLost = lostConnection.test(`${sqlState(error) ?? inner.code} ${inner.message}`);
+  return isLost || isConflict(error) || connectionErrors.has(inner);
+}
