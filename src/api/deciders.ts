@@ -1,4 +1,6 @@
 /** The words in which messages and views name the database that decides a transaction. */
+import { failure, type LockdApiError } from "./errors.ts";
+import type { TxnResult } from "./transactions.ts";
 
 /** A PostgreSQL decider is `postgres:<percent-encoded name of the database>:<its id>`. */
 const postgresPattern = /^postgres:([^:]+):[^:]+$/;
@@ -14,6 +16,23 @@ export function deciderName(decider: string): string {
     // The adapter has cut a long name within a character.
     return `PostgreSQL ${encoded}`;
   }
+}
+
+/** The decider of a transaction that is prepared; undefined before that, and after its outcome. */
+export function awaitedDecider({
+  state,
+  decider,
+}: Pick<TxnResult, "state" | "decider">): string | undefined {
+  return state === "pending" ? decider : undefined;
+}
+
+/** The refusal of anything that would decide or change a prepared transaction. */
+export function preparedError(txn: {
+  readonly txnId: string;
+  readonly decider: string;
+}): LockdApiError {
+  const detail = `transaction ${txn.txnId} is prepared, and waits for ${deciderName(txn.decider)}`;
+  return failure("txn_prepared", detail);
 }
 
 /** What ends a prepared transaction that its program has left behind. */

@@ -196,6 +196,8 @@ export interface DescribeResult {
   /** Undefined for a key that was never acquired. */
   readonly updatedAtUnix: number | undefined;
   readonly metadata: KeyMetadata;
+  /** The database that the holder's prepared transaction waits for. The key is held until then. */
+  readonly decider?: string | undefined;
 }
 
 /** A caller that waits for a key. */

@@ -272,6 +272,8 @@ export interface KeyDescription {
   readonly stateEtag: string;
   readonly updatedAt?: Date;
   readonly queryHidden?: boolean;
+  /** The database that the holder's prepared transaction waits for. */
+  readonly decider?: string;
   readonly raw: { readonly expiresAtUnix?: number; readonly updatedAtUnix?: number };
 }
 

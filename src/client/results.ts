@@ -44,7 +44,7 @@ export function keyDescription(result: DescribeResult): KeyDescription {
     key,
     version,
     stateEtag: result.stateEtag ?? "",
-    ...withoutEmpty({ owner, leaseId }),
+    ...withoutEmpty({ owner, leaseId, decider: result.decider }),
     ...withoutEmpty({ expiresAt: dateOf(expiresAtUnix), updatedAt: dateOf(updatedAtUnix) }),
     ...result.metadata,
     raw: withoutEmpty({ expiresAtUnix, updatedAtUnix }),
@@ -143,6 +143,7 @@ export function txnInfo(txn: TxnSummary): TxnInfo {
     expiresAt: dateOf(txn.expiresAtUnix),
     inDoubt: txn.inDoubt,
     shared: txn.shared === true,
+    ...withoutEmpty({ decider: txn.decider, waitsFor: txn.waitsFor }),
   };
 }
 
@@ -152,6 +153,7 @@ export function txnStory(txn: TxnExplanation): TxnStory {
     state: txn.state,
     record: txn.record,
     story: txn.story,
+    ...withoutEmpty({ decider: txn.decider, waitsFor: txn.waitsFor }),
     participants: txn.participants.map(({ now, owner, leaseExpiresAtUnix, ...participant }) => ({
       ...txnParticipant(participant),
       now,

@@ -81,6 +81,24 @@ test("events are counted under the expected labels", async () => {
   expect(await scrape()).toContain(`${counted}\n`);
 });
 
+test("the age of the oldest prepared transaction is shown for its database", async () => {
+  const { engine, clock } = parts;
+  const decide = (txnId: string, state: string) =>
+    engine.transactions.decide({ txnId, state, decider: "postgres:shop:5d1c" });
+  const ids = ["00000000000000000p10", "00000000000000000p20"];
+  for (const txnId of ids) {
+    await engine.queues.enqueue({ queue: "mails", txnId }, Buffer.from("1"));
+    await decide(txnId, "pending");
+    await clock.advance(8_000);
+  }
+  const text = await scrape();
+  const age = "lockd_txn_prepared_age_seconds{";
+  expect(text).toContain(`${age}lockd_txn_waits_for="PostgreSQL shop"} 16\n`);
+  expect(text).toContain("lockd_txn_stuck 1\n");
+  for (const txnId of ids) await decide(txnId, "commit");
+  expect(await scrape()).not.toContain(age);
+});
+
 test("label values beyond a thousand series of a metric are counted together", async () => {
   const counted = new LockdMetrics({ defaultNamespace: "default", version: "1", profiling: false });
   for (let at = 0; at < 1_003; at += 1) {

@@ -74,6 +74,7 @@ const description: is.Fields<api.DescribeResult> = {
   stateEtag: is.optionalText,
   updatedAtUnix: is.optionalInteger,
   metadata,
+  decider: { ...is.optionalText, optional: true },
 };
 
 /** Common to describe and status. */

@@ -1,8 +1,10 @@
 /**
  * The probes of `lockd check`. Each collects metrics, which `verdict.ts` compares with thresholds.
  */
+
 import { hostname } from "node:os";
 import { pagesOf } from "../../api/call.ts";
+import { awaitedDecider, deciderName, settleAdvice } from "../../api/deciders.ts";
 import { islandProblems, islandsSummary, quorumOf } from "../../api/island-health.ts";
 import type { StatusResult } from "../../api/keys.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
@@ -37,11 +39,12 @@ export async function probeKey(
 ): Promise<ProbeResult> {
   const { namespace, key } = probe;
   const status = await lockd.status({ namespace, key }, call);
-  const { held, owner = "somebody", remainingMs = 0, waiters } = status;
+  const { held, owner = "somebody", remainingMs = 0, waiters, decider } = status;
   const heldMs = heldForMs(status);
+  const doubt = decider === undefined ? "is in doubt" : `waits for ${deciderName(decider)}`;
   const howLong =
     status.inDoubt === true
-      ? `while transaction ${status.txnId} is in doubt`
+      ? `while transaction ${status.txnId} ${doubt}`
       : `for ${spanText(heldMs)}`;
   const wrong = wrongHolder(probe, status);
   return {
@@ -169,10 +172,7 @@ export const txnMetrics = ["in-doubt", "pending", "pending-age"] as const;
 /** Pages read at most; beyond that the counts are a lower bound, far above any threshold. */
 const txnPagesMax = 100;
 
-/**
- * A transaction is in doubt when it is pending past its deadline, or decided but not applied
- * everywhere. A damaged one cannot be finished, so it is CRITICAL regardless of thresholds.
- */
+/** A damaged transaction cannot be finished, so it is CRITICAL regardless of thresholds. */
 export async function probeTransactions(lockd: Lockd, call: LockdCall): Promise<ProbeResult> {
   // Compute ages with the server's clock, which the timestamps come from.
   const { nowUnixMs } = await lockd.observation.overview({ limit: 0 }, call);
@@ -191,7 +191,9 @@ export async function probeTransactions(lockd: Lockd, call: LockdCall): Promise<
   const oldest = pending.length === 0 ? "" : `, oldest ${spanText(ageSeconds * 1000)}`;
   const [first] = inDoubt;
   const why = first?.waitsFor === undefined ? "" : `waits for ${first.waitsFor}: `;
-  const example = first === undefined ? "" : ` (${why}lockd txn explain ${first.txnId})`;
+  const decider = first && awaitedDecider(first);
+  const fix = decider === undefined ? "" : `${settleAdvice(decider)}, or see `;
+  const example = first === undefined ? "" : ` (${why}${fix}lockd txn explain ${first.txnId})`;
   return {
     subject: "transactions",
     metrics: [

@@ -1,5 +1,6 @@
 /** Shared code of the commands that commit, roll back or prepare a transaction. */
 
+import { awaitedDecider, preparedError } from "../../api/deciders.ts";
 import { failure, LockdApiError, LockdError } from "../../api/errors.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import type { DecideRequest, TxnResult, TxnState } from "../../api/transactions.ts";
@@ -165,7 +166,7 @@ export type TxnLookup = (
   call: LockdCall,
 ) => Promise<TxnWithParticipants>;
 
-/** @throws txn_conflict when it is decided the other way */
+/** @throws txn_conflict when it is decided the other way, txn_prepared */
 export async function wouldDecide(
   lockd: Lockd,
   { txnId, state, participants = [] }: TxnDecisionRequest,
@@ -179,6 +180,8 @@ export async function wouldDecide(
   if (known !== undefined && known.state !== "pending" && known.state !== state) {
     throw decidedOtherwiseError(known);
   }
+  const decider = known && awaitedDecider(known);
+  if (decider !== undefined) throw preparedError({ txnId, decider });
   const recorded = (known?.participants ?? []).map(({ namespace, key, now }) => {
     return { namespace, key, now };
   });

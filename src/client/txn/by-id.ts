@@ -87,7 +87,7 @@ export async function txnWithParticipants(
     // A transaction that is not listed is finished or unknown, so a replay changes nothing.
     const { state } = open ?? (await lockd.transactions.replay({ txnId }, call));
     const participants = (open?.participants ?? []).map((one) => ({ ...one, now: "enlisted" }));
-    return { txnId, state, participants };
+    return { txnId, state, participants, decider: open?.decider };
   }
 }
 

@@ -58,6 +58,10 @@ export interface TxnParticipantInfo {
 export interface TxnInfo extends Pick<TxnSummary, "txnId" | "state" | "inDoubt"> {
   /** True if it may span islands, so that their votes decide it. */
   readonly shared: boolean;
+  /** The database that decides it, from the time when it is prepared. */
+  readonly decider?: string;
+  /** What it waits for, in words such as "PostgreSQL shop" or "a leader". */
+  readonly waitsFor?: string;
   readonly participants: readonly TxnParticipantInfo[];
   readonly createdAt: Date;
   readonly updatedAt: Date;
@@ -74,7 +78,9 @@ export interface TxnPage {
 }
 
 /** The result of `txn.explain`. Its `story` is the transaction's history in sentences. */
-export interface TxnStory extends Pick<TxnExplanation, "txnId" | "state" | "record" | "story"> {
+export interface TxnStory
+  extends Pick<TxnExplanation, "txnId" | "state" | "record" | "story">,
+    Pick<TxnInfo, "decider" | "waitsFor"> {
   readonly participants: readonly (TxnParticipantInfo & {
     /** What its record shows now: staged, leased, clean, other transaction, or gone. */
     readonly now: string;
@@ -101,8 +107,8 @@ export interface TxnApi {
   /**
    * Asks for the outcome of a distributed transaction, and applies it. If the voters cannot be
    * reached, `force` applies `state` on this island alone, whatever the others do; the result is
-   * then `heuristic`.
-   * @throws txn_pending; tc_unavailable unless forced
+   * then `heuristic`. `force` also ends a prepared transaction without its database.
+   * @throws txn_pending; tc_unavailable and txn_prepared unless forced
    */
   resolve(
     r: { txnId: string; state: "commit" | "rollback"; force?: boolean | undefined },

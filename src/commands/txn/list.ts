@@ -2,9 +2,9 @@ import { writeFields } from "../../api/operations/fields.ts";
 import { txnCalls } from "../../api/operations/transactions.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags } from "../../cli/flags.ts";
-import { noteDamaged, writeList } from "../../cli/output/output.ts";
+import { note, noteDamaged, writeList } from "../../cli/output/output.ts";
 import { txnFlags } from "../../cli/txn/txn-input.ts";
-import { listText, namesForList } from "../../cli/txn/txn-output.ts";
+import { listText, namesForList, settleNotes } from "../../cli/txn/txn-output.ts";
 import { firstGiven, parseWhole } from "../../platform/values.ts";
 
 export default class TxnList extends BaseCommand {
@@ -18,7 +18,8 @@ export default class TxnList extends BaseCommand {
     output: txnFlags.output,
     state: Flags.string({ description: "only these", options: ["pending", "commit", "rollback"] }),
     "in-doubt": Flags.boolean({
-      description: "only those beyond their deadline, or decided and not applied everywhere",
+      description:
+        "only those past their deadline, prepared for over 10 s, or not applied everywhere",
     }),
     limit: Flags.string({ description: "transactions at most, 1 to 1000", default: "100" }),
     cursor: Flags.string({ description: "go on after this one" }),
@@ -37,6 +38,7 @@ export default class TxnList extends BaseCommand {
     const json = writeFields(txnCalls.list.response, page);
     const names = await namesForList({ input: this.input, connection }, page);
     await writeList(flags, json, listText(page, names), "no such transaction is recorded");
+    if (flags.json !== true) for (const text of settleNotes(page)) note(text);
     noteDamaged(page.damaged.map(({ txnId, detail }) => [txnId, detail]));
   }
 }

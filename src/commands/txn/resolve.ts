@@ -13,8 +13,9 @@ export default class TxnResolve extends BaseCommand {
   static override description =
     "Asks the voters for the outcome, and follows it. Only if nobody can tell, and the id is " +
     "typed again, the outcome that you name is applied on this island alone; the others may end " +
-    "up with the opposite. Exit code 4: the outcome was the other one, or the transaction can " +
-    "still be decided with lockd txn commit or rollback.";
+    "up with the opposite. The same goes for a prepared transaction whose database is gone for " +
+    "good; otherwise use lockd txn settle. Exit code 4: the outcome was the other one, or the " +
+    "transaction can still be decided by its database or with lockd txn commit or rollback.";
   static override examples = [
     "lockd txn resolve d3kq0ls2v1g0005fn5g0 rollback --island eu",
     "lockd txn resolve d3kq0ls2v1g0005fn5g0 rollback --force d3kq0ls2v1g0005fn5g0",
@@ -40,8 +41,11 @@ export default class TxnResolve extends BaseCommand {
     const send = (force: boolean) => lockd.transactions.resolve({ ...request, force }, this.call);
     const result = await send(flags.force !== undefined).catch(async (error: unknown) => {
       const { code, detail } = describeFailure(error);
-      if (code !== "tc_unavailable" || flags.force !== undefined) throw error;
-      const risk = `${args.outcome} on this island alone, whatever the others do`;
+      const isPrepared = code === "txn_prepared";
+      if ((code !== "tc_unavailable" && !isPrepared) || flags.force !== undefined) throw error;
+      const risk = isPrepared
+        ? `${args.outcome} on this store alone, whatever its database has done`
+        : `${args.outcome} on this island alone, whatever the others do`;
       if (!canAsk()) {
         if (flags.json !== true) note(`note: --force ${request.txnId} would ${risk}`);
         throw error;

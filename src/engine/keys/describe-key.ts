@@ -5,13 +5,11 @@ import type { EnginePorts } from "../ports/engine-ports.ts";
 import { toSeconds } from "../time/seconds.ts";
 import { requireKey } from "./checked-requests.ts";
 import { absentRecord, recordName } from "./key-record.ts";
-import type { KeyRepository } from "./key-repository.ts";
+import { deciderOfKey, type KeyDependencies } from "./key-transactions.ts";
 import { isUndecided, runningLease } from "./leases/lease-rules.ts";
 import type { WaitersByKey, WaitQueues } from "./leases/wait-queues.ts";
 
-export interface DescribeDependencies extends Pick<EnginePorts, "clock"> {
-  readonly defaultNamespace: string;
-  readonly keys: KeyRepository;
+export interface DescribeDependencies extends Pick<EnginePorts, "clock">, KeyDependencies {
   readonly waitQueues: () => WaitQueues;
 }
 
@@ -61,16 +59,16 @@ export async function keyStatus(
   };
 }
 
-async function readDescription(
-  { defaultNamespace, keys }: DescribeDependencies,
-  request: KeyAddress,
-) {
+async function readDescription(deps: DescribeDependencies, request: KeyAddress) {
+  const { defaultNamespace, keys } = deps;
   const { namespace, key } = requireKey(request, defaultNamespace);
   const name = recordName(namespace, key);
   const record = (await keys.read(name)) ?? absentRecord;
+  const decider = await deciderOfKey(deps, record);
   const nowMs = keys.nowMs();
-  // An expired lease still holds its key while other islands may have committed its transaction.
-  const isInDoubt = record.lease?.shared === true && isUndecided(name, record, nowMs);
+  // An expired lease still holds its key while other islands or a database may have committed.
+  const isDecidedElsewhere = record.lease?.shared === true || decider !== undefined;
+  const isInDoubt = isDecidedElsewhere && isUndecided(name, record, nowMs);
   const running = isInDoubt ? record.lease : runningLease(record, nowMs);
   const { lease, staged } = record;
   const description: DescribeResult = {
@@ -84,6 +82,7 @@ async function readDescription(
     updatedAtUnix: record.updatedAtMs === 0 ? undefined : toSeconds(record.updatedAtMs),
     // Show the staged value, unless its lease has expired.
     metadata: metadataOf((running && staged?.queryHidden) ?? record.queryHidden),
+    ...(decider && { decider }),
   };
   return { name, record, running, description, isInDoubt };
 }

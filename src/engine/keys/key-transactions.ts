@@ -2,7 +2,7 @@
 
 import type { Caller } from "../../api/access.ts";
 import type { View } from "../records/decision.ts";
-import type { Lease } from "./key-record.ts";
+import type { KeyRecord, Lease } from "./key-record.ts";
 import type { KeyRepository } from "./key-repository.ts";
 import type { LeaseClaim } from "./leases/lease-rules.ts";
 import type { ChangeExtras, ViewTransition } from "./transition.ts";
@@ -39,6 +39,8 @@ export interface KeyTransactions {
      * Checks that the caller may join the transaction. @throws namespace_forbidden, txn_conflict
      */
     admit(view: View, txnId: string, caller: Caller | undefined): void;
+    /** The database that the transaction waits for, if it is prepared. Never rejects. */
+    deciderOf(txnId: string): Promise<string | undefined>;
   };
   /** Rolls back a transaction whose deadline has passed. */
   expire(txnId: string): Promise<void>;
@@ -59,4 +61,13 @@ export interface KeyDependencies {
   readonly defaultNamespace: string;
   readonly keys: KeyRepository;
   readonly transactions: () => KeyTransactions;
+}
+
+/** The database that a key waits for. A prepared transaction has staged changes on all its keys. */
+export function deciderOfKey(
+  { transactions }: Pick<KeyDependencies, "transactions">,
+  { lease, staged }: KeyRecord,
+): Promise<string | undefined> | undefined {
+  if (lease?.explicit !== true || staged === undefined) return undefined;
+  return transactions().joining.deciderOf(staged.txnId);
 }

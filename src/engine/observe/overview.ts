@@ -19,6 +19,7 @@ import type { Queues } from "../../api/queues.ts";
 import type { Transactions } from "../../api/transactions.ts";
 import { type DescribeDependencies, keyStatus } from "../keys/describe-key.ts";
 import { recordName } from "../keys/key-record.ts";
+import type { KeyTransactions } from "../keys/key-transactions.ts";
 import type { WaitersByKey } from "../keys/leases/wait-queues.ts";
 import type { Monotonic } from "../ports/clock.ts";
 import type { EnginePorts } from "../ports/engine-ports.ts";
@@ -30,7 +31,7 @@ export interface OverviewDependencies extends DescribeDependencies, Pick<EngineP
   readonly version?: string | undefined;
   readonly qrfState?: (() => Overview["qrfState"]) | undefined;
   readonly queues: () => Pick<Queues, "list">;
-  readonly transactions: () => Pick<Transactions, "list">;
+  readonly transactions: () => KeyTransactions & Pick<Transactions, "list">;
 }
 
 /** The engine internals that observation reads. */

@@ -4,6 +4,7 @@
  */
 
 import { allNamespaces, anyNamespace, type Caller } from "../../api/access.ts";
+import { preparedError } from "../../api/deciders.ts";
 import { failure, LockdApiError } from "../../api/errors.ts";
 import type { Islands } from "../../api/islands.ts";
 import type { LockdCall } from "../../api/lockd.ts";
@@ -46,7 +47,6 @@ import {
   notLocal,
   type Outcome,
   type ParticipantAddress,
-  preparedError,
 } from "./txn-record.ts";
 import { requireRights } from "./txn-rights.ts";
 import type { LeasedTxns } from "./txn-scope.ts";

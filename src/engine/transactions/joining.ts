@@ -4,6 +4,7 @@
  */
 
 import type { Caller } from "../../api/access.ts";
+import { preparedError } from "../../api/deciders.ts";
 import { type KeyRecord, recordName } from "../keys/key-record.ts";
 import type { StagingOptions } from "../keys/key-transactions.ts";
 import type { LeaseClaim } from "../keys/leases/lease-rules.ts";
@@ -25,7 +26,6 @@ import {
   localParticipant,
   type Participant,
   type ParticipantAddress,
-  preparedError,
 } from "./txn-record.ts";
 import { type RequiredRight, requireRights, rightsFor } from "./txn-rights.ts";
 import type { LeasedTxns, TxnScope } from "./txn-scope.ts";
@@ -99,6 +99,13 @@ export class Joining {
     if (isDecided(known)) throw conflict(txnId, known.state);
     if (isPrepared(known)) throw preparedError(known);
     return known.participants;
+  }
+
+  /** The database that the transaction waits for; undefined unless it is known to be prepared. */
+  async deciderOf(txnId: string): Promise<string | undefined> {
+    // The callers only describe a key, which they can do without this.
+    const record = await this.#deps.log.find(txnId).catch(() => undefined);
+    return isPrepared(record) ? record.decider : undefined;
   }
 
   /** See `TxnScope.isDistributed`. */

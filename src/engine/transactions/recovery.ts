@@ -4,6 +4,7 @@
  */
 
 import type { Caller } from "../../api/access.ts";
+import { preparedError } from "../../api/deciders.ts";
 import { failure, LockdApiError } from "../../api/errors.ts";
 import { operatorPermissions } from "../../api/operations/transactions.ts";
 import type { ResolveResult } from "../../api/transactions.ts";
@@ -28,7 +29,6 @@ import {
   isPrepared,
   markerPrefix,
   type Outcome,
-  preparedError,
   type TxnRecord,
   type TxnState,
   txnName,

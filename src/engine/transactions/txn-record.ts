@@ -5,7 +5,6 @@
  * have applied it, the record is replaced by a marker that remembers the outcome.
  */
 
-import { deciderName } from "../../api/deciders.ts";
 import { failure, type LockdApiError } from "../../api/errors.ts";
 import { byBytes } from "../../platform/bytes/buffers.ts";
 import { floorToSecond } from "../time/seconds.ts";
@@ -112,11 +111,6 @@ export function isDecided(record: TxnRecord): record is DecidedRecord {
 
 export function isPrepared(record: TxnRecord | undefined): record is PreparedRecord {
   return record?.decider !== undefined && record.state === "pending";
-}
-
-export function preparedError({ txnId, decider }: PreparedRecord): LockdApiError {
-  const detail = `transaction ${txnId} is prepared, and waits for ${deciderName(decider)}`;
-  return failure("txn_prepared", detail);
 }
 
 export function notLocal(txnId: string): LockdApiError {

@@ -91,7 +91,14 @@ export const metricTable = {
   },
 
   "lockd.txn.pending": gauge([], "transactions that are not decided yet, at most 100"),
-  "lockd.txn.stuck": gauge([], "pending past their deadline, or decided but unapplied"),
+  "lockd.txn.stuck": gauge(
+    [],
+    "past their deadline, prepared for over 10 s, or decided but unapplied",
+  ),
+  "lockd.txn.prepared.age_seconds": gauge(
+    ["lockd_txn_waits_for"],
+    "for how long the oldest prepared transaction has waited for this database",
+  ),
 
   "lockd.lsf.sample": counter([], "samples of the load taken"),
   "lockd.lsf.queue.inflight": gauge(["lockd_queue_kind"], "queue calls that run or wait"),

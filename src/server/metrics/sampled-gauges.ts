@@ -1,5 +1,6 @@
 /** Gauges of current state, sampled at each scrape. */
 
+import { awaitedDecider } from "../../api/deciders.ts";
 import { quorumOf } from "../../api/island-health.ts";
 import type { ServedLockd } from "../../api/lockd.ts";
 import type { HaStatus, Overview, OverviewTrouble } from "../../api/observation.ts";
@@ -52,6 +53,7 @@ const ownersGauges = [
   "lockd.queue.consumers",
   "lockd.txn.pending",
   "lockd.txn.stuck",
+  "lockd.txn.prepared.age_seconds",
 ] as const;
 
 export async function sampleGauges(metrics: LockdMetrics, sources: GaugeSources): Promise<void> {
@@ -105,6 +107,14 @@ function setLockdGauges(metrics: LockdMetrics, lockd: MeteredEngine, overview: O
   const pending = transactions.filter(({ state }) => state === "pending").length;
   metrics.gauge("lockd.txn.pending").set(pending);
   metrics.gauge("lockd.txn.stuck").set(transactions.filter(({ inDoubt }) => inDoubt).length);
+  const age = metrics.gauge("lockd.txn.prepared.age_seconds");
+  age.reset();
+  const prepared = transactions.filter((txn) => awaitedDecider(txn) !== undefined);
+  // The oldest comes last, so that its age stays.
+  for (const txn of prepared.sort((one, other) => other.updatedAtUnix - one.updatedAtUnix)) {
+    const seconds = Math.floor(overview.nowUnixMs / 1000) - txn.updatedAtUnix;
+    age.set({ lockd_txn_waits_for: txn.waitsFor ?? "" }, Math.max(0, seconds));
+  }
 }
 
 /** Consumers wait at empty queues, which the overview omits, so they are counted separately. */
@@ -199,7 +209,9 @@ export function setIslandGauges(metrics: LockdMetrics, overview: Overview | unde
   const nowUnix = Math.floor(overview.nowUnixMs / 1000);
   // The overview lists only the oldest transactions. The island's own count includes all, but is a
   // few seconds old.
-  const since = overview.transactions.flatMap((one) => (one.inDoubt && one.inDoubtSinceUnix) || []);
+  const since = overview.transactions.flatMap(
+    (one) => (one.shared && one.inDoubt && one.inDoubtSinceUnix) || [],
+  );
   const own = status.islands.find(({ backendHash }) => backendHash === status.backendHash);
   const counted = overview.moreTransactions ? (own?.inDoubt ?? 0) : 0;
   metrics.gauge("lockd.tc.in_doubt").set(Math.max(since.length, counted));

@@ -1,4 +1,5 @@
 /** The tables of servers, leases, queues, transactions and events. */
+import { awaitedDecider } from "../../api/deciders.ts";
 import type { OverviewLease } from "../../api/observation.ts";
 import type { QueueSummary } from "../../api/queues.ts";
 import { appliedText, type TxnSummary } from "../../api/transactions.ts";
@@ -217,8 +218,9 @@ function transactionTable(
 ): Table<TxnSummary> {
   const nowSeconds = serverNowMs(state) / 1000;
   const isNarrow = state.size.columns < 52;
-  const expiresIn = ({ expiresAtUnix }: TxnSummary) => {
-    const left = (expiresAtUnix - nowSeconds) * 1000;
+  const expiresIn = (txn: TxnSummary) => {
+    if (awaitedDecider(txn) !== undefined) return "never";
+    const left = (txn.expiresAtUnix - nowSeconds) * 1000;
     return left <= 0 ? span("over", "caution") : ageText(left);
   };
   const columns: readonly Column<TxnSummary>[] = [

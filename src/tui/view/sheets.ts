@@ -1,4 +1,5 @@
 /** The content of the detail and help pages. Long lines are wrapped, never truncated. */
+import { awaitedDecider, deciderName } from "../../api/deciders.ts";
 import { shortHash } from "../../api/island-health.ts";
 import { plainJson, printJson } from "../../api/json-text.ts";
 import { causeText, reasonText } from "../../api/last-error.ts";
@@ -99,6 +100,7 @@ function keyPage(out: SheetWriter, { status, state }: DetailOf<"key">, page: Pag
     ["held by", `${held ? owner : "nobody"}${token}`, held ? "strong" : "plain"],
     held && ["since", out.time(status.acquiredAtUnix)],
     held && end,
+    status.decider !== undefined && ["waits for", deciderName(status.decider), "bad"],
     ...waiterFields(out, status),
     held && ["lease", leaseId],
     held && ["transaction", txnId],
@@ -239,7 +241,10 @@ function transactionPage(
     txn.waitsFor !== undefined && ["waits for", txn.waitsFor, "bad"],
     ["created", out.time(txn.createdAtUnix)],
     ["decided", out.time(txn.decidedAtUnix)],
-    [txn.state === "pending" ? "deadline" : "remembered", out.time(txn.expiresAtUnix)],
+    awaitedDecider(txn) === undefined && [
+      txn.state === "pending" ? "deadline" : "remembered",
+      out.time(txn.expiresAtUnix),
+    ],
     ["term", String(txn.tcTerm)],
   ]);
   out.heading("story").text(txn.story.join("\n"));

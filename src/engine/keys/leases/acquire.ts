@@ -1,5 +1,6 @@
 /** Acquire: try at once if the key has no waiters, otherwise join its wait queue. */
 
+import { deciderName } from "../../../api/deciders.ts";
 import { failure, type LockdError } from "../../../api/errors.ts";
 import { msOfSeconds } from "../../../api/exact-seconds.ts";
 import { acceptedCorrelationId } from "../../../api/header-value.ts";
@@ -11,7 +12,7 @@ import { type Ttl, toSeconds, toSecondsUp } from "../../time/seconds.ts";
 import { checkOwner, checkTtl, chosenTxnId, declaresDistributed } from "../checked-requests.ts";
 import { recordName } from "../key-record.ts";
 import { InDoubt } from "../key-repository.ts";
-import type { KeyDependencies } from "../key-transactions.ts";
+import { deciderOfKey, type KeyDependencies } from "../key-transactions.ts";
 import { inlineState } from "../state/read-state.ts";
 import { keep } from "../transition.ts";
 import {
@@ -216,7 +217,7 @@ async function wait(
   call: LockdCall,
   seen: HeldByOther,
 ): Promise<Grant> {
-  if (request.waitMs === 0) throw waitingError(deps, request, seen);
+  if (request.waitMs === 0) throw await waitingError(deps, request, seen);
   const waitQueues = deps.waitQueues();
   const signal = call.waitSignal ?? call.signal;
   signal?.throwIfAborted();
@@ -259,6 +260,9 @@ async function wait(
   try {
     waitQueues.join(request.name, waiter, seen);
     return await promise;
+  } catch (error) {
+    // `late` rejects with the promise of its error, so that the waiter leaves its queue at once.
+    throw await error;
   } finally {
     leavePool();
     deadline?.cancel();
@@ -278,18 +282,23 @@ async function withdraw(
   );
 }
 
-function waitingError(
-  { clock }: AcquireDependencies,
+async function waitingError(
+  deps: AcquireDependencies,
   request: CheckedAcquire,
   held: HeldByOther,
-): LockdError {
-  const leftMs = held.lease.expiresAtMs - clock.wallMs();
-  const seconds = Math.max(1, toSecondsUp(leftMs));
+): Promise<LockdError> {
+  const decider = await deciderOfKey(deps, held.record);
+  const leftMs = held.lease.expiresAtMs - deps.clock.wallMs();
+  // A prepared transaction may end at any moment, whatever its leases say.
+  const seconds = decider === undefined ? Math.max(1, toSecondsUp(leftMs)) : 1;
   const { shared, txnId } = held.lease;
-  const howLong =
-    shared === true && leftMs <= 0 && held.record.staged !== undefined
-      ? `until transaction ${txnId} is no longer in doubt; see \`lockd txn explain ${txnId}\``
-      : `for another ${seconds} s at most`;
+  const see = `see \`lockd txn explain ${txnId}\``;
+  let howLong = `for another ${seconds} s at most`;
+  if (decider !== undefined) {
+    howLong = `while transaction ${txnId} waits for ${deciderName(decider)}; ${see}`;
+  } else if (shared === true && leftMs <= 0 && held.record.staged !== undefined) {
+    howLong = `until transaction ${txnId} is no longer in doubt; ${see}`;
+  }
   return failure(
     "waiting",
     `${request.namespace}/${request.key} is held by ${held.lease.owner} ` +

@@ -1,5 +1,6 @@
 /** Computes a transaction's next record from a request and its current record or marker. Pure. */
 
+import { preparedError } from "../../../api/deciders.ts";
 import { failure, type LockdApiError } from "../../../api/errors.ts";
 import { floorToSecond } from "../../time/seconds.ts";
 import {
@@ -14,7 +15,6 @@ import {
   type Outcome,
   type Participant,
   type PreparedRecord,
-  preparedError,
   type StoredTxn,
   type TxnRecord,
   type TxnState,

@@ -1,6 +1,7 @@
 /** Lists and explains transactions. Changes nothing. */
 
 import { anyNamespace, type Caller, isAllowed } from "../../../api/access.ts";
+import { awaitedDecider } from "../../../api/deciders.ts";
 import { failure } from "../../../api/errors.ts";
 import { islandProblems, voterName } from "../../../api/island-health.ts";
 import type { Islands } from "../../../api/islands.ts";
@@ -59,8 +60,7 @@ export class TxnViews {
     // A listing by decider takes no right to read, so it shows only what its caller may decide.
     const isForDecider = (txn: api.TxnSummary | api.DamagedTxn): boolean =>
       "state" in txn &&
-      txn.state === "pending" &&
-      txn.decider === decider &&
+      awaitedDecider(txn) === decider &&
       isAllowed(caller, decidePermissions(txn.participants, anyNamespace));
     const found: api.TxnSummary[] = [];
     const damaged: api.DamagedTxn[] = [];
