@@ -34,6 +34,8 @@ export interface RecoveryDependencies {
   readonly transactions: Pick<Transactions, "decide" | "list">;
   readonly clock: ClientClock;
   readonly logger: Pick<ClientLogger, "warn">;
+  /** Called for each prepared transaction that recovery finishes. */
+  readonly onSettled?: ((result: TxnResult) => void) | undefined;
 }
 
 /** A prepared participant. A further database does not say when it was prepared. */
@@ -47,7 +49,7 @@ export class Recovery<Handle> {
   readonly adapter: DatabaseAdapter<Handle>;
   readonly clock: ClientClock;
   readonly logger: RecoveryDependencies["logger"];
-  readonly #transactions: RecoveryDependencies["transactions"];
+  readonly #deps: RecoveryDependencies;
   readonly #managers = new Map<string, ResourceManager<unknown>>();
   /** The ids of rows whose participants have finished. */
   readonly #finished = new Set<string>();
@@ -60,7 +62,7 @@ export class Recovery<Handle> {
     this.adapter = adapter;
     this.clock = deps.clock;
     this.logger = deps.logger;
-    this.#transactions = deps.transactions;
+    this.#deps = deps;
   }
 
   get isClosed(): boolean {
@@ -138,7 +140,9 @@ export class Recovery<Handle> {
         try {
           const state = await participant.report(await this.adapter.outcome(participant.rowId));
           await this.forget(participant.rowId);
-          if (state !== undefined) settled.push({ txnId, state });
+          if (state === undefined) continue;
+          settled.push({ txnId, state });
+          this.#deps.onSettled?.({ txnId, state });
         } catch (error) {
           unsettled.push({ txnId, error });
         }
@@ -156,7 +160,7 @@ export class Recovery<Handle> {
     const found: Prepared[] = [];
     let cursor: string | undefined;
     do {
-      const page = await this.#transactions.list({ state: "pending", decider, cursor }, call);
+      const page = await this.#deps.transactions.list({ state: "pending", decider, cursor }, call);
       // An older server ignores the filter.
       for (const txn of page.transactions.filter((one) => one.decider === decider)) {
         found.push({ participant: this.#store(txn.txnId), sinceMs: txn.updatedAtUnix * 1_000 });
@@ -199,7 +203,7 @@ export class Recovery<Handle> {
   }
 
   #store(txnId: string): Participant {
-    const store = { txnId, transactions: this.#transactions };
+    const store = { txnId, transactions: this.#deps.transactions };
     return storeParticipant(store, this.adapter.decider, this.clock);
   }
 

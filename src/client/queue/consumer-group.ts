@@ -14,7 +14,6 @@ import type {
   ConsumerConfig,
   ConsumerEvent,
   ConsumerGroup,
-  DatabaseConsumerConfig,
   RestartPolicy,
 } from "./consumer-types.ts";
 import type { Message } from "./message.ts";
@@ -37,16 +36,16 @@ import {
  *   await group.done;
  * @throws LockdConfigError when nothing, or something impossible, is to be consumed
  */
-export function startConsumers<Handle = unknown>(
+export function startConsumers<Handle = never>(
   client: LockdClient,
-  configs: readonly (ConsumerConfig | DatabaseConsumerConfig<Handle>)[],
+  configs: readonly ConsumerConfig<Handle>[],
   o?: Call<object>,
 ): ConsumerGroup {
   try {
     const inside = internalsOf(client, "startConsumers");
     const signature = { client: "any", consumers: "list", "options?": call } as const;
     checkArguments("startConsumers", Object.entries(signature), [client, configs, o]);
-    return startGroup(inside, configs as readonly ConsumerConfig[], o);
+    return startGroup(inside, configs as unknown as ConsumerConfig[], o);
   } catch (error) {
     throw atCaller(error, startConsumers);
   }
@@ -92,9 +91,9 @@ function startGroup(
 }
 
 /** As {@link startConsumers}; resolves when all have stopped. */
-export async function runConsumers<Handle = unknown>(
+export async function runConsumers<Handle = never>(
   client: LockdClient,
-  configs: readonly (ConsumerConfig | DatabaseConsumerConfig<Handle>)[],
+  configs: readonly ConsumerConfig<Handle>[],
   o?: Call<object>,
 ): Promise<void> {
   try {

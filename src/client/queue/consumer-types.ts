@@ -1,7 +1,6 @@
 /**
  * The library's public types for `startConsumers` and `runConsumers`. Durations are milliseconds.
  */
-import type { TransactionMessage } from "../txn/txn-types.ts";
 import type { ClientLogger, Database, DatabaseTransaction, LockdClient } from "../types.ts";
 import type { QueueMessage, QueueStateHandle, SubscribeOptions } from "./queue-types.ts";
 
@@ -18,6 +17,11 @@ export interface ConsumerContext {
   /** Deliveries of this message so far. */
   readonly attempt: number;
 }
+
+/** What a handler also receives if its consumer has a database. */
+type TransactionContext<Handle> = [Handle] extends [never]
+  ? unknown
+  : { readonly tx: DatabaseTransaction<Handle> };
 
 /** Identifies the consumer in `onStart`, `onStop` and `onError`. */
 export interface ConsumerEvent {
@@ -52,15 +56,20 @@ export interface RestartPolicy {
 }
 
 /** One queue, its handler, and how many workers run it. */
-export interface ConsumerConfig {
+export interface ConsumerConfig<Handle = never> {
   queue: string;
   /** Label in logs, events and owner names. Default: the queue's name. */
   name?: string | undefined;
   namespace?: string | undefined;
   withState?: boolean | undefined;
-  /** See `DatabaseConsumerConfig`. */
-  database?: undefined;
-  handler: (context: ConsumerContext) => Promise<void> | void;
+  /**
+   * Runs the handler in a transaction, `tx`, with this database of the same client: the message is
+   * acked exactly when the handler's SQL, keys and messages commit. If the handler throws, they are
+   * rolled back and the message is nacked. An outage of the database, a serialization failure or a
+   * deadlock counts no failure; the worker then pauses as `restart` says.
+   */
+  database?: Database<Handle> | undefined;
+  handler: (context: ConsumerContext & TransactionContext<Handle>) => Promise<void> | void;
   /**
    * "auto" (default): ack when the handler resolves, nack with its error when it throws, unless it
    * settled itself. "manual": the handler settles; what it leaves is nacked, and a throw ends the
@@ -75,25 +84,6 @@ export interface ConsumerConfig {
   onStop?: ((event: ConsumerEvent) => Promise<void> | void) | undefined;
   /** Throwing or returning an Error stops the whole group, whose `done` rejects with it. */
   onError?: ((event: ConsumerFailure) => unknown) | undefined;
-}
-
-/**
- * A consumer whose handler runs in a transaction with a database: the message is acked if and only
- * if the handler's SQL, keys and messages commit. If the handler throws, all of that is rolled back
- * and the message is nacked. An outage of the database, a serialization failure or a deadlock does
- * not count against the message; the worker pauses as `restart` says.
- */
-export interface DatabaseConsumerConfig<Handle>
-  extends Omit<ConsumerConfig, "database" | "handler" | "settle"> {
-  /** Opened by the consumer's client. Each worker needs one connection at a time. */
-  database: Database<Handle>;
-  handler: (context: DatabaseConsumerContext<Handle>) => Promise<void> | void;
-}
-
-/** What the handler of a consumer with a database receives for each message. */
-export interface DatabaseConsumerContext<Handle> extends Omit<ConsumerContext, "message"> {
-  readonly message: TransactionMessage;
-  readonly tx: DatabaseTransaction<Handle>;
 }
 
 /** Consumers that run until they are stopped. */

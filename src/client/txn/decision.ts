@@ -74,7 +74,7 @@ export async function decideTransaction(decision: DecisionRequest): Promise<Deci
   return { state: outcome, wasRefused: parts.some(({ transactions }) => transactions.wasRefused) };
 }
 
-function participantsOf({ leases, others }: Holdings): readonly KeyAddress[] {
+export function participantsOf({ leases, others }: Holdings): readonly KeyAddress[] {
   const all = [...leases.map((lease) => lease.address()), ...others];
   return all.map(({ namespace, key }) => ({ namespace, key }));
 }

@@ -106,9 +106,9 @@ export class RunningTransaction implements Transaction {
     return this.#parts.some(({ messages }) => messages.isAcked);
   }
 
-  /** True if a key or message surely takes part on our own store. */
+  /** True if a key or message takes part on our own store. */
   get holdsAnything(): boolean {
-    return this.#home.held.length > 0 || this.#home.messages.hasStaged;
+    return this.#home.held.length > 0 || this.#home.messages.hasEnqueued;
   }
 
   readonly acquire: Transaction["acquire"] = (key, o) => this.#home.acquire(key, o);
@@ -196,6 +196,7 @@ export class RunningTransaction implements Transaction {
   async handOver(): Promise<StoreTransaction> {
     const { client, held, messages } = this.#home;
     await messages.beforeDecision();
+    await messages.ensureRecorded();
     const call = client.carrierCall({ correlationId: this.#context.correlationId });
     return { txnId: this.txnId, transactions: client.lockd.transactions, participants: held, call };
   }

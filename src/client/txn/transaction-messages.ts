@@ -48,8 +48,8 @@ type TxnDequeueOptions = DequeueOptions & CallOptions & { readonly signal: Abort
 
 /** The messages that a transaction dequeued and enqueued; they commit or roll back with it. */
 export class TransactionMessages {
-  /** True once an enqueue has surely staged a message. */
-  hasStaged = false;
+  /** True once an enqueue has succeeded, if only as a duplicate. */
+  hasEnqueued = false;
   readonly #client: QueueCalls;
   readonly #context: MessagesContext;
   readonly #held: Message[] = [];
@@ -63,6 +63,8 @@ export class TransactionMessages {
   readonly #enqueues = new Set<Promise<unknown>>();
   readonly #dequeues = new Set<{ readonly queue: string; readonly cause: unknown }>();
   #sent = 0;
+  /** True once an enqueue has surely staged a message. */
+  #hasStaged = false;
   /** Named in a distributed decision, so that the leader knows to wait for this island. */
   #firstEnqueued: EnqueuedInTransaction | undefined;
   /** A server refused to bind the transaction to a delivery. */
@@ -115,8 +117,9 @@ export class TransactionMessages {
     try {
       const sent = await sending;
       if (admit && sent.txnId === txnId) this.#firstEnqueued ??= sent;
-      this.hasStaged ||= !sent.duplicate || sent.txnId === txnId;
-      if (!sent.duplicate && !this.#isOver) this.#keepOpen();
+      this.hasEnqueued = true;
+      this.#hasStaged ||= !sent.duplicate;
+      if ((!sent.duplicate || this.#context.hasDatabase) && !this.#isOver) this.#keepOpen();
       return sent;
     } finally {
       this.#enqueues.delete(sending);
@@ -175,6 +178,15 @@ export class TransactionMessages {
   async beforeDecision(): Promise<void> {
     this.#isOver = true;
     await this.#deadlineKeeper?.stop();
+  }
+
+  /**
+   * Makes sure that the store has a record to prepare. A duplicate makes none, unless it is the
+   * repetition of our own enqueue whose response was lost.
+   */
+  async ensureRecorded(): Promise<void> {
+    if (!this.hasEnqueued || this.#hasStaged) return;
+    await this.#postpone(ttlMsDefault, Number.POSITIVE_INFINITY);
   }
 
   /** Stops all extensions, however the transaction ended. */
