@@ -1,90 +1,54 @@
+const metric = (labels: readonly string[], help: string) => ({ labels, help });
+const byState = (help: string) => metric(["txn.state"], help);
+const bySweepMode = (help: string) => metric(["txn.sweep_mode"], help);
+
 /**
  * The engine's metrics, without the prefix `lockd.`, each with its labels in the order in which
  * their values are passed. Exporters derive their metric names from these.
  */
 export const engineCounters = {
-  "txn.decisions.recorded": { labels: ["txn.state"], help: "transaction states recorded" },
-  "txn.apply.applied": { labels: ["txn.state"], help: "participants a decision was applied to" },
-  "txn.apply.failed": { labels: ["txn.state"], help: "participants a decision failed to reach" },
-  "txn.apply.retries": { labels: ["txn.state"], help: "repeated attempts to apply a decision" },
-  "txn.sweep.applied": { labels: ["txn.sweep_mode"], help: "transactions recovery ended" },
-  "txn.sweep.failed": { labels: ["txn.sweep_mode"], help: "transactions recovery could not end" },
-  "txn.sweep.pending_expired": {
-    labels: ["txn.sweep_mode"],
-    help: "undecided transactions rolled back at their deadline",
-  },
-  "txn.sweep.cleanup_deleted": {
-    labels: ["txn.sweep_mode"],
-    help: "records of ended transactions that recovery deleted",
-  },
-  "txn.sweep.cleanup_failed": {
-    labels: ["txn.sweep_mode"],
-    help: "records and markers that could not be deleted",
-  },
-  "txn.sweep.load_errors": { labels: ["txn.sweep_mode"], help: "unreadable transactions" },
-  "txn.sweep.rollback_cas_failed": {
-    labels: ["txn.sweep_mode"],
-    help: "rollbacks at the deadline that lost to another writer",
-  },
-  "txn.decision.marker.deleted": {
-    labels: ["txn.sweep_mode"],
-    help: "remembered decisions forgotten after the retention",
-  },
-  "txn.decision.marker.failed": {
-    labels: ["txn.sweep_mode"],
-    help: "remembered decisions that could not be forgotten",
-  },
-  "txn.fanout.attempts": {
-    labels: ["txn.state", "txn.backend_hash"],
-    help: "attempts to notify another island",
-  },
-  "txn.fanout.failed": {
-    labels: ["txn.state", "txn.backend_hash", "txn.fanout_reason"],
-    help: "islands that could not be notified",
-  },
-  "tc.elections": { labels: [], help: "new terms in which this server has seen a leader" },
-  "txn.heuristic": {
-    labels: [],
-    help: "transactions that were forced, or lost a participant of a commit",
-  },
-  "txn.abandoned": {
-    labels: ["txn.state"],
-    help: "decisions given up with participants they never reached",
-  },
-  "txn.staging.orphans": { labels: [], help: "unreferenced staged objects deleted" },
-  "staging.orphans": {
-    labels: ["staging.kind"],
-    help: "unreferenced staged objects deleted, by kind",
-  },
-  "sweeper.idle.run": { labels: ["sweeper.result"], help: "runs of the sweeper" },
-  "sweep.lease.cleared": {
-    labels: ["sweep.mode", "lease.kind"],
-    help: "expired leases the sweeper cleared",
-  },
+  "txn.decisions.recorded": byState("transaction states recorded"),
+  "txn.apply.applied": byState("participants a decision was applied to"),
+  "txn.apply.failed": byState("participants a decision failed to reach"),
+  "txn.apply.retries": byState("repeated attempts to apply a decision"),
+  "txn.sweep.applied": bySweepMode("transactions recovery ended"),
+  "txn.sweep.failed": bySweepMode("transactions recovery could not end"),
+  "txn.sweep.pending_expired": bySweepMode("undecided transactions rolled back at their deadline"),
+  "txn.sweep.cleanup_deleted": bySweepMode("records of ended transactions that recovery deleted"),
+  "txn.sweep.cleanup_failed": bySweepMode("records and markers that could not be deleted"),
+  "txn.sweep.load_errors": bySweepMode("unreadable transactions"),
+  "txn.sweep.rollback_cas_failed": bySweepMode(
+    "rollbacks at the deadline that lost to another writer",
+  ),
+  "txn.decision.marker.deleted": bySweepMode("remembered decisions forgotten after the retention"),
+  "txn.decision.marker.failed": bySweepMode("remembered decisions that could not be forgotten"),
+  "txn.fanout.attempts": metric(
+    ["txn.state", "txn.backend_hash"],
+    "attempts to notify another island",
+  ),
+  "txn.fanout.failed": metric(
+    ["txn.state", "txn.backend_hash", "txn.fanout_reason"],
+    "islands that could not be notified",
+  ),
+  "tc.elections": metric([], "new terms in which this server has seen a leader"),
+  "txn.heuristic": metric([], "transactions that were forced, or lost a participant of a commit"),
+  "txn.abandoned": byState("decisions given up with participants they never reached"),
+  "txn.staging.orphans": metric([], "unreferenced staged objects deleted"),
+  "staging.orphans": metric(["staging.kind"], "unreferenced staged objects deleted, by kind"),
+  "sweeper.idle.run": metric(["sweeper.result"], "runs of the sweeper"),
+  "sweep.lease.cleared": metric(["sweep.mode", "lease.kind"], "expired leases the sweeper cleared"),
 } as const;
 
 export const engineHistograms = {
-  "txn.decide.duration_ms": {
-    labels: ["txn.state"],
-    help: "time until a decision is durable",
-  },
-  "txn.tc.decide.duration_ms": {
-    labels: ["txn.state"],
-    help: "total time until a decision is answered",
-  },
-  "txn.apply.duration_ms": { labels: ["txn.state"], help: "time to apply a decision" },
-  "txn.replay.duration_ms": { labels: ["txn.state"], help: "time of a replay of one transaction" },
-  "txn.sweep.duration_ms": { labels: ["txn.sweep_mode"], help: "time of a transaction sweep" },
-  "txn.fanout.duration_ms": {
-    labels: ["txn.state", "txn.result"],
-    help: "time to notify another island",
-  },
-  "tc.vote.duration_ms": { labels: ["tc.voter"], help: "time until a voter has answered" },
-  "sweeper.idle.duration_ms": { labels: ["sweeper.result"], help: "time of a run of the sweeper" },
-  "sweeper.idle.ops": {
-    labels: ["sweeper.result"],
-    help: "objects visited in a run of the sweeper",
-  },
+  "txn.decide.duration_ms": byState("time until a decision is durable"),
+  "txn.tc.decide.duration_ms": byState("total time until a decision is answered"),
+  "txn.apply.duration_ms": byState("time to apply a decision"),
+  "txn.replay.duration_ms": byState("time of a replay of one transaction"),
+  "txn.sweep.duration_ms": bySweepMode("time of a transaction sweep"),
+  "txn.fanout.duration_ms": metric(["txn.state", "txn.result"], "time to notify another island"),
+  "tc.vote.duration_ms": metric(["tc.voter"], "time until a voter has answered"),
+  "sweeper.idle.duration_ms": metric(["sweeper.result"], "time of a run of the sweeper"),
+  "sweeper.idle.ops": metric(["sweeper.result"], "objects visited in a run of the sweeper"),
 } as const;
 
 export type EngineCounter = keyof typeof engineCounters;
