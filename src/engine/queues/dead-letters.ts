@@ -14,6 +14,7 @@ import { also, type Decision, remove, type View, type Write } from "../records/d
 import { type Discard, writeOrDiscard } from "../records/garbage.ts";
 import { callStore, unlessDamaged } from "../store-failure.ts";
 import { toSeconds } from "../time/seconds.ts";
+import { inspectedFields } from "./inspect.ts";
 import {
   deadLetterPrefix,
   type Message,
@@ -243,16 +244,7 @@ function letterOf(target: QueueId, name: string, bytes: Uint8Array): Letter {
 
 function describeLetter({ at, message }: Letter): api.DeadLetter {
   return {
-    messageId: at.messageId,
-    attempts: message.attempts,
-    failureAttempts: message.failureAttempts,
-    maxAttempts: message.maxAttempts,
-    enqueuedAtUnix: toSeconds(message.enqueuedAtMs),
+    ...inspectedFields(at.messageId, message),
     diedAtUnix: toSeconds(message.diedAtMs ?? 0),
-    attributes: message.attributes ?? {},
-    payloadContentType: message.payload.contentType,
-    payloadBytes: message.payload.size,
-    correlationId: message.correlationId,
-    lastError: message.lastError,
   };
 }

@@ -361,14 +361,21 @@ function describeQueued(
 ): observation.QueuedMessage {
   const isHeld = isLeased(message, nowMs);
   return {
-    messageId,
+    ...inspectedFields(messageId, message),
     state: isHeld ? "in_flight" : message.notVisibleUntilMs > nowMs ? "delayed" : "ready",
     owner: isHeld ? message.lease?.owner : undefined,
-    enqueuedAtUnix: toSeconds(message.enqueuedAtMs),
     notVisibleUntilUnix: toSeconds(message.notVisibleUntilMs),
+  };
+}
+
+/** The fields that queued messages and dead letters have in common. */
+export function inspectedFields(messageId: string, message: Message) {
+  return {
+    messageId,
     attempts: message.attempts,
     failureAttempts: message.failureAttempts,
     maxAttempts: message.maxAttempts,
+    enqueuedAtUnix: toSeconds(message.enqueuedAtMs),
     attributes: message.attributes ?? {},
     payloadContentType: message.payload.contentType,
     payloadBytes: message.payload.size,

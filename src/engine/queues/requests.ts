@@ -88,6 +88,10 @@ function visibilityOf(request: Exact, raw: number | undefined, what: string): Tt
   return requestedTtl(Math.min(msOfSeconds(seconds), leaseEndMsMax), request.exact);
 }
 
+function visibilityTimeoutOf(request: api.DequeueRequest | api.EnqueueRequest): Ttl | undefined {
+  return visibilityOf(request, request.visibilityTimeoutSeconds, "visibility_timeout_seconds");
+}
+
 export type CheckedDequeue = ReturnType<typeof checkDequeue>;
 
 /** @throws as checkQueue, missing_owner, invalid_txn, invalid_body */
@@ -109,11 +113,7 @@ export function checkDequeue(
     shared: declaresDistributed(request),
     /** If the delivery is lost, its transaction must roll back. */
     txnBound: request.txnBound === true,
-    visibility: visibilityOf(
-      request,
-      request.visibilityTimeoutSeconds,
-      "visibility_timeout_seconds",
-    ),
+    visibility: visibilityTimeoutOf(request),
     /** Undefined: wait forever; 0: do not wait. */
     waitMs: wait === 0 ? undefined : msOfSeconds(Math.max(0, wait)),
     pageSize: Math.min(page <= 0 ? 1 : page, deliveryPageMax),
@@ -242,11 +242,7 @@ export type CheckedEnqueue = ReturnType<typeof checkEnqueue>;
 export function checkEnqueue(request: api.EnqueueRequest, defaultNamespace: string) {
   const target = checkQueue(request, defaultNamespace);
   const ttl = secondsOf(request, request.ttlSeconds, "ttl_seconds");
-  const visibility = visibilityOf(
-    request,
-    request.visibilityTimeoutSeconds,
-    "visibility_timeout_seconds",
-  );
+  const visibility = visibilityTimeoutOf(request);
   const maxAttempts = whole(request.maxAttempts, "max_attempts");
   const maxDeliveries = whole(request.maxDeliveries, "max_deliveries");
   return {
@@ -290,11 +286,8 @@ function checkAttributes(attributes: api.EnqueueRequest["attributes"] | null) {
 function checkContentType(raw: string | undefined): string {
   const text = present(raw);
   if (text === "") return "application/octet-stream";
-  for (let at = 0; at < text.length; at += 1) {
-    const code = text.charCodeAt(at);
-    if (code < 0x20 || code === 0x7f) {
-      throw failure("invalid_body", "payload_content_type has control characters");
-    }
+  if (/[\0-\x1f\x7f]/.test(text)) {
+    throw failure("invalid_body", "payload_content_type has control characters");
   }
   if (Buffer.byteLength(text) > contentTypeLengthMax) {
     const detail = `payload_content_type is longer than ${contentTypeLengthMax} bytes`;
