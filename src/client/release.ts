@@ -58,8 +58,7 @@ async function releaseOnce(
 ): Promise<void> {
   let isLost: boolean | undefined;
   try {
-    const request = { ...lease.address(), rollback: rollback || undefined };
-    isLost = (await lease.lockd.release(request, limit.left)).lost;
+    isLost = (await lease.sendRelease({ rollback: rollback || undefined }, limit.left)).lost;
   } catch (error) {
     const isInDoubt = triedBefore || mayHaveTakenEffect(error);
     if (error instanceof LockdApiError && error.code === "lease_required") {

@@ -5,6 +5,7 @@ import type { InNamespace } from "../call-types.ts";
 import type { ClientBase } from "../client-base.ts";
 import { ReadOnceBody } from "../once-body.ts";
 import * as results from "../results.ts";
+import { deadLetterSteps } from "./bulk-calls.ts";
 import { damagedLetters, visibilityOf } from "./message-fields.ts";
 import type { MessageIds, QueueAdmin } from "./queue-types.ts";
 
@@ -81,14 +82,11 @@ function changeAll(client: ClientBase, verb: "redrive" | "purge"): QueueAdmin["r
     const all = { ...addressOf(client, queue, o), ...choice };
     const damaged: DamagedLetter[] = [];
     let changed = 0;
-    let cursor: string | undefined;
-    for (;;) {
-      const step = await client.lockd.queues[verb]({ ...all, cursor }, client.carrierCall(o));
+    const change = (cursor: string | undefined) =>
+      client.lockd.queues[verb]({ ...all, cursor }, client.carrierCall(o));
+    for await (const step of deadLetterSteps(change)) {
       changed += step.changed;
       damaged.push(...step.damaged);
-      cursor = step.cursor;
-      // Older servers send no cursor; stop when a step changes nothing, or this would never end.
-      if (!step.more || (cursor === undefined && step.changed === 0)) break;
     }
     throwIfAny(queue, damaged);
     return changed;
