@@ -1,7 +1,7 @@
 /** Polls one server and follows its event stream. */
 
+import { setTimeout as sleep } from "node:timers/promises";
 import { LockdError } from "../api/errors.ts";
-import { pauseOrAbort } from "../cli/pause.ts";
 import { isRefusal, refusedPauseMs } from "../client/queue/reconnect.ts";
 import { type RetryPolicy, retry, retryAfter, StreamEnded } from "../client/retry/retry.ts";
 import { SystemClock } from "../platform/clock.ts";
@@ -68,7 +68,8 @@ export function watch(target: WatchTarget, signal: AbortSignal): Watcher {
       const { refreshMs } = dashboard.state;
       const longest = Math.max(refreshMs, retryMsMax);
       const pauseMs = Math.min(longest, refreshMs * Math.max(1, failures));
-      await pauseOrAbort(isRefused ? Math.max(pauseMs, refusedPauseMs) : pauseMs, woken.signal);
+      const waitMs = isRefused ? Math.max(pauseMs, refusedPauseMs) : pauseMs;
+      await sleep(waitMs, undefined, { signal: woken.signal }).catch(() => {});
       isWoken = woken.signal.aborted;
       if (isWoken) woken = new AbortController();
     }

@@ -31,21 +31,15 @@ async function download(exchange: Exchange): Promise<void> {
 }
 
 function infoHeaders(info: AttachmentInfo): string[] {
-  const headers = [
-    "Content-Type",
-    info.contentType === "" ? "application/octet-stream" : info.contentType,
+  const headers = Object.entries({
+    "Content-Type": info.contentType === "" ? "application/octet-stream" : info.contentType,
     // A stored page or image may contain a script, which must not run under this origin.
-    "Content-Security-Policy",
-    "sandbox",
-    "X-Content-Type-Options",
-    "nosniff",
-    "X-Attachment-ID",
-    info.id,
-    "X-Attachment-Created-At",
-    String(info.createdAtUnix),
-    "X-Attachment-Updated-At",
-    String(info.updatedAtUnix),
-  ];
+    "Content-Security-Policy": "sandbox",
+    "X-Content-Type-Options": "nosniff",
+    "X-Attachment-ID": info.id,
+    "X-Attachment-Created-At": String(info.createdAtUnix),
+    "X-Attachment-Updated-At": String(info.updatedAtUnix),
+  }).flat();
   const name = headerBytes(info.name);
   // Never send an empty header, which a name of only control characters would give.
   if (name.trim() !== "") headers.push("X-Attachment-Name", name);

@@ -95,7 +95,7 @@ export class PlanLookup {
       if (result !== undefined && result.size <= fewDocuments) return result;
       const found = this.documents(plan, scope);
       if (found === undefined) continue;
-      result = result === undefined ? found : intersection(result, found);
+      result = result?.intersection(found) ?? found;
     }
     return result;
   }
@@ -157,11 +157,6 @@ export class PlanLookup {
       }
     }
   }
-}
-
-function intersection(one: ReadonlySet<number>, other: ReadonlySet<number>): Set<number> {
-  const [small, large] = one.size < other.size ? [one, other] : [other, one];
-  return new Set([...small].filter((id) => large.has(id)));
 }
 
 function isEquality(probe: Probe): boolean {
