@@ -30,12 +30,16 @@ export function spanText(ms: number): string {
 export function withoutSecrets(text: string): string {
   return (
     text
-      // A secret key of S3 or a password may contain a slash.
-      .replace(/\b((?:s3|aws|azure|postgres(?:ql)?):\/\/)[^\s?]*@/gi, "$1***@")
-      .replace(/(:\/\/)[^/@\s,]*@/g, "$1***@")
+      // PostgreSQL's user is no secret, and its password may contain any character.
+      .replace(/\bpostgres(?:ql)?:\/\/\S*/gi, (url) =>
+        shownPostgresUrl(url) === url ? url : url.replace(/(\/\/[^:]*:).*@/, "$1***@"),
+      )
+      // A secret key of S3 may contain a slash.
+      .replace(/\b((?:s3|aws|azure):\/\/)[^\s?]*@/gi, "$1***@")
+      .replace(/(?<!postgres|postgresql)(:\/\/)[^/@\s,]*@/gi, "$1***@")
       .replace(/([?&]sas=)[^\s"']*?(?=&endpoint=|[\s"']|$)/gi, "$1***")
       .replace(/((?:\b|%26|%3F)sig(?:=|%3D))[^\s&"']+/gi, "$1***")
-      .replace(/([?&](?:ssl)?password=)[^\s&]+/gi, "$1***")
+      .replace(/((?:^|[?&\s"'])(?:ssl)?password=)(?:'[^']*'|[^\s&]+)/gi, "$1***")
       .replace(/(--azure-(?:key|sas-token)=)\S+/g, "$1***")
   );
 }

@@ -31,6 +31,17 @@ export function sqlState(error: unknown): string | undefined {
   return /^[0-9A-Z]{5}$/.test(state ?? "") ? state : undefined;
 }
 
+/** How the server, `pg`, postgres.js and Prisma say that a connection is gone. */
+const lostConnection =
+  /^(080..|57P0.|25P0[34]|CONNECTION_CLOSED|P1017) |^ (Connection terminated|.* not queryable)/;
+
+export function isConnectionLost(error: unknown): boolean {
+  const { code = "", message, severity } = innermost(error);
+  // A pooler ends connections with this state. From the server it means wrong parameters.
+  if (code === "08P01") return severity === "FATAL";
+  return lostConnection.test(`${sqlState(error) ?? code} ${message}`);
+}
+
 export interface Diagnosis {
   /** `unavailable` may pass by itself, `unusable` needs a person, `other` is an error in SQL. */
   readonly kind: "unavailable" | "unusable" | "other";
@@ -54,8 +65,8 @@ const fixes: readonly (readonly [RegExp, string])[] = [
   ],
 ];
 
-/** Lost connections, lack of resources, shutdowns, timeouts, and conflicts with other sessions. */
-const passingStates = /^(08|53|57|58|40|25P03|25P04|55P03)/;
+/** Lack of resources, shutdowns, timeouts, and conflicts with other sessions. */
+const passingStates = /^(53|57|58|40|55P03)/;
 
 export function diagnose(error: unknown): Diagnosis {
   const { code = "", message = "" } = innermost(error);
@@ -67,7 +78,7 @@ export function diagnose(error: unknown): Diagnosis {
     const text = `PostgreSQL cannot be reached: ${cause}; check that it runs, and its address`;
     return { kind: "unavailable", text };
   }
-  const kind = passingStates.test(state) ? "unavailable" : "other";
+  const kind = passingStates.test(state) || isConnectionLost(error) ? "unavailable" : "other";
   return { kind, text: `PostgreSQL: ${cause} (SQLSTATE ${state})` };
 }
 

@@ -34,13 +34,13 @@ export function parsePostgresUrl(text: string, what: string): URL {
   );
 }
 
-/** The URL without its password; it works where the environment has one. */
+/** The URL without its password, for which the environment may stand in. Unchanged without one. */
 export function shownPostgresUrl(text: string): string {
   const url = parsed(text);
   if (url === undefined) return "postgres://***";
+  const secrets = [...url.searchParams.keys()].filter((name) => /password/i.test(name));
+  if (url.password === "" && secrets.length === 0) return text;
   url.password = "";
-  for (const name of [...url.searchParams.keys()]) {
-    if (/password/i.test(name)) url.searchParams.delete(name);
-  }
+  for (const name of secrets) url.searchParams.delete(name);
   return url.href;
 }
