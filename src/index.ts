@@ -38,6 +38,12 @@ export type * as wire from "./api/lockd.ts";
 export type * as queueWire from "./api/queues.ts";
 export { withCorrelation } from "./client/client.ts";
 export type * from "./client/database/ports.ts";
+export type {
+  ClientOf,
+  PostgresClient,
+  PostgresDriver,
+  PostgresPool,
+} from "./client/database/postgres/driver.ts";
 export { Document, type DocumentInput } from "./client/document.ts";
 export * from "./client/error-tests.ts";
 export * from "./client/free-functions.ts";

@@ -8,6 +8,7 @@ import { callOptions } from "./call-options.ts";
 import type { Call } from "./call-types.ts";
 import { ClientShared, type DrainListener, internalsOf } from "./client-base.ts";
 import { checkedNamespace, resolveSessionOptions, type TransportInfo } from "./client-options.ts";
+import type { PostgresSource } from "./database/postgres/driver.ts";
 import { guard } from "./guard/guard.ts";
 import {
   clientSignatures,
@@ -56,6 +57,11 @@ class Client extends QueryCalls implements LockdClient {
 
   readonly database: LockdClient["database"] = async (adapter) =>
     await (await import("./database/database.ts")).openDatabase(this, adapter);
+
+  readonly postgres: LockdClient["postgres"] = async (source: PostgresSource) => {
+    const { postgresAdapter } = await import("./database/postgres/adapter.ts");
+    return await this.database(await postgresAdapter(source));
+  };
 
   constructor(shared: ClientShared, correlationId: string | undefined) {
     super(shared, correlationId);

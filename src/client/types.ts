@@ -4,6 +4,7 @@ import type { Lockd } from "../api/lockd.ts";
 import type { CommonOptions, ServerOptions } from "../platform/client-ports.ts";
 import type { Call, InNamespace } from "./call-types.ts";
 import type { DatabaseAdapter, ResourceManager, SettleResult } from "./database/ports.ts";
+import type { ClientOf, PostgresDriver, PostgresPool } from "./database/postgres/driver.ts";
 import type {
   AcquireRequest,
   AttachmentReader,
@@ -104,6 +105,16 @@ export interface TransactionMethods {
    * when it is unknown whether the commit was recorded (ask `txn.replay` later)
    */
   transaction<T>(work: (tx: Transaction) => Promise<T>, o?: Call<TransactionOptions>): Promise<T>;
+  /**
+   * Lets transactions run SQL in a PostgreSQL database, on connections of a `pg.Pool`. Call it
+   * once, at the start. It creates the schema `lockd` if that is missing.
+   *
+   * @example const shop = await lockd.postgres(new pg.Pool({ connectionString }));
+   * @throws database_unavailable, database_unusable
+   */
+  postgres<Pool extends PostgresPool>(pool: Pool): Promise<Database<ClientOf<Pool>>>;
+  /** The same through another driver, such as Drizzle, Kysely, postgres.js or Prisma. */
+  postgres<Handle>(driver: PostgresDriver<Handle>): Promise<Database<Handle>>;
   /** As `postgres`, for any database that has an adapter. */
   database<Handle>(adapter: DatabaseAdapter<Handle>): Promise<Database<Handle>>;
 }
@@ -132,8 +143,11 @@ export interface Database<Handle> extends AsyncDisposable {
   ): Promise<T>;
   /**
    * Adds a further database, which takes part by two-phase commit. Call it at the start, so that
-   * recovery covers it, and pass the result to `tx.on`.
+   * recovery covers it, and pass the result to `tx.on`. PostgreSQL takes part through a `pg.Pool`,
+   * and needs `max_prepared_transactions` above 0.
    */
+  with<Pool extends PostgresPool>(pool: Pool): Promise<ResourceManager<ClientOf<Pool>>>;
+  /** The same for any database that has a resource manager. */
   with<Other>(manager: ResourceManager<Other>): Promise<ResourceManager<Other>>;
   /** Runs recovery once, now. It also runs by itself, every 5 s. */
   settle(): Promise<SettleResult>;

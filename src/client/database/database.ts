@@ -9,6 +9,7 @@ import type { Database } from "../types.ts";
 import { type OpenedDatabase, RunningDatabaseTransaction } from "./database-transaction.ts";
 import { MessageTransactions } from "./message-transactions.ts";
 import type { DatabaseAdapter, ResourceManager, SettleResult } from "./ports.ts";
+import type { PostgresPool } from "./postgres/driver.ts";
 import { Recovery } from "./recovery.ts";
 
 /** Opens a database for a client, and settles what waits for it. */
@@ -85,5 +86,6 @@ class ClientDatabase<Handle> implements Database<Handle>, OpenedDatabase<Handle>
 
 async function resourceManagerOf(source: object): Promise<ResourceManager<unknown>> {
   if ("prepared" in Object(source)) return source as ResourceManager<unknown>;
-  throw invalidOption("with takes a resource manager");
+  const { postgresResourceManager } = await import("./postgres/resource-manager.ts");
+  return await postgresResourceManager(source as PostgresPool);
 }

@@ -218,6 +218,7 @@ export const clientSignatures = {
     ["options?", transaction],
   ],
   database: [["adapter", "any"]],
+  postgres: [["pool", "any"]],
   enqueue: enqueueParameters,
   dequeue: dequeueParameters,
   dequeueWithState: dequeueParameters,

@@ -345,7 +345,7 @@ describe("a further database", () => {
 
   test("prepares nothing after a mistake, and frees the connection", async (context) => {
     const database = await shop(context);
-    const manager = await postgresResourceManager(database.pool({ max: 1 }));
+    const manager = await postgresResourceManager(database.pool({ max: 2 }));
     for (const [statement, code] of [
       ["INSERT INTO orders VALUES (1), (1)", "23505"],
       ["SELECT 1 / 0", "25P02"],

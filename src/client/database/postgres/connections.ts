@@ -3,6 +3,7 @@
  * of lockd's own statements has a limit, because a dead connection may never report an error.
  */
 import { failure, LockdConfigError, SessionClosedError } from "../../../api/errors.ts";
+import { isConnectionLost, sqlState } from "../../../platform/postgres/failures.ts";
 import type { PostgresClient, PostgresDriver, PostgresPool, PostgresSource } from "./driver.ts";
 import { checkSource, isPool } from "./driver.ts";
 
@@ -58,6 +59,37 @@ function within<T>(limitMs: number, work: PromiseLike<T>, hint = (): string => "
   return Promise.race([work, late.promise]).finally(() => clearTimeout(timer));
 }
 
+const whenFull = "raise the pool's max, and take keys before the first tx.sql";
+
+/**
+ * Lets lockd's transactions take all connections of a pool but one. They may all be waiting for a
+ * row or a key of a prepared transaction, and finishing that one needs a connection too.
+ */
+class Admission {
+  #open = 0;
+  readonly #waiting = new Set<() => void>();
+
+  async enter({ max = Infinity, connectionTimeoutMillis }: PostgresPool["options"] = {}) {
+    if (this.#open < Math.max(1, max - 1)) return void this.#open++;
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.#waiting.add(resolve);
+    if (!connectionTimeoutMillis) return promise;
+    const hint = (): string => `: ${this.#open} transactions are open; ${whenFull}`;
+    await within(connectionTimeoutMillis, promise, hint).finally(() =>
+      this.#waiting.delete(resolve),
+    );
+  }
+
+  readonly leave = (): void => {
+    const [next] = this.#waiting;
+    if (next === undefined) this.#open -= 1;
+    else if (this.#waiting.delete(next)) next();
+  };
+}
+
+/** Several stores may have opened one pool. */
+const admissions = new WeakMap<PostgresPool, Admission>();
+
 export class PoolConnections implements Connections {
   readonly #pool: PostgresPool;
   readonly #limitMs: number;
@@ -70,7 +102,14 @@ export class PoolConnections implements Connections {
   }
 
   async begin(): Promise<PooledConnection> {
-    const connection = new PooledConnection(await this.#pool.connect(), this.#limitMs);
+    const admission = admissions.get(this.#pool) ?? new Admission();
+    admissions.set(this.#pool, admission);
+    await admission.enter(this.#pool.options);
+    const client = await this.#pool.connect().catch((error) => {
+      admission.leave();
+      throw error;
+    });
+    const connection = new PooledConnection(client, this.#limitMs, admission.leave);
     await connection.send(`BEGIN; ${markOpen}`).catch((error) => {
       connection.release(true);
       throw error;
@@ -90,8 +129,7 @@ export class PoolConnections implements Connections {
     const hint = (): string =>
       pool.waitingCount === 0
         ? ""
-        : `: all ${pool.totalCount} connections of the pool are in use; raise its max, ` +
-          "and take keys before the first tx.sql";
+        : `: all ${pool.totalCount} connections of the pool are in use; ${whenFull}`;
     const connecting = pool.connect();
     const client = await within(this.#limitMs, connecting, hint).catch((error) => {
       connecting.then((late) => late.release()).catch(() => {});
@@ -110,6 +148,7 @@ interface Result {
 export class PooledConnection implements Connection {
   readonly #client: PostgresClient;
   readonly #limitMs: number;
+  readonly #onRelease: (() => void) | undefined;
   #lost: Error | undefined;
   #isSuspect = false;
   #isOpenToProgram = true;
@@ -118,8 +157,9 @@ export class PooledConnection implements Connection {
     connectionErrors.add(error);
   };
 
-  constructor(client: PostgresClient, limitMs: number) {
+  constructor(client: PostgresClient, limitMs: number, onRelease?: () => void) {
     this.#client = client;
+    this.#onRelease = onRelease;
     this.#limitMs = limitMs;
     client.on("error", this.#onError);
   }
@@ -146,7 +186,7 @@ export class PooledConnection implements Connection {
       return [await within(limitMs, this.#client.query(text))].flat() as Result[];
     } catch (error) {
       // Only after an ordinary error of the server is the connection known to be in step.
-      this.#isSuspect ||= (error as { severity?: string }).severity !== "ERROR";
+      this.#isSuspect ||= sqlState(error) === undefined || isConnectionLost(error);
       throw error;
     }
   }
@@ -174,6 +214,7 @@ export class PooledConnection implements Connection {
   release(destroy = false): void {
     this.#client.release(destroy || this.#isSuspect);
     this.#client.off("error", this.#onError);
+    this.#onRelease?.();
   }
 }
 

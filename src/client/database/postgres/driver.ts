@@ -13,6 +13,10 @@ export interface PostgresClient {
 export interface PostgresPool {
   readonly totalCount: number;
   readonly waitingCount: number;
+  readonly options?: {
+    readonly max?: number | undefined;
+    readonly connectionTimeoutMillis?: number | undefined;
+  };
   connect(): Promise<PostgresClient>;
   on(event: "error", listener: (error: Error) => void): unknown;
   listenerCount(event: "error"): number;

@@ -35,6 +35,10 @@ export async function postgresResourceManager<Pool extends PostgresPool>(
     const call = "shop.with(new pg.Pool({ connectionString }))";
     throw new LockdConfigError("invalid_option", `a further database needs a pool of pg: ${call}`);
   }
+  if (pool.options?.max === 1) {
+    const message = "the pool of a further database needs a max of 2 or more: one is for commits";
+    throw new LockdConfigError("invalid_option", message);
+  }
   const connections = new PoolConnections(pool, timeoutMs);
   const identity = await openSchema(connections, true).catch((error) => {
     throw databaseFailure(error);

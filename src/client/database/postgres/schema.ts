@@ -4,6 +4,7 @@ import {
   databaseFailure,
   diagnose,
   innermost,
+  isConnectionLost,
   sqlState,
 } from "../../../platform/postgres/failures.ts";
 import { type Connections, connectionErrors, openMark, type Row } from "./connections.ts";
@@ -177,12 +178,8 @@ function isConflict(error: unknown): boolean {
   return sqlState(error) === "40001" || sqlState(error) === "40P01";
 }
 
-/** How the server, `pg`, postgres.js and Prisma say that a connection is gone. */
-const lostConnection =
-  /^(08...|57P0[1235]|25P0[34]|CONNECTION_CLOSED|P1017) |Connection terminated|is not queryable/;
-
+/** A write is refused as read-only while a failover is under way. */
 export function isTransient(error: unknown): boolean {
-  const inner = innermost(error);
-  const isLost = lostConnection.test(`${sqlState(error) ?? inner.code} ${inner.message}`);
-  return isLost || isConflict(error) || connectionErrors.has(inner);
+  const isLost = isConnectionLost(error) || connectionErrors.has(innermost(error));
+  return isLost || isConflict(error) || sqlState(error) === "25006";
 }
