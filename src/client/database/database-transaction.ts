@@ -2,7 +2,6 @@ import { invalidOption } from "../guard/argument-checks.ts";
 import { guard } from "../guard/guard.ts";
 import { sqlSignatures } from "../guard/signatures.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
-import { mintTxnId } from "../txn/own-txn.ts";
 import { RunningTransaction, type RunOptions } from "../txn/running-transaction.ts";
 import type { TxnState } from "../txn/txn-types.ts";
 import type { DatabaseTransaction, SqlCalls } from "../types.ts";
@@ -128,9 +127,9 @@ export class RunningDatabaseTransaction<Handle>
     }
     if (client.shared === this.#database.client.shared) return this;
     this.assertOpen("on");
-    const txnId = mintTxnId(client.options.clock.wallMs());
-    const known = this.#others.get(client.shared);
-    const transaction = known ?? new RunningTransaction(client, { ...this.#options, txnId });
+    const transaction =
+      this.#others.get(client.shared) ??
+      new RunningTransaction(client, { ...this.#options, txnId: this.#sql.nextId() });
     this.#others.set(client.shared, transaction);
     return transaction;
   }

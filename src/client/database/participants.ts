@@ -135,6 +135,17 @@ export function soleParticipant(decider: string, txnId: string): Participant {
   };
 }
 
+/** The ids of all participants of one transaction begin with the same 16 characters. */
+export function rowPrefixOf(txnId: string): string {
+  return txnId.slice(0, 16);
+}
+
+/** The id of a transaction's participant number `index`; number 0 has the transaction's own. */
+export function participantId(txnId: string, index: number): string {
+  const number = (Number.parseInt(txnId.slice(16, 19), 32) + index) % 32 ** 3;
+  return rowPrefixOf(txnId) + number.toString(32).padStart(3, "0") + txnId.slice(19);
+}
+
 function databaseRowId(txnId: string, database: string): string {
   return `${txnId}@${database}`;
 }

@@ -23,7 +23,7 @@ export interface DatabaseAdapter<Handle> {
    * tell, and if the connection leads to a standby or to a database other than `decider`.
    */
   outcome(txnId: string): Promise<Outcome>;
-  /** A page of the committed rows whose ids follow `after`, in order; empty at the end. */
+  /** A page of the committed rows whose ids follow `after`, in byte order; empty at the end. */
   rows(after?: string): Promise<readonly OutcomeRow[]>;
   /** Deletes these rows. A row that is absent is no error. */
   forget(txnIds: readonly string[]): Promise<void>;

@@ -3,7 +3,8 @@
  * the outcome rows that nobody needs any more. Every step is safe at any time and in any number of
  * programs at once: looking an outcome up waits for a transaction that is still open.
  */
-import { LockdApiError } from "../../api/errors.ts";
+import { deciderName } from "../../api/deciders.ts";
+import { failure, LockdApiError } from "../../api/errors.ts";
 import type { Transactions, TxnResult } from "../../api/transactions.ts";
 import { pause } from "../../engine/ports/clock.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
@@ -14,9 +15,10 @@ import {
   databaseParticipant,
   type Participant,
   parseRowId,
+  rowPrefixOf,
   storeParticipant,
 } from "./participants.ts";
-import type { DatabaseAdapter, ResourceManager, SettleResult } from "./ports.ts";
+import type { DatabaseAdapter, OutcomeRow, ResourceManager, SettleResult } from "./ports.ts";
 
 /** Milliseconds between searches for prepared transactions, and between deletions of rows. */
 const recoveryIntervalMs = 5_000;
@@ -82,7 +84,9 @@ export class Recovery<Handle> {
   /** Includes a further database from now on, and settles what is prepared in it. */
   async add(manager: ResourceManager<unknown>): Promise<void> {
     this.#managers.set(manager.name, manager);
-    if (this.#loops.length > 0) await this.#settleFirst();
+    if (this.#loops.length === 0) return;
+    await this.#settleFirst();
+    this.#loops.push(this.#reportLeftOver().catch((error: unknown) => this.#warn(error)));
   }
 
   /** Does all of the work once. @throws when a store or database cannot be searched */
@@ -134,11 +138,13 @@ export class Recovery<Handle> {
     const settleAll = async (search: Promise<Prepared[]>): Promise<void> => {
       for (const prepared of await search) {
         const { participant } = prepared;
-        const { txnId } = parseRowId(participant.rowId);
+        const { txnId, database } = parseRowId(participant.rowId);
         seen.add(participant.rowId);
         if (this.isClosed || !isDue(prepared)) continue;
         try {
-          const state = await participant.report(await this.adapter.outcome(participant.rowId));
+          const row = await this.adapter.outcome(participant.rowId);
+          if (row === "commit" && database === undefined) await this.#commitFurther(txnId);
+          const state = await participant.report(row);
           await this.forget(participant.rowId);
           if (state === undefined) continue;
           settled.push({ txnId, state });
@@ -152,6 +158,26 @@ export class Recovery<Handle> {
     this.#seen = seen;
     for (const result of results) if (result.status === "rejected") throw result.reason;
     return { settled, unsettled };
+  }
+
+  /** Commits the further databases of a store's transaction, whose rows must show first. */
+  async #commitFurther(txnId: string): Promise<void> {
+    const prefix = rowPrefixOf(txnId);
+    for await (const rows of this.#pages(prefix)) {
+      for (const { txnId: rowId, state } of rows) {
+        if (!rowId.startsWith(prefix)) return;
+        const { database } = parseRowId(rowId);
+        if (database === undefined || state !== "commit") continue;
+        const participant = this.#participantOf(rowId);
+        if (participant === undefined) throw missingDatabaseError(txnId, database);
+        await participant.report(state);
+      }
+    }
+  }
+
+  async *#pages(after?: string): AsyncGenerator<readonly OutcomeRow[]> {
+    let rows = await this.adapter.rows(after);
+    for (; rows.length > 0; rows = await this.adapter.rows(rows.at(-1)?.txnId)) yield rows;
   }
 
   async #preparedInStore(): Promise<Prepared[]> {
@@ -178,12 +204,13 @@ export class Recovery<Handle> {
 
   /** Reports every row once more, since its program may have died before it could delete it. */
   async #reportLeftOver(): Promise<void> {
-    let rows = await this.adapter.rows();
-    for (; rows.length > 0; rows = await this.adapter.rows(rows.at(-1)?.txnId)) {
+    for await (const rows of this.#pages()) {
+      // What is still prepared is settled in the right order by the other search.
+      const prepared = new Set((await this.#preparedInStore()).map((one) => one.participant.rowId));
       for (const { txnId: rowId, state } of rows) {
         if (this.isClosed) return;
         const participant = this.#participantOf(rowId);
-        if (participant === undefined || this.#finished.has(rowId)) continue;
+        if (participant === undefined || this.#finished.has(rowId) || prepared.has(rowId)) continue;
         try {
           await participant.report(state);
           await this.forget(rowId);
@@ -239,6 +266,13 @@ export class Recovery<Handle> {
     const fields = { decider: this.adapter.decider, error: String(error) };
     this.logger.warn("client.database.recovery_failed", fields);
   }
+}
+
+function missingDatabaseError(txnId: string, database: string): Error {
+  const detail =
+    `transaction ${txnId} is committed, but ${deciderName(database)} must commit its part first; ` +
+    "add that database by with(pool), or by --with URL of `lockd txn settle`";
+  return failure("txn_pending", detail);
 }
 
 /** True if the store does not know the row's transaction, or this client may not decide it. */

@@ -5,6 +5,7 @@
  * 2. Every participant is prepared. From then on it holds its changes until it hears the outcome.
  * 3. The database commits. That is the outcome, and it makes the rows visible.
  * 4. The outcome is reported to the participants. If this program dies first, recovery does it.
+ *    Stores commit last, so that no message is delivered before all rows are visible.
  *
  * The rows come first so that whoever finds a prepared participant can wait for their primary keys,
  * and so for the outcome (docs/guides/postgresql.md).
@@ -14,12 +15,12 @@ import type { Outcome } from "../../api/islands.ts";
 import { reasonOf } from "../../api/usage-error.ts";
 import { updatePauseMs } from "../retry/backoff.ts";
 import { giveUp, type RetryPolicy, retry, retryAfter } from "../retry/retry.ts";
-import { mintTxnId } from "../txn/own-txn.ts";
 import { transactionOverError } from "../txn/transaction-messages.ts";
 import {
   CommittedWithoutSql,
   databaseParticipant,
   type Participant,
+  participantId,
   type StoreTransaction,
   soleParticipant,
   storeParticipant,
@@ -41,6 +42,9 @@ export class SqlTransaction<Handle> {
   /** The functions of `sql` that have not ended. */
   readonly #running = new Set<Promise<unknown>>();
   #participants: readonly Participant[] = [];
+  /** The further databases among them that have not applied the outcome. */
+  readonly #unfinished = new Set<Participant>();
+  #idCount = 0;
   #isOver = false;
   #rollback: Promise<void> | undefined;
 
@@ -53,6 +57,12 @@ export class SqlTransaction<Handle> {
   /** True once any SQL has been requested. */
   get isBegun(): boolean {
     return this.#deciding !== undefined;
+  }
+
+  /** A new id for another store or a further database. */
+  nextId(): string {
+    this.#idCount += 1;
+    return participantId(this.#txnId, this.#idCount);
   }
 
   /** Runs `work` in the deciding database's transaction, which the first call begins. */
@@ -85,10 +95,13 @@ export class SqlTransaction<Handle> {
     await this.finishStatements();
     const { adapter, clock } = this.#recovery;
     const { decider } = adapter;
-    const all = stores.map((store) => storeParticipant(store, decider, clock));
     for (const [manager, open] of this.#further) {
-      all.push(databaseParticipant(manager, decider, mintTxnId(clock.wallMs()), await open));
+      this.#unfinished.add(databaseParticipant(manager, decider, this.nextId(), await open));
     }
+    const all = [
+      ...this.#unfinished,
+      ...stores.map((one) => storeParticipant(one, decider, clock)),
+    ];
     this.#participants = all.length > 0 ? all : [soleParticipant(decider, this.#txnId)];
     await (await this.#begin()).prepare(this.#participants.map(({ rowId }) => rowId));
   }
@@ -157,9 +170,14 @@ export class SqlTransaction<Handle> {
     }
   }
 
-  /** A failure is only logged, because recovery finishes whatever stays prepared. */
+  /**
+   * Runs a step for the further databases, and then for the stores. A failure is only logged,
+   * because recovery finishes whatever stays prepared.
+   */
   async #each(step: (participant: Participant) => Promise<unknown>): Promise<void> {
-    const results = await Promise.allSettled(this.#participants.map(step));
+    const stores = this.#participants.filter((one) => !this.#unfinished.has(one));
+    const results = await Promise.allSettled([...this.#unfinished].map(step));
+    results.push(...(await Promise.allSettled(stores.map(step))));
     for (const result of results) {
       if (result.status === "fulfilled") continue;
       this.mayHaveCommitted ||= result.reason instanceof CommittedWithoutSql;
@@ -170,7 +188,10 @@ export class SqlTransaction<Handle> {
   }
 
   async #report(participant: Participant, state: Outcome): Promise<Outcome | undefined> {
+    const isStore = !this.#unfinished.has(participant);
+    if (state === "commit" && isStore && this.#unfinished.size > 0) return state;
     const outcome = await participant.report(state);
+    this.#unfinished.delete(participant);
     await this.#recovery.forget(participant.rowId);
     if (state === "commit" && outcome === "rollback") {
       // The store was restored, or an operator has forced the rollback.

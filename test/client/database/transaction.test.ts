@@ -123,6 +123,31 @@ test("two stores commit and roll back together without any SQL", async () => {
   expect((await west.describe("a")).leaseId).toBeUndefined();
 });
 
+test("a message waits until the rows of a further database show", async () => {
+  const { shop, client, clock, waiting, pool: shopPool } = await databaseFixture();
+  const server = new MemoryDatabase({ clock, name: "memory:ledger" });
+  let isCut = true;
+  const pool = new MemoryPool(server, {
+    fault: (statement) => (isCut && statement === "commit prepared" ? "lost request" : undefined),
+  });
+  const ledger = await shop.with(pool.resourceManager);
+  await shop.transaction(async (tx) => {
+    await tx.on(ledger).sql((db) => db.insert("entries", "1"));
+    await tx.enqueue("mails", "booked");
+  });
+  await clock.advance(60_000);
+  expect([server.table("entries"), await waiting("mails")]).toEqual([[], 0]);
+
+  const withoutLedger = await client.database(shopPool.adapter);
+  const [stuck] = (await withoutLedger.settle()).unsettled;
+  expect(String(stuck?.error)).toContain("ledger must commit its part first");
+  expect(await waiting("mails")).toBe(0);
+
+  isCut = false;
+  await clock.advance(5_000);
+  expect([server.table("entries"), await waiting("mails")]).toEqual([["1"], 1]);
+});
+
 test("wrong arguments are refused with the right call", async () => {
   const { shop, client, pool, clock } = await databaseFixture();
   const other = new MemoryPool(new MemoryDatabase({ clock, name: "memory:other" }));
