@@ -1,4 +1,4 @@
-/** What `read` returns, or undefined if it throws: for a missing file, or text that won't parse. */
+/** What `read` returns, or undefined if it throws any error. For short reads of files or text. */
 export function orUndefined<T>(read: () => T): T | undefined {
   try {
     return read();

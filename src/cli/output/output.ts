@@ -17,7 +17,7 @@ export function jsonText(value: unknown): string {
   return prettyJson(printJson(value));
 }
 
-/** The control characters that a result or a report is laid out with; see `asLines`. */
+/** The control characters that are not escaped in results and reports; see `asLines`. */
 const layout = "\n\t";
 
 const collecting = new AsyncLocalStorage<Uint8Array[]>();
@@ -86,12 +86,12 @@ export function noteDamaged(damaged: readonly (readonly [id: string, detail: str
   if (damaged.length > 0) note("next: see lockd verify store, and docs/operations/server.md");
 }
 
-/** One line on stderr, whatever the text holds. */
+/** Writes one line to stderr, even if the text has newlines. */
 export function note(text: string): void {
   noteLines(asLines(text));
 }
 
-/** Finished lines on stderr, as `asLines` and `jsonText` make them. */
+/** Writes text that already ends in a newline to stderr, as from `asLines` or `jsonText`. */
 export function noteLines(lines: string): void {
   process.stderr.write(escapeControls(lines, layout));
 }
@@ -173,7 +173,7 @@ export async function writeTo(file: string | undefined, content: Content): Promi
 
 const noted = new Set<string>();
 
-/** Writes each distinct note once, however often the store is opened. */
+/** Writes each distinct note once in a process, which may open its store many times. */
 export function noteOnce(text: string, isWarning = false): void {
   if (!noted.has(text)) note(`${isWarning ? "warning" : "note"}: ${plainText(text)}`);
   noted.add(text);

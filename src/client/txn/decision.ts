@@ -1,9 +1,10 @@
 /**
  * Decides a transaction that this process began, on one store or over islands.
  *
- * A decision over islands takes a certificate that they trust for coordinating. A client with any
- * other certificate decides as a holder does, by a release or an ack, and then asks for the
- * outcome: a release also succeeds when its lease ended long ago, so its response proves nothing.
+ * To decide a distributed transaction directly, a certificate needs permission to coordinate. A
+ * client without it causes the decision indirectly, by releasing a changed key or by acking or
+ * nacking a message. It then asks for the outcome, because a release also succeeds when its lease
+ * ended long ago, and so proves nothing.
  */
 
 import { ForbiddenError, failure, LockdApiError } from "../../api/errors.ts";
@@ -52,13 +53,13 @@ export interface DecisionResult {
 
 /** @throws errors with `outcomeUnknown`, ForbiddenError if nothing could be decided */
 export async function decideTransaction(decision: DecisionRequest): Promise<DecisionResult> {
-  const { txnId, state, txnLocal, holdings, ...limits } = decision;
-  const [home] = holdings;
-  if (txnLocal && home !== undefined) {
-    const { transactions } = home;
-    const request = { txnId, state, txnLocal, participants: participantsOf(home) };
+  const { txnId, state, txnLocal, holdings, ...retrying } = decision;
+  const [ownStore] = holdings;
+  if (txnLocal && ownStore !== undefined) {
+    const { transactions } = ownStore;
+    const request = { txnId, state, txnLocal, participants: participantsOf(ownStore) };
     return {
-      state: await decideWithRetries({ ...limits, transactions, request }),
+      state: await decideWithRetries({ ...retrying, transactions, request }),
       wasRefused: false,
     };
   }
@@ -70,7 +71,7 @@ export async function decideTransaction(decision: DecisionRequest): Promise<Deci
   });
   // Nothing was sent to any island, so none knows of the transaction.
   if (parts.length === 0) return { state, wasRefused: false };
-  const outcome = await decideOverIslands({ ...limits, txnId, state, parts });
+  const outcome = await decideOverIslands({ ...retrying, txnId, state, parts });
   return { state: outcome, wasRefused: parts.some(({ transactions }) => transactions.wasRefused) };
 }
 
@@ -79,11 +80,11 @@ export function participantsOf({ leases, others }: Holdings): readonly KeyAddres
   return all.map(({ namespace, key }) => ({ namespace, key }));
 }
 
-/** Asks one island for the decision: directly, or as a holder once the island has refused that. */
+/** Asks one island to decide: directly, or by releases and acks once it has responded with 403. */
 class IslandDecider {
   readonly #holdings: Holdings;
-  readonly #steps: readonly HolderStep[];
-  #refusal: ForbiddenError | undefined;
+  readonly #releasesAndAcks: readonly HolderStep[];
+  #forbidden: ForbiddenError | undefined;
 
   constructor(holdings: Holdings, state: Outcome) {
     const rollback = state === "rollback" || undefined;
@@ -92,26 +93,26 @@ class IslandDecider {
       .filter((lease) => rollback || lease.dirty)
       .map((lease) => (call: TransportCall) => lease.sendRelease({ rollback }, call));
     this.#holdings = holdings;
-    this.#steps = [...holdings.settlements, ...releases];
+    this.#releasesAndAcks = [...holdings.settlements, ...releases];
   }
 
   get wasRefused(): boolean {
-    return this.#refusal !== undefined;
+    return this.#forbidden !== undefined;
   }
 
-  /** @throws the island's refusal if there is no step to take */
+  /** @throws the island's refusal if there is nothing to release or ack */
   async decide(request: DecideRequest, call: TransportCall = {}): Promise<TxnResult> {
     const { transactions } = this.#holdings;
     const participants = participantsOf(this.#holdings);
     try {
-      if (this.#refusal === undefined) return await transactions.decide(request, call);
+      if (this.#forbidden === undefined) return await transactions.decide(request, call);
     } catch (error) {
       if (!(error instanceof ForbiddenError)) throw error;
-      this.#refusal = error;
+      this.#forbidden = error;
     }
-    if (this.#steps.length === 0) throw withAdvice(this.#refusal);
+    if (this.#releasesAndAcks.length === 0) throw withAdvice(this.#forbidden);
     const { txnId = "", state, clusterId } = request;
-    for (const step of this.#steps) {
+    for (const step of this.#releasesAndAcks) {
       await step(call).catch((error: unknown) => {
         // The step may be refused because an earlier attempt took effect. The next call finds out.
         if (leavesOutcomeOpen(error) || !(error instanceof LockdApiError)) throw error;
@@ -120,7 +121,7 @@ class IslandDecider {
         // An island that already has the outcome accepts this call from any certificate.
         return await transactions.decide({ txnId, state, clusterId, participants }, call);
       } catch (error) {
-        // After a step, a refusal no longer means that nothing was decided.
+        // The release or ack may have decided, so do not fail with an error that denies this.
         if (!(error instanceof ForbiddenError) && !isRefusal(error)) throw error;
       }
     }
@@ -132,7 +133,8 @@ function withAdvice(refusal: ForbiddenError): LockdApiError {
   const { code, detail, outcomeUnknown, endpoint, operation } = refusal;
   if (!code.startsWith("tc_")) return refusal;
   const advice =
-    "a transaction over islands that changes no key and takes no message needs a TC client bundle";
+    "a transaction over islands that changes no key and takes no message needs a TC client bundle " +
+    "(lockd auth new tcclient)";
   const details = { outcomeUnknown, endpoint, operation, cause: refusal };
   return failure("tc_forbidden", `${detail}; ${advice}`, details);
 }

@@ -1,14 +1,14 @@
-/** Limits on the sum of one caller's request bodies, of which a thousand may arrive at once. */
+/** Limits, for each certificate, on the memory that its concurrent request bodies take. */
 import { failure } from "../../api/errors.ts";
 import { ClientGone, type Exchange } from "./exchange.ts";
 
-/** Limit of the memory that the long bodies of one certificate take at once. */
+/** Limit of the memory that one certificate's request bodies over 64 KiB take at once. */
 const heldBytesMax = 384 * 1024 * 1024;
 
 /** By certificate, for the whole process; undefined stands for all callers without one. */
 const held = new Map<string | undefined, number>();
 
-/** Counts the memory of one long body. */
+/** Reserves memory for the large body of one HTTP request. */
 export class HeldBytes {
   readonly #identity: string | undefined;
   #bytes = 0;

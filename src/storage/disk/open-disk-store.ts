@@ -33,21 +33,22 @@ type OpenDiskOptions = PersistentStoreOptions & { readonly directory: string };
 export async function openDiskStore(options: OpenDiskOptions): Promise<PersistentStore> {
   const { directory } = options;
   try {
-    const exists = existsSync(path.join(directory, markerName));
+    const exists = existsSync(path.join(directory, createdFileName));
     const encryptionMetadata = exists ? undefined : await options.initialMetadata?.();
     makeStoreDirectory(directory);
     refuseLostDatabase(directory);
     if (options.accessMode === "exclusive") await refuseWithoutLocks(directory, options.onNotice);
     const file = path.join(directory, "lockd.db");
+    // On a nearly full disk SQLite cannot create its side files. Open the database for each use.
     if (options.accessMode === "shared" && existsSync(file) && !hasFreeSpace(file, freeBytesMin)) {
       return await sharedStore(directory, new SharedRows(file, undefined));
     }
     // Other processes may be creating, closing or recovering the database at this moment.
     const rows = await openRows({ path: file, encryptionMetadata });
     try {
-      await writeMarker(directory);
-      const copied = await whenFree(() => recordFileIdentity(rows));
-      if (copied) options.onNotice?.("storage.disk.copied", { directory });
+      await recordCreation(directory);
+      const wasCopiedHere = await whenFree(() => recordFileIdentity(rows));
+      if (wasCopiedHere) options.onNotice?.("storage.disk.copied", { directory });
       return options.accessMode === "exclusive"
         ? await openOwned(options, rows)
         : await openShared(options, rows);
@@ -60,7 +61,7 @@ export async function openDiskStore(options: OpenDiskOptions): Promise<Persisten
   }
 }
 
-/** How long access may be denied to the side files that another user's SQLite has just made. */
+/** How long to retry while another user's new `-wal` and `-shm` files deny us access. */
 const deniedMsMax = 1_000;
 
 /** SQLite makes `-wal` and `-shm` first, and then gives them the database's mode and owner. */
@@ -98,7 +99,7 @@ async function openShared(
 ): Promise<PersistentStore> {
   // A live owner is no reason to refuse: reads work, and a write fails with the owner's name.
   if (readClaim(rows) !== undefined || segmentsIn(directory).length > 0) {
-    await recoverFromDeadOwner(directory, rows).catch(unlessFull);
+    await recoverFromDeadOwner(directory, rows).catch(ignoreDiskFull);
   }
   return sharedStore(directory, new SharedRows(rows.path, rows));
 }
@@ -111,7 +112,7 @@ async function sharedStore(directory: string, rows: SharedRows): Promise<Persist
 }
 
 /** Ignores a full disk: a dead owner's journal is then read in place instead of recovered. */
-function unlessFull(error: unknown): void {
+function ignoreDiskFull(error: unknown): void {
   if (!(error instanceof StoreFailure) || error.kind !== "full") throw error;
 }
 
@@ -157,7 +158,7 @@ export async function withOwnership(
   try {
     refuseLostDatabase(directory);
     rows = await openRows({ path: path.join(directory, "lockd.db") });
-    await writeMarker(directory);
+    await recordCreation(directory);
     lock = OwnerLock.tryTake(directory);
     if (lock === undefined) throw storeOwnedError(directory, readClaim(rows));
     await recoverAndClaim(directory, rows);
@@ -193,7 +194,7 @@ async function openOwned(options: OpenDiskOptions, rows: SqliteRows): Promise<Pe
           if (clean) clearClaim(rows);
         } catch (error) {
           // On a full disk the claim stays too; the next opener finds that its owner is dead.
-          unlessFull(error);
+          ignoreDiskFull(error);
         } finally {
           rows.close();
           lock.release();
@@ -206,35 +207,36 @@ async function openOwned(options: OpenDiskOptions, rows: SqliteRows): Promise<Pe
   }
 }
 
-const markerName = "lockd.made";
+const createdFileName = "lockd.made";
 
-const markerText =
+const createdFileText =
   "A lockd store was made in this directory. If lockd.db is gone, restore it from a backup;\n" +
   "delete this file only to start anew, with fencing tokens that begin at 1 again.\n";
 
 /**
  * A store whose database was deleted or emptied looks new, and its fencing tokens would restart at
- * 1, which defeats fencing. So a marker file records that the directory once had a database.
- * @throws StoreFailure "corrupt" when the marker exists but the database does not
+ * 1, which defeats fencing. So the file `lockd.made` records that the directory once had a
+ * database.
+ * @throws StoreFailure "corrupt" when that file exists but the database does not
  */
 function refuseLostDatabase(directory: string): void {
-  if (sizeOf(path.join(directory, markerName)) === undefined) return;
+  if (sizeOf(path.join(directory, createdFileName)) === undefined) return;
   const size = sizeOf(path.join(directory, "lockd.db"));
   if (size !== undefined && size > 0) return;
   const found = size === undefined ? "is missing" : "is empty";
   throw new StoreFailure(
     "corrupt",
     `lockd.db ${found}, but a store was made here before; restore it from a backup, or delete ` +
-      `${path.join(directory, markerName)} to start anew (fencing tokens begin at 1 again)`,
+      `${path.join(directory, createdFileName)} to start anew (fencing tokens begin at 1 again)`,
   );
 }
 
-/** Writes the marker file if it is missing. Call only once the database exists. */
-async function writeMarker(directory: string): Promise<void> {
-  const file = path.join(directory, markerName);
+/** Writes `lockd.made` if it is missing. Call only once the database exists. */
+async function recordCreation(directory: string): Promise<void> {
+  const file = path.join(directory, createdFileName);
   if (sizeOf(file) !== undefined) return;
   try {
-    await writeNewFile(file, markerText);
+    await writeNewFile(file, createdFileText);
     await syncDirectory(directory);
   } catch (error) {
     // Another process was faster, or the disk is full and the next opener writes it.

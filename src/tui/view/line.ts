@@ -19,7 +19,7 @@ export interface Line {
   readonly selected: boolean;
 }
 
-/** All text of a screen passes through here, so none of it can drive the terminal. */
+/** All text of a screen passes through here, so none of it can inject escape sequences. */
 export function span(text: string, tone: Tone = "plain"): Span {
   return { text: clean(text), tone };
 }
@@ -34,7 +34,7 @@ const pointer = "▸";
 
 /**
  * Pads the lines of a row to the window's width for reverse video, and adds a pointer in the margin
- * for terminals without styles.
+ * for terminals without styles. Each line's first span must be that margin, one cell wide.
  */
 export function selectedLines(lines: readonly Line[], columns: number): readonly Line[] {
   return lines.map(({ spans }, at) => {
