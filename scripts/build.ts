@@ -25,7 +25,7 @@ function nameBuild(): void {
   appendFileSync(file, `//# lockd-build ${sum.slice(0, 16)}\n`);
 }
 
-/** Emits the type declarations, and deletes those that the library's entry does not reach. */
+/** Emits the type declarations, and deletes those that the package's entries do not reach. */
 function declarations(): void {
   const options = ["--emitDeclarationOnly", "--outDir", "dist/types"];
   runTool("tsc", ["-p", "tsconfig.json", ...options], "inherit");
@@ -38,6 +38,7 @@ function declarations(): void {
     }
   };
   want(path.join(root, "dist/types/index.d.ts"));
+  want(path.join(root, "dist/types/conformance/conformance.d.ts"));
   for (const name of globSync("dist/**/*.d.ts", { cwd: root })) {
     if (!wanted.has(path.join(root, name))) rmSync(path.join(root, name));
   }

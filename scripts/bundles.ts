@@ -210,6 +210,16 @@ async function commonJs(): Promise<Metafile[]> {
   return metafiles;
 }
 
+/** The conformance suite, in one file for `import` and `require`. It loads the library's file. */
+function conformance(): Promise<Metafile> {
+  const plugins = [loadedFrom(new Map([["src/index.ts", "./index.cjs"]]))];
+  return bundle({
+    ...asCommonJs,
+    entryPoints: { conformance: "src/conformance/conformance.ts" },
+    plugins,
+  });
+}
+
 /** esbuild escapes all but regular expressions. A file in ASCII loads without being decoded. */
 function inAscii(text: string): string {
   const digits = (unit: string): string => unit.charCodeAt(0).toString(16).padStart(4, "0");
@@ -231,7 +241,7 @@ async function bundle(options: BuildOptions): Promise<Metafile> {
 
 /** Writes every bundle that is shipped; the results say which files went into them. */
 export async function bundleProgram(): Promise<Metafile[]> {
-  return [...(await modules()), ...(await commonJs()), await dashboard()];
+  return [...(await modules()), ...(await commonJs()), await dashboard(), await conformance()];
 }
 
 /** One file for each command, from which oclif makes its manifest. They are not shipped. */

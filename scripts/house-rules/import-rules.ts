@@ -26,6 +26,7 @@ const allowed: Readonly<Record<string, readonly string[]>> = {
   commands: ["api", "platform", "client", "runner", "cli", "~security", "~storage", "~tui"],
   tui: ["api", "platform", "client", "cli"],
   "index.ts": [...base, "client", "~storage"],
+  conformance: [...base, "index.ts", "engine", "storage/memory"],
 };
 
 /** Layers inside one top-level folder, highest first. A layer never imports an earlier one. */

@@ -133,6 +133,11 @@ test("it can be imported and run, and its types do not need the newest TypeScrip
   const required = `import { type Lockd, openLockd } from "lockd";
     export const open: (options: never) => Promise<Lockd> = openLockd;`;
   writeFileSync(path.join(directory, "required.cts"), required);
+  const suite = `import type { DatabaseAdapter } from "lockd";
+    import { type DeciderFixture, deciderCases } from "lockd/conformance";
+    export const cases = (fixture: DeciderFixture<string>, adapter: DatabaseAdapter<string>) =>
+      deciderCases({ ...fixture, connect: async () => adapter });`;
+  writeFileSync(path.join(directory, "suite.ts"), suite);
   const compilerOptions = {
     module: "node16",
     target: "es2022",
@@ -143,11 +148,27 @@ test("it can be imported and run, and its types do not need the newest TypeScrip
     noEmit: true,
     skipLibCheck: false,
   };
-  const config = { compilerOptions, files: ["program.ts", "required.cts"] };
+  const config = { compilerOptions, files: ["program.ts", "required.cts", "suite.ts"] };
   writeFileSync(path.join(directory, "tsconfig.json"), JSON.stringify(config));
   const tsc = path.join(root, "node_modules/.bin/tsc");
   execFileSync(process.execPath, [tsc, "-p", directory], { stdio: "inherit" });
   expect(JSON.parse(run("program.ts"))).toEqual({ version: 1, n: 1, code: "transport" });
+});
+
+test("the conformance suite can be imported and required, and runs under node:test", () => {
+  const fixture = path.join(root, "test/conformance/databases/memory-fixture.ts");
+  const text = `import assert from "node:assert";
+    import { createRequire } from "node:module";
+    import { test } from "node:test";
+    import { deciderCases } from "lockd/conformance";
+    import { memoryFixtures } from ${JSON.stringify(fixture)};
+    assert.equal(createRequire(import.meta.url)("lockd/conformance").deciderCases, deciderCases);
+    const cases = deciderCases({ ...memoryFixtures("shop").decider, fail: undefined });
+    for (const { id, title, skip, run } of cases) {
+      if (id === "X13" || id === "X21") test(title, { skip }, run);
+    }`;
+  writeFileSync(path.join(directory, "suite.mjs"), text);
+  expect(run("suite.mjs")).toMatch(/pass 4\n.*fail 0\n.*\n.*skipped 1\n/);
 });
 
 test("an uncaught error shows a line that people can read: theirs, if they await", () => {

@@ -1,6 +1,7 @@
 import type { X509Certificate } from "node:crypto";
 import { join } from "node:path";
 import { Engine } from "../../src/engine/engine.ts";
+import type { Clock } from "../../src/engine/ports/clock.ts";
 import type { Store } from "../../src/engine/ports/store.ts";
 import { silentTelemetry, type Telemetry } from "../../src/engine/ports/telemetry.ts";
 import type { NamespaceIndex } from "../../src/engine/query/candidates.ts";
@@ -47,6 +48,7 @@ export function tlsOptionsFor(tls: TestTls): TlsOptions {
  */
 export async function startRealServer(options: {
   readonly directory?: string;
+  readonly clock?: Clock;
   readonly drainGraceMs?: number;
   readonly bodyIdleTimeoutMs?: number;
   readonly jsonBytesMax?: number;
@@ -62,7 +64,7 @@ export async function startRealServer(options: {
   const { directory, drainGraceMs = 0, bodyIdleTimeoutMs = 0 } = options;
   const { jsonBytesMax = 100 * 1024 * 1024 } = options;
   const url = directory === undefined ? "mem://" : `disk://${directory}`;
-  const clock = new SystemClock();
+  const { clock = new SystemClock() } = options;
   const random = systemRandom();
   const opened = await openStore(url, { accessMode: "exclusive" });
   const store = options.around?.(opened) ?? opened;

@@ -1,0 +1,139 @@
+/** A program that can be paused or killed at each step of a commit, by wrapping what it calls. */
+import { setImmediate as nextTurn } from "node:timers/promises";
+import type { DatabaseAdapter, ResourceManager, Transport } from "../index.ts";
+import type { ClientClock } from "../platform/client-ports.ts";
+
+/** The calls after the outcome rows are written. Each participant has a prepare and a report. */
+export type Step = "prepare" | "commit" | "look up" | "report";
+
+/** Shorter timers are pauses between attempts; longer ones start renewals and recovery. */
+const pauseMsMax = 1_000;
+
+/** An object with the members of `own`, and otherwise those of what `target` returns. */
+export function overriding<T extends object>(target: () => T, own: Partial<T>): T {
+  return new Proxy(own as T, {
+    has: (_, name) => name in target(),
+    get(_, name) {
+      const owner = Object.hasOwn(own, name) ? own : target();
+      const value: unknown = Reflect.get(owner, name);
+      return typeof value === "function" ? value.bind(owner) : value;
+    },
+  });
+}
+
+export class Program {
+  /** True makes the database's commit succeed, and its response get lost. */
+  losesResponse = false;
+  /** True makes its stores behave like servers that know nothing of databases. */
+  hasOldServer = false;
+  /** Pauses take no time on it, and nothing runs in the background unless a case asks for that. */
+  readonly clock: ClientClock;
+  /** Each ends one transaction that is open, as a database does when its connection closes. */
+  readonly #connections = new Set<() => Promise<void>>();
+  readonly #calls = new Set<Promise<unknown>>();
+  #beforeStep = (_step: Step): Promise<void> | undefined => undefined;
+
+  constructor(wallMs: () => number) {
+    let monotonicMs = 0;
+    this.clock = {
+      wallMs,
+      monotonicMs: () => monotonicMs,
+      schedule(delayMs, run) {
+        const timer = setImmediate(() => {
+          if (delayMs > pauseMsMax) return;
+          monotonicMs += delayMs;
+          run();
+        });
+        return { cancel: () => clearImmediate(timer) };
+      },
+    };
+  }
+
+  /** Resolves when it has stopped before the `nth` such step, with a function that resumes it. */
+  async pauseAt(step: Step, nth: number): Promise<() => void> {
+    const [reached, resumed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    let seen = 0;
+    this.#beforeStep = (next) => {
+      if (next !== step || ++seen < nth) return undefined;
+      reached.resolve();
+      return resumed.promise;
+    };
+    await reached.promise;
+    await this.idle();
+    return resumed.resolve;
+  }
+
+  /** Resolves when none of its calls is under way. */
+  async idle(): Promise<void> {
+    for (await nextTurn(); this.#calls.size > 0; await nextTurn()) {
+      await Promise.allSettled(this.#calls);
+    }
+  }
+
+  /** Closes its connections. It must be paused or idle, and must not be resumed. */
+  async kill(): Promise<void> {
+    await Promise.allSettled([...this.#connections].map((close) => close()));
+    this.#connections.clear();
+  }
+
+  transport(current: () => Transport): Transport {
+    const decide: Transport["transactions"]["decide"] = (request, call) => {
+      const { decider, state } = request;
+      const step = decider === undefined ? undefined : state === "pending" ? "prepare" : "report";
+      const known = this.hasOldServer ? { ...request, decider: undefined } : request;
+      return this.#call(step, () => current().transactions.decide(known, call));
+    };
+    return overriding(current, {
+      transactions: overriding(() => current().transactions, { decide }),
+    });
+  }
+
+  adapter<Handle>(adapter: DatabaseAdapter<Handle>): DatabaseAdapter<Handle> {
+    const begin = async () => {
+      const open = await adapter.begin();
+      const end = this.#connection(() => open.rollback());
+      const commit = async (): Promise<void> => {
+        await end("commit", () => open.commit());
+        if (this.losesResponse) throw new Error("the response to COMMIT was lost");
+      };
+      const rollback = () => end(undefined, () => open.rollback());
+      return overriding(() => open, { commit, rollback });
+    };
+    return overriding(() => adapter, {
+      begin,
+      outcome: (txnId) => this.#call("look up", () => adapter.outcome(txnId)),
+      rows: (after) => this.#call(undefined, () => adapter.rows(after)),
+    });
+  }
+
+  manager<Handle>(manager: ResourceManager<Handle>): ResourceManager<Handle> {
+    const begin = async () => {
+      const open = await manager.begin();
+      const end = this.#connection(() => open.abort());
+      return overriding(() => open, {
+        prepare: (decider, txnId) => end("prepare", () => open.prepare(decider, txnId)),
+        abort: () => end(undefined, () => open.abort()),
+      });
+    };
+    const commit = (decider: string, txnId: string) =>
+      this.#call("report", () => manager.commit(decider, txnId));
+    return overriding(() => manager, { begin, commit });
+  }
+
+  /** Notes an open transaction. The result makes the last call on it. */
+  #connection(close: () => Promise<void>) {
+    this.#connections.add(close);
+    return (step: Step | undefined, last: () => Promise<void>) =>
+      this.#call(step, () => {
+        this.#connections.delete(close);
+        return last();
+      });
+  }
+
+  async #call<T>(step: Step | undefined, work: () => Promise<T>): Promise<T> {
+    if (step !== undefined) await this.#beforeStep(step);
+    const call = work();
+    this.#calls.add(call);
+    return await call.finally(() => this.#calls.delete(call));
+  }
+}
