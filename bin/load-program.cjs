@@ -18,8 +18,8 @@ const writableByOthers = 0o022;
 /** The usual spellings of the flags that name a server. */
 const serverFlag = /^(-s|--server|--island)(=|$)/;
 
-/** The URL of a bucket, alone or as the value of a flag. */
-const bucketUrl = /(^|=)(s3|aws|azure):\/\//;
+/** The URL of a bucket or a database, alone or as the value of a flag. */
+const bucketUrl = /(^|=)(s3|aws|azure|postgres(ql)?):\/\//;
 
 /** What Node puts around a CommonJS module. */
 const [head, tail] = ["(function (exports, require, module, __filename, __dirname) { ", "\n});"];

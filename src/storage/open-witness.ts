@@ -3,11 +3,12 @@
  */
 import { failure, LockdError } from "../api/errors.ts";
 import type { Witness } from "../engine/ports/peers.ts";
+import { withoutToken } from "../platform/text.ts";
 import { azureAccess } from "./blobs/azure-access.ts";
 import type { BlobSettings } from "./blobs/blob-settings.ts";
 import { type OpenStoreOptions, openStore } from "./open.ts";
 import { locationOf } from "./store-location.ts";
-import { type LogUrl, parseStoreUrl } from "./store-url.ts";
+import { type LogUrl, type PostgresUrl, parseStoreUrl } from "./store-url.ts";
 import { voterLocation } from "./voter-location.ts";
 
 /**
@@ -55,6 +56,10 @@ export function witnessUrl(text: string, settings: BlobSettings): string {
   if (url.kind === "azure" && url.sas !== undefined) {
     throw refuse("a witness's URL is stored and shown; give each server --azure-sas-token instead");
   }
+  if (url.kind === "postgres") {
+    if (withoutToken(url.connection) === url.connection) return url.connection;
+    throw refuse("a witness's URL is stored and shown; give each server PGPASSWORD or a .pgpass");
+  }
   const { names, options } = partsOf(url, settings);
   const query = Object.entries(options).flatMap(([name, value]) =>
     value === undefined ? [] : [`${name}=${escapeUrlPart(String(value))}`],
@@ -62,7 +67,7 @@ export function witnessUrl(text: string, settings: BlobSettings): string {
   return `${url.kind}://${escapeUrlPart(names)}${query.length === 0 ? "" : "?"}${query.join("&")}`;
 }
 
-function partsOf(url: LogUrl, settings: BlobSettings) {
+function partsOf(url: Exclude<LogUrl, PostgresUrl>, settings: BlobSettings) {
   if (url.kind === "disk") return { names: url.directory, options: { shared: url.isShared } };
   const inside = `/${url.prefix}`.slice(0, -1);
   if (url.kind === "azure") {

@@ -1,4 +1,7 @@
 import { failure } from "../api/errors.ts";
+import { orUndefined } from "../api/or-undefined.ts";
+import { isPostgresUrl, parsePostgresUrl } from "../platform/postgres/url.ts";
+import { withoutSecrets } from "../platform/text.ts";
 
 export interface DiskUrl {
   readonly kind: "disk";
@@ -30,8 +33,20 @@ export interface AzureUrl {
   readonly sas: string | undefined;
 }
 
+export interface PostgresUrl {
+  readonly kind: "postgres";
+  /** A host name, an address, or the directory of a socket. */
+  readonly host: string;
+  readonly port: number;
+  readonly database: string;
+  readonly schema: string;
+  readonly prefix: string;
+  /** The whole URL in one spelling, with its user and password. */
+  readonly connection: string;
+}
+
 /** The URLs whose store is, or may be, a shared log. */
-export type LogUrl = DiskUrl | S3Url | AzureUrl;
+export type LogUrl = DiskUrl | S3Url | AzureUrl | PostgresUrl;
 
 export type StoreUrl = { readonly kind: "memory" } | LogUrl;
 
@@ -47,6 +62,11 @@ const optionsOf: Readonly<Record<string, readonly string[]>> = {
   aws: ["region", "endpoint", "insecure", "path-style", "kms-key-id"],
   azure: ["endpoint", "sas"],
 };
+
+const postgresOptions = (
+  "schema prefix host port user password passfile sslmode sslrootcert sslcert sslkey sslpassword " +
+  "application_name connect_timeout options"
+).split(" ");
 
 const notGoogle =
   "Google Cloud Storage is not supported: its S3 interface does not take the conditional writes " +
@@ -65,8 +85,17 @@ export function refuseGoogle(endpoint: string, label: string): void {
   }
 }
 
-/** A store's URL for messages and logs: without options and user, which may hold secrets. */
+/** Equal for two URLs of one bucket or table, whatever their credentials. */
+export function identityOf(url: LogUrl): string {
+  return JSON.stringify({ ...url, sas: undefined, connection: undefined });
+}
+
+/** A store's URL for messages and logs: without user and options that may hold secrets. */
 export function storeLabel(text: string): string {
+  if (isPostgresUrl(text)) {
+    const url = orUndefined(() => postgresUrl(text, Error));
+    return url === undefined ? "postgres://…" : `postgres://${placeOf(url, [])}`;
+  }
   const bare = text.trim().replace(/[?#].*$/s, "");
   return /^disk:/i.test(bare) ? bare : bare.replace(/:\/\/.*@/s, "://");
 }
@@ -78,11 +107,13 @@ export function storeLabel(text: string): string {
 export function parseStoreUrl(text: string): StoreUrl {
   const match = /^([a-z0-9+.-]+):\/\/([^?#]*)([?#].*)?$/i.exec(text.trim());
   if (match === null) {
-    throw failure("invalid_store", `"${storeLabel(text)}" is not a store URL; write ${examples}`);
+    const shown = withoutSecrets(storeLabel(text));
+    throw failure("invalid_store", `"${shown}" is not a store URL; write ${examples}`);
   }
   const [, written = "", rest = "", query] = match;
   const scheme = written.toLowerCase();
   const refuse: Refuse = (why) => failure("invalid_store", `"${storeLabel(text)}": ${why}`);
+  if (isPostgresUrl(text)) return postgresUrl(text, refuse);
   if (scheme === "gs" || scheme === "gcs") throw refuse(notGoogle);
   if (scheme === "https" || scheme === "http") refuseGoogle(rest, storeLabel(text));
   const known = Object.hasOwn(optionsOf, scheme) ? optionsOf[scheme] : undefined;
@@ -164,6 +195,61 @@ function azureUrl(rest: string, query: string, refuse: Refuse): AzureUrl {
     sas:
       pasted.length > 0 ? others.join("&").slice("sas=".length) : options.get("sas") || undefined,
   };
+}
+
+/**
+ * The URL alone names the store: with `PGHOST`, `PGPORT` or `PGDATABASE`, one URL could lead two
+ * machines to two stores.
+ */
+function postgresUrl(text: string, refuse: Refuse): PostgresUrl {
+  const form = "postgres://user@host[:port]/database";
+  const url = orUndefined(() => parsePostgresUrl(text.trim(), "a store"));
+  if (url === undefined) {
+    throw refuse(`write ${form}, and in a password @ / ? # % as %40 %2F %3F %23 %25`);
+  }
+  const options = url.searchParams;
+  for (const name of options.keys()) {
+    // What follows a password may be the rest of it.
+    const shown = /password=/i.test(text) ? "of that name" : `"${name}"`;
+    if (!postgresOptions.includes(name)) {
+      throw refuse(`it has no option ${shown}, only ${postgresOptions.join(", ")}`);
+    }
+    if (options.getAll(name).length > 1) throw refuse(`it has the option ${name} twice`);
+  }
+  const host = options.get("host") || decodeURIComponent(url.hostname).replace(/^\[|\]$/g, "");
+  const place = {
+    host: host.startsWith("/") ? host : host.toLowerCase(),
+    port: Number(options.get("port") || url.port || 5432),
+    database: decodeURIComponent(url.pathname.slice(1)),
+    schema: options.get("schema") ?? "lockd",
+    prefix: (options.get("prefix")?.match(/[^/]+/g) ?? []).map((part) => `${part}/`).join(""),
+  };
+  if (host === "" || place.database === "") throw refuse(`name a host and a database: ${form}`);
+  if (/^[^/]*,/.test(host)) throw refuse("name one host, which always leads to the primary");
+  if (!Number.isInteger(place.port) || place.port < 1 || place.port > 65_535) {
+    throw refuse("the port must be a number from 1 to 65535");
+  }
+  // PostgreSQL would cut a longer name short.
+  if (place.schema === "" || Buffer.byteLength(place.schema) > 63) {
+    throw refuse("the name of the schema must have 1 to 63 bytes");
+  }
+  if (/\p{Cc}/u.test(Object.values(place).join())) throw refuse("it holds a control character");
+  const login = url.username + (url.password && `:${url.password}`);
+  const more = [...options].filter(([name]) => !(name in place)).sort();
+  const connection = `postgres://${login && `${login}@`}${placeOf(place, more)}`;
+  return { kind: "postgres", ...place, connection };
+}
+
+/** What follows the user in a URL of PostgreSQL. */
+function placeOf(
+  { host, port, database, schema, prefix }: Omit<PostgresUrl, "kind" | "connection">,
+  more: readonly [string, string][],
+): string {
+  const options = [...Object.entries({ schema, prefix: prefix.slice(0, -1) }), ...more]
+    .filter(([, value]) => value !== "")
+    .map(([name, value]) => `${name}=${encodeURIComponent(value).replaceAll("%2F", "/")}`);
+  const server = /^[^/]*:/.test(host) ? `[${host}]` : encodeURIComponent(host);
+  return `${server}:${port}/${encodeURIComponent(database)}?${options.join("&")}`;
 }
 
 /** The first part may be empty; empty ones after it are dropped. */

@@ -28,6 +28,10 @@ export async function voterLocation(
   const { url } = location;
   if (url.kind === "disk") return `disk|${url.directory}`;
   const prefix = `prefix=${url.prefix.slice(0, -1)}`;
+  if (url.kind === "postgres") {
+    const { host, port, database, schema } = url;
+    return `postgres|endpoint=${host}:${port}|database=${database}|schema=${schema}|${prefix}`;
+  }
   if (url.kind !== "azure") {
     const { s3Location } = await import("./blobs/s3-location.ts");
     const chosen = url.host ? undefined : await s3Location({ ...url, region: "any" }, settings);

@@ -8,6 +8,7 @@ import { commandBlobSettings } from "../../src/cli/store/blob-settings.ts";
 import type { BlobSettings } from "../../src/storage/blobs/blob-settings.ts";
 import type { Blobs } from "../../src/storage/blobs/blobs.ts";
 import { azureContainer } from "./azure-container.ts";
+import { freshDatabase, sharedPostgres } from "./postgres.ts";
 import { realBucket } from "./services.ts";
 import { blobsAt } from "./test-blobs.ts";
 
@@ -22,7 +23,7 @@ type Open = (context: Pick<TestContext, "skip">) => Promise<SharedStore>;
 
 const dayMs = 24 * 3_600_000;
 
-/** Each call gives a new bucket, container or directory, which is gone after the test run. */
+/** Each call gives a store in a new place, which is gone after the test run. */
 export const sharedStores = {
   "MinIO as s3://": (context) => realBucket("minio", context),
   "MinIO as aws://": async (context) => {
@@ -47,11 +48,26 @@ export const sharedStores = {
     await client.create();
     return { url, env: { LOCKD_AZURE_SAS_TOKEN: token("rwdl", dayMs) } };
   },
+  PostgreSQL: async (context) => {
+    const { bareUrl, env } = await freshDatabase(context);
+    return { url: bareUrl, env };
+  },
+  "PostgreSQL behind PgBouncer": async (context) => {
+    const pooler = await (await sharedPostgres(context)).pooler(context);
+    const { bareUrl, env } = (await freshDatabase(context)).at(pooler.port);
+    return { url: bareUrl, env };
+  },
   "a shared directory": async () => ({ url: `disk://${temporaryDirectory()}?shared=1`, env: {} }),
 } satisfies Record<string, Open>;
 
 /** A store of its own below another one's prefix, with the same credentials. */
 export function storeBelow({ url, env }: SharedStore, name: string = randomUUID()): SharedStore {
+  if (/^postgres/i.test(url)) {
+    const [place, query] = url.split("?");
+    const options = new URLSearchParams(query);
+    options.set("prefix", `${options.get("prefix") ?? ""}/${name}`);
+    return { url: `${place}?${options}`, env };
+  }
   return { url: url.replace(/\/*(?=\?|$)/, `/${name}`), env };
 }
 

@@ -41,7 +41,7 @@ export async function bootstrap(input: BootstrapInput): Promise<BootstrapFiles> 
   const store = provided.store.text.trim();
   if (store !== "") parseStoreUrl(expandStoreUrl(store, env));
   const text = configText({
-    // A SAS token is a secret, and has to be provided again at each start.
+    // A SAS token or a password is a secret, and has to be provided again at each start.
     store: withoutToken(store) || "mem://",
     ...(existsSync(files.config) ? {} : addressOf(provided)),
     bundle: files.server,

@@ -41,7 +41,7 @@ const settings = {
   store: [
     "",
     "where the data is stored: disk:///path, s3://host/bucket, aws://bucket, " +
-      "azure://account/container or mem://",
+      "azure://account/container, postgres://user@host/database or mem://",
   ],
   ha: [
     "failover",

@@ -14,10 +14,11 @@ export default class VerifyStore extends BaseCommand {
     "Checks the store of a server's settings (--store, LOCKD_STORE or the config file). " +
     "A local directory: write, sync, rename, locking, concurrent compare-and-swap. A bucket or a " +
     "shared directory: rights, that a name can be created only once, clocks, lifecycle rules " +
-    "or mount options. Then what is stored; an encrypted store is decrypted with the server " +
+    "or mount options. PostgreSQL: the same, with its settings and replicas. " +
+    "Then what is stored; an encrypted store is decrypted with the server " +
     "bundle (--bundle or the settings). Works beside a server and removes its probes; a missing " +
-    "Azure container is made. Exit code 11 when a check fails; a warning, as for a service " +
-    "that can be unsafe, leaves it at 0.\n" +
+    "Azure container or table is made. Exit code 11 when a check fails; a warning, as for " +
+    "a service that can be unsafe, leaves it at 0.\n" +
     "Settings kept in a file such as .env.azure or .env.disk: " +
     "set -a; . ./.env.azure; set +a; lockd verify store";
   static override examples = [
@@ -27,6 +28,7 @@ export default class VerifyStore extends BaseCommand {
       "lockd verify store --store s3://minio:9000/bucket/lockd",
     "lockd verify store --store aws://bucket/lockd --aws-region eu-north-1",
     "LOCKD_AZURE_ACCOUNT_KEY=KEY lockd verify store --store azure://account/container/lockd",
+    "PGPASSWORD=SECRET lockd verify store --store postgres://app@db/shop",
   ];
   static override flags = { ...storeFlags, output: outputFlag("text", "json") };
 

@@ -15,6 +15,9 @@ export async function openBlobs(url: LogUrl, settings: BlobSettings): Promise<Bl
     case "azure":
       return (await import("./azure-blobs.ts")).openAzureBlobs(url, settings);
 
+    case "postgres":
+      return new (await import("./postgres-blobs.ts")).PostgresBlobs(url, settings);
+
     case "disk":
       return (await import("../disk/log-directory.ts")).directoryBlobs(url.directory);
   }

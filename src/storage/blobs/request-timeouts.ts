@@ -50,6 +50,8 @@ export interface RequestProgress {
   /** If the body cannot be read or has another size, the request fails and nothing lands. */
   upload(body: BlobBody): Readable;
   download(stream: AsyncIterable<Uint8Array>): Promise<Buffer>;
+  /** Counts all that arrives on a connection as progress, until the request is over. */
+  watch(connection: Readable): void;
 }
 
 /**
@@ -87,9 +89,13 @@ export function withTimeouts<T>(
     }
     return Buffer.concat(chunks);
   };
+  const watch = (connection: Readable): void => {
+    connection.on("data", onProgress);
+    ended.signal.addEventListener("abort", () => connection.off("data", onProgress));
+  };
   signal?.addEventListener("abort", abort);
   if (signal?.aborted) abort();
-  else send({ signal: ended.signal, upload, download }).then(resolve, reject);
+  else send({ signal: ended.signal, upload, download, watch }).then(resolve, reject);
   return promise.finally(() => {
     clearTimeout(timer);
     signal?.removeEventListener("abort", abort);

@@ -69,7 +69,8 @@ export async function bucketChecks(
   };
 }
 
-async function objectChecks(
+/** The checks of any blob store. `exists` and `lists` name the first two. */
+export async function objectChecks(
   { requests, stored, leaseMs, signal }: LogCheckContext,
   [exists, lists]: readonly [string, string],
   more: readonly NamedCheck[],

@@ -41,7 +41,9 @@ export async function logChecks(url: LogUrl, options: VerifyOptions): Promise<Lo
     const report =
       url.kind === "disk"
         ? await (await import("./shared-directory-checks.ts")).directoryChecks(url.directory, run)
-        : await (await import("./bucket-checks.ts")).bucketChecks(url, settings, run);
+        : url.kind === "postgres"
+          ? await (await import("./postgres-checks.ts")).postgresChecks(url, run)
+          : await (await import("./bucket-checks.ts")).bucketChecks(url, settings, run);
     options.signal?.throwIfAborted();
     const info = stored.info();
     const leftMs = endsMs - requests.clock.monotonicMs();

@@ -69,7 +69,7 @@ export async function runChecks(
 /** Printed as it is, so it holds no secret. */
 export interface StoreReport {
   readonly store: string;
-  readonly provider: "disk" | "mem" | "s3" | "aws" | "azure";
+  readonly provider: "disk" | "mem" | "s3" | "aws" | "azure" | "postgres";
   readonly endpoint?: string;
   readonly insecure?: boolean;
   /** On Azure, the container. */

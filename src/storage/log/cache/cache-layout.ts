@@ -12,7 +12,7 @@ import { StoreFailure } from "../../../engine/ports/store.ts";
 import { hash } from "../../../platform/bytes/checksums.ts";
 import { passwdHome } from "../../../platform/home-directory.ts";
 import { existingAbove } from "../../disk/store-directory.ts";
-import type { LogUrl } from "../../store-url.ts";
+import { identityOf, type LogUrl } from "../../store-url.ts";
 
 const storeName = /^[0-9a-f]{32}$/;
 const slotName = /^[0-9]+$/;
@@ -31,9 +31,9 @@ export function cacheRoot(env: Readonly<Record<string, string | undefined>>): st
   return orUndefined(() => statSync(existingAbove(root)).uid) ? inHome(passwdHome()) : root;
 }
 
-/** The directory of one store's slots. A renewed SAS token leads to the same one. */
+/** The directory of one store's slots. */
 export function storeDirectory(root: string, url: LogUrl): string {
-  return path.join(root, hash("sha256", JSON.stringify({ ...url, sas: undefined })).slice(0, 32));
+  return path.join(root, hash("sha256", identityOf(url)).slice(0, 32));
 }
 
 export function storesIn(root: string): string[] {

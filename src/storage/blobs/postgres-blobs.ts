@@ -1,0 +1,307 @@
+/**
+ * Blobs in a table of PostgreSQL. A table that is missing counts as empty, and the first write
+ * creates it. Once it has been seen, its absence is a failure: a log must not go on in a new one.
+ */
+import { Socket } from "node:net";
+import type { Pool, PoolClient, QueryResultRow } from "pg";
+import { UsageError } from "../../api/usage-error.ts";
+import { StoreFailure, type StoreFailureKind } from "../../engine/ports/store.ts";
+import { ExactReads } from "../../platform/bytes/exact-reads.ts";
+import { diagnose, sqlState } from "../../platform/postgres/failures.ts";
+import { openPool } from "../../platform/postgres/pool.ts";
+import { type PostgresUrl, storeLabel } from "../store-url.ts";
+import type { BlobSettings } from "./blob-settings.ts";
+import {
+  type BlobBody,
+  type BlobPage,
+  type Blobs,
+  type ByteRange,
+  type Created,
+  type Got,
+  sizeOfBody,
+} from "./blobs.ts";
+import * as sql from "./postgres-sql.ts";
+import {
+  NoResponseError,
+  type RequestProgress,
+  uploadStallMs,
+  withTimeouts,
+} from "./request-timeouts.ts";
+
+/**
+ * A body in memory goes into one row up to this size, which covers every frame. It then needs no
+ * open transaction, in which a stalled writer would keep the frame's number from all others.
+ */
+const wholeBytesMax = 96 * 1024 * 1024;
+
+/** The size of each row of any other body. */
+const rowBytes = 1024 * 1024;
+
+const pageNamesMax = 1000;
+
+/** Bodies and checkpoints have connections of their own, so that no frame waits behind them. */
+const connectionsMax = { log: 2, bulk: 4 };
+
+type Lane = keyof typeof connectionsMax;
+
+/** Includes the wait for a busy pool. Connecting has a shorter limit of its own. */
+const connectMsMax = 60_000;
+
+/** SQLSTATEs. */
+const [noTable, noSchema, denied] = ["42P01", "3F000", "42501"];
+const createdByAnother = /^(23505|42P06|42P07|42710)$/;
+const busy = /^(53300|57P03)$/;
+const failureOfState: Readonly<Record<string, readonly [StoreFailureKind, fix: string]>> = {
+  [noTable]: ["failed", "the table was dropped while it was in use; restore it"],
+  "42703": ["failed", "the table `store` is not lockd's; name another schema with ?schema="],
+  "25006": ["read_only", "turn default_transaction_read_only off for this role and database"],
+  "53100": ["full", "free some space on the database's disk"],
+};
+
+interface Request {
+  readonly verb: "read" | "list" | "write" | "delete from";
+  readonly lane?: Lane;
+  readonly stallMs?: number;
+  readonly signal?: AbortSignal | undefined;
+}
+
+type Work<Result> = (client: PoolClient, progress: RequestProgress) => Promise<Result>;
+
+export class PostgresBlobs implements Blobs {
+  readonly label: string;
+  readonly #url: PostgresUrl;
+  readonly #settings: BlobSettings;
+  readonly #table: string;
+  readonly #insertSql: string;
+  readonly #pools = new Map<Lane, Promise<Pool>>();
+  readonly #sockets = new Set<Socket>();
+  #hasSeenTable = false;
+
+  /** Connects at the first request. */
+  constructor(url: PostgresUrl, settings: BlobSettings) {
+    this.label = storeLabel(url.connection);
+    this.#url = url;
+    this.#settings = settings;
+    this.#table = sql.tableIn(url.schema);
+    this.#insertSql = sql.insertSql(this.#table);
+  }
+
+  async create(name: string, body: BlobBody, signal?: AbortSignal): Promise<Created> {
+    const size = sizeOfBody(body);
+    const lane = name.startsWith("log/") ? "log" : laneOf(name, size);
+    const request = { verb: "write", lane, stallMs: uploadStallMs(size), signal } as const;
+    const insert: Work<Created> = (client, progress) =>
+      this.#insert(client, progress, this.#url.prefix + name, body);
+    try {
+      return (
+        (await this.#run<Created | undefined>(request, insert, (client) =>
+          this.#createTable(client),
+        )) ?? (await this.#run(request, insert))
+      );
+    } catch (error) {
+      if (signal?.aborted) return { made: false, why: "the request was given up" };
+      if (!(error instanceof StoreFailure) || error.kind !== "unavailable") throw error;
+      return { made: false, why: error.message, retryAfterMs: error.retryAfterMs };
+    }
+  }
+
+  async get(name: string, range?: ByteRange, signal?: AbortSignal): Promise<Got> {
+    const { from = 0, length = Number.MAX_SAFE_INTEGER } = range ?? {};
+    const skipped = `greatest(${from} - start, 0)`;
+    const count = `least(${from + length} - start, length(body)) - ${skipped}`;
+    const { at, rows } = await this.select<{ size: number; written: number; bytes: string }>(
+      `SELECT size::float8, ${sql.writtenColumn},
+        encode(substr(body, ${skipped}::int + 1, (${count})::int), 'base64') AS bytes
+      FROM ${this.#table} WHERE name = ${sql.literal(this.#url.prefix + name)}
+        AND start < ${from + length} AND start + length(body) > ${from} ORDER BY start`,
+      { verb: "read", lane: laneOf(name, range?.length ?? 0), signal },
+    );
+    const bytes = Buffer.concat(rows.map((row) => Buffer.from(row.bytes, "base64")));
+    return { at, blob: rows[0] && { bytes, size: rows[0].size, written: rows[0].written } };
+  }
+
+  async list(prefix: string, next?: string, signal?: AbortSignal, after = ""): Promise<BlobPage> {
+    const own = this.#url.prefix;
+    const above = next ?? (after > prefix ? after : prefix);
+    // The digit 0 is the character after the slash.
+    const { at, rows } = await this.select<{ name: string; written: number }>(
+      `SELECT name, ${sql.writtenColumn} FROM ${this.#table}
+      WHERE name > ${sql.literal(own + above)} AND start = 0
+        AND name < ${sql.literal(`${own}${prefix.slice(0, -1)}0`)}
+      ORDER BY name LIMIT ${pageNamesMax}`,
+      { verb: "list", signal },
+    );
+    const blobs = rows.map(({ name, written }) => ({ name: name.slice(own.length), written }));
+    return { at, blobs, next: blobs[pageNamesMax - 1]?.name };
+  }
+
+  async delete(names: readonly string[], signal?: AbortSignal): Promise<void> {
+    const list = names.map((name) => sql.literal(this.#url.prefix + name)).join();
+    const text = `DELETE FROM ${this.#table} WHERE name = ANY (ARRAY[${list}]::text[])`;
+    // The server deletes large bodies page by page, and shows no progress meanwhile.
+    await this.select(text, { verb: "delete from", lane: "bulk", stallMs: 120_000, signal });
+  }
+
+  /** Does not wait for the server, which may be silent. */
+  async close(): Promise<void> {
+    const pools = [...this.#pools.values()];
+    this.#pools.clear();
+    await Promise.allSettled(pools.map(async (pool) => void (await pool).end()));
+    for (const socket of this.#sockets) socket.destroy();
+  }
+
+  /**
+   * Runs one statement after `serverSql`, in one message. It takes no parameters, because the time
+   * limits must be set before the statement is parsed, which waits for a locked table.
+   */
+  select<Row extends QueryResultRow>(text: string, request: Request) {
+    const work = async (client: PoolClient) => {
+      const [server, own] = [await client.query(`${sql.serverSql}; ${text}`)].flat();
+      return { at: this.#accept(server?.rows[0]).at, rows: (own?.rows ?? []) as Row[] };
+    };
+    return this.#run(request, work, async (_client, at) => ({ at, rows: [] }));
+  }
+
+  async #insert(
+    client: PoolClient,
+    progress: RequestProgress,
+    name: string,
+    body: BlobBody,
+  ): Promise<Created> {
+    const size = sizeOfBody(body);
+    const isWhole = body instanceof Uint8Array && size <= wholeBytesMax;
+    const source = isWhole ? body : new ExactReads(progress.upload(body));
+    const hasTransaction = !isWhole && size > rowBytes;
+    let at: number | null = 0;
+    if (hasTransaction) await client.query("BEGIN");
+    try {
+      for (let start = 0; start < size && at !== null; ) {
+        const bytes = source instanceof ExactReads ? await source.take(rowBytes) : source;
+        const { rows } = await client.query(this.#insertSql, [name, start, size, bytes]);
+        at = this.#accept<sql.InsertRow>(rows[0]).made;
+        start += bytes.length;
+      }
+    } catch (error) {
+      if (hasTransaction) await client.query("ROLLBACK");
+      throw error;
+    }
+    if (hasTransaction) await client.query(at === null ? "ROLLBACK" : "COMMIT");
+    return at === null ? { made: false, why: "the name is taken" } : { made: true, at };
+  }
+
+  /** The schema is created only if it is missing, since even the attempt needs a right. */
+  async #createTable(client: PoolClient): Promise<undefined> {
+    const table = sql.createTableSql(this.#table);
+    const schema = sql.createSchemaSql(this.#url.schema);
+    const create = (text: string) =>
+      client.query(`${sql.serverSql}; ${text}`).catch((error: unknown) => {
+        if (sqlState(error) === denied) throw this.#denial(error, client, `${schema} ${table} `);
+        if (!createdByAnother.test(sqlState(error) ?? "")) throw error;
+      });
+    await create(table).catch(async (error: unknown) => {
+      if (sqlState(error) !== noSchema) throw error;
+      await create(schema);
+      await create(table);
+    });
+  }
+
+  /** Every response is checked: a failover or a reload may change the server at any time. */
+  #accept<Row extends sql.ServerRow>(row: Row): Row {
+    if (row.standby) {
+      const text = "the server is a read-only standby, which may lag; name the primary";
+      // During a failover, the primary's address may lead to a standby for a moment.
+      throw new StoreFailure(this.#hasSeenTable ? "unavailable" : "failed", text);
+    }
+    if (row.fsync) return row;
+    const risk = "so a crash can take acknowledged writes back";
+    throw new StoreFailure("failed", `the server runs with fsync = off, ${risk}; set it to on`);
+  }
+
+  #denial(error: unknown, { user = "" }: PoolClient, creation = ""): StoreFailure {
+    const statements = creation + sql.grantSql(this.#url.schema, user);
+    const text = `${(error as Error).message}; have an administrator run: ${statements}`;
+    return new StoreFailure("read_only", text);
+  }
+
+  /**
+   * One request. Its connection is given up if it fails.
+   * @param withoutTable runs after `work` has found that the table does not exist yet
+   * @throws StoreFailure, or the signal's reason
+   */
+  async #run<Result>(
+    request: Request,
+    work: Work<Result>,
+    withoutTable?: (client: PoolClient, at: number) => Promise<Result>,
+  ): Promise<Result> {
+    const { verb, lane = "log", signal } = request;
+    const ifMissing = this.#hasSeenTable ? undefined : withoutTable;
+    let mayHaveWritten = false;
+    const send: Work<Result> = async (client, progress) => {
+      progress.watch(client.connection.stream);
+      mayHaveWritten = verb === "write";
+      try {
+        const result = await work(client, progress);
+        this.#hasSeenTable = true;
+        return result;
+      } catch (error) {
+        // An error may also report a crash after the commit. If the session lives on, it did not.
+        const { rows } = await client.query(sql.serverSql).catch(() => Promise.reject(error));
+        mayHaveWritten = false;
+        const { at } = this.#accept(rows[0]);
+        if (sqlState(error) === denied) throw this.#denial(error, client);
+        if (sqlState(error) !== noTable || ifMissing === undefined) throw error;
+        return await ifMissing(client, at);
+      }
+    };
+    signal?.throwIfAborted();
+    const connecting = this.#pool(lane).then((pool) => pool.connect());
+    let isReusable = true;
+    try {
+      const client = await withTimeouts({ stallMs: connectMsMax, signal }, () => connecting);
+      isReusable = false;
+      const result = await withTimeouts(request, (progress) => send(client, progress));
+      isReusable = true;
+      return result;
+    } catch (error) {
+      signal?.throwIfAborted();
+      const { kind, message } = failureOf(error);
+      const retryAfterMs = busy.test(sqlState(error) ?? "") ? 0 : undefined;
+      const text = `cannot ${verb} ${this.label}: ${message}`;
+      throw new StoreFailure(mayHaveWritten ? "unavailable" : kind, text, { retryAfterMs });
+    } finally {
+      connecting.then((client) => client.release(!isReusable)).catch(() => {});
+    }
+  }
+
+  #pool(lane: Lane): Promise<Pool> {
+    const stream = (): Socket => {
+      const socket = new Socket().on("close", () => this.#sockets.delete(socket));
+      this.#sockets.add(socket);
+      return socket;
+    };
+    const pool =
+      this.#pools.get(lane) ??
+      openPool(this.#url.connection, {
+        max: connectionsMax[lane],
+        stream,
+        env: this.#settings.env,
+      });
+    this.#pools.set(lane, pool);
+    return pool;
+  }
+}
+
+function laneOf(name: string, bytes: number): Lane {
+  return name.startsWith("content/") || bytes > rowBytes ? "bulk" : "log";
+}
+
+function failureOf(error: unknown): { kind: StoreFailureKind; message: string } {
+  const { message } = error as Error;
+  if (error instanceof StoreFailure) return error;
+  if (error instanceof NoResponseError) return { kind: "unavailable", message };
+  if (error instanceof UsageError) return { kind: "failed", message };
+  const known = failureOfState[sqlState(error) ?? ""];
+  if (known !== undefined) return { kind: known[0], message: `${message}; ${known[1]}` };
+  const { kind, text } = diagnose(error);
+  return { kind: kind === "unavailable" ? kind : "failed", message: text };
+}
