@@ -2,6 +2,7 @@
 import { realpathSync } from "node:fs";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { expandStoreUrl } from "../../platform/home-directory.ts";
+import { withoutSecrets } from "../../platform/text.ts";
 import { type LoadedConfig, serverValue } from "../connection/config-file.ts";
 import { type SettingValues, settingReaders } from "./settings.ts";
 
@@ -22,11 +23,12 @@ export async function configConflictsOf(
     stores.map((url) => storeIdentity(url, env).catch(() => undefined)),
   );
   if (served !== undefined && inFile !== undefined && served !== inFile) {
+    const [own, other] = stores.map(withoutSecrets);
     found.push({
       problem:
-        `this server serves ${stores[0]}, but local commands use ${stores[1]}, the store in ` +
+        `this server serves ${own}, but local commands use ${other}, the store in ` +
         `${config.path}; two holders can get the same lock`,
-      fix: `serve that store, or change its line there to: store: ${JSON.stringify(stores[0])}`,
+      fix: `serve that store, or change its line there to: store: ${JSON.stringify(own)}`,
     });
   }
   const isNewAddress = ["flag", "env"].includes(settings.listen.source);
@@ -47,9 +49,9 @@ export async function configConflictsOf(
 
 /** Identifies a store, however its URL is spelled. @throws invalid_store, UsageError */
 async function storeIdentity(url: string, env: NodeJS.ProcessEnv): Promise<string> {
-  const { parseStoreUrl } = await import("../../storage/store-url.ts");
+  const { identityOf, parseStoreUrl } = await import("../../storage/store-url.ts");
   const store = parseStoreUrl(expandStoreUrl(url, env));
   if (store.kind === "memory") return "";
-  if (store.kind !== "disk") return JSON.stringify({ ...store, sas: undefined });
+  if (store.kind !== "disk") return identityOf(store);
   return orUndefined(() => realpathSync(store.directory)) ?? store.directory;
 }
