@@ -1,4 +1,5 @@
 /** Output of the lease commands: assignments for `eval`, text and JSON. */
+import { deciderName } from "../../api/deciders.ts";
 import type { AcquireResult, StatusResult } from "../../api/keys.ts";
 import { isoTime, plainText, spanText, withoutToken } from "../../platform/text.ts";
 import { addedNames, addedVariable, targetIdVariable } from "../connection/exported-target.ts";
@@ -76,11 +77,14 @@ function islandNames(env: NodeJS.ProcessEnv): string[] {
   return [txnIslandsVariable, txnClusterVariable].filter((name) => env[name] !== undefined);
 }
 
-/** Exports the store without its SAS token, because these lines end up in the logs of jobs. */
+/** Exports the store without its secret, because these lines end up in the logs of jobs. */
 function storeLines(url: string, isTyped: boolean): string[] {
   const printed = withoutToken(url);
   if (printed !== url && !isTyped) return [];
-  if (printed !== url) note("note: the SAS token is not printed; set LOCKD_AZURE_SAS_TOKEN to it");
+  const [secret, variable] = /^azure/i.test(printed)
+    ? ["SAS token", "LOCKD_AZURE_SAS_TOKEN"]
+    : ["password", "PGPASSWORD"];
+  if (printed !== url) note(`note: the ${secret} is not printed; set ${variable} to it`);
   return [exportLine("LOCKD_CLIENT_STORE", printed)];
 }
 
@@ -131,6 +135,7 @@ export function statusText(status: StatusResult): string {
     rows.push(["since", `${isoTime(acquiredAtUnix)} (${spanText(heldForMs(status))} ago)`]);
     rows.push(["expires", `${isoTime(expiresAtUnix)} (in ${spanText(remainingMs)})`]);
   }
+  if (status.decider !== undefined) rows.push(["waits for", deciderName(status.decider)]);
   const token = fencingToken === 0 ? "none yet" : String(fencingToken);
   rows.push([held ? "fencing token" : "last token", token]);
   if (held) rows.push(["lease", status.leaseId ?? "-"], ["transaction", status.txnId ?? "-"]);
@@ -190,6 +195,7 @@ export function statusJson(status: StatusResult) {
     state_etag: status.stateEtag,
     staged: status.staged,
     in_doubt: status.inDoubt,
+    decider: status.decider,
     updated_at_unix: status.updatedAtUnix,
   };
 }
