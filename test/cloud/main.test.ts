@@ -4,12 +4,13 @@ import { once } from "node:events";
 import { copyFileSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { describe, expect, type TestContext, test } from "vitest";
+import { freshDatabase } from "../support/postgres.ts";
 import { ownDirectory, ownS3 } from "../support/test-blobs.ts";
 import { until } from "../support/until.ts";
 import { readTargets } from "./targets.ts";
 
 const root = path.join(import.meta.dirname, "../..");
-const kinds = ["aws", "azure", "disk"];
+const kinds = ["aws", "azure", "disk", "postgres"];
 
 function directoryWith(context: TestContext, files: Record<string, string | Buffer>): string {
   const directory = ownDirectory(context);
@@ -101,7 +102,7 @@ export\tAWS_SECRET_ACCESS_KEY="a#b=c$d"\r\n`;
 describe.concurrent("the command", () => {
   test("does nothing without a file, and nothing with CI set", async (context) => {
     const empty = ownDirectory(context);
-    const missing = expect.stringContaining("there is no .env.aws, .env.azure or .env.disk");
+    const missing = expect.stringContaining("there is no .env.aws, .env.azure, .env.disk or");
     expect(await start(empty).ended).toEqual({ code: 2, output: missing });
     const directory = directoryWith(context, { ".env.disk": `LOCKD_STORE=disk://${empty}` });
     const refused = { code: 2, output: expect.stringContaining("CI is set") };
@@ -127,6 +128,16 @@ describe.concurrent("the command", () => {
     expect(code, output).toBe(0);
     expect(output).toMatch(/\b1 passed\b.* skipped/);
     expect(readdirSync(mount)).toEqual(["theirs"]);
+  });
+
+  test("runs the chosen tests in PostgreSQL, and leaves no row", async (context) => {
+    const database = await freshDatabase(context);
+    const files = { ".env.postgres": s3File(`${database.bareUrl}?schema=tests`, database.env) };
+    const words = ["-t", "gives up waiting without running"];
+    const { code, output } = await start(directoryWith(context, files), words).ended;
+    expect(code, output).toBe(0);
+    expect(output).toMatch(/\b1 passed\b.* skipped/);
+    expect(await database.query("SELECT name FROM tests.store")).toEqual([]);
   });
 
   test("deletes its own objects and no others after Ctrl-C", async (context) => {

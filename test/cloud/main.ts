@@ -1,6 +1,6 @@
 /**
- * `npm run test:cloud -- [aws] [azure] [disk] [-t PATTERN]`: the suites of `conformance/shared` on
- * the stores that `.env.aws`, `.env.azure` and `.env.disk` name. See CONTRIBUTING.md.
+ * `npm run test:cloud -- [aws] [azure] [disk] [postgres] [-t PATTERN]`: the suites of
+ * `conformance/shared` on the stores that `.env.aws` and the like name. See CONTRIBUTING.md.
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -15,7 +15,7 @@ import { readTargets, type Target } from "./targets.ts";
 import { TestArea } from "./test-area.ts";
 
 const root = path.join(import.meta.dirname, "../..");
-const usage = "usage: npm run test:cloud -- [aws] [azure] [disk] [-t PATTERN]";
+const usage = "usage: npm run test:cloud -- [aws] [azure] [disk] [postgres] [-t PATTERN]";
 const interrupted = new AbortController();
 let secrets: readonly string[] = [];
 

@@ -1,10 +1,11 @@
-/** Reads `.env.aws`, `.env.azure` and `.env.disk`. Nothing but `npm run test:cloud` may do that. */
+/** Reads `.env.aws` and the other such files. Nothing but `npm run test:cloud` may do that. */
 import { existsSync, readFileSync } from "node:fs";
 import { homedir } from "node:os";
 import path from "node:path";
 import { parseEnv } from "node:util";
 import { readText } from "../../src/platform/bytes/text-encoding.ts";
 import { expandStoreUrl } from "../../src/platform/home-directory.ts";
+import { withoutToken } from "../../src/platform/text.ts";
 import { parseStoreUrl, storeLabel } from "../../src/storage/store-url.ts";
 import type { SharedStore } from "../support/shared-stores.ts";
 
@@ -13,12 +14,12 @@ type Variables = Record<string, string>;
 /** One run of the suites. `env` is its whole environment. */
 export interface Target extends SharedStore {
   readonly file: string;
-  /** The variable that gives access; empty for a directory. */
+  /** The variable that gives access; empty for a directory and for PostgreSQL. */
   readonly credentials: string;
   readonly secrets: readonly string[];
 }
 
-const schemesOf = { aws: ["aws", "s3"], azure: ["azure"], disk: ["disk"] };
+const schemesOf = { aws: ["aws", "s3"], azure: ["azure"], disk: ["disk"], postgres: ["postgres"] };
 const kinds = Object.keys(schemesOf) as (keyof typeof schemesOf)[];
 
 const fromShell = "TEST_CREDENTIALS_FROM_SHELL";
@@ -56,7 +57,7 @@ const noMachineIdentity = {
   AZURE_TOKEN_CREDENTIALS: "EnvironmentCredential",
 };
 
-const pathName = /_(FILE|PATH|CA_BUNDLE)$/;
+const pathName = /(_|^PGPASS)(FILE|PATH|CA_BUNDLE)$/;
 const secretName = /(SECRET|_KEY|TOKEN|PASSWORD|CONNECTION_STRING)$/;
 
 /** The targets of the named files, or else of those that exist. @throws with the cause */
@@ -74,7 +75,7 @@ export function readTargets(
   const chosen = named.length > 0 ? named : kinds.filter(exists);
   if (chosen.length === 0) {
     const advice = "copy one of the .env.*.example files to that name and edit it";
-    throw new Error(`there is no .env.aws, .env.azure or .env.disk; ${advice}`);
+    throw new Error(`there is no .env.aws, .env.azure, .env.disk or .env.postgres; ${advice}`);
   }
   return [...new Set(chosen)].flatMap((kind) => {
     const file = `.env.${kind}`;
@@ -135,6 +136,10 @@ function targetsOf(
   const env = { ...inherited(shell, usesShell, "AWS_PROFILE" in variables), ...variables };
   const sas = parsed.kind === "azure" ? parsed.sas : undefined;
   const target = { file, url, env, secrets: secretsIn({ ...env, URL_TOKEN: sas ?? "" }) };
+  if (parsed.kind === "postgres") {
+    if (withoutToken(url) === url) return [{ ...target, credentials: "" }];
+    throw new Error("LOCKD_STORE holds a password; give it as PGPASSWORD");
+  }
   const groups = credentialsOf[parsed.kind];
   if (groups === undefined) {
     return [{ ...target, url: `${storeLabel(url)}?shared=1`, credentials: "" }];
