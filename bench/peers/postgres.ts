@@ -13,6 +13,7 @@ import {
   outputOf,
   owned,
   scratchDirectory,
+  startLockd,
 } from "../support/children.ts";
 import { pad } from "../support/cycles.ts";
 import type { LoadOptions } from "../support/load.ts";
@@ -57,7 +58,28 @@ function cpuOfAll(pid: number): number {
   }
 }
 
-export const postgres: Service = async () => {
+let running: ReturnType<Service> | undefined;
+
+/** The services of a row share one instance. */
+export const postgres: Service = () => {
+  running ??= startPostgres();
+  return running;
+};
+
+/** lockd with its store in that instance. Its CPU includes PostgreSQL's. */
+export const lockdOnPostgres: Service = async () => {
+  const database = await postgres();
+  if (database === undefined) return undefined;
+  const store = `postgres://postgres@${encodeURIComponent(database.url)}/postgres`;
+  const server = await startLockd(store, [], { LOCKD_CACHE_DIR: scratchDirectory() });
+  return {
+    ...server,
+    cpuMicros: () => server.cpuMicros() + database.cpuMicros(),
+    stop: () => server.stop().then(database.stop),
+  };
+};
+
+async function startPostgres(): ReturnType<Service> {
   if (tool("initdb") === "") return undefined;
   const directory = scratchDirectory();
   const as = { ...account(), cwd: directory, stdio: "ignore" } as const;
@@ -72,8 +94,12 @@ export const postgres: Service = async () => {
   sql(directory, "insert into lease select n, null, 0, 0, '' from generate_series(0,99) n");
   writeFileSync(path.join(directory, "cycle.sql"), cycle);
   const server = measured(child, directory);
-  return { ...server, cpuMicros: () => cpuOfAll(server.pid) };
-};
+  const stop = (): Promise<void> => {
+    running = undefined;
+    return server.stop();
+  };
+  return { ...server, cpuMicros: () => cpuOfAll(server.pid), stop };
+}
 
 /** The rate is pgbench's own, without connecting; the CPU includes it. */
 export async function pgbench(server: Measured, options: LoadOptions): Promise<Figures> {

@@ -4,7 +4,7 @@ import { indexedEquality } from "../support/indexed-documents.ts";
 import { startTimes } from "../support/start-times.ts";
 import type { Round, Row } from "./comparison.ts";
 import { cpuOf, interleaved, rateOf } from "./interleaved.ts";
-import { pgbench, postgres } from "./postgres.ts";
+import { lockdOnPostgres, pgbench, postgres } from "./postgres.ts";
 import { beanstalkd, echo, etcd, lockd, redis } from "./services.ts";
 
 function roundOf(values: Readonly<Record<string, number>>): Round {
@@ -50,6 +50,19 @@ export const rows: Readonly<Record<string, Row>> = {
       { of: "bare", to: "postgres" },
       { of: "bare", to: "etcd" },
       { of: "bare-3-calls", to: "redis" },
+    ],
+  },
+  "lock-postgres": {
+    title: "lock cycle as in lock-many, with lockd's store in the PostgreSQL of the lease rows",
+    unit: "cycles/s",
+    measure: interleaved({
+      bare: [lockdOnPostgres, rateOf("webSocketClients")],
+      library: [lockdOnPostgres, rateOf("libraryClients")],
+      postgres: [postgres, pgbench],
+    }),
+    comparisons: [
+      { of: "library", to: "postgres", atLeast: 1.5 },
+      { of: "bare", to: "postgres", atLeast: 1.5 },
     ],
   },
   queue: {

@@ -103,6 +103,7 @@ export const lockdProgram = path.join(import.meta.dirname, "../../bin/lockd.js")
 export async function startLockd(
   storeUrl: string,
   flags: readonly string[] = [],
+  env: NodeJS.ProcessEnv = {},
 ): Promise<Measured> {
   const defaults = ["--listen=127.0.0.1:0", "--drain-grace=0s"].filter((one) =>
     flags.every((flag) => flag.split("=")[0] !== one.split("=")[0]),
@@ -110,7 +111,7 @@ export async function startLockd(
   const words = ["serve", "--store", storeUrl, ...defaults];
   const child = spawn(lockdProgram, [...words, ...flags], {
     stdio: ["ignore", "ignore", "pipe"],
-    env: { ...process.env, NODE_ENV: "production", LOCKD_CONFIG_DIR: import.meta.dirname },
+    env: { ...process.env, NODE_ENV: "production", LOCKD_CONFIG_DIR: import.meta.dirname, ...env },
   });
   let received = "";
   const url = await new Promise<string>((resolve, reject) => {
