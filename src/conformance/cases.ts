@@ -46,7 +46,7 @@ function misled(needs: "withAnother" | "withStandby"): Case {
       await assert.rejects(s.adapter.outcome(s.taken.txnId));
       await assert.rejects(s.writeRows([s.value]));
     });
-    if (!s.manager) await s.expect("prepared", { rows: 1 });
+    await s.expect("prepared", { rows: 1 });
     await s.recover();
     await s.expect("commit");
   });
@@ -270,10 +270,10 @@ export const forDecider: Readonly<Record<string, Case>> = {
     await s.recover();
     await s.expect("commit");
   },
-  async "X20 rows keep their exact ids, are all listed, never change, and are deleted by id"(s) {
+  async "X20 rows never change, are listed in byte order, and are deleted by their exact ids"(s) {
     const [stays = "", ...odd] = ["a", "A", "'\"\\%_$1?"].map((end) => s.value + end);
     const many = Array.from({ length: 1_100 }, (_, n) => `${s.value}${n}`.padEnd(160, "~"));
-    const own = async () => [...(await s.rows())].filter(([id]) => id.startsWith(s.value));
+    const own = async () => [...(await s.rows(s.value))].filter(([id]) => id.startsWith(s.value));
     try {
       assert.equal(await s.adapter.outcome(stays), "rollback");
       await assert.rejects(s.writeRows([stays]));
@@ -302,8 +302,14 @@ export const forFurther: Readonly<Record<string, Case>> = {
       await assert.rejects(s.prepared(), unavailable);
       await database.settle().catch(() => {});
     });
-    await s.expect("commit", { further: "prepared" });
+    await s.expect("prepared", { rows: 1 });
     await database.settle();
     await s.expect("commit");
   }),
+  async "X19 no message shows before the rows of all databases"(s) {
+    await s.killAt("report", { nth: 2 });
+    await s.expect("prepared", { rows: 1, further: "commit" });
+    await s.recover();
+    await s.expect("commit");
+  },
 };

@@ -161,17 +161,18 @@ export class Scenario {
     return (await this.manager?.prepared(decider)) ?? [];
   }
 
-  /** The states of all outcome rows, by their ids. */
-  async rows(): Promise<Map<string, Outcome>> {
+  /** The states of the outcome rows whose ids follow `after`. */
+  async rows(after?: string): Promise<Map<string, Outcome>> {
     const all = new Map<string, Outcome>();
-    let page = await this.adapter.rows();
-    for (; page.length > 0; page = await this.adapter.rows(page.at(-1)?.txnId)) {
+    for (let last = after; ; ) {
+      const page = await this.adapter.rows(last);
+      if (page.length === 0) return all;
       for (const { txnId, state } of page) {
-        assert(!all.has(txnId), `rows has returned ${txnId} twice`);
+        assert(txnId > (last ?? ""), `rows has returned ${txnId} after ${last}`);
         all.set(txnId, state);
+        last = txnId;
       }
     }
-    return all;
   }
 
   /** Commits outcome rows by themselves. */

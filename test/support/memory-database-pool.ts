@@ -26,6 +26,7 @@ export const duties = {
   checksOpen: "prepare overlooks that the transaction has failed or was ended",
   checksCommit: "commit and a resource manager's prepare swallow the database's errors",
   pagesRows: "rows ends after the first page",
+  byteOrder: "rows sorts a page as a dictionary does",
   forgetsNamed: "forget deletes all rows",
   ownDecider: "a resource manager ignores the decider in the ids of prepared transactions",
   absentIsSuccess: "a resource manager rejects an id that is not prepared",
@@ -131,7 +132,9 @@ export class MemoryPool {
         this.#alone("rows", ({ database }) => {
           if (after !== "" && !this.#has("pagesRows")) return [];
           const rows = database.outcomeRows().filter(({ txnId }) => txnId > after);
-          return rows.slice(0, this.#options.pageRows ?? 100);
+          const page = rows.slice(0, this.#options.pageRows ?? 100);
+          if (this.#has("byteOrder")) return page;
+          return page.sort((a, b) => a.txnId.localeCompare(b.txnId, "en"));
         }),
       forget: (txnIds) =>
         this.#alone("forget", async ({ database, transaction }) => {

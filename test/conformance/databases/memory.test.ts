@@ -55,6 +55,7 @@ describe("an adapter that neglects a duty", () => {
     ["checksCommit", "decider", "X21 nothing commits if a deferred"],
     ["checksCommit", "further", "X21 nothing commits if a deferred"],
     ["pagesRows", "decider", "X20 rows"],
+    ["byteOrder", "decider", "X20 rows"],
     ["forgetsNamed", "decider", "X20 an unrelated"],
     ["ownDecider", "further", "X6 "],
     ["absentIsSuccess", "further", "X2 "],
