@@ -49,6 +49,15 @@ describe("a damaged record", () => {
     });
   });
 
+  test("is not taken for absent after it has been read once", async () => {
+    const { transactions } = await threeRecorded();
+    await transactions.recovery.started;
+    for (let count = 0; count < 2; count += 1) {
+      const replayed = transactions.replay({ txnId: damaged });
+      await expect(replayed).rejects.toMatchObject({ code: "store_corrupt" });
+    }
+  });
+
   test("is reported as a problem in the overview, which still shows the others", async () => {
     const engine = await threeRecorded();
     const overview = await engine.observation.overview({});
