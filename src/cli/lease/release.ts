@@ -106,7 +106,7 @@ type ForceFlags = LeaseFlags & ParsedFlags<typeof destructiveFlags> & { readonly
 
 /**
  * The key's lease, once the user has agreed to end it; undefined if nobody holds the key.
- * @throws UsageError without consent, txn_pending
+ * @throws UsageError without consent, txn_pending, txn_prepared
  */
 export async function leaseToForce(
   lockd: Lockd,
@@ -132,7 +132,9 @@ export async function leaseToForce(
     return undefined;
   }
   const lease = forcibleLease(status);
-  if (typeof lease === "string") throw failure("txn_pending", lease);
+  if (typeof lease === "string") {
+    throw failure(status.decider === undefined ? "txn_pending" : "txn_prepared", lease);
+  }
   const { namespace, key, leaseId, txnId, fencingToken, owner } = lease;
   const request = { namespace, key, leaseId, txnId, fencingToken, rollback: true };
   note(`${name} is held by ${plainText(owner)} (token ${fencingToken})`);

@@ -8,11 +8,13 @@ import type { Namespace } from "../../api/names.ts";
 import type { KeyRepository } from "../keys/key-repository.ts";
 import { rolledBack } from "../keys/leases/lease-rules.ts";
 import { keep as keepKey, write as writeKey } from "../keys/transition.ts";
-import type { Decision, View } from "../records/decision.ts";
+import { type Decision, type View, type Write, writesOf } from "../records/decision.ts";
 import { toSeconds } from "../time/seconds.ts";
 import {
   describeMessage,
+  instantMsMax,
   isLeased,
+  isPinned,
   type Message,
   type MessageLocator,
   type QueueName,
@@ -34,6 +36,7 @@ interface TxnDecision {
   readonly decidedAtMs: number;
   /** The transaction is rolled back before any of its expired deliveries is delivered again. */
   readonly sends?: true;
+  readonly decider?: string;
 }
 
 const result = undefined;
@@ -57,6 +60,16 @@ export class MessageParticipants {
     return isMessage ? this.#message(view, at, decided) : this.#state(view, at, decided);
   }
 
+  /** The write that pins a delivery (see `isPinned`); none for other participants. */
+  pinWrites(view: View, participant: ParticipantAddress): readonly Write[] {
+    const { records } = this.#deps;
+    const found = parseParticipant(participant);
+    const seen = found?.isMessage === true ? records.readIn(view, found.at) : undefined;
+    if (seen?.current?.message.lease === undefined) return [];
+    const next = { ...seen.current.message, notVisibleUntilMs: instantMsMax };
+    return writesOf(records.toWrites(view, seen, { kind: "put", next, result }));
+  }
+
   /** A message's status in a transaction, in the terms used for keys. */
   statusOf(
     view: View,
@@ -77,7 +90,7 @@ export class MessageParticipants {
       now: lease.txnId === txnId ? "leased" : "other transaction",
       explicit: lease.explicit,
       owner: lease.owner,
-      leaseExpiresAtUnix: toSeconds(message.notVisibleUntilMs),
+      leaseExpiresAtUnix: isPinned(message) ? undefined : toSeconds(message.notVisibleUntilMs),
       fencingToken: lease.fencingToken,
     };
   }
@@ -99,11 +112,14 @@ export class MessageParticipants {
   }
 
   /** A commit deletes the state along with its message; a rollback keeps the published state. */
-  #state(view: View, at: MessageLocator, { txnId, state }: TxnDecision): Decision<undefined> {
+  #state(view: View, at: MessageLocator, decided: TxnDecision): Decision<undefined> {
+    const { txnId, state, decider } = decided;
     const { records, keys } = this.#deps;
     const name = stateName(at);
     const lease = view.read(keys.ref(name))?.lease;
     if (lease !== undefined && lease.txnId !== txnId) {
+      // An error would leave the message pinned for ever.
+      if (decider !== undefined) return nothingToDo;
       throw mismatch(at, "its state is held under another transaction");
     }
     if (state === "commit")

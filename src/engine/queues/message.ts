@@ -127,6 +127,14 @@ export function isLeased(message: Message, nowMs: number): boolean {
   return message.lease !== undefined && !isLeaseOver(message, nowMs);
 }
 
+/**
+ * True for a delivery of a prepared transaction, whose lease has no end. An older server would
+ * redeliver it otherwise, because it takes a record that it cannot read for absent.
+ */
+export function isPinned({ lease, notVisibleUntilMs }: Message): boolean {
+  return lease !== undefined && notVisibleUntilMs === instantMsMax;
+}
+
 /** Adjusts the lease and the TTL after a clock change, so that their remaining time is kept. */
 export function shiftMessageTimes(message: Message, shift: Shift): Message {
   const { lease, visibilityMs, expiresAtMs, enqueuedAtMs } = message;
@@ -137,7 +145,7 @@ export function shiftMessageTimes(message: Message, shift: Shift): Message {
     // Shifted too, or the next read would count the clock change again.
     next.enqueuedAtMs = period.writtenMs;
   }
-  if (lease !== undefined) {
+  if (lease !== undefined && !isPinned(message)) {
     const endsMs = ceilToSecond(message.notVisibleUntilMs);
     const period = shiftInSeconds({ writtenMs: endsMs - visibilityMs, endsMs }, shift);
     next.notVisibleUntilMs = period.endsMs;

@@ -32,6 +32,7 @@ import {
   isLeased,
   isLeaseOver,
   isPastTtl,
+  isPinned,
   leaseEndMsMax,
   type Message,
   type MessageLease,
@@ -263,11 +264,12 @@ export function extend(
   { claim, metaEtag, visibility }: CheckedExtend,
   view: View,
 ): MessageDecision<HeldMessage> {
-  const { message, lease } = heldMessage(current, claim, view.nowMs, metaEtag);
+  const { message, lease, etag } = heldMessage(current, claim, view.nowMs, metaEtag);
   // Not capped by `maxTtlMs`.
   const ttl = visibility ?? ttlInSeconds(message.visibilityMs);
   const notVisibleUntilMs = deliveryEndMs(view.nowMs, ttl);
   const next = { ...message, visibilityMs: ceilToSecond(ttl.ms), notVisibleUntilMs };
+  if (isPinned(message)) return keep({ message: next, lease, etag });
   return { kind: "put", next, result: { message: next, lease, etag: view.writeId } };
 }
 
@@ -315,7 +317,8 @@ function heldMessage(
     const detail = `lease ${lease.id} of ${name} has expired`;
     throw failure("lease_expired", detail, { correlationId });
   }
-  if (metaEtag !== undefined && etag !== metaEtag) {
+  // Pinning has changed the etag, which the holder cannot know.
+  if (metaEtag !== undefined && etag !== metaEtag && !isPinned(message)) {
     // Include the current etag: the holder may have lost the response that carried it.
     throw staleTag(message, claim, "meta_etag", etag);
   }

@@ -1,5 +1,5 @@
 /** Validates transaction requests. The order of the checks decides which error a caller sees. */
-import { failure } from "../../api/errors.ts";
+import { failure, type LockdApiError } from "../../api/errors.ts";
 import { normalizeKey, normalizeNamespace, shown } from "../../api/names.ts";
 import type {
   ApplyRequest,
@@ -9,6 +9,7 @@ import type {
 } from "../../api/transactions.ts";
 import { checkTxnId } from "../consensus/txn-ids.ts";
 import { declaresDistributed } from "../keys/checked-requests.ts";
+import { batchStepsMax } from "../ports/store.ts";
 import { tooManyParticipants, txnParticipantsMax } from "./decide/decide-txn.ts";
 import type { ApiRequest } from "./route/router.ts";
 import { messagePart, type Outcome, type Participant, type TxnState } from "./txn-record.ts";
@@ -36,7 +37,7 @@ interface CheckedRequest<State extends TxnState> extends Omit<ApiRequest, "autho
 }
 
 /** @throws invalid_state, invalid_namespace, invalid_key, invalid_backend_hash, invalid_body */
-export function checkDecide(request: DecideRequest): CheckedRequest<TxnState> {
+export function checkDecide(request: DecideRequest, ownHash = ""): CheckedRequest<TxnState> {
   const txnId = checkTxnId(request.txnId);
   const state = stateOfWord.get(request.state?.trim().toLowerCase() ?? "");
   if (state === undefined) {
@@ -53,10 +54,21 @@ export function checkDecide(request: DecideRequest): CheckedRequest<TxnState> {
   // so the caller gets no error about that.
   return {
     ...checked,
+    participants: checked.participants.map((one) => ({
+      ...one,
+      backendHash: one.backendHash || ownHash,
+    })),
     decider,
     declaresDistributed: request.txnLocal === false,
     trigger: "cleanup",
   };
+}
+
+/** A prepare writes each unchanged key in one batch with the record, which takes two steps. */
+export function tooManyKeys(txnId: string): LockdApiError {
+  const limit = `${batchStepsMax - 2} of them, or fewer if their states are large`;
+  const detail = `transaction ${txnId} holds too many unchanged keys; a prepare takes ${limit}`;
+  return failure("invalid_body", detail);
 }
 
 function checkDecider(decider: string | undefined): string | undefined {

@@ -10,7 +10,7 @@ import { txnReplayIntervalMs } from "../limits.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Store } from "../ports/store.ts";
 import type { ParticipantStatus } from "../queues/message-transactions.ts";
-import type { Decision, View } from "../records/decision.ts";
+import type { Decision, View, Write } from "../records/decision.ts";
 import type { TxnLog } from "./txn-log.ts";
 import type { TxnMeter } from "./txn-meter.ts";
 import type { DecidedOutcome, DecisionTimes, Participant } from "./txn-record.ts";
@@ -49,6 +49,8 @@ export interface MessageApplier {
    * @throws queue_message_lease_mismatch when the message no longer belongs to the transaction
    */
   applyOutcome(view: View, participant: Participant, outcome: DecidedOutcome): Decision<undefined>;
+  /** The write that takes the end off a delivery's lease; none for other participants. */
+  pinWrites(view: View, participant: Participant): readonly Write[];
   /** A message's status in the transaction; undefined if the participant is a key or a state. */
   statusOf(view: View, participant: Participant, txnId: string): ParticipantStatus | undefined;
 }

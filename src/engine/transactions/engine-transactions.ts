@@ -28,11 +28,11 @@ import { type ChangeExtras, keep, write } from "../keys/transition.ts";
 import type { Meter } from "../ports/metrics.ts";
 import type { LogFields } from "../ports/telemetry.ts";
 import type { JoinOptions } from "../queues/message-transactions.ts";
-import type { View, Write } from "../records/decision.ts";
+import { BatchTooLarge, type View, type Write } from "../records/decision.ts";
 import { ceilToSecond, floorToSecond, toSeconds } from "../time/seconds.ts";
 import { stateOrThrow } from "./apply/outcome-applier.ts";
 import { assembleLayers, type TxnDependencies, type TxnLayers } from "./assemble.ts";
-import { checkApply, checkDecide } from "./checked-txn.ts";
+import { checkApply, checkDecide, tooManyKeys } from "./checked-txn.ts";
 import { TxnViews } from "./explain/txn-views.ts";
 import type { IslandCode, ServedIsland } from "./island-code.ts";
 import type { Joining } from "./joining.ts";
@@ -105,7 +105,7 @@ export class EngineTransactions implements api.Transactions {
   async decide(request: api.DecideRequest, call?: LockdCall): Promise<api.TxnResult> {
     const { router, distributed, votes } = this.#layers;
     const authorize = authorizerOf(request, call, this.#served?.island.hasOthers);
-    const checked = checkDecide(request);
+    const checked = checkDecide(request, this.#layers.settings.backendHash);
     const { txnId, decider } = checked;
     const { forwarded, clusterId, onBehalfOf } = request;
     if (forwarded !== undefined) {
@@ -123,6 +123,7 @@ export class EngineTransactions implements api.Transactions {
       const state = stateOrThrow(await router.decide({ ...checked, authorize, caller }));
       return { txnId, state, ...(decider && { decider }) };
     } catch (error) {
+      if (error instanceof BatchTooLarge && decider !== undefined) throw tooManyKeys(txnId);
       // A release or an ack takes fewer rights than this call, and its sender must be able to find
       // out the outcome.
       const isForbidden = error instanceof LockdApiError && error.code === "namespace_forbidden";

@@ -71,7 +71,10 @@ export interface DecidedRecord extends TxnRecord {
 }
 
 /** What a participant needs to know in order to apply an outcome. */
-export type DecidedOutcome = Pick<DecidedRecord, "txnId" | "state" | "decidedAtMs" | "sends">;
+export type DecidedOutcome = Pick<
+  DecidedRecord,
+  "txnId" | "state" | "decidedAtMs" | "sends" | "decider"
+>;
 
 /** A decision all participants have applied, remembered for late callers; in whole seconds. */
 export interface DecisionMarker {

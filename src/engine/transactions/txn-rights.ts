@@ -6,8 +6,6 @@
 
 import type { Caller } from "../../api/access.ts";
 import { failure, LockdApiError } from "../../api/errors.ts";
-import type { KeyRecord } from "../keys/key-record.ts";
-import type { LeaseClaim } from "../keys/leases/lease-rules.ts";
 import { isKey, type Participant } from "./txn-record.ts";
 
 /** The access that a caller needs in one namespace of a transaction. */
@@ -40,17 +38,4 @@ export function requireRights(
     const rule = `joining or deciding transaction ${txnId} takes rights wherever it has a part`;
     throw failure(error.code, `${rule}, but ${error.detail}`, { cause: error });
   }
-}
-
-/**
- * Readers see the ids of a lease. They must not use them to commit what a writer has staged, or to
- * discard it by releasing or shortening the lease. @throws namespace_forbidden
- */
-export function requireWriter(
-  caller: Caller | undefined,
-  { staged, lease }: KeyRecord,
-  { namespace, leaseId }: LeaseClaim,
-): void {
-  if (staged === undefined || lease?.id !== leaseId) return;
-  caller?.require([{ access: "write", namespace }]);
 }

@@ -7,6 +7,7 @@ export { refusal };
 
 export const txnId = "000000000000000000v0";
 export const decider = "postgres:shop:5d1c";
+export const both = ["commit", "rollback"] as const;
 export const body = Buffer.from("1");
 
 export function hold(engine: Engine, key: string, request: object = { txnId }) {

@@ -3,7 +3,6 @@ import { describe, expect, test } from "vitest";
 import type { Engine } from "../../../src/engine/engine.ts";
 import { batchStepsMax } from "../../../src/engine/ports/store.ts";
 import { callWith } from "../../support/callers.ts";
-import { Islands } from "../../support/islands.ts";
 import { meterTotal } from "../../support/recording-meter.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { testEngine } from "../../support/test-engine.ts";
@@ -12,6 +11,7 @@ import {
   available,
   begin,
   body,
+  both,
   decider,
   hold,
   named,
@@ -24,7 +24,6 @@ import {
 } from "./prepared-steps.ts";
 
 const dayMs = 24 * 3_600_000;
-const both = ["commit", "rollback"] as const;
 const sweep = (engine: Engine) => engine.sweep({ opsMax: 1_000, signal: undefined });
 
 /** Two processes that write one store. */
@@ -108,11 +107,16 @@ describe("a prepare", () => {
   });
 
   test("takes as many unchanged keys as fit into one write", async () => {
-    const { engine } = testEngine();
-    const keys = Array.from({ length: batchStepsMax - 1 }, (_, at) => `k${at}`);
+    const { engine, clock } = testEngine();
+    await engine.queues.enqueue({ queue: "orders" }, body);
+    await take(engine, { txnId });
+    const keys = Array.from({ length: batchStepsMax }, (_, at) => `k${at}`);
     await Promise.all(keys.map((key) => hold(engine, key)));
     expect(await send(engine, "pending", named(...keys))).toBe("invalid_body");
     expect(await send(engine, "pending", named(...keys.slice(1)))).toBe("pending");
+    // There was no room to pin the delivery, which stays held all the same.
+    await clock.advance(20_000);
+    expect(await refusal(take(engine))).toBe("waiting");
   });
 
   test.each(["key", "message"])("loses to a process that takes an expired %s", async (what) => {
@@ -219,6 +223,27 @@ describe("a prepared transaction", () => {
     },
   );
 
+  test("keeps its delivery from a server that cannot find its record", async () => {
+    const { engine: first, store, clock } = testEngine();
+    const { delivery } = await prepare(first);
+    await first.queues.extend({ ...delivery, extendBySeconds: 1 });
+    store.objects.delete(`t/${txnId}`);
+    await clock.advance(dayMs);
+    const { engine } = testEngine({ store, clock });
+    expect(await refusal(take(engine))).toBe("waiting");
+    const { queues } = await engine.queues.list({});
+    expect(queues).toMatchObject([{ queue: "orders", inFlight: 1 }]);
+  });
+
+  test("returns its message at a rollback, even if somebody holds its state", async () => {
+    const { engine, clock } = testEngine();
+    const { delivery } = await prepare(engine);
+    await clock.advance(20_000);
+    await hold(engine, `q/orders/state/${delivery.messageId}`, {});
+    expect(await send(engine, "rollback")).toBe("rollback");
+    expect(await available(engine)).toEqual(outcomes.rollback);
+  });
+
   test("hands its key to a waiter at the report", async () => {
     const { engine, clock } = testEngine();
     await prepare(engine);
@@ -285,71 +310,5 @@ describe("a prepared transaction", () => {
       const refused = await refusal(engine.transactions.decide(report, callWith(rights)));
       expect(refused).toBe("namespace_forbidden");
     }
-  });
-});
-
-describe("a request with a decider", () => {
-  test.each(both)("gets the recorded %s, and the id is never used again", async (state) => {
-    const { engine, store } = testEngine();
-    const unnamed = await hold(engine, "unnamed");
-    await prepare(engine);
-    await send(engine, state);
-    const before = store.applies;
-    expect(await refusal(engine.update(unnamed, body))).toBe("txn_conflict");
-    expect(await send(engine, "pending", named("unnamed"))).toBe(state);
-    for (const wanted of both) expect(await send(engine, wanted)).toBe(state);
-    expect(store.applies).toBe(before);
-  });
-
-  test("does not begin an id anew that was committed without a database", async () => {
-    const { engine } = testEngine();
-    await hold(engine, "k");
-    await engine.transactions.decide({ txnId, state: "commit" });
-    expect(await send(engine, "pending", named("k"))).toBe("commit");
-  });
-
-  test("writes nothing for an unknown id", async () => {
-    const { engine, store } = testEngine();
-    const codes = [
-      await send(engine, "pending"),
-      await send(engine, "pending", named("q/orders/msg/1")),
-      await send(engine, "commit", named("k")),
-      await send(engine, "rollback", named("k")),
-    ];
-    expect([new Set(codes), store.applies]).toEqual([new Set(["txn_not_found"]), 0]);
-  });
-
-  test("can roll back what is not prepared, but cannot commit it", async () => {
-    const { engine } = testEngine();
-    await begin(engine);
-    expect(await send(engine, "commit")).toBe("txn_conflict");
-    expect(await send(engine, "rollback", named("unchanged"))).toBe("rollback");
-    expect(await available(engine)).toEqual(outcomes.rollback);
-  });
-
-  test("is refused where a coordinator or another store takes part", async () => {
-    const { engine } = testEngine({ transactions: { backendHash: "here" } });
-    await begin(engine);
-    const participants = [{ namespace: "default", key: "k", backendHash: "there" }];
-    for (const request of [{ participants }, { tcTerm: 3 }, { forwarded: "1" }]) {
-      expect(await send(engine, "pending", request)).toBe("txn_conflict");
-    }
-  });
-
-  test("on an island needs no leader, and is refused for a distributed transaction", async () => {
-    const rig = await Islands.bootstrapped({ servers: ["a1", "b1"] });
-    await rig.elected();
-    const engine = rig.engine("a1");
-    const [shared, local] = [{ txnId: rig.txnId() }, { txnId: rig.txnId() }];
-    await rig.run(hold(engine, "s", { ...shared, txnLocal: false, ttlSeconds: 600 }));
-    const refused = await rig.run(send(engine, "pending", { ...shared, ...named("s") }));
-    expect(refused).toBe("txn_conflict");
-    rig.abort("b1");
-    await rig.until(() => rig.leader() === undefined);
-    expect(await rig.run(send(engine, "commit", local))).toBe("txn_not_found");
-    await rig.run(hold(engine, "k", { ...local, txnLocal: true }));
-    expect(await rig.run(send(engine, "pending", { ...local, ...named("k") }))).toBe("pending");
-    expect(await rig.run(send(engine, "commit", local))).toBe("commit");
-    expect(await engine.status({ key: "k" })).toMatchObject({ held: false });
   });
 });

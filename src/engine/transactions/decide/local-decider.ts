@@ -2,8 +2,6 @@
  * Decides local transactions. The transaction's record in this store is the only authority: the
  * first outcome that is written there by compare-and-swap is final.
  */
-import { failure } from "../../../api/errors.ts";
-import { batchStepsMax } from "../../ports/store.ts";
 import { also, type Decision, type View, type Write } from "../../records/decision.ts";
 import type { DurableDecision } from "../apply/outcome-applier.ts";
 import type { ParticipantApplier } from "../apply/participant-applier.ts";
@@ -20,7 +18,7 @@ import {
 import { hasTerms } from "./decide-txn.ts";
 import type { BatchAttempt, DecisionRecorder, DecisionRequest } from "./decision-recorder.ts";
 
-interface Dependencies extends Pick<TxnServices, "clock" | "meter"> {
+interface Dependencies extends Pick<TxnServices, "clock" | "messages" | "meter"> {
   readonly recorder: DecisionRecorder;
   readonly participants: ParticipantApplier;
 }
@@ -81,19 +79,19 @@ export class LocalDecider {
     return isPrepared(record) ? undefined : this.#deps.participants.firstLost(view, record);
   }
 
-  /** The writes to keys that go into one batch with a prepared record. */
+  /** The writes to keys and messages that go into one batch with a prepared record. */
   #holdWrites(
     { view, hasRoomToApply }: BatchAttempt,
     { record }: StoredTxn,
     { txnId, participants: named = [] }: DecisionRequest,
   ): readonly Write[] {
-    if (!hasRoomToApply) {
-      // The record takes one step of the batch, and a new record takes two.
-      const limit = `${batchStepsMax - 2} of them, or fewer if their states are large`;
-      const detail = `transaction ${txnId} holds too many unchanged keys; a prepare takes ${limit}`;
-      throw failure("invalid_body", detail);
-    }
     const participants = mergedParticipants(record?.participants ?? [], named);
-    return this.#deps.participants.holdWrites(view, txnId, participants);
+    const writes = this.#deps.participants.holdWrites(view, txnId, participants);
+    // `sends` holds the deliveries anyway, so pinning them must not make a prepare too large.
+    if (!hasRoomToApply) return writes;
+    return [
+      ...writes,
+      ...participants.flatMap((one) => this.#deps.messages().pinWrites(view, one)),
+    ];
   }
 }
