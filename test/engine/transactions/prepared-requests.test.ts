@@ -70,8 +70,10 @@ describe("a request with a decider", () => {
     const engine = rig.engine("a1");
     const [shared, local] = [{ txnId: rig.txnId() }, { txnId: rig.txnId() }];
     await rig.run(hold(engine, "s", { ...shared, txnLocal: false, ttlSeconds: 600 }));
-    const refused = await rig.run(send(engine, "pending", { ...shared, ...named("s") }));
-    expect(refused).toBe("txn_conflict");
+    for (const txnLocal of [undefined, false]) {
+      const request = { ...shared, ...named("s"), txnLocal };
+      expect(await rig.run(send(engine, "pending", request))).toBe("txn_conflict");
+    }
     rig.abort("b1");
     await rig.until(() => rig.leader() === undefined);
     expect(await rig.run(send(engine, "commit", local))).toBe("txn_not_found");
