@@ -30,7 +30,12 @@ export interface Diagnosis {
 }
 
 export function diagnosisOf(found: readonly Finding[]): Diagnosis {
-  const findings = found.map((one) => ({ ...one, text: withoutSecrets(one.text) }));
+  // A store and each of its servers report the same transactions.
+  const isRepeated = ({ name, text }: Finding, at: number): boolean =>
+    name === "transactions" && found.findIndex((other) => other.text === text) < at;
+  const findings = found
+    .filter((one, at) => !isRepeated(one, at))
+    .map((one) => ({ ...one, text: withoutSecrets(one.text) }));
   const count = (level: Level): number => findings.filter((one) => one.level === level).length;
   return { findings, failures: count("fail"), warnings: count("warn") };
 }

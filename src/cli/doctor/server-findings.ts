@@ -2,16 +2,18 @@
 
 import net from "node:net";
 import path from "node:path";
+import { awaitedDecider, deciderName, settleAdvice } from "../../api/deciders.ts";
 import { errorEntry, exitCodes } from "../../api/error-registry.ts";
 import { LockdError } from "../../api/errors.ts";
 import { islandProblems, islandsSummary } from "../../api/island-health.ts";
 import type { IslandsStatus } from "../../api/islands.ts";
 import type { Lockd } from "../../api/lockd.ts";
 import type { HaStatus, Overview } from "../../api/observation.ts";
+import type { TxnSummary } from "../../api/transactions.ts";
 import { reasonOf } from "../../api/usage-error.ts";
 import { isLinkedSocket, socketName } from "../../client/transports/in-process/owner-socket.ts";
 import { usableSocketPath } from "../../platform/socket-path.ts";
-import { spanText } from "../../platform/text.ts";
+import { plural, spanText } from "../../platform/text.ts";
 import { statOf } from "./config-findings.ts";
 import { type Finding, failFinding, okFinding, warnFinding } from "./finding.ts";
 
@@ -156,7 +158,20 @@ export function sampleFindings(label: string, version: string, sample: ServerSam
   for (const { part, code, detail } of overview.trouble) {
     findings.push(failFinding("server", `${label}: ${part}: ${code}: ${detail}`, "see its log"));
   }
-  return findings;
+  return [...findings, ...preparedFindings(overview.transactions)];
+}
+
+/** One warning for each database that transactions in doubt wait for. */
+export function preparedFindings(transactions: readonly TxnSummary[]): Finding[] {
+  const waiting = Map.groupBy(transactions, (txn) => txn.inDoubt && awaitedDecider(txn));
+  return [...waiting].flatMap(([decider, [first, ...others]]) => {
+    if (!decider) return [];
+    const more =
+      others.length === 0 ? "" : `, as ${plural(others.length, "other does", "others do")}`;
+    const text = `${first?.txnId} waits for ${deciderName(decider)} and holds its keys${more}`;
+    const lastResort = "if the database is gone for good, lockd txn resolve --force";
+    return warnFinding("transactions", text, `${settleAdvice(decider)}; ${lastResort}`);
+  });
 }
 
 function clockFinding(label: string, { overview, sentAtMs, receivedAtMs }: ServerSample): Finding {

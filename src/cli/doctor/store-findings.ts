@@ -15,6 +15,7 @@ import { namesIn, statOf } from "./config-findings.ts";
 import { encryptionFindings, isLockedOut } from "./encryption-findings.ts";
 import { type Finding, failFinding, okFinding, warnFinding } from "./finding.ts";
 import { deniedFinding, permissionFindings } from "./permission-findings.ts";
+import { preparedFindings } from "./server-findings.ts";
 
 /** Free space that triggers a warning, and that below which writes are about to fail. */
 export const freeBytesWarn = 1024 ** 3;
@@ -157,6 +158,7 @@ export function checkFindings(storeUrl: string, checks: readonly StoreCheck[]): 
   return [...passed, ...problems];
 }
 
+/** Looks for lost payloads, and for transactions that wait for a database. */
 export async function payloadFindings({ store, encryption, log }: StoreTarget): Promise<Finding[]> {
   const { storeExists } = await import("../../storage/open.ts");
   if (!(await storeExists(store, log).catch(() => false))) return [];
@@ -164,9 +166,12 @@ export async function payloadFindings({ store, encryption, log }: StoreTarget): 
   const lockd = new LocalLockd({ store, encryption, log });
   try {
     const fix = "restore them from a backup, or lockd queue dlq purge";
-    return lostPayloadLines(await checkedQueues(lockd.queues, {})).map((line) =>
-      failFinding("payloads", line, fix),
-    );
+    const lost = lostPayloadLines(await checkedQueues(lockd.queues, {}));
+    const { transactions } = await lockd.transactions.list({ inDoubt: true });
+    return [
+      ...lost.map((line) => failFinding("payloads", line, fix)),
+      ...preparedFindings(transactions),
+    ];
   } catch {
     // An unreadable store is reported by `checkFindings`.
     return [];

@@ -192,6 +192,7 @@ describe("servers", () => {
     draining: false,
     nowUnixMs: 10_000,
     trouble: [],
+    transactions: [],
   } as unknown as Overview;
   const levels = (change: Partial<Overview>, sentAtMs = 9_995, receivedAtMs = 10_005) =>
     sampleFindings("s", "1.0.0", {
@@ -199,6 +200,29 @@ describe("servers", () => {
       sentAtMs,
       receivedAtMs,
     }).map(({ name, level }) => `${name} ${level}`);
+
+  test("transactions that wait for a database are one warning, however many report them", () => {
+    const waiting = { state: "pending", decider: "postgres:shop:5d1c", inDoubt: true };
+    const transactions = [
+      { ...waiting, txnId: "a" },
+      { ...waiting, txnId: "b" },
+      { ...waiting, txnId: "fresh", inDoubt: false },
+      { ...waiting, txnId: "decided", state: "commit" },
+    ] as unknown as Overview["transactions"];
+    const sample = {
+      overview: { ...overview, transactions },
+      sentAtMs: 9_995,
+      receivedAtMs: 10_005,
+    };
+    const found = ["s1", "s2"].flatMap((label) => sampleFindings(label, "1.0.0", sample));
+    expect(diagnosisOf(found).findings.filter(({ level }) => level !== "ok")).toEqual([
+      warnFinding(
+        "transactions",
+        "a waits for PostgreSQL shop and holds its keys, as 1 other does",
+        expect.stringContaining("lockd txn settle --postgres URL"),
+      ),
+    ]);
+  });
 
   test("clock offset, version, latency and draining are checked", () => {
     expect(levels({})).toEqual(["server ok", "server clock ok", "server version ok"]);
