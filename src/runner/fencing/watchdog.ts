@@ -152,7 +152,8 @@ export interface OrphanRenewals {
  * whole environment may overflow the pipe while the watchdog is still starting.
  */
 const connectionVariables =
-  /^((LOCKD|XDG|AWS|AZURE|IDENTITY|MSI|IMDS|SSL_CERT)_.*|HOME|PATH|TMPDIR|NODE_EXTRA_CA_CERTS)$/;
+  /^((LOCKD|XDG|AWS|AZURE|IDENTITY|MSI|IMDS|SSL_CERT)_.*|PG[A-Z_]+|NODE_EXTRA_CA_CERTS)$/;
+const pathNames = /^(HOME|PATH|TMPDIR)$/;
 const proxyNames = /^(https?|all|no)_proxy$/i;
 
 function islandFlags(island: OnIsland["island"]): string[] {
@@ -172,7 +173,8 @@ export function orphanRenewalsOf(
   // Drop the command's mark, or the renewals would be killed along with the command.
   const connecting = Object.entries(env).filter(
     ([name]) =>
-      (connectionVariables.test(name) || proxyNames.test(name)) && name !== runLeasesVariable,
+      [connectionVariables, pathNames, proxyNames].some((names) => names.test(name)) &&
+      name !== runLeasesVariable,
   );
   return {
     commands: leases.map(({ namespace, key, leaseId, fencingToken, txnId, island }) => [
