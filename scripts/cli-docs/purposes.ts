@@ -9,7 +9,18 @@ export const purposes: readonly Purpose[] = [
   { title: "Hold a key", pages: ["run", "acquire", "keepalive", "release", "status", "fence"] },
   {
     title: "Keep state",
-    pages: ["get", "update", "mutate", "set", "edit", "remove", "describe", "attachments", "txn"],
+    pages: [
+      "get",
+      "update",
+      "mutate",
+      "set",
+      "edit",
+      "remove",
+      "describe",
+      "attachments",
+      "txn",
+      "sql",
+    ],
   },
   {
     title: "Queue work",
@@ -43,6 +54,7 @@ export const guides: Readonly<Record<string, readonly string[]>> = {
   run: ["guides/run.md"],
   work: ["guides/work.md"],
   subscribe: ["guides/work.md"],
+  sql: ["guides/postgresql.md"],
   txn: ["guides/transactions.md"],
   attachments: ["guides/attachments.md"],
   query: ["guides/queries.md", "reference/lql.md"],

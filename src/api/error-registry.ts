@@ -273,6 +273,11 @@ export const errorRegistry = {
     "the connection now leads to another database than the one that was opened",
     "point it at the first database again, or restart the program",
   ),
+  sql_failed: local(
+    exitCodes.rejected,
+    "PostgreSQL has refused a statement of `lockd sql`, or the statement was cut off",
+    "correct the statement or its values; nothing of this transaction is committed",
+  ),
   server_too_old: localFailure(
     "the server cannot prepare a transaction for a database; nothing was committed",
     "upgrade the server",

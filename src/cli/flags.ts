@@ -48,8 +48,8 @@ export const globalFlags = inGlobalGroup({
   }),
   store: Flags.string({
     description:
-      "store for inline use: disk:///path, s3://host/bucket, aws://bucket or " +
-      "azure://account/container [env: LOCKD_CLIENT_STORE]",
+      "store for inline use: disk:///path, s3://host/bucket, aws://bucket, " +
+      "azure://account/container or postgres://user@host/database [env: LOCKD_CLIENT_STORE]",
   }),
   context: Flags.string({
     env: "LOCKD_CONTEXT",
@@ -129,6 +129,11 @@ function inGlobalGroup<Defined extends Record<string, { helpGroup?: string }>>(f
 export const allIslandsFlag = Flags.boolean({
   description: "ask each island of the config file in turn",
 });
+
+export const postgresVariable = "LOCKD_CLIENT_POSTGRES";
+
+export const postgresFlag = (description: string) =>
+  Flags.string({ description, env: postgresVariable, helpValue: "URL" });
 
 export const serverBundleFlag = Flags.string({
   description: "default: the server's bundle setting, else <config-dir>/server.pem",

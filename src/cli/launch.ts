@@ -179,11 +179,32 @@ export function arrangeWords(
   const spelled = [...topic, ...rest];
   const found = longestCommand(spelled, program.ids);
   if (found !== undefined) {
-    return { id: found.id, words: [...leading, ...spelled.slice(found.length)], longForm };
+    const all = [...leading, ...spelled.slice(found.length)];
+    return { id: found.id, words: found.id === "sql" ? sqlWords(all, shapes) : all, longForm };
   }
   if (spelled.length > 0 || longForm) return { id: undefined, words: spelled };
   const isHelp = leading.length === 0 || leading.some((word) => helpWords.has(word));
   return { id: isHelp ? undefined : "serve", words: leading };
+}
+
+/** The flags of `lockd sql` that take a value. */
+const sqlShapes = [
+  { name: "null", takesValue: true },
+  { name: "file", char: "f", takesValue: true },
+];
+
+/**
+ * Puts `--` before the statement of `lockd sql`. Its parameters are data: a payload `--help` must
+ * not print the help and succeed. A last `--json` that cannot be a parameter is still a flag.
+ */
+function sqlWords(words: readonly string[], shapes: readonly FlagShape[]): readonly string[] {
+  let at = 0;
+  while (/^--?[a-z][\w-]*(=|$)/i.test(words[at] ?? "")) {
+    at += lengthOf(words[at] ?? "", [...shapes, ...sqlShapes]) ?? 1;
+  }
+  const [flags, rest] = [words.slice(0, at), words.slice(words[at] === "--" ? at + 1 : at)];
+  const isJson = rest.at(-1) === "--json" && !rest[0]?.includes(`$${rest.length - 1}`);
+  return isJson ? [...flags, "--json", "--", ...rest.slice(0, -1)] : [...flags, "--", ...rest];
 }
 
 /** Splits off the flags, with their values, that precede the command. @throws UsageError */

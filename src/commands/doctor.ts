@@ -1,6 +1,6 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { diagnosisJson, diagnosisText } from "../cli/doctor/finding.ts";
-import { Flags } from "../cli/flags.ts";
+import { Flags, postgresFlag } from "../cli/flags.ts";
 import { writeResult } from "../cli/output/output.ts";
 
 /** Per request; with the default timeout and retries a dead server would stall the checks. */
@@ -13,15 +13,18 @@ export default class Doctor extends BaseCommand {
     "the store (with verify store, encryption and its keys, file system, space, speed of a " +
     "synced write, socket; of a shared log also who owns it and whether that server responds) or " +
     "the servers that commands would use (latency, version, clock, owner or standby and how far " +
-    "behind), open files, leftovers of killed workers, the clock. Changes nothing: its probes " +
+    "behind), open files, leftovers of killed workers, the clock. With --postgres also the " +
+    "database: login, schema, rights, durability, old outcome rows. Changes nothing: its probes " +
     "are removed again. Exit code 1 when something fails; with --strict also for warnings.";
   static override examples = [
     "lockd doctor",
     "lockd doctor -s http://locks-1:9341,http://locks-2:9341",
+    "lockd doctor --postgres postgres://app@db/shop",
     "lockd doctor --store aws://bucket/lockd",
     "lockd doctor --store disk:///var/lib/lockd --strict --json",
   ];
   static override flags = {
+    postgres: postgresFlag("check this database too"),
     strict: Flags.boolean({ description: "exit code 1 also when there are only warnings" }),
   };
 

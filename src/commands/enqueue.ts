@@ -15,7 +15,7 @@ import {
 } from "../cli/queue/enqueue-input.ts";
 import { namedQueue, namedQueueFlags } from "../cli/queue/queue-input.ts";
 import { joinTxn } from "../cli/txn/join-txn.ts";
-import { recordIsland, workerTxnId } from "../runner/txn/nested-commands.ts";
+import { enclosingTxnId, recordIsland } from "../runner/txn/nested-commands.ts";
 
 export default class Enqueue extends BaseCommand {
   static override summary = "Put a message, or many, into a queue";
@@ -53,7 +53,7 @@ export default class Enqueue extends BaseCommand {
     const address = namedQueue(flags, queue, process.env);
     const provided = enqueueOptionsOf(flags);
     await noteLongVisibility(this.input, provided.visibilityTimeoutSeconds);
-    const txnId = provided.txnId ?? workerTxnId(process.env);
+    const txnId = provided.txnId ?? enclosingTxnId(process.env);
     const asJson = flags.json || flags.output === "json";
     const call = this.interruptibleCall();
     const isLongRunning = flags.jsonl !== undefined;

@@ -1,6 +1,7 @@
 import { exitCodes } from "../api/error-registry.ts";
 import { exitCodeOf, UsageError } from "../api/usage-error.ts";
 import { BaseCommand } from "../cli/base-command.ts";
+import { namedDatabase } from "../cli/connection/postgres.ts";
 import { keyArgs } from "../cli/flags.ts";
 import { keyInput } from "../cli/lease/lease-input.ts";
 import { noteUnless } from "../cli/output/output.ts";
@@ -13,7 +14,8 @@ export default class Run extends BaseCommand {
   static override description =
     "Waits for the key, and ends with the command's exit code (busy: 5). The command is killed " +
     "before anyone else can get a key. What it does under $LOCKD_TXN_ID is committed when it " +
-    "ends with 0, else rolled back; on another island it adds --island NAME.";
+    "ends with 0, else rolled back; on another island it adds --island NAME. With --postgres, " +
+    "`lockd sql` and `lockd enqueue` join that transaction, and the command may not decide it.";
   static override usage = "run KEY [FLAGS] -- COMMAND [ARGUMENTS...]";
   static override examples = [
     "lockd run nightly -- ./backup.sh",
@@ -22,6 +24,7 @@ export default class Run extends BaseCommand {
     "lockd run backup --at-most-once-per 1d -- ./backup.sh",
     "lockd run accounts/a --also accounts/b -- ./transfer.sh",
     "lockd run accounts/a --also accounts/b@us -- ./transfer.sh",
+    "lockd run billing --postgres postgres://app@db/shop -- ./bill.sh",
     "lockd run report -- sh -c 'date | ./report | lockd update --type raw'",
     "lockd run etl -- sh -c './etl && lockd enqueue done --txn-id $LOCKD_TXN_ID'",
   ];
@@ -45,6 +48,7 @@ export default class Run extends BaseCommand {
       connection,
       input: this.input,
       call: this.call,
+      database: await namedDatabase(this.input),
       env: clientEnvironment(flags, env),
       overIslands: flags.islands || keys.some(({ islandName }) => islandName !== undefined),
       say: noteUnless(flags.quiet, "lockd run"),

@@ -1,4 +1,5 @@
 import { BaseCommand } from "../cli/base-command.ts";
+import { namedDatabase } from "../cli/connection/postgres.ts";
 import { Flags } from "../cli/flags.ts";
 import { note } from "../cli/output/output.ts";
 import { dequeueFlags, dequeueInput, queueArgs, wholeInput } from "../cli/queue/queue-input.ts";
@@ -32,7 +33,9 @@ export default class Subscribe extends BaseCommand {
     const { flags, args } = await this.parse(Subscribe);
     const waitSeconds = waitSecondsOf(flags, "forever");
     const idleExit = waitSeconds === 0 ? undefined : `${Math.max(0, waitSeconds)}s`;
-    const options = workOptionsOf({ ...flags, "idle-exit": idleExit }, flags.exec);
+    const usesDatabase = flags.exec !== undefined || this.input.typed.has("postgres");
+    const database = usesDatabase ? await namedDatabase(this.input) : undefined;
+    const options = workOptionsOf({ ...flags, "idle-exit": idleExit }, flags.exec, database);
     const take = dequeueInput(flags, args.queue, process.env);
     const pageSize = wholeInput(flags.prefetch, "--prefetch", 1) ?? 1;
     const say = (text: string): void => note(`lockd subscribe: ${text}`);

@@ -1,4 +1,5 @@
 import { BaseCommand } from "../cli/base-command.ts";
+import { namedDatabase } from "../cli/connection/postgres.ts";
 import { Flags } from "../cli/flags.ts";
 import { note } from "../cli/output/output.ts";
 import { dequeueFlags, dequeueInput, queueArgs } from "../cli/queue/queue-input.ts";
@@ -15,7 +16,8 @@ export default class Work extends BaseCommand {
     "the command runs, and the command is killed before anyone else can get the message. On " +
     "SIGTERM or SIGINT nothing more is taken, and commands have --close-timeout to end. " +
     "--transaction: what `lockd enqueue` sends and what is changed under `lockd acquire` in the " +
-    "command is committed with the message by exit code 0, and rolled back with it by any other.";
+    "command is committed with the message by exit code 0, and rolled back with it by any other. " +
+    "--postgres: so is what `lockd sql` does.";
   static override usage = "work QUEUE [FLAGS] -- COMMAND [ARGUMENTS...]";
   static override hiddenAliases = ["queue:work", "q:work"];
   static override examples = [
@@ -23,6 +25,7 @@ export default class Work extends BaseCommand {
     "lockd work mail --concurrency 8 --nack-delay 30s -- ./send-mail",
     "lockd work orders --transaction -- sh -c 'wrap | lockd enqueue parcels -f -'",
     "lockd work orders --transaction --islands -- lockd enqueue parcels - --island us",
+    "lockd work orders --postgres postgres://app@db/shop -- sh order.sh",
     "lockd work nightly --no-wait -- sh -c 'jq .id | xargs ./rebuild'",
   ];
   static override args = queueArgs;
@@ -38,7 +41,8 @@ export default class Work extends BaseCommand {
     const { own, command } = splitCommand(this.argv, "work QUEUE");
     const { flags, args } = await this.parse(Work, own);
     const idleExit = waitAs("--idle-exit", flags["idle-exit"], flags);
-    const options = workOptionsOf({ ...flags, "idle-exit": idleExit }, command);
+    const database = await namedDatabase(this.input);
+    const options = workOptionsOf({ ...flags, "idle-exit": idleExit }, command, database);
     const take = dequeueInput(flags, args.queue, process.env);
     const connection = await this.connect();
     const { runWorker } = await import("../cli/work/run-worker.ts");

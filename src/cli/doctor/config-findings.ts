@@ -16,7 +16,7 @@ import { type Finding, failFinding, okFinding, warnFinding } from "./finding.ts"
 const clientKeys = [
   ...["server", "store", "island", "islands", "bundle", "disable_mtls", "timeout"],
   ...["close_timeout", "keepalive_timeout", "drain_aware_shutdown", "log_level", "log_output"],
-  ...["retries", "endpoint_shuffle", "tui", "wire"],
+  ...["retries", "endpoint_shuffle", "tui", "wire", "postgres"],
 ];
 
 /** Limit on the `.pem` files checked in the configuration directory. */
@@ -81,7 +81,9 @@ function valueFindings(config: LoadedConfig, env: NodeJS.ProcessEnv): Finding[] 
 function fileFindings(file: string, config: LoadedConfig): Finding[] {
   const stores = `${serverValue(config, "store")} ${clientValue(config, "store")}`;
   const inUrl = withoutSecrets(stores) === stores ? undefined : "a store URL with a token";
-  const secret = secretSettings.find((key) => serverValue(config, key) !== undefined) ?? inUrl;
+  const hasPassword = /:\/\/[^/@:]*:.*@|password=/i.test(clientValue(config, "postgres") ?? "");
+  const inDatabase = hasPassword ? "a database's password" : inUrl;
+  const secret = secretSettings.find((key) => serverValue(config, key) !== undefined) ?? inDatabase;
   const mask = secret === undefined ? groupOrOthersWrite : groupOrOthers;
   const found = statOf(file);
   if (found === undefined || (found.mode & mask) === 0) return [];

@@ -22,6 +22,7 @@ import {
   type Mode,
   selectMode,
 } from "../connection/mode.ts";
+import { namedDatabase, poolOf } from "../connection/postgres.ts";
 import { encryptionOptionsOf } from "../serve/encryption-options.ts";
 import { haOptionsOf } from "../serve/ha-options.ts";
 import { readSettings } from "../serve/settings.ts";
@@ -53,6 +54,7 @@ export async function diagnose(input: ConnectInput, version: string): Promise<Di
   if (config !== undefined) {
     findings.push(...configFindings(config, input.env));
     findings.push(...(await targetFindings(input, version)));
+    findings.push(...(await databaseFindings(input)));
   }
   findings.push(...openFilesFinding(readLimits()), leftoverFinding());
   const watchedMs = readClocks().monotonicMs - before.monotonicMs;
@@ -116,6 +118,18 @@ async function targetFindings(input: ConnectInput, version: string): Promise<Fin
     return [...findings, ...store, ...(await ownerFindings(mode.storeUrl, version))];
   } catch (error) {
     return [...findings, failFinding("server", reasonOf(error), "see lockd config show")];
+  }
+}
+
+async function databaseFindings(input: ConnectInput): Promise<Finding[]> {
+  try {
+    const database = await namedDatabase(input);
+    if (database === undefined) return [];
+    const { inspectPostgres } = await import("../../client/database/postgres/inspect.ts");
+    const found = await inspectPostgres(await poolOf(database));
+    return found.map(({ check, ...finding }) => ({ name: check, ...finding }));
+  } catch (error) {
+    return [failFinding("postgres", reasonOf(error), "write postgres://USER@HOST:PORT/DATABASE")];
   }
 }
 

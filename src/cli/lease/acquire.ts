@@ -11,9 +11,9 @@ import { runLeasesVariable } from "../../runner/process/process-tree.ts";
 import type { OnIsland } from "../../runner/txn/keys-file.ts";
 import {
   enclosingLease,
+  enclosingTxnId,
   recordKey,
   refuseEnclosingKeys,
-  workerTxnId,
 } from "../../runner/txn/nested-commands.ts";
 import type { Connection } from "../connection/connect.ts";
 import { type FormatFlags, note } from "../output/output.ts";
@@ -43,8 +43,8 @@ export async function acquireLease(
   }
   const lease = await withWaitNotice(lockd.acquire(request, call), lockd, request, say);
   const { txnId } = request;
-  // Under `lockd work --transaction` the lease must join the message's transaction, or fail.
-  if (txnId !== undefined && txnId === workerTxnId(env)) {
+  // Under `--transaction` or `--postgres` the lease must join the enclosing transaction, or fail.
+  if (txnId !== undefined && txnId === enclosingTxnId(env)) {
     const { checkJoined } = await import("../../client/acquire.ts");
     await checkJoined(lockd, lease, txnId, call);
   }
@@ -67,8 +67,8 @@ interface TxnFlags extends FormatFlags {
  * The transaction to join: that of `--txn-id`, else the shell's while it is pending, else a new
  * one. A new id is generated here rather than by the server, so that the shell's later acquires can
  * join it; but not with an idempotency key, where a new id would make a retry a different request.
- * Inside `lockd work --transaction` only another id leaves the message's transaction: once that has
- * ended, work in it must fail.
+ * Under `--transaction` or `--postgres` only another id leaves the enclosing transaction: once that
+ * has ended, work in it must fail.
  */
 export async function acquireTxn(
   flags: TxnFlags,
@@ -94,7 +94,7 @@ export async function acquireTxn(
 async function joinedId(flags: TxnFlags, env: NodeJS.ProcessEnv, lockd: Lockd) {
   const named = firstGiven(flags["txn-id"]);
   if (named !== undefined) return named;
-  const own = workerTxnId(env);
+  const own = enclosingTxnId(env);
   const ofShell = firstGiven(env.LOCKD_CLIENT_TXN_ID, env.LOCKD_TXN_ID, own);
   if (own !== undefined && ofShell === own) return own;
   if (ofShell !== undefined && !(await hasEnded(lockd, ofShell, env))) return ofShell;

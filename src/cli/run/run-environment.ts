@@ -8,6 +8,7 @@ import { printJson } from "../../api/json-text.ts";
 import { stateKeyOf } from "../../api/names.ts";
 import type { Delivery } from "../../api/queues.ts";
 import type { CommandLease } from "../../runner/run/run-under-lease.ts";
+import { sqlSocketVariable } from "../../runner/txn/nested-commands.ts";
 import { queueTargetVariables } from "../connection/exported-target.ts";
 import type { ConnectFlags, Mode } from "../connection/mode.ts";
 import { leaseEntry, leasesVariable } from "../lease/listed-leases.ts";
@@ -114,6 +115,8 @@ function commandEnvironment({ mode, env, transaction }: Outer): Env {
   // These describe the shell's transaction, which the command does not inherit.
   delete inner[txnIslandsVariable];
   delete inner[txnClusterVariable];
+  // SQL would be committed by the outer command, and so not under this command's lease.
+  delete inner[sqlSocketVariable];
   if (transaction?.clusterId !== undefined) {
     inner[txnIslandsVariable] = "1";
     inner[txnClusterVariable] = transaction.clusterId;

@@ -7,7 +7,7 @@ import { closeTimeoutMsDefault } from "../../client/common-options.ts";
 import { parseDuration, parseTimeLimit, parseTtlSeconds } from "../../platform/values.ts";
 import { leaseTiming, runTtlSecondsMin, termGraceMsMax } from "../../runner/fencing/deadlines.ts";
 import type { RunKey } from "../../runner/run/acquire-keys.ts";
-import { Flags, keyFlags, type ParsedFlags } from "../flags.ts";
+import { Flags, keyFlags, type ParsedFlags, postgresFlag } from "../flags.ts";
 import { splitKey } from "../txn/txn-input.ts";
 import { waitFlags, waitSecondsOf } from "../wait-flags.ts";
 
@@ -30,6 +30,7 @@ export const runFlags = {
   islands: Flags.boolean({
     description: "one transaction over islands; implied by KEY@ISLAND",
   }),
+  postgres: postgresFlag("commit with lockd sql in this database; or none"),
   ttl: Flags.string({ description: "lease time, renewed while it runs", default: "30s" }),
   owner: Flags.string({ description: "who holds it; default <hostname>-<pid>" }),
   "commit-on": Flags.string({

@@ -1,34 +1,73 @@
 /** The connections that the runner of `lockd run` and `lockd work` gets from the configuration. */
+import type { TxnResult } from "../../api/transactions.ts";
 import { UsageError } from "../../api/usage-error.ts";
+import type { CommandDatabase } from "../../runner/sql/command-database.ts";
 import type { IslandConnector, StoreConnection, TxnIslands } from "../../runner/txn/txn-islands.ts";
 import { type Connection, connect } from "../connection/connect.ts";
 import type { ConnectInput, Mode } from "../connection/mode.ts";
+import { type NamedDatabase, noDatabase, withRecovery } from "../connection/postgres.ts";
+import { postgresVariable } from "../flags.ts";
 
 export interface RunnerInput {
   readonly connection: Connection;
   /** For the connections to other islands. */
   readonly input: ConnectInput;
   readonly overIslands: boolean;
+  readonly database: NamedDatabase | undefined;
   /** The base of the command's environment. */
   readonly env: NodeJS.ProcessEnv;
   readonly say: (text: string) => void;
 }
 
+/** What takes part in a command's transaction besides its own store. */
+interface RunnerConnections {
+  readonly islands?: TxnIslands | undefined;
+  /** The modes of the islands that were named so far. */
+  readonly modes: ReadonlyMap<string, Mode>;
+  readonly database?: CommandDatabase | undefined;
+  /** The base of the command's environment. */
+  readonly env: NodeJS.ProcessEnv;
+}
+
+type Use<T> = (connections: RunnerConnections) => Promise<T>;
+
 /**
- * Calls `use` with the islands of a distributed transaction, or without for a local one, and then
- * closes the connections that it has opened. `modes` has those of the islands named so far.
- * @throws UsageError for a store that the command could not reach
+ * Calls `use` with the islands or the database of up to `commands` transactions at once, and then
+ * closes the connections that it has opened.
+ * @throws UsageError for a store that the command could not reach, errors of the database
  */
-export async function withIslands<T>(
-  { connection, input, overIslands }: RunnerInput,
-  use: (islands: TxnIslands | undefined, modes: ReadonlyMap<string, Mode>) => Promise<T>,
-): Promise<T> {
-  const { mode } = connection;
+export async function withConnections<T>(run: RunnerInput, commands: number, use: Use<T>) {
+  const { connection, overIslands, database, say } = run;
+  const { lockd, mode } = connection;
   if (mode.kind === "inline" && /^mem/i.test(mode.storeUrl)) {
     throw new UsageError("nobody but this process sees a memory store; name another with --store");
   }
+  // A nested run or worker would open a second transaction, which could wait for ours for ever. So
+  // it gets a database only from a flag of its own.
+  const isNamed = database !== undefined || run.input.typed.has("postgres");
+  const env = isNamed ? { ...run.env, [postgresVariable]: noDatabase } : run.env;
+  if (database === undefined) {
+    return await (overIslands ? withIslands({ ...run, env }, use) : use({ modes: new Map(), env }));
+  }
+  if (overIslands) {
+    throw new UsageError(
+      `${database.source} cannot be combined with islands: the database decides for one store; ` +
+        `leave out --islands and KEY@ISLAND, or write --postgres ${noDatabase}`,
+    );
+  }
+  const { CommandDatabase } = await import("../../runner/sql/command-database.ts");
+  const onSettled = ({ txnId, state }: TxnResult) =>
+    say(`settled transaction ${txnId}, which waited for the database: ${state}`);
+  const options = { lockd, transactions: commands, say, onSettled };
+  return await withRecovery(database, options, async (recovery) => {
+    await recovery.start();
+    const opened = new CommandDatabase(recovery);
+    return await use({ modes: new Map(), env, database: opened }).finally(() => opened.close());
+  });
+}
+
+async function withIslands<T>({ connection, input, env }: RunnerInput, use: Use<T>): Promise<T> {
   const modes = new Map<string, Mode>();
-  if (!overIslands) return await use(undefined, modes);
   const { TxnIslands } = await import("../../runner/txn/txn-islands.ts");
   const { connectIsland } = await import("../connection/named-islands.ts");
   const { islandAddressOf, labelOf } = await import("../txn/join-txn.ts");
@@ -57,7 +96,7 @@ export async function withIslands<T>(
       ),
   };
   try {
-    return await use(new TxnIslands(connector), modes);
+    return await use({ islands: new TxnIslands(connector), modes, env });
   } finally {
     await Promise.allSettled(opened.map(({ lockd }) => lockd.close()));
   }

@@ -3,7 +3,7 @@ import type { LockdCall } from "../../api/lockd.ts";
 import { type RunOptions, runUnderLease } from "../../runner/run/run-under-lease.ts";
 import { shortLeaseText, withWaitNotice } from "../lease/lease-notes.ts";
 import { runEnvironment } from "./run-environment.ts";
-import { type RunnerInput, withIslands } from "./runner-connections.ts";
+import { type RunnerInput, withConnections } from "./runner-connections.ts";
 
 interface RunInput extends RunnerInput {
   readonly call: LockdCall;
@@ -13,12 +13,13 @@ interface RunInput extends RunnerInput {
 
 /** @returns the exit code @throws when an acquire fails or the command cannot be started */
 export function startRun(options: RunOptions, run: RunInput): Promise<number> {
-  const { connection, input, call, env, say, sayWaiting } = run;
+  const { connection, input, call, say, sayWaiting } = run;
   const { mode } = connection;
-  return withIslands(run, (islands, modes) =>
+  return withConnections(run, 1, ({ islands, modes, database, env }) =>
     runUnderLease(options, {
       ...connection,
       islands,
+      database,
       call,
       env: input.env,
       commandEnvironment: (main, leases, clusterId) =>

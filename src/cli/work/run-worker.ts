@@ -5,24 +5,27 @@ import { noteShortDelivery } from "../lease/lease-notes.ts";
 import { note } from "../output/output.ts";
 import { lostPayloadLines } from "../queue/queue-output.ts";
 import { workEnvironment } from "../run/run-environment.ts";
-import { type RunnerInput, withIslands } from "../run/runner-connections.ts";
+import { type RunnerInput, withConnections } from "../run/runner-connections.ts";
 import type { workOptionsOf } from "./work-options.ts";
 
-interface WorkInput extends Omit<ReturnType<typeof workOptionsOf>, "overIslands">, RunnerInput {
+interface WorkInput
+  extends Omit<ReturnType<typeof workOptionsOf>, "overIslands" | "database">,
+    RunnerInput {
   readonly take: DequeueRequest;
   readonly command: readonly string[];
 }
 
 /** @returns the exit code @throws errors that would hit every message */
 export function runWorker(work: WorkInput): Promise<number> {
-  const { connection, env, take, say } = work;
+  const { connection, take, say } = work;
   const { lockd, mode } = connection;
-  return withIslands(work, (islands) =>
+  return withConnections(work, work.limits.concurrency, ({ islands, database, env }) =>
     runMessages({
       ...work,
       limits: work.limits,
       lockd,
       islands,
+      database,
       commandEnvironment: (delivery, payloadPath, transaction) =>
         workEnvironment(delivery, payloadPath, { mode, env, transaction }),
       warn: note,

@@ -5,7 +5,8 @@
 
 import { UsageError } from "../../api/usage-error.ts";
 import { parseDuration, parseTimeLimit } from "../../platform/values.ts";
-import { Flags, type ParsedFlags } from "../flags.ts";
+import type { NamedDatabase } from "../connection/postgres.ts";
+import { Flags, type ParsedFlags, postgresFlag } from "../flags.ts";
 import { wholeInput } from "../queue/queue-input.ts";
 import { closeTimeoutOf } from "../run/run-options.ts";
 
@@ -20,7 +21,7 @@ export const workFlags = {
   concurrency: Flags.string({ description: "commands at once", default: "1" }),
   max: Flags.string({ description: "end after so many messages" }),
   "max-deliveries": Flags.string({
-    description: "fail a message at once if it was delivered more often",
+    description: "after N deliveries, fail a message without running the command",
   }),
   "nack-delay": Flags.string({
     description:
@@ -28,15 +29,18 @@ export const workFlags = {
       "longer each time, up to 15m",
   }),
   "term-grace": Flags.string({
-    description: "SIGTERM to SIGKILL, within the lease; default 5s",
+    description: "time between SIGTERM and SIGKILL; both come before the lease ends; default 5s",
   }),
-  "payload-dir": Flags.string({ description: "where payloads are kept meanwhile" }),
+  "payload-dir": Flags.string({
+    description: "directory for payload files while the command runs",
+  }),
   transaction: Flags.boolean({
-    description: "commit what the command does with its message",
+    description: "commit the command's changes and the ack together",
   }),
   islands: Flags.boolean({
-    description: "with --transaction: also on other islands",
+    description: "with --transaction: let the transaction span islands",
   }),
+  postgres: postgresFlag("--transaction, with lockd sql in this database; or none"),
 } as const;
 
 type WorkFlags = ParsedFlags<typeof workFlags> & {
@@ -45,19 +49,20 @@ type WorkFlags = ParsedFlags<typeof workFlags> & {
   readonly stateful?: boolean | undefined;
 };
 
-/** @throws UsageError */
-export function workOptionsOf(flags: WorkFlags, command?: unknown) {
-  const inTransaction = flags.transaction === true;
+/** `database` implies `--transaction`. @throws UsageError */
+export function workOptionsOf(flags: WorkFlags, command?: unknown, database?: NamedDatabase) {
+  const inTransaction = flags.transaction === true || database !== undefined;
+  const asked = database?.source ?? "--transaction";
   if (inTransaction && command === undefined) {
-    throw new UsageError("--transaction needs a command to work in it");
+    throw new UsageError(`${asked} needs a command; add --exec`);
   }
   if (!inTransaction && flags.islands === true) {
     throw new UsageError("--islands is about the transaction of a message; add --transaction");
   }
   if (inTransaction && flags.stateful === true) {
     throw new UsageError(
-      "--stateful cannot be combined with --transaction: a state keeps what a failure leaves, " +
-        "and a transaction leaves nothing; keep it under a key, with lockd acquire in the command",
+      `--stateful cannot be combined with ${asked}: a message's state survives a failed ` +
+        "attempt, but a transaction rolls everything back; store progress under a key instead",
     );
   }
   const concurrency = wholeInput(flags.concurrency, "--concurrency", 1) ?? 1;
@@ -79,6 +84,7 @@ export function workOptionsOf(flags: WorkFlags, command?: unknown) {
       termGraceMs: termGraceMs ?? termGraceMsDefault,
     },
     inTransaction,
+    database,
     overIslands: flags.islands === true,
     maxDeliveries: wholeInput(flags["max-deliveries"], "--max-deliveries", 1) ?? Infinity,
     nackDelayMs: nackDelay === undefined ? undefined : parseDuration(nackDelay, "--nack-delay"),

@@ -5,6 +5,7 @@
  * Unlike `RunningTransaction`, it cannot know what was staged, or whether another process has
  * decided already. So it always asks for a decision, and goes by the recorded state.
  */
+import assert from "node:assert";
 import { ForbiddenError, failure, LockdApiError, LockdError } from "../../api/errors.ts";
 import type { Outcome } from "../../api/islands.ts";
 import type { ReleaseRequest } from "../../api/keys.ts";
@@ -12,11 +13,12 @@ import type { Lockd } from "../../api/lockd.ts";
 import { messageKeyOf } from "../../api/names.ts";
 import type { TxnState } from "../../api/transactions.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
+import type { StoreTransaction } from "../database/participants.ts";
 import type { HeldLease } from "../held-lease.ts";
 import { asUnknown, mayHaveTakenEffect } from "../outcome.ts";
 import type { QueueMessage } from "../queue/queue-types.ts";
 import { txnState } from "./by-id.ts";
-import { decideTransaction, type Holdings } from "./decision.ts";
+import { decideTransaction, type Holdings, participantsOf } from "./decision.ts";
 import { islandsCommitMsMax, mintTxnId } from "./own-txn.ts";
 
 /** Milliseconds for a local commit, with all its attempts. */
@@ -127,6 +129,15 @@ export abstract class DelegatedTransaction {
     return known.find((state) => state !== "pending") ?? known[0];
   }
 
+  /** The local transaction as a participant of one that a database decides. */
+  protected async asParticipant(message: QueueMessage | undefined): Promise<StoreTransaction> {
+    const [held] = await this.#holdings("commit", { message });
+    assert(held !== undefined && this.txnLocal, "a database decides only local transactions");
+    const { transactions } = held;
+    const call = { correlationId: message?.correlationId };
+    return { txnId: this.txnId, transactions, participants: participantsOf(held), call };
+  }
+
   /** Rolls back because a key may be lost. Resolves only after an earlier commit. */
   async #abortCommit(cause: unknown): Promise<void> {
     // An earlier decision releases the keys too; then report that, not the lost key.
@@ -163,7 +174,8 @@ export abstract class DelegatedTransaction {
     }
   }
 
-  async #holdings(state: Outcome, { message, coordinator }: DecideOptions): Promise<Holdings[]> {
+  async #holdings(state: Outcome, options: Partial<DecideOptions>): Promise<Holdings[]> {
+    const { message, coordinator } = options;
     const stores = await Promise.all(this.heldKeys());
     if (state === "commit" && !this.txnLocal) {
       // On our own island the message's ack can commit, so no changed key is needed there.

@@ -5,6 +5,7 @@ import type { TxnState } from "../../api/transactions.ts";
 import { exitCodeOf, reasonOf } from "../../api/usage-error.ts";
 import { closeTimeoutMsDefault } from "../../client/common-options.ts";
 import { islandsCommitMsMax } from "../../client/txn/own-txn.ts";
+import { describeFailure } from "../../platform/text.ts";
 import type { RunClock } from "../fencing/deadlines.ts";
 import type { SupervisionResult } from "../fencing/supervisor.ts";
 import type { CommandTransaction } from "../txn/command-transaction.ts";
@@ -35,6 +36,8 @@ export async function concludeRun(
   isOverLimit = false,
 ): Promise<number> {
   const { exitCode, stopped } = supervised;
+  const commits = !isOverLimit && stopped === undefined && run.commits(exitCode);
+  const failedSql = await run.transaction.finishSql(run.leases, commits ? {} : undefined);
   if (isOverLimit) {
     await rollBack(run, "the command was stopped", stopped === undefined ? "stopped" : "lost");
     return overLimitExitCode;
@@ -44,7 +47,10 @@ export async function concludeRun(
     return exitCodes.leaseLost;
   }
   const ended = `the command ended with ${exitCode}`;
-  if (run.commits(exitCode)) return await commit(run, supervised, ended);
+  if (commits && failedSql !== undefined) {
+    return await failWithSql(run, ended, failedSql, exitCode);
+  }
+  if (commits) return await commit(run, supervised, ended);
   await rollBack(run, ended, "failed");
   return exitCode;
 }
@@ -70,7 +76,17 @@ async function rollBack(
         : "stays held until its lease ends";
     const until = isLost ? "" : `; ${leases.names} ${held}`;
     run.say(`${ended}; what it changed in lockd is not committed${until}`);
-  } else if (why !== "failed") run.say(`${ended}; nothing that it changed in lockd is committed`);
+  } else if (why !== "failed") run.say(`${ended}; ${outcomeText(transaction, "rollback")}`);
+}
+
+/** Reports why a transaction with SQL is not committed, or may not be. @returns the exit code */
+async function failWithSql(run: EndedRun, ended: string, error: LockdError, exitCode = 0) {
+  if (error.outcomeUnknown) run.say(`${ended}, but ${describeFailure(error).detail}`);
+  else {
+    run.say(`${ended}, but nothing is committed: ${error.message}`);
+    await rollBack(run, ended, "failed");
+  }
+  return exitCode || exitCodeOf(error);
 }
 
 async function commit(
@@ -90,6 +106,7 @@ async function commit(
     await transaction.commitUnder(leases, { msMax });
   } catch (error) {
     if (!(error instanceof LockdError)) throw error;
+    if (transaction.hasSql) return await failWithSql(run, ended, error);
     // If the commit's outcome is unknown, a rollback settles it and returns the result.
     const state = error.outcomeUnknown
       ? await transaction.rollBack(closeTimeoutMs)
@@ -106,6 +123,8 @@ async function commit(
       return code === exitCodes.error ? exitCodes.unavailable : code;
     }
   }
+  // The keys of a prepared transaction stay held until its outcome.
+  if (transaction.hasSql) return exitCode;
   // Over islands a late outcome is harmless: all keys were held when the commit was requested.
   if (transaction.txnLocal ? clock.nowMs() < sureUntil : leftMs > 1) return exitCode;
   run.say(`${ended} and its changes are committed, but the lease may have ended before`);
@@ -113,7 +132,8 @@ async function commit(
 }
 
 export function outcomeText(transaction: CommandTransaction, state: TxnState | undefined): string {
-  if (state === "rollback") return "nothing that it changed in lockd is committed";
+  const where = transaction.hasSql ? "lockd or the database" : "lockd";
+  if (state === "rollback") return `nothing that it changed in ${where} is committed`;
   // For example, one of its messages has gone to another consumer.
   if (state === "commit") return "not everything that it did in lockd could be committed";
   return `it is unknown whether its changes are committed (${transaction.lookupCommand})`;

@@ -15,8 +15,14 @@ import { type Guard, orphanRenewalsOf, Watchdog } from "../fencing/watchdog.ts";
 import { childScope, markedEnvironment, RunningChild } from "../process/child-process.ts";
 import { survivorText } from "../process/process-tree.ts";
 import { SignalRelay } from "../process/signals.ts";
+import type { CommandDatabase } from "../sql/command-database.ts";
 import { CommandTransaction } from "../txn/command-transaction.ts";
-import { refuseEnclosingKeys, runKeysVariable } from "../txn/nested-commands.ts";
+import {
+  refuseEnclosingKeys,
+  runKeysVariable,
+  runTxnVariable,
+  sqlSocketVariable,
+} from "../txn/nested-commands.ts";
 import type { TxnIslands } from "../txn/txn-islands.ts";
 import {
   type AcquireFields,
@@ -51,6 +57,8 @@ export interface RunDependencies
     Pick<EndedRun, "mayFailOver" | "say"> {
   /** Set for a distributed transaction. */
   readonly islands: TxnIslands | undefined;
+  /** Set with `--postgres`. */
+  readonly database?: CommandDatabase | undefined;
   readonly call: LockdCall;
   /** Our own environment, which names the keys of enclosing runs. */
   readonly env: NodeJS.ProcessEnv;
@@ -71,18 +79,19 @@ interface Run extends RunOptions, RunDependencies, Acquisition {
 
 /** @returns the exit code @throws when an acquire fails or the command cannot be started */
 export async function runUnderLease(options: RunOptions, deps: RunDependencies): Promise<number> {
-  const { lockd, islands } = deps;
+  const { lockd, islands, database } = deps;
   const keys = islands ? await assignIslands(options.keys, islands, deps.call) : options.keys;
   const sortedKeys = inLockOrder(keys);
   for (const key of sortedKeys) await refuseEnclosingKey(key, options.acquire, deps);
   const relay = new SignalRelay();
-  // The first nested command that records a key creates it; until then nobody can guess its name.
+  // It is created when it is first needed; until then nobody can guess its name.
   const directory = path.join(tmpdir(), `lockd-run-${randomUUID()}`);
   const clock = new RunClock();
-  const transaction = new CommandTransaction({ lockd, clock, directory, islands });
+  const transaction = new CommandTransaction({ lockd, clock, directory, islands, database });
   const lastRun = await lastRunOf(options, deps, clock);
   const run: Run = { ...options, ...deps, keys, sortedKeys, clock, relay, transaction, lastRun };
   try {
+    await database?.listen(directory);
     const startedAt = clock.nowMs();
     if ((await lastRun?.isDue({ signal: abortLater(relay.waiting) })) === false) {
       return options.busyExitCode ?? exitCodes.ok;
@@ -199,16 +208,19 @@ async function runCommand(run: Run, leases: LeaseSet): Promise<number> {
   watchdog.close();
   await transaction.nested.stop();
   const concluded = concludeRun({ ...run, leases }, supervised, limited?.isOver);
-  return await (transaction.txnLocal ? concluded : unlessInterrupted(run, concluded));
+  return await (transaction.txnLocal && !transaction.hasSql
+    ? concluded
+    : unlessInterrupted(run, concluded));
 }
 
 /** Milliseconds without an outcome after which the user is told what the run is waiting for. */
 const silenceMsMax = 3_000;
 
-/** The wait for an outcome over islands may last an election, so a signal ends it. */
+/** The wait for an outcome may last an election or a database's outage, so a signal ends it. */
 async function unlessInterrupted(run: Run, concluded: Promise<number>): Promise<number> {
   const { transaction, relay, say } = run;
-  const text = `waiting for the islands to decide transaction ${transaction.txnId}`;
+  const decider = transaction.hasSql ? "the database" : "the islands";
+  const text = `waiting for ${decider} to decide transaction ${transaction.txnId}`;
   let timer: NodeJS.Timeout | undefined;
   const interrupted = new Promise<number>((resolve) => {
     // Signals count only from now on: the one that ended the command must not cut its rollback
@@ -238,6 +250,11 @@ function commandSetup(run: Run, { grants }: LeaseSet) {
   const base = run.commandEnvironment(main, leases, transaction.clusterId);
   const env = markedEnvironment(base, leaseIds);
   env[runKeysVariable] = transaction.keysFile;
+  const socketPath = transaction.openSql();
+  if (socketPath !== undefined) {
+    env[sqlSocketVariable] = socketPath;
+    env[runTxnVariable] = transaction.txnId;
+  }
   if (mainKey?.slots === undefined) delete env.LOCKD_SLOT;
   else env.LOCKD_SLOT = path.posix.basename(main.key);
   return { main, env };

@@ -15,7 +15,15 @@ import {
   DelegatedTransaction,
   type HeldKeys,
 } from "../../client/txn/delegated-transaction.ts";
-import { type FencedLease, keeperOf, leaseHost, type RunClock } from "../fencing/deadlines.ts";
+import {
+  type FencedLease,
+  keeperOf,
+  killAt,
+  leaseHost,
+  type RunClock,
+} from "../fencing/deadlines.ts";
+import type { CommandDatabase } from "../sql/command-database.ts";
+import type { CommandSql } from "../sql/command-sql.ts";
 import {
   type IslandAddress,
   keysFileName,
@@ -29,6 +37,8 @@ export interface TransactionDependencies {
   readonly lockd: Lockd;
   /** Set for a distributed transaction. */
   readonly islands?: TxnIslands | undefined;
+  /** Set with `--postgres`. */
+  readonly database?: CommandDatabase | undefined;
   readonly clock: RunClock;
   /** Where the keys file goes. */
   readonly directory: string;
@@ -43,6 +53,7 @@ export class CommandTransaction extends DelegatedTransaction {
   readonly #ownLeases: (OnIsland & { readonly lease: HeldLease })[] = [];
   /** Renews the command's lease while a distributed commit waits for its outcome. */
   #keeper: LeaseKeeper | undefined;
+  #sql: CommandSql | undefined;
 
   constructor(deps: TransactionDependencies) {
     const { clock, islands, directory } = deps;
@@ -69,11 +80,34 @@ export class CommandTransaction extends DelegatedTransaction {
     this.#ownLeases.push({ lease, island });
   }
 
+  /** True once the command has sent SQL, so that the database decides. */
+  get hasSql(): boolean {
+    return this.#sql?.isBegun === true;
+  }
+
+  /** Takes statements from now on. Returns the path of their socket, if there is a database. */
+  openSql(): string | undefined {
+    const { database } = this.#deps;
+    this.#sql = database?.open(this.txnId);
+    return database?.socketPath;
+  }
+
+  /**
+   * Call when the command has ended, and `nested` is stopped. The SQL is rolled back, unless
+   * `commit` is given and no failure is returned.
+   */
+  async finishSql(held: FencedLease, commit?: CommitOptions): Promise<LockdError | undefined> {
+    const leftMs = killAt(held.hold) - this.#deps.clock.nowMs();
+    return await this.#sql?.finish(commit && (await this.asParticipant(commit.message)), leftMs);
+  }
+
   /**
    * Commits. Over islands `held` and the nested keys are renewed meanwhile: an election may outlast
    * their leases, and an island whose leases end asks for a rollback.
    */
   async commitUnder(held: FencedLease, options: CommitOptions): Promise<void> {
+    // The store checks every key when it prepares.
+    if (this.#sql?.isBegun) return await this.#sql.commit();
     const renew = (limitMs: number) => {
       void this.nested.assertHeld().catch(() => {});
       return held.renew(AbortSignal.timeout(limitMs));

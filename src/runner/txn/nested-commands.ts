@@ -42,8 +42,24 @@ export const workerClusterVariable = "LOCKD_WORK_TXN_CLUSTER";
 export const workerKeysVariable = "LOCKD_WORK_KEYS";
 export const runKeysVariable = "LOCKD_RUN_KEYS";
 
+/** The transaction that a `lockd run --postgres` decides. The worker's rules hold for it. */
+export const runTxnVariable = "LOCKD_RUN_TXN_ID";
+
+/**
+ * The socket through which `lockd sql` reaches the nearest run or worker, if that has a database.
+ */
+export const sqlSocketVariable = "LOCKD_SQL_SOCKET";
+
 export function workerTxnId(env: Env): string | undefined {
   return firstGiven(env[workerTxnVariable]);
+}
+
+/**
+ * The transaction that commands join without being given its id. A worker removes the variable of
+ * an enclosing run, so the run is the nearer one when both are set.
+ */
+export function enclosingTxnId(env: Env): string | undefined {
+  return firstGiven(env[runTxnVariable], env[workerTxnVariable]);
 }
 
 /** The enclosing command that decides the transaction, if there is one. */
@@ -55,13 +71,14 @@ export function holderOf(txnId: string, env: Env): EnclosingKey["holder"] | unde
 }
 
 /**
- * Refuses to let a command decide its message's transaction: that would commit half of its work and
- * leave the rest outside any transaction. @throws UsageError
+ * Refuses to let a command decide the transaction of its message or of its SQL: that would commit
+ * half of its work and leave the rest outside any transaction. @throws UsageError
  */
 export function refuseToDecide(txnId: string | undefined, env: Env): void {
-  if (txnId === undefined || txnId !== workerTxnId(env)) return;
+  if (txnId === undefined || ![workerTxnId(env), enclosingTxnId(env)].includes(txnId)) return;
+  const holder = holderOf(txnId, env) ?? "lockd run";
   throw new UsageError(
-    `transaction ${txnId} is decided by lockd work: exit with 0 and everything in it is ` +
+    `transaction ${txnId} is decided by ${holder}: exit with 0 and everything in it is ` +
       "committed, with any other code and it is rolled back",
   );
 }

@@ -9,6 +9,8 @@ import { type CleanupOptions, markedEnvironment, RunningChild } from "../process
 import type { ProcessEntry } from "../process/process-tree.ts";
 import type { CommandTransaction } from "../txn/command-transaction.ts";
 import {
+  runTxnVariable,
+  sqlSocketVariable,
   workerClusterVariable,
   workerKeysVariable,
   workerTxnVariable,
@@ -95,12 +97,19 @@ export class MessageCommand implements SupervisedChild {
     const { delivery, transaction } = this.#held;
     const base = commandEnvironment(delivery, this.#file, transaction);
     const env = markedEnvironment(base, [delivery.leaseId]);
-    // The transaction of an enclosing worker must not leak into this message's command.
-    for (const name of [workerTxnVariable, workerKeysVariable, workerClusterVariable])
+    // An enclosing transaction must not leak into this message's command.
+    for (const name of [
+      workerTxnVariable,
+      workerKeysVariable,
+      workerClusterVariable,
+      runTxnVariable,
+    ])
       delete env[name];
     if (transaction === undefined) return env;
     env[workerTxnVariable] = transaction.txnId;
     env[workerKeysVariable] = transaction.keysFile;
+    const socketPath = transaction.openSql();
+    if (socketPath !== undefined) env[sqlSocketVariable] = socketPath;
     if (transaction.clusterId !== undefined) env[workerClusterVariable] = transaction.clusterId;
     return env;
   }

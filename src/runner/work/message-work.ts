@@ -6,9 +6,11 @@ import { isOutcomeUnknown } from "../../client/held-lease.ts";
 import { meansMessageLost } from "../../client/queue/message-fields.ts";
 import { isRefusal } from "../../client/queue/reconnect.ts";
 import { rolledBackBy } from "../../client/txn/delegated-transaction.ts";
+import { describeFailure } from "../../platform/text.ts";
 import { killAt } from "../fencing/deadlines.ts";
 import { type HaltReason, type StopReason, supervise } from "../fencing/supervisor.ts";
 import type { Watchdog } from "../fencing/watchdog.ts";
+import type { CommandDatabase } from "../sql/command-database.ts";
 import type { FencedMessage } from "./fenced-message.ts";
 import { MessageCommand, type MessageCommandDependencies } from "./message-command.ts";
 
@@ -18,8 +20,12 @@ const fatalCodes = new Set(["command_not_started", "command_not_executable"]);
 /** Milliseconds before redelivery when the message was deferred, or the fault was not its own. */
 const redeliveryDelayMs = 10_000;
 
+/** The same after a transient failure of the database. During an outage the worker pauses too. */
+const transientDelayMs = 1_000;
+
 export interface MessageWorkDependencies extends MessageCommandDependencies {
   readonly watchdog: Watchdog;
+  readonly database?: CommandDatabase | undefined;
   /** Delay before a failed or deferred message is redelivered. */
   readonly nackDelayMs: number | undefined;
   /** Deliveries after which the command is not tried any more. */
@@ -34,8 +40,8 @@ export class MessageWork {
   readonly #deps: MessageWorkDependencies;
   readonly #held: FencedMessage;
   /**
-   * The error with which the server refused our certificate an ack or nack. It would refuse those
-   * of all later messages too.
+   * The error with which the server refused our certificate an ack or nack, or refused to prepare.
+   * It would do the same for all later messages.
    */
   #refusal: unknown;
   #command: MessageCommand | undefined;
@@ -107,7 +113,8 @@ export class MessageWork {
       await transaction?.nested.stop();
     });
     const exitCode = await command.exitCode;
-    const end = settlementOf({ exitCode, stopped, cancelled: await cancelled });
+    const asked = settlementOf({ exitCode, stopped, cancelled: await cancelled });
+    const end = await this.#afterSql(asked);
     if (command.failure === undefined) {
       await this.#settle(end);
       return undefined;
@@ -118,6 +125,21 @@ export class MessageWork {
     const delayed = { kind: "give_back", delayMs: redeliveryDelayMs } as const;
     await this.#settle(isFatal || end.kind !== "give_back" ? end : delayed);
     return isFatal ? error : undefined;
+  }
+
+  /** Ends the command's SQL. If that has failed, the exit code does not say whose fault it was. */
+  async #afterSql(end: Settlement): Promise<Settlement> {
+    const { message, transaction } = this.#held;
+    const commit = end.kind === "ack" ? { message } : undefined;
+    const failed = await transaction?.finishSql(this.#held, commit);
+    if (failed === undefined || (end.kind !== "ack" && end.kind !== "fail")) return end;
+    const reason = reasonOf(failed);
+    const { isTransient = false } = (await this.#deps.database?.reportFailure(failed)) ?? {};
+    if (!isTransient) {
+      return { kind: "fail", reason: end.kind === "fail" ? `${end.reason}; ${reason}` : reason };
+    }
+    this.#say(`it comes again, and no failure is counted: ${reason}`);
+    return { kind: "give_back", delayMs: transientDelayMs };
   }
 
   /** A message that cannot be settled is redelivered when its lease expires. */
@@ -137,6 +159,7 @@ export class MessageWork {
       await this.#ackOrNack(end);
       await transaction?.releaseKeys();
     } catch (error) {
+      if (transaction?.hasSql && end.kind === "ack") return await this.#commitFailed(error);
       // Do not roll back while the commit or nack may still take effect.
       const isOver = end.kind === "ack" ? !isOutcomeUnknown(error) : meansMessageLost(error);
       const recorded = isOver ? await transaction?.rollBack() : undefined;
@@ -147,6 +170,16 @@ export class MessageWork {
         this.#say(`${unsettledText(end, error, transaction?.lookupCommand)}: ${reasonOf(error)}`);
       if (isRefusal(error)) this.#refusal = error;
     }
+  }
+
+  /** After a commit with SQL. Its error says what became of the transaction if that is in doubt. */
+  async #commitFailed(error: unknown): Promise<void> {
+    const { code, detail } = describeFailure(error);
+    if (code.startsWith("database_")) await this.#deps.database?.reportFailure(error);
+    if (isOutcomeUnknown(error)) return this.#say(detail);
+    await this.#held.transaction?.rollBack();
+    this.#say(`${uncommittedText}: ${reasonOf(error)}`);
+    if (isRefusal(error) || code === "server_too_old") this.#refusal = error;
   }
 
   /** @throws what ack and nack throw */
@@ -168,12 +201,14 @@ export class MessageWork {
   }
 }
 
+const uncommittedText = "it was done, but nothing of it is committed, and it comes again";
+
 /** Tells the user what happens to a message that could not be settled. */
 function unsettledText(end: Settlement, error: unknown, lookupCommand: string | undefined): string {
   if (end.kind === "ack" && lookupCommand !== undefined) {
     return isOutcomeUnknown(error)
       ? `it was done, but it is unknown whether it is committed (${lookupCommand})`
-      : "it was done, but nothing of it is committed, and it comes again";
+      : uncommittedText;
   }
   if (isOutcomeUnknown(error)) {
     const what = end.kind === "ack" ? "acked; it may come again" : "nacked; it comes again";

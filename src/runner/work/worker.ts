@@ -13,7 +13,7 @@ import { Consumer } from "../../client/queue/consumer.ts";
 import { giveBack } from "../../client/queue/deliveries.ts";
 import { meansMessageLost } from "../../client/queue/message-fields.ts";
 import { isEmptyQueue, mayRetry, reconnectPauseMs } from "../../client/queue/reconnect.ts";
-import { abortLater, pause } from "../../platform/pause.ts";
+import { abortLater, pause, untilAborted } from "../../platform/pause.ts";
 import { plural } from "../../platform/text.ts";
 import { RunClock } from "../fencing/deadlines.ts";
 import { Watchdog } from "../fencing/watchdog.ts";
@@ -145,9 +145,10 @@ export class Worker {
 
   /** Dequeues one message each time there is room for another command. */
   async *#messages(waiting: AbortSignal): AsyncGenerator<FencedMessage> {
-    const { clock, limits, islands } = this.#deps;
+    const { clock, limits, islands, database } = this.#deps;
     while (this.#takenCount < limits.max) {
       await islands?.admit([], { signal: waiting });
+      if (database !== undefined) await untilAborted(database.assertUsable(), waiting);
       const sentAt = clock.nowMs();
       const held = await this.#dequeue(waiting);
       if (held !== undefined) {
@@ -277,6 +278,7 @@ export async function runWorker(deps: RunWorkerDependencies): Promise<number> {
     worker.end();
   });
   try {
+    await deps.database?.listen(directory);
     const { forced } = await worker.run();
     // A worker that is asked to stop succeeds if its commands finish in time.
     if (!forced) return exitCodes.ok;

@@ -1,0 +1,78 @@
+/** The database that `--postgres`, its variable or the config file names. */
+import type { Pool, PoolClient } from "pg";
+import type { Lockd } from "../../api/lockd.ts";
+import type { TxnResult } from "../../api/transactions.ts";
+import type { Recovery } from "../../client/database/recovery.ts";
+import { postgresVariable } from "../flags.ts";
+import { clientValue } from "./config-file.ts";
+import { type ConnectInput, clientConfig } from "./mode.ts";
+
+/** Turns off the database of the variable or the config file. */
+export const noDatabase = "none";
+
+export interface NamedDatabase {
+  readonly url: string;
+  /** The flag, variable or key that names it. */
+  readonly source: string;
+}
+
+export async function namedDatabase(input: ConnectInput): Promise<NamedDatabase | undefined> {
+  const { postgres } = input.flags as { readonly postgres?: string };
+  const url = postgres ?? clientValue(await clientConfig(input), "postgres");
+  if (url === undefined || url === noDatabase) return undefined;
+  if (postgres === undefined) return { url, source: "client.postgres" };
+  return { url, source: input.typed.has("postgres") ? "--postgres" : postgresVariable };
+}
+
+/** A pool for this many transactions at once. It keeps no idle connection. @throws UsageError */
+export async function poolOf({ url, source }: NamedDatabase, transactions = 0): Promise<Pool> {
+  const { parsePostgresUrl } = await import("../../platform/postgres/url.ts");
+  const { openPool } = await import("../../platform/postgres/pool.ts");
+  parsePostgresUrl(url, source);
+  return await openPool(url, {
+    max: transactions + recoveryConnections,
+    // What one command sets in its session must not reach the next command, or recovery.
+    maxUses: 1,
+    // Otherwise a statement keeps running, and keeps its locks, after its connection is closed.
+    // PostgreSQL 13 lacks this setting.
+    onConnect: (db) => db.query("SET client_connection_check_interval = '1s'").catch(() => {}),
+  });
+}
+
+/** Recovery settles, deletes rows and looks for left-over ones at the same time. */
+const recoveryConnections = 3;
+
+/** The texts of the library's log events. */
+const warnings: Readonly<Record<string, string>> = {
+  "client.database.recovery_failed": "what waits for the database cannot be settled now",
+  "client.database.report_failed": "recovery will finish the transaction",
+  "client.database.outcomes_differ": "the database has committed, but the store has rolled back",
+};
+
+export interface RecoveryUse {
+  readonly lockd: Pick<Lockd, "transactions">;
+  /** The transactions that may run at once. */
+  readonly transactions?: number;
+  readonly say: (text: string) => void;
+  readonly onSettled?: ((result: TxnResult) => void) | undefined;
+}
+
+/**
+ * Opens the database, and calls `use` with its recovery, which is not started yet.
+ * @throws UsageError, database_unavailable, database_unusable
+ */
+export async function withRecovery<T>(
+  database: NamedDatabase,
+  { lockd, transactions, say, onSettled }: RecoveryUse,
+  use: (recovery: Recovery<PoolClient>) => Promise<T>,
+): Promise<T> {
+  const { postgresAdapter } = await import("../../client/database/postgres/adapter.ts");
+  const { Recovery } = await import("../../client/database/recovery.ts");
+  const { SystemClock } = await import("../../platform/clock.ts");
+  const warn = (event: string, { txn_id, error }: Readonly<Record<string, unknown>> = {}) =>
+    say([txn_id, warnings[event] ?? event, error].filter((part) => part !== undefined).join(": "));
+  const deps = { clock: new SystemClock(), logger: { warn }, onSettled };
+  const adapter = await postgresAdapter(await poolOf(database, transactions));
+  const recovery = new Recovery({ ...deps, transactions: lockd.transactions }, adapter);
+  return await use(recovery).finally(() => recovery.close());
+}

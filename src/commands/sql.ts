@@ -1,0 +1,62 @@
+import { JsonText } from "../api/json-text.ts";
+import { BaseCommand } from "../cli/base-command.ts";
+import { Flags, requiredArg } from "../cli/flags.ts";
+import { commandInput } from "../cli/input/input.ts";
+import { fileText } from "../cli/input/input-text.ts";
+import { ownWords } from "../cli/output/eval-output.ts";
+import { jsonText, writeOut } from "../cli/output/output.ts";
+import { asLines } from "../cli/output/plain-text.ts";
+import { describeFailure } from "../platform/text.ts";
+import { sendSql, supervisorSocket } from "../runner/sql/sql-socket.ts";
+
+export default class Sql extends BaseCommand {
+  static override summary = "Run an SQL statement in the transaction of lockd run or lockd work";
+  static override description =
+    "Works in the command of a run or worker with --postgres, and is committed with its keys " +
+    "and messages. The words after TEXT are the values of $1, $2 and so on, whatever they begin " +
+    "with, so flags go before TEXT. Each row is printed as a line of JSON; --json prints one " +
+    "document with `command`, `row_count` and `rows`. Booleans, integers, floats and json are " +
+    "JSON values; bigint, numeric and all other types are PostgreSQL's text. After any failure " +
+    "of lockd sql nothing is committed, even if the command ends with 0.";
+  static override usage = "sql [FLAGS] TEXT [PARAMETER...]";
+  static override examples = [
+    "lockd sql 'INSERT INTO orders VALUES ($1, $2)' 17 \"$item\"",
+    "lockd sql 'SELECT id FROM orders' | jq -r .id",
+    "lockd sql --null '' 'UPDATE orders SET note = $1' \"$note\"",
+    "lockd sql -f - 'INSERT INTO events VALUES ($1, $2)' \"$LOCKD_QUEUE_MESSAGE_ID\"",
+    "lockd sql --binary -f photo.jpg 'INSERT INTO photos VALUES ($1)'",
+    "lockd sql --json 'DELETE FROM orders WHERE done' | jq .row_count",
+  ];
+  static override args = { text: requiredArg("one SQL statement") };
+  static override flags = {
+    null: Flags.string({ description: "a PARAMETER that equals this word is NULL" }),
+    file: Flags.string({
+      char: "f",
+      multiple: true,
+      description: "file with one more parameter, after the others; - for stdin; repeatable",
+    }),
+    binary: Flags.boolean({ description: "the files are values of type bytea, not text" }),
+  };
+
+  protected override async run(): Promise<void> {
+    // `launch` has put `--` before the text.
+    const end = ownWords(this.argv).length + 2;
+    const { flags, args } = await this.parse(Sql, this.argv.slice(0, end));
+    supervisorSocket(process.env);
+    const parameters = this.argv.slice(end).map((word) => (word === flags.null ? null : word));
+    for (const input of (flags.file ?? []).map(commandInput)) {
+      const bytes = Buffer.from(await input.bytes());
+      parameters.push(flags.binary ? `\\x${bytes.toString("hex")}` : fileText(bytes, input.name));
+    }
+    const { rows, ...result } = await sendSql({ text: args.text, parameters }, process.env);
+    if (flags.json) await writeOut(jsonText({ ...result, rows: new JsonText(`[${rows}]`) }));
+    else await writeOut(asLines(rows));
+  }
+
+  /** A script without `set -e` goes on, so the supervisor must learn of every failure. */
+  protected override async reportFailure(failed: unknown): Promise<void> {
+    await super.reportFailure(failed);
+    const { code: error, detail } = describeFailure(failed);
+    await sendSql({ error, detail }, process.env).catch(() => {});
+  }
+}

@@ -1,0 +1,37 @@
+import { UsageError } from "../../api/usage-error.ts";
+import { BaseCommand } from "../../cli/base-command.ts";
+import { namedDatabase } from "../../cli/connection/postgres.ts";
+import { Flags, postgresFlag } from "../../cli/flags.ts";
+import { txnFlags } from "../../cli/txn/txn-input.ts";
+
+export default class TxnSettle extends BaseCommand {
+  static override summary = "Finish the transactions that wait for a database";
+  static override description =
+    "Looks up the outcome of each prepared transaction in PostgreSQL, and applies it to the " +
+    "store. It is safe at any time. Every run and worker with --postgres does the same, so this " +
+    "is needed only when none of them comes back. Exit code 8: some are still waiting.";
+  static override examples = [
+    "lockd txn settle --postgres postgres://app@db/shop",
+    "lockd txn settle --postgres postgres://app@db/shop --watch",
+    "lockd txn settle --postgres postgres://app@db/shop --with postgres://app@db2/billing",
+  ];
+  static override flags = {
+    postgres: postgresFlag("the deciding database"),
+    with: Flags.string({
+      description: "a further database of those transactions; repeatable",
+      multiple: true,
+      helpValue: "URL",
+    }),
+    watch: Flags.boolean({ description: "go on every 5s until SIGINT or SIGTERM" }),
+    output: txnFlags.output,
+  };
+
+  protected override async run(): Promise<void> {
+    const { flags } = await this.parse(TxnSettle);
+    const database = await namedDatabase(this.input);
+    if (database === undefined) throw new UsageError("--postgres URL is required");
+    const { lockd } = await this.connect({ ...this.input, isLongRunning: flags.watch });
+    const { settle } = await import("../../cli/txn/settle.ts");
+    process.exitCode = await settle(lockd, database, flags);
+  }
+}

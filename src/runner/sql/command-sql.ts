@@ -1,0 +1,133 @@
+/**
+ * The SQL of one command. The library commits it; this class runs the statements that `lockd sql`
+ * sends, and remembers the first failure, after which nothing may be committed.
+ */
+import type { Socket } from "node:net";
+import type { PoolClient } from "pg";
+import { apiErrorOf, failure, LockdError } from "../../api/errors.ts";
+import { reasonOf } from "../../api/usage-error.ts";
+import type { StoreTransaction } from "../../client/database/participants.ts";
+import type { Recovery } from "../../client/database/recovery.ts";
+import { SqlTransaction } from "../../client/database/sql-transaction.ts";
+import { SerialQueue } from "../../client/held-lease.ts";
+import { databaseFailure, sqlState } from "../../platform/postgres/failures.ts";
+import { describeFailure } from "../../platform/text.ts";
+import type { SqlFailure, SqlRequest, Statement, StatementResult } from "./sql-socket.ts";
+import { refuseStatement, runStatement } from "./statement.ts";
+
+export class CommandSql {
+  readonly #recovery: Recovery<PoolClient>;
+  readonly #onFinish: () => void;
+  readonly #transaction: SqlTransaction<PoolClient>;
+  readonly #statements = new SerialQueue();
+  /** The statements that are waiting or running. */
+  #unfinished = 0;
+  #db: PoolClient | undefined;
+  #failure: LockdError | undefined;
+
+  /** `onFinish` is called when no more statements may come. */
+  constructor(recovery: Recovery<PoolClient>, txnId: string, onFinish: () => void) {
+    this.#recovery = recovery;
+    this.#onFinish = onFinish;
+    this.#transaction = new SqlTransaction(recovery, txnId);
+  }
+
+  get isBegun(): boolean {
+    return this.#transaction.isBegun;
+  }
+
+  /** Writes the rows to the socket, and returns the end of the response. Never rejects. */
+  async respond(request: SqlRequest, socket: Socket): Promise<StatementResult | SqlFailure> {
+    if ("error" in request) {
+      this.#fail(apiErrorOf(request.error, request.detail));
+      return request;
+    }
+    const killed = () => this.#cutOff("lockd sql was ended during a statement");
+    socket.once("close", killed);
+    this.#unfinished += 1;
+    try {
+      return await this.#statements.run(() => this.#run(request, socket), undefined);
+    } catch (error) {
+      const { code, detail } = describeFailure(this.#fail(error));
+      return { error: code, detail };
+    } finally {
+      this.#unfinished -= 1;
+      socket.off("close", killed);
+    }
+  }
+
+  /**
+   * Call when the command has ended. With `store`, it does all that can fail before that store is
+   * prepared, within `msMax`, and `commit` follows. Without it, and after a failure, it rolls the
+   * database back. @returns the failure
+   */
+  async finish(
+    store: StoreTransaction | undefined,
+    msMax: number,
+  ): Promise<LockdError | undefined> {
+    this.#onFinish();
+    if (this.#unfinished > 0) this.#cutOff("a statement was still running when the command ended");
+    if (store !== undefined && this.#failure === undefined && this.isBegun) {
+      const timer = this.#recovery.clock.schedule(msMax, () =>
+        this.#cutOff(
+          "the database had not checked the deferred constraints when the lease ran out",
+        ),
+      );
+      await this.#transaction.writeRows([store]).catch((error: unknown) => this.#fail(error));
+      timer.cancel();
+    }
+    if (store === undefined || this.#failure !== undefined) await this.#transaction.rollBack();
+    return this.#failure;
+  }
+
+  /** Commits the database and the store. @throws LockdError, also with `outcomeUnknown` */
+  async commit(): Promise<void> {
+    await this.#transaction.commit().catch((error: unknown) => {
+      throw this.#named(error);
+    });
+  }
+
+  async #run(statement: Statement, socket: Socket): Promise<StatementResult> {
+    this.#assertNotFailed();
+    refuseStatement(statement.text);
+    return await this.#transaction.sql((db) => {
+      this.#db = db;
+      this.#assertNotFailed();
+      return runStatement(db, statement, (row) => socket.write(`${row}\n`));
+    });
+  }
+
+  #assertNotFailed(): void {
+    if (this.#failure === undefined) return;
+    const { code, detail } = describeFailure(this.#failure);
+    throw apiErrorOf(code, `not run, because an earlier lockd sql has failed: ${detail}`);
+  }
+
+  #cutOff(why: string): void {
+    this.#fail(failure("sql_failed", why));
+  }
+
+  /** Closing the connection frees its locks at once, and ends a statement that hangs. */
+  #fail(cause: unknown): LockdError {
+    const error = this.#named(cause);
+    this.#failure ??= error;
+    this.#db?.end().catch(() => {});
+    return error;
+  }
+
+  /** Gives an error of the driver its code. */
+  #named(cause: unknown): LockdError {
+    const state = cause instanceof LockdError ? undefined : sqlState(cause);
+    if (state === undefined) return databaseFailure(cause);
+    const { detail, hint } = cause as { readonly detail?: string; readonly hint?: string };
+    const text = [`${reasonOf(cause)} (SQLSTATE ${state})`, detail, hint]
+      .filter(Boolean)
+      .join("; ");
+    // 08P01 counts as a failed connection, but is also sent for a wrong number of parameters.
+    const isOwn = state === "08P01" || !this.#transaction.isTransient(cause);
+    if (isOwn) return failure("sql_failed", text, { cause });
+    return state.startsWith("40")
+      ? failure("txn_conflict", text, { cause })
+      : databaseFailure(cause);
+  }
+}
