@@ -130,7 +130,8 @@ export { createClient as connect };
  */
 export interface OpenOptions extends SessionOptions, BundleOptions {
   /**
-   * Store URL: `disk:///var/lib/lockd`, a shared one such as `aws://bucket/prefix`, or `mem://` for
+   * Store URL: `disk:///var/lib/lockd`, a shared one such as `aws://bucket/prefix` or
+   * `postgres://user@host/database`, or `mem://` for
    * one that ends with the process.
    */
   store: string;

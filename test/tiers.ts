@@ -84,6 +84,11 @@ export const slowFiles = [
 
 /** What the 25 minutes of `.ci/run` have no room for. The simulator's files test its checkers. */
 export const longFiles = [
+  "test/conformance/databases/postgres-long.test.ts",
+  "test/conformance/shared/postgres-set-ups.test.ts",
+  "test/conformance/shared/pgbouncer-set-ups.test.ts",
+  "test/storage/blobs/postgres-faults.test.ts",
+  "test/e2e/postgres-store-servers.test.ts",
   "test/cloud/main.test.ts",
   "test/conformance/shared/azurite-sas-set-ups.test.ts",
   "test/docs/backup.test.ts",

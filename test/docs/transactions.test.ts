@@ -16,7 +16,7 @@ const blocks = [...page.matchAll(/```sh\n([\s\S]*?)```/g)].map(([, block = ""]) 
 /** The expected end of each block's output. */
 const endings = [
   /"balance": 80/,
-  /ended with 3/,
+  /ended with 3\n[\s\S]*"balance": 80/,
   /"balance": 110/,
   /PENDING[\s\S]*q\/mails\/msg\/\S+ {2}staged[\s\S]*state=commit\n[\s\S]*mails/,
   /txn_id=\w+ state=commit\n$/,

@@ -53,7 +53,7 @@ export function storeParticipant(
   // outcome of a transaction that it has never seen.
   const stateOf = (result: TxnResult): TxnState => {
     if (result.decider === decider) return result.state;
-    throw failure("server_too_old", "this lockd server cannot prepare transactions; upgrade it");
+    throw serverTooOldError();
   };
   const report = async (state: Outcome): Promise<Outcome | undefined> => {
     const request = { ...id, state, decider };
@@ -84,6 +84,11 @@ export function storeParticipant(
       if (state === "commit") throw new CommittedWithoutSql(txnId);
     },
   };
+}
+
+export function serverTooOldError(cause?: unknown): Error {
+  const detail = "this lockd server cannot prepare transactions; upgrade it";
+  return failure("server_too_old", detail, { cause });
 }
 
 /** Somebody has committed a store's transaction by its id, before it was prepared. */

@@ -16,6 +16,7 @@ import {
   type Participant,
   parseRowId,
   rowPrefixOf,
+  serverTooOldError,
   storeParticipant,
 } from "./participants.ts";
 import type { DatabaseAdapter, OutcomeRow, ResourceManager, SettleResult } from "./ports.ts";
@@ -186,8 +187,12 @@ export class Recovery<Handle> {
     const found: Prepared[] = [];
     let cursor: string | undefined;
     do {
-      const page = await this.#deps.transactions.list({ state: "pending", decider, cursor }, call);
-      // An older server ignores the filter.
+      const request = { state: "pending", decider, cursor };
+      // An older server refuses the filter over a WebSocket, and ignores it over HTTP.
+      const page = await this.#deps.transactions.list(request, call).catch((error: unknown) => {
+        const isRefused = error instanceof LockdApiError && error.code === "invalid_body";
+        throw isRefused ? serverTooOldError(error) : error;
+      });
       for (const txn of page.transactions.filter((one) => one.decider === decider)) {
         found.push({ participant: this.#store(txn.txnId), sinceMs: txn.updatedAtUnix * 1_000 });
       }

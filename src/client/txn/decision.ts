@@ -133,8 +133,8 @@ function withAdvice(refusal: ForbiddenError): LockdApiError {
   const { code, detail, outcomeUnknown, endpoint, operation } = refusal;
   if (!code.startsWith("tc_")) return refusal;
   const advice =
-    "a transaction over islands that changes no key and takes no message needs a TC client bundle " +
-    "(lockd auth new tcclient)";
+    "a transaction over islands that changes no key and takes no message needs a TC client " +
+    "bundle (lockd auth new tcclient)";
   const details = { outcomeUnknown, endpoint, operation, cause: refusal };
   return failure("tc_forbidden", `${detail}; ${advice}`, details);
 }
