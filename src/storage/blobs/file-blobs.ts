@@ -11,7 +11,7 @@ import type { Stats } from "node:fs";
 import { type FileHandle, link, mkdir, open, readdir, rm, rmdir, stat } from "node:fs/promises";
 import path from "node:path";
 import { StoreFailure } from "../../engine/ports/store.ts";
-import { syncDirectory } from "../disk/content-files.ts";
+import { syncDirectory } from "../../platform/replace-file.ts";
 import { lacksLinks } from "../disk/file-systems.ts";
 import { codeOf, storeFailureOf, unless } from "../disk/sqlite-failure.ts";
 import { writeNewFile } from "../inherited-access.ts";

@@ -8,10 +8,10 @@
 import { existsSync, statSync } from "node:fs";
 import path from "node:path";
 import { StoreFailure } from "../../engine/ports/store.ts";
+import { syncDirectory } from "../../platform/replace-file.ts";
 import { FileBlobs } from "../blobs/file-blobs.ts";
 import { writeNewFile } from "../inherited-access.ts";
 import { makeDirectory, makeStorePart } from "../make-directory.ts";
-import { syncDirectory } from "./content-files.ts";
 import { logDirectoryOf } from "./directory-layout.ts";
 import { makeStoreDirectory } from "./store-directory.ts";
 

@@ -17,7 +17,7 @@ import { open, rename, rm, stat } from "node:fs/promises";
 import path from "node:path";
 import type Database from "better-sqlite3";
 import { failure, LockdError } from "../../api/errors.ts";
-import { syncDirectory } from "../disk/content-files.ts";
+import { syncDirectory } from "../../platform/replace-file.ts";
 import { fileSystemOf, whyNoDatabase } from "../disk/file-systems.ts";
 import { openPrivateLock } from "../disk/private-database.ts";
 import { codeOf } from "../disk/sqlite-failure.ts";

@@ -3,10 +3,10 @@
 import { constants, readFileSync } from "node:fs";
 import { type FileHandle, open, readdir, rename, rm } from "node:fs/promises";
 import path from "node:path";
+import { syncDirectory } from "../../../platform/replace-file.ts";
 import { decodeFrame, frameHeaderBytes } from "../../common/entry-frame.ts";
 import { inherit } from "../../inherited-access.ts";
 import { makeStorePart } from "../../make-directory.ts";
-import { syncDirectory } from "../content-files.ts";
 import { storeFailureOf, unless } from "../sqlite-failure.ts";
 import {
   encodeSegmentHeader,
