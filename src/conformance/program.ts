@@ -63,7 +63,7 @@ export class Program {
     return resumed.resolve;
   }
 
-  /** Resolves when none of its calls is under way. */
+  /** Resolves when none of its calls is under way, so that its first recovery has ended. */
   async idle(): Promise<void> {
     for (await nextTurn(); this.#calls.size > 0; await nextTurn()) {
       await Promise.allSettled(this.#calls);
@@ -83,9 +83,12 @@ export class Program {
       const known = this.hasOldServer ? { ...request, decider: undefined } : request;
       return this.#call(step, () => current().transactions.decide(known, call));
     };
-    return overriding(current, {
-      transactions: overriding(() => current().transactions, { decide }),
+    const transactions = overriding(() => current().transactions, {
+      decide,
+      list: (request, call) =>
+        this.#call(undefined, () => current().transactions.list(request, call)),
     });
+    return overriding(current, { transactions });
   }
 
   adapter<Handle>(adapter: DatabaseAdapter<Handle>): DatabaseAdapter<Handle> {
@@ -115,9 +118,12 @@ export class Program {
         abort: () => end(undefined, () => open.abort()),
       });
     };
-    const commit = (decider: string, txnId: string) =>
-      this.#call("report", () => manager.commit(decider, txnId));
-    return overriding(() => manager, { begin, commit });
+    return overriding(() => manager, {
+      begin,
+      commit: (...ids) => this.#call("report", () => manager.commit(...ids)),
+      rollback: (...ids) => this.#call("report", () => manager.rollback(...ids)),
+      prepared: (decider) => this.#call(undefined, () => manager.prepared(decider)),
+    });
   }
 
   /** Notes an open transaction. The result makes the last call on it. */
