@@ -6,7 +6,11 @@ groups:
         expr: lockd_txn_stuck > 0
         for: 5m
         annotations:
-          summary: "transactions of {{ $labels.instance }} are undecided past their deadline, or decided but unapplied"
+          summary: "transactions of {{ $labels.instance }} are undecided past their deadline, wait for a database, or are decided but unapplied"
+      - alert: LockdWaitsForDatabase
+        expr: lockd_txn_prepared_age_seconds > 60
+        annotations:
+          summary: "a transaction on {{ $labels.instance }} waits for {{ $labels.lockd_txn_waits_for }} and holds its keys; see lockd txn list --in-doubt, and run lockd txn settle --postgres URL"
       - alert: LockdSweepsFail
         expr: increase(lockd_txn_sweep_failed_total[15m]) > 0
         annotations:
