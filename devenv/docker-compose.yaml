@@ -1,5 +1,5 @@
-# lockd with mutual TLS on MinIO, with traces, metrics and a board. For one developer's machine:
-# the passwords are public, so every port is published on 127.0.0.1 only.
+# lockd with mutual TLS on MinIO, with traces, metrics, a board and PostgreSQL. For one developer's
+# machine: the passwords are public, so every port is published on 127.0.0.1 only.
 name: lockd-dev
 
 x-init: &init
@@ -79,6 +79,22 @@ services:
     depends_on:
       minio: { condition: service_healthy }
 
+  # For programs whose transactions include SQL. The lockd server never connects to it.
+  postgres:
+    image: docker.io/library/postgres:15
+    # Only a further database needs this setting; the deciding one works with the defaults.
+    command: ["postgres", "-c", "max_prepared_transactions=100"]
+    environment:
+      POSTGRES_USER: lockddev
+      POSTGRES_PASSWORD: lockddevpass
+      POSTGRES_DB: shop
+    volumes: ["postgres:/var/lib/postgresql/data"]
+    ports: ["127.0.0.1:5433:5432"]
+    healthcheck:
+      test: ["CMD", "pg_isready", "--host", "127.0.0.1", "--username", "lockddev", "--dbname", "shop"]
+      interval: 2s
+      retries: 30
+
   otel-collector:
     image: docker.io/otel/opentelemetry-collector:0.111.0
     command: ["--config", "/etc/otel-collector.yaml"]
@@ -143,3 +159,4 @@ volumes:
   config:
   config-b:
   minio:
+  postgres:
