@@ -254,6 +254,15 @@ describe("opening", () => {
     }
   });
 
+  test("uses a schema that was made for a role which may create no other", async (context) => {
+    const database = await freshDatabase(context);
+    await database.admin(`CREATE SCHEMA lockd AUTHORIZATION app;
+      REVOKE CREATE ON DATABASE ${database.name} FROM app`);
+    const pool = database.pool();
+    expect((await inspectPostgres(pool)).filter(({ level }) => level !== "ok")).toEqual([]);
+    expect(await (await postgresAdapter(pool)).outcome("a")).toBe("rollback");
+  });
+
   test("names a wrong login, database, port or mode, and never the password", async (context) => {
     const database = await freshDatabase(context, { default_transaction_read_only: "on" });
     for (const [url, code, text] of [

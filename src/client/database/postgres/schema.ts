@@ -38,7 +38,8 @@ const survey = `SELECT current_database()::text AS name, quote_ident(current_use
   current_setting('server_version') AS version, current_setting('fsync') AS fsync,
   current_setting('transaction_read_only') AS frozen, pg_is_in_recovery()::text AS standby,
   current_setting('max_prepared_transactions') AS slots, to_regnamespace('lockd')::text AS schema,
-  has_database_privilege(current_database(), 'CREATE')::text AS creates,
+  coalesce(has_schema_privilege(to_regnamespace('lockd')::oid, 'CREATE'),
+    has_database_privilege(current_database(), 'CREATE'))::text AS creates,
   (SELECT count(*) ${ourTables})::text AS tables,
   (SELECT bool_and(has_schema_privilege(relnamespace, 'USAGE')
     AND has_table_privilege(oid, 'SELECT') AND (relname = 'identity'
