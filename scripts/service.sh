@@ -5,6 +5,7 @@
 #   scripts/service.sh install minio|azurite       into tmp/services, or $TEST_SERVICES
 #   scripts/service.sh install node-MAJOR          the current release, into the same folder
 #   scripts/service.sh install postgres|pgbouncer  Debian's package as root, else conda-forge's
+#   scripts/service.sh install drivers             Drizzle, Kysely, postgres.js and Prisma
 #   scripts/service.sh run minio|azurite|ceph|postgres|pgbouncer PORT [--tied]
 #
 # `run` prints the endpoint when the service is ready. When it is interrupted, or with --tied when
@@ -59,6 +60,19 @@ install_package() {
 install_postgres() { install_package initdb postgresql; }
 
 install_pgbouncer() { install_package pgbouncer pgbouncer; }
+
+install_drivers() {
+  local prefix=$home/drivers
+  [ ! -e "$prefix/client/index.js" ] || return 0
+  npm install --prefix "$prefix" --ignore-scripts --no-audit --no-fund --loglevel error pg@8.23.1 \
+    drizzle-orm@0.45.4 kysely@0.29.10 postgres@4.3.0 {prisma,@prisma/{client,adapter-pg}}@7.10.1
+  printf '%s\n' 'datasource db {' 'provider = "postgresql"' '}' 'generator client {' \
+    'provider = "prisma-client-js"' 'output = "client"' '}' 'model orders {' 'id Int @id' '}' \
+    >"$prefix/schema.prisma"
+  # These keep Prisma from reporting its use, and from fetching the engine for migrations.
+  (cd "$prefix" && CHECKPOINT_DISABLE=1 PRISMA_SCHEMA_ENGINE_BINARY=$(type -P false) \
+    node_modules/.bin/prisma generate --no-hints)
+}
 
 install_node() {
   local prefix=$home/$name
@@ -243,7 +257,7 @@ end() {
 
 case "$verb $name ${port:+port}" in
   "install minio " | "install azurite " | "install node-"[0-9][0-9]" " | "install postgres " | \
-    "install pgbouncer ")
+    "install pgbouncer " | "install drivers ")
     await_installation
     mkdir -p "$home"
     echo $$ >"$home/$name.installing"
