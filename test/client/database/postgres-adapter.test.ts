@@ -7,7 +7,6 @@ import { postgresAdapter } from "../../../src/client/database/postgres/adapter.t
 import type { PostgresDriver } from "../../../src/client/database/postgres/driver.ts";
 import { inspectPostgres } from "../../../src/client/database/postgres/inspect.ts";
 import { postgresResourceManager } from "../../../src/client/database/postgres/resource-manager.ts";
-import { randomXid } from "../../../src/platform/xid.ts";
 import { freePort } from "../../chaos/server-process.ts";
 import {
   freshDatabase,
@@ -44,9 +43,14 @@ const failureOf = (work: Promise<unknown>) =>
     (error: Error & { code?: string }) => error,
   );
 
-async function shop(context: TestContext, settings = {}): Promise<TestDatabase> {
-  const database = await freshDatabase(context, settings);
-  await database.query("CREATE TABLE orders (id int UNIQUE DEFERRABLE INITIALLY DEFERRED)");
+let reused: TestDatabase | undefined;
+
+/** Creating a database costs more than a test, so only those that give settings get a new one. */
+async function shop(context: TestContext, settings?: Record<string, string>) {
+  reused ??= await freshDatabase(context);
+  const database = settings ? await freshDatabase(context, settings) : reused;
+  await database.query(`DROP SCHEMA IF EXISTS lockd CASCADE; DROP TABLE IF EXISTS orders;
+    CREATE TABLE orders (id int UNIQUE DEFERRABLE INITIALLY DEFERRED)`);
   return database;
 }
 
@@ -179,15 +183,29 @@ describe("a pool", () => {
     expect(() => transaction.db.release()).toThrow(/do not release/);
   });
 
+  test("keeps one connection free, and limits waits as it is set to", async (context) => {
+    const pool = (await shop(context)).pool({ max: 2 });
+    const adapter = await postgresAdapter(pool);
+    const first = await adapter.begin();
+    pool.options.connectionTimeoutMillis = 1;
+    await expect(adapter.begin()).rejects.toThrow(/database_unavailable.*raise the pool's max/);
+    pool.options.connectionTimeoutMillis = 0;
+    const second = adapter.begin();
+    expect(await adapter.outcome("a")).toBe("rollback");
+    await first.rollback();
+    await (await second).commit();
+    await (await adapter.begin()).rollback();
+  });
+
   test("that loses an idle connection does not end the process", async (context) => {
-    const { proxy, pool } = await proxied(context, await freshDatabase(context));
+    const { proxy, pool } = await proxied(context, await shop(context));
     await postgresAdapter(pool.removeAllListeners("error"));
     proxy.reset();
     await until(() => pool.totalCount === 0);
   });
 
   test("that leads to another database writes and answers nothing", async (context) => {
-    const database = await shop(context);
+    const database = await shop(context, {});
     const pool = database.pool({ maxUses: 1 });
     const [adapter, manager] = [await postgresAdapter(pool), await postgresResourceManager(pool)];
     expect(manager.name).toBe(adapter.decider);
@@ -285,7 +303,7 @@ describe("opening", () => {
   });
 
   test("refuses a server older than 13", async (context) => {
-    const driver = twoFunctions((await freshDatabase(context)).pool());
+    const driver = twoFunctions((await shop(context)).pool());
     const query = (db: pg.PoolClient, text: string) =>
       driver.query(db, text.replace("current_setting('server_version')", "'12.22'"));
     await expect(postgresAdapter({ ...driver, query })).rejects.toThrow(/12.22 is too old/);
@@ -307,7 +325,7 @@ describe("opening", () => {
   });
 
   test("finds two functions that do not keep to one transaction", async (context) => {
-    const database = await freshDatabase(context);
+    const database = await shop(context);
     const pool = database.pool();
     const good = twoFunctions(pool);
     const mistakes: [Partial<typeof good>, RegExp][] = [
@@ -367,17 +385,4 @@ describe("a further database", () => {
     }
     expect(await manager.prepared("d")).toEqual([]);
   });
-});
-
-test("an inspection changes nothing, and warns of old rows only", async (context) => {
-  const database = await freshDatabase(context);
-  const pool = database.pool();
-  const problems = async () => (await inspectPostgres(pool)).filter(({ level }) => level !== "ok");
-  expect(await problems()).toEqual([]);
-  expect(await database.query("SELECT to_regnamespace('lockd') AS s")).toEqual([{ s: null }]);
-  const adapter = await postgresAdapter(pool);
-  for (const hours of [0, 1, 3]) {
-    await adapter.outcome(`${randomXid(Date.now() - hours * 3_600_000, new Uint8Array(12))}@x`);
-  }
-  expect(await problems()).toMatchObject([{ text: "1 outcome row older than 2 hours" }]);
 });

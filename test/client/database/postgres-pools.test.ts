@@ -4,7 +4,6 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import type pg from "pg";
 import { expect, expectTypeOf, test, vi } from "vitest";
-import { postgresAdapter } from "../../../src/client/database/postgres/adapter.ts";
 import { openLockd } from "../../../src/index.ts";
 import { databaseFailure } from "../../../src/platform/postgres/failures.ts";
 import { openPool } from "../../../src/platform/postgres/pool.ts";
@@ -25,20 +24,6 @@ test("waiters for a prepared row leave a connection for its commit", async (cont
     });
   await Promise.all(Array.from({ length: 16 }, sell));
   expect(await second.query("TABLE stock")).toEqual([{ sold: 16 }]);
-});
-
-test("a wait for a connection keeps to the limit of the pool", async (context) => {
-  const pool = (await freshDatabase(context)).pool({ max: 2 });
-  const adapter = await postgresAdapter(pool);
-  const first = await adapter.begin();
-  pool.options.connectionTimeoutMillis = 1;
-  await expect(adapter.begin()).rejects.toThrow(/database_unavailable.*raise the pool's max/);
-  pool.options.connectionTimeoutMillis = 0;
-  const second = adapter.begin();
-  expect(await adapter.outcome("a")).toBe("rollback");
-  await first.rollback();
-  await (await second).commit();
-  await (await adapter.begin()).rollback();
 });
 
 /** The name of the session, or the text of the failure. */

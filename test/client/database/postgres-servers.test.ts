@@ -1,4 +1,4 @@
-/** What needs a PostgreSQL with settings of its own, a standby, or a minute. */
+/** What needs a PostgreSQL with settings of its own, a standby or a minute, and inspections. */
 import { chownSync, statSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
@@ -7,6 +7,7 @@ import { inspectPostgres } from "../../../src/client/database/postgres/inspect.t
 import { postgresResourceManager } from "../../../src/client/database/postgres/resource-manager.ts";
 import { databaseFailure } from "../../../src/platform/postgres/failures.ts";
 import { openPool } from "../../../src/platform/postgres/pool.ts";
+import { randomXid } from "../../../src/platform/xid.ts";
 import { TestCa } from "../../support/certificates.ts";
 import { freshDatabase, PostgresServer, sharedPostgres } from "../../support/postgres.ts";
 import { until } from "../../support/until.ts";
@@ -126,4 +127,17 @@ test("an inspection warns of a transaction that is prepared for a minute", async
   expect(await problems()).toMatchObject([
     { level: "warn", text: expect.stringMatching(/^1 transaction .* waits for postgres:shop:1$/) },
   ]);
+});
+
+test("an inspection changes nothing, and warns of old rows only", async (context) => {
+  const database = await freshDatabase(context);
+  const pool = database.pool();
+  const problems = async () => (await inspectPostgres(pool)).filter(({ level }) => level !== "ok");
+  expect(await problems()).toEqual([]);
+  expect(await database.query("SELECT to_regnamespace('lockd') AS s")).toEqual([{ s: null }]);
+  const adapter = await postgresAdapter(pool);
+  for (const hours of [0, 1, 3]) {
+    await adapter.outcome(`${randomXid(Date.now() - hours * 3_600_000, new Uint8Array(12))}@x`);
+  }
+  expect(await problems()).toMatchObject([{ text: "1 outcome row older than 2 hours" }]);
 });

@@ -1,6 +1,6 @@
 /** What `lockd doctor --postgres` checks. Nothing here changes the database. */
 import { databaseFailure } from "../../../platform/postgres/failures.ts";
-import { describeFailure, plainText, plural } from "../../../platform/text.ts";
+import { describeFailure, plural } from "../../../platform/text.ts";
 import { randomXid } from "../../../platform/xid.ts";
 import { answerMsMax, type Connections, connectionsOf, type Row } from "./connections.ts";
 import type { PostgresSource } from "./driver.ts";
@@ -36,7 +36,7 @@ export async function inspectPostgres(source: PostgresSource): Promise<PostgresF
     const [, text = detail, fix = "check the URL"] = /^(.*); (.*)$/s.exec(detail) ?? [];
     findings.push({ check: "postgres", level: "fail", text, fix });
   }
-  return findings.map((one) => ({ ...one, text: plainText(one.text) }));
+  return findings;
 }
 
 function fsyncFinding({ fsync }: Row): PostgresFinding {
