@@ -10,6 +10,7 @@ export const examples: Readonly<Record<string, string>> = {
   "checkpointing-etl": "main.ts",
   "rate-limited-rollout": "main.ts",
   "exactly-once": "main.ts",
+  "postgresql-orders": "main.ts",
   "two-islands": "main.ts",
 };
 

@@ -1,14 +1,9 @@
 /** Two islands and a witness on this machine: certificates, servers, and who votes. */
 import { execFile } from "node:child_process";
-import { randomInt } from "node:crypto";
-import { once } from "node:events";
-import { createServer } from "node:net";
 import path from "node:path";
 import { promisify } from "node:util";
-import { createClient, type LockdClient, LockdError } from "lockd";
-import { Program, type Use, until } from "./sandbox.ts";
-
-const lockd = path.join(import.meta.dirname, "../../bin/lockd.js");
+import { createClient, type LockdClient } from "lockd";
+import { freePort, lockdProgram, Program, type Use, untilReachable } from "./sandbox.ts";
 
 export interface Island {
   readonly name: string;
@@ -28,7 +23,7 @@ export async function twoIslands(directory: string, use: Use): Promise<[Island, 
   // For a test only: a new leader within seconds rather than a minute.
   const env = { LOCKD_CONFIG_DIR: directory, LOCKD_TEST: "1", LOCKD_TEST_TC_LEASE_TTL: "1s" };
   const issue = (...words: string[]) =>
-    promisify(execFile)(process.execPath, [lockd, "auth", "new", ...words], {
+    promisify(execFile)(process.execPath, [lockdProgram, "auth", "new", ...words], {
       env: { ...process.env, ...env },
     });
   const pem = (name: string): string => path.join(directory, `${name}.pem`);
@@ -36,7 +31,8 @@ export async function twoIslands(directory: string, use: Use): Promise<[Island, 
   await issue("server", "--out", pem("east"));
   await Promise.all([issue("server", "--out", pem("west")), issue("client"), issue("tcclient")]);
 
-  const urls = { east: await freeUrl(0), west: await freeUrl(1) };
+  const freeUrl = async (): Promise<string> => `https://127.0.0.1:${await freePort()}`;
+  const urls = { east: await freeUrl(), west: await freeUrl() };
   const island = (name: keyof typeof urls): Island => {
     const url = urls[name];
     const words = [
@@ -44,7 +40,7 @@ export async function twoIslands(directory: string, use: Use): Promise<[Island, 
       ...["--listen", new URL(url).host, "--self", url, "--join", Object.values(urls).join()],
       ...["--tc-allow-default-ca", "--log-level", "error"],
     ];
-    const start = (): Program => use(new Program(lockd, words, env));
+    const start = (): Program => use(new Program(lockdProgram, words, env));
     const server = start();
     // A transaction runs again only after a confirmed rollback, which may wait for an election.
     const clientWith = (bundle: string): LockdClient =>
@@ -80,27 +76,4 @@ export function leaderOf(islands: readonly Island[]): Promise<Island> {
     const leader = (await islands[0]?.client.tc.islands())?.leaderEndpoint;
     return islands.find(({ url }) => url === leader);
   });
-}
-
-/** As `until`, while a server may still be starting. */
-export function untilReachable<T>(what: string, condition: () => Promise<T | undefined | false>) {
-  let cause: LockdError | undefined;
-  const failed = (error: unknown): undefined => {
-    if (!(error instanceof LockdError)) throw error;
-    cause = error;
-  };
-  return until(what, () => condition().catch(failed)).catch((error: Error) => {
-    throw Object.assign(error, cause && { cause });
-  });
-}
-
-/** Below the ports that the system hands out, so that it is still free at a restart. */
-async function freeUrl(parity: 0 | 1): Promise<string> {
-  for (;;) {
-    const port = 2 * randomInt(5_000, 16_000) + parity;
-    const server = createServer().listen(port, "127.0.0.1");
-    const isFree = await once(server, "listening").then(Boolean, () => false);
-    await new Promise((resolve) => server.close(resolve));
-    if (isFree) return `https://127.0.0.1:${port}`;
-  }
 }

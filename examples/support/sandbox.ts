@@ -3,10 +3,15 @@
  * result.
  */
 import { type ChildProcess, spawn } from "node:child_process";
+import { randomInt } from "node:crypto";
 import { once } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";
+import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import path from "node:path";
+import { LockdError } from "lockd";
+
+export const lockdProgram = path.join(import.meta.dirname, "../../bin/lockd.js");
 
 /** No step of an example takes longer, also on a machine under full load. */
 const stepMsMax = 60_000;
@@ -57,6 +62,33 @@ export async function until<T>(
     if (found !== undefined && found !== false) return found;
     if (performance.now() - from > stepMsMax) throw new Error(`waited in vain: ${what}`);
     await new Promise((resolve) => setTimeout(resolve, 20));
+  }
+}
+
+/** As `until`, while a server may still be starting. */
+export function untilReachable<T>(what: string, condition: () => Promise<T | undefined | false>) {
+  let cause: LockdError | undefined;
+  const failed = (error: unknown): undefined => {
+    if (!(error instanceof LockdError)) throw error;
+    cause = error;
+  };
+  return until(what, () => condition().catch(failed)).catch((error: Error) => {
+    throw Object.assign(error, cause && { cause });
+  });
+}
+
+const portsGiven = new Set<number>();
+
+/** Below the ports that the system hands out, so that it is still free at a restart. */
+export async function freePort(): Promise<number> {
+  for (;;) {
+    const port = randomInt(10_000, 32_000);
+    const server = createServer().listen(port, "127.0.0.1");
+    const isFree = await once(server, "listening").then(Boolean, () => false);
+    await new Promise((resolve) => server.close(resolve));
+    if (!isFree || portsGiven.has(port)) continue;
+    portsGiven.add(port);
+    return port;
   }
 }
 

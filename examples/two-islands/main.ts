@@ -1,6 +1,6 @@
 /** Money moves between two stores that share nothing, and the leader dies in the middle. */
-import { type Island, leaderOf, twoIslands, untilReachable } from "../support/islands.ts";
-import { check, inSandbox } from "../support/sandbox.ts";
+import { type Island, leaderOf, twoIslands } from "../support/islands.ts";
+import { check, inSandbox, untilReachable } from "../support/sandbox.ts";
 
 const centsAt = async ({ client }: Island) => (await client.loadOr("account", { cents: 0 })).cents;
 

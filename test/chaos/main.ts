@@ -5,6 +5,7 @@ import { runCounterChaos } from "./counter-chaos.ts";
 import { runIslandChaos } from "./island-chaos.ts";
 import { runKillChaos } from "./kill-chaos.ts";
 import { runLogChaos } from "./log-chaos.ts";
+import { runOrderChaos } from "./order-chaos.ts";
 import { runQueueChaos } from "./queue-chaos.ts";
 import { runTransferChaos } from "./transfer-chaos.ts";
 
@@ -13,6 +14,7 @@ const { values } = parseArgs({
     cycles: { type: "string", default: "10" },
     processes: { type: "string", default: "20" },
     rounds: { type: "string", default: "10" },
+    "order-kills": { type: "string", default: "3" },
     seed: { type: "string", default: "1" },
     only: { type: "string" },
   },
@@ -28,6 +30,7 @@ const all = {
     runCounterChaos({ processes: Number(values.processes), rounds: Number(values.rounds) }),
   log: () => runLogChaos({ rounds: Math.ceil(cycles / 10), seed: Number(values.seed), log }),
   islands: () => runIslandChaos({ faults: Math.ceil(cycles / 5), seed: Number(values.seed), log }),
+  orders: () => runOrderChaos(Number(values["order-kills"]), log),
 };
 const selected = Object.entries(all).flatMap(([name, run]) =>
   (values.only ?? name) === name ? [run] : [],

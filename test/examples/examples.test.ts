@@ -31,8 +31,9 @@ async function run([file = "", ...words]: readonly string[]) {
   return { status, ...said };
 }
 
-test.concurrent.each(names)("%s", async (name) => {
+test.concurrent.for(names)("%s", async (name, { expect, skip }) => {
   const { status, stdout, stderr } = await run(commandOf(name));
+  if (stdout.startsWith("skipped: ") && !process.env.CI) skip(stderr.trim());
   expect([status, stdout], stderr).toEqual([0, expect.stringMatching(/ok\n$/)]);
   expect(stdout.match(/^checked: /gm)?.length).toBeGreaterThanOrEqual(3);
 });

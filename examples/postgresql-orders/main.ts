@@ -1,0 +1,59 @@
+/** Sixty orders, and a worker that is killed twice: sixty rows, a count of sixty, sixty mails. */
+import path from "node:path";
+import { createClient } from "lockd";
+import pg from "pg";
+import { temporaryPostgres } from "../support/postgres.ts";
+import {
+  check,
+  freePort,
+  inSandbox,
+  lockdProgram,
+  Program,
+  until,
+  untilReachable,
+} from "../support/sandbox.ts";
+
+const worker = path.join(import.meta.dirname, "worker.ts");
+const items = ["tea", "coffee", "cocoa"];
+const orders = Array.from({ length: 60 }, (_, id) => ({ id, item: items[id % items.length] }));
+
+await inSandbox(async (directory, use) => {
+  const connectionString = await temporaryPostgres(use);
+  if (connectionString === undefined) return;
+  const pool = new pg.Pool({ connectionString });
+  use({ close: () => pool.end() });
+  // Without a unique key, an order that was stored twice would show.
+  await pool.query("CREATE TABLE orders (id integer, item text)");
+  const rows = async () => (await pool.query("SELECT id, item FROM orders ORDER BY id")).rows;
+
+  const address = `127.0.0.1:${await freePort()}`;
+  const serve = ["serve", "--store", `disk://${directory}/store`, "--listen", address];
+  use(new Program(lockdProgram, [...serve, "--log-level=error"], { LOCKD_CONFIG_DIR: directory }));
+  const endpoints = `http://${address}`;
+  const lockd = use(createClient({ endpoints }));
+  await untilReachable("the server", () => lockd.describe("sold/tea"));
+  for (const order of orders) await lockd.enqueue("orders", JSON.stringify(order));
+
+  const start = () => use(new Program(worker, [endpoints, connectionString]));
+  for (const stored of [10, 30]) {
+    const mortal = start();
+    await until(`${stored} rows`, async () => (await rows()).length >= stored);
+    mortal.send("SIGKILL");
+    check((await mortal.end()) === "SIGKILL", "a worker was killed");
+  }
+  start();
+  const messagesIn = async (name: string): Promise<number> => {
+    for await (const { queue, ready, delayed, inFlight } of lockd.queues.list()) {
+      if (queue === name) return ready + delayed + inFlight;
+    }
+    return 0;
+  };
+  await until("the last worker empties the queue", async () => (await messagesIn("orders")) === 0);
+
+  check(JSON.stringify(await rows()) === JSON.stringify(orders), "each order has one row");
+  for (const item of items) {
+    const { count } = await lockd.load<{ count: number }>(`sold/${item}`, { public: true });
+    check(count === orders.length / items.length, `${item} was sold ${count} times`);
+  }
+  check((await messagesIn("mails")) === orders.length, `${orders.length} mails are waiting`);
+});
