@@ -14,6 +14,7 @@ for (const name of [
   "mutate",
   "txn",
   "txn-http",
+  "txn-postgres",
   "islands",
   "many",
   "journal",
