@@ -1,0 +1,67 @@
+/** The recipes of docs/guides/postgresql.md run as printed, on a PostgreSQL as it is installed. */
+import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
+import path from "node:path";
+import { afterAll, expect, type TestContext, test } from "vitest";
+import { setupSql } from "../../src/client/database/postgres/schema.ts";
+import { Sandbox } from "../e2e/sandbox.ts";
+import { PostgresServer } from "../support/postgres.ts";
+import { pages } from "./pages.ts";
+
+const root = path.join(import.meta.dirname, "../..");
+const page = pages().get("docs/guides/postgresql.md") ?? "";
+
+let server: PostgresServer | undefined;
+afterAll(() => server?.stop());
+
+/** The first block of code below the heading. */
+function block(heading: string): string {
+  const section = page.slice(page.indexOf(`\n## ${heading}\n`));
+  return /```\w+\n([\s\S]*?)```/.exec(section)?.[1] ?? "";
+}
+
+/** `recipe` returns a block that names the test's own database and store. */
+async function newUser(context: TestContext) {
+  server ??= await PostgresServer.start(context);
+  const database = await server.database();
+  const sandbox = new Sandbox();
+  context.onTestFinished(() => sandbox.remove());
+  Object.assign(sandbox.env, database.env);
+  const recipe = (heading: string): string =>
+    block(heading)
+      .replaceAll("postgres://app@localhost/shop", database.bareUrl)
+      .replaceAll("disk:///tmp/my-app", sandbox.storeUrl);
+  return { database, sandbox, recipe };
+}
+
+test("from a program: the row and the mail commit together, or neither does", async (context) => {
+  const { database, sandbox, recipe } = await newUser(context);
+  const modules = path.join(sandbox.directory, "node_modules");
+  mkdirSync(modules);
+  symlinkSync(root, path.join(modules, "lockd"));
+  symlinkSync(path.join(root, "node_modules/pg"), path.join(modules, "pg"));
+  const run = (program: string) => {
+    writeFileSync(path.join(sandbox.directory, "signup.mjs"), program);
+    return sandbox.runProgram([process.execPath, "signup.mjs"]);
+  };
+  const program = recipe("From a program");
+  expect(await run(program)).toMatchObject({ code: 0, stderr: "" });
+  const thrown = await run(program.replace("\n});", '\nthrow new Error("oops");\n});'));
+  expect([thrown.code, thrown.stderr]).toEqual([1, expect.stringContaining("Error: oops")]);
+  expect(await database.query("TABLE users")).toEqual([{ name: "ada" }]);
+  const { stdout } = await sandbox.run(["queue", "ls", "--store", sandbox.storeUrl]);
+  expect(stdout).toMatch(/default +mails +1 /);
+});
+
+test("from a shell: the order becomes a row and a mail, and nothing waits", async (context) => {
+  const { sandbox, recipe } = await newUser(context);
+  const first = await sandbox.runScript(recipe("From a shell"));
+  expect(first.code, first.stderr).toBe(0);
+  expect(first.stdout).toMatch(/\{"item":"tea"\}\nthank you for buying tea$/);
+  const second = await sandbox.runScript(recipe("After a crash"));
+  expect(second.code, second.stderr).toBe(0);
+  expect(second.stdout).toContain("no old outcome rows");
+});
+
+test("the SQL for an administrator is what the error prints", () => {
+  expect(block("Rights").trim().replaceAll("\n", " ")).toBe(setupSql({ role: "app" }));
+});
