@@ -44,11 +44,11 @@ export const globalFlags = inGlobalGroup({
     description: "use a server: host[:port], http://host:port or unix:///path, several with commas",
   }),
   inline: Flags.boolean({
-    description: "use the store itself, though a server is configured",
+    description: "open the store directly, even if a server is configured",
   }),
   store: Flags.string({
     description:
-      "store for inline use: disk:///path, s3://host/bucket, aws://bucket, " +
+      "store to open when no server is named: disk:///path, s3://host/bucket, aws://bucket, " +
       "azure://account/container or postgres://user@host/database [env: LOCKD_CLIENT_STORE]",
   }),
   context: Flags.string({
@@ -62,16 +62,16 @@ export const globalFlags = inGlobalGroup({
   bundle: Flags.string({
     char: "b",
     description:
-      "client bundle, default <config-dir>/client*.pem; inline, the server bundle with the " +
-      "store's key [env: LOCKD_CLIENT_BUNDLE]",
+      "client bundle, default <config-dir>/client*.pem; without a server, the server bundle that " +
+      "has the store's encryption key [env: LOCKD_CLIENT_BUNDLE]",
   }),
   "disable-storage-encryption": Flags.boolean({
-    description: "inline: create a new store unencrypted although a server bundle is named",
+    description: "without a server: create a new store unencrypted, even with a server bundle",
     allowNo: true,
   }),
   "disable-mtls": Flags.boolean({
     env: "LOCKD_CLIENT_DISABLE_MTLS",
-    description: "no bundle, and plain HTTP unless a URL says https",
+    description: "present no certificate, and use plain HTTP unless a URL says https",
     allowNo: true,
   }),
   timeout: timeLimit("timeout", {
@@ -80,7 +80,7 @@ export const globalFlags = inGlobalGroup({
   }),
   "close-timeout": timeLimit("close-timeout", {
     env: "LOCKD_CLIENT_CLOSE_TIMEOUT",
-    description: "timeout of the release at the end; default 5s",
+    description: "time limit for releasing leases when the command ends; default 5s",
   }),
   "keepalive-timeout": timeLimit("keepalive-timeout", {
     env: "LOCKD_CLIENT_KEEPALIVE_TIMEOUT",
@@ -203,6 +203,6 @@ export const progressFlag = {
   progress: Flags.string({
     options: ["auto", "json", "off"],
     default: "auto",
-    description: "on stderr; auto is a bar on a terminal",
+    description: "progress on stderr; auto shows a bar on a terminal",
   }),
 } as const;

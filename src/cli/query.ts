@@ -29,16 +29,18 @@ export const queryFlags = {
     options: ["json", "text"],
     description: "keys as one JSON array, or one a line; default json",
   }),
-  limit: Flags.string({ description: "rows at most; default 100, for files all" }),
+  limit: Flags.string({
+    description: "most rows to return; default 100, but all for --file and --directory",
+  }),
   all: Flags.boolean({ description: "all rows, however many" }),
   cursor: Flags.string({ description: "continue after the previous page" }),
   engine: Flags.string({
     options: ["auto", "index", "scan"],
-    description: "how to find them; default what the namespace prefers",
+    description: "how to run the query; default: the namespace's preferred engine",
   }),
   refresh: Flags.string({
     options: ["wait_for", "wait-for"],
-    description: "index earlier commits first; always done inline",
+    description: "first add all commits to the index; always done without a server",
   }),
   rows: Flags.boolean({ description: "documents with namespace, key and version around them" }),
   "print-meta": Flags.boolean({ description: "cursor, index sequence and counts on stderr" }),

@@ -26,15 +26,15 @@ export default class Acquire extends BaseCommand {
     ...keyFlags,
     ttl: Flags.string({ description: "lease time", default: "30s" }),
     ...waitFlags("for the key", "10s"),
-    owner: Flags.string({ description: "who acquires; default <hostname>-<pid>" }),
+    owner: Flags.string({ description: "holder's name; default <hostname>-<pid>" }),
     "txn-id": leaseFlags["txn-id"],
-    implicit: Flags.boolean({ description: "leave the transaction id to the server" }),
+    implicit: Flags.boolean({ description: "let the server choose the transaction id" }),
     "idempotency-key": Flags.string({
       description: "get the same lease when this acquire is repeated, by the same --owner, in 30s",
     }),
     "if-not-exists": Flags.boolean({ description: "only when the key was never acquired" }),
     output: outputFlag("text", "json"),
-    quiet: Flags.boolean({ char: "q", description: "do not say for whom it waits" }),
+    quiet: Flags.boolean({ char: "q", description: "do not report who holds the key" }),
   };
 
   protected override async run(): Promise<void> {

@@ -14,11 +14,11 @@ import { measureNames } from "../client/admin/bench.ts";
 export default class Bench extends BaseCommand {
   static override summary = "Benchmark this store or server against the raw disk or bare HTTP";
   static override description =
-    "Cycles of leases, updates, messages and transactions for --seconds each, with as many " +
-    "clients as --clients, and in the same run a baseline: raw synced writes in the store's " +
-    "directory or bucket, or a bare HTTP server on this machine. Works in a namespace of its own " +
-    "and removes its states and messages, also after Ctrl-C; one bench at a time. It is a load, " +
-    "and a cloud bills each request: a server on another machine needs --yes.";
+    "Measures leases, updates, messages and transactions for --seconds each, with --clients " +
+    "clients. The same run measures a baseline: raw synced writes in the store's directory or " +
+    "bucket, or a bare HTTP server on this machine. Works in a namespace of its own and removes " +
+    "its states and messages, also after Ctrl-C; run only one bench at a time. It loads the " +
+    "server, and a cloud bills each request, so a server on another machine needs --yes.";
   static override examples = [
     "lockd bench",
     "lockd bench -s http://127.0.0.1:9341 --clients 64 --seconds 5",

@@ -29,10 +29,10 @@ export default class Dequeue extends BaseCommand {
     ...waitFlags("for a message", "forever"),
     "page-size": Flags.string({ description: "has no effect: one message is taken", hidden: true }),
     "start-after": Flags.string({ description: "has no effect", hidden: true }),
-    "txn-id": Flags.string({ description: "transaction to take it in, an xid" }),
+    "txn-id": Flags.string({ description: "take the message in this transaction, an xid" }),
     "payload-out": Flags.string({
       char: "o",
-      description: "file for the payload, - for stdout; default a new one",
+      description: "file for the payload, - for stdout; default a temporary file",
     }),
     output: Flags.string({ options: ["text", "json"], default: "text" }),
   };

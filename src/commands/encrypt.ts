@@ -16,7 +16,7 @@ import { logOptionsOf } from "../cli/store/store-options.ts";
 export default class Encrypt extends BaseCommand {
   static override summary = "Encrypt a plaintext store, or finish a rotation of its key";
   static override description =
-    "Brings everything in the store under the storage key of the server bundle (--bundle, " +
+    "Encrypts everything in the store with the storage key of the server bundle (--bundle, " +
     "LOCKD_BUNDLE, the config file, or <config-dir>/server.pem) and erases what is left of old " +
     "data. Stop the store's server first; nobody can use the store during a conversion. It may " +
     "be interrupted and run again. In a bucket or a shared directory, old data can be erased " +

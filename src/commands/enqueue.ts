@@ -20,10 +20,10 @@ import { enclosingTxnId, recordIsland } from "../runner/txn/nested-commands.ts";
 export default class Enqueue extends BaseCommand {
   static override summary = "Put a message, or many, into a queue";
   static override description =
-    "When it ends with 0 the message is on disk and will be delivered at least once; with " +
-    "--txn-id nobody sees it before `lockd txn commit`, and a rollback deletes it. --jsonl " +
-    "reads one JSON object a line: payload or payload_base64, content_type, delay, visibility, " +
-    "ttl, max_attempts, max_deliveries, priority, group, dedupe_key, dedupe_window, attributes.";
+    "After exit code 0 the message is on disk and will be delivered at least once; with --txn-id " +
+    "nobody sees it before `lockd txn commit`, and a rollback deletes it. --jsonl reads one JSON " +
+    "object a line: payload or payload_base64, content_type, delay, visibility, ttl, " +
+    "max_attempts, max_deliveries, priority, group, dedupe_key, dedupe_window, attributes.";
   static override hiddenAliases = ["queue:enqueue", "q:enqueue"];
   static override examples = [
     "lockd enqueue jobs '{\"id\": 7}' --content-type application/json",
@@ -39,7 +39,7 @@ export default class Enqueue extends BaseCommand {
   };
   static override flags = {
     ...namedQueueFlags,
-    data: Flags.string({ char: "d", description: "the payload itself, whatever it begins with" }),
+    data: Flags.string({ char: "d", description: "the payload as text, even if it begins with -" }),
     file: Flags.string({ char: "f", description: "file with the payload, - for stdin" }),
     ...bulkFlags,
     ...enqueueFlags,

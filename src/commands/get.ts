@@ -8,8 +8,8 @@ import { printState, type StateType, stateTypes } from "../cli/state/state-forma
 export default class Get extends BaseCommand {
   static override summary = "Read the state of a key";
   static override description =
-    "With the key's lease: what its holder sees, staged changes included. Otherwise what was " +
-    "committed last. An empty state prints null; with --require it is exit code 3.";
+    "The holder of the key's lease sees its staged changes; everybody else sees the committed " +
+    "state. An empty state prints null; with --require it is exit code 3.";
   static override examples = ["lockd get orders", "lockd get -o state.yaml"];
   static override args = keyArgs;
   static override flags = {

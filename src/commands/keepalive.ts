@@ -19,7 +19,9 @@ export default class KeepAlive extends BaseCommand {
   static override flags = {
     ...leaseFlags,
     ttl: Flags.string({ description: "lease time from now on", default: "30s" }),
-    every: Flags.string({ description: "keep renewing at this pace until interrupted or lost" }),
+    every: Flags.string({
+      description: "keep renewing at this interval, until interrupted or the lease is lost",
+    }),
     output: outputFlag("json", "text", "env"),
   };
 

@@ -7,8 +7,8 @@ import { changeLocal, mutationArgs, readMutations } from "../cli/state/mutations
 export default class Mutate extends BaseCommand {
   static override summary = "Change parts of a state you hold";
   static override description =
-    "Applies LQL mutations where the state is; only what they name changes. " +
-    "See docs/reference/lql.md.";
+    "Applies LQL mutations on the server or in the store, and changes only the fields that they " +
+    "name. See docs/reference/lql.md.";
   static override usage = "mutate MUTATION... [FLAGS]";
   static override examples = [
     "lockd mutate '/count++' 'time:/seen=NOW'",

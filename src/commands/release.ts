@@ -17,9 +17,10 @@ import { recordRelease, recordRollback, refuseToDecide } from "../runner/txn/nes
 export default class Release extends BaseCommand {
   static override summary = "End a lease and commit what it staged";
   static override description =
-    "With --rollback the staged changes are discarded. What other keys staged under the same " +
-    "transaction is committed or discarded with it, and named; --dry-run previews it. A lease " +
-    "that is already gone is not an error. Exit code 6: what was staged under it is lost.";
+    "With --rollback the staged changes are discarded. Other changed keys of the same " +
+    "transaction are committed or rolled back too, and listed; --dry-run previews that. A lease " +
+    "that is already gone is not an error, unless it had staged changes: those are lost, and the " +
+    "exit code is 6.";
   static override examples = [
     "lockd release",
     "lockd release orders --force",

@@ -11,8 +11,9 @@ import { workFlags, workOptionsOf } from "../cli/work/work-options.ts";
 export default class Subscribe extends BaseCommand {
   static override summary = "Print messages as they come, or run a shell command for each";
   static override description =
-    "Without --exec one JSON object a line; messages stay leased until they time out, unless " +
-    "--ack. --exec works as `lockd work` does, with the command given to /bin/sh -c.";
+    "Without --exec, prints one JSON object a line. Unless you pass --ack, each message is " +
+    "delivered again when its lease expires. --exec works as `lockd work` does, with the command " +
+    "given to /bin/sh -c.";
   static override hiddenAliases = ["queue:subscribe", "q:subscribe"];
   static override examples = [
     "lockd subscribe jobs --ack | jq -r .payload",

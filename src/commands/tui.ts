@@ -7,8 +7,8 @@ import { writeOut } from "../cli/output/output.ts";
 export default class Tui extends BaseCommand {
   static override summary = "See what is stuck, and watch keys, queues and transactions";
   static override description =
-    "Reads only, unless --write is given; press ? for the keys. Several servers stand side by " +
-    "side with --each or --all-islands. --once prints one screen and needs no terminal.";
+    "Reads only, unless --write is given; press ? for help. Several servers stand side by side " +
+    "with --each or --all-islands. --once prints one screen and needs no terminal.";
   static override examples = [
     "lockd tui",
     "lockd tui -s http://a:9341,http://b:9341 --each",

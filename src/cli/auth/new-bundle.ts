@@ -40,7 +40,7 @@ export function newFlags(kind: BundleKind) {
     }),
     cn: Flags.string({ description: "common name of the certificate", default: `lockd-${kind}` }),
     "valid-for": Flags.string({
-      description: "such as 365d, or until which date",
+      description: "validity: a duration such as 365d, or the date on which it ends",
       default: kind === "ca" ? "87600h" : "8760h",
     }),
     force: Flags.boolean({ description: "replace the file if it exists" }),

@@ -25,10 +25,10 @@ export const watchFlags = {
   txn: Flags.string({ description: "all that happens under a transaction id, an xid" }),
   all: Flags.boolean({ description: "everything, with -n in one namespace" }),
   "from-version": Flags.string({
-    description: "first show states whose version is above this; 0 for all there are",
+    description: "first show existing states whose version is above this; 0 for all",
   }),
   after: Flags.string({ description: "resume after this event id, as printed by --json" }),
-  count: Flags.string({ description: "end after so many events" }),
+  count: Flags.string({ description: "exit after this many events" }),
   for: Flags.string({
     description: "end after this time; exit code 10 if --count was not reached",
   }),
@@ -174,7 +174,7 @@ export function missedText({ missed }: ChangeEvent, keepsStates: boolean): strin
 export const watchedQueueFlags = {
   queue: Flags.string({
     char: "q",
-    description: "whether a queue has a message; JSON [env: LOCKD_QUEUE_NAME]",
+    description: "report in JSON whether this queue has a message [env: LOCKD_QUEUE_NAME]",
   }),
   "until-available": Flags.boolean({ description: "with -q: end when there is a message" }),
   "wait-timeout": Flags.string({ description: "with -q: give up after so long, exit code 10" }),

@@ -22,15 +22,21 @@ export const enqueueFlags = {
   }),
   delay: Flags.string({ description: "deliver it later: a duration such as 30d, or a date" }),
   visibility: Flags.string({ description: "visibility timeout, unless the consumer sets one" }),
-  ttl: Flags.string({ description: "time until it expires, or a date; default for ever" }),
-  "max-attempts": Flags.string({ description: "failures until it is a dead letter; default 5" }),
+  ttl: Flags.string({ description: "drop the message after this time or date; default never" }),
+  "max-attempts": Flags.string({
+    description: "failures until the message is a dead letter; default 5",
+  }),
   "max-deliveries": Flags.string({
-    description: "the same for deliveries; 0: no limit; default 100",
+    description: "deliveries until it is a dead letter; 0: no limit; default 100",
   }),
   priority: Flags.string({ description: "-100 to 100; higher first; default 0" }),
-  group: Flags.string({ description: "one message of a group at a time, in order" }),
-  "dedupe-key": Flags.string({ description: "a second message with this key is not added" }),
-  "dedupe-window": Flags.string({ description: "how long the key is remembered; default 5m" }),
+  group: Flags.string({
+    description: "deliver the messages of this group one at a time, in order",
+  }),
+  "dedupe-key": Flags.string({ description: "add no second message with this dedupe key" }),
+  "dedupe-window": Flags.string({
+    description: "how long the dedupe key is remembered; default 5m",
+  }),
   "txn-id": Flags.string({
     description:
       "send it only if this transaction commits " +

@@ -39,10 +39,10 @@ export const deliveryFlags = {
     description: "fencing token, an integer > 0 [env: LOCKD_QUEUE_FENCING_TOKEN]",
   }),
   "state-lease": Flags.string({
-    description: "lease id of its state, an xid [env: LOCKD_QUEUE_STATE_LEASE]",
+    description: "lease id of the message's state, an xid [env: LOCKD_QUEUE_STATE_LEASE]",
   }),
   "state-fencing-token": Flags.string({
-    description: "fencing token of its state [env: LOCKD_QUEUE_STATE_FENCING_TOKEN]",
+    description: "fencing token of the message's state [env: LOCKD_QUEUE_STATE_FENCING_TOKEN]",
   }),
   "txn-id": Flags.string({ description: "transaction id, an xid [env: LOCKD_QUEUE_TXN_ID]" }),
 } as const;
@@ -50,11 +50,11 @@ export const deliveryFlags = {
 /** Flags of the commands that dequeue messages. */
 export const dequeueFlags = {
   ...queueFlags,
-  owner: Flags.string({ description: "who takes it; default <hostname>-<pid>" }),
+  owner: Flags.string({ description: "consumer's name; default <hostname>-<pid>" }),
   visibility: Flags.string({
-    description: "lease time; default the producer's, else 30s",
+    description: "lease time of a message; default the producer's, else 30s",
   }),
-  stateful: Flags.boolean({ description: "take each message with the lease of its state" }),
+  stateful: Flags.boolean({ description: "also lease the message's state, a JSON document" }),
 } as const;
 
 type Env = NodeJS.ProcessEnv;

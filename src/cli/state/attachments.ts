@@ -26,7 +26,7 @@ import { jsonText, writeOut, writeTo } from "../output/output.ts";
 import { Progress, type ProgressFlags, progressMode } from "../output/progress.ts";
 
 export const publicFlag = {
-  public: Flags.boolean({ description: "what is committed, without a lease" }),
+  public: Flags.boolean({ description: "read what is committed; needs no lease" }),
 } as const;
 
 export const selectorFlags = {

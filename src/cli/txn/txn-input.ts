@@ -28,7 +28,7 @@ export const participantFlags = {
   namespace: Flags.string({
     char: "n",
     env: "LOCKD_CLIENT_NAMESPACE",
-    description: 'of participants that name none; else "default"',
+    description: 'namespace of participants that name none; default "default"',
   }),
 } as const;
 

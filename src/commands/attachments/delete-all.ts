@@ -5,7 +5,7 @@ import { writeDeleted, writeWouldDelete } from "../../cli/state/attachments.ts";
 
 export default class AttachmentsDeleteAll extends BaseCommand {
   static override summary = "Stage the deletion of all attachments of a key";
-  static override description = "What is committed stays readable until release.";
+  static override description = "Others see the deletion only after the release.";
   static override examples = [
     "lockd attachments delete-all",
     "lockd attachments delete-all --dry-run",

@@ -11,7 +11,8 @@ import {
 export default class AttachmentsDelete extends BaseCommand {
   static override summary = "Stage the deletion of an attachment";
   static override description =
-    "What is committed stays readable until release. Deleting what is not there is no error.";
+    "Others see the deletion only after the release. Deleting a missing attachment is not an " +
+    "error.";
   static override examples = [
     "lockd attachments delete --name report.pdf",
     "lockd attachments delete --name report.pdf --dry-run",

@@ -25,8 +25,8 @@ export default class AttachmentsPut extends BaseCommand {
       description: "type of the content",
       default: "application/octet-stream",
     }),
-    "prevent-overwrite": Flags.boolean({ description: "keep one that has this name already" }),
-    "max-bytes": Flags.string({ description: "refuse more than this; 0 for no limit" }),
+    "prevent-overwrite": Flags.boolean({ description: "keep an existing attachment of this name" }),
+    "max-bytes": Flags.string({ description: "size limit, in place of the server's; 0 for none" }),
   };
 
   protected override async run(): Promise<void> {

@@ -7,7 +7,7 @@ export default class AuthVerify extends BaseCommand {
   static override summary = "Check that bundles work, and that the server would accept a client";
   static override description =
     "Checks key, signature, usage and validity of the bundles of the config directory, or of " +
-    "--in. A client must also be of a CA that the server trusts, and not revoked. " +
+    "--in. A client bundle must also come from a CA that the server trusts, and not revoked. " +
     "Exit code 11 when a bundle fails; an expiry within 30 days is only a warning.";
   static override examples = [
     "lockd auth verify",

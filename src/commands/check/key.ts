@@ -7,8 +7,8 @@ export default class CheckKey extends CheckCommand {
   static override summary = "Probe for monitoring: who holds a key, and for how long";
   static override description =
     "One line with performance data; exit code 0 OK, 1 WARNING, 2 CRITICAL, 3 UNKNOWN. Metrics: " +
-    "held-for and remaining (seconds), waiters. --expect held finds a service that is not " +
-    "running, held-for=RANGE one that hangs.";
+    "held-for and remaining (seconds), waiters. Use --expect held to detect a service that is " +
+    "not running, and --critical held-for=RANGE to detect one that hangs.";
   static override examples = [
     "lockd check key nightly --warning 3600 --critical 7200",
     "lockd check key leader --expect held --owner 'web-*'",
@@ -19,10 +19,10 @@ export default class CheckKey extends CheckCommand {
     ...keyFlags,
     expect: Flags.string({
       options: ["held", "free"],
-      description: "what it should be, else CRITICAL",
+      description: "CRITICAL unless the key is in this state",
     }),
     owner: Flags.string({
-      description: "who should hold it, else CRITICAL; a * at the end stands for anything",
+      description: "CRITICAL unless this owner holds the key; a * at the end matches any text",
     }),
     ...thresholdFlags,
   };

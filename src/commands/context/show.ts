@@ -8,7 +8,7 @@ import { writeResult } from "../../cli/output/output.ts";
 export default class ContextShow extends BaseCommand {
   static override summary = "Show the settings of a context";
   static override description =
-    "Without a name the one in effect. Passwords in addresses are not shown.";
+    "Without a name, shows the context in effect. Passwords in addresses are not shown.";
   static override examples = ["lockd context show", "lockd context show production --json"];
   static override args = { name: optionalArg("name of the context") };
 

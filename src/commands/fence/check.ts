@@ -8,11 +8,11 @@ import { asLines } from "../../cli/output/plain-text.ts";
 export default class FenceCheck extends BaseCommand {
   static override summary = "Guard a file against stale fencing tokens";
   static override description =
-    "Remembers the highest token seen for a file in FILE.fence. Exit code 0 when this one is as " +
-    "new, 6 (fencing_token_stale) when a newer one was seen. --replace puts new content in the " +
-    "place of the file while the guard is held, so that no older holder can write after a newer " +
-    "one; without it, the check holds only for the moment it was made. Recipes for SQL, S3 and " +
-    "HTTP: docs/guides/fencing.md.";
+    "Remembers the highest token seen for a file in FILE.fence. Exit code 0 if this token is at " +
+    "least as high, 6 (fencing_token_stale) if it is lower. --replace checks the token and " +
+    "replaces the file under one lock, so that no older holder can write after a newer one; " +
+    "without it, the check holds only for the moment it was made. Recipes for SQL, S3 and HTTP: " +
+    "docs/guides/fencing.md.";
   static override examples = [
     "lockd run k -- sh -c " + "'./make >new && lockd fence check -f out.json --replace new'",
     "lockd fence check --file /srv/report.json --token 7",

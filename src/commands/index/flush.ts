@@ -7,9 +7,10 @@ import { waitFlags, waitMsOf } from "../../cli/wait-flags.ts";
 import { firstGiven, timeLimitMsMax } from "../../platform/values.ts";
 
 export default class IndexFlush extends BaseCommand {
-  static override summary = "Make what was committed findable by the index";
+  static override summary = "Add all committed states to the query index";
   static override description =
-    "async starts the flush and prints its id; wait returns when all commits are indexed.";
+    "--mode async starts the flush and prints its id; --mode wait returns when all commits are " +
+    "indexed.";
   static override examples = [
     "lockd index flush -n orders --mode wait",
     "lockd index flush -o text",

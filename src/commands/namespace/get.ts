@@ -7,7 +7,7 @@ import { firstGiven } from "../../platform/values.ts";
 export default class NamespaceGet extends BaseCommand {
   static override summary = "Show how a namespace is searched";
   static override description =
-    "Without an etag nothing was stored and the defaults of the store apply.";
+    "If the output has no etag, the namespace has no settings and uses the store's defaults.";
   static override hiddenAliases = ["ns:get"];
   static override examples = ["lockd namespace get -n orders", "lockd namespace get -o text"];
   static override flags = {

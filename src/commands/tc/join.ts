@@ -9,10 +9,10 @@ import { plainText, plural } from "../../platform/text.ts";
 export default class TcJoin extends BaseCommand {
   static override summary = "Join a running server's island to the cluster of another";
   static override description =
-    "Run it where the joining server's bundle is. Both servers run with --self, have a TC client " +
-    "bundle, and trust each other's CA. The island keeps its data and what it has decided, and " +
-    "stays joined over restarts. Prints the members. Exit code 8: it has not joined; the message " +
-    "says why.";
+    "Run it on the machine that has the joining server's bundle. Both servers must run with " +
+    "--self, have a TC client bundle, and trust each other's CA. The island keeps its data and " +
+    "what it has decided, and stays joined over restarts. Prints the members. Exit code 8: it " +
+    "has not joined; the message says why.";
   static override examples = [
     "lockd tc join --self https://us.example:9341 --endpoint https://eu.example:9341",
     "lockd tc join --island eu --wait 2m",

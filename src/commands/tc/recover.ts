@@ -25,7 +25,10 @@ export default class TcRecover extends LeaderCommand {
   static override flags = {
     commit: ids("commit this transaction if in doubt; repeatable"),
     rollback: ids("roll this one back if in doubt; repeatable"),
-    rest: Flags.string({ description: "for all others in doubt", options: ["commit", "rollback"] }),
+    rest: Flags.string({
+      description: "outcome for all other transactions in doubt",
+      options: ["commit", "rollback"],
+    }),
     yes: yesFlag,
     ...leaderFlags,
   };

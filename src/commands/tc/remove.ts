@@ -8,7 +8,7 @@ export default class TcRemove extends LeaderCommand {
   static override summary = "Remove an island that will not come back";
   static override description =
     "The others stop retaining outcomes for it, so its transactions may remain in doubt. Stop " +
-    "its servers first; if lockd tc vote has named it, name the voters without it. Needs a " +
+    "its servers first; if you named it in lockd tc vote, run that again without it. Needs a " +
     "majority of the voters. Also removes an external resource manager. Any server may be asked.";
   static override examples = [
     "lockd tc remove ap --island eu",

@@ -20,7 +20,7 @@ export default class TxnBegin extends BaseCommand {
   ];
   static override flags = {
     islands: Flags.boolean({
-      description: "keys on all islands of a cluster may join; a server that is named says which",
+      description: "let keys on all islands join; --server or --island selects the cluster",
     }),
     output: outputFlag("text", "json"),
   };

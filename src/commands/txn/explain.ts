@@ -7,7 +7,7 @@ import { txnArgs, txnFlags, txnIdInput } from "../../cli/txn/txn-input.ts";
 import { explanationText, namesFor } from "../../cli/txn/txn-output.ts";
 
 export default class TxnExplain extends BaseCommand {
-  static override summary = "Tell the whole story of one transaction";
+  static override summary = "Show the participants and history of one transaction";
   static override description =
     "Who takes part, what was decided and when, where it is applied, and what is missing.";
   static override examples = ["lockd txn explain d3kq0ls2v1g0005fn5g0", "lockd txn explain --json"];

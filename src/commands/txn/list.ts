@@ -10,8 +10,8 @@ import { firstGiven, parseWhole } from "../../platform/values.ts";
 export default class TxnList extends BaseCommand {
   static override summary = "List the transactions that are recorded";
   static override description =
-    "Undecided ones, and decided ones that are not finished everywhere. Finished ones are only " +
-    "remembered one by one; see lockd txn explain. Damaged ones are named on stderr, and as " +
+    "Undecided ones, and decided ones that are not finished everywhere. Finished ones are not " +
+    "listed; look one up with lockd txn explain. Damaged ones are named on stderr, and as " +
     "`damaged` in JSON.";
   static override examples = ["lockd txn list", "lockd txn list --in-doubt --json"];
   static override flags = {
@@ -22,7 +22,7 @@ export default class TxnList extends BaseCommand {
         "only those past their deadline, prepared for over 10 s, or not applied everywhere",
     }),
     limit: Flags.string({ description: "transactions at most, 1 to 1000", default: "100" }),
-    cursor: Flags.string({ description: "go on after this one" }),
+    cursor: Flags.string({ description: "continue after the previous page" }),
   };
 
   protected override async run(): Promise<void> {

@@ -14,8 +14,8 @@ import { parseWhole } from "../../platform/values.ts";
 export default class TxnPrepare extends BaseCommand {
   static override summary = "Record what takes part in a transaction";
   static override description =
-    "Decides nothing: the participants are added to what is recorded, and the deadline moves " +
-    "out, never in. Keys that are changed under the transaction need no recording.";
+    "Decides nothing: the participants are added to what is recorded, and the deadline can only " +
+    "become later. Keys that the transaction changes are recorded without this command.";
   static override examples = [
     "lockd txn prepare -p orders/1",
     "lockd txn prepare $LOCKD_CLIENT_TXN_ID -p orders/1 -p billing:invoices/7@us",

@@ -6,8 +6,8 @@ import { writeOutcome } from "../../cli/txn/txn-output.ts";
 export default class TxnReplay extends BaseCommand {
   static override summary = "Find out how a transaction stands, and finish it when it is decided";
   static override description =
-    "Applies what is still missing of a decision, and rolls back what is beyond its deadline. " +
-    "Use it when the response to a commit was lost.";
+    "Prints the outcome, applies it where that has not happened yet, and rolls the transaction " +
+    "back if it is undecided past its deadline. Use it when the response to a commit was lost.";
   static override examples = ["lockd txn replay d3kq0ls2v1g0005fn5g0", "lockd txn replay --json"];
   static override args = txnArgs;
   static override flags = txnFlags;

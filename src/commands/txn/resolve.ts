@@ -11,11 +11,12 @@ import { describeFailure, plainText } from "../../platform/text.ts";
 export default class TxnResolve extends BaseCommand {
   static override summary = "End a transaction that is stuck on this island";
   static override description =
-    "Asks the voters for the outcome, and follows it. Only if nobody can tell, and the id is " +
-    "typed again, the outcome that you name is applied on this island alone; the others may end " +
-    "up with the opposite. The same goes for a prepared transaction whose database is gone for " +
-    "good; otherwise use lockd txn settle. Exit code 4: the outcome was the other one, or the " +
-    "transaction can still be decided by its database or with lockd txn commit or rollback.";
+    "Asks the voters for the outcome, and follows it. If the voters cannot tell, and you confirm " +
+    "by repeating the id, the outcome that you name is applied on this island alone; other " +
+    "islands may get the opposite one. The same goes for a prepared transaction whose database " +
+    "is gone for good; otherwise use lockd txn settle. Exit code 4: the outcome was the other " +
+    "one, or the transaction can still be decided by its database or with lockd txn commit or " +
+    "rollback.";
   static override examples = [
     "lockd txn resolve d3kq0ls2v1g0005fn5g0 rollback --island eu",
     "lockd txn resolve d3kq0ls2v1g0005fn5g0 rollback --force d3kq0ls2v1g0005fn5g0",
@@ -27,7 +28,10 @@ export default class TxnResolve extends BaseCommand {
     }),
   };
   static override flags = {
-    force: Flags.string({ description: "the id once more, for scripts", helpValue: "ID" }),
+    force: Flags.string({
+      description: "confirm without a prompt, by repeating the transaction id",
+      helpValue: "ID",
+    }),
     output: txnFlags.output,
   };
 

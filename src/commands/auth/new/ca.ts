@@ -6,9 +6,9 @@ import { Flags } from "../../../cli/flags.ts";
 export default class AuthNewCa extends BaseCommand {
   static override summary = "Make the CA that signs all bundles, and the storage key";
   static override description =
-    "Back this file up, and keep it private: it can issue any right, and without its storage " +
-    "key an encrypted store cannot be read. Exit code 4: the file exists. --force makes a new " +
-    "CA, with which all bundles must be issued anew; the old storage keys stay in the file.";
+    "Back this file up, and keep it private: it can issue any right, and without its storage key " +
+    "an encrypted store cannot be read. Exit code 4: the file exists. --force makes a new CA, " +
+    "after which you must issue all bundles again; the old storage keys stay in the file.";
   static override examples = [
     "lockd auth new ca",
     "lockd auth new ca --cn team-a --out /etc/lockd/ca.pem",

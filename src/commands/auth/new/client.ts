@@ -12,9 +12,9 @@ import { Flags } from "../../../cli/flags.ts";
 export default class AuthNewClient extends BaseCommand {
   static override summary = "Issue a client bundle with rights in some namespaces";
   static override description =
-    "The one file that a client needs: copy it to <config-dir>/client.pem there, or name it with " +
-    "--bundle. A right on a namespace overrides the right on all namespaces, even if it is " +
-    "weaker. Exit code 4: the file of --out exists.";
+    "The one file that a client needs: copy it to <config-dir>/client.pem on its machine, or " +
+    "name it with --bundle. A right on a namespace overrides the right on all namespaces, even " +
+    "if it is weaker. Exit code 4: the file of --out exists.";
   static override examples = [
     "lockd auth new client",
     "lockd auth new client --cn worker-1 -n default,orders=w --out worker-1.pem",

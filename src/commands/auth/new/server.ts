@@ -11,9 +11,10 @@ import { Flags } from "../../../cli/flags.ts";
 export default class AuthNewServer extends BaseCommand {
   static override summary = "Issue a server bundle, for mTLS and the encryption of its store";
   static override description =
-    "The bundle has every right and the storage key: keep it on the server. --force renews one, " +
-    "and keeps its node id, denylist and storage keys. SIGHUP makes a server load the " +
-    "certificate; a new storage key needs a restart. Exit code 4: the file of --out exists.";
+    "The bundle has every right and the storage key: keep it on the server. --force renews an " +
+    "existing bundle, and keeps its node id, denylist and storage keys. SIGHUP makes a server " +
+    "load the certificate; a new storage key needs a restart. Exit code 4: the file of --out " +
+    "exists.";
   static override examples = [
     "lockd auth new server",
     "lockd auth new server --hosts locks-1.example.com,10.0.0.5 --out locks-1.pem",

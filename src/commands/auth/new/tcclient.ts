@@ -7,7 +7,7 @@ import {
 import { BaseCommand } from "../../../cli/base-command.ts";
 
 export default class AuthNewTcClient extends BaseCommand {
-  static override summary = "Issue a bundle for a client of the transaction coordinator";
+  static override summary = "Issue a bundle for calls between islands, and for lockd tc";
   static override description =
     "It has every right in every namespace. A server lets it coordinate transactions if it " +
     "trusts the CA for that: see lockd tc trust add, and --tc-allow-default-ca of lockd serve.";

@@ -21,7 +21,7 @@ export default class NamespaceSetQuery extends BaseCommand {
     }),
     fallback: Flags.string({
       options: ["scan", "none"],
-      description: "what to do when the preferred one is not available",
+      description: "engine to use when the preferred one is not available",
     }),
     "if-match": Flags.string({ description: "only when the configuration has this etag" }),
     output: outputFlag("json", "text"),

@@ -16,7 +16,7 @@ export default class TcTrustAdd extends BaseCommand {
   static override flags = {
     ca: Flags.string({
       char: "f",
-      description: "file made by lockd tc ca-export there",
+      description: "file that lockd tc ca-export wrote on the other island",
       required: true,
     }),
     ...trustFlags,
