@@ -9,7 +9,8 @@ const read = (file: string): string =>
 
 /**
  * The beginning of each row, then a file below `src/` and its constants in the row's order. Most
- * constants are private to their file, so they are read from its text.
+ * constants are private to their file, so they are read from its text. `name-2` is the
+ * constant less 2.
  */
 const sources = `
 a namespace | api/names namespaceBytesMax
@@ -38,6 +39,8 @@ a message's last error | api/last-error lastErrorBytesMax
 messages in one dequeue | engine/queues/requests deliveryPageMax
 rows in a list of queues | engine/queues/requests queueRowsMax
 participants of a transaction | engine/transactions/decide/decide-txn txnParticipantsMax
+unchanged keys in a transaction | engine/ports/store batchStepsMax-2 batchBytesMax
+a decider | engine/transactions/checked-txn deciderLengthMax
 a backend hash | engine/transactions/checked-txn backendHashLengthMax
 rows in a list of transactions | engine/transactions/checked-txn txnListMax
 the endpoint of an island | api/endpoints endpointLengthMax
@@ -117,8 +120,9 @@ function constantsOf(words: string): number[] {
   let source = "";
   return words.split(/ +/).flatMap((word) => {
     if (word.includes("/")) source = read(`src/${word}.ts`);
-    const value = new RegExp(`\\b${word}(?: =|:) (\\d[\\d_. *-]*)`).exec(source)?.[1];
-    return word.includes("/") ? [] : [Number(runInNewContext(value ?? "NaN"))];
+    const [name, less = 0] = word.split("-");
+    const value = new RegExp(`\\b${name}(?: =|:) (\\d[\\d_. *-]*)`).exec(source)?.[1];
+    return word.includes("/") ? [] : [Number(runInNewContext(value ?? "NaN")) - Number(less)];
   });
 }
 

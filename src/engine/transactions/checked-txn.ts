@@ -23,6 +23,9 @@ export const backendHashLengthMax = 256;
 
 const backendHashPattern = new RegExp(`^[!-~]{1,${backendHashLengthMax}}$`);
 
+const deciderLengthMax = 128;
+const deciderPattern = new RegExp(`^[!-~]{1,${deciderLengthMax}}$`);
+
 const stateOfWord = new Map<string, TxnState>([
   ["pending", "pending"],
   ["prepare", "pending"],
@@ -72,8 +75,9 @@ export function tooManyKeys(txnId: string): LockdApiError {
 }
 
 function checkDecider(decider: string | undefined): string | undefined {
-  if (decider === undefined || /^[!-~]{1,128}$/.test(decider)) return decider;
-  throw failure("invalid_body", "a decider must be 1 to 128 visible ASCII characters");
+  if (decider === undefined || deciderPattern.test(decider)) return decider;
+  const detail = `a decider must be 1 to ${deciderLengthMax} visible ASCII characters`;
+  throw failure("invalid_body", detail);
 }
 
 export function checkApply(state: Outcome, request: ApplyRequest): CheckedRequest<Outcome> {
