@@ -136,6 +136,20 @@ test("refuses a dropped table, a foreign one, and a wrong password", async (cont
   await expect(wrong.create("log/1", x)).rejects.toMatchObject(refused);
 });
 
+test("an error proves that nothing was written only if the session survives", async (context) => {
+  const { database, table, open } = await place(context);
+  const proxy = await TcpProxy.before(database.url);
+  context.onTestFinished(() => proxy.close());
+  const blobs = await open(database.at(new URL(proxy.url).port).url);
+  await blobs.create("log/1", x);
+  await database.query(`ALTER TABLE ${table} ADD CHECK (name <> 'log/2')`);
+  await expect(blobs.create("log/2", x)).rejects.toMatchObject({ kind: "failed" });
+  // Of a write's messages, only the one that follows an error is a simple query.
+  proxy.decide = (direction, chunk) =>
+    direction === "request" && chunk.toString("latin1", 0, 1) === "Q" ? "reset" : undefined;
+  expect(await blobs.create("log/2", x)).toMatchObject({ made: false });
+});
+
 describe.concurrent("when no response comes", () => {
   test.for(["reset", "stall"] as const)("a write is unknown: %s", async (fault, context) => {
     const { database, open } = await place(context);
