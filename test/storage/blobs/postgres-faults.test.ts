@@ -6,6 +6,7 @@ import { verifyStore } from "../../../src/storage/verify.ts";
 import { largeBody, textAt } from "../../conformance/blob-suite.ts";
 import { patient } from "../../conformance/lockd-suite.ts";
 import { openInline, openServer } from "../../conformance/shared/open-store.ts";
+import { TestCa } from "../../support/certificates.ts";
 import { PostgresServer } from "../../support/postgres.ts";
 import { temporaryDirectory } from "../../support/shared-stores.ts";
 import { blobsAt } from "../../support/test-blobs.ts";
@@ -103,6 +104,27 @@ test("fsync = off is refused, also when it is set later", async (context) => {
   await expect(other.create("log/1", x)).rejects.toThrow("fsync = off");
   const left = "SELECT name, to_regnamespace('other') AS other FROM lockd.store";
   expect(await database.query(left)).toEqual([{ name: "log/1", other: null }]);
+});
+
+test("over TLS, large bodies pass and closing ends every session", async (context) => {
+  const { database } = await ownServer(context);
+  const bundle = await (await TestCa.make()).server();
+  // PostgreSQL takes the first certificate for its own, and a bundle begins with the CA's.
+  const pem = bundle.pem.replace(/^.*?END CERTIFICATE-----/s, "");
+  await database.admin(`COPY (SELECT regexp_split_to_table($$${pem}$$, '\\n'))
+    TO PROGRAM 'umask 077; tee server.key > server.crt'`);
+  await database.admin("ALTER SYSTEM SET ssl = on");
+  await database.admin("SELECT pg_reload_conf()");
+  const blobs = await open(context, `${database.url}?sslmode=require`);
+  const body = largeBody(3_000_000);
+  await until(async () => (await blobs.create("content/a/0", body)).made);
+  expect((await blobs.get("content/a/0")).blob?.bytes.equals(body.whole)).toBe(true);
+  const sessions = () =>
+    database.admin(`SELECT ssl FROM pg_stat_ssl JOIN pg_stat_activity USING (pid)
+      WHERE application_name = 'lockd'`);
+  expect(await sessions()).toContainEqual({ ssl: true });
+  await blobs.close();
+  await until(async () => (await sessions()).length === 0);
 });
 
 test("two islands write to one witness", async (context) => {
