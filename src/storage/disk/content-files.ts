@@ -17,6 +17,7 @@ import type {
 } from "../../engine/ports/store.ts";
 import { byBytes } from "../../platform/bytes/buffers.ts";
 import { crc32, hash } from "../../platform/bytes/checksums.ts";
+import { syncDirectory } from "../../platform/replace-file.ts";
 import { entriesOf, isAlive, removeAbandoned, writeAtomically } from "../files/atomic-file.ts";
 import { makeStorePart } from "../make-directory.ts";
 import { failureOfFile, onFile, unless } from "./sqlite-failure.ts";
@@ -135,16 +136,6 @@ export class ContentFiles {
 
 function shardOf(name: string): string {
   return (crc32(name) % shards).toString(16).padStart(2, "0");
-}
-
-/** Makes a rename or a new file in the directory durable. */
-export async function syncDirectory(directory: string): Promise<void> {
-  const handle = await open(directory, "r");
-  try {
-    await handle.sync();
-  } finally {
-    await handle.close();
-  }
 }
 
 /** Encoded names below a shard, put together from the components of their paths. */

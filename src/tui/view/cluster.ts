@@ -103,8 +103,8 @@ export function ownerLines({ state }: RenderContext): readonly Line[] {
     column("ENDPOINT", 16, ({ endpoint }) => span(endpoint, "strong"), grows),
     column("ROLE", 9, role),
     right("BEHIND", 7, behind),
-    right("FRAME", 9, ({ status }) => String(status?.frame ?? "-"), 72),
-    column("OWNER", 12, ({ status }) => status?.owner ?? "-", { ...grows, from: 60 }),
+    right("FRAME", 9, ({ status }) => String(status?.frame ?? "-"), { minWindowWidth: 72 }),
+    column("OWNER", 12, ({ status }) => status?.owner ?? "-", { ...grows, minWindowWidth: 60 }),
   ];
   const { head, row } = table(columns, state.size.columns, servers);
   const owner = ownerText(focused(state));
@@ -187,12 +187,14 @@ function voterLines({ state, glyphs }: RenderContext, status: IslandsStatus, now
   const columns: readonly Column<VoterRow>[] = [
     column("", 1, sign),
     column("ISLAND OR WITNESS", 17, address, { grow: 1, widthMax: 48, cut: "middle" }),
-    column("HASH", 12, name, { from: 100 }),
+    column("HASH", 12, name, { minWindowWidth: 100 }),
     column("ROLE", 11, roleOf),
-    column("ANSWERS", 11, reachability, { from: 52 }),
-    right("EPOCH", 5, ({ epoch }) => String(epoch || "-"), 76),
-    right("LAG", 4, ({ lag }) => countCell(lag, "caution"), 66),
-    right("DOUBT", 5, (one) => countCell(one.reachable ? one.inDoubt : undefined, "bad"), 59),
+    column("ANSWERS", 11, reachability, { minWindowWidth: 52 }),
+    right("EPOCH", 5, ({ epoch }) => String(epoch || "-"), { minWindowWidth: 76 }),
+    right("LAG", 4, ({ lag }) => countCell(lag, "caution"), { minWindowWidth: 66 }),
+    right("DOUBT", 5, (one) => countCell(one.reachable ? one.inDoubt : undefined, "bad"), {
+      minWindowWidth: 59,
+    }),
   ];
   const { head, row } = table(columns, state.size.columns);
   return [head, ...[...status.islands, ...status.witnesses].map(row)];

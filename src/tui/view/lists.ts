@@ -138,15 +138,15 @@ export function leaseTable(
   const columns: readonly Column<OverviewLease>[] = [
     column("KEY", 12, (lease) => name(keyId(lease)), { grow: 3, cut: "middle" }),
     column("HOLDER", 8, ({ owner }) => ownerCell(owner), { grow: 2, widthMax: 28, cut: "middle" }),
-    right("TOKEN", 6, tokenOf, 54),
+    right("TOKEN", 6, tokenOf, { minWindowWidth: 54 }),
     column(barWidth === 0 ? " LEFT" : "TIME LEFT", barWidth + 1 + timeWidth, (lease) =>
       timeLeft(context, lease, barWidth),
     ),
     right("WAIT", 4, ({ waiters }) => countCell(waiters, "caution")),
-    right("VER", 6, versionOf, 70),
-    right("HELD", 7, heldFor, 100),
-    column("LEASE", 20, ({ leaseId }) => span(leaseId, "faint"), { from: 124 }),
-    column("TRANSACTION", 20, ({ txnId }) => span(txnId, "faint"), { from: 146 }),
+    right("VER", 6, versionOf, { minWindowWidth: 70 }),
+    right("HELD", 7, heldFor, { minWindowWidth: 100 }),
+    column("LEASE", 20, ({ leaseId }) => span(leaseId, "faint"), { minWindowWidth: 124 }),
+    column("TRANSACTION", 20, ({ txnId }) => span(txnId, "faint"), { minWindowWidth: 146 }),
   ];
   return table(columns, state.size.columns, shown);
 }
@@ -184,9 +184,9 @@ export function queueTable(
     span(sparkline(rateOf(queue)?.samples ?? [], width, glyphs), "accent");
   const messages = (name: "ready" | "delayed" | "inFlight" | "dead", tone: Tone) => {
     return (queue: QueueSummary): Span => {
-      const isOpen = isAtLeast(queue, name === "dead" ? "dead" : "messages");
+      const isLowerBound = isAtLeast(queue, name === "dead" ? "dead" : "messages");
       const count = countCell(queue[name], tone);
-      return isOpen ? span(`${count.text}+`, count.tone) : count;
+      return isLowerBound ? span(`${count.text}+`, count.tone) : count;
     };
   };
   const columns: readonly Column<QueueSummary>[] = [
@@ -196,18 +196,18 @@ export function queueTable(
       cut: "middle",
     }),
     right("READY", 6, messages("ready", "plain")),
-    right("DELAY", 6, messages("delayed", "plain"), 58),
+    right("DELAY", 6, messages("delayed", "plain"), { minWindowWidth: 58 }),
     right("FLIGHT", 6, messages("inFlight", "good")),
     right("DEAD", 6, messages("dead", "bad")),
     right(
       "OLDEST",
       7,
       ({ oldestAgeSeconds: age }) => (age === undefined ? unknown : ageText(age * 1000)),
-      50,
+      { minWindowWidth: 50 },
     ),
-    right("IN/S", 5, (queue) => rateText(rateOf(queue)?.inRate), 76),
-    right("OUT/S", 5, (queue) => rateText(rateOf(queue)?.outRate), 76),
-    column("RATE", 8, history, { grow: 1, widthMax: 32, from: 90 }),
+    right("IN/S", 5, (queue) => rateText(rateOf(queue)?.inRate), { minWindowWidth: 76 }),
+    right("OUT/S", 5, (queue) => rateText(rateOf(queue)?.outRate), { minWindowWidth: 76 }),
+    column("RATE", 8, history, { grow: 1, widthMax: 32, minWindowWidth: 90 }),
   ];
   return table(columns, state.size.columns, shown);
 }
@@ -229,14 +229,16 @@ function transactionTable(
       span(inDoubt && isNarrow ? "in doubt" : state, inDoubt ? "bad" : "plain"),
     ),
     column("DOUBT", 8, ({ inDoubt }) => (inDoubt ? span("in doubt", "bad") : unknown), {
-      from: 52,
+      minWindowWidth: 52,
     }),
-    right("APPLIED", 7, appliedText, 70),
-    right("AGE", 7, ({ createdAtUnix }) => ageText((nowSeconds - createdAtUnix) * 1000), 61),
-    right("EXPIRES", 7, expiresIn, 42),
-    right("ISLANDS", 7, islandsOf, 100),
-    right("TERM", 4, ({ tcTerm }) => String(tcTerm), 110),
-    column("PARTICIPANTS", 12, participantsOf, { grow: 1, from: 86 }),
+    right("APPLIED", 7, appliedText, { minWindowWidth: 70 }),
+    right("AGE", 7, ({ createdAtUnix }) => ageText((nowSeconds - createdAtUnix) * 1000), {
+      minWindowWidth: 61,
+    }),
+    right("EXPIRES", 7, expiresIn, { minWindowWidth: 42 }),
+    right("ISLANDS", 7, islandsOf, { minWindowWidth: 100 }),
+    right("TERM", 4, ({ tcTerm }) => String(tcTerm), { minWindowWidth: 110 }),
+    column("PARTICIPANTS", 12, participantsOf, { grow: 1, minWindowWidth: 86 }),
   ];
   return table(columns, state.size.columns, shown);
 }
@@ -255,8 +257,8 @@ const eventColumns: readonly Column<StoreEvent>[] = [
   column("TIME", 8, ({ atUnixMs }) => span(clockText(atUnixMs), "faint")),
   column("WHAT", 15, ({ kind }) => span(kind.replaceAll("_", " "), toneOf(kind))),
   column("WHERE", 11, subjectCell, { grow: 3, widthMax: 70, cut: "middle" }),
-  column("HOW", 12, detailOf, { grow: 2, from: 64 }),
-  column("TRANSACTION", 20, ({ txnId = "" }) => span(txnId, "faint"), { from: 120 }),
+  column("HOW", 12, detailOf, { grow: 2, minWindowWidth: 64 }),
+  column("TRANSACTION", 20, ({ txnId = "" }) => span(txnId, "faint"), { minWindowWidth: 120 }),
 ];
 
 function subjectCell({ namespace, key, queue, txnId }: StoreEvent): Span {
@@ -306,16 +308,16 @@ export function serverTable(context: RenderContext): readonly Line[] {
       cut: "middle",
     }),
     phaseColumn(context),
-    column("MODE", 6, ({ snapshot }) => snapshot?.mode ?? "-", { from: 70 }),
-    column("VERSION", 8, ({ snapshot }) => snapshot?.version ?? "-", { from: 62 }),
+    column("MODE", 6, ({ snapshot }) => snapshot?.mode ?? "-", { minWindowWidth: 70 }),
+    column("VERSION", 8, ({ snapshot }) => snapshot?.version ?? "-", { minWindowWidth: 62 }),
     right(
       "UP",
       7,
       ({ snapshot }) => (snapshot?.uptimeMs === undefined ? "-" : ageText(snapshot.uptimeMs)),
-      52,
+      { minWindowWidth: 52 },
     ),
-    column("PACING", 10, ({ snapshot }) => snapshot?.qrfState ?? "-", { from: 90 }),
-    column("STORE", 10, ({ snapshot }) => snapshot?.store ?? "-", { grow: 2, from: 100 }),
+    column("PACING", 10, ({ snapshot }) => snapshot?.qrfState ?? "-", { minWindowWidth: 90 }),
+    column("STORE", 10, ({ snapshot }) => snapshot?.store ?? "-", { grow: 2, minWindowWidth: 100 }),
   ];
   const { head, row } = table(columns, state.size.columns, state.servers);
   return [head, ...withSelected(state.servers.map(row), state.selections.cluster.index, state)];

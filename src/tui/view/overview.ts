@@ -202,15 +202,17 @@ function serversTable(context: RenderContext): Table<ServerState> {
     title: string,
     of: (snapshot: Snapshot) => number | undefined,
     tone: Tone,
-    from = 0,
+    minWindowWidth = 0,
   ) =>
-    right(title, 5, ({ snapshot }: ServerState) => countCell(snapshot && of(snapshot), tone), from);
+    right(title, 5, ({ snapshot }: ServerState) => countCell(snapshot && of(snapshot), tone), {
+      minWindowWidth,
+    });
   const name = (one: ServerState) => span(one.label, one === servers[focus] ? "accent" : "strong");
   const widthMax = Math.max(6, ...servers.map(({ label }) => cellWidth(label)));
   const columns: readonly Column<ServerState>[] = [
     column("", 1, (server) => statusSymbolOf(context, server)),
     column("SERVER", 6, name, { grow: 3, widthMax, cut: "middle" }),
-    { ...phaseColumn(context), from: 60 },
+    { ...phaseColumn(context), minWindowWidth: 60 },
     count("HELD", (snapshot) => snapshot.counts?.keysHeld, "plain", 70),
     count("WAIT", (snapshot) => snapshot.counts?.waiters, "caution"),
     count("DEAD", (snapshot) => stuckItemsOf(snapshot).dead, "bad"),

@@ -131,8 +131,10 @@ export function contendedBlock(state: DashboardState, rows: readonly Row[]): Blo
   const columns: readonly Column<WaiterLine>[] = [
     { ...nameColumn("WAITED FOR", all, name), cell: (one) => named(name(one)) },
     nameColumn("HOLDER", all, holder),
-    right("HELD", 7, ({ key }) => (key ? ageOf(state, (key.acquiredAtUnix ?? 0) * 1000) : ""), 66),
-    right("LEFT", 7, left, 100),
+    right("HELD", 7, ({ key }) => (key ? ageOf(state, (key.acquiredAtUnix ?? 0) * 1000) : ""), {
+      minWindowWidth: 66,
+    }),
+    right("LEFT", 7, left, { minWindowWidth: 100 }),
     {
       ...nameColumn("WAITERS", all, ({ who }) => who),
       width: 9,

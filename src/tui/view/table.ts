@@ -15,7 +15,7 @@ export interface Column<Row> {
   /** Where overlong text is truncated; by default at the end. */
   readonly cut?: "middle";
   /** The column is hidden in windows narrower than this. */
-  readonly from?: number;
+  readonly minWindowWidth?: number;
   readonly cell: (row: Row, width: number) => Span | string | readonly Span[];
 }
 
@@ -34,8 +34,13 @@ export function column<Item>(
 }
 
 /** A column of numbers and times. */
-export function right<Item>(title: string, width: number, cell: Column<Item>["cell"], from = 0) {
-  return column(title, width, cell, { align: "right", from });
+export function right<Item>(
+  title: string,
+  width: number,
+  cell: Column<Item>["cell"],
+  more: Partial<Column<Item>> = {},
+): Column<Item> {
+  return column(title, width, cell, { align: "right", ...more });
 }
 
 /** A count, in `tone` unless it is zero or unknown. */
@@ -53,7 +58,7 @@ export function table<Row>(
   width: number,
   rows: readonly Row[] = [],
 ): Table<Row> {
-  const shown = columns.filter(({ from = 0 }) => width >= from);
+  const shown = columns.filter(({ minWindowWidth = 0 }) => width >= minWindowWidth);
   const widths = redistribute(shown, initialWidths(shown, width), rows);
   const lay = (cells: readonly (readonly Span[])[]): Line =>
     line(" ", ...cells.flatMap((cell, at) => (at === 0 ? cell : [span(gap), ...cell])));
