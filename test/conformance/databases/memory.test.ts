@@ -9,7 +9,13 @@ const [shop, billing] = [memoryFixtures("shop"), memoryFixtures("billing")];
 
 describeCases("a decider, inline", deciderCases(shop.decider));
 describeCases("a further database, inline", furtherCases(billing.further, shop.decider));
-describeCases("a decider, over HTTP", deciderCases({ ...shop.decider, openStore: servedStore }));
+// These have every kind of request and response. The long tier runs all cases over HTTP.
+const overHttp = ["X1", "X4", "X6", "X7", "X10", "X13", "X16"];
+const served = deciderCases({ ...shop.decider, openStore: servedStore });
+describeCases(
+  "a decider, over HTTP",
+  served.filter(({ id }) => overHttp.includes(id)),
+);
 
 test("the cases leave no transaction open or prepared", () => {
   for (const { database } of [shop, billing]) {

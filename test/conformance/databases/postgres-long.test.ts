@@ -12,6 +12,7 @@ import { type SharedStore, sharedStores, storeBelow } from "../../support/shared
 import { patient } from "../lockd-suite.ts";
 import { openInline, openServer } from "../shared/open-store.ts";
 import { describeCases, restartable, servedStore } from "./fixtures.ts";
+import { memoryFixtures } from "./memory-fixture.ts";
 import { isSlow, postgresFixtures } from "./postgres-fixture.ts";
 
 // With this delay, a commit that is not synchronous is all but sure to be lost in a crash.
@@ -35,6 +36,10 @@ describeCases("a decider, over HTTP", deciderCases(served));
 describeCases(
   "a further database, inline",
   furtherCases(billing.further, shop.decider).filter(isSlow),
+);
+describeCases(
+  "a decider in memory, over HTTP",
+  deciderCases({ ...memoryFixtures("shop").decider, openStore: servedStore }),
 );
 describeCases("a further database, over HTTP", furtherCases(billing.further, served));
 
