@@ -182,7 +182,8 @@ export class RunningTransaction implements Transaction {
         this.mayHaveCommitted = state === "commit" || mayBeAcked;
         return state;
       }
-      await this.#each((part) => part.releaseAll());
+      // A plain release would commit a change that is still on its way, or whose call has failed.
+      await this.#each((part) => part.releaseAll(true));
     } catch (error) {
       const fields = { txn_id: this.txnId, error: String(error) };
       logger.warn("client.transaction.rollback_failed", fields);

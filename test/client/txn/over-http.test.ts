@@ -1,5 +1,5 @@
 /** client.transaction against a real server: many clients, messages, lost responses. */
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
 import { LockdApiError } from "../../../src/api/errors.ts";
 import type { LockdClient } from "../../../src/client/types.ts";
 import { createClient } from "../../../src/index.ts";
@@ -15,6 +15,25 @@ beforeAll(async () => {
 afterAll(async () => {
   await client.close();
   await server.stop();
+});
+
+test("a body that throws commits no change whose response it has not seen yet", async () => {
+  const update = server.lockd.update.bind(server.lockd);
+  const [staged, released] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  const slow = vi.spyOn(server.lockd, "update").mockImplementation(async (...args) => {
+    const result = await update(...args);
+    staged.resolve();
+    await released.promise;
+    return result;
+  });
+  const failing = client.transaction(async (tx) => {
+    const key = await tx.acquire("in-flight");
+    await Promise.all([key.save({ n: 1 }), staged.promise.then(() => Promise.reject("failed"))]);
+  });
+  await expect(failing).rejects.toBe("failed");
+  released.resolve();
+  slow.mockRestore();
+  expect(await client.loadOr("in-flight", null)).toBeNull();
 });
 
 test("many clients take the same keys in any order: none waits, no count is lost", async () => {

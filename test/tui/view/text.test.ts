@@ -99,7 +99,7 @@ test("columns share what is left over, and the unimportant ones leave first", ()
   const columns = [
     { title: "NAME", width: 4, grow: 1, cell: (row: string) => row },
     { title: "N", width: 3, align: "right" as const, cell: () => "7" },
-    { title: "MORE", width: 4, from: 30, cell: () => "x" },
+    { title: "MORE", width: 4, minWindowWidth: 30, cell: () => "x" },
   ];
   const narrow = table(columns, 20);
   expect(lineText(narrow.head)).toBe(" NAME             N");
