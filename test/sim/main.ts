@@ -8,6 +8,7 @@ import { bankCampaign, replayBank } from "./bank/main.ts";
 import { regressionSeeds } from "./campaign.ts";
 import { runClockSeed } from "./clock/world.ts";
 import { coreWorld } from "./core-main.ts";
+import { runDatabasesSeed } from "./databases/world.ts";
 import { runIslandsSeed } from "./islands/world.ts";
 import { runEnginesSeed } from "./log/engine-worlds.ts";
 import { runLogSeed } from "./log/world.ts";
@@ -42,6 +43,8 @@ const { values } = parseArgs({
     "log-engines-seeds": { type: "string", default: "18" },
     islands: { type: "boolean", default: false },
     "islands-seeds": { type: "string", default: "60" },
+    databases: { type: "boolean", default: false },
+    "databases-seeds": { type: "string", default: "60" },
     tier: { type: "string" },
     trace: { type: "boolean", default: false },
   },
@@ -141,6 +144,12 @@ const others: readonly WorldEntry[] = [
     world: plainWorld({ flag: "islands", run: runIslandsSeed, counts: ({ counts }) => counts }),
     isChosen: values.islands,
     seeds: values["islands-seeds"],
+  },
+  {
+    flag: "databases",
+    world: plainWorld({ flag: "databases", run: runDatabasesSeed, counts: ({ counts }) => counts }),
+    isChosen: values.databases,
+    seeds: values["databases-seeds"],
   },
 ];
 

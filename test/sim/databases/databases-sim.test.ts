@@ -1,0 +1,24 @@
+import { expect, test } from "vitest";
+import { codeOf, hunt } from "./hunt.ts";
+import { databaseMutants } from "./mutants.ts";
+import { runDatabasesSeed } from "./world.ts";
+
+test("the same seed gives the same trace, also in a copy of the source", async () => {
+  const one = await runDatabasesSeed(2);
+  const copy = await runDatabasesSeed(2, { code: await codeOf({ patches: [] }) });
+  expect(copy.traceHash).toBe(one.traceHash);
+  expect(one.counts.committed).toBeGreaterThan(5);
+});
+
+test.each(Object.entries(databaseMutants))(
+  "found within the budget: %s",
+  { timeout: 600_000 },
+  async (_name, mutant) => {
+    const report = await hunt(mutant);
+    expect(report).toBeDefined();
+    // A patch that only breaks the code proves nothing.
+    expect(report?.violations[0]?.property).not.toBe("no crash");
+    const { violations } = await runDatabasesSeed(report?.seed ?? 0, { plan: mutant.plan });
+    expect(violations).toEqual([]);
+  },
+);

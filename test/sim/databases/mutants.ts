@@ -1,0 +1,217 @@
+/** Each rule of the protocol, taken away in a copy of the source or in the database's adapter. */
+import type { Rule } from "../../model/databases/rules.ts";
+import type { Patch } from "../patched-source.ts";
+import type { Neglect } from "./stage.ts";
+import type { Troubles } from "./troubles.ts";
+
+export interface DatabaseMutant {
+  readonly patches?: readonly Patch[];
+  readonly neglect?: Neglect;
+  /** The faults under which it shows soonest. */
+  readonly plan: Troubles;
+}
+
+const [sql, participants, recovery] = [
+  "client/database/sql-transaction",
+  "client/database/participants",
+  "client/database/recovery",
+];
+const running = "client/txn/running-transaction";
+const decide = "engine/transactions/decide/decide-txn";
+const applier = "engine/transactions/apply/participant-applier";
+
+function plan(
+  focus: readonly string[],
+  enabled: Troubles["enabled"],
+  rates: Troubles["rates"] = new Map(),
+): Troubles {
+  return { focus, enabled, rates };
+}
+
+const lostResponses = new Map([["sql-response-lost", 0.03]] as const);
+const lateRequests = new Map([["sql-request-late", 0.03]] as const);
+
+const frozenAfter = (...steps: string[]) => plan(steps, ["program-frozen"]);
+const killedAfter = (...steps: string[]) => plan(steps, ["program-killed"]);
+const crashAfter = (...steps: string[]) => plan(steps, ["database-crashed"]);
+const unsureAndFrozen = plan(["commit", "list prepared"], ["program-frozen"], lostResponses);
+const misled = plan(["commit", "decide pending"], ["program-frozen", "pool-misled"]);
+
+/** Conditions on a row's id, as source text. */
+const ofStore = (id: string): string => `!${id}.includes("@")`;
+const ofFurther = (id: string): string => `/@(stock|ledger)/.test(${id})`;
+type Condition = typeof ofStore;
+
+const rowIds = "this.#participants.map(({ rowId }) => rowId)";
+
+const lateRows = (isLate: Condition): Patch[] => [
+  [sql, rowIds, `${rowIds}.filter((id) => !(${isLate("id")}))`],
+  [
+    sql,
+    "await deciding.commit();",
+    `await deciding.prepare(${rowIds}.filter((id) => ${isLate("id")}))
+      .catch((error) => deciding.rollback().then(() => Promise.reject(error)));
+    await deciding.commit();`,
+  ],
+];
+
+const unconfirmed = (isIgnored: Condition): Patch[] => [
+  [
+    sql,
+    "prepared.find((result) => ",
+    `prepared.find((result, at) => !(${isIgnored("this.#participants[at].rowId")}) && `,
+  ],
+];
+
+const followsFirstRow = (does: Condition): Patch[] => [
+  [
+    sql,
+    "adapter.outcome(participant.rowId)",
+    `adapter.outcome((${does("participant.rowId")}
+      ? this.#participants.find((one) => ${does("one.rowId")})
+      : participant).rowId)`,
+  ],
+];
+
+const deletesFirst = (does: Condition): Patch[] => [
+  [
+    sql,
+    "const outcome = await participant.report(",
+    `if (${does("participant.rowId")}) await this.#recovery.forget(participant.rowId);
+    const outcome = await participant.report(`,
+  ],
+];
+
+/** All but the last have the names of the rules in `test/model/databases/rules.ts`. */
+export const databaseMutants: Readonly<Record<Rule | "failedBodyDiscards", DatabaseMutant>> = {
+  rowBeforePrepare: { patches: lateRows(ofStore), plan: frozenAfter("decide pending") },
+  synchronousCommit: { neglect: { decider: "durable" }, plan: crashAfter("commit") },
+  idleTimeout: { neglect: { decider: "idleLimit" }, plan: frozenAfter("decide pending") },
+  allStoresConfirm: { patches: unconfirmed(ofStore), plan: frozenAfter("write rows") },
+  deciderRepeated: {
+    patches: [[participants, "result.decider === decider", "true"]],
+    plan: plan(["write rows", "decide pending"], ["server-older", "program-frozen"]),
+  },
+  leasesChecked: {
+    patches: [[applier, "!== txnId) throw lost(one);", "!== txnId) return [];"]],
+    plan: frozenAfter("write rows"),
+  },
+  unchangedKeysHeld: {
+    patches: [[applier, "lease.explicit && record.staged !== undefined", "true"]],
+    plan: frozenAfter("decide pending"),
+  },
+  onlyDeciderEnds: {
+    patches: [
+      [decide, "<= nowMs && !isPrepared(record)", "<= nowMs"],
+      [
+        decide,
+        "if (isPrepared(record))",
+        'if (isPrepared(record) && (decider || state === "pending"))',
+      ],
+    ],
+    plan: frozenAfter("decide pending"),
+  },
+  lateCommitStands: {
+    patches: [[decide, " && !isPrepared(base)", ""]],
+    plan: frozenAfter("decide pending"),
+  },
+  finishedStaysFinished: {
+    patches: [[decide, "if (decider === undefined || (", "if (!decider || !record || ("]],
+    plan: plan(["write rows", "commit"], ["program-frozen", "program-killed"], lostResponses),
+  },
+  lookUpAfterError: {
+    patches: [[sql, "(await this.#lookUpOutcome(cause))", '"rollback"']],
+    plan: plan(["commit"], [], lostResponses),
+  },
+  lookUpWaits: { neglect: { decider: "askByWriting" }, plan: frozenAfter("decide pending") },
+  sameDecider: { neglect: { decider: "sameDatabase" }, plan: misled },
+  ownRow: { patches: followsFirstRow(ofStore), plan: unsureAndFrozen },
+  storeConfirmsRollback: {
+    patches: [
+      [
+        sql,
+        'if (state === "commit") outcomes',
+        `if (state === "commit" || ${ofStore("participant.rowId")}) outcomes`,
+      ],
+    ],
+    plan: unsureAndFrozen,
+  },
+  deleteAfterReport: { patches: deletesFirst(ofStore), plan: plan(["commit"], ["server-crashed"]) },
+
+  furtherRowBeforePrepare: { patches: lateRows(ofFurther), plan: frozenAfter("prepare") },
+  allFurtherConfirm: { patches: unconfirmed(ofFurther), plan: crashAfter("write rows") },
+  durablePrepare: { neglect: { further: "durablePrepare" }, plan: crashAfter("commit") },
+  durableReport: { neglect: { durableReport: true }, plan: crashAfter("commit prepared") },
+  sameFurther: { neglect: { further: "sameDatabase" }, plan: misled },
+  absentIsSuccess: {
+    neglect: { further: "absentIsSuccess" },
+    plan: killedAfter("commit prepared"),
+  },
+  listedByDecider: { neglect: { further: "ownDecider" }, plan: frozenAfter("prepare") },
+  recoveryLists: {
+    patches: [[recovery, "await manager.prepared(decider)", "[]"]],
+    plan: plan(["prepare"], [], lateRequests),
+  },
+  leftOverRows: {
+    patches: [[recovery, "of this.#pages())", "of [])"]],
+    plan: killedAfter("commit prepared"),
+  },
+  furtherOwnRow: { patches: followsFirstRow(ofFurther), plan: unsureAndFrozen },
+  rowNamesDatabase: {
+    patches: [
+      [
+        recovery,
+        "manager && databaseParticipant(manager,",
+        'manager && databaseParticipant({ ...this.#managers.get("stock"), name: database },',
+      ],
+    ],
+    plan: plan(["commit"], ["program-killed", "program-frozen", "database-crashed"]),
+  },
+  furtherDeleteAfterReport: { patches: deletesFirst(ofFurther), plan: crashAfter("commit") },
+  furtherConfirmsRollback: {
+    patches: [[participants, "isCertain ? state : undefined", "state"]],
+    plan: unsureAndFrozen,
+  },
+  listAfterLookUp: {
+    patches: [
+      [
+        participants,
+        "(await manager.prepared(decider))",
+        "(this.listed ?? (await manager.prepared(decider)))",
+      ],
+      [
+        participants,
+        "async report(state) {",
+        "async list() { this.listed = await manager.prepared(decider); }, async report(state) {",
+      ],
+      [sql, "const state = await retry(", "await participant.list?.(); const state = await retry("],
+    ],
+    plan: unsureAndFrozen,
+  },
+  listOnPrimary: { neglect: { further: "noStandby" }, plan: misled },
+  furtherBeforeStores: {
+    patches: [[recovery, "await this.#commitFurther(txnId)", ""]],
+    plan: killedAfter("commit"),
+  },
+
+  sqlOnlyRow: {
+    patches: [[sql, rowIds, `${rowIds}.filter((id) => !id.endsWith(decider))`]],
+    plan: plan(["commit"], [], lostResponses),
+  },
+  sqlOnlyRowKept: {
+    patches: [
+      [
+        recovery,
+        "const manager = this.#managers.get(database);",
+        `if (database === this.adapter.decider) return { report() {} };
+        const manager = this.#managers.get(database);`,
+      ],
+    ],
+    plan: plan(["commit"], ["program-frozen", "program-killed"], lostResponses),
+  },
+
+  failedBodyDiscards: {
+    patches: [[running, "releaseAll(true));\n    } catch", "releaseAll());\n    } catch"]],
+    plan: plan([], []),
+  },
+};
