@@ -84,6 +84,9 @@ export const slowFiles = [
 
 /** What the 25 minutes of `.ci/run` have no room for. The simulator's files test its checkers. */
 export const longFiles = [
+  "test/client/database/postgres-drivers.test.ts",
+  "test/client/database/postgres-pools.test.ts",
+  "test/client/database/postgres-servers.test.ts",
   "test/conformance/databases/postgres-long.test.ts",
   "test/conformance/shared/postgres-set-ups.test.ts",
   "test/conformance/shared/pgbouncer-set-ups.test.ts",
@@ -93,6 +96,7 @@ export const longFiles = [
   "test/conformance/shared/azurite-sas-set-ups.test.ts",
   "test/docs/backup.test.ts",
   "test/sim/bank/bank-sim.test.ts",
+  "test/sim/databases/databases-sim.test.ts",
   "test/sim/log/log-sim.test.ts",
   "test/sim/queue/queue-sim.test.ts",
   "test/sim/sim.test.ts",
