@@ -1,6 +1,8 @@
 import { JsonText } from "../api/json-text.ts";
+import { emptyInput } from "../api/usage-error.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { Flags, requiredArg } from "../cli/flags.ts";
+import { parseFailure } from "../cli/grammar.ts";
 import { commandInput } from "../cli/input/input.ts";
 import { fileText } from "../cli/input/input-text.ts";
 import { ownWords } from "../cli/output/eval-output.ts";
@@ -29,7 +31,7 @@ export default class Sql extends BaseCommand {
   ];
   static override args = { text: requiredArg("one SQL statement") };
   static override flags = {
-    null: Flags.string({ description: "a PARAMETER that equals this word is NULL" }),
+    null: Flags.string({ description: "a PARAMETER that equals WORD is NULL", helpValue: "WORD" }),
     file: Flags.string({
       char: "f",
       multiple: true,
@@ -44,8 +46,10 @@ export default class Sql extends BaseCommand {
     const { flags, args } = await this.parse(Sql, this.argv.slice(0, end));
     supervisorSocket(process.env);
     const parameters = this.argv.slice(end).map((word) => (word === flags.null ? null : word));
-    for (const input of (flags.file ?? []).map(commandInput)) {
+    for (const file of flags.file ?? []) {
+      const input = commandInput(file);
       const bytes = Buffer.from(await input.bytes());
+      if (file === "-" && bytes.length === 0) throw emptyInput(input.name);
       parameters.push(flags.binary ? `\\x${bytes.toString("hex")}` : fileText(bytes, input.name));
     }
     const { rows, ...result } = await sendSql({ text: args.text, parameters }, process.env);
@@ -56,7 +60,7 @@ export default class Sql extends BaseCommand {
   /** A script without `set -e` goes on, so the supervisor must learn of every failure. */
   protected override async reportFailure(failed: unknown): Promise<void> {
     await super.reportFailure(failed);
-    const { code: error, detail } = describeFailure(failed);
+    const { code: error, detail } = describeFailure(parseFailure(failed, this.context.id));
     await sendSql({ error, detail }, process.env).catch(() => {});
   }
 }

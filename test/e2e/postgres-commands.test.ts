@@ -46,7 +46,7 @@ test("rows are printed without loss, and parameters arrive as they are", async (
 test.for([
   ["lockd sql COMMIT", 2, "COMMIT is not allowed"],
   ["lockd sql 'SELECT 1; COMMIT'", 12, "cannot insert multiple commands"],
-  ["lockd sql -f missing 'SELECT $1'", 2, "missing cannot be read"],
+  ["lockd sql --nul x 'SELECT 1'", 2, "unknown flag --nul"],
 ] as const)("after %s a run commits nothing", async ([line, exitCode, text], context) => {
   const shop = await Shop.open(context);
   const { code, stderr } = await shop.supervise("run k", `insert a; ${line}; true`).ended;

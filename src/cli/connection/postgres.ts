@@ -69,8 +69,10 @@ export async function withRecovery<T>(
   const { postgresAdapter } = await import("../../client/database/postgres/adapter.ts");
   const { Recovery } = await import("../../client/database/recovery.ts");
   const { SystemClock } = await import("../../platform/clock.ts");
-  const warn = (event: string, { txn_id, error }: Readonly<Record<string, unknown>> = {}) =>
-    say([txn_id, warnings[event] ?? event, error].filter((part) => part !== undefined).join(": "));
+  const warn = (event: string, { txn_id, error = "" }: Readonly<Record<string, unknown>> = {}) => {
+    const parts = [txn_id, warnings[event] ?? event, String(error).replace(/^\w*Error: /, "")];
+    say(parts.filter(Boolean).join(": "));
+  };
   const deps = { clock: new SystemClock(), logger: { warn }, onSettled };
   const adapter = await postgresAdapter(await poolOf(database, transactions));
   const recovery = new Recovery({ ...deps, transactions: lockd.transactions }, adapter);

@@ -122,9 +122,10 @@ async function targetFindings(input: ConnectInput, version: string): Promise<Fin
 }
 
 async function databaseFindings(input: ConnectInput): Promise<Finding[]> {
+  // A wrong context is reported by `targetFindings`.
+  const database = await namedDatabase(input).catch(() => undefined);
+  if (database === undefined) return [];
   try {
-    const database = await namedDatabase(input);
-    if (database === undefined) return [];
     const { inspectPostgres } = await import("../../client/database/postgres/inspect.ts");
     const found = await inspectPostgres(await poolOf(database));
     return found.map(({ check, ...finding }) => ({ name: check, ...finding }));

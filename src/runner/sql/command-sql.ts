@@ -87,6 +87,11 @@ export class CommandSql {
     });
   }
 
+  /** Ends whatever the database is doing. If that is the `COMMIT`, its outcome is looked up. */
+  abandon(): void {
+    this.#fail(failure("txn_conflict", "the worker was stopped before the database had finished"));
+  }
+
   async #run(statement: Statement, socket: Socket): Promise<StatementResult> {
     this.#assertNotFailed();
     refuseStatement(statement.text);
@@ -123,9 +128,7 @@ export class CommandSql {
     const text = [`${reasonOf(cause)} (SQLSTATE ${state})`, detail, hint]
       .filter(Boolean)
       .join("; ");
-    // 08P01 counts as a failed connection, but is also sent for a wrong number of parameters.
-    const isOwn = state === "08P01" || !this.#transaction.isTransient(cause);
-    if (isOwn) return failure("sql_failed", text, { cause });
+    if (!this.#transaction.isTransient(cause)) return failure("sql_failed", text, { cause });
     return state.startsWith("40")
       ? failure("txn_conflict", text, { cause })
       : databaseFailure(cause);

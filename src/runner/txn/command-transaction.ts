@@ -101,6 +101,11 @@ export class CommandTransaction extends DelegatedTransaction {
     return await this.#sql?.finish(commit && (await this.asParticipant(commit.message)), leftMs);
   }
 
+  /** For a supervisor that is exiting: do not wait for a database that hangs. */
+  abandonSql(): void {
+    this.#sql?.abandon();
+  }
+
   /**
    * Commits. Over islands `held` and the nested keys are renewed meanwhile: an election may outlast
    * their leases, and an island whose leases end asks for a rollback.

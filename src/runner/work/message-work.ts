@@ -70,6 +70,7 @@ export class MessageWork {
     this.#isCancelled = true;
     this.#command?.abandon();
     this.#command?.kill();
+    this.#held.transaction?.abandonSql();
   }
 
   async #run(): Promise<unknown | undefined> {
