@@ -190,7 +190,7 @@ export function arrangeWords(
 /** The flags of `lockd sql` that take a value. */
 const sqlShapes = [
   { name: "null", takesValue: true },
-  { name: "file", char: "f", takesValue: true },
+  { name: "param-file", takesValue: true },
 ];
 
 /**

@@ -9,13 +9,14 @@ const timeoutDefault = "5s";
 export default class Doctor extends BaseCommand {
   static override summary = "Check this setup for problems, and suggest fixes";
   static override description =
-    "Versions, config file, permissions, bundles (expiry within 30 days, rights, revocation), " +
-    "the store (with verify store, encryption and its keys, file system, space, speed of a " +
-    "synced write, socket; of a shared log also who owns it and whether that server responds) or " +
-    "the servers that commands would use (latency, version, clock, owner or standby and how far " +
-    "behind), open files, leftovers of killed workers, the clock. With --postgres also the " +
-    "database: login, schema, rights, durability, old outcome rows. Changes nothing: its probes " +
-    "are removed again. Exit code 1 when something fails; with --strict also for warnings.";
+    "Checks versions, config file, permissions, bundles (expiry within 30 days, rights, " +
+    "revocation), the store (with verify store, encryption and its keys, file system, space, " +
+    "speed of a synced write, socket; of a shared log also who owns it and whether that server " +
+    "responds) or the servers that commands would use (latency, version, clock, owner or standby " +
+    "and how far behind), open files, leftovers of killed workers, the clock. With --postgres " +
+    "also the database: login, schema, rights, durability, old outcome rows. Changes nothing: " +
+    "its probes are removed again. Exit code 1 when something fails; with --strict also for " +
+    "warnings.";
   static override examples = [
     "lockd doctor",
     "lockd doctor -s http://locks-1:9341,http://locks-2:9341",

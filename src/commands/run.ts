@@ -12,10 +12,11 @@ import { defaultOwner } from "../client/call-options.ts";
 export default class Run extends BaseCommand {
   static override summary = "Run a command while holding a key";
   static override description =
-    "Waits for the key, and ends with the command's exit code (busy: 5). The command is killed " +
-    "before anyone else can get a key. What it does under $LOCKD_TXN_ID is committed when it " +
-    "ends with 0, else rolled back; on another island it adds --island NAME. With --postgres, " +
-    "`lockd sql` and `lockd enqueue` join that transaction, and the command may not decide it.";
+    "Waits for the key, and exits with the command's exit code, or 5 if the key stays held. The " +
+    "command is stopped before its lease expires. Its changes in the transaction $LOCKD_TXN_ID " +
+    "are committed if it exits with 0, and otherwise rolled back. To change a key on another " +
+    "island, it passes --island NAME. With --postgres, `lockd sql` and `lockd enqueue` join that " +
+    "transaction, and the command may not decide it.";
   static override usage = "run KEY [FLAGS] -- COMMAND [ARGUMENTS...]";
   static override examples = [
     "lockd run nightly -- ./backup.sh",

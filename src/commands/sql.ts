@@ -25,16 +25,18 @@ export default class Sql extends BaseCommand {
     "lockd sql 'INSERT INTO orders VALUES ($1, $2)' 17 \"$item\"",
     "lockd sql 'SELECT id FROM orders' | jq -r .id",
     "lockd sql --null '' 'UPDATE orders SET note = $1' \"$note\"",
-    "lockd sql -f - 'INSERT INTO events VALUES ($1, $2)' \"$LOCKD_QUEUE_MESSAGE_ID\"",
-    "lockd sql --binary -f photo.jpg 'INSERT INTO photos VALUES ($1)'",
+    "lockd sql --param-file - 'INSERT INTO events VALUES ($1, $2)' \"$id\"",
+    "lockd sql --binary --param-file photo.jpg 'INSERT INTO photos VALUES ($1)'",
     "lockd sql --json 'DELETE FROM orders WHERE done' | jq .row_count",
   ];
+  static override strict = false;
   static override args = { text: requiredArg("one SQL statement") };
   static override flags = {
     null: Flags.string({ description: "a PARAMETER that equals WORD is NULL", helpValue: "WORD" }),
-    file: Flags.string({
-      char: "f",
+    "param-file": Flags.string({
+      helpValue: "FILE",
       multiple: true,
+      multipleNonGreedy: true,
       description: "file with one more parameter, after the others; - for stdin; repeatable",
     }),
     binary: Flags.boolean({ description: "the files are values of type bytea, not text" }),
@@ -46,7 +48,7 @@ export default class Sql extends BaseCommand {
     const { flags, args } = await this.parse(Sql, this.argv.slice(0, end));
     supervisorSocket(process.env);
     const parameters = this.argv.slice(end).map((word) => (word === flags.null ? null : word));
-    for (const file of flags.file ?? []) {
+    for (const file of flags["param-file"] ?? []) {
       const input = commandInput(file);
       const bytes = Buffer.from(await input.bytes());
       if (file === "-" && bytes.length === 0) throw emptyInput(input.name);

@@ -11,13 +11,13 @@ import { workFlags, workOptionsOf } from "../cli/work/work-options.ts";
 export default class Work extends BaseCommand {
   static override summary = "Run a command for each message of a queue";
   static override description =
-    "The payload is the command's standard input, LOCKD_QUEUE_* tell the rest. Exit code 0: the " +
-    "message is done; 75: later; any other: it failed. The message's lease is extended while " +
-    "the command runs, and the command is killed before anyone else can get the message. On " +
-    "SIGTERM or SIGINT nothing more is taken, and commands have --close-timeout to end. " +
-    "--transaction: what `lockd enqueue` sends and what is changed under `lockd acquire` in the " +
-    "command is committed with the message by exit code 0, and rolled back with it by any other. " +
-    "--postgres: so is what `lockd sql` does.";
+    "The command gets the payload on standard input, and the message's details in LOCKD_QUEUE_* " +
+    "variables. Its exit code 0 acknowledges the message, 75 defers it, and any other counts as " +
+    "a failure. The message's lease is extended while the command runs, and the command is " +
+    "stopped before that lease expires. On SIGTERM or SIGINT the worker takes no more messages, " +
+    "and commands have --close-timeout to end. With --transaction, exit code 0 commits the ack " +
+    "together with the messages that the command enqueues and the keys that it changes; any " +
+    "other rolls them back. --postgres adds the statements of `lockd sql` to that transaction.";
   static override usage = "work QUEUE [FLAGS] -- COMMAND [ARGUMENTS...]";
   static override hiddenAliases = ["queue:work", "q:work"];
   static override examples = [

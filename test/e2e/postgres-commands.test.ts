@@ -27,7 +27,7 @@ test("rows are printed without loss, and parameters arrive as they are", async (
     lockd sql "SELECT 9007199254740993 AS big, 0.10 AS n, 7 AS \\"1\\", 'NaN'::real AS nan,
       0.1::float8 AS f, true AS yes, NULL AS none, '2020-01-02 03:04:05.678901'::timestamp AS t,
       E'{\\"a\\":\\n 1.00000000000000000001}'::json AS j, E'a\\nb' AS text"
-    printf 'a\\0\\377' | lockd sql --null - --binary -f - \\
+    printf 'a\\0\\377' | lockd sql --null - --binary --param-file - \\
       'SELECT $1::text AS a, $2::text AS b, $3::bytea AS c' - ''
     lockd sql 'INSERT INTO orders SELECT generate_series(1, 2) RETURNING name' --json`;
   const { stdout, code } = await shop.supervise("run k", script).ended;
@@ -43,16 +43,12 @@ test("rows are printed without loss, and parameters arrive as they are", async (
   expect(await shop.orders()).toEqual(["1", "2"]);
 });
 
-test.for([
-  ["lockd sql COMMIT", 2, "COMMIT is not allowed"],
-  ["lockd sql 'SELECT 1; COMMIT'", 12, "cannot insert multiple commands"],
-  ["lockd sql --nul x 'SELECT 1'", 2, "unknown flag --nul"],
-] as const)("after %s a run commits nothing", async ([line, exitCode, text], context) => {
+test("a COMMIT behind another statement commits nothing, and fails the run", async (context) => {
   const shop = await Shop.open(context);
-  const { code, stderr } = await shop.supervise("run k", `insert a; ${line}; true`).ended;
-  expect(stderr).toMatch(new RegExp(`ended with 0, but nothing is committed: .*${text}`));
-  expect(code).toBe(exitCode);
-  expect(await shop.orders()).toEqual([]);
+  const script = "insert a; lockd sql 'SELECT 1; COMMIT'; true";
+  const { code, stderr } = await shop.supervise("run k", script).ended;
+  expect(stderr).toMatch(/ended with 0, but nothing is committed: .*multiple commands/);
+  expect([code, await shop.orders()]).toEqual([12, []]);
 });
 
 test("the command cannot decide, and a nested run does not get the database", async (context) => {

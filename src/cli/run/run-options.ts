@@ -31,14 +31,14 @@ export const runFlags = {
     description: "one transaction over islands; implied by KEY@ISLAND",
   }),
   postgres: postgresFlag("commit with lockd sql in this database; or none"),
-  ttl: Flags.string({ description: "lease time, renewed while it runs", default: "30s" }),
-  owner: Flags.string({ description: "who holds it; default <hostname>-<pid>" }),
+  ttl: Flags.string({ description: "lease time; renewed while the command runs", default: "30s" }),
+  owner: Flags.string({ description: "holder's name; default <hostname>-<pid>" }),
   "commit-on": Flags.string({
-    description: "exit codes that commit, any, or never",
+    description: "exit codes that commit, such as 0,3; or any, or never",
     default: "0",
   }),
   "term-grace": Flags.string({
-    description: "from SIGTERM to SIGKILL; default ttl/4, 5s at most",
+    description: "time between SIGTERM and SIGKILL; default ttl/4, 5s at most",
   }),
   quiet: Flags.boolean({ char: "q", description: "suppress lockd's own messages on stderr" }),
 };

@@ -19,14 +19,14 @@ const termGraceMsDefault = 5_000;
 /** Flags of everything that runs a command for each message. */
 export const workFlags = {
   concurrency: Flags.string({ description: "commands at once", default: "1" }),
-  max: Flags.string({ description: "end after so many messages" }),
+  max: Flags.string({ description: "exit after this many messages" }),
   "max-deliveries": Flags.string({
     description: "after N deliveries, fail a message without running the command",
   }),
   "nack-delay": Flags.string({
     description:
-      "pause before a message that failed comes again, 0 for none; default 10s, then four times " +
-      "longer each time, up to 15m",
+      "pause before a failed message is delivered again, 0 for none; default 10s, then four " +
+      "times longer each time, up to 15m",
   }),
   "term-grace": Flags.string({
     description: "time between SIGTERM and SIGKILL; both come before the lease ends; default 5s",

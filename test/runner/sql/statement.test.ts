@@ -47,7 +47,8 @@ test.each([
   ["sql $1 a --json", "--json -- $1 a"],
   ["sql text --json", "--json -- text"],
   ["sql $1,$2 -- -f", "-- $1,$2 -- -f"],
-  ["-s host sql --null x -f - --binary text", "-s host --null x -f - --binary -- text"],
+  ["-s host sql --null x --binary text", "-s host --null x --binary -- text"],
+  ["sql --param-file - text", "--param-file - -- text"],
   ["sql -- text a", "-- text a"],
   ["sql --help", "--help --"],
 ])("lockd %s", (typed, arranged) => {
