@@ -84,6 +84,7 @@ export const slowFiles = [
 
 /** What the 25 minutes of `.ci/run` have no room for. The simulator's files test its checkers. */
 export const longFiles = [
+  "test/e2e/postgres-failures.test.ts",
   "test/client/database/postgres-drivers.test.ts",
   "test/client/database/postgres-pools.test.ts",
   "test/client/database/postgres-servers.test.ts",

@@ -1,0 +1,225 @@
+/** The commands with `--postgres` when statements hang, processes die or the database goes away. */
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import path from "node:path";
+import { expect, test } from "vitest";
+import { PostgresServer, postgresPassword } from "../support/postgres.ts";
+import { until } from "../support/until.ts";
+import { Shop } from "./shop.ts";
+
+const order = 'set -e; name=$(cat); insert "$name"; lockd enqueue mails -d "$name" >/dev/null';
+
+const letGo = (shop: Shop, file: string) => writeFileSync(path.join(shop.directory, file), "");
+
+async function sleepers(shop: Shop): Promise<number> {
+  const text = `SELECT FROM pg_stat_activity
+    WHERE wait_event = 'PgSleep' AND datname = current_database()`;
+  return (await shop.db.query(text)).length;
+}
+
+test("commands run at once through a server, each in a session of its own", async (context) => {
+  const shop = await Shop.open(context);
+  const server = await shop.serve(["--drain-grace", "0s"]);
+  context.onTestFinished(() => void server.child.kill("SIGKILL"));
+  shop.env.LOCKD_CLIENT_SERVER = server.url;
+  const names = ["a", "b", "c", "d", "e", "f"];
+  for (const name of names) await shop.run(["enqueue", "orders", name]);
+  const script = `${order}; lockd sql 'CREATE TEMPORARY TABLE mine ()'; await_file "$name"`;
+  const worker = shop.supervise("work orders --concurrency 4 --max 6", script);
+  for (const name of names.slice(0, 4)) await shop.reached(name);
+  // Recovery gets a connection although every command holds one.
+  await shop.killAtCommit("run k", "insert lost", "request");
+  await worker.waitForStderr("which waited for the database: rollback");
+  for (const name of names) letGo(shop, name);
+  expect((await worker.ended).stderr).not.toContain("message");
+  expect(await shop.orders()).toEqual(names);
+  expect(await shop.drain("mails")).toEqual(names.map((name) => `${name}:0`));
+});
+
+test.for(["request", "response"] as const)(
+  "the next worker settles an order whose worker died without the COMMIT's %s",
+  async (lost, context) => {
+    const shop = await Shop.open(context);
+    await shop.run(["enqueue", "orders", "a"]);
+    await shop.killAtCommit("work orders", order, lost);
+    const { stderr } = await shop.supervise("work orders --no-wait", order).ended;
+    expect(stderr).toContain(`the database: ${lost === "request" ? "rollback" : "commit"}`);
+    expect([await shop.orders(), await shop.drain("mails")]).toEqual([["a"], ["a:0"]]);
+  },
+);
+
+test("txn settle --watch prints what it settles, and ends with 0", async (context) => {
+  const shop = await Shop.open(context);
+  const watcher = shop.start(["txn", "settle", "--postgres", shop.db.url, "--watch", "--json"]);
+  context.onTestFinished(() => void watcher.child.kill("SIGKILL"));
+  await until(() => shop.db.query("TABLE lockd.outcomes"));
+  const title = readFileSync(`/proc/${watcher.child.pid}/cmdline`, "utf8");
+  expect(title).not.toContain(postgresPassword);
+  await shop.killAtCommit("run k", "insert a", "response");
+  await until(() => watcher.stdout() !== "");
+  watcher.child.kill("SIGTERM");
+  const { code, stdout } = await watcher.ended;
+  expect([code, JSON.parse(stdout).state]).toEqual([0, "commit"]);
+  expect((await shop.run(["run", "k", "--no-wait", "--", "true"])).code).toBe(0);
+});
+
+test("a worker waits for a database that is gone, and counts no failure", async (context) => {
+  const server = await PostgresServer.start(context);
+  context.onTestFinished(() => server.stop());
+  const shop = await Shop.open(context, server);
+  await shop.run(["enqueue", "orders", "a"]);
+  const script = `echo "$LOCKD_QUEUE_ATTEMPTS:$LOCKD_QUEUE_FAILURE_ATTEMPTS"
+    ${order}; await_file go`;
+  const worker = shop.supervise("work orders --max 2", script);
+  await shop.reached("go");
+  await server.kill();
+  letGo(shop, "go");
+  await worker.waitForStderr("no messages can be taken: database_unavailable");
+  await server.restart();
+  expect(await worker.ended).toMatchObject({ code: 0, stdout: "1:0\n2:0\n" });
+  expect([await shop.orders(), await shop.drain("mails")]).toEqual([["a"], ["a:0"]]);
+});
+
+test("a serialization failure is not counted against the message", async (context) => {
+  const shop = await Shop.open(context);
+  await shop.db.query("INSERT INTO orders VALUES ('a')");
+  await shop.run(["enqueue", "orders", "a"]);
+  const script = `set -e; echo "$LOCKD_QUEUE_FAILURE_ATTEMPTS"
+    lockd sql 'SET TRANSACTION ISOLATION LEVEL SERIALIZABLE'; lockd sql 'TABLE orders' >/dev/null
+    await_file go; lockd sql "UPDATE orders SET name = name || 'c'"`;
+  const worker = shop.supervise("work orders --max 2", script);
+  await shop.reached("go");
+  await shop.db.query("UPDATE orders SET name = name || 'b'");
+  letGo(shop, "go");
+  const { stdout, stderr } = await worker.ended;
+  expect(stderr).toMatch(/no failure is counted: txn_conflict: could not serialize/);
+  expect([stdout, await shop.orders()]).toEqual(["0\n0\n", ["abc"]]);
+});
+
+test.for([
+  ["a deferred constraint", "insert a; insert a", "duplicate key"],
+  ["a wrong number of parameters", "lockd sql 'SELECT $1' a b", "bind message supplies 2"],
+  ["a missing right", "lockd sql 'TABLE pg_authid'", "permission denied"],
+  ["a read-only transaction", "lockd sql 'SET TRANSACTION READ ONLY'", "read-only"],
+  ["a statement that is cut off", "timeout 5 lockd sql 'SELECT pg_sleep(600)'", "a statement"],
+] as const)("%s counts as the message's failure", async ([, script, text], context) => {
+  const shop = await Shop.open(context);
+  await shop.db.query("ALTER TABLE orders ADD UNIQUE (name) DEFERRABLE INITIALLY DEFERRED");
+  await shop.run(["enqueue", "orders", "a"]);
+  const worker = shop.supervise("work orders --max 1 --nack-delay 0", `${script}; true`);
+  expect((await worker.ended).stderr).toMatch(new RegExp(`${text}.*\\(attempt 1\\)`));
+  expect([await shop.orders(), await shop.drain("orders")]).toEqual([[], ["a:1"]]);
+});
+
+test.for([
+  ["loses its key", 6],
+  ["gets SIGTERM", 143],
+  ["is killed", null],
+] as const)("a statement that hangs ends when its run %s", async ([how, exitCode], context) => {
+  const shop = await Shop.open(context);
+  const run = shop.supervise("run k --ttl 12s", "insert a; lockd sql 'SELECT pg_sleep(600)'");
+  await until(async () => (await sleepers(shop)) === 1);
+  if (how === "loses its key") await shop.run(["release", "k", "--force", "--yes"]);
+  else run.child.kill(how === "is killed" ? "SIGKILL" : "SIGTERM");
+  expect((await run.ended).code).toBe(exitCode);
+  await until(async () => (await sleepers(shop)) === 0);
+  expect(await shop.orders()).toEqual([]);
+});
+
+test("a stopped worker does not wait for a deferred trigger that hangs", async (context) => {
+  const shop = await Shop.open(context);
+  await shop.db.query(`CREATE FUNCTION hang() RETURNS trigger LANGUAGE plpgsql
+      AS 'BEGIN PERFORM pg_sleep(600); RETURN NULL; END';
+    CREATE CONSTRAINT TRIGGER hang AFTER INSERT ON orders INITIALLY DEFERRED
+      FOR EACH ROW EXECUTE FUNCTION hang()`);
+  await shop.run(["enqueue", "orders", "a"]);
+  const flags = "--visibility 1h --close-timeout 1s --term-grace 1s";
+  const worker = shop.supervise(`work orders ${flags}`, order);
+  await until(async () => (await sleepers(shop)) === 1);
+  worker.child.kill("SIGTERM");
+  expect((await worker.ended).stderr).toContain("no failure is counted: txn_conflict: the worker");
+  await until(async () => (await sleepers(shop)) === 0);
+  expect([await shop.orders(), await shop.drain("mails")]).toEqual([[], []]);
+});
+
+test.for([
+  ["lockd sql COMMIT", 2, "COMMIT is not allowed"],
+  [": | lockd sql --param-file - 'SELECT $1'", 2, "stdin is empty"],
+  ["lockd sql --nul x 'SELECT 1'", 2, "unknown flag --nul"],
+] as const)("after %s a run commits nothing", async ([line, exitCode, text], context) => {
+  const shop = await Shop.open(context);
+  const { code, stderr } = await shop.supervise("run k", `insert a; ${line}; true`).ended;
+  expect(stderr).toMatch(new RegExp(`ended with 0, but nothing is committed: .*${text}`));
+  expect(code).toBe(exitCode);
+  expect(await shop.orders()).toEqual([]);
+});
+
+test("no SQL is committed after the key was lost, or the id committed", async (context) => {
+  const shop = await Shop.open(context);
+  const outside = "env -u LOCKD_RUN_TXN_ID lockd";
+  const lost = await shop.supervise("run k", `insert a; ${outside} release k --force --yes`).ended;
+  expect(lost.stderr).toContain("but nothing is committed: txn_conflict");
+  const script = `insert a; lockd enqueue mails a; ${outside} txn commit`;
+  const early = await shop.supervise("run k", script).ended;
+  expect(early.stderr).toContain("messages are committed, and its SQL is rolled back");
+  expect([lost.code, early.code, await shop.orders()]).toEqual([4, 4, []]);
+});
+
+test("a run whose outcome stays unknown ends with 8 and names the id", async (context) => {
+  const shop = await Shop.open(context);
+  const { proxy, url } = await shop.proxied();
+  proxy.decide = (direction, chunk) => {
+    if (direction === "request" || !chunk.includes("COMMIT\0")) return undefined;
+    proxy.serverUrl = undefined;
+    return "reset";
+  };
+  const run = shop.supervise("run k", 'printf %s "$LOCKD_TXN_ID"; insert a', url);
+  const { code, stdout: txnId, stderr } = await run.ended;
+  expect(stderr).toContain(`it is not known whether transaction ${txnId} is committed`);
+  expect(code).toBe(8);
+  expect((await shop.run(["run", "k", "--no-wait", "--", "true"])).code).toBe(5);
+  const settled = await shop.run(["txn", "settle", "--postgres", shop.db.url, "--json"]);
+  const outcome = { txn_id: txnId, state: "commit" };
+  expect(JSON.parse(settled.stdout)).toEqual({ settled: [outcome], unsettled: [] });
+}, 180_000);
+
+test("a nested run with a database of its own commits apart from the worker", async (context) => {
+  const shop = await Shop.open(context);
+  await shop.run(["enqueue", "orders", "a"]);
+  const inner = `lockd sql "INSERT INTO orders VALUES ($$)"
+    lockd enqueue mails inner; lockd ack; :`;
+  const script = `insert outer
+    lockd run k --postgres ${shop.db.bareUrl} -- sh -c '${inner}'; false`;
+  const { stderr } = await shop.supervise("work orders --max 1", script).ended;
+  expect(stderr).toContain("is decided by lockd work");
+  expect(await shop.orders()).toEqual([expect.stringMatching(/^\d+$/)]);
+  expect(await shop.drain("mails")).toEqual(["inner:0"]);
+});
+
+test("large values, a loop over many rows, and a long path for the socket", async (context) => {
+  const shop = await Shop.open(context);
+  shop.env.TMPDIR = path.join(shop.directory, "long".repeat(40));
+  mkdirSync(shop.env.TMPDIR);
+  writeFileSync(path.join(shop.directory, "large"), "é\n".repeat(2_000_000));
+  const script = `set -e
+    lockd sql --param-file large 'SELECT length($1) AS n'
+    lockd sql 'SELECT generate_series(1, 100000)' | { read -r row; insert "$row"; wc -l; }`;
+  const { code, stdout } = await shop.supervise("run k", script).ended;
+  expect({ code, stdout }).toEqual({ code: 0, stdout: '{"n":4000000}\n99999\n' });
+  expect(await shop.orders()).toEqual(['{"generate_series":1}']);
+});
+
+test("the config file names the database, and none turns it off", async (context) => {
+  const shop = await Shop.open(context);
+  shop.env.LOCKD_CONFIG = path.join(shop.directory, "config.yaml");
+  writeFileSync(shop.env.LOCKD_CONFIG, `client:\n  postgres: ${shop.db.url}\n`, { mode: 0o644 });
+  const run = (...flags: string[]) =>
+    shop.run(["run", "k", ...flags, "--", "lockd", "sql", "SELECT 1 AS n"]);
+  expect((await run()).stdout).toBe('{"n":1}\n');
+  expect((await run("--postgres", "none")).stderr).toContain("needs --postgres");
+  expect((await run("--postgres", "")).stderr).toContain("--postgres must be a URL");
+  expect((await run("--islands")).stderr).toContain("client.postgres cannot be combined");
+  const { stdout } = await shop.run(["doctor"]);
+  expect(stdout).toMatch(/^ok +postgres schema +usable/m);
+  expect(stdout).toContain("has a database's password in it and others may read it");
+  expect(stdout).not.toContain(postgresPassword);
+});
