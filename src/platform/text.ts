@@ -34,6 +34,8 @@ export function withoutSecrets(text: string): string {
       .replace(/\bpostgres(?:ql)?:\/\/\S*/gi, (url) =>
         shownPostgresUrl(url) === url ? url : url.replace(/(\/\/[^:]*:).*@/, "$1***@"),
       )
+      // A URL whose scheme is missing or mistyped.
+      .replace(/^(?!postgres(?:ql)?:\/\/)((?:p\w+:\/\/)?[\w.-]+:)(?!\/\/)\S*@/i, "$1***@")
       // A secret key of S3 may contain a slash.
       .replace(/\b((?:s3|aws|azure):\/\/)[^\s?]*@/gi, "$1***@")
       .replace(/(?<!postgres|postgresql)(:\/\/)[^/@\s,]*@/gi, "$1***@")

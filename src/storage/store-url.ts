@@ -107,7 +107,7 @@ export function storeLabel(text: string): string {
 export function parseStoreUrl(text: string): StoreUrl {
   const match = /^([a-z0-9+.-]+):\/\/([^?#]*)([?#].*)?$/i.exec(text.trim());
   if (match === null) {
-    const shown = withoutSecrets(storeLabel(text));
+    const shown = storeLabel(withoutSecrets(text));
     throw failure("invalid_store", `"${shown}" is not a store URL; write ${examples}`);
   }
   const [, written = "", rest = "", query] = match;
@@ -117,7 +117,10 @@ export function parseStoreUrl(text: string): StoreUrl {
   if (scheme === "gs" || scheme === "gcs") throw refuse(notGoogle);
   if (scheme === "https" || scheme === "http") refuseGoogle(rest, storeLabel(text));
   const known = Object.hasOwn(optionsOf, scheme) ? optionsOf[scheme] : undefined;
-  if (known === undefined) throw refuse(`the scheme ${scheme}:// is unknown; write ${examples}`);
+  if (known === undefined) {
+    const why = `the scheme ${scheme}:// is unknown; write ${examples}`;
+    throw failure("invalid_store", `"${storeLabel(withoutSecrets(text))}": ${why}`);
+  }
   if (query !== undefined && known.length === 0) throw refuse(`${scheme}:// takes no options`);
   const options = new URLSearchParams(query);
   if (scheme === "azure") return azureUrl(rest, query ?? "", refuse);

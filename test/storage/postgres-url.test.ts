@@ -55,6 +55,9 @@ test.each([
   ["postgres://app:1/hunter2@db/shop", "%3F"],
   ["postgres://app:1?hunter2@db/shop", "%3F"],
   ["postgress://app:hunter2@db/shop", "is unknown"],
+  ["postgress://app:hunter2?x@db/shop", "is unknown"],
+  ["app:hunter2@db:5432/shop", "is not a store URL"],
+  ["app:hunter2#x@db/shop", "is not a store URL"],
   ["host=db password=hunter2", "is not a store URL"],
 ])("%s is refused without showing its password", (text, cause) => {
   expect(() => parseStoreUrl(text)).toThrow(cause);
