@@ -1,6 +1,13 @@
-/** The words in which messages and views name the database that decides a transaction. */
+/** Deciders, which name the database that decides a transaction, and the words for them. */
 import { failure, type LockdApiError } from "./errors.ts";
 import type { TxnResult } from "./transactions.ts";
+
+export const deciderLengthMax = 128;
+const deciderPattern = new RegExp(`^[!-~]{1,${deciderLengthMax}}$`);
+
+export function isDecider(name: unknown): boolean {
+  return typeof name === "string" && deciderPattern.test(name);
+}
 
 /** A PostgreSQL decider is `postgres:<percent-encoded name of the database>:<its id>`. */
 const postgresPattern = /^postgres:([^:]+):[^:]+$/;

@@ -40,7 +40,7 @@ messages in one dequeue | engine/queues/requests deliveryPageMax
 rows in a list of queues | engine/queues/requests queueRowsMax
 participants of a transaction | engine/transactions/decide/decide-txn txnParticipantsMax
 unchanged keys in a transaction | engine/ports/store batchStepsMax-2 batchBytesMax
-a decider | engine/transactions/checked-txn deciderLengthMax
+a decider | api/deciders deciderLengthMax
 a backend hash | engine/transactions/checked-txn backendHashLengthMax
 rows in a list of transactions | engine/transactions/checked-txn txnListMax
 the endpoint of an island | api/endpoints endpointLengthMax

@@ -102,8 +102,9 @@ export class MemoryPool {
     this.#name = database.name;
     this.#options = options;
     const isTransient = (error: unknown): boolean => transientCodes.has(Object(error).code);
-    this.adapter = { ...this.#adapter(), isTransient };
-    this.resourceManager = { ...this.#resourceManager(), isTransient };
+    const isConflict = (error: unknown): boolean => String(Object(error).code).startsWith("40");
+    this.adapter = { ...this.#adapter(), isTransient, isConflict };
+    this.resourceManager = { ...this.#resourceManager(), isTransient, isConflict };
   }
 
   /** The program dies: its open transactions roll back, and every later call fails. */

@@ -29,7 +29,7 @@ export class RunningDatabaseTransaction<Handle>
 {
   readonly #database: OpenedDatabase<Handle>;
   readonly #options: RunOptions;
-  readonly #sql: SqlTransaction<Handle>;
+  readonly sqlTransaction: SqlTransaction<Handle>;
   /** The transactions on other stores, by the shared state of their clients. */
   readonly #others = new Map<object, RunningTransaction>();
   /** The transactions that wait for the database's outcome. Set when their rows are written. */
@@ -45,16 +45,16 @@ export class RunningDatabaseTransaction<Handle>
     super(database.client, { ...options, hasDatabase: true });
     this.#database = database;
     this.#options = { ...options, hasDatabase: true };
-    this.#sql = new SqlTransaction(database.recovery, options.txnId);
+    this.sqlTransaction = new SqlTransaction(database.recovery, options.txnId);
     guard<SqlCalls<Handle>>(this, sqlSignatures);
   }
 
-  readonly sql: SqlCalls<Handle>["sql"] = (work) => this.#sql.sql(work);
+  readonly sql: SqlCalls<Handle>["sql"] = (work) => this.sqlTransaction.sql(work);
 
   override readonly on = ((other: object) => {
     if (!this.#database.managers.has(other)) return this.#on(other);
     const sql: SqlCalls<unknown>["sql"] = (work) =>
-      this.#sql.sqlOn(other as ResourceManager<unknown>, work);
+      this.sqlTransaction.sqlOn(other as ResourceManager<unknown>, work);
     return guard({ sql }, sqlSignatures);
   }) as DatabaseTransaction<Handle>["on"] & RunningTransaction["on"];
 
@@ -65,12 +65,12 @@ export class RunningDatabaseTransaction<Handle>
   }
 
   async #checkAndWriteRows(): Promise<void> {
-    await this.#sql.finishStatements();
+    await this.sqlTransaction.finishStatements();
     const others = [...this.#others.values()];
     await Promise.all([super.checkCommit(), ...others.map((other) => other.checkCommit())]);
-    if (!this.#sql.isBegun && others.length === 0) return;
+    if (!this.sqlTransaction.isBegun && others.length === 0) return;
     const following = [this, ...others].filter(({ holdsAnything }) => holdsAnything);
-    await this.#sql.writeRows(await Promise.all(following.map((one) => one.handOver())));
+    await this.sqlTransaction.writeRows(await Promise.all(following.map((one) => one.handOver())));
     this.#following = following;
   }
 
@@ -79,28 +79,28 @@ export class RunningDatabaseTransaction<Handle>
       await this.checkCommit();
     } catch (error) {
       if ((await this.rollBack()) !== "commit") throw error;
-      if (!this.#sql.isBegun && this.#others.size === 0) return;
+      if (!this.sqlTransaction.isBegun && this.#others.size === 0) return;
       throw new CommittedWithoutSql(this.txnId, error);
     }
     // Without SQL, one store commits alone.
     if (this.#following === undefined) return await super.commit();
     try {
-      await this.#sql.commit();
+      await this.sqlTransaction.commit();
     } finally {
-      // The others may have sent an enqueue or acquire that failed, and yet took effect.
+      // A store that holds nothing may still have an enqueue or acquire of unknown outcome.
       const isFollowing = (one: RunningTransaction) => this.#following?.includes(one) === true;
       await Promise.all([
         isFollowing(this) ? this.end() : super.rollBack(),
         ...[...this.#others.values()].map((one) => (isFollowing(one) ? one.end() : one.rollBack())),
       ]);
-      this.mayHaveCommitted = this.#sql.mayHaveCommitted;
+      this.mayHaveCommitted = this.sqlTransaction.mayHaveCommitted;
     }
   }
 
   override async rollBack(): Promise<TxnState | undefined> {
     const others = [...this.#others.values()].map((other) => other.rollBack());
     const [, own, ...states] = await Promise.all([
-      this.#sql.rollBack(),
+      this.sqlTransaction.rollBack(),
       super.rollBack(),
       ...others,
     ]);
@@ -109,12 +109,7 @@ export class RunningDatabaseTransaction<Handle>
   }
 
   override isWorthRerun(error: unknown): boolean {
-    return this.isDatabaseFault(error) || super.isWorthRerun(error);
-  }
-
-  /** True if the error comes from a database's condition, and not from what the body did. */
-  isDatabaseFault(error: unknown): boolean {
-    return this.#sql.isTransient(error);
+    return this.sqlTransaction.isTransient(error) || super.isWorthRerun(error);
   }
 
   #on(other: object): RunningTransaction {
@@ -129,7 +124,7 @@ export class RunningDatabaseTransaction<Handle>
     this.assertOpen("on");
     const transaction =
       this.#others.get(client.shared) ??
-      new RunningTransaction(client, { ...this.#options, txnId: this.#sql.nextId() });
+      new RunningTransaction(client, { ...this.#options, txnId: this.sqlTransaction.nextId() });
     this.#others.set(client.shared, transaction);
     return transaction;
   }

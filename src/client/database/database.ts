@@ -1,3 +1,4 @@
+import { isDecider } from "../../api/deciders.ts";
 import { closedError } from "../../api/transport-call.ts";
 import { invalidOption } from "../guard/argument-checks.ts";
 import { guard } from "../guard/guard.ts";
@@ -17,17 +18,13 @@ export async function openDatabase<Handle>(
   client: QueueCalls,
   adapter: DatabaseAdapter<Handle>,
 ): Promise<Database<Handle>> {
-  if (!isDatabaseName(adapter?.decider) || typeof adapter.outcome !== "function") {
+  if (!isDecider(adapter?.decider) || typeof adapter.outcome !== "function") {
     throw invalidOption("database takes a DatabaseAdapter; for a pool of pg, use postgres");
   }
   if (client.shared.closed !== undefined) throw closedError();
   const database = new ClientDatabase(client, adapter);
   await database.recovery.start();
   return database;
-}
-
-function isDatabaseName(name: unknown): boolean {
-  return typeof name === "string" && /^[!-~]{1,128}$/.test(name);
 }
 
 class ClientDatabase<Handle> implements Database<Handle>, OpenedDatabase<Handle> {
@@ -62,7 +59,7 @@ class ClientDatabase<Handle> implements Database<Handle>, OpenedDatabase<Handle>
 
   async with<Other>(source: object): Promise<ResourceManager<Other>> {
     const manager = (await resourceManagerOf(source)) as ResourceManager<Other>;
-    if (!isDatabaseName(manager.name) || manager.name === this.decider) {
+    if (!isDecider(manager.name) || manager.name === this.decider) {
       throw invalidOption("with takes another database than the deciding one, with a valid name");
     }
     this.managers.add(manager);

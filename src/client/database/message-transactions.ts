@@ -1,5 +1,8 @@
 /** The transactions of one worker of a consumer with a database: one for each message. */
+import { LeaseLostError, LockdConfigError } from "../../api/errors.ts";
+import { untilAborted } from "../../platform/pause.ts";
 import type { Message } from "../queue/message.ts";
+import { meansMessageLost } from "../queue/message-fields.ts";
 import type { SubscribeOptions } from "../queue/queue-types.ts";
 import { runOptions } from "../txn/running-transaction.ts";
 import { type OpenedDatabase, RunningDatabaseTransaction } from "./database-transaction.ts";
@@ -14,7 +17,7 @@ export class MessageTransactions<Handle> {
   readonly #database: OpenedDatabase<Handle>;
   /** The transaction of the latest message. */
   #tx: RunningDatabaseTransaction<Handle> | undefined;
-  #isDatabaseSuspect = false;
+  #mustPause = false;
 
   constructor(database: OpenedDatabase<Handle>) {
     this.#database = database;
@@ -24,12 +27,12 @@ export class MessageTransactions<Handle> {
     return this.#tx;
   }
 
-  /** True from a failure of the database until it has been seen to work again. */
-  get isDatabaseSuspect(): boolean {
-    return this.#isDatabaseSuspect;
+  /** True after a failure that the next message would meet too, until the database has worked. */
+  get mustPause(): boolean {
+    return this.#mustPause;
   }
 
-  /** Dequeues each message in a new transaction. A subscription has one id for all of them. */
+  /** Dequeues one message at a time. A subscription would put them all into one transaction. */
   async *messages(
     queue: string,
     options: SubscribeOptions,
@@ -41,8 +44,8 @@ export class MessageTransactions<Handle> {
     const request = { namespace, owner, visibilityMs, waitMs, onCloseDelayMs, signal };
     for (;;) {
       // Otherwise an outage would use up the deliveries of the first message.
-      if (this.#isDatabaseSuspect) await database.recovery.probe();
-      this.#isDatabaseSuspect = false;
+      if (this.#mustPause) await untilAborted(database.recovery.probe(), signal);
+      this.#mustPause = false;
       const run = runOptions(database.client.options.clock, { owner }, 1);
       const tx = new RunningDatabaseTransaction(database, run);
       const message = (await tx[method](queue, request).catch(async (error: unknown) => {
@@ -71,11 +74,15 @@ export class MessageTransactions<Handle> {
     }
     // Until the prepare, a nack can still count the failure and delay the next delivery.
     await tx.checkCommit().catch(async (error: unknown) => {
-      await this.#giveBack(tx, message, { failed: !tx.isWorthRerun(error), error });
+      const isLost = error instanceof LeaseLostError || meansMessageLost(error);
+      await this.#giveBack(tx, message, { failed: !isLost, error });
+      // The handler may have committed SQL by itself, and would do so again for every message.
+      this.#mustPause ||= error instanceof LockdConfigError && error.outcomeUnknown;
       throw error;
     });
+    // The rollback of a failed commit returns the message at once.
     await tx.commit().catch((error: unknown) => {
-      this.#isDatabaseSuspect = tx.isDatabaseFault(error);
+      this.#mustPause = !tx.sqlTransaction.isConflict(error);
       throw error;
     });
   }
@@ -85,9 +92,17 @@ export class MessageTransactions<Handle> {
     message: Message,
     { failed, error }: HandlerFailure,
   ): Promise<void> {
-    this.#isDatabaseSuspect = tx.isDatabaseFault(error);
+    const { sqlTransaction: sql } = tx;
+    const isConflict = sql.isConflict(error);
+    await sql.rollBack();
+    if (!isConflict && sql.isTransient(error)) {
+      // The same error, such as a closed connection, may concern this message or all of them.
+      await this.#database.recovery.probe().catch(() => {
+        this.#mustPause = true;
+      });
+    }
     try {
-      await message.giveBack({ failed: failed && !this.#isDatabaseSuspect, error });
+      await message.giveBack({ failed: failed && !isConflict && !this.#mustPause, error });
     } finally {
       await tx.rollBack();
     }

@@ -26,9 +26,9 @@ export interface Participant {
   /** Rolls back, whether or not it is prepared. Only before the database's `COMMIT` is sent. */
   abort(): Promise<void>;
   /**
-   * Applies the state of its row, which may be deleted when this resolves. A row that reads
-   * `rollback` may stand in for a deleted `commit`, so only the result tells the outcome. It is
-   * undefined if the participant does not know that any more.
+   * Applies the state of its row, which may be deleted when this resolves. Only the result tells
+   * the outcome: another program may have reported `commit` and deleted the row, so that our
+   * look-up inserted `rollback`. The result is undefined if the participant cannot tell.
    */
   report(state: Outcome): Promise<Outcome | undefined>;
 }
@@ -119,7 +119,8 @@ export function databaseParticipant(
       await (mayBePrepared ? manager.rollback(decider, txnId) : open?.abort());
     },
     async report(state) {
-      // Its row is not deleted while it is prepared, so then the row that was read is the real one.
+      // Nobody deletes the row of a prepared transaction, so its `rollback` hides no earlier
+      // commit.
       const isCertain = state === "commit" || (await manager.prepared(decider)).includes(txnId);
       await manager[state](decider, txnId);
       return isCertain ? state : undefined;

@@ -32,6 +32,10 @@ export interface DatabaseAdapter<Handle> {
    * serialization failure, a deadlock or a lost connection.
    */
   isTransient?(error: unknown): boolean;
+  /**
+   * True only for a serialization failure or a deadlock, which says nothing against the database.
+   */
+  isConflict?(error: unknown): boolean;
 }
 
 /** An open transaction of the deciding database. `commit` or `rollback` is called exactly once. */
@@ -48,6 +52,11 @@ export interface DecidingTransaction<Handle> {
   commit(): Promise<void>;
   /** Ends the transaction, or else closes its connection. It never rejects. */
   rollback(): Promise<void>;
+  /**
+   * Replaces `rollback` while the program may still be using `db`: ends the transaction at once,
+   * and makes every later statement fail. Without it, the rollback waits for the program.
+   */
+  abandon?: (() => void) | undefined;
 }
 
 /** The outcome that the deciding database has recorded for one participant of a transaction. */
@@ -73,8 +82,9 @@ export interface ResourceManager<Handle> {
   rollback(decider: string, txnId: string): Promise<void>;
   /** The ids of all transactions that are prepared here and wait for `decider`. */
   prepared(decider: string): Promise<readonly string[]>;
-  /** As in `DatabaseAdapter`. */
+  /** These two are as in `DatabaseAdapter`. */
   isTransient?(error: unknown): boolean;
+  isConflict?(error: unknown): boolean;
 }
 
 /** An open transaction of a resource manager. `prepare` or `abort` is called exactly once. */
@@ -88,6 +98,13 @@ export interface ResourceTransaction<Handle> {
   prepare(decider: string, txnId: string): Promise<void>;
   /** Ends the transaction, or else closes its connection. It never rejects. */
   abort(): Promise<void>;
+  /** As in `DecidingTransaction`, in place of `abort`. */
+  abandon?: (() => void) | undefined;
+  /**
+   * Called before `prepare`. It finds errors such as a violated deferred constraint while a
+   * consumer can still count them against its message.
+   */
+  check?(): Promise<void>;
 }
 
 /** What one pass of recovery has done with the transactions that waited for a database. */

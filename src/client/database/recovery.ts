@@ -30,7 +30,10 @@ const leftOverIntervalMs = 3_600_000;
 /** A transaction that was prepared less than this long ago is left to its own program. */
 const preparedMsMin = 2_000;
 
-/** Milliseconds that starting and closing wait for a store or database that does not respond. */
+/**
+ * Milliseconds that starting, probing and closing wait for a store or database that does not
+ * respond.
+ */
 const waitMsMax = 5_000;
 
 export interface RecoveryDependencies {
@@ -93,8 +96,7 @@ export class Recovery<Handle> {
   /** Does all of the work once. @throws when a store or database cannot be searched */
   async settle(): Promise<SettleResult> {
     const result = await this.#settlePrepared(() => true);
-    await this.#reportLeftOver();
-    await this.#deleteRows();
+    await this.#reportLeftOver().finally(() => this.#deleteRows());
     return result;
   }
 
@@ -106,8 +108,12 @@ export class Recovery<Handle> {
 
   /** Tries whether a transaction could commit now. @throws the reason why not */
   async probe(): Promise<void> {
-    const open = await this.adapter.begin();
-    await open.prepare([mintTxnId(this.clock.wallMs())]).finally(() => open.rollback());
+    const passed = this.adapter.begin().then(async (open) => {
+      await open.prepare([mintTxnId(this.clock.wallMs())]).finally(() => open.rollback());
+      return true;
+    });
+    if (await withinGrace(this.clock, passed, AbortSignal.abort(), waitMsMax)) return;
+    throw failure("database_unavailable", `${deciderName(this.adapter.decider)} does not respond`);
   }
 
   /** Stops, and deletes the finished rows. Never rejects. */
@@ -209,21 +215,25 @@ export class Recovery<Handle> {
 
   /** Reports every row once more, since its program may have died before it could delete it. */
   async #reportLeftOver(): Promise<void> {
+    /** One failure of each participant. Its other rows are skipped, but not those of the others. */
+    const failures = new Map<string | undefined, unknown>();
     for await (const rows of this.#pages()) {
       // What is still prepared is settled in the right order by the other search.
       const prepared = new Set((await this.#preparedInStore()).map((one) => one.participant.rowId));
       for (const { txnId: rowId, state } of rows) {
         if (this.isClosed) return;
-        const participant = this.#participantOf(rowId);
+        const { database } = parseRowId(rowId);
+        const participant = failures.has(database) ? undefined : this.#participantOf(rowId);
         if (participant === undefined || this.#finished.has(rowId) || prepared.has(rowId)) continue;
         try {
           await participant.report(state);
           await this.forget(rowId);
         } catch (error) {
-          if (!isOfOtherStore(error)) throw error;
+          if (!isOfOtherStore(error)) failures.set(database, error);
         }
       }
     }
+    for (const error of failures.values()) throw error;
   }
 
   /** Undefined for a database that this program has not added. */

@@ -31,6 +31,8 @@ import type { Recovery } from "./recovery.ts";
 /** Milliseconds for finding out the outcome of a `COMMIT` that has failed. */
 const lookUpMsMax = 30_000;
 
+type OpenTransaction = DecidingTransaction<unknown> | ResourceTransaction<unknown>;
+
 /** Call `writeRows` and then `commit`. Call `rollBack` instead, or after `writeRows` has failed. */
 export class SqlTransaction<Handle> {
   /** True unless it is certain that nothing is committed. */
@@ -41,12 +43,12 @@ export class SqlTransaction<Handle> {
   readonly #further = new Map<ResourceManager<unknown>, Promise<ResourceTransaction<unknown>>>();
   /** The functions of `sql` that have not ended. */
   readonly #running = new Set<Promise<unknown>>();
-  #participants: readonly Participant[] = [];
-  /** The further databases among them that have not applied the outcome. */
-  readonly #unfinished = new Set<Participant>();
+  #stores: readonly Participant[] = [];
+  /** The further databases that have not applied the outcome. */
+  readonly #databases = new Set<Participant>();
   #idCount = 0;
   #isOver = false;
-  #rollback: Promise<void> | undefined;
+  #rollback: Promise<unknown> | undefined;
 
   /** `txnId` is the id by which the user knows the transaction. */
   constructor(recovery: Recovery<Handle>, txnId: string) {
@@ -95,15 +97,17 @@ export class SqlTransaction<Handle> {
     await this.finishStatements();
     const { adapter, clock } = this.#recovery;
     const { decider } = adapter;
-    for (const [manager, open] of this.#further) {
-      this.#unfinished.add(databaseParticipant(manager, decider, this.nextId(), await open));
+    for (const [manager, opening] of this.#further) {
+      const open = await opening;
+      await open.check?.();
+      this.#databases.add(databaseParticipant(manager, decider, this.nextId(), open));
     }
-    const all = [
-      ...this.#unfinished,
-      ...stores.map((one) => storeParticipant(one, decider, clock)),
-    ];
-    this.#participants = all.length > 0 ? all : [soleParticipant(decider, this.#txnId)];
-    await (await this.#begin()).prepare(this.#participants.map(({ rowId }) => rowId));
+    this.#stores = stores.map((store) => storeParticipant(store, decider, clock));
+    if (stores.length + this.#further.size === 0) {
+      this.#databases.add(soleParticipant(decider, this.#txnId));
+    }
+    const rowIds = [...this.#databases, ...this.#stores].map(({ rowId }) => rowId);
+    await (await this.#begin()).prepare(rowIds);
   }
 
   /**
@@ -112,7 +116,9 @@ export class SqlTransaction<Handle> {
    */
   async commit(): Promise<void> {
     const deciding = await this.#begin();
-    const prepared = await Promise.allSettled(this.#participants.map((one) => one.prepare()));
+    const prepared = await Promise.allSettled(
+      [...this.#databases, ...this.#stores].map((one) => one.prepare()),
+    );
     const refusal = prepared.find((result) => result.status === "rejected");
     if (refusal !== undefined) {
       await deciding.rollback();
@@ -135,12 +141,16 @@ export class SqlTransaction<Handle> {
   async rollBack(): Promise<void> {
     this.#isOver = true;
     const isBusy = this.#running.size > 0;
-    // A function that is still running would send its next statement outside the transaction, or
-    // into the next one on its connection. So the rollback follows it, but the caller need not.
-    this.#rollback ??= Promise.allSettled(this.#running).then(async () => {
-      const further = [...this.#further.values()].map(async (open) => (await open).abort());
-      await Promise.allSettled([this.#deciding?.then((open) => open.rollback()), ...further]);
-    });
+    const idle = Promise.allSettled(this.#running);
+    const end = async (opening: Promise<OpenTransaction> | undefined): Promise<void> => {
+      const open = await opening;
+      if (isBusy && open?.abandon) return open.abandon();
+      // A function that is still running would send its next statement outside the transaction, or
+      // into the next one on its connection. So the rollback waits for it, but the caller does not.
+      await idle;
+      await (open && ("abort" in open ? open.abort() : open.rollback()));
+    };
+    this.#rollback ??= Promise.allSettled([this.#deciding, ...this.#further.values()].map(end));
     if (!isBusy) await this.#rollback;
   }
 
@@ -149,6 +159,12 @@ export class SqlTransaction<Handle> {
     if (error instanceof LockdError && error.code.startsWith("database_")) return true;
     const databases = [this.#recovery.adapter, ...this.#further.keys()];
     return databases.some((database) => database.isTransient?.(error) === true);
+  }
+
+  /** True for a serialization failure or a deadlock. */
+  isConflict(error: unknown): boolean {
+    const databases = [this.#recovery.adapter, ...this.#further.keys()];
+    return databases.some((database) => database.isConflict?.(error) === true);
   }
 
   #begin(): Promise<DecidingTransaction<Handle>> {
@@ -161,7 +177,11 @@ export class SqlTransaction<Handle> {
     work: (db: Db) => T | PromiseLike<T>,
   ): Promise<T> {
     if (this.#isOver) throw transactionOverError(this.#txnId, "sql");
-    const running = begin().then(({ db }) => work(db));
+    const running = begin().then(({ db }) => {
+      // The wait for a connection may have outlasted the transaction.
+      if (this.#rollback !== undefined) throw transactionOverError(this.#txnId, "sql");
+      return work(db);
+    });
     this.#running.add(running);
     try {
       return await running;
@@ -175,9 +195,8 @@ export class SqlTransaction<Handle> {
    * because recovery finishes whatever stays prepared.
    */
   async #each(step: (participant: Participant) => Promise<unknown>): Promise<void> {
-    const stores = this.#participants.filter((one) => !this.#unfinished.has(one));
-    const results = await Promise.allSettled([...this.#unfinished].map(step));
-    results.push(...(await Promise.allSettled(stores.map(step))));
+    const results = await Promise.allSettled([...this.#databases].map(step));
+    results.push(...(await Promise.allSettled(this.#stores.map(step))));
     for (const result of results) {
       if (result.status === "fulfilled") continue;
       this.mayHaveCommitted ||= result.reason instanceof CommittedWithoutSql;
@@ -188,10 +207,11 @@ export class SqlTransaction<Handle> {
   }
 
   async #report(participant: Participant, state: Outcome): Promise<Outcome | undefined> {
-    const isStore = !this.#unfinished.has(participant);
-    if (state === "commit" && isStore && this.#unfinished.size > 0) return state;
+    // A further database has not committed yet. Recovery tells the stores once it has.
+    const mustWait = this.#databases.size > 0 && this.#stores.includes(participant);
+    if (state === "commit" && mustWait) return state;
     const outcome = await participant.report(state);
-    this.#unfinished.delete(participant);
+    this.#databases.delete(participant);
     await this.#recovery.forget(participant.rowId);
     if (state === "commit" && outcome === "rollback") {
       // The store was restored, or an operator has forced the rollback.

@@ -245,8 +245,7 @@ class ConfiguredConsumer {
     }
     if (failure === undefined || failure.error === this.#signal.reason) return;
     if (manual && handled.kind === "failed") throw failure.error;
-    // A failure of the database concerns the next messages too, so the worker pauses.
-    if (transactions?.isDatabaseSuspect === true) throw failure.error;
+    if (transactions?.mustPause === true) throw failure.error;
     // A handler's failure concerns its own message only: the stream goes on.
     await this.#report(0, failure.error, 0);
   }

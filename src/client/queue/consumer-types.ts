@@ -65,8 +65,8 @@ export interface ConsumerConfig<Handle = never> {
   /**
    * Runs the handler in a transaction, `tx`, with this database of the same client: the message is
    * acked exactly when the handler's SQL, keys and messages commit. If the handler throws, they are
-   * rolled back and the message is nacked. An outage of the database, a serialization failure or a
-   * deadlock counts no failure; the worker then pauses as `restart` says.
+   * rolled back and the message is nacked. A serialization failure or a deadlock counts no
+   * failure. Nor does an outage of the database, during which the worker pauses as `restart` says.
    */
   database?: Database<Handle> | undefined;
   handler: (context: ConsumerContext & TransactionContext<Handle>) => Promise<void> | void;

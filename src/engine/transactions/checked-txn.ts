@@ -1,4 +1,5 @@
 /** Validates transaction requests. The order of the checks decides which error a caller sees. */
+import { deciderLengthMax, isDecider } from "../../api/deciders.ts";
 import { failure, type LockdApiError } from "../../api/errors.ts";
 import { normalizeKey, normalizeNamespace, shown } from "../../api/names.ts";
 import type {
@@ -22,9 +23,6 @@ const txnListMax = 1_000;
 export const backendHashLengthMax = 256;
 
 const backendHashPattern = new RegExp(`^[!-~]{1,${backendHashLengthMax}}$`);
-
-const deciderLengthMax = 128;
-const deciderPattern = new RegExp(`^[!-~]{1,${deciderLengthMax}}$`);
 
 const stateOfWord = new Map<string, TxnState>([
   ["pending", "pending"],
@@ -53,8 +51,8 @@ export function checkDecide(request: DecideRequest, ownHash = ""): CheckedReques
   const checked = { txnId, state, ...checkCommonFields(request) };
   const decider = checkDecider(request.decider);
   if (decider === undefined) return checked;
-  // Only a local transaction has a decider. Its outcome stands even if a delivery was given back,
-  // so the caller gets no error about that.
+  // Only a local transaction has a decider. The trigger "cleanup" suppresses the error about a lost
+  // delivery, because the database's outcome stands in any case.
   return {
     ...checked,
     participants: checked.participants.map((one) => ({
@@ -75,7 +73,7 @@ export function tooManyKeys(txnId: string): LockdApiError {
 }
 
 function checkDecider(decider: string | undefined): string | undefined {
-  if (decider === undefined || deciderPattern.test(decider)) return decider;
+  if (decider === undefined || isDecider(decider)) return decider;
   const detail = `a decider must be 1 to ${deciderLengthMax} visible ASCII characters`;
   throw failure("invalid_body", detail);
 }

@@ -2,6 +2,7 @@
  * Blobs in a table of PostgreSQL. A table that is missing counts as empty, and the first write
  * creates it. Once it has been seen, its absence is a failure: a log must not go on in a new one.
  */
+
 import { Socket } from "node:net";
 import type { Pool, PoolClient, QueryResultRow } from "pg";
 import { UsageError } from "../../api/usage-error.ts";
@@ -9,6 +10,7 @@ import { StoreFailure, type StoreFailureKind } from "../../engine/ports/store.ts
 import { ExactReads } from "../../platform/bytes/exact-reads.ts";
 import { diagnose, sqlState } from "../../platform/postgres/failures.ts";
 import { openPool } from "../../platform/postgres/pool.ts";
+import { duplicateStates, literal } from "../../platform/postgres/statements.ts";
 import { type PostgresUrl, storeLabel } from "../store-url.ts";
 import type { BlobSettings } from "./blob-settings.ts";
 import {
@@ -49,7 +51,6 @@ const connectMsMax = 60_000;
 
 /** SQLSTATEs. */
 const [noTable, noSchema, denied] = ["42P01", "3F000", "42501"];
-const createdByAnother = /^(23505|42P06|42P07|42710)$/;
 const busy = /^(53300|57P03)$/;
 const failureOfState: Readonly<Record<string, readonly [StoreFailureKind, fix: string]>> = {
   [noTable]: ["failed", "the table was dropped while it was in use; restore it"],
@@ -112,7 +113,7 @@ export class PostgresBlobs implements Blobs {
     const { at, rows } = await this.select<{ size: number; written: number; bytes: string }>(
       `SELECT size::float8, ${sql.writtenColumn},
         encode(substr(body, ${skipped}::int + 1, (${count})::int), 'base64') AS bytes
-      FROM ${this.#table} WHERE name = ${sql.literal(this.#url.prefix + name)}
+      FROM ${this.#table} WHERE name = ${literal(this.#url.prefix + name)}
         AND start < ${from + length} AND start + length(body) > ${from} ORDER BY start`,
       { verb: "read", lane: laneOf(name, range?.length ?? 0), signal },
     );
@@ -126,8 +127,8 @@ export class PostgresBlobs implements Blobs {
     // The digit 0 is the character after the slash.
     const { at, rows } = await this.select<{ name: string; written: number }>(
       `SELECT name, ${sql.writtenColumn} FROM ${this.#table}
-      WHERE name > ${sql.literal(own + above)} AND start = 0
-        AND name < ${sql.literal(`${own}${prefix.slice(0, -1)}0`)}
+      WHERE name > ${literal(own + above)} AND start = 0
+        AND name < ${literal(`${own}${prefix.slice(0, -1)}0`)}
       ORDER BY name LIMIT ${pageNamesMax}`,
       { verb: "list", signal },
     );
@@ -136,7 +137,7 @@ export class PostgresBlobs implements Blobs {
   }
 
   async delete(names: readonly string[], signal?: AbortSignal): Promise<void> {
-    const list = names.map((name) => sql.literal(this.#url.prefix + name)).join();
+    const list = names.map((name) => literal(this.#url.prefix + name)).join();
     const text = `DELETE FROM ${this.#table} WHERE name = ANY (ARRAY[${list}]::text[])`;
     // The server deletes large bodies page by page, and shows no progress meanwhile.
     await this.select(text, { verb: "delete from", lane: "bulk", stallMs: 120_000, signal });
@@ -196,7 +197,7 @@ export class PostgresBlobs implements Blobs {
     const create = (text: string) =>
       client.query(`${sql.serverSql}; ${text}`).catch((error: unknown) => {
         if (sqlState(error) === denied) throw this.#denial(error, client, `${schema} ${table} `);
-        if (!createdByAnother.test(sqlState(error) ?? "")) throw error;
+        if (!duplicateStates.includes(sqlState(error) ?? "")) throw error;
       });
     await create(table).catch(async (error: unknown) => {
       if (sqlState(error) !== noSchema) throw error;

@@ -4,6 +4,7 @@
  *
  * No statement relies on the session, because a pooler may run each one in another.
  */
+import { literal, synchronous } from "../../platform/postgres/statements.ts";
 
 /** The first columns of every response. */
 export interface ServerRow {
@@ -24,8 +25,7 @@ export const writtenColumn = `${unixMs("written")} AS written`;
  */
 export const serverSql = `SELECT ${unixMs("statement_timestamp()")} AS at,
   pg_is_in_recovery() AS standby, current_setting('fsync') = 'on' AS fsync,
-  CASE current_setting('synchronous_commit') WHEN 'off'
-    THEN set_config('synchronous_commit', 'on', true) END,
+  ${synchronous},
   set_config('lock_timeout', '3s', true),
   set_config('idle_in_transaction_session_timeout', '15s', true),
   set_config('tcp_keepalives_idle', '10', true), set_config('tcp_keepalives_interval', '2', true)`;
@@ -46,10 +46,6 @@ export function insertSql(table: string): string {
 
 export function identifier(name: string): string {
   return `"${name.replaceAll('"', '""')}"`;
-}
-
-export function literal(text: string): string {
-  return `E'${text.replace(/['\\]/g, "$&$&")}'`;
 }
 
 export function tableIn(schema: string): string {

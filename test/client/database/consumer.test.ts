@@ -92,6 +92,22 @@ test("an outage of the database costs a message one delivery and no failure", as
   expect([server.table("orders"), [...errors]]).toEqual([["1"], ["database_unavailable"]]);
 });
 
+test("serialization failures count against neither message nor worker", async () => {
+  const { shop, client, server, clock } = await databaseFixture();
+  await client.enqueue("orders", "1");
+  await using _group = startConsumers(client, [
+    {
+      queue: "orders",
+      database: shop,
+      restart: { maxFailures: 1 },
+      handler: ({ tx, attempt }) =>
+        tx.sql((db) => (attempt < 10 ? db.fail("40001") : db.insert("orders", "1"))),
+    },
+  ]);
+  await clock.advance(100);
+  expect(server.table("orders")).toEqual(["1"]);
+});
+
 test("a handler with state keeps its message beyond the visibility timeout", async () => {
   const { shop, client, server, clock, waiting } = await databaseFixture();
   await client.enqueue("orders", "1");

@@ -102,7 +102,7 @@ describe.for([
     expect(deferred).toBeInstanceOf(pg.DatabaseError);
     expect(deferred).toMatchObject({ code: "23505", table: "orders" });
     expect(await failureAfter("SELECT 1 / 0")).toMatchObject({ code: "25P02" });
-    for (const statement of ["ROLLBACK", "ROLLBACK AND CHAIN"]) {
+    for (const statement of ["ROLLBACK", "SELECT 1; ROLLBACK", "SELECT 1; ROLLBACK AND CHAIN"]) {
       expect((await failureAfter(statement)).message).toMatch(/never send COMMIT or ROLLBACK/);
     }
     expect(await database.query("TABLE lockd.outcomes")).toEqual([]);

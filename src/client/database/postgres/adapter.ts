@@ -3,6 +3,7 @@ import { randomUUID } from "node:crypto";
 import { failure, LockdConfigError } from "../../../api/errors.ts";
 import type { Outcome } from "../../../api/islands.ts";
 import { databaseFailure } from "../../../platform/postgres/failures.ts";
+import { literal, synchronous } from "../../../platform/postgres/statements.ts";
 import type { DatabaseAdapter, DecidingTransaction, OutcomeRow } from "../ports.ts";
 import { answerMsMax, type Connections, connectionsOf, openMark, type Row } from "./connections.ts";
 import {
@@ -13,13 +14,11 @@ import {
   type PostgresSource,
 } from "./driver.ts";
 import {
-  checkConstraints,
-  constraintsPatience,
+  constraintsTimeFactor,
   type Identity,
+  isConflict,
   isTransient,
-  literal,
   openSchema,
-  synchronous,
 } from "./schema.ts";
 
 /** Limits that tests shorten. */
@@ -67,6 +66,7 @@ function textArray(texts: readonly string[]): string {
 class PostgresAdapter implements DatabaseAdapter<unknown> {
   readonly decider: string;
   readonly isTransient = isTransient;
+  readonly isConflict = isConflict;
   readonly #connections: Connections;
   readonly #identity: Identity;
   readonly #timeoutMs: number;
@@ -96,10 +96,10 @@ class PostgresAdapter implements DatabaseAdapter<unknown> {
         const insert = `WITH written AS (INSERT INTO lockd.outcomes
           SELECT unnest(${textArray(txnIds)}), 'commit'
           FROM ${identity.here} AND ${openMark} = 'yes') ${identity.select(this.#settings)}`;
-        const [, rows] = await connection
-          .run([checkConstraints, insert], this.#timeoutMs * constraintsPatience)
+        const rows = await connection
+          .run([...identity.afterProgram, insert], this.#timeoutMs * constraintsTimeFactor)
           .catch(identity.failAtEnd);
-        identity.verify(rows, true);
+        identity.verify(rows.at(-1), true);
         [written] = txnIds;
       },
       commit: async () => {
@@ -108,6 +108,7 @@ class PostgresAdapter implements DatabaseAdapter<unknown> {
         throw failure("database_unavailable", "PostgreSQL has not committed the transaction");
       },
       rollback: () => connection.rollback(),
+      abandon: connection.abandon,
     };
   }
 

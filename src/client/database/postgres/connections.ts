@@ -4,6 +4,7 @@
  */
 import { failure, LockdConfigError, SessionClosedError } from "../../../api/errors.ts";
 import { isConnectionLost, sqlState } from "../../../platform/postgres/failures.ts";
+import { transactionControl } from "../../../platform/postgres/statements.ts";
 import type { PostgresClient, PostgresDriver, PostgresPool, PostgresSource } from "./driver.ts";
 import { checkSource, isPool } from "./driver.ts";
 
@@ -20,6 +21,8 @@ export interface Connection {
   /** False if the driver does not show whether the server has answered with a rollback. */
   commit(): Promise<boolean>;
   rollback(): Promise<void>;
+  /** Absent if the program's later statements cannot be kept out. */
+  readonly abandon?: () => void;
 }
 
 export interface Connections {
@@ -152,6 +155,8 @@ export class PooledConnection implements Connection {
   #lost: Error | undefined;
   #isSuspect = false;
   #isOpenToProgram = true;
+  /** Set when the program has tried to end the transaction, which must then not commit. */
+  #misuse: Error | undefined;
   readonly #onError = (error: Error): void => {
     this.#lost ??= error;
     connectionErrors.add(error);
@@ -168,8 +173,15 @@ export class PooledConnection implements Connection {
   get db(): PostgresClient {
     const client = this.#client;
     const query = (...args: unknown[]): unknown => {
-      if (this.#isOpenToProgram) return Reflect.apply(client.query, client, args);
-      throw new SessionClosedError("session_closed", "the transaction of this client has ended");
+      if (!this.#isOpenToProgram) {
+        throw new SessionClosedError("session_closed", "the transaction of this client has ended");
+      }
+      const control = transactionControl(String(Object(args[0]).text ?? args[0]));
+      if (control === undefined) return Reflect.apply(client.query, client, args);
+      const message = `${control} is refused inside tx.sql; never send COMMIT or ROLLBACK there`;
+      this.#misuse = new LockdConfigError("invalid_option", message);
+      if (typeof args.at(-1) === "function" || "submit" in Object(args[0])) throw this.#misuse;
+      return Promise.reject(this.#misuse);
     };
     const release = (): never => {
       throw new LockdConfigError("invalid_option", "do not release the client of tx.sql");
@@ -193,6 +205,7 @@ export class PooledConnection implements Connection {
 
   async run(statements: readonly string[], limitMs: number): Promise<Row[][]> {
     this.#isOpenToProgram = false;
+    if (this.#misuse !== undefined) throw this.#misuse;
     return (await this.send(statements.join(";"), limitMs)).map(({ rows }) => rows);
   }
 
@@ -210,6 +223,11 @@ export class PooledConnection implements Connection {
     if (this.#isSuspect) return fail();
     await this.send("ROLLBACK", this.#limitMs * rollbackShare).then(() => this.release(), fail);
   }
+
+  readonly abandon = (): void => {
+    this.#isOpenToProgram = false;
+    this.release(true);
+  };
 
   release(destroy = false): void {
     this.#client.release(destroy || this.#isSuspect);

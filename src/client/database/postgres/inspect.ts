@@ -49,13 +49,13 @@ function fsyncFinding({ fsync }: Row): PostgresFinding {
 
 async function schemaFinding(connections: Connections, found: Row): Promise<PostgresFinding> {
   const check = "postgres schema";
-  const { name, role, tables, rights, creates } = found;
+  const { role, tables, rights, creates } = found;
   if (tables === "2" ? rights !== "true" : creates !== "true") {
     const text = `the role ${role} cannot create or use the schema lockd`;
     return { check, level: "fail", text, fix: `as an administrator: ${setupSql(found)}` };
   }
   const id = tables === "2" ? await idOf(connections) : undefined;
-  const text = id ? `usable, as ${new Identity(name ?? "", id).name}` : "created at the first use";
+  const text = id ? `usable, as ${new Identity(found, id).name}` : "created at the first use";
   return { check, level: "ok", text };
 }
 
@@ -68,7 +68,10 @@ async function oldRows(connections: Connections): Promise<PostgresFinding> {
   ]);
   if (row?.count === "0") return { check, level: "ok", text: "no old outcome rows" };
   const text = `${plural(Number(row?.count), "outcome row")} older than ${rowHoursMax} hours`;
-  return { check, level: "warn", text, fix: `run \`${settle}\` on each store that uses it` };
+  const fix =
+    `run \`${settle}\` on each store that uses it. Old rows whose ids end with this database's ` +
+    "own name come from transactions with SQL only, and may be deleted by hand";
+  return { check, level: "warn", text, fix };
 }
 
 async function oldPrepared(connections: Connections, { slots }: Row): Promise<PostgresFinding> {

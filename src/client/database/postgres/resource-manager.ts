@@ -1,17 +1,16 @@
 /** PostgreSQL as a further database, by `PREPARE TRANSACTION`. */
 import { failure, LockdConfigError } from "../../../api/errors.ts";
 import { databaseFailure, sqlState } from "../../../platform/postgres/failures.ts";
+import { literal, synchronous } from "../../../platform/postgres/statements.ts";
 import type { ResourceManager } from "../ports.ts";
 import { answerMsMax, PoolConnections, type PooledConnection } from "./connections.ts";
 import { type ClientOf, isPool, type PostgresPool } from "./driver.ts";
 import {
-  checkConstraints,
-  constraintsPatience,
+  constraintsTimeFactor,
   type Identity,
+  isConflict,
   isTransient,
-  literal,
   openSchema,
-  synchronous,
 } from "./schema.ts";
 
 /** The id of a prepared transaction in `pg_prepared_xacts`. */
@@ -50,19 +49,27 @@ export async function postgresResourceManager<Pool extends PostgresPool>(
   return {
     name: identity.name,
     isTransient,
+    isConflict,
     commit: finisher("COMMIT"),
     rollback: finisher("ROLLBACK"),
     async begin() {
       const connection = await connections.begin().catch(identity.fail);
+      let checked: Promise<void> | undefined;
+      const check = (): Promise<void> =>
+        (checked ??= connection
+          .run(
+            [...identity.afterProgram, identity.select(synchronous)],
+            timeoutMs * constraintsTimeFactor,
+          )
+          .then((rows) => identity.verify(rows.at(-1), true), identity.failAtEnd));
       return {
         db: connection.db as ClientOf<Pool>,
         abort: () => connection.rollback(),
+        abandon: connection.abandon,
+        check,
         async prepare(decider, txnId) {
           // The check goes first and alone: nobody would finish what another database had prepared.
-          await connection
-            .run([checkConstraints, identity.select(synchronous)], timeoutMs * constraintsPatience)
-            .then(([, rows]) => identity.verify(rows, true))
-            .catch((error) => connection.rollback().then(() => identity.failAtEnd(error)));
+          await check().catch((error) => connection.rollback().then(() => Promise.reject(error)));
           await connection
             .commit(`PREPARE TRANSACTION ${literal(globalId(decider, txnId))}`)
             .catch(identity.failAtEnd);

@@ -7,12 +7,8 @@ import {
   isConnectionLost,
   sqlState,
 } from "../../../platform/postgres/failures.ts";
+import { duplicateStates, literal } from "../../../platform/postgres/statements.ts";
 import { type Connections, connectionErrors, openMark, type Row } from "./connections.ts";
-
-/** Quotes text whatever `standard_conforming_strings` is. Drivers differ in their parameters. */
-export function literal(text: string): string {
-  return `E'${text.replace(/['\\]/g, "$&$&")}'`;
-}
 
 const createSchema = "CREATE SCHEMA IF NOT EXISTS lockd";
 const createTables = [
@@ -26,8 +22,6 @@ const insertIdentity =
 /** Lets one program at a time create the schema. The number is "lockd" in ASCII. */
 const creationLock = "SELECT pg_advisory_xact_lock(x'6c6f636b64'::bigint)::text AS locked";
 
-/** What creating an object fails with when another session, such as a store, has just done it. */
-const duplicateStates = ["23505", "42P06", "42P07", "42710"];
 const creationsMax = 3;
 
 const ourTables = `FROM pg_class WHERE relnamespace = to_regnamespace('lockd')
@@ -92,7 +86,7 @@ export async function openSchema(connections: Connections, needsSlots = false): 
     // `IF NOT EXISTS` needs the right to create even where nothing is missing.
     const missing = [...(found.schema ? [] : [createSchema]), ...(hasTables ? [] : createTables)];
     const id = hasTables ? await idOf(connections) : undefined;
-    if (id) return new Identity(found.name ?? "", id);
+    if (id) return new Identity(found, id);
     if (creations === creationsMax) throw lacksRights(found);
     await connections.alone([creationLock, ...missing, insertIdentity]).catch((error) => {
       if (sqlState(error) === "42501") throw lacksRights(found);
@@ -112,25 +106,25 @@ function lacksRights(found: Row): LockdError {
   return failure("database_unusable", `${problem}; ${fix}`);
 }
 
-/** A column that makes this transaction's commit wait for the disk, and keeps stricter settings. */
-export const synchronous = `CASE current_setting('synchronous_commit')
-  WHEN 'off' THEN set_config('synchronous_commit', 'on', true) END AS sync`;
-
-/** Checks the program's deferred constraints now, while a failure is still a plain rollback. */
-export const checkConstraints = "SET CONSTRAINTS ALL IMMEDIATE";
-
-/** Those checks are the program's own work, and get this many times the usual limit. */
-export const constraintsPatience = 20;
+/** Deferred constraints are the program's own work, and get this many times the usual limit. */
+export const constraintsTimeFactor = 20;
 
 export class Identity {
   /** The decider. It contains the database's name, so a copy under another name is another one. */
   readonly name: string;
   /** Has one row in this database, and none in any other. */
   readonly here: string;
+  /**
+   * These follow the program's last statement. They check its deferred constraints while a failure
+   * is still a plain rollback, and undo its `SET ROLE`: that role may lack lockd's rights, and
+   * would own a prepared transaction that nobody else can finish.
+   */
+  readonly afterProgram: readonly string[];
 
-  constructor(database: string, id: string) {
-    this.name = `postgres:${encodeURIComponent(database).slice(0, 64)}:${id}`;
-    const isSame = `id = ${literal(id)} AND current_database()::text = ${literal(database)}`;
+  constructor({ name: database, role }: Row, id: string) {
+    this.afterProgram = ["SET CONSTRAINTS ALL IMMEDIATE", `SET LOCAL ROLE ${role}`];
+    this.name = `postgres:${encodeURIComponent(database ?? "").slice(0, 64)}:${id}`;
+    const isSame = `id = ${literal(id)} AND current_database()::text = ${literal(database ?? "")}`;
     this.here = `lockd.identity WHERE ${isSame}`;
   }
 
@@ -146,8 +140,10 @@ export class Identity {
       throw failure("database_unusable", `PostgreSQL is a read-only standby; ${usePrimary}`);
     }
     if (!mustBeOpen || row.open === "yes") return;
-    const message = "the transaction was ended inside tx.sql; never send COMMIT or ROLLBACK there";
-    throw new LockdConfigError("invalid_option", message);
+    const message =
+      "the transaction was ended inside tx.sql, so some of its SQL may be committed without its " +
+      "keys and messages; never send COMMIT or ROLLBACK there";
+    throw new LockdConfigError("invalid_option", message, { outcomeUnknown: true });
   }
 
   /** Throws what a failure of lockd's own statements means. */
@@ -175,7 +171,7 @@ function lacksTable(error: unknown): boolean {
 }
 
 /** A serialization failure or a deadlock. */
-function isConflict(error: unknown): boolean {
+export function isConflict(error: unknown): boolean {
   return sqlState(error) === "40001" || sqlState(error) === "40P01";
 }
 
