@@ -2,6 +2,7 @@
 import type { Pool, PoolClient } from "pg";
 import type { Lockd } from "../../api/lockd.ts";
 import type { TxnResult } from "../../api/transactions.ts";
+import { UsageError } from "../../api/usage-error.ts";
 import type { Recovery } from "../../client/database/recovery.ts";
 import { postgresVariable } from "../flags.ts";
 import { clientValue } from "./config-file.ts";
@@ -26,9 +27,10 @@ export async function namedDatabase(input: ConnectInput): Promise<NamedDatabase 
 
 /** A pool for this many transactions at once. It keeps no idle connection. @throws UsageError */
 export async function poolOf({ url, source }: NamedDatabase, transactions = 0): Promise<Pool> {
-  const { parsePostgresUrl } = await import("../../platform/postgres/url.ts");
+  const { parsePostgresUrl, wrongOption } = await import("../../platform/postgres/url.ts");
   const { openPool } = await import("../../platform/postgres/pool.ts");
-  parsePostgresUrl(url, source);
+  const wrong = wrongOption(parsePostgresUrl(url, source), ["dbname"]);
+  if (wrong !== undefined) throw new UsageError(`the URL of ${source} is wrong: ${wrong}`);
   return await openPool(url, {
     max: transactions + recoveryConnections,
     // What one command sets in its session must not reach the next command, or recovery.

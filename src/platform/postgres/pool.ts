@@ -49,6 +49,7 @@ export async function openPool(text: string, options: PoolOptions = {}): Promise
     ...login,
     Client,
     ssl: tlsOptions(mode, setting),
+    enableChannelBinding: bindsChannel(setting("channel_binding") ?? env.PGCHANNELBINDING),
     options: setting("options"),
     application_name: setting("application_name") ?? (env.PGAPPNAME || "lockd"),
     keepAlive: true,
@@ -111,6 +112,15 @@ function tlsOptions(mode: string, setting: Setting): ClientConfig["ssl"] {
     rejectUnauthorized: mode.startsWith("verify") || setting("sslrootcert") !== undefined,
     ...(checksName ? {} : { checkServerIdentity: () => undefined }),
   };
+}
+
+/** `pg` binds the channel if the server offers it, but cannot refuse a server that does not. */
+function bindsChannel(mode: string | undefined): boolean {
+  if (!mode || mode === "disable" || mode === "prefer") return mode === "prefer";
+  throw new UsageError(
+    "channel_binding (or PGCHANNELBINDING) must be prefer or disable, because lockd cannot " +
+      "enforce require; remove it, and set sslmode=verify-full to check the server's identity",
+  );
 }
 
 /** `sslmode=prefer`, which `pg` lacks: TLS, unless the server says that it has none. */

@@ -34,6 +34,24 @@ export function parsePostgresUrl(text: string, what: string): URL {
   );
 }
 
+/** The options that `openPool` reads. */
+const connectionOptions = (
+  "host port user password passfile sslmode sslrootcert sslcert sslkey sslpassword " +
+  "channel_binding application_name connect_timeout options"
+).split(" ");
+
+/** Says which option is unknown or repeated, if any. `more` are the caller's own options. */
+export function wrongOption(url: URL, more: readonly string[]): string | undefined {
+  const known = [...more, ...connectionOptions];
+  for (const name of url.searchParams.keys()) {
+    // What follows a password may be the rest of it.
+    const shown = /password=/i.test(url.search) ? "of that name" : `"${name}"`;
+    if (!known.includes(name)) return `it has no option ${shown}, only ${known.join(", ")}`;
+    if (url.searchParams.getAll(name).length > 1) return `it has the option ${name} twice`;
+  }
+  return undefined;
+}
+
 /** The URL without its password, for which the environment may stand in. Unchanged without one. */
 export function shownPostgresUrl(text: string): string {
   const url = parsed(text);

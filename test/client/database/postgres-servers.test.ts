@@ -109,6 +109,8 @@ test("sslmode encrypts and verifies as in psql", async (context) => {
     ["", true],
     ["sslmode=disable", false],
     ["sslmode=require", true],
+    ["sslmode=require&channel_binding=prefer", true],
+    ["sslmode=disable&channel_binding=prefer", false],
     [`sslmode=require&sslrootcert=${data}/other`, "database_unusable"],
     [`sslmode=verify-ca&sslrootcert=${data}/root`, true],
     [`sslmode=verify-full&sslrootcert=${data}/root`, "database_unusable"],
