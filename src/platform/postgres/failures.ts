@@ -31,15 +31,26 @@ export function sqlState(error: unknown): string | undefined {
   return /^[0-9A-Z]{5}$/.test(state ?? "") ? state : undefined;
 }
 
+/**
+ * What the patterns below are matched against: `CODE message`, with `NO_CODE` for an error that has
+ * none. The message is needed because poolers and drivers often send no exact code.
+ */
+function signatureOf(error: unknown): string {
+  const { code, message = "" } = innermost(error);
+  return `${sqlState(error) ?? (code || "NO_CODE")} ${message.replace(/\s+/g, " ")}`;
+}
+
 /** How the server, `pg`, postgres.js and Prisma say that a connection is gone. */
-const lostConnection =
-  /^(080..|57P0.|25P0[34]|CONNECTION_CLOSED|P1017) |^ (Connection terminated|.* not queryable)/;
+const lostConnection = [
+  /^(080..|57P0.|25P0[34]|CONNECTION_CLOSED|P1017) /,
+  /^NO_CODE (Connection terminated|.* not queryable)/,
+];
 
 export function isConnectionLost(error: unknown): boolean {
-  const { code = "", message, severity } = innermost(error);
+  const { code, severity } = innermost(error);
   // A pooler ends connections with this state. From the server it means wrong parameters.
   if (code === "08P01") return severity === "FATAL";
-  return lostConnection.test(`${sqlState(error) ?? code} ${message}`);
+  return lostConnection.some((pattern) => pattern.test(signatureOf(error)));
 }
 
 export interface Diagnosis {
@@ -49,10 +60,9 @@ export interface Diagnosis {
   readonly text: string;
 }
 
-/** Matched against `CODE message`, because poolers and drivers often send no exact code. */
 const fixes: readonly (readonly [RegExp, string])[] = [
   [
-    /^28P01|^(08P01)? .*(authentication failed|password)/,
+    /^28P01|^(08P01|NO_CODE) .*(authentication failed|password)/,
     "check the user, and the password in PGPASSWORD, ~/.pgpass (mode 0600) or the pool's options",
   ],
   [/^28/, "check the user, sslmode, and the server's pg_hba.conf"],
@@ -60,7 +70,7 @@ const fixes: readonly (readonly [RegExp, string])[] = [
   [/^42501/, "grant that right, or connect as a role that has it"],
   [/^25006/, "connect to the primary, not to a standby or a read-only database"],
   [
-    /^\w*(CERT|SIGNATURE)|^ .*support SSL/,
+    /^\w*(CERT|SIGNATURE)|^NO_CODE .*support SSL/,
     "check sslmode, and name the server's CA with sslrootcert",
   ],
 ];
@@ -72,7 +82,7 @@ export function diagnose(error: unknown): Diagnosis {
   const { code = "", message = "" } = innermost(error);
   const state = sqlState(error);
   const cause = withoutSecrets(message.trim().replace(/\s+/g, " ") || code);
-  const [, fix] = fixes.find(([pattern]) => pattern.test(`${state ?? code} ${cause}`)) ?? [];
+  const [, fix] = fixes.find(([pattern]) => pattern.test(signatureOf(error))) ?? [];
   if (fix !== undefined) return { kind: "unusable", text: `PostgreSQL: ${cause}; ${fix}` };
   if (state === undefined) {
     const text = `PostgreSQL cannot be reached: ${cause}; check that it runs, and its address`;
