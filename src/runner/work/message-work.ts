@@ -6,6 +6,7 @@ import { isOutcomeUnknown } from "../../client/held-lease.ts";
 import { meansMessageLost } from "../../client/queue/message-fields.ts";
 import { isRefusal } from "../../client/queue/reconnect.ts";
 import { rolledBackBy } from "../../client/txn/delegated-transaction.ts";
+import { sqlState } from "../../platform/postgres/failures.ts";
 import { describeFailure } from "../../platform/text.ts";
 import { killAt } from "../fencing/deadlines.ts";
 import { type HaltReason, type StopReason, supervise } from "../fencing/supervisor.ts";
@@ -47,6 +48,7 @@ export class MessageWork {
   #command: MessageCommand | undefined;
   #isCancelled = false;
   #isRedeliveredLater = false;
+  #pauseMs = 0;
 
   constructor(deps: MessageWorkDependencies, held: FencedMessage) {
     this.#deps = deps;
@@ -57,6 +59,11 @@ export class MessageWork {
   /** True when the message failed and will be redelivered after a delay. */
   get isRedeliveredLater(): boolean {
     return this.#isRedeliveredLater;
+  }
+
+  /** How long the worker must take no message, because this one has gone back without a delay. */
+  get pauseMs(): number {
+    return this.#pauseMs;
   }
 
   /** Asks the command to end; its message goes back without counting as a failure. */
@@ -178,6 +185,8 @@ export class MessageWork {
     const { code, detail } = describeFailure(error);
     if (code.startsWith("database_")) await this.#deps.database?.reportFailure(error);
     if (isOutcomeUnknown(error)) return this.#say(detail);
+    // It is too late for a nack, and only a conflict in the database is unlikely to happen again.
+    if (!sqlState(error)?.startsWith("40")) this.#pauseMs = transientDelayMs;
     await this.#held.transaction?.rollBack();
     this.#say(`${uncommittedText}: ${reasonOf(error)}`);
     if (isRefusal(error) || code === "server_too_old") this.#refusal = error;

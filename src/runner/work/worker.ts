@@ -76,6 +76,7 @@ export class Worker {
   readonly #delayed = new Set<string>();
   #takenCount = 0;
   #idleSince: number;
+  #pausedUntil = Number.NEGATIVE_INFINITY;
   #lostCheckedAt = Number.NEGATIVE_INFINITY;
   /** First the timer that stops the commands, then the one that kills them. */
   #timer: NodeJS.Timeout | undefined;
@@ -147,6 +148,8 @@ export class Worker {
   async *#messages(waiting: AbortSignal): AsyncGenerator<FencedMessage> {
     const { clock, limits, islands, database } = this.#deps;
     while (this.#takenCount < limits.max) {
+      const pauseMs = this.#pausedUntil - clock.nowMs();
+      if (pauseMs > 0) await pause(clock, pauseMs, waiting);
       await islands?.admit([], { signal: waiting });
       if (database !== undefined) await untilAborted(database.assertUsable(), waiting);
       const sentAt = clock.nowMs();
@@ -218,6 +221,7 @@ export class Worker {
     const failure = await work.done.catch((error: unknown) => error);
     this.#active.delete(work);
     this.#idleSince = this.#deps.clock.nowMs();
+    if (work.pauseMs > 0) this.#pausedUntil = this.#idleSince + work.pauseMs;
     const { messageId } = held.delivery;
     if (work.isRedeliveredLater && this.#deps.limits.idleExitMs < Infinity)
       this.#delayed.add(messageId);

@@ -2,7 +2,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
-import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { failure, LockdTransportError } from "../../../src/api/errors.ts";
 import type { DequeueRequest, Queues } from "../../../src/api/queues.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
@@ -34,7 +34,11 @@ afterEach(async () => {
   rmSync(directory, { recursive: true, force: true });
 });
 
-function worker(command: readonly string[], overrides: Partial<WorkerLimits> = {}): Worker {
+function worker(
+  command: readonly string[],
+  overrides: Partial<WorkerLimits> = {},
+  more = {},
+): Worker {
   const dequeue: Queues["dequeue"] = async (request, call) => {
     requests.push(request);
     if (refusals.length > 0) throw refusals.shift();
@@ -59,6 +63,7 @@ function worker(command: readonly string[], overrides: Partial<WorkerLimits> = {
     commandEnvironment: () => process.env,
     limits: { ...limits, termGraceMs: 200 },
     ...{ nackDelayMs: undefined, maxDeliveries: Infinity, say: (text) => void output.push(text) },
+    ...more,
   });
 }
 
@@ -77,6 +82,28 @@ test("drains the queue without waiting for more", async () => {
   expect(await worker(["true"], { concurrency: 2 }).run()).toEqual({ forced: false });
   expect(await left()).toEqual([]);
   expect(requests.every(({ waitSeconds }) => waitSeconds === -1)).toBe(true);
+});
+
+test("pauses after a commit with SQL has failed, which returns the message at once", async () => {
+  await put(1);
+  const ownClock = new RunClock();
+  const pauses: (() => void)[] = [];
+  const commit = async (): Promise<void> => {
+    vi.spyOn(ownClock, "schedule").mockImplementationOnce((_, wake) => {
+      pauses.push(wake);
+      return { cancel() {} };
+    });
+    throw failure("invalid_body", "too many unchanged keys");
+  };
+  const sql = { isBegun: true, finish: async () => undefined, commit };
+  const database = { assertUsable: async () => {}, open: () => sql };
+  const more = { clock: ownClock, database, inTransaction: true };
+  const running = worker(["true"], { max: 2 }, more).run();
+  await until(() => pauses.length > 0);
+  expect([requests.length, await left()]).toMatchObject([1, [{ ready: 1 }]]);
+  pauses[0]?.();
+  await running;
+  expect(requests).toHaveLength(2);
 });
 
 test("takes no more than --max messages", async () => {
