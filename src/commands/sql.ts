@@ -18,8 +18,9 @@ export default class Sql extends BaseCommand {
     "and messages. The words after TEXT are the values of $1, $2 and so on, whatever they begin " +
     "with, so flags go before TEXT. Each row is printed as a line of JSON; --json prints one " +
     "document with `command`, `row_count` and `rows`. Booleans, integers, floats and json are " +
-    "JSON values; bigint, numeric and all other types are PostgreSQL's text. After any failure " +
-    "of lockd sql nothing is committed, even if the command ends with 0.";
+    "JSON values; bigint, numeric and all other types are PostgreSQL's text. After an error of " +
+    "lockd sql nothing is committed, even if the command ends with 0. But a lockd sql that is " +
+    "killed before it has sent its statement goes unnoticed, so begin scripts with `set -e`.";
   static override usage = "sql [FLAGS] TEXT [PARAMETER...]";
   static override examples = [
     "lockd sql 'INSERT INTO orders VALUES ($1, $2)' 17 \"$item\"",
