@@ -1,4 +1,6 @@
 /** The commands with `--postgres` when statements hang, processes die or the database goes away. */
+import { spawn } from "node:child_process";
+import { once } from "node:events";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
@@ -149,6 +151,7 @@ test.for([
   const shop = await Shop.open(context);
   const { code, stderr } = await shop.supervise("run k", `insert a; ${line}; true`).ended;
   expect(stderr).toMatch(new RegExp(`ended with 0, but nothing is committed: .*${text}`));
+  expect(stderr).not.toMatch(/internal|Nonexistent/);
   expect(code).toBe(exitCode);
   expect(await shop.orders()).toEqual([]);
 });
@@ -222,4 +225,121 @@ test("the config file names the database, and none turns it off", async (context
   expect(stdout).toMatch(/^ok +postgres schema +usable/m);
   expect(stdout).toContain("has a database's password in it and others may read it");
   expect(stdout).not.toContain(postgresPassword);
+});
+
+test("a large result costs neither the lease nor much memory", async (context) => {
+  const shop = await Shop.open(context);
+  const script = `set -e
+    lockd sql 'SELECT generate_series(1, 1500000)' | wc -l; insert a
+    awk '/VmHWM/ { print $2 }' /proc/$PPID/status`;
+  const { code, stdout, stderr } = await shop.supervise("run k --ttl 6s", script).ended;
+  const [rows, peakKiB] = stdout.split("\n").map(Number);
+  expect([code, rows, await shop.orders()], stderr).toEqual([0, 1_500_000, ["a"]]);
+  expect(peakKiB).toBeLessThan(300 * 1024);
+}, 180_000);
+
+/** Starts a worker whose one command runs `before`, loses its connection, and runs `after`. */
+async function loseConnection(shop: Shop, before: string, after: string, cut?: string) {
+  await shop.run(["enqueue", "orders", "a"]);
+  const script = `insert a; lockd sql 'SELECT pg_backend_pid() AS pid' >backend
+    ${before}; await_file go; ${after}`;
+  const worker = shop.supervise("work orders --max 1 --nack-delay 0", script);
+  await shop.reached("go");
+  const { pid } = JSON.parse(readFileSync(path.join(shop.directory, "backend"), "utf8"));
+  if (cut !== undefined) await shop.db.query(cut, [pid]);
+  const backend = "SELECT FROM pg_stat_activity WHERE pid = $1";
+  await until(async () => (await shop.db.query(backend, [pid])).length === 0);
+  letGo(shop, "go");
+  return (await worker.ended).stderr;
+}
+
+test.for(["insert b", "true"])(
+  "a script that idles too long before `%s` is told so, and its failure counts",
+  async (after, context) => {
+    const shop = await Shop.open(context);
+    const limit = "lockd sql 'SET LOCAL idle_in_transaction_session_timeout = 100'";
+    const stderr = await loseConnection(shop, limit, after);
+    expect(stderr).toMatch(/idle-in-transaction timeout.*\(attempt 1\)/);
+    expect(stderr).not.toContain("cannot be reached");
+    expect([await shop.orders(), await shop.drain("orders")]).toEqual([[], ["a:1"]]);
+  },
+);
+
+test("a shutdown is not counted, although the database is back at once", async (context) => {
+  const shop = await Shop.open(context);
+  const stderr = await loseConnection(shop, ":", "insert b", "SELECT pg_terminate_backend($1)");
+  expect(stderr).toMatch(/no failure is counted: .*57P01/);
+});
+
+test("txn settle ends with 8 while the database's transaction is still open", async (context) => {
+  const shop = await Shop.open(context);
+  const { proxy, url } = await shop.proxied();
+  proxy.decide = (_, chunk) => (chunk.includes("COMMIT\0") ? "stall" : undefined);
+  const run = shop.supervise("run k", 'printf %s "$LOCKD_TXN_ID"; insert a', url);
+  await until(() => proxy.faults > 0);
+  // Otherwise the run would give its connection up, and settle the transaction itself.
+  run.child.kill("SIGSTOP");
+  const settle = ["txn", "settle", "--postgres", shop.db.url];
+  const waiting = await shop.run(settle);
+  expect([waiting.code, waiting.stdout], waiting.stderr).toEqual([8, ""]);
+  expect(waiting.stderr).toContain(`${run.stdout()} still waits: `);
+  run.child.kill("SIGKILL");
+  await run.ended;
+  const stdout = `txn_id=${run.stdout()} state=rollback\n`;
+  expect(await shop.run(settle)).toMatchObject({ code: 0, stdout });
+});
+
+test("txn settle --with commits what is prepared in a further database", async (context) => {
+  const shop = await Shop.open(context);
+  const billing = await Shop.open(context);
+  const { proxy, url } = await billing.proxied();
+  proxy.decide = (_, chunk) => (chunk.includes("COMMIT PREPARED") ? "stall" : undefined);
+  const program = `import { openLockd } from "lockd"; import pg from "pg";
+    const [store, ...urls] = process.argv.slice(1);
+    const [first, second] = urls.map((connectionString) => new pg.Pool({ connectionString }));
+    const shop = await (await openLockd({ store })).postgres(first);
+    const billing = await shop.with(second);
+    await shop.transaction(async (tx) => {
+      await tx.sql((db) => db.query("INSERT INTO orders VALUES ('a')"));
+      await tx.on(billing).sql((db) => db.query("INSERT INTO orders VALUES ('b')"));
+      await tx.enqueue("mails", "c");
+    });`;
+  const words = ["--input-type=module", "-e", program, shop.storeUrl, shop.db.url, url];
+  const cwd = path.join(import.meta.dirname, "../..");
+  const child = spawn(process.execPath, words, { cwd, env: shop.env, stdio: "inherit" });
+  context.onTestFinished(() => void child.kill("SIGKILL"));
+  await until(() => proxy.faults > 0);
+  child.kill("SIGKILL");
+  await once(child, "exit");
+  const prepared = () =>
+    billing.db.query("SELECT FROM pg_prepared_xacts WHERE database = current_database()");
+  const settle = ["txn", "settle", "--postgres", shop.db.url];
+  const alone = await shop.run(settle);
+  expect([alone.code, alone.stderr]).toEqual([8, expect.stringContaining("--with URL")]);
+  expect([await prepared(), await shop.drain("mails")]).toEqual([[{}], []]);
+  const { code, stdout, stderr } = await shop.run([...settle, "--with", billing.db.url]);
+  expect([code, stdout], stderr).toEqual([0, expect.stringContaining("state=commit")]);
+  expect([await shop.orders(), await billing.orders()]).toEqual([["a"], ["b"]]);
+  expect([await prepared(), await shop.drain("mails")]).toEqual([[], ["c:0"]]);
+});
+
+test("subscribe --exec commits or rolls back the SQL with each message", async (context) => {
+  const shop = await Shop.open(context);
+  for (const name of ["good", "bad"]) await shop.run(["enqueue", "orders", name]);
+  const script = `name=$(cat); lockd sql 'INSERT INTO orders VALUES ($1)' "$name"
+    lockd enqueue mails -d "$name"; [ "$name" = good ]`;
+  const words = ["subscribe", "orders", "--postgres", shop.db.bareUrl, "--max", "2"];
+  const { code, stderr } = await shop.run([...words, "--nack-delay", "0", "--exec", script]);
+  expect([code, await shop.orders()], stderr).toEqual([0, ["good"]]);
+  expect([await shop.drain("mails"), await shop.drain("orders")]).toEqual([["good:0"], ["bad:1"]]);
+  expect(await shop.run(words)).toMatchObject({ code: 2, stderr: expect.stringMatching(/--exec/) });
+});
+
+test("a mistyped option of the URL is refused before the command runs", async (context) => {
+  const shop = await Shop.open(context);
+  const run = shop.supervise("run k", "echo ran", `${shop.db.url}?sslmod=verify-full`);
+  const { code, stdout, stderr } = await run.ended;
+  expect([code, stdout]).toEqual([2, ""]);
+  expect(stderr).toContain('--postgres is wrong: it has no option "sslmod"');
+  expect(stderr).not.toContain(postgresPassword);
 });

@@ -59,10 +59,9 @@ export class CommandDatabase {
    * condition. In the second case `assertUsable` checks the database from now on, until it passes.
    */
   async reportFailure(error: unknown): Promise<{ readonly isTransient: boolean }> {
-    const code = error instanceof LockdError ? error.code : undefined;
-    if (code === "txn_conflict") return { isTransient: true };
-    // The same error, such as a missing right, may concern one statement or every transaction.
-    const isOut = code === "database_unavailable" || (await this.#probe()) !== undefined;
+    if (error instanceof LockdError && error.code === "txn_conflict") return { isTransient: true };
+    // The same error, such as a timeout, may concern one command or every transaction.
+    const isOut = mayBeRestart(error) || (await this.#probe()) !== undefined;
     this.#isSuspect ||= isOut;
     return { isTransient: isOut };
   }
@@ -101,4 +100,14 @@ export class CommandDatabase {
     const over = { error: "txn_conflict", detail: "the transaction of this command has ended" };
     socket.end(lastLine((request && (await sql?.respond(request, socket))) ?? over));
   }
+}
+
+/**
+ * A restart may be over by the time of the probe. A server that shuts down says so, and one that is
+ * killed leaves an error of the driver without a state.
+ */
+function mayBeRestart(error: unknown): boolean {
+  if (!(error instanceof LockdError) || error.code !== "database_unavailable") return false;
+  const state = sqlState(error);
+  return state === undefined ? error.cause !== undefined : /^57P0[123]$/.test(state);
 }

@@ -3,6 +3,7 @@
  * sends, and remembers the first failure, after which nothing may be committed.
  */
 import type { Socket } from "node:net";
+import type { Readable, Writable } from "node:stream";
 import type { PoolClient } from "pg";
 import { apiErrorOf, failure, LockdError } from "../../api/errors.ts";
 import { reasonOf } from "../../api/usage-error.ts";
@@ -23,6 +24,8 @@ export class CommandSql {
   /** The statements that are waiting or running. */
   #unfinished = 0;
   #db: PoolClient | undefined;
+  /** Why the connection broke. The driver tells later statements only that it is broken. */
+  #lost: Error | undefined;
   #failure: LockdError | undefined;
 
   /** `onFinish` is called when no more statements may come. */
@@ -96,9 +99,13 @@ export class CommandSql {
     this.#assertNotFailed();
     refuseStatement(statement.text);
     return await this.#transaction.sql((db) => {
-      this.#db = db;
+      this.#db ??= db.on("error", (error) => {
+        this.#lost ??= error;
+      });
       this.#assertNotFailed();
-      return runStatement(db, statement, (row) => socket.write(`${row}\n`));
+      if (this.#lost !== undefined) throw this.#lost;
+      const rows = new RowBatches(db.connection.stream, socket);
+      return runStatement(db, statement, (row) => rows.add(row)).finally(() => rows.end());
     });
   }
 
@@ -132,5 +139,39 @@ export class CommandSql {
     return state.startsWith("40")
       ? failure("txn_conflict", text, { cause })
       : databaseFailure(cause);
+  }
+}
+
+/**
+ * Writes the rows of one read from the database together, and reads on only when they have been
+ * taken. So a large result neither piles up in memory nor keeps the event loop from renewals.
+ */
+export class RowBatches {
+  readonly #source: Readable;
+  readonly #target: Writable;
+  #batch = "";
+
+  constructor(source: Readable, target: Writable) {
+    this.#source = source;
+    this.#target = target;
+  }
+
+  add(row: string): void {
+    if (this.#batch === "") {
+      this.#source.pause();
+      setImmediate(() => this.#flush());
+    }
+    this.#batch += `${row}\n`;
+  }
+
+  /** The next statement must not depend on the reader of this one. */
+  end(): void {
+    this.#flush();
+    this.#source.resume();
+  }
+
+  #flush(): void {
+    if (this.#batch !== "") this.#target.write(this.#batch, () => this.#source.resume());
+    this.#batch = "";
   }
 }
