@@ -4,7 +4,7 @@
  *
  * No statement relies on the session, because a pooler may run each one in another.
  */
-import { literal, synchronous } from "../../platform/postgres/statements.ts";
+import { synchronous } from "../../platform/postgres/statements.ts";
 
 /** The first columns of every response. */
 export interface ServerRow {

@@ -1,6 +1,8 @@
 /** The checks of `verify store` for a table in PostgreSQL. */
+
+import { literal } from "../../platform/postgres/statements.ts";
 import type { PostgresBlobs } from "../blobs/postgres-blobs.ts";
-import { literal, tableIn } from "../blobs/postgres-sql.ts";
+import { tableIn } from "../blobs/postgres-sql.ts";
 import type { LogCheckContext, LogCheckReport } from "../log/stored-log.ts";
 import type { PostgresUrl } from "../store-url.ts";
 import { objectChecks } from "./bucket-checks.ts";
