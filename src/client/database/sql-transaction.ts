@@ -106,8 +106,7 @@ export class SqlTransaction<Handle> {
     if (stores.length + this.#further.size === 0) {
       this.#databases.add(soleParticipant(decider, this.#txnId));
     }
-    const rowIds = [...this.#databases, ...this.#stores].map(({ rowId }) => rowId);
-    await (await this.#begin()).prepare(rowIds);
+    await (await this.#begin()).prepare(this.#participants.map(({ rowId }) => rowId));
   }
 
   /**
@@ -116,9 +115,7 @@ export class SqlTransaction<Handle> {
    */
   async commit(): Promise<void> {
     const deciding = await this.#begin();
-    const prepared = await Promise.allSettled(
-      [...this.#databases, ...this.#stores].map((one) => one.prepare()),
-    );
+    const prepared = await Promise.allSettled(this.#participants.map((one) => one.prepare()));
     const refusal = prepared.find((result) => result.status === "rejected");
     if (refusal !== undefined) {
       await deciding.rollback();
@@ -165,6 +162,10 @@ export class SqlTransaction<Handle> {
   isConflict(error: unknown): boolean {
     const databases = [this.#recovery.adapter, ...this.#further.keys()];
     return databases.some((database) => database.isConflict?.(error) === true);
+  }
+
+  get #participants(): readonly Participant[] {
+    return [...this.#databases, ...this.#stores];
   }
 
   #begin(): Promise<DecidingTransaction<Handle>> {
