@@ -21,7 +21,7 @@ import {
 } from "./message.ts";
 import type { ParticipantAddress, ParticipantStatus } from "./message-transactions.ts";
 import { type QueueRecords, stateName } from "./queue-records.ts";
-import { keep, type MessageDecision, requeued } from "./transitions.ts";
+import { applyNack, keep, type MessageDecision, requeued } from "./transitions.ts";
 
 interface ParticipantDependencies {
   readonly keys: KeyRepository;
@@ -103,6 +103,12 @@ export class MessageParticipants {
     if (message === undefined) return nothingToDo;
     const { staged } = message;
     if (staged === undefined) {
+      const nack =
+        message.lease?.txnId === decided.txnId && records.nacksUnderWay.get(message.lease.id);
+      if (nack && decided.state === "rollback") {
+        const next = applyNack(message, nack, view.nowMs + nack.delayMs);
+        return records.toWrites(view, seen, { kind: "put", next, result });
+      }
       return records.toWrites(view, seen, settleByOutcome(decided, at, message, view.nowMs));
     }
     if (staged.txnId !== decided.txnId) throw mismatch(at, "another transaction enqueued it");

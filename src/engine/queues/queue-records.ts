@@ -2,6 +2,7 @@
  * Reads and writes the records of queues. A message, its group's tail, its dedupe key and its state
  * change atomically, in one write batch.
  */
+
 import { stateKeyOf } from "../../api/names.ts";
 import type { ChangeKind } from "../../api/observation.ts";
 import type { Delivery } from "../../api/queues.ts";
@@ -50,6 +51,7 @@ import {
 } from "./message.ts";
 import { messageCodec } from "./message-codec.ts";
 import type { QueueDirectory } from "./queue-directory.ts";
+import type { CheckedNack } from "./requests.ts";
 import { giveBack, type MessageDecision } from "./transitions.ts";
 
 export interface QueueRecordsDependencies extends Pick<EnginePorts, "clock"> {
@@ -76,6 +78,11 @@ export function stateName(at: MessageLocator): string {
 }
 
 export class QueueRecords {
+  /**
+   * The nacks whose transactions are being rolled back, by lease id. The rollback applies such a
+   * nack in its own write, or a waiting consumer would get the message without delay or count.
+   */
+  readonly nacksUnderWay = new Map<string, CheckedNack>();
   readonly #deps: QueueRecordsDependencies;
   readonly #directory: QueueDirectory;
   readonly #expiredKeys: ExpiredKeys;

@@ -68,9 +68,12 @@ export async function nackMessage(
   );
   let settled: Partial<typeof held> | undefined = held;
   if (held.lease.explicit) {
-    await decideTransaction(deps, { ...checked, caller }, held, "rollback");
+    records.nacksUnderWay.set(held.lease.id, checked);
+    await decideTransaction(deps, { ...checked, caller }, held, "rollback").finally(() =>
+      records.nacksUnderWay.delete(held.lease.id),
+    );
     settled = await records.transact(claim, (current, view) =>
-      nackAfterRollback(current, checked, view),
+      nackAfterRollback(current, held.message, checked, view),
     );
   }
   const { message, etag = "" } = settled ?? {};

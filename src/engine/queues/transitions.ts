@@ -236,20 +236,24 @@ export function nack(
   return { kind: "put", next, result: { message: next, etag: view.writeId, lease: held.lease } };
 }
 
-/** Applies a nack to a message that a rollback has requeued, unless it was redelivered since. */
+/**
+ * Applies a nack to a message that a rollback has requeued, unless it was redelivered since. The
+ * rollback has mostly done so itself, so the failure is counted from the message as delivered.
+ */
 export function nackAfterRollback(
   current: StoredMessage | undefined,
+  { fencingToken, failureAttempts }: Message,
   request: CheckedNack,
   view: View,
 ): MessageDecision<StoredMessage | undefined> {
-  if (current === undefined || current.message.lease !== undefined) return keep(current);
-  const { message } = current;
+  if (current?.message.fencingToken !== fencingToken || current.message.lease) return keep(current);
+  const message = { ...current.message, failureAttempts };
   const dueMs = request.delayMs > 0 ? view.nowMs + request.delayMs : message.notVisibleUntilMs;
   const next = applyNack(message, request, dueMs);
   return { kind: "put", next, result: { message: next, etag: view.writeId } };
 }
 
-function applyNack(
+export function applyNack(
   message: Message,
   { isFailure, lastError }: CheckedNack,
   dueMs: number,

@@ -40,6 +40,8 @@ test.for(["throws", "swallows an error of its SQL"])(
     await using _group = startConsumers(client, [
       {
         queue: "orders",
+        // A waiting worker must not get the message before its failure is counted.
+        workers: 3,
         database: shop,
         handler: async ({ message, tx }) => {
           failures.push(message.failureAttempts);
