@@ -1,4 +1,5 @@
 /** What needs a PostgreSQL with settings of its own, a standby or a minute, and inspections. */
+import { KeyObject, webcrypto } from "node:crypto";
 import { chownSync, statSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
@@ -109,7 +110,8 @@ test("sslmode encrypts and verifies as in psql", async (context) => {
     ["", true],
     ["sslmode=disable", false],
     ["sslmode=require", true],
-    ["sslmode=require&channel_binding=prefer", true],
+    // Channel binding is not defined for the Ed25519 signature of this certificate.
+    ["sslmode=require&channel_binding=prefer", "database_unusable"],
     ["sslmode=disable&channel_binding=prefer", false],
     [`sslmode=require&sslrootcert=${data}/other`, "database_unusable"],
     [`sslmode=verify-ca&sslrootcert=${data}/root`, true],
@@ -118,7 +120,23 @@ test("sslmode encrypts and verifies as in psql", async (context) => {
   ] as const) {
     expect(await isEncrypted(query), query).toBe(expected);
   }
+  for (const [name, text] of Object.entries(await ecdsaFiles())) {
+    writeFileSync(path.join(data, name), text);
+  }
+  await server.kill();
+  await server.restart();
+  expect(await isEncrypted("sslmode=require&channel_binding=prefer")).toBe(true);
 });
+
+async function ecdsaFiles(): Promise<Record<string, string | Buffer>> {
+  const { X509CertificateGenerator } = await import("@peculiar/x509");
+  const signingAlgorithm = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
+  const keys = await webcrypto.subtle.generateKey(signingAlgorithm, true, ["sign", "verify"]);
+  const options = { name: "CN=db.example", keys: keys as never, signingAlgorithm };
+  const made = await X509CertificateGenerator.createSelfSigned(options, webcrypto as never);
+  const key = KeyObject.from(keys.privateKey).export({ type: "pkcs8", format: "pem" });
+  return { "server.crt": made.toString("pem"), "server.key": key };
+}
 
 test("an inspection warns of a transaction that is prepared for a minute", async (context) => {
   const pool = (await freshDatabase(context)).pool();
