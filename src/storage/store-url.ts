@@ -1,6 +1,6 @@
 import { failure } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
-import { isPostgresUrl, parsePostgresUrl } from "../platform/postgres/url.ts";
+import { isPostgresUrl, parsePostgresUrl, wrongOption } from "../platform/postgres/url.ts";
 import { withoutSecrets } from "../platform/text.ts";
 
 export interface DiskUrl {
@@ -62,11 +62,6 @@ const optionsOf: Readonly<Record<string, readonly string[]>> = {
   aws: ["region", "endpoint", "insecure", "path-style", "kms-key-id"],
   azure: ["endpoint", "sas"],
 };
-
-const postgresOptions = (
-  "schema prefix host port user password passfile sslmode sslrootcert sslcert sslkey sslpassword " +
-  "application_name connect_timeout options"
-).split(" ");
 
 const notGoogle =
   "Google Cloud Storage is not supported: its S3 interface does not take the conditional writes " +
@@ -211,14 +206,8 @@ function postgresUrl(text: string, refuse: Refuse): PostgresUrl {
     throw refuse(`write ${form}, and in a password @ / ? # % as %40 %2F %3F %23 %25`);
   }
   const options = url.searchParams;
-  for (const name of options.keys()) {
-    // What follows a password may be the rest of it.
-    const shown = /password=/i.test(text) ? "of that name" : `"${name}"`;
-    if (!postgresOptions.includes(name)) {
-      throw refuse(`it has no option ${shown}, only ${postgresOptions.join(", ")}`);
-    }
-    if (options.getAll(name).length > 1) throw refuse(`it has the option ${name} twice`);
-  }
+  const wrong = wrongOption(url, ["schema", "prefix"]);
+  if (wrong !== undefined) throw refuse(wrong);
   const host = options.get("host") || decodeURIComponent(url.hostname).replace(/^\[|\]$/g, "");
   const place = {
     host: host.startsWith("/") ? host : host.toLowerCase(),
