@@ -153,7 +153,7 @@ describe.concurrent("usage", () => {
     [["context", "list"], "no contexts; make one with"],
     [["queue", "ls"], "no queue has messages"],
     [["queue", "dlq", "ls", "unused"], "no dead letters in unused"],
-    [["txn", "list"], "no such transaction is recorded"],
+    [["txn", "list"], "no transactions to list"],
   ])("%j: an empty list is said on stderr, stdout stays empty", async (words, said) => {
     const empty = ["--store", `disk://${sandbox.directory}/nothing-yet`];
     const where = words[0] === "context" ? [] : empty;

@@ -37,7 +37,7 @@ export default class TxnList extends BaseCommand {
     const page = await connection.lockd.transactions.list(request, this.call);
     const json = writeFields(txnCalls.list.response, page);
     const names = await namesForList({ input: this.input, connection }, page);
-    await writeList(flags, json, listText(page, names), "no such transaction is recorded");
+    await writeList(flags, json, listText(page, names), "no transactions to list");
     if (flags.json !== true) for (const text of settleNotes(page)) note(text);
     noteDamaged(page.damaged.map(({ txnId, detail }) => [txnId, detail]));
   }

@@ -90,7 +90,7 @@ export function explainRecord(
     );
   } else if (record.expiresAtMs <= nowMs) {
     story.push(`is not decided; its time ran out at ${time(expiresAtUnix)}`);
-    story.push("will be rolled back by the next recovery pass: `lockd txn replay` does it now");
+    story.push(`will be rolled back by the next recovery pass: \`lockd txn replay ${txnId}\` does it now`);
   } else {
     story.push(
       `is not decided; it is rolled back at ${time(expiresAtUnix)} unless it is decided first`,
@@ -156,7 +156,7 @@ function missingText(participants: readonly TxnParticipantStory[]): readonly str
         ? `${namespace}/${key} has not applied it yet: its changes are still staged`
         : `${namespace}/${key} has not confirmed it yet (${now})`,
     ),
-    "it is retried in the background: `lockd txn replay` does it now",
+    "it is retried in the background: `lockd txn replay ID` does it now",
   ];
 }
 
