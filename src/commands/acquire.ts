@@ -6,7 +6,7 @@ import { Flags, keyArgs, keyFlags, leaseFlags, outputFlag } from "../cli/flags.t
 import { acquireLease, acquireTxn, mayBeDistributed } from "../cli/lease/acquire.ts";
 import { typedKey } from "../cli/lease/lease-input.ts";
 import { acquireLines, txnKindLines } from "../cli/lease/lease-output.ts";
-import { note, noteUnless, writeResult } from "../cli/output/output.ts";
+import { note, noteWriter, writeResult } from "../cli/output/output.ts";
 import { waitFlags, waitSecondsOf } from "../cli/wait-flags.ts";
 import { defaultOwner } from "../client/call-options.ts";
 import { firstGiven, parseTtlSeconds } from "../platform/values.ts";
@@ -57,9 +57,9 @@ export default class Acquire extends BaseCommand {
     const hasEnded = input !== this.input && withTxnTarget(this.input, txn.txnId) === this.input;
     const { lockd, mode } = hasEnded ? await this.connect() : connection;
     const { txnId, txnLocal, island } = txn;
-    const options = { ...call, say: noteUnless(flags.quiet || flags.json, "lockd acquire") };
+    const options = { ...call, say: noteWriter(flags.quiet || flags.json, "lockd acquire") };
     const lease = await acquireLease(lockd, { ...request, txnId, txnLocal, island }, env, options);
-    const noteGenerated = noteUnless(flags.quiet || request.key !== undefined, "lockd acquire");
+    const noteGenerated = noteWriter(flags.quiet || request.key !== undefined, "lockd acquire");
     noteGenerated(`no key was given, so one was made: ${lease.key}`);
     const named = island === undefined ? firstGiven(flags["txn-id"]) : txnId;
     if (named !== undefined && named !== lease.txnId) {

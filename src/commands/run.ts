@@ -4,7 +4,7 @@ import { BaseCommand } from "../cli/base-command.ts";
 import { namedDatabase } from "../cli/connection/postgres.ts";
 import { keyArgs } from "../cli/flags.ts";
 import { keyInput } from "../cli/lease/lease-input.ts";
-import { noteUnless } from "../cli/output/output.ts";
+import { noteWriter } from "../cli/output/output.ts";
 import { clientEnvironment } from "../cli/run/run-environment.ts";
 import { runFlags, runKeys, runOptionsOf, splitCommand } from "../cli/run/run-options.ts";
 import { defaultOwner } from "../client/call-options.ts";
@@ -52,8 +52,8 @@ export default class Run extends BaseCommand {
       database: await namedDatabase(this.input),
       env: clientEnvironment(flags, env),
       overIslands: flags.islands || keys.some(({ islandName }) => islandName !== undefined),
-      say: noteUnless(flags.quiet, "lockd run"),
-      sayWaiting: noteUnless(flags.quiet || flags.json, "lockd run"),
+      say: noteWriter(flags.quiet, "lockd run"),
+      sayWaiting: noteWriter(flags.quiet || flags.json, "lockd run"),
     }).catch(async (error: unknown) => {
       if (exitCodeOf(error) !== exitCodes.wouldBlock) throw error;
       const exitCode = options.busyExitCode ?? exitCodes.wouldBlock;

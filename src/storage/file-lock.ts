@@ -7,7 +7,7 @@ import { failure } from "../api/errors.ts";
 import { StoreFailure } from "../engine/ports/store.ts";
 import { unwritable, writing } from "../platform/replace-file.ts";
 import { OwnerLock } from "./disk/ownership.ts";
-import { whenFree } from "./disk/sqlite-failure.ts";
+import { retryWhileBusy } from "./disk/sqlite-failure.ts";
 import { makeDirectory } from "./make-directory.ts";
 
 /**
@@ -26,7 +26,7 @@ export async function withFileLock<T>(directory: string, change: () => Promise<T
   const name = isSticky ? `${lockFileName}.${process.geteuid?.()}` : lockFileName;
   const file = path.join(directory, name);
   const held = new StoreFailure("unavailable", `${file} is locked`);
-  const lock = await whenFree(
+  const lock = await retryWhileBusy(
     () => OwnerLock.tryTake(directory, name) ?? Promise.reject(held),
     (error, elapsedMs) => error === held && elapsedMs < lockWaitMsMax,
   ).catch((error: Error) => {

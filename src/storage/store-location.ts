@@ -51,7 +51,7 @@ export async function networkNotice(text: string) {
   const url = parseStoreUrl(text);
   if (url.kind !== "disk" || url.isShared !== undefined) return undefined;
   const { directory } = url;
-  const { kindAt, whyNoDatabase } = await import("./disk/file-systems.ts");
+  const { kindAt, whyUnreliableForSqlite } = await import("./disk/file-systems.ts");
   const system = orUndefined(() => kindAt(directory));
   if (system?.trait !== "network" || kindHeldIn(directory) === "log") return undefined;
   if ((await locationOf(text)).kind === "log") {
@@ -61,5 +61,8 @@ export async function networkNotice(text: string) {
   }
   const advice = "see lockd doctor, or add ?shared=0 to the URL if only this machine uses it";
   const risk = "a key may be held twice";
-  return { message: `${whyNoDatabase(directory, system)}; ${risk}: ${advice}`, isUnsafe: true };
+  return {
+    message: `${whyUnreliableForSqlite(directory, system)}; ${risk}: ${advice}`,
+    isUnsafe: true,
+  };
 }

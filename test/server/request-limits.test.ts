@@ -3,7 +3,7 @@ import { EventEmitter } from "node:events";
 import { brotliCompressSync, constants } from "node:zlib";
 import { describe, expect, test } from "vitest";
 import { rowsOf } from "../../src/api/operations/fields.ts";
-import { HeldBytes } from "../../src/server/http/body-budgets.ts";
+import { BodyReservation } from "../../src/server/http/body-budgets.ts";
 import type { Exchange } from "../../src/server/http/exchange.ts";
 import { JsonOutline } from "../../src/server/json-outline.ts";
 import * as limits from "../../src/server/limits.ts";
@@ -218,11 +218,11 @@ describe("the bodies of one certificate together", () => {
   test("have a limit of memory, until their responses are over", () => {
     const third = 128 * 1024 * 1024;
     const exchanges = ["a", "a", "a", "b"].map(exchangeOf);
-    for (const exchange of exchanges) new HeldBytes(exchange).growTo(1).growTo(third);
-    expect(() => new HeldBytes(exchangeOf("a")).growTo(1)).toThrow("overloaded");
+    for (const exchange of exchanges) new BodyReservation(exchange).growTo(1).growTo(third);
+    expect(() => new BodyReservation(exchangeOf("a")).growTo(1)).toThrow("overloaded");
     for (const { response } of exchanges) response.emit("close");
     const later = exchangeOf("a");
-    new HeldBytes(later).growTo(3 * third);
+    new BodyReservation(later).growTo(3 * third);
     later.response.emit("close");
   });
 

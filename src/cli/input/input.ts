@@ -5,7 +5,7 @@ import { type FileHandle, open, readFile } from "node:fs/promises";
 import type { ReplayableBody } from "../../api/bodies.ts";
 import { emptyInput, UsageError, unreadableFile } from "../../api/usage-error.ts";
 import { fileBody } from "../../platform/body-spool.ts";
-import { collected } from "../../platform/bytes/chunks.ts";
+import { readAll } from "../../platform/bytes/chunks.ts";
 
 /** A file, or standard input when the argument is `-` or missing. */
 export interface CommandInput {
@@ -17,7 +17,7 @@ export interface CommandInput {
 /** @throws UsageError (from its readers) when the file cannot be read */
 export function commandInput(argument: string | undefined): CommandInput {
   if (argument === undefined || argument === "-") {
-    return { name: "stdin", bytes: () => collected(process.stdin), stream: () => process.stdin };
+    return { name: "stdin", bytes: () => readAll(process.stdin), stream: () => process.stdin };
   }
   return {
     name: argument,

@@ -134,7 +134,8 @@ export function statusText(status: StatusResult): string {
   } else if (held && acquiredAtUnix !== undefined && expiresAtUnix !== undefined) {
     rows.push(["since", `${isoTime(acquiredAtUnix)} (${spanText(heldForMs(status))} ago)`]);
     // The key of a prepared transaction stays held beyond its lease.
-    if (status.decider === undefined) rows.push(["expires", `${isoTime(expiresAtUnix)} (in ${spanText(remainingMs)})`]);
+    if (status.decider === undefined)
+      rows.push(["expires", `${isoTime(expiresAtUnix)} (in ${spanText(remainingMs)})`]);
   }
   if (status.decider !== undefined) rows.push(["waits for", deciderName(status.decider)]);
   const token = fencingToken === 0 ? "none yet" : String(fencingToken);

@@ -105,7 +105,7 @@ export function noteIfFormatName(file: string, flag: string): void {
 }
 
 /** Returns a function that writes notes prefixed with the command, or nothing if `isQuiet`. */
-export function noteUnless(isQuiet: boolean | undefined, command: string): (text: string) => void {
+export function noteWriter(isQuiet: boolean | undefined, command: string): (text: string) => void {
   return (text) => (isQuiet === true ? undefined : note(`${command}: ${text}`));
 }
 

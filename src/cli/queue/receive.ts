@@ -13,7 +13,7 @@ import { reasonOf } from "../../api/usage-error.ts";
 import { receiveOne, savePayload } from "../../client/queue/deliveries.ts";
 import { addressOf } from "../../client/queue/message-fields.ts";
 import { isEmptyQueue, reconnecting } from "../../client/queue/reconnect.ts";
-import { collected } from "../../platform/bytes/chunks.ts";
+import { readAll } from "../../platform/bytes/chunks.ts";
 import { SystemClock } from "../../platform/clock.ts";
 import { noteShortDelivery } from "../lease/lease-notes.ts";
 import { note, writeOut } from "../output/output.ts";
@@ -106,7 +106,7 @@ async function printDelivery(
 ): Promise<void> {
   const { payload, messageId } = delivery;
   if (payloadDirectory === undefined) {
-    const bytes = payload instanceof Uint8Array ? payload : await collected(payload);
+    const bytes = payload instanceof Uint8Array ? payload : await readAll(payload);
     const json = { ...deliveryJson(delivery, undefined), ...payloadFields(bytes) };
     await writeOut(`${printJson(json)}\n`);
   } else {

@@ -13,7 +13,7 @@ import {
 } from "../../client/mutate-local.ts";
 import { applyMutations } from "../../lql/mutation/apply-mutations.ts";
 import type { Mutation } from "../../lql/mutation/mutation.ts";
-import { collected } from "../../platform/bytes/chunks.ts";
+import { readAll } from "../../platform/bytes/chunks.ts";
 import { encodeText, encodingOf } from "../../platform/bytes/text-encoding.ts";
 import { optionalArg } from "../flags.ts";
 import { commandInput } from "../input/input.ts";
@@ -104,7 +104,7 @@ export async function editDocument(
   const text = fileText(raw, name);
   const document = text.trim() === "" ? Buffer.from("{}") : await compactInput(raw, "json", name);
   if (document[0] !== 0x7b) throw failure("invalid_document", `${name} is not one JSON object`);
-  const changed = await collected(
+  const changed = await readAll(
     applyMutations(document, withAbsoluteFiles(mutations, process.cwd()), {
       openFile: openLocalFile,
       compact: true,

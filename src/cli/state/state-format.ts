@@ -4,7 +4,7 @@ import path from "node:path";
 import type { StateResult, UpdateRequest, UpdateResult } from "../../api/keys.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { emptyInput, UsageError } from "../../api/usage-error.ts";
-import { collected } from "../../platform/bytes/chunks.ts";
+import { readAll } from "../../platform/bytes/chunks.ts";
 import { positionAfter } from "../../platform/bytes/text-encoding.ts";
 import { commandInput } from "../input/input.ts";
 import { fileText, textChunks } from "../input/input-text.ts";
@@ -73,7 +73,7 @@ export async function printState(
   else if (type === "raw" && !(body instanceof Uint8Array))
     await writeTo(to.file, withLineEnd(body));
   else {
-    const bytes = body instanceof Uint8Array ? body : await collected(body);
+    const bytes = body instanceof Uint8Array ? body : await readAll(body);
     await writeTo(to.file, await formatState(bytes, type));
   }
   return exists ? size : 0;

@@ -18,10 +18,10 @@ import type { ClusterMember } from "./one-cluster.ts";
 import { decideOverIslands, decideWithRetries, isRefusal, leavesOutcomeOpen } from "./own-txn.ts";
 
 /** A release, ack or nack that may decide the transaction. */
-export type HolderStep = (call: TransportCall) => Promise<unknown>;
+export type ReleaseOrAck = (call: TransportCall) => Promise<unknown>;
 
 /** What a transaction holds on one store. */
-export interface Holdings {
+export interface StoreParticipants {
   readonly transactions: Transactions;
   /** Undefined in a local transaction, and for an island to which nothing was sent. */
   readonly member: ClusterMember | undefined;
@@ -29,7 +29,7 @@ export interface Holdings {
   /** Participants besides the leases: messages, and keys whose acquire has an unknown outcome. */
   readonly others: readonly KeyAddress[];
   /** The acks of its deliveries for a commit, or their nacks for a rollback. */
-  readonly settlements: readonly HolderStep[];
+  readonly settlements: readonly ReleaseOrAck[];
 }
 
 export interface DecisionRequest {
@@ -37,7 +37,7 @@ export interface DecisionRequest {
   readonly state: Outcome;
   readonly txnLocal: boolean;
   /** The store of the transaction's own client comes first. */
-  readonly holdings: readonly Holdings[];
+  readonly holdings: readonly StoreParticipants[];
   readonly clock: ClientClock;
   readonly call: TransportCall;
   /** Milliseconds for all attempts together. */
@@ -75,18 +75,18 @@ export async function decideTransaction(decision: DecisionRequest): Promise<Deci
   return { state: outcome, wasRefused: parts.some(({ transactions }) => transactions.wasRefused) };
 }
 
-export function participantsOf({ leases, others }: Holdings): readonly KeyAddress[] {
+export function participantsOf({ leases, others }: StoreParticipants): readonly KeyAddress[] {
   const all = [...leases.map((lease) => lease.address()), ...others];
   return all.map(({ namespace, key }) => ({ namespace, key }));
 }
 
 /** Asks one island to decide: directly, or by releases and acks once it has responded with 403. */
 class IslandDecider {
-  readonly #holdings: Holdings;
-  readonly #releasesAndAcks: readonly HolderStep[];
+  readonly #holdings: StoreParticipants;
+  readonly #releasesAndAcks: readonly ReleaseOrAck[];
   #forbidden: ForbiddenError | undefined;
 
-  constructor(holdings: Holdings, state: Outcome) {
+  constructor(holdings: StoreParticipants, state: Outcome) {
     const rollback = state === "rollback" || undefined;
     // Any release can roll back, but only the release of a changed key commits.
     const releases = holdings.leases

@@ -18,7 +18,7 @@ import type { HeldLease } from "../held-lease.ts";
 import { asUnknown, mayHaveTakenEffect } from "../outcome.ts";
 import type { QueueMessage } from "../queue/queue-types.ts";
 import { txnState } from "./by-id.ts";
-import { decideTransaction, type Holdings, participantsOf } from "./decision.ts";
+import { decideTransaction, participantsOf, type StoreParticipants } from "./decision.ts";
 import { islandsCommitMsMax, mintTxnId } from "./own-txn.ts";
 
 /** Milliseconds for a local commit, with all its attempts. */
@@ -37,7 +37,7 @@ const statusMsMax = 2_000;
 export const rolledBackBy = "by its command, or because a lease ran out";
 
 /** The keys that the transaction holds on one store. */
-export type HeldKeys = Pick<Holdings, "transactions" | "member" | "leases">;
+export type HeldKeys = Pick<StoreParticipants, "transactions" | "member" | "leases">;
 
 export interface CommitOptions {
   /** The delivery that was dequeued in the transaction; the commit acks it. */
@@ -174,7 +174,7 @@ export abstract class DelegatedTransaction {
     }
   }
 
-  async #holdings(state: Outcome, options: Partial<DecideOptions>): Promise<Holdings[]> {
+  async #holdings(state: Outcome, options: Partial<DecideOptions>): Promise<StoreParticipants[]> {
     const { message, coordinator } = options;
     const stores = await Promise.all(this.heldKeys());
     if (state === "commit" && !this.txnLocal) {

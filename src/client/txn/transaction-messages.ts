@@ -18,7 +18,7 @@ import { Message } from "../queue/message.ts";
 import { withCurrentEtag } from "../queue/message-fields.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
 import type { DequeueOptions, QueueMessage, StatefulMessage } from "../queue/queue-types.ts";
-import type { HolderStep } from "./decision.ts";
+import type { ReleaseOrAck } from "./decision.ts";
 import type { EnqueuedInTransaction, TransactionDequeue, TransactionEnqueue } from "./txn-types.ts";
 
 /** A delivery older than this fraction of its lease time is extended before a commit. */
@@ -163,7 +163,7 @@ export class TransactionMessages {
   }
 
   /** The acks or nacks of the deliveries, any of which decides the transaction. */
-  settlements(state: Outcome): readonly HolderStep[] {
+  settlements(state: Outcome): readonly ReleaseOrAck[] {
     const { queues } = this.#client.lockd;
     const settle = state === "commit" ? "ack" : "nack";
     return this.#held.map(

@@ -16,7 +16,7 @@ import type { AcquireRequest, LeaseOptions, UpdateResult } from "../lease-types.
 import type { QueueCalls } from "../queue/queue-calls.ts";
 import { Session } from "../session.ts";
 import { checkNamespace } from "../with-lease.ts";
-import type { Holdings } from "./decision.ts";
+import type { StoreParticipants } from "./decision.ts";
 import type { ClusterMember, OneCluster } from "./one-cluster.ts";
 import {
   type RunContext,
@@ -112,7 +112,7 @@ export class TransactionPart implements TransactionCalls {
   }
 
   /** What takes part in a decision for `state`. */
-  holdings(state: Outcome): Holdings {
+  holdings(state: Outcome): StoreParticipants {
     return {
       transactions: this.client.lockd.transactions,
       member: this.member,

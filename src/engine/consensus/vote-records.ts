@@ -90,7 +90,7 @@ export class VoteRecords {
 
   /** Waits for the write batches in flight that have read a vote. */
   async settled(): Promise<void> {
-    if (this.#store.capabilities.exclusive) await this.#votes.settled();
+    if (this.#store.capabilities.exclusive) await this.#votes.waitForLocks();
   }
 
   /** Prefetches the votes that are not in memory, in one read. */

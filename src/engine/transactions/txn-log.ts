@@ -134,7 +134,7 @@ export class TxnLog {
     found: (record: TxnRecord) => void,
     unreadable: (name: string, error: unknown) => void,
   ): Promise<void> {
-    await this.#txns.complete(async () => {
+    await this.#txns.loadAll(async () => {
       for await (const page of scanPages(this.#store, txnPrefix, { limit: txnLoadPageSize })) {
         for (const { name, bytes, tag } of page) {
           // An entry that is already in memory is newer than this page.
@@ -142,10 +142,10 @@ export class TxnLog {
           try {
             const { value, writeId } = txnCodec.decode(name, bytes);
             const size = bytes.length;
-            this.#txns.found(name, { value, tag, writeId, damage: undefined, size });
+            this.#txns.addLoaded(name, { value, tag, writeId, damage: undefined, size });
             found(value);
           } catch (error) {
-            this.#txns.found(name, undefined);
+            this.#txns.addLoaded(name, undefined);
             this.#unreadable += 1;
             unreadable(name, error);
           }

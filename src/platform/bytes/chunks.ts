@@ -1,7 +1,7 @@
 /** Helpers for streams of bytes. */
 
 /** All bytes of a stream in one piece. Each chunk is copied, as a source may reuse its buffer. */
-export async function collected(source: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
+export async function readAll(source: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
   const chunks: Uint8Array[] = [];
   for await (const chunk of source) chunks.push(Buffer.from(chunk));
   return Buffer.concat(chunks);

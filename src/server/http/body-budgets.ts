@@ -9,7 +9,7 @@ const heldBytesMax = 384 * 1024 * 1024;
 const held = new Map<string | undefined, number>();
 
 /** Reserves memory for the large body of one HTTP request. */
-export class HeldBytes {
+export class BodyReservation {
   readonly #identity: string | undefined;
   #bytes = 0;
   #isFreed: boolean;

@@ -7,7 +7,7 @@ import { freeBytes, utf8Text } from "../../platform/bytes/buffers.ts";
 import { checkedUtf8, NotText, toUtf8, toUtf8Chunks } from "../../platform/bytes/text-encoding.ts";
 import { checkOutline, JsonOutline, type OutlineRules } from "../json-outline.ts";
 import { bodyBytesMaxDefault, bodyValuesMax, collectedBodyBytesMax } from "../limits.ts";
-import { HeldBytes } from "./body-budgets.ts";
+import { BodyReservation } from "./body-budgets.ts";
 import { codingOf, decompress } from "./content-coding.ts";
 import { ClientGone, type Exchange } from "./exchange.ts";
 import { type HttpRequest, hasNoBody } from "./messages.ts";
@@ -167,13 +167,13 @@ export async function collectLongText(exchange: Exchange, rules: LongBodyRules):
   const source = coding === undefined ? new RequestChunks(request) : decompress(exchange, coding);
   const parts: Uint8Array[] = [];
   let size = 0;
-  let held: HeldBytes | undefined;
+  let held: BodyReservation | undefined;
   try {
     for await (const chunk of toUtf8Chunks(limitSize(source, bytesMax, tooLargeCode), "the body")) {
       outline.add(chunk);
       size += chunk.length;
       if (Math.max(length, size) > bodyBytesMaxDefault) rules.checkHead?.();
-      if (size > collectedBodyBytesMax) held = (held ?? new HeldBytes(exchange)).growTo(size);
+      if (size > collectedBodyBytesMax) held = (held ?? new BodyReservation(exchange)).growTo(size);
       parts.push(coding === undefined ? Buffer.from(chunk) : chunk);
     }
     if (!isPermitted) permit(undefined);

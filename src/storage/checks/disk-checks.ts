@@ -9,12 +9,17 @@ import Database from "better-sqlite3";
 import { syncDirectory } from "../../platform/replace-file.ts";
 import { tagOf } from "../common/entry-frame.ts";
 import { programFile } from "../common/worker-thread.ts";
-import { fileSystemOf, freeBytesMin, hasFreeSpace, whyNoDatabase } from "../disk/file-systems.ts";
+import {
+  fileSystemOf,
+  freeBytesMin,
+  hasFreeSpace,
+  whyUnreliableForSqlite,
+} from "../disk/file-systems.ts";
 import { refuseGaps } from "../disk/journal/recovery.ts";
 import { segmentsIn } from "../disk/journal/segment-format.ts";
 import { OwnerLock } from "../disk/ownership.ts";
 import { checkVersion } from "../disk/rows-schema.ts";
-import { storeFailureOf, unless, whenFree } from "../disk/sqlite-failure.ts";
+import { retryWhileBusy, storeFailureOf, unless } from "../disk/sqlite-failure.ts";
 import { SqliteRows } from "../disk/sqlite-rows.ts";
 import type { ContenderRequest, ContenderResponse, ContenderValue } from "./lock-contender.ts";
 import { type NamedCheck, runChecks, type StoreCheck } from "./report.ts";
@@ -87,7 +92,7 @@ async function fsyncSupport(probe: string): Promise<undefined> {
 
 async function networkFileSystem(directory: string): Promise<string> {
   const system = await fileSystemOf(directory);
-  const reason = whyNoDatabase(directory, system);
+  const reason = whyUnreliableForSqlite(directory, system);
   if (reason !== undefined) throw new Error(`${reason}; ${advice}`);
   return system.trait === "fuse"
     ? `${system.name} is not known here; the other checks tell whether its locks hold`
@@ -220,18 +225,20 @@ async function checkLocks(directory: string): Promise<undefined> {
 
 /** Two processes replace one version of an object at once: each sees it, and exactly one wins. */
 async function checkSwap(other: Contender, database: string, length: number): Promise<undefined> {
-  const rows = await whenFree(() => SqliteRows.open({ path: database }));
+  const rows = await retryWhileBusy(() => SqliteRows.open({ path: database }));
   try {
     const name = `x/lockd-diagnostics/${randomUUID()}`;
     const put = { kind: "put", name, bytes: Buffer.alloc(length, 1) } as const;
-    await whenFree(() => rows.applyBatches([[{ ...put, when: { kind: "absent" } }]], () => {}));
+    await retryWhileBusy(() =>
+      rows.applyBatches([[{ ...put, when: { kind: "absent" } }]], () => {}),
+    );
     const tag = rows.tagOf(name) ?? tagOf(0);
     if ((await other.call({ kind: "look", database, name })) !== tag) {
       throw new Error("a write of one process is invisible to another: no shared memory here");
     }
     const theirs = other.call({ kind: "replace", database, name, tag, length });
     const when = { kind: "tag", tag } as const;
-    const [mine] = await whenFree(() => rows.applyBatches([[{ ...put, when }]], () => {}));
+    const [mine] = await retryWhileBusy(() => rows.applyBatches([[{ ...put, when }]], () => {}));
     const wins = [mine?.kind === "applied", await theirs].filter((won) => won === true).length;
     if (wins !== 1) throw new Error(`${wins} of 2 processes won one compare-and-swap`);
   } finally {

@@ -4,7 +4,7 @@
  */
 import type { VersionTag } from "../../engine/ports/store.ts";
 import { OwnerLock } from "../disk/ownership.ts";
-import { whenFree } from "../disk/sqlite-failure.ts";
+import { retryWhileBusy } from "../disk/sqlite-failure.ts";
 import { SqliteRows } from "../disk/sqlite-rows.ts";
 
 export type ContenderRequest =
@@ -28,12 +28,12 @@ export type ContenderResponse = { readonly value: ContenderValue } | { readonly 
 async function perform(request: ContenderRequest): Promise<ContenderValue> {
   if (request.kind === "take") return OwnerLock.tryTake(request.directory) !== undefined;
   const { database, name } = request;
-  const rows = await whenFree(() => SqliteRows.open({ path: database }));
+  const rows = await retryWhileBusy(() => SqliteRows.open({ path: database }));
   try {
-    if (request.kind === "look") return await whenFree(() => rows.tagOf(name));
+    if (request.kind === "look") return await retryWhileBusy(() => rows.tagOf(name));
     const when = { kind: "tag", tag: request.tag } as const;
     const step = { kind: "put", name, bytes: Buffer.alloc(request.length, 2), when } as const;
-    const [result] = await whenFree(() => rows.applyBatches([[step]], () => {}));
+    const [result] = await retryWhileBusy(() => rows.applyBatches([[step]], () => {}));
     return result?.kind === "applied";
   } finally {
     rows.close();

@@ -26,7 +26,7 @@ import { ContentFiles } from "./content-files.ts";
 import { convertingDirectoryOf, logDirectoryOf } from "./directory-layout.ts";
 import { withOwnership } from "./open-disk-store.ts";
 import { retiredDatabase, successorIn, successorKey } from "./rows-schema.ts";
-import { codeOf, storeFailureOf, whenFree } from "./sqlite-failure.ts";
+import { codeOf, retryWhileBusy, storeFailureOf } from "./sqlite-failure.ts";
 import type { SqliteRows } from "./sqlite-rows.ts";
 
 /** The files that only the SQLite store used. */
@@ -39,7 +39,7 @@ export async function convertToLog(directory: string, options: ConvertOptions): 
   await withOwnership(directory, async (rows) => {
     const name = randomUUID();
     // From here on an earlier converter cannot retire the database, so its copy may go.
-    await whenFree(() => rows.setSuccessor(name));
+    await retryWhileBusy(() => rows.setSuccessor(name));
     options.onNotice?.("storage.disk.converting", { directory });
     const converting = convertingDirectoryOf(directory);
     const remove = (one: string) =>
@@ -53,7 +53,7 @@ export async function convertToLog(directory: string, options: ConvertOptions): 
         .catch(() => {});
       throw error;
     });
-    await whenFree(() =>
+    await retryWhileBusy(() =>
       rows.retire(() => {
         const isOurs =
           rows.getMeta(successorKey) === name && rows.encryptionMetadata() === encryptionMetadata;
@@ -98,7 +98,7 @@ async function copy(rows: SqliteRows, content: ContentFiles, store: Store) {
   const counts = { records: 0, bodies: 0 };
   try {
     for (let after: string | undefined, more = true; more; ) {
-      const page = await whenFree(() => rows.scan("", after, listLimitMax));
+      const page = await retryWhileBusy(() => rows.scan("", after, listLimitMax));
       for (const { name, bytes } of page.objects) {
         await writer.add({ kind: "put", name, bytes, when: { kind: "any" } });
       }
@@ -137,7 +137,7 @@ export async function finishConversion(directory: string): Promise<void> {
   const file = path.join(directory, "lockd.db");
   try {
     if (!existsSync(root)) {
-      const name = await whenFree(() => readSuccessor(file));
+      const name = await retryWhileBusy(() => readSuccessor(file));
       if (name === undefined) return;
       await rename(path.join(converting, name), root);
     }

@@ -10,7 +10,7 @@ import { type Snapshot, StoreFailure } from "../../engine/ports/store.ts";
 import { RecordStore } from "../common/record-store.ts";
 import type { PersistentStore } from "../persistent-store.ts";
 import type { ContentFiles } from "./content-files.ts";
-import { whenFree } from "./sqlite-failure.ts";
+import { retryWhileBusy } from "./sqlite-failure.ts";
 import { SqliteRows } from "./sqlite-rows.ts";
 
 type ReplaceableRows = { refuseIfReplaced(): void };
@@ -80,7 +80,7 @@ export async function takeSnapshot(options: {
   let rows: SqliteRows;
   try {
     await drain();
-    rows = await whenFree(() => SqliteRows.openSnapshot(file, check));
+    rows = await retryWhileBusy(() => SqliteRows.openSnapshot(file, check));
   } catch (error) {
     await retained.close();
     throw error;

@@ -158,7 +158,7 @@ export function suitsLog(directory: string): boolean {
 }
 
 /** Why the directory is unsafe for a database; undefined when it is safe. */
-export function whyNoDatabase(
+export function whyUnreliableForSqlite(
   directory: string,
   { name, fault }: FileSystemKind,
 ): string | undefined {

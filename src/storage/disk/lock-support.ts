@@ -10,7 +10,7 @@ import { OwnerLock } from "./ownership.ts";
  * To be called before the database is opened: without locks, even that can damage it.
  * @throws StoreFailure if a second process gets the owner's lock while this one holds it
  */
-export async function refuseWithoutLocks(
+export async function requireFileLocking(
   directory: string,
   onNotice: PersistentStoreOptions["onNotice"],
 ): Promise<void> {

@@ -9,9 +9,14 @@ import { entriesOf } from "../files/atomic-file.ts";
 import { writeNewFile } from "../inherited-access.ts";
 import type { PersistentStore, PersistentStoreOptions } from "../persistent-store.ts";
 import { ContentFiles } from "./content-files.ts";
-import { fileSystemOf, freeBytesMin, hasFreeSpace, whyNoDatabase } from "./file-systems.ts";
+import {
+  fileSystemOf,
+  freeBytesMin,
+  hasFreeSpace,
+  whyUnreliableForSqlite,
+} from "./file-systems.ts";
 import { segmentsIn } from "./journal/segment-format.ts";
-import { refuseWithoutLocks } from "./lock-support.ts";
+import { requireFileLocking } from "./lock-support.ts";
 import {
   clearClaim,
   OwnerLock,
@@ -21,7 +26,7 @@ import {
   writeClaim,
 } from "./ownership.ts";
 import { SharedRows, SharedStore } from "./shared-store.ts";
-import { codeOf, failureOfFile, onFile, storeFailureOf, whenFree } from "./sqlite-failure.ts";
+import { codeOf, failureOfFile, onFile, retryWhileBusy, storeFailureOf } from "./sqlite-failure.ts";
 import { SqliteRows } from "./sqlite-rows.ts";
 import { makeStoreDirectory, whyDenied } from "./store-directory.ts";
 
@@ -38,7 +43,7 @@ export async function openDiskStore(options: OpenDiskOptions): Promise<Persisten
     const encryptionMetadata = exists ? undefined : await options.initialMetadata?.();
     makeStoreDirectory(directory);
     refuseLostDatabase(directory);
-    if (options.accessMode === "exclusive") await refuseWithoutLocks(directory, options.onNotice);
+    if (options.accessMode === "exclusive") await requireFileLocking(directory, options.onNotice);
     const file = path.join(directory, "lockd.db");
     // On a nearly full disk SQLite cannot create its side files. Open the database for each use.
     if (options.accessMode === "shared" && existsSync(file) && !hasFreeSpace(file, freeBytesMin)) {
@@ -48,7 +53,7 @@ export async function openDiskStore(options: OpenDiskOptions): Promise<Persisten
     const rows = await openRows({ path: file, encryptionMetadata });
     try {
       await recordCreation(directory);
-      const wasCopiedHere = await whenFree(() => recordFileIdentity(rows));
+      const wasCopiedHere = await retryWhileBusy(() => recordFileIdentity(rows));
       if (wasCopiedHere) options.onNotice?.("storage.disk.copied", { directory });
       return options.accessMode === "exclusive"
         ? await openOwned(options, rows)
@@ -67,7 +72,7 @@ const deniedMsMax = 1_000;
 
 /** SQLite makes `-wal` and `-shm` first, and then gives them the database's mode and owner. */
 function openRows(options: Parameters<typeof SqliteRows.open>[0]): Promise<SqliteRows> {
-  return whenFree(
+  return retryWhileBusy(
     () => SqliteRows.open(options),
     ({ kind, cause }, elapsedMs) =>
       kind === "read_only" && codeOf(cause).startsWith("SQLITE_") && elapsedMs < deniedMsMax,
@@ -88,7 +93,7 @@ export async function readDiskMetadata(directory: string): Promise<string | unde
     if (!sizeOf(file)) return undefined;
     const locksExclusively = !hasFreeSpace(file, freeBytesMin);
     const rows = await openRows({ path: file, locksExclusively });
-    return await whenFree(() => rows.encryptionMetadata()).finally(() => rows.close());
+    return await retryWhileBusy(() => rows.encryptionMetadata()).finally(() => rows.close());
   } catch (error) {
     throw unusableError(directory, error);
   }
@@ -108,7 +113,9 @@ async function openShared(
 async function sharedStore(directory: string, rows: SharedRows): Promise<PersistentStore> {
   const content = new ContentFiles(directory);
   const takeOver = async (): Promise<boolean> => recoverFromDeadOwner(directory, rows.open());
-  const encryptionMetadata = await whenFree(() => rows.read((some) => some.encryptionMetadata()));
+  const encryptionMetadata = await retryWhileBusy(() =>
+    rows.read((some) => some.encryptionMetadata()),
+  );
   return new SharedStore({ directory, rows, content, encryptionMetadata, takeOver });
 }
 
@@ -123,7 +130,7 @@ async function recoverFromDeadOwner(directory: string, rows: SqliteRows): Promis
   if (lock === undefined) return false;
   try {
     await recover(directory, rows);
-    await whenFree(() => clearClaim(rows));
+    await retryWhileBusy(() => clearClaim(rows));
     return true;
   } finally {
     lock.release();
@@ -132,7 +139,7 @@ async function recoverFromDeadOwner(directory: string, rows: SqliteRows): Promis
 
 async function recover(directory: string, rows: SqliteRows): Promise<void> {
   const { recoverJournal } = await import("./journal/recovery.ts");
-  await whenFree(() => recoverJournal({ directory, rows }));
+  await retryWhileBusy(() => recoverJournal({ directory, rows }));
 }
 
 async function recoverAndClaim(
@@ -142,7 +149,7 @@ async function recoverAndClaim(
 ): Promise<void> {
   await recover(directory, rows);
   const claim = { pid: process.pid, startedAtUnix: Math.floor(Date.now() / 1000), cas, node };
-  await whenFree(() => writeClaim(rows, claim));
+  await retryWhileBusy(() => writeClaim(rows, claim));
 }
 
 /**
@@ -177,7 +184,7 @@ async function openOwned(options: OpenDiskOptions, rows: SqliteRows): Promise<Pe
   const lock = OwnerLock.tryTake(directory);
   if (lock === undefined) throw storeOwnedError(directory, readClaim(rows));
   try {
-    const reason = whyNoDatabase(directory, await fileSystemOf(directory));
+    const reason = whyUnreliableForSqlite(directory, await fileSystemOf(directory));
     if (reason !== undefined) options.onNotice?.("storage.disk.unreliable", { directory, reason });
     await recoverAndClaim(directory, rows, options);
     rows.checkpointWal();
@@ -262,7 +269,7 @@ const derivedDirectories = ["journal", "index", "content/tmp", "content/kept"];
  */
 export async function eraseOldData(directory: string, rows: SqliteRows): Promise<void> {
   // This fails while a snapshot is open, so nobody needs the retained bodies afterwards.
-  await whenFree(() => rows.eraseOldData());
+  await retryWhileBusy(() => rows.eraseOldData());
   for (const target of derivedDirectories.map((name) => path.join(directory, name))) {
     await rm(target, { recursive: true, force: true, maxRetries: 3 }).catch(failureOfFile(target));
   }

@@ -18,7 +18,7 @@ import { DiskStore, takeSnapshot } from "./disk-store.ts";
 import { JournalReader, overlayAfter } from "./journal/journal-reader.ts";
 import { OverlaidRows } from "./journal/overlay.ts";
 import { readClaim, refuseWhenOwned } from "./ownership.ts";
-import { busyMsMax, whenFree } from "./sqlite-failure.ts";
+import { busyMsMax, retryWhileBusy } from "./sqlite-failure.ts";
 import { CommitOutcomeUnknown, SqliteRows } from "./sqlite-rows.ts";
 
 /** How long to wait for a claim to clear: the lock's holder may be recovering for a dead owner. */
@@ -219,7 +219,7 @@ export class SharedStore extends DiskStore {
       this.#dependencies.rows.refuseIfReplaced();
       return run();
     };
-    return whenFree(checked, async ({ kind }, elapsedMs) => {
+    return retryWhileBusy(checked, async ({ kind }, elapsedMs) => {
       if (kind !== "owned") return false;
       return (await this.#dependencies.takeOver()) ? elapsedMs < busyMsMax : elapsedMs < ownedMsMax;
     });

@@ -70,7 +70,7 @@ const busyPauseMsMax = 40;
  *
  * `shouldRetry` decides whether other failures are retried, given the time since the first attempt.
  */
-export async function whenFree<T>(
+export async function retryWhileBusy<T>(
   run: () => T | Promise<T>,
   shouldRetry: (failure: StoreFailure, elapsedMs: number) => boolean | Promise<boolean> = () =>
     false,

@@ -8,7 +8,7 @@
 import { createCipheriv, createDecipheriv, type KeyObject } from "node:crypto";
 import type { BodyStream, ObjectStream } from "../../engine/ports/store.ts";
 import { freeBytes } from "../../platform/bytes/buffers.ts";
-import { collected } from "../../platform/bytes/chunks.ts";
+import { readAll } from "../../platform/bytes/chunks.ts";
 import { ExactReads } from "../../platform/bytes/exact-reads.ts";
 import type { StorageKeys } from "../../security/storage-keys.ts";
 import { streamOf } from "../common/record-store.ts";
@@ -94,7 +94,7 @@ export class BodyCipher {
       };
       const plain = plainBody(await next(), next, () => body.close());
       if (!isCompressed(header)) return { size, body: plain };
-      return streamOf([this.#compression.decompress(await collected(plain))]);
+      return streamOf([this.#compression.decompress(await readAll(plain))]);
     } catch (error) {
       await body.close();
       throw error;

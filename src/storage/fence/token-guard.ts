@@ -18,7 +18,7 @@ import path from "node:path";
 import type Database from "better-sqlite3";
 import { failure, LockdError } from "../../api/errors.ts";
 import { syncDirectory } from "../../platform/replace-file.ts";
-import { fileSystemOf, whyNoDatabase } from "../disk/file-systems.ts";
+import { fileSystemOf, whyUnreliableForSqlite } from "../disk/file-systems.ts";
 import { openPrivateLock } from "../disk/private-database.ts";
 import { codeOf } from "../disk/sqlite-failure.ts";
 
@@ -88,7 +88,7 @@ export async function checkFence(check: FenceCheck, now: Date): Promise<FenceRes
   try {
     const file = guardedFile(check.file);
     const directory = path.dirname(file);
-    const reason = whyNoDatabase(directory, await fileSystemOf(directory));
+    const reason = whyUnreliableForSqlite(directory, await fileSystemOf(directory));
     if (reason !== undefined) throw failure("fence_unusable", reason);
     const guard = `${file}.fence`;
     const db = openPrivateLock(guard, { timeout: guardWaitMsMax });

@@ -4,7 +4,7 @@ import { isJsonObject } from "../../api/json-text.ts";
 import type { StoredState } from "../../engine/keys/key-record.ts";
 import type { ObjectStream } from "../../engine/ports/store.ts";
 import { parseTemporal } from "../../lql/temporal.ts";
-import { collected } from "../../platform/bytes/chunks.ts";
+import { readAll } from "../../platform/bytes/chunks.ts";
 import { elementStep, fieldStep, type StoredPaths } from "./stored-paths.ts";
 import {
   foldText,
@@ -78,7 +78,7 @@ export async function stateTerms(
 export async function readWhole(name: string, open: OpenState): Promise<Uint8Array | undefined> {
   try {
     const stream = await open(name);
-    return stream && (await collected(stream.body));
+    return stream && (await readAll(stream.body));
   } catch {
     return undefined;
   }

@@ -9,7 +9,7 @@ import { streamOf } from "../common/record-store.ts";
 import { serveRequests, WorkerClient } from "../common/worker-thread.ts";
 import { ContentFiles } from "../disk/content-files.ts";
 import { requireFreeSpace } from "../disk/file-systems.ts";
-import { storeFailureOf, whenFree } from "../disk/sqlite-failure.ts";
+import { retryWhileBusy, storeFailureOf } from "../disk/sqlite-failure.ts";
 import type { OpenState } from "./document-terms.ts";
 import {
   metaOf,
@@ -196,7 +196,7 @@ function serveFile(
     const { method, given } = request;
     const call = writer[method] as (...given: readonly unknown[]) => unknown;
     try {
-      return await whenFree(async () => {
+      return await retryWhileBusy(async () => {
         try {
           // Closing needs no disk space.
           if (method !== "close") requireFreeSpace(path.join(directory, "index"), indexFreeBytes);

@@ -124,7 +124,7 @@ export function sparkline(samples: readonly number[], width: number, glyphs: Gly
 }
 
 /** The filled and empty parts of a bar; any fraction above zero fills at least one cell. */
-export function restBar(fraction: number, width: number, glyphs: Glyphs): [string, string] {
+export function progressBar(fraction: number, width: number, glyphs: Glyphs): [string, string] {
   const bounded = Math.min(1, Math.max(0, fraction));
   const full = Math.min(width, bounded === 0 ? 0 : Math.max(1, Math.round(bounded * width)));
   return [glyphs.full.repeat(full), glyphs.rest.repeat(width - full)];

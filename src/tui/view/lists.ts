@@ -21,8 +21,8 @@ import {
 import {
   type Line,
   line,
+  progressBar,
   type RenderContext,
-  restBar,
   type Span,
   selectedLines,
   span,
@@ -159,7 +159,7 @@ function timeLeft(
   const server = focused(state);
   const left = remainingMs(state, server, lease.remainingMs);
   const whole = server.spans.get(lease.leaseId)?.wholeMs ?? lease.remainingMs;
-  const [full, rest] = restBar(whole === 0 ? 0 : left / whole, barWidth, glyphs);
+  const [full, rest] = progressBar(whole === 0 ? 0 : left / whole, barWidth, glyphs);
   const isSoon = left <= soonMs;
   return [
     span(full, isSoon ? "caution" : "good"),

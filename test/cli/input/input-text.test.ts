@@ -10,7 +10,7 @@ import { fileText, textChunks } from "../../../src/cli/input/input-text.ts";
 import { bulkEnqueue } from "../../../src/cli/queue/bulk-enqueue.ts";
 import { editDocument, mutationWords } from "../../../src/cli/state/mutations.ts";
 import { compactInput } from "../../../src/cli/state/state-format.ts";
-import { collected } from "../../../src/platform/bytes/chunks.ts";
+import { readAll } from "../../../src/platform/bytes/chunks.ts";
 import { encodingOf } from "../../../src/platform/bytes/text-encoding.ts";
 
 const text = '{"name":"Müller 🤖"}\r\n';
@@ -53,7 +53,7 @@ async function* pieces(bytes: Buffer, size: number): AsyncGenerator<Uint8Array> 
 }
 
 describe.each([1, 2, 3, 5, 1000])("a stream in chunks of %i bytes", (size) => {
-  const read = async (bytes: Buffer) => `${await collected(textChunks(pieces(bytes, size), "f"))}`;
+  const read = async (bytes: Buffer) => `${await readAll(textChunks(pieces(bytes, size), "f"))}`;
 
   test("is read like the whole", async () => {
     for (const [, bytes] of readable) expect(await read(bytes)).toBe(text);

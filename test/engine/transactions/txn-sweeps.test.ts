@@ -172,7 +172,7 @@ test("a decision that never reaches a participant is finally abandoned and repor
     expect.stringMatching(/^was decided at .*: commit$/),
     "0 of 1 participant confirmed it",
     "default/far has not confirmed it yet (elsewhere)",
-    expect.stringContaining("` does it now"),
+    expect.stringContaining("`lockd txn replay ID` does it now"),
   ]);
   await clock.advance(1_000);
   await engine.sweep({ opsMax: 100, signal: undefined });

@@ -1,6 +1,9 @@
 /** FUSE file systems are classified by their driver. */
 import { expect, test } from "vitest";
-import { classifyFuseMount, whyNoDatabase } from "../../../src/storage/disk/file-systems.ts";
+import {
+  classifyFuseMount,
+  whyUnreliableForSqlite,
+} from "../../../src/storage/disk/file-systems.ts";
 
 const options = "rw,nosuid,nodev,relatime";
 const mounts = [
@@ -33,7 +36,7 @@ test.each([
 ])("device %i:%i is %s, %s", (major, minor, name, trait) => {
   const found = classifyFuseMount(mounts, device(major, minor));
   expect(found).toMatchObject({ name, trait });
-  const reason = whyNoDatabase("/d", found);
+  const reason = whyUnreliableForSqlite("/d", found);
   expect(reason === undefined).toBe(trait !== "network");
   if (reason !== undefined) expect(reason).toContain(`/d is on ${name}: `);
 });

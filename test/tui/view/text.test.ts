@@ -3,7 +3,7 @@ import { cellWidth, clean, cut, fitText } from "../../../src/cli/output/cells.ts
 import {
   asciiGlyphs,
   lineText,
-  restBar,
+  progressBar,
   sparkline,
   unicodeGlyphs,
 } from "../../../src/tui/view/line.ts";
@@ -90,9 +90,9 @@ test("bars show at least one cell for any value above zero", () => {
   expect(sparkline([0, 1, 50, 100], 6, unicodeGlyphs)).toBe("  ▁▂▅█");
   expect(sparkline([0, 0], 2, asciiGlyphs)).toBe("__");
   expect(sparkline([1, 2, 3, 4], 2, unicodeGlyphs)).toBe("▆█");
-  expect(restBar(0.001, 5, asciiGlyphs)).toEqual(["#", "...."]);
-  expect(restBar(0, 5, asciiGlyphs)).toEqual(["", "....."]);
-  expect(restBar(7, 5, asciiGlyphs)).toEqual(["#####", ""]);
+  expect(progressBar(0.001, 5, asciiGlyphs)).toEqual(["#", "...."]);
+  expect(progressBar(0, 5, asciiGlyphs)).toEqual(["", "....."]);
+  expect(progressBar(7, 5, asciiGlyphs)).toEqual(["#####", ""]);
 });
 
 test("columns share what is left over, and the unimportant ones leave first", () => {

@@ -90,7 +90,9 @@ export function explainRecord(
     );
   } else if (record.expiresAtMs <= nowMs) {
     story.push(`is not decided; its time ran out at ${time(expiresAtUnix)}`);
-    story.push(`will be rolled back by the next recovery pass: \`lockd txn replay ${txnId}\` does it now`);
+    story.push(
+      `will be rolled back by the next recovery pass: \`lockd txn replay ${txnId}\` does it now`,
+    );
   } else {
     story.push(
       `is not decided; it is rolled back at ${time(expiresAtUnix)} unless it is decided first`,

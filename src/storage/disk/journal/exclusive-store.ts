@@ -12,7 +12,7 @@ import type {
 import type { PersistentStore } from "../../persistent-store.ts";
 import type { ContentFiles } from "../content-files.ts";
 import { DiskStore, takeSnapshot } from "../disk-store.ts";
-import { whenFree } from "../sqlite-failure.ts";
+import { retryWhileBusy } from "../sqlite-failure.ts";
 import { type JournalDependencies, JournalWriter } from "./journal-writer.ts";
 import { OverlaidRows } from "./overlay.ts";
 
@@ -70,7 +70,7 @@ class ExclusiveStore extends DiskStore {
   async replaceMetadata(metadata: string): Promise<void> {
     this.refuseWhenClosed();
     await this.#writer.drain();
-    await whenFree(() => this.#dependencies.rows.setEncryptionMetadata(metadata, () => {}));
+    await retryWhileBusy(() => this.#dependencies.rows.setEncryptionMetadata(metadata, () => {}));
   }
 
   protected read<T>(use: (records: OverlaidRows) => T): T {

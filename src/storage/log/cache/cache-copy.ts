@@ -18,7 +18,7 @@ import {
   isTransient,
 } from "../../disk/journal/checkpointer.ts";
 import { OverlaidRows, Overlay } from "../../disk/journal/overlay.ts";
-import { storeFailureOf, whenFree } from "../../disk/sqlite-failure.ts";
+import { retryWhileBusy, storeFailureOf } from "../../disk/sqlite-failure.ts";
 import { SqliteRows } from "../../disk/sqlite-rows.ts";
 import type { LogPosition } from "../log-frame.ts";
 import type { CheckpointBody, RecordsSnapshot, Replica } from "../replica.ts";
@@ -143,7 +143,7 @@ export class CacheCopy implements Omit<Replica, "replace"> {
   async snapshot(): Promise<RecordsSnapshot> {
     await this.#save();
     // `stateOf` fails for a file that has taken the place of this one.
-    const opening = whenFree(() => SqliteRows.openSnapshot(this.#rows.path, stateOf));
+    const opening = retryWhileBusy(() => SqliteRows.openSnapshot(this.#rows.path, stateOf));
     const rows = await this.#translatingErrors(opening);
     const checked = checksummedRows(rows);
     const read = <T>(use: () => T): T => this.#translatingSync(use);

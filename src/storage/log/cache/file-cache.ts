@@ -5,7 +5,7 @@ import { chmodSync, existsSync, lstatSync, statSync, utimesSync } from "node:fs"
 import { rm } from "node:fs/promises";
 import path from "node:path";
 import { StoreFailure } from "../../../engine/ports/store.ts";
-import { fileSystemOf, whyNoDatabase } from "../../disk/file-systems.ts";
+import { fileSystemOf, whyUnreliableForSqlite } from "../../disk/file-systems.ts";
 import { isLockIgnored } from "../../disk/lock-support.ts";
 import { OwnerLock } from "../../disk/ownership.ts";
 import { storeFailureOf } from "../../disk/sqlite-failure.ts";
@@ -185,7 +185,7 @@ async function makePrivate(store: string): Promise<void> {
     throw new StoreFailure("read_only", `${store} is not a directory of this user`);
   }
   if ((found.mode & 0o077) !== 0) chmodSync(store, 0o700);
-  const unsafe = whyNoDatabase(store, await fileSystemOf(store));
+  const unsafe = whyUnreliableForSqlite(store, await fileSystemOf(store));
   if (unsafe !== undefined) throw new StoreFailure("failed", unsafe);
 }
 
