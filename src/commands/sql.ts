@@ -1,5 +1,5 @@
 import { JsonText } from "../api/json-text.ts";
-import { emptyInput } from "../api/usage-error.ts";
+import { emptyInput, UsageError } from "../api/usage-error.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { Flags, requiredArg } from "../cli/flags.ts";
 import { parseFailure } from "../cli/grammar.ts";
@@ -16,7 +16,8 @@ export default class Sql extends BaseCommand {
   static override description =
     "Works in the command of a run or worker with --postgres, and is committed with its keys " +
     "and messages. The words after TEXT are the values of $1, $2 and so on, whatever they begin " +
-    "with, so flags go before TEXT. Each row is printed as a line of JSON; --json prints one " +
+    "with, so flags go before TEXT; only a last --json that TEXT has no $N for is a flag. " +
+    "Each row is printed as a line of JSON; --json prints one " +
     "document with `command`, `row_count` and `rows`. Booleans, integers, floats and json are " +
     "JSON values; bigint, numeric and all other types are PostgreSQL's text. After an error of " +
     "lockd sql nothing is committed, even if the command ends with 0. But a lockd sql that is " +
@@ -46,6 +47,9 @@ export default class Sql extends BaseCommand {
   protected override async run(): Promise<void> {
     // `launch` has put `--` before the text.
     const end = ownWords(this.argv).length + 2;
+    if (ownWords(this.argv).some((word) => /^--postgres(=|$)/.test(word))) {
+      throw new UsageError("--postgres belongs on the lockd run or lockd work around lockd sql");
+    }
     const { flags, args } = await this.parse(Sql, this.argv.slice(0, end));
     supervisorSocket(process.env);
     const parameters = this.argv.slice(end).map((word) => (word === flags.null ? null : word));

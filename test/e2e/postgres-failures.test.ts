@@ -147,6 +147,7 @@ test.for([
   ["lockd sql COMMIT", 2, "COMMIT is not allowed"],
   [": | lockd sql --param-file - 'SELECT $1'", 2, "stdin is empty"],
   ["lockd sql --nul x 'SELECT 1'", 2, "unknown flag --nul"],
+  ["lockd sql --postgres x 'SELECT 1'", 2, "--postgres belongs on"],
 ] as const)("after %s a run commits nothing", async ([line, exitCode, text], context) => {
   const shop = await Shop.open(context);
   const { code, stderr } = await shop.supervise("run k", `insert a; ${line}; true`).ended;
@@ -221,6 +222,11 @@ test("the config file names the database, and none turns it off", async (context
   expect((await run("--postgres", "none")).stderr).toContain("needs --postgres");
   expect((await run("--postgres", "")).stderr).toContain("--postgres must be a URL");
   expect((await run("--islands")).stderr).toContain("client.postgres cannot be combined");
+  const shown = await shop.run(["config", "show"]);
+  expect(shown.stdout).toContain(` ${shop.db.bareUrl} (client.postgres)`);
+  const env = { LOCKD_CLIENT_POSTGRES: shop.db.url };
+  const { postgres } = JSON.parse((await shop.run(["config", "show", "--json"], { env })).stdout);
+  expect(postgres).toEqual({ url: shop.db.bareUrl, source: "LOCKD_CLIENT_POSTGRES" });
   const { stdout } = await shop.run(["doctor"]);
   expect(stdout).toMatch(/^ok +postgres schema +usable/m);
   expect(stdout).toContain("has a database's password in it and others may read it");
@@ -287,6 +293,7 @@ test("txn settle ends with 8 while the database's transaction is still open", as
   await run.ended;
   const stdout = `txn_id=${run.stdout()} state=rollback\n`;
   expect(await shop.run(settle)).toMatchObject({ code: 0, stdout });
+  expect((await shop.run(settle)).stderr).toContain(`no transaction of ${shop.storeUrl} waits`);
 });
 
 test("txn settle --with commits what is prepared in a further database", async (context) => {

@@ -1,13 +1,14 @@
 /** `lockd txn settle`: the library's recovery, once or until a signal comes. */
 import { exitCodes } from "../../api/error-registry.ts";
 import { printJson } from "../../api/json-text.ts";
-import type { Lockd } from "../../api/lockd.ts";
 import type { TxnResult } from "../../api/transactions.ts";
 import type { SettleResult } from "../../client/database/ports.ts";
 import { postgresResourceManager } from "../../client/database/postgres/resource-manager.ts";
 import { pause, timerMsMax } from "../../platform/pause.ts";
 import { describeFailure } from "../../platform/text.ts";
 import { interruption } from "../../runner/process/signals.ts";
+import type { Connection } from "../connection/connect.ts";
+import { locationText } from "../connection/mode.ts";
 import { type NamedDatabase, poolOf, withRecovery } from "../connection/postgres.ts";
 import { type FormatFlags, formatOf, note, writeOut, writeResult } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
@@ -21,7 +22,11 @@ const jsonOf = ({ txnId, state }: TxnResult) => ({ txn_id: txnId, state });
 const textOf = ({ txnId, state }: TxnResult) => `txn_id=${txnId} state=${state}`;
 
 /** @returns the exit code @throws when the store or a database cannot be used */
-export function settle(lockd: Lockd, database: NamedDatabase, flags: SettleFlags): Promise<number> {
+export function settle(
+  { lockd, mode }: Connection,
+  database: NamedDatabase,
+  flags: SettleFlags,
+): Promise<number> {
   const print = (one: TxnResult): void => {
     const line = formatOf(flags) === "json" ? printJson(jsonOf(one)) : textOf(one);
     writeOut(asLines(line)).catch(() => {});
@@ -31,7 +36,7 @@ export function settle(lockd: Lockd, database: NamedDatabase, flags: SettleFlags
     for (const url of flags.with ?? []) {
       await recovery.add(await postgresResourceManager(await poolOf({ url, source: "--with" })));
     }
-    if (!flags.watch) return await report(await recovery.settle(), flags);
+    if (!flags.watch) return await report(await recovery.settle(), locationText(mode), flags);
     const signal = interruption();
     await recovery.start();
     while (!signal.aborted) await pause(recovery.clock, timerMsMax, signal).catch(() => {});
@@ -39,7 +44,11 @@ export function settle(lockd: Lockd, database: NamedDatabase, flags: SettleFlags
   });
 }
 
-async function report({ settled, unsettled }: SettleResult, flags: FormatFlags): Promise<number> {
+async function report(
+  { settled, unsettled }: SettleResult,
+  store: string,
+  flags: FormatFlags,
+): Promise<number> {
   const waiting = unsettled.map(({ txnId, error }) => {
     return { txn_id: txnId, detail: describeFailure(error).detail };
   });
@@ -47,7 +56,8 @@ async function report({ settled, unsettled }: SettleResult, flags: FormatFlags):
   await writeResult(flags, json, asLines(settled.map(textOf)));
   if (formatOf(flags) !== "json") {
     for (const { txn_id, detail } of waiting) note(`${txn_id} still waits: ${detail}`);
-    if (settled.length + waiting.length === 0) note("no transaction waits for this database");
+    if (settled.length + waiting.length === 0)
+      note(`no transaction of ${store} waits for this database`);
   }
   return waiting.length > 0 ? exitCodes.unavailable : exitCodes.ok;
 }

@@ -30,8 +30,8 @@ export default class TxnSettle extends BaseCommand {
     const { flags } = await this.parse(TxnSettle);
     const database = await namedDatabase(this.input);
     if (database === undefined) throw new UsageError("--postgres URL is required");
-    const { lockd } = await this.connect({ ...this.input, isLongRunning: flags.watch });
+    const connection = await this.connect({ ...this.input, isLongRunning: flags.watch });
     const { settle } = await import("../../cli/txn/settle.ts");
-    process.exitCode = await settle(lockd, database, flags);
+    process.exitCode = await settle(connection, database, flags);
   }
 }

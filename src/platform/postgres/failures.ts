@@ -63,7 +63,7 @@ export interface Diagnosis {
 const fixes: readonly (readonly [RegExp, string])[] = [
   [
     /^28P01|^(08P01|NO_CODE) .*(authentication failed|password)/,
-    "check the user, and the password in PGPASSWORD, ~/.pgpass (mode 0600) or the pool's options",
+    "check the user, and the password in PGPASSWORD, ~/.pgpass (mode 0600) or the URL",
   ],
   [/^28/, "check the user, sslmode, and the server's pg_hba.conf"],
   [/^3D000|^08P01 no such database/, "create the database, or correct its name"],
