@@ -1,10 +1,14 @@
 /** The recipes of docs/guides/postgresql.md run as printed, on a PostgreSQL as it is installed. */
+import { spawn } from "node:child_process";
+import { once } from "node:events";
 import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import path from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, expect, type TestContext, test } from "vitest";
 import { setupSql } from "../../src/client/database/postgres/schema.ts";
 import { Sandbox } from "../e2e/sandbox.ts";
 import { PostgresServer } from "../support/postgres.ts";
+import { until } from "../support/until.ts";
 import { pages } from "./pages.ts";
 
 const root = path.join(import.meta.dirname, "../..");
@@ -26,6 +30,10 @@ async function newUser(context: TestContext) {
   const sandbox = new Sandbox();
   context.onTestFinished(() => sandbox.remove());
   Object.assign(sandbox.env, database.env);
+  const modules = path.join(sandbox.directory, "node_modules");
+  mkdirSync(modules);
+  symlinkSync(root, path.join(modules, "lockd"));
+  symlinkSync(path.join(root, "node_modules/pg"), path.join(modules, "pg"));
   const recipe = (heading: string): string =>
     block(heading)
       .replaceAll("postgres://app@localhost/shop", database.bareUrl)
@@ -35,10 +43,6 @@ async function newUser(context: TestContext) {
 
 test("from a program: the row and the mail commit together, or neither does", async (context) => {
   const { database, sandbox, recipe } = await newUser(context);
-  const modules = path.join(sandbox.directory, "node_modules");
-  mkdirSync(modules);
-  symlinkSync(root, path.join(modules, "lockd"));
-  symlinkSync(path.join(root, "node_modules/pg"), path.join(modules, "pg"));
   const run = (program: string) => {
     writeFileSync(path.join(sandbox.directory, "signup.mjs"), program);
     return sandbox.runProgram([process.execPath, "signup.mjs"]);
@@ -60,6 +64,25 @@ test("from a shell: the order becomes a row and a mail, and nothing waits", asyn
   const second = await sandbox.runScript(recipe("After a crash"));
   expect(second.code, second.stderr).toBe(0);
   expect(second.stdout).toContain("no old outcome rows");
+});
+
+test("the consumer stores an order, and ends at Ctrl-C", async (context) => {
+  const { database, sandbox, recipe } = await newUser(context);
+  const program = recipe("From a queue into a table, exactly once");
+  writeFileSync(path.join(sandbox.directory, "worker.mjs"), program);
+  await sandbox.run(["enqueue", "orders", "-d", "cocoa", "--store", sandbox.storeUrl]);
+  const worker = spawn(process.execPath, ["worker.mjs"], {
+    cwd: sandbox.directory,
+    env: sandbox.env,
+    stdio: "inherit",
+  });
+  context.onTestFinished(() => void worker.kill("SIGKILL"));
+  await until(async () => {
+    await sleep(100);
+    expect(await database.query("TABLE orders")).toEqual([{ item: "cocoa" }]);
+  });
+  worker.kill("SIGINT");
+  expect(await once(worker, "exit")).toEqual([0, null]);
 });
 
 test("the SQL for an administrator is what the error prints", () => {
