@@ -14,6 +14,7 @@ import {
   type PostgresSource,
 } from "./driver.ts";
 import {
+  checkedColumns,
   constraintsTimeFactor,
   type Identity,
   isConflict,
@@ -93,13 +94,16 @@ class PostgresAdapter implements DatabaseAdapter<unknown> {
     return {
       db: connection.db,
       prepare: async (txnIds) => {
-        const insert = `WITH written AS (INSERT INTO lockd.outcomes
-          SELECT unnest(${textArray(txnIds)}), 'commit'
-          FROM ${identity.here} AND ${openMark} = 'yes') ${identity.select(this.#settings)}`;
-        const rows = await connection
-          .run([...identity.afterProgram, insert], this.#timeoutMs * constraintsTimeFactor)
-          .catch(identity.failAtEnd);
-        identity.verify(rows.at(-1), true);
+        const insert = `INSERT INTO lockd.outcomes SELECT unnest(${textArray(txnIds)}), 'commit'
+          FROM ${identity.here} AND ${openMark} = 'yes'
+          RETURNING ${checkedColumns(this.#settings)}`;
+        const run = async (statements: readonly string[]): Promise<Row[]> => {
+          const limitMs = this.#timeoutMs * constraintsTimeFactor;
+          return (await connection.run(statements, limitMs).catch(identity.failAtEnd)).at(-1) ?? [];
+        };
+        const rows = await run([...identity.afterProgram, insert]);
+        // If nothing was inserted, a second statement finds out why.
+        identity.verify(rows.length > 0 ? rows : await run([identity.select()]), true);
         [written] = txnIds;
       },
       commit: async () => {

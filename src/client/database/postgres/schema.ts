@@ -109,6 +109,11 @@ function lacksRights(found: Row): LockdError {
 /** Deferred constraints are the program's own work, and get this many times the usual limit. */
 export const constraintsTimeFactor = 20;
 
+/** The columns that `Identity.verify` checks, and any further ones. */
+export function checkedColumns(...more: string[]): string {
+  return ["pg_is_in_recovery()::text AS standby", `${openMark} AS open`, ...more].join(", ");
+}
+
 export class Identity {
   /** The decider. It contains the database's name, so a copy under another name is another one. */
   readonly name: string;
@@ -130,8 +135,7 @@ export class Identity {
 
   /** A statement whose rows `verify` checks. */
   select(...columns: string[]): string {
-    const all = ["pg_is_in_recovery()::text AS standby", `${openMark} AS open`, ...columns];
-    return `SELECT ${all.join(", ")} FROM ${this.here}`;
+    return `SELECT ${checkedColumns(...columns)} FROM ${this.here}`;
   }
 
   verify([row]: readonly Row[] = [], mustBeOpen = false): void {
