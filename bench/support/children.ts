@@ -42,14 +42,20 @@ export function measuredAt(pid: number, url: string): Omit<Measured, "stop"> {
   };
 }
 
-/** A directory that is removed when this process ends, also by a failure. */
-export function scratchDirectory(): string {
-  const directory = mkdtempSync(path.join(tmpdir(), "lockd-bench-"));
-  process.once("exit", () => {
+const scratchDirectories: string[] = [];
+
+function removeScratchDirectories(): void {
+  for (const directory of scratchDirectories) {
     // A server that is ending removes files too, which makes rmSync stop short without an error.
     while (existsSync(directory))
       rmSync(directory, { recursive: true, force: true, maxRetries: 5 });
-  });
+  }
+}
+
+/** A directory that is removed when this process ends, also by a failure. */
+export function scratchDirectory(): string {
+  const directory = mkdtempSync(path.join(tmpdir(), "lockd-bench-"));
+  if (scratchDirectories.push(directory) === 1) process.once("exit", removeScratchDirectories);
   return directory;
 }
 
