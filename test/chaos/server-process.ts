@@ -26,7 +26,8 @@ process.on("exit", () => rmSync(configDirectory, { recursive: true, force: true 
 
 /** Flags that make a new store an encrypted one. */
 export async function encryptionFlags(): Promise<string[]> {
-  const bundle = path.join(configDirectory, "server.pem");
+  // Named server.pem, it would turn on TLS for the servers of later tests.
+  const bundle = path.join(configDirectory, "encryption.pem");
   writeFileSync(bundle, (await (await TestCa.make()).server()).pem, { mode: 0o600 });
   return ["--bundle", bundle, "--disable-mtls"];
 }
