@@ -10,19 +10,19 @@ export interface BundleOptions {
 
 /** The contents of a client bundle. Plain data, so that it can be passed to a worker thread. */
 export interface Credentials {
-  /** The file's path, or `bundlePem`. */
+  /** Where the bundle came from, for messages: its path, or the literal text "bundlePem". */
   readonly source: string;
-  /** The holder's name in logs and owners, such as `CN=worker-1#2f1c9a`. */
+  /** The client's name in logs and lease owners: subject and serial, as `CN=worker-1#2f1c9a`. */
   readonly identity: string;
   readonly notBefore: Date;
   readonly notAfter: Date;
   /** The URIs among the certificate's alternative names. */
   readonly uris: readonly string[];
-  /** Rights by namespace; `ALL` stands for those that are not listed. */
+  /** Rights by namespace. The entry `ALL` applies to every namespace without its own entry. */
   readonly claims: ReadonlyMap<string, "r" | "w" | "rw">;
-  /** The namespaces that the claims name and allow to read; undefined if every one may be read. */
+  /** The namespaces that `claims` names with a right to read; undefined if all may be read. */
   readonly readable: readonly string[] | undefined;
-  /** The server's certificate must have exactly one `spiffe://lockd/` URI, with the server role. */
+  /** If true, the server's only `spiffe://lockd/` URI must begin with `spiffe://lockd/server/`. */
   readonly wantsServerRole?: boolean;
   /** PEM texts as `node:tls` takes them. `key` is the private key: keep it out of logs. */
   readonly tls: {

@@ -44,6 +44,7 @@ import {
 import { serverFindings, storeSocket } from "./server-findings.ts";
 import { storeFindings } from "./store-findings.ts";
 
+/** The most servers that one run checks. */
 const serversMax = 16;
 
 /** Problems are returned as findings, not thrown. */
@@ -57,6 +58,7 @@ export async function diagnose(input: ConnectInput, version: string): Promise<Di
     findings.push(...(await databaseFindings(input)));
   }
   findings.push(...openFilesFinding(readLimits()), leftoverFinding());
+  // The clock check compares the wall clock with the monotonic one over at least `clockWatchMs`.
   const watchedMs = readClocks().monotonicMs - before.monotonicMs;
   if (watchedMs < clockWatchMs) await sleep(clockWatchMs - watchedMs);
   findings.push(clockFinding(before, readClocks()));
@@ -98,7 +100,8 @@ async function targetFindings(input: ConnectInput, version: string): Promise<Fin
     }
     if (mode.kind === "server") return [...findings, ...(await serversFindings(input, version))];
     findings.push(...homeFindings(mode.storeUrl, env));
-    const { encryption, ignored: bundle } = await inlineKeys(input, config);
+    // A client bundle has no storage key, but it is needed to reach the owner of a shared log.
+    const { encryption, ignored: clientBundle } = await inlineKeys(input, config);
     // A wrong URL is reported by `storeFindings`.
     const log = await logOptionsOf(mode.storeUrl, config, env).catch((error: unknown) => {
       if (error instanceof UsageError) throw error;
@@ -111,7 +114,8 @@ async function targetFindings(input: ConnectInput, version: string): Promise<Fin
         log,
         leaseMs: haOptionsOf(settings).leaseMs,
       };
-      const ask = (server: string) => serversFindings(asClientOf(input, server, bundle), version);
+      const ask = (server: string) =>
+        serversFindings(asClientOf(input, server, clientBundle), version);
       return [...findings, ...(await logFindings(target, ask))];
     }
     const store = await storeFindings(mode.storeUrl, encryption);
@@ -140,7 +144,10 @@ function homeFindings(storeUrl: string, env: NodeJS.ProcessEnv): Finding[] {
   return [warnFinding("home", warning, "export LOCKD_STORE=disk:///path, for all who share keys")];
 }
 
-/** @param bundle a client bundle; a named server bundle only supplies the storage key */
+/**
+ * The input for connecting to `server`, the owner of a shared log.
+ * @param bundle replaces `--bundle`, which may name a server bundle just for its storage key
+ */
 function asClientOf(input: ConnectInput, server: string, bundle: string | undefined): ConnectInput {
   return inputAt({ ...input, flags: { ...input.flags, bundle } }, [server]);
 }
@@ -154,7 +161,7 @@ function namedBundles(input: ConnectInput, config: LoadedConfig, mode: Mode): st
     [input, { ...input, takesTcBundle: true }].map((use) => namedBundle(use, config, one)?.file),
   );
   const tc = input.env.LOCKD_TC_CLIENT_BUNDLE || serverValue(config, "tc-client-bundle");
-  // The server does not read `tc-client-bundle`, so a missing file is no problem.
+  // A server that joins no others starts without its `tc-client-bundle`, so skip a missing file.
   const ofServer = tc === undefined ? [] : [expandPath(tc, input.env)].filter(existsSync);
   return [...clients.filter((file) => file !== undefined), ...ofServer];
 }
@@ -174,6 +181,7 @@ async function serversFindings(input: ConnectInput, version: string): Promise<Fi
 async function ownerFindings(storeUrl: string, version: string): Promise<Finding[]> {
   const found = await storeSocket(storeUrl);
   if (found === undefined) return [];
+  // `via` is the socket's path, or a shorter way to it if that path is too long to connect to.
   if (found.via === undefined) {
     const text = `${found.socketPath} is too long for a socket, so commands find no server there`;
     return [

@@ -24,25 +24,28 @@ import {
   type QueueName,
 } from "./message.ts";
 
-/** Bytes of attributes as JSON. Keeps a delivery's meta below the 4096 that C clients accept. */
+/**
+ * Bytes of attributes as JSON. Over HTTP, they travel in the JSON part that precedes a delivery's
+ * payload, and C clients accept at most 4096 bytes in that part.
+ */
 const attributesBytesMax = 2_048;
 
-/** Characters of a payload's content type, for the same reason. */
+/** Bytes of a payload's content type, which travels in the same JSON part. */
 const contentTypeLengthMax = 128;
 
-/** Failure budget of a message whose producer names none. */
+/** Failures after which a message becomes a dead letter, unless its producer sets a number. */
 const maxAttemptsDefault = 5;
 
 /** Largest `maxAttempts` or `maxDeliveries`; fits a signed 32-bit integer in every client. */
 const attemptsMax = 2_147_483_647;
 
-/** Largest page of a dequeue, and largest window of a subscription. */
+/** Most deliveries that one dequeue returns, and that a subscription holds unsettled at a time. */
 const deliveryPageMax = 64;
 
 /** Priorities range from -priorityMax to priorityMax. */
 const priorityMax = 100;
 
-/** Bytes of the name of an ordered group, and of a dedupe key. */
+/** Bytes of the name of a message group, and of a dedupe key. */
 const groupBytesMax = 128;
 const dedupeKeyBytesMax = 256;
 
@@ -64,7 +67,7 @@ export function checkQueue(request: api.QueueAddress, defaultNamespace: string):
   return { namespace, queue: normalizeQueue(text) as QueueName };
 }
 
-/** Seconds, whole unless the request is exact; 0 when absent. @throws invalid_body */
+/** Seconds, with a fraction only if the request sets `exact`; 0 if absent. @throws invalid_body */
 function secondsOf({ exact }: Exact, raw: number | undefined, what: string): number {
   return exact === true && raw !== undefined && Number.isFinite(raw) ? raw : whole(raw, what);
 }
@@ -111,17 +114,20 @@ export function checkDequeue(
     caller,
     txnId,
     shared: declaresDistributed(request),
-    /** If the delivery is lost, its transaction must roll back. */
+    /** If true, the transaction is rolled back before the message is delivered again. */
     txnBound: request.txnBound === true,
     visibility: visibilityTimeoutOf(request),
-    /** Undefined: wait forever; 0: do not wait. */
+    /** Undefined: wait forever (the request has 0); 0: do not wait (the request has less). */
     waitMs: wait === 0 ? undefined : msOfSeconds(Math.max(0, wait)),
     pageSize: Math.min(page <= 0 ? 1 : page, deliveryPageMax),
     withState: request.withState === true,
   };
 }
 
-/** The ids of a delivery as its consumer presents them; a token of 0 never matches. */
+/**
+ * The ids that a consumer presents to prove that it holds a delivery. An absent fencing token
+ * becomes 0, which matches no lease.
+ */
 export type DeliveryClaim = MessageLocator & Omit<LeaseClaim, "key">;
 
 export type CheckedSettle = ReturnType<typeof checkSettle>;
@@ -153,10 +159,10 @@ function checkSettle(request: api.AckRequest, defaultNamespace: string, needsMet
   const claim: DeliveryClaim = { ...at, leaseId, fencingToken, txnId };
   return {
     claim,
-    /** "" when not given; likewise `stateEtag`. */
+    /** The etag of the message's record. "" when not given; likewise `stateEtag`. */
     metaEtag,
     stateEtag: present(request.stateEtag),
-    /** The claim on the lease of the message's state, if the consumer holds one. */
+    /** The ids of the lease on the message's own JSON document (`withState`), if there is one. */
     state: state.leaseId === "" ? undefined : state,
   };
 }

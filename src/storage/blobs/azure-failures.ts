@@ -13,7 +13,7 @@ interface AzureErrorResponse {
   readonly status: number;
   /** Such as `BlobNotFound`; empty if the response is not from Azure. */
   readonly code: string;
-  /** NaN without a `Date` header. */
+  /** Azure's time from the `Date` header, in Unix milliseconds; NaN without that header. */
   readonly at: number;
   /** The pause that the response asks for, or 0. */
   readonly retryAfterMs: number;
@@ -29,11 +29,12 @@ interface SdkError {
   };
 }
 
-/** Azure refuses a request that is signed with a time further from its own. */
+/** Azure refuses a signed request whose time differs from Azure's clock by more than this. */
 const skewMsMax = 15 * 60_000;
 
 /**
- * For this long after its file has changed, a refused token may be half written, or not valid yet.
+ * For this long after the file with the SAS token has changed, a refusal counts as transient: the
+ * new token may be half written, or not valid yet.
  */
 const renewalMs = 5_000;
 
@@ -82,7 +83,8 @@ export function azureFailure(
   const what = `cannot ${verb} ${access.label} at ${access.endpoint}: ${whyOf(error)}`;
   if (error instanceof NoResponseError && error.isMisaddressed)
     return new StoreFailure("failed", what);
-  // A gateway's 502 or 504 does not show that there is an account behind it.
+  // A 502 or 504 without an Azure code comes from a gateway, so it counts as no response. The
+  // failure gets no `retryAfterMs`, which would say that Azure itself answered and is busy.
   if (response === undefined || /^50[24]$/.test(whyOf(error))) {
     return new StoreFailure("unavailable", what);
   }
@@ -128,7 +130,7 @@ function tokenFix(
   const fields = new URLSearchParams(secret.value);
   const token = `the token in ${origin}`;
   const start = Date.parse(fields.get("st") ?? "");
-  // A delegation token also ends with the key that signed it.
+  // A token expires at `se`. A delegation token also expires with its signing key, at `ske`.
   const end = Math.min(
     ...["se", "ske"].map((one) => Date.parse(fields.get(one) ?? "") || Infinity),
   );

@@ -1,6 +1,7 @@
 /**
- * Blobs in a table of PostgreSQL. A table that is missing counts as empty, and the first write
- * creates it. Once it has been seen, its absence is a failure: a log must not go on in a new one.
+ * Keeps the blobs of a shared log in a PostgreSQL table. A missing table counts as empty, and the
+ * first write creates it. Once this instance has seen the table, its absence is a failure, because
+ * the log must not continue in a new table that lacks the earlier frames.
  */
 
 import { Socket } from "node:net";
@@ -31,8 +32,9 @@ import {
 } from "./request-timeouts.ts";
 
 /**
- * A body in memory goes into one row up to this size, which covers every frame. It then needs no
- * open transaction, in which a stalled writer would keep the frame's number from all others.
+ * A body in memory goes into one row up to this size, which covers every frame. One row needs no
+ * open transaction. A writer that stalled in one would hold the lock on the frame's name, and so
+ * block every other writer that tries to append the same frame number.
  */
 const wholeBytesMax = 96 * 1024 * 1024;
 
@@ -46,11 +48,12 @@ const connectionsMax = { log: 2, bulk: 4 };
 
 type Lane = keyof typeof connectionsMax;
 
-/** Includes the wait for a busy pool. Connecting has a shorter limit of its own. */
+/** Limits the wait for a connection from the pool. Opening a new one has a shorter limit. */
 const connectMsMax = 60_000;
 
 /** SQLSTATEs. */
 const [noTable, noSchema, denied] = ["42P01", "3F000", "42501"];
+/** too_many_connections and cannot_connect_now. */
 const busy = /^(53300|57P03)$/;
 const failureOfState: Readonly<Record<string, readonly [StoreFailureKind, fix: string]>> = {
   [noTable]: ["failed", "the table was dropped while it was in use; restore it"],
@@ -124,7 +127,7 @@ export class PostgresBlobs implements Blobs {
   async list(prefix: string, next?: string, signal?: AbortSignal, after = ""): Promise<BlobPage> {
     const own = this.#url.prefix;
     const above = next ?? (after > prefix ? after : prefix);
-    // The digit 0 is the character after the slash.
+    // `0` follows `/` in ASCII, so every name that begins with `log/` sorts below `log0`.
     const { at, rows } = await this.select<{ name: string; written: number }>(
       `SELECT name, ${sql.writtenColumn} FROM ${this.#table}
       WHERE name > ${literal(own + above)} AND start = 0
@@ -152,8 +155,9 @@ export class PostgresBlobs implements Blobs {
   }
 
   /**
-   * Runs one statement after `serverSql`, in one message. It takes no parameters, because the time
-   * limits must be set before the statement is parsed, which waits for a locked table.
+   * Runs one statement, and returns its rows and the server's time (`at`). The same message first
+   * runs `serverSql`, which sets time limits. They must be set before the statement is parsed,
+   * because parsing waits for a locked table. A message with two statements takes no parameters.
    */
   select<Row extends QueryResultRow>(text: string, request: Request) {
     const work = async (client: PoolClient) => {
@@ -190,7 +194,10 @@ export class PostgresBlobs implements Blobs {
     return at === null ? { made: false, why: "the name is taken" } : { made: true, at };
   }
 
-  /** The schema is created only if it is missing, since even the attempt needs a right. */
+  /**
+   * Creates the schema only if it is missing, because even `CREATE SCHEMA IF NOT EXISTS` needs the
+   * CREATE privilege on the database.
+   */
   async #createTable(client: PoolClient): Promise<undefined> {
     const table = sql.createTableSql(this.#table);
     const schema = sql.createSchemaSql(this.#url.schema);
@@ -206,7 +213,10 @@ export class PostgresBlobs implements Blobs {
     });
   }
 
-  /** Every response is checked: a failover or a reload may change the server at any time. */
+  /**
+   * Throws if the server is a standby or runs without fsync. Every response is checked, because a
+   * failover or a reload of PostgreSQL's settings may change either at any time.
+   */
   #accept<Row extends sql.ServerRow>(row: Row): Row {
     if (row.standby) {
       const text = "the server is a read-only standby, which may lag; name the primary";
@@ -225,7 +235,7 @@ export class PostgresBlobs implements Blobs {
   }
 
   /**
-   * One request. Its connection is given up if it fails.
+   * Runs one request. If the request fails, its connection is closed, not returned to the pool.
    * @param withoutTable runs after `work` has found that the table does not exist yet
    * @throws StoreFailure, or the signal's reason
    */
@@ -245,7 +255,8 @@ export class PostgresBlobs implements Blobs {
         this.#hasSeenTable = true;
         return result;
       } catch (error) {
-        // An error may also report a crash after the commit. If the session lives on, it did not.
+        // The error may come from a server that crashed after it committed the write. If the
+        // session still answers, there was no crash, so the error means that nothing was written.
         const { rows } = await client.query(sql.serverSql).catch(() => Promise.reject(error));
         mayHaveWritten = false;
         const { at } = this.#accept(rows[0]);

@@ -118,7 +118,8 @@ export function classifyFuseMount(mounts: string, device: number): FileSystemKin
   const minor = (device & 0xff) | ((device >>> 12) & ~0xff);
   const deviceId = `${(device >>> 8) & 0xfff}:${minor}`;
   const line = mounts.split("\n").find((one) => one.split(" ")[2] === deviceId) ?? "";
-  // `… - fuse.sshfs host:/path options`; some drivers put their name in the second field.
+  // A line ends with `- TYPE SOURCE OPTIONS`. The driver's name is in the type (`fuse.sshfs`), or
+  // in the source if the type is plain `fuse`.
   const [type = "", source = ""] = (line.split(" - ")[1] ?? "").split(" ");
   const program = type === "fuse" ? source : type.replace(/^fuse\./, "");
   const found = fusePrograms.find(([pattern]) => pattern.test(program.toLowerCase()));
@@ -126,7 +127,7 @@ export function classifyFuseMount(mounts: string, device: number): FileSystemKin
   return { name: program === "" ? "FUSE" : `${program} (FUSE)`, trait, fault };
 }
 
-/** The directory need not exist yet. @throws file system errors */
+/** The file system of a directory, which need not exist yet. @throws file system errors */
 export function kindAt(directory: string): FileSystemKind {
   const found = existingAbove(directory);
   return kindOf(found, statfsSync(found).type);
@@ -141,7 +142,8 @@ export function lacksLinks(error: unknown): boolean {
 
 /**
  * True if a directory, which need not exist yet, is on a network file system with the hard links
- * that a shared log needs.
+ * that a shared log needs. A probe that fails for any other reason than missing support for links
+ * also gives true.
  */
 export function suitsLog(directory: string): boolean {
   if (kindAt(directory).trait !== "network") return false;
@@ -182,7 +184,10 @@ export function copiesOnWrite(directory: string): boolean {
   return copyOnWriteTypes.has(statfsSync(directory).type >>> 0);
 }
 
-/** False only on a copy-on-write file system with less than `bytes` free; true if it is gone. */
+/**
+ * False only on a copy-on-write file system with less than `bytes` free. True if `statfs` fails,
+ * as when the file's directory is gone.
+ */
 export function hasFreeSpace(file: string, bytes: number): boolean {
   try {
     const { type, bavail, bsize } = statfsSync(path.dirname(file));

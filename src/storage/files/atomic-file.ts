@@ -17,8 +17,9 @@ interface AtomicFilePaths {
 }
 
 /**
- * Returns the size. Nothing is left when it rejects. The new name is durable only after its
- * directory is synced. @throws StoreFailure, or what the source threw
+ * Writes `source` to `target`, and returns the number of bytes. A failed write removes its
+ * temporary file. The new name is durable only after the caller has synced the target's directory.
+ * @throws StoreFailure, or what the source threw
  */
 export async function writeAtomically(
   { target, temporaries }: AtomicFilePaths,
@@ -29,6 +30,7 @@ export async function writeAtomically(
   const temporary = path.join(temporaries, `${process.pid}-${randomUUID()}`);
   try {
     const handle = await open(temporary, "wx", 0o600).catch(failed);
+    // Gives the file the owner and group access of its directory.
     inherit(handle.fd, temporary);
     const size = await fill(handle, source, failed, signal);
     await rename(temporary, target).catch(failed);
@@ -117,7 +119,7 @@ class BufferedFileWriter {
     await this.#syncing;
   }
 
-  /** Frees the buffers, however it ended. Never rejects. */
+  /** Frees the buffers, whether the writes succeeded or not. Never rejects. */
   async free(): Promise<void> {
     // A write in progress still reads from one of them.
     await this.#writing.catch(() => {});

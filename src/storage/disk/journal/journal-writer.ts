@@ -1,6 +1,7 @@
 /**
  * Writes the journal: checks the preconditions of write batches in memory, groups the batches into
- * frames, and hands full segments to the checkpointer.
+ * frames, and hands full segments to the checkpointer. A segment is *sealed* by a frame without
+ * entries, and takes no more writes. A *name* identifies a record, and a *tag* is its version.
  *
  * Life cycle: opening -> writing -> (failed) -> closed. `failed` is permanent: after a failed sync
  * the device cannot be trusted.
@@ -73,7 +74,7 @@ interface QueuedBatch extends Waiter<ApplyResult> {
 }
 
 export class JournalWriter {
-  /** What SQLite does not have yet, durable in the journal. */
+  /** The writes that are durable in the journal but not yet in SQLite. */
   readonly overlay: Overlay;
   readonly #layout: JournalLayout;
   readonly #rows: SqliteRows;
@@ -106,7 +107,8 @@ export class JournalWriter {
     const checkpointer = dependencies.checkpointer ?? new Checkpointer(dependencies.rows.path);
     this.#sealed = new SealedSegments(layout.files, checkpointer, ({ names, lastSeq }) => {
       this.overlay.drop(names, lastSeq);
-      // The first read after a write dirties SQLite's mapped file: do it while there is free space.
+      // The first read after a checkpoint writes to SQLite's mapped file, which raises SIGBUS on a
+      // full copy-on-write file system. So read now, while there is free space.
       dependencies.rows.lastSeq();
     });
   }
@@ -347,12 +349,18 @@ export class JournalWriter {
   }
 }
 
-/** Includes "replaced", because a directory that was moved away may be moved back. */
+/**
+ * True if the journal may take writes again after this error. That includes "replaced" (the store's
+ * files are no longer at their path), because a directory that was moved away may be moved back.
+ */
 function isRecoverable(error: StoreFailure): boolean {
   return isTransient(error) || error.kind === "replaced";
 }
 
-/** Never 0, so that the zeros of a fresh segment are no frame. */
+/**
+ * The random number with which each frame of a segment begins. It is never 0, so that the zeros of
+ * a fresh segment cannot pass for a frame.
+ */
 function newSalt(): number {
   return randomBytes(4).readUInt32LE() || 1;
 }
