@@ -45,7 +45,8 @@ export async function patchedCopy(sources: Sources, patches: readonly Patch[]): 
   return code;
 }
 
-function sourceOf(folder: string, file: string, patches: readonly Patch[]): string {
+/** @throws unless the text of each patch occurs exactly once */
+export function sourceOf(folder: string, file: string, patches: readonly Patch[]): string {
   let source = readFileSync(path.join(folder, `${file}.ts`), "utf8");
   for (const [, from, to] of patches.filter(([name]) => name === file)) {
     const pieces = source.split(from);

@@ -1,22 +1,14 @@
 /** Looks for a seed that shows a mutant. As a program: for all mutants, or those named. */
-import path from "node:path";
 import { seedsFrom } from "../campaign.ts";
-import { patchedCopy, type Sources } from "../patched-source.ts";
-import { type DatabaseMutant, databaseMutants } from "./mutants.ts";
+import { patchedCopy } from "../patched-source.ts";
+import { type DatabaseMutant, databaseMutants, databaseSources } from "./mutants.ts";
 import type { DatabaseCode } from "./stage.ts";
 import { type DatabasesReport, product, runDatabasesSeed } from "./world.ts";
 
 const budget = 500;
 
-const sources: Sources = {
-  folder: path.join(import.meta.dirname, "../../../src"),
-  roots: ["engine/engine", "client/database/database"],
-  isCopied: (file) =>
-    /^(engine\/(engine$|transactions\/)|client\/(database\/|txn\/running-))/.test(file),
-};
-
 export async function codeOf({ patches, neglect }: Partial<DatabaseMutant>): Promise<DatabaseCode> {
-  return { ...product, ...(patches && (await patchedCopy(sources, patches))), neglect };
+  return { ...product, ...(patches && (await patchedCopy(databaseSources, patches))), neglect };
 }
 
 export async function hunt(mutant: DatabaseMutant): Promise<DatabasesReport | undefined> {

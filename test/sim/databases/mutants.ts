@@ -1,8 +1,17 @@
 /** Each rule of the protocol, taken away in a copy of the source or in the database's adapter. */
+
+import path from "node:path";
 import type { Rule } from "../../model/databases/rules.ts";
-import type { Patch } from "../patched-source.ts";
+import type { Patch, Sources } from "../patched-source.ts";
 import type { Neglect } from "./stage.ts";
 import type { Troubles } from "./troubles.ts";
+
+export const databaseSources: Sources = {
+  folder: path.join(import.meta.dirname, "../../../src"),
+  roots: ["engine/engine", "client/database/database"],
+  isCopied: (file) =>
+    /^(engine\/(engine$|transactions\/)|client\/(database\/|txn\/running-))/.test(file),
+};
 
 export interface DatabaseMutant {
   readonly patches?: readonly Patch[];

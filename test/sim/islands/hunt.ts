@@ -1,22 +1,15 @@
 /** Looks for a seed that shows a mutant. As a program: for all mutants, or those named. */
-import path from "node:path";
 import { seedsFrom } from "../campaign.ts";
-import { type Patch, patchedCopy, type Sources } from "../patched-source.ts";
-import { type IslandMutant, islandMutants } from "./mutants.ts";
+import { type Patch, patchedCopy } from "../patched-source.ts";
+import { type IslandMutant, islandMutants, islandSources } from "./mutants.ts";
 import type { IslandCode } from "./stage.ts";
 import { type IslandsReport, runIslandsSeed } from "./world.ts";
 
 /** A play leaves only the timing to chance, so few seeds do. */
 const budget = 30;
 
-const sources: Sources = {
-  folder: path.join(import.meta.dirname, "../../../src/engine"),
-  roots: ["engine", "transactions/island-code"],
-  isCopied: (file) => /^(engine$|consensus\/|transactions\/)/.test(file),
-};
-
 export async function patchedIslands(patches: readonly Patch[]): Promise<IslandCode> {
-  return (await patchedCopy(sources, patches)) as unknown as IslandCode;
+  return (await patchedCopy(islandSources, patches)) as unknown as IslandCode;
 }
 
 export async function hunt({ patches, play }: IslandMutant): Promise<IslandsReport | undefined> {

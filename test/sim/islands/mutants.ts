@@ -1,7 +1,14 @@
 /** The rules by which islands agree, each taken away. */
-import type { Patch } from "../patched-source.ts";
+import path from "node:path";
+import type { Patch, Sources } from "../patched-source.ts";
 import { plays } from "./plays.ts";
 import type { Play } from "./world.ts";
+
+export const islandSources: Sources = {
+  folder: path.join(import.meta.dirname, "../../../src/engine"),
+  roots: ["engine", "transactions/island-code"],
+  isCopied: (file) => /^(engine$|consensus\/|transactions\/)/.test(file),
+};
 
 export interface IslandMutant {
   readonly name: string;

@@ -1,6 +1,15 @@
 /** The rules of the shared log, each taken away, and some bugs that are easy to make besides. */
-import type { Patch } from "../patched-source.ts";
+import path from "node:path";
+import type { Patch, Sources } from "../patched-source.ts";
 import type { Focus, SetupBug } from "./world.ts";
+
+const roots = ["command-writer", "log-requests", "log-standby", "replica", "log-store"];
+
+export const logSources: Sources = {
+  folder: path.join(import.meta.dirname, "../../../src/storage/log"),
+  roots: [...roots, "open-handle"],
+  isCopied: (file) => !file.includes("/"),
+};
 
 export interface LogMutant {
   readonly name: string;

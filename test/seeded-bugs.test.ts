@@ -1,0 +1,24 @@
+/**
+ * The simulator's seeded bugs replace words of the source. Most are searched for only in the slower
+ * tiers; this tells at once when a change to the source has left one without its words.
+ */
+import { expect, test } from "vitest";
+import { databaseMutants, databaseSources } from "./sim/databases/mutants.ts";
+import { islandMutants, islandSources } from "./sim/islands/mutants.ts";
+import { logMutants, logSources } from "./sim/log/mutants.ts";
+import { sourceOf } from "./sim/patched-source.ts";
+
+const named = Object.entries(databaseMutants).map(([name, mutant]) => ({ name, ...mutant }));
+
+test.each([
+  ["islands", islandSources, islandMutants],
+  ["the shared log", logSources, logMutants],
+  ["databases", databaseSources, named],
+])("each seeded bug of %s finds its text exactly once", (_world, sources, mutants) => {
+  for (const { name, patches = [] } of mutants) {
+    for (const [file] of patches) {
+      expect.soft(sources.isCopied(file), `${name}: ${file} is copied`).toBe(true);
+      expect.soft(() => sourceOf(sources.folder, file, patches), name).not.toThrow();
+    }
+  }
+});
