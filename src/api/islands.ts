@@ -151,6 +151,8 @@ export interface StoreStanding extends Marks {
   readonly held: readonly string[] | undefined;
   /** The witnesses that did not respond to this island's last poll. */
   readonly silentWitnesses?: readonly string[] | undefined;
+  /** True if this island's server only joins a cluster, and never bootstraps one. */
+  readonly onlyJoins?: boolean | undefined;
 }
 
 /** Admits an island that is new, or was a cluster of one, to a cluster that lists it. */

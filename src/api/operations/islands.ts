@@ -52,6 +52,7 @@ const standing: is.Fields<api.StoreStanding> = {
   inDoubt: is.count,
   held: is.optionalTexts,
   silentWitnesses: is.optionalTexts,
+  onlyJoins: is.optionalYes,
 };
 
 const peerStatus: is.Fields<api.VoterSighting> = {

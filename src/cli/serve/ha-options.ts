@@ -4,7 +4,7 @@ import { endpointRule, normalEndpoint } from "../../api/endpoints.ts";
 import { haModes } from "../../api/observation.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import type { FanOutSettings } from "../../engine/ports/peers.ts";
-import { knownConfigDirectory } from "../../platform/home-directory.ts";
+import { expandStoreUrl, knownConfigDirectory } from "../../platform/home-directory.ts";
 import { parseDuration, parseTimeLimit, parseWhole } from "../../platform/values.ts";
 import { expandPath } from "../../security/bundle-file.ts";
 import type { HaOptions, IslandSettings } from "../../server/node/options.ts";
@@ -57,7 +57,7 @@ export function islandSettingsOf(
   env: NodeJS.ProcessEnv,
   server: { readonly hasTls: boolean; readonly isRestored: boolean },
 ): IslandSettings | undefined {
-  const { text } = settingReaders(settings);
+  const { text, isOn } = settingReaders(settings);
   const self = normalEndpoint(text("self"));
   const join = joinList(text("tc-join"));
   const fanOut = fanOutOf(settings);
@@ -74,6 +74,8 @@ export function islandSettingsOf(
     join,
     joinsOthers: others.length > 0,
     isRestored: server.isRestored,
+    onlyJoins: isOn("tc-only-join"),
+    witness: expandStoreUrl(text("tc-witness"), env) || undefined,
     fanOut,
     tcBundlePath: () => (named === "" ? undefined : expandPath(named, env)),
     configDirectory: knownConfigDirectory(env),

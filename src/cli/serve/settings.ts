@@ -56,6 +56,11 @@ const settings = {
   "ha-single-presence-ttl": ["5m", "ha-lease-ttl for ha single; 0 for the default, 30m at most"],
   self: ["", "URL at which other servers and commands reach this server"],
   "tc-join": ["", "URLs of the servers of all islands, separated by commas; needs self"],
+  "tc-only-join": [
+    false,
+    "never bootstrap a cluster, but wait for an island of --join to admit it",
+  ],
+  "tc-witness": ["", "store that votes with the first two islands, unless the voters are named"],
   listen: [
     "",
     "address, or socket path with listen-proto unix; default :9341 with mTLS, else 127.0.0.1:9341",

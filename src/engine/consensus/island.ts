@@ -95,7 +95,10 @@ export class Island implements api.Islands {
     const onOutdated = (): void => this.#reconciler.onOutdated();
     const proposer = new Proposer({ ...services, directory, onOutdated });
     const reconfigurer = new Reconfigurer({ ...services, directory, proposer });
-    const reconciler = new MembershipReconciler({ ...services, directory, proposer, reconfigurer });
+    const reconciler = new MembershipReconciler({
+      ...{ ...services, directory, proposer, reconfigurer },
+      addWitness: (config) => this.#operator.addWitness(config, options.witness),
+    });
     this.directory = directory;
     this.proposer = proposer;
     this.#reconciler = reconciler;
@@ -173,7 +176,8 @@ export class Island implements api.Islands {
     const held = withHeld === true ? await this.#txns.undecidedIds() : undefined;
     const counts = { open: this.#open, inDoubt: this.#txns.inDoubtCount(), held };
     const { silentWitnesses } = this.directory;
-    return { ...reportOf(this.#services.acceptorState()), ...counts, silentWitnesses };
+    const onlyJoins = this.options.onlyJoins || undefined;
+    return { ...reportOf(this.#services.acceptorState()), ...counts, silentWitnesses, onlyJoins };
   }
 
   async admit(request: api.AdmitRequest): Promise<api.StoreStanding> {

@@ -35,6 +35,8 @@ interface Dependencies
     WatermarkDependencies {
   readonly proposer: Proposer;
   readonly reconfigurer: Reconfigurer;
+  /** Names this server's configured witness as a voter, if that is due; true if it did. */
+  addWitness(config: api.VoterConfig): Promise<boolean>;
 }
 
 export class MembershipReconciler {
@@ -134,6 +136,14 @@ export class MembershipReconciler {
     const members = poll.islands.filter((one) => one.config?.clusterId === config.clusterId);
     const isFirst = members[0]?.endpoint === node.self;
     if (await this.#startVoters(config, isFirst)) return true;
+    // Only the server with the setting knows the witness, so it acts even if it is not the first.
+    const hasAdded = await this.#deps.addWitness(config).catch((error: unknown) => {
+      this.#warnOnce("tc.voters.waiting", { error: String(error) });
+    });
+    if (hasAdded === true) {
+      this.wake();
+      return true;
+    }
     const others = poll.islands.filter((one) => !members.includes(one));
     if (!isFirst) return others.length > 0;
     if (
@@ -151,12 +161,12 @@ export class MembershipReconciler {
 
   async #bootstrap({ islands: all, responded }: Poll): Promise<boolean> {
     const { node, acceptor } = this.#deps;
-    const islands = all.filter(
-      ({ config }) => !config || !this.#deps.directory.isUnlistedSingle(config),
-    );
+    const islands = all
+      .filter(({ config }) => !config || !this.#deps.directory.isUnlistedSingle(config))
+      .sort((one, other) => Number(one.onlyJoins ?? false) - Number(other.onlyJoins ?? false));
     const missing = node.join.filter((endpoint) => !responded.has(endpoint));
     if (missing.length > 0) this.#warnOnce("tc.founding.waiting", { missing: missing.join(" ") });
-    const isFirst = islands[0]?.endpoint === node.self;
+    const isFirst = islands[0]?.endpoint === node.self && islands[0].onlyJoins !== true;
     if (missing.length > 0 || !isFirst || islands.some(({ config }) => config)) return true;
     const config = bootstrapConfig(
       islands.map(({ storeId, backendHash }) => ({ storeId, backendHash })),

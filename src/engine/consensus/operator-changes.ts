@@ -53,6 +53,19 @@ export class OperatorChanges {
     });
   }
 
+  /**
+   * Replaces the single voter that lockd chose by the first two islands and this witness. The
+   * caller holds the reconciler's mutex. False if the change is not due. @throws as nameVoters
+   */
+  async addWitness(config: api.VoterConfig, store: string | undefined): Promise<boolean> {
+    if (store === undefined || config.named === true || config.voters.length > 1) return false;
+    const islands = this.#stores(config).filter((one) => one.store === undefined);
+    if (islands.length < 2) return false;
+    const voters = [...islands.slice(0, 2), await this.#voter(config, { store })];
+    await this.#change(config, { voters, named: true });
+    return true;
+  }
+
   remove({ backendHash = "" }: { backendHash?: string | undefined }): Promise<api.ConfigResult> {
     const { node } = this.#deps;
     return this.#asLeader(async (config) => {

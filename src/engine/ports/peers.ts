@@ -97,6 +97,10 @@ export interface IslandOptions {
   readonly place: string;
   /** The store was restored from an older copy, and has no vote either. */
   readonly isRestored: boolean;
+  /** The server never bootstraps a cluster; it waits until another one admits it. */
+  readonly onlyJoins?: boolean | undefined;
+  /** The URL of a witness that votes once there are two islands, unless the voters are named. */
+  readonly witness?: string | undefined;
   readonly fanOut: FanOutSettings;
   /** Pause between attempts to raise the watermark, below which votes are deleted. */
   readonly forgetIntervalMs: number;

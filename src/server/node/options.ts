@@ -3,7 +3,7 @@
  */
 import type { HaStatus } from "../../api/observation.ts";
 import type { EngineOptions } from "../../engine/options.ts";
-import type { FanOutSettings } from "../../engine/ports/peers.ts";
+import type { FanOutSettings, IslandOptions } from "../../engine/ports/peers.ts";
 import type { OtlpEndpoint } from "../../platform/otlp/otlp-endpoint.ts";
 import type { BlobSettings } from "../../storage/blobs/blob-settings.ts";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
@@ -55,7 +55,7 @@ export interface HaOptions {
 }
 
 /** For a server whose store is an island of a cluster. */
-export interface IslandSettings {
+export interface IslandSettings extends Pick<IslandOptions, "onlyJoins" | "witness"> {
   /** The URL at which other islands reach this server. */
   readonly self: string;
   /** The servers of the cluster; may include `self`. */

@@ -84,7 +84,7 @@ export class ServedIsland {
   async options(location: StoreLocation): Promise<IslandOptions> {
     const { voterLocation } = await import("../../storage/voter-location.ts");
     const { options, observers } = this.#deps;
-    const { fanOut, fanOutGate } = this.#settings;
+    const { fanOut, fanOutGate, onlyJoins, witness } = this.#settings;
     const blobs = loggedSettings(options.blobs, observers.telemetry);
     const witnesses = { settings: blobs, onNotice: noticesTo(observers.telemetry) };
     return {
@@ -94,6 +94,8 @@ export class ServedIsland {
         (await import("../../storage/open-witness.ts")).openWitness(url, witnesses),
       place: await voterLocation(location, options.blobs),
       isRestored: this.#isRestored,
+      onlyJoins,
+      witness,
       fanOut,
       forgetIntervalMs: options.sweep.intervalMs,
       beforeFanOut: fanOutGate === undefined ? undefined : (id) => this.#waitAtGate(fanOutGate, id),
