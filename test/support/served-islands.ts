@@ -3,10 +3,7 @@
  *
  * @example const [a, b] = await (await IslandSites.make(context, { count: 2 })).startAll();
  */
-import { randomInt } from "node:crypto";
-import { once } from "node:events";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import type { TestContext } from "vitest";
@@ -15,6 +12,7 @@ import { readCredentials } from "../../src/security/client-credentials.ts";
 import type { Sandbox } from "../e2e/sandbox.ts";
 import { TestCa } from "./certificates.ts";
 import { Fleet, type Launch, type Settings } from "./fleet.ts";
+import { reservablePort } from "./ports.ts";
 import { until } from "./until.ts";
 
 /** Elections end soon, and a lease that a busy machine loses is won again. */
@@ -163,15 +161,4 @@ async function siteIn(directory: string, url: string, ca: TestCa): Promise<Site>
   const clientBundle = saved("client.pem", await ca.client({ ALL: "rw" }));
   const tcBundle = saved("tc-client.pem", await ca.tcClient());
   return { url, ca, directory, clientBundle, tcBundle, settings };
-}
-
-/** Free now, and below the range from which the system hands ports to everybody else. */
-async function reservablePort(): Promise<number> {
-  for (;;) {
-    const port = randomInt(10_000, 32_000);
-    const server = createServer().listen(port, "127.0.0.1");
-    const isFree = await once(server, "listening").then(Boolean, () => false);
-    await new Promise((resolve) => server.close(resolve));
-    if (isFree) return port;
-  }
 }
