@@ -1,181 +1,82 @@
 /**
- * Transfers between two islands with a witness, while their servers are killed with -9, restarted
- * and frozen: the total never changes, every confirmed transfer is on both islands, no refused one
- * is on either, and nothing stays staged.
+ * Kills servers with -9, freezes them and cuts their links, under mixed load. Every confirmed
+ * transfer must be whole, no refused one may show, and nothing may stay in doubt.
  */
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Island, twoIslands } from "../../examples/support/islands.ts";
-import { type Use, untilReachable } from "../../examples/support/sandbox.ts";
-import { LockdError } from "../../src/api/errors.ts";
+import { Cluster, type ClusterOptions } from "../failover/harness/cluster.ts";
+import type { Server } from "../failover/harness/server.ts";
 import { Rng } from "../sim/rng.ts";
-import { until } from "../support/until.ts";
-
-const accounts = ["a", "b", "c", "d", "e", "f"];
-const clients = 4;
-
-/** Leases are shorter than some faults, so that some commits find their leases expired. */
-const txnOptions = { islands: true, ttlMs: 3_000, waitMs: 1_000 };
-const backoff = { baseMs: 20, maxMs: 100, jitterMs: 10, failureRetries: 0 };
+import { IslandLoad } from "./island-load.ts";
 
 export interface IslandChaosOptions {
-  readonly faults: number;
+  readonly cluster: ClusterOptions;
   readonly seed: number;
   readonly log: (text: string) => void;
+  /** Asked before each fault, with the number of faults so far. */
+  readonly isOver: (faults: number) => boolean;
+  /** A fault lasts up to this long, in milliseconds. */
+  readonly faultMsMax: number;
+  /** The pause of each client after each transaction. Default: none. */
+  readonly pauseMs?: number;
+  /** The name of a server that is never killed, so that a leak would show in it. */
+  readonly neverKilled?: string;
 }
 
-interface Account {
-  readonly balance: number;
-  /** Every transfer that touched it. */
-  readonly moves: readonly number[];
-}
+type Fault = (cluster: Cluster, hit: readonly Server[], other: Server) => unknown;
 
-const emptyAccount: Account = { balance: 0, moves: [] };
+/** In the order in which they are injected. */
+const faults: Record<string, Fault> = {
+  kill: (_, hit) => Promise.all(hit.map((server) => server.kill())),
+  freeze: (_, hit) => hit.map((server) => server.freeze()),
+  "cut one link": ({ network }, hit, other) => network.cut(other, hit),
+  "cut off": ({ network, servers }, hit) => network.partition(hit, servers),
+  "refuse calls": ({ network, servers }, hit) => network.cut(servers, hit, "reset"),
+};
 
-/** What the clients know. */
-interface Transfers {
-  moves: number;
-  stopping: boolean;
-  readonly confirmed: Set<number>;
-  readonly unknown: Set<number>;
-  /** True for the transfers that also enqueue a receipt. */
-  readonly hasReceipt: (move: number) => boolean;
-}
-
-/** One client; only lockd's own failures are expected. */
-async function runClient(
-  islands: readonly Island[],
-  transfers: Transfers,
-  rng: Rng,
-): Promise<void> {
-  while (!transfers.stopping) {
-    transfers.moves += 1;
-    const move = transfers.moves;
-    let committing = false;
-    try {
-      await rng.pick(islands).client.transaction(async (tx) => {
-        for (const [at, { client }] of islands.entries()) {
-          const key = await tx.on(client).acquire({ key: rng.pick(accounts), backoff });
-          const { balance, moves } = await key.loadOr(emptyAccount);
-          await key.save({ balance: balance + (at === 0 ? -move : move), moves: [...moves, move] });
-        }
-        const receipts = tx.on(rng.pick(islands).client);
-        if (transfers.hasReceipt(move)) await receipts.enqueue("receipts", String(move));
-        committing = true;
-      }, txnOptions);
-      transfers.confirmed.add(move);
-    } catch (error) {
-      if (!(error instanceof LockdError)) throw error;
-      if (committing && error.outcomeUnknown) transfers.unknown.add(move);
-      await sleep(50);
-    }
-  }
-}
-
-/** Kills or freezes one server or both, for less or more time than an election takes. */
-async function injectFault(islands: readonly Island[], rng: Rng, isKill: boolean): Promise<void> {
-  const hit = rng.chance(0.15) ? islands : [rng.pick(islands)];
-  if (isKill) await Promise.all(hit.map(({ server }) => server.close()));
-  else for (const { server } of hit) server.send("SIGSTOP");
-  await sleep(rng.chance(0.5) ? rng.between(0, 1_000) : rng.between(1_000, 6_000));
-  for (const island of hit) {
-    if (isKill) island.restart();
-    else island.server.send("SIGCONT");
-  }
-}
-
-/** The transfers that an island's accounts show, and the sum of those accounts. */
-async function audit({ name, operator: client }: Island) {
-  const all: Account[] = [];
-  for (const key of accounts) {
-    // This acquire also checks that no key stays locked.
-    const lease = await client.acquire({ key, owner: "audit", ttlMs: 60_000, waitMs: 60_000 });
-    all.push(await lease.loadOr(emptyAccount));
-    await lease.release();
-  }
-  await until(async () => {
-    const { transactions } = await client.txn.list();
-    const left = transactions.map(({ txnId, state }) => `${txnId} (${state})`);
-    if (left.length > 0) throw new Error(`${name} still has ${left.join(", ")}`);
-  });
-  const receipts: number[] = [];
-  const taking = { owner: "audit", waitMs: "none", pageSize: 64, visibilityMs: 600_000 } as const;
-  for (;;) {
-    const page = await client.dequeueBatch("receipts", taking);
-    if (page.length === 0) break;
-    for (const { payload } of page) receipts.push(Number(await payload.text()));
-  }
-  const sum = all.reduce((total, { balance }) => total + balance, 0);
-  return { name, sum, moves: all.flatMap(({ moves }) => moves), receipts };
-}
-
-async function check(islands: readonly Island[], transfers: Transfers): Promise<void> {
-  const found = await Promise.all(islands.map(audit));
-  const total = found.reduce((all, { sum }) => all + sum, 0);
-  if (total !== 0) throw new Error(`the total is ${total}`);
-  const happened = found[0]?.moves.filter((move) => transfers.unknown.has(move)) ?? [];
-  const expected = [...transfers.confirmed, ...new Set(happened)];
-  for (const { name, moves } of found) assertSame(`the transfers at ${name}`, moves, expected);
-  const receipts = found.flatMap(({ receipts }) => receipts);
-  assertSame("the receipts", receipts, expected.filter(transfers.hasReceipt));
-}
-
-function assertSame(what: string, found: readonly number[], expected: readonly number[]): void {
-  const [is, should] = [new Set(found), new Set(expected)];
-  const missing = expected.filter((move) => !is.has(move));
-  const refused = found.filter((move) => !should.has(move));
-  const twice = found.length - is.size;
-  if (missing.length + refused.length + twice === 0) return;
-  throw new Error(`${what}: missing [${missing}], refused but there [${refused}], ${twice} twice`);
-}
-
-/** @throws when a total is wrong, a transfer is partial, missing or refused, or one never ends */
-export async function runIslandChaos({ faults, seed, log }: IslandChaosOptions): Promise<string> {
-  const directory = mkdtempSync(path.join(tmpdir(), "lockd-island-chaos-"));
-  const used: { close(): unknown }[] = [];
-  const use: Use = (resource) => {
-    used.unshift(resource);
-    return resource;
+/**
+ * @throws when a balance is wrong, a transfer is missing or refused, or a transaction never ends
+ */
+export async function runIslandChaos(options: IslandChaosOptions): Promise<string> {
+  const rng = new Rng(options.seed);
+  const cluster = await Cluster.start(options.cluster);
+  const load = new IslandLoad(cluster, rng, options.pauseMs ?? 0);
+  let [count, keepFiles] = [0, true];
+  /** Transfers must continue after every fault. */
+  const waitForProgress = async (): Promise<void> => {
+    const enough = load.confirmed.size + rng.between(5, 30);
+    const grows = cluster.until("more transfers", () => load.confirmed.size >= enough);
+    await Promise.race([load.running, grows]);
   };
-  const rng = new Rng(seed);
-  const [confirmed, unknown] = [new Set<number>(), new Set<number>()];
-  const hasReceipt = (move: number): boolean => move % 4 === 0;
-  const transfers: Transfers = { moves: 0, stopping: false, confirmed, unknown, hasReceipt };
   try {
-    const islands = await twoIslands(directory, use);
-    const running = Promise.all(
-      Array.from({ length: clients }, (_, at) =>
-        runClient(islands, transfers, rng.fork(`lane ${at}`)),
-      ),
-    );
-    /** Transfers must continue after every fault. */
-    const waitForProgress = async (): Promise<void> => {
-      const enough = confirmed.size + rng.between(clients + 1, 30);
-      const grows = untilReachable("more transfers", async () => confirmed.size >= enough);
-      await Promise.race([running, grows]);
-    };
-    for (let fault = 1; fault <= faults; fault += 1) {
-      await waitForProgress();
-      await injectFault(islands, rng, fault % 3 !== 2);
-      if (fault % 10 === 0) log(`${fault} faults, ${confirmed.size} transfers over islands`);
+    for (await waitForProgress(); !options.isOver(count); await waitForProgress()) {
+      await injectFault(cluster, count, rng, options);
+      count += 1;
+      if (count % 10 === 0) options.log(`${count} faults, ${load.confirmed.size} transfers`);
     }
-    await waitForProgress();
-    transfers.stopping = true;
-    await running;
-    await check(islands, transfers);
-  } catch (error) {
-    log(`the stores of the islands are kept in ${directory}`);
-    throw error;
+    await load.audit(rng);
+    keepFiles = false;
   } finally {
-    transfers.stopping = true;
-    for (const resource of used) await resource.close();
+    if (keepFiles) options.log(`the stores and logs are kept in ${cluster.directory}`);
+    await load.close();
+    await cluster.close({ keepFiles });
   }
-  rmSync(directory, { recursive: true });
-  const refused = transfers.moves - confirmed.size - unknown.size;
+  const { started, confirmed, unknown } = load;
   return (
-    `${faults} kills and freezes, ${confirmed.size} transfers between two islands all whole, ` +
-    `${refused} given up, ${unknown.size} unknown`
+    `${count} faults, ${confirmed.size} transfers between ${cluster.islands.length} islands all ` +
+    `whole, ${started - confirmed.size - unknown.size} given up, ${unknown.size} unknown`
   );
+}
+
+/** Hits the leader half the time, and sometimes two servers, which may be a majority. */
+async function injectFault(cluster: Cluster, count: number, rng: Rng, options: IslandChaosOptions) {
+  const kinds = Object.entries(faults);
+  const [name, fault] = kinds[count % kinds.length] as [string, Fault];
+  const { servers } = cluster;
+  const targets = servers.filter((one) => name !== "kill" || one.name !== options.neverKilled);
+  const { server: leader } = await cluster.leader();
+  const first = rng.chance(0.5) && targets.includes(leader) ? leader : rng.pick(targets);
+  const hit = rng.chance(0.15) ? [...new Set([first, rng.pick(targets)])] : [first];
+  await fault(cluster, hit, rng.pick(servers.filter((server) => server !== first)));
+  await sleep(rng.between(0, rng.chance(0.5) ? 1_000 : options.faultMsMax));
+  await cluster.restore();
 }

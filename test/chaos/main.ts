@@ -22,6 +22,7 @@ const { values } = parseArgs({
 useOwnCaches();
 const log = (text: string): void => console.log(`chaos: ${text}`);
 const cycles = Number(values.cycles);
+const disk = { store: "disk", servers: 1 } as const;
 const all = {
   kill: () => runKillChaos({ cycles, log }),
   transfer: () => runTransferChaos({ cycles, log }),
@@ -29,7 +30,14 @@ const all = {
   counter: () =>
     runCounterChaos({ processes: Number(values.processes), rounds: Number(values.rounds) }),
   log: () => runLogChaos({ rounds: Math.ceil(cycles / 10), seed: Number(values.seed), log }),
-  islands: () => runIslandChaos({ faults: Math.ceil(cycles / 5), seed: Number(values.seed), log }),
+  islands: () =>
+    runIslandChaos({
+      cluster: { islands: [disk, disk], witness: "disk" },
+      isOver: (faults) => faults >= cycles / 5,
+      faultMsMax: 6_000,
+      seed: Number(values.seed),
+      log,
+    }),
   orders: () => runOrderChaos(Number(values["order-kills"]), log),
 };
 const selected = Object.entries(all).flatMap(([name, run]) =>

@@ -4,7 +4,7 @@
  */
 import { parseArgs } from "node:util";
 import { setup as useOwnCaches } from "../support/caches.ts";
-import { growth, median, type Sample, slopePerHour } from "./slope.ts";
+import { describeMemory, growth, slopePerHour } from "./slope.ts";
 import { type SoakReport, soak } from "./soak.ts";
 
 const { values } = parseArgs({
@@ -22,11 +22,6 @@ const growthMax = 1.5;
 const namedMax = 20;
 
 const log = (text: string): void => console.log(`soak: ${text}`);
-
-function describe(name: string, samples: readonly Sample[]): string {
-  const mib = (median(samples.map(({ bytes }) => bytes)) / 2 ** 20).toFixed(1);
-  return `${name} ${mib} MiB (${slopePerHour(samples)?.toFixed(1) ?? "?"} %/h)`;
-}
 
 /** Counts the leftovers by kind of problem. */
 function kindsOf(left: readonly string[]): string {
@@ -67,9 +62,9 @@ log(listed(Object.entries(counts)));
 log(`refused: ${listed(refusals)}`);
 const { heapUsed, external, rss } = memory;
 const used = [
-  describe("heap", heapUsed),
-  describe("external", external),
-  describe("resident", rss),
+  describeMemory("heap", heapUsed),
+  describeMemory("external", external),
+  describeMemory("resident", rss),
 ];
 log(`after collections: ${used.join(", ")}; the slopes of a short run are mostly noise`);
 const problems = problemsOf(report);

@@ -36,6 +36,12 @@ export function growth(samples: readonly Sample[]): number {
   return median(bytes.slice(half)) / median(bytes.slice(0, half));
 }
 
+/** The median and the growth, such as "heap 21.5 MiB (0.3 %/h)". */
+export function describeMemory(name: string, samples: readonly Sample[]): string {
+  const mib = (median(samples.map(({ bytes }) => bytes)) / 2 ** 20).toFixed(1);
+  return `${name} ${mib} MiB (${slopePerHour(samples)?.toFixed(1) ?? "?"} %/h)`;
+}
+
 export function median(values: readonly number[]): number {
   const sorted = [...values].sort((a, b) => a - b);
   return sorted[Math.floor(sorted.length / 2)] ?? Number.NaN;
