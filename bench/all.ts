@@ -16,6 +16,7 @@ for (const name of [
   "txn-http",
   "txn-postgres",
   "islands",
+  "failover",
   "many",
   "journal",
   "tui",
