@@ -108,6 +108,9 @@ function checkSecure(endpoints: readonly string[], hasTls: boolean): void {
   throw new UsageError(`servers that join each other use mTLS, so ${plain} must be https://`);
 }
 
+/** Milliseconds. With the time to notice a frozen leader, a commit is answered within 3 s. */
+const fanOutClientWaitMs = 2_000;
+
 /** A value that would disable its setting, such as 0, selects the default. */
 function fanOutOf(settings: SettingValues): FanOutSettings {
   const read = (name: SettingName, parse: (text: string, name: string) => number, above = 0) => {
@@ -115,7 +118,14 @@ function fanOutOf(settings: SettingValues): FanOutSettings {
     const value = /^-\d/.test(text) ? 0 : parse(text, name);
     return value > above ? value : parse(defaultOf(name), name);
   };
+  // A generated config file lists every default, which is no choice of the operator's.
+  const isTuned = Object.entries(settings).some(([name, { source, text }]) => {
+    const isChosen =
+      source === "flag" || source === "env" || text !== defaultOf(name as SettingName);
+    return name.startsWith("tc-fanout-") && isChosen;
+  });
   return {
+    ...(!isTuned && { clientWaitMs: fanOutClientWaitMs }),
     timeoutMs: read("tc-fanout-timeout", parseDuration),
     attempts: read("tc-fanout-attempts", (text, name) => parseWhole(text, name, 0)),
     baseDelayMs: read("tc-fanout-base-delay", parseDuration),

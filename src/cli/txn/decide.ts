@@ -69,10 +69,25 @@ export async function resolveIslands(
   const { input, connection } = target;
   const { txnId, participants = [] } = typed;
   const { txnLocal, clusterId } = await joinTxn(connection, txnId, input.env, { mayExport: true });
-  const request = { ...typed, txnLocal, clusterId };
+  const isUnknown = txnLocal === undefined && connection.mode.kind === "server";
+  const request = {
+    ...typed,
+    txnLocal,
+    clusterId: isUnknown ? await clusterOf(target) : clusterId,
+  };
   if (participants.every(({ backendHash }) => backendHash === undefined)) return request;
   const { withHashes } = await import("./decide-across.ts");
   return { ...request, participants: await withHashes(target, participants) };
+}
+
+/** Milliseconds for which a server is asked for its cluster. */
+const clusterMsMax = 2_000;
+
+/** A request that names the cluster needs no leader. If this fails, the request reports why. */
+async function clusterOf({ connection }: TxnTarget): Promise<string | undefined> {
+  const call = { signal: AbortSignal.timeout(clusterMsMax) };
+  const status = await connection.lockd.islands.status({}, call).catch(() => undefined);
+  return status?.selfEndpoint === undefined ? undefined : status.config?.clusterId;
 }
 
 /** Sends the decision and prints the recorded outcome. @throws txn_conflict when they differ */

@@ -18,11 +18,14 @@ import { updatePauseMs } from "../retry/backoff.ts";
 import { giveUp, type RetryPolicy, retry, retryAfter } from "../retry/retry.ts";
 import type { ClusterMember } from "./one-cluster.ts";
 
-/** Milliseconds for a commit over islands, which may have to wait for a new leader. */
+/**
+ * Milliseconds for a commit over islands, which may have to wait for voters, or for older servers
+ * to elect a leader.
+ */
 export const islandsCommitMsMax = 90_000;
 
 /** How long the first island has to respond before the request goes to the others too. */
-const headStartMs = 2_000;
+const headStartMs = 1_000;
 
 export interface DecideOptions {
   readonly transactions: Pick<Transactions, "decide">;

@@ -42,6 +42,8 @@ export interface RunContext {
 interface MessagesContext extends RunContext {
   /** Set in a distributed transaction. It refuses a store that is no island of the cluster. */
   readonly admit: ((call: TransportCall) => Promise<void>) | undefined;
+  /** Known once `admit` has succeeded. */
+  readonly clusterId: () => string | undefined;
 }
 
 type TxnDequeueOptions = DequeueOptions & CallOptions & { readonly signal: AbortSignal };
@@ -305,7 +307,8 @@ export class TransactionMessages {
     const call = this.#client.carrierCall({
       timeoutMs: Math.min(limitMs, options.keepAliveTimeoutMs),
     });
-    const request = { txnId, state: "pending", expiresAtUnix, txnLocal: admit === undefined };
+    const where = { txnLocal: admit === undefined, clusterId: this.#context.clusterId() };
+    const request = { txnId, state: "pending", expiresAtUnix, ...where };
     const { state } = await lockd.transactions.decide(request, call).catch((error: unknown) => {
       // Without the right to coordinate, the transaction's leases keep it open on all islands.
       if (admit && error instanceof ForbiddenError) return request;

@@ -53,7 +53,8 @@ export class TransactionPart implements TransactionCalls {
     this.client = client;
     this.#context = context;
     const admit = context.cluster && ((call: TransportCall) => this.#admit(call));
-    this.messages = new TransactionMessages(client, { ...context, admit });
+    const clusterId = () => this.member?.clusterId;
+    this.messages = new TransactionMessages(client, { ...context, admit, clusterId });
     guard<TransactionPart>(this, transactionSignatures);
   }
 

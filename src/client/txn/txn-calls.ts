@@ -10,7 +10,7 @@ import type { TcApi, TxnApi, TxnApplied, TxnDecision } from "./txn-types.ts";
 export function txnCalls(client: ClientBase): TxnApi {
   const transactions = () => client.lockd.transactions;
   const decide = (state: string) => async (r: TxnDecision, o?: Call) => {
-    const request = { ...requestOf(r), state, txnLocal: r.txnLocal };
+    const request = { ...requestOf(r), state, txnLocal: r.txnLocal, clusterId: r.clusterId };
     return await decideById(client.lockd, request, client.carrierCall(o));
   };
   const apply = (state: "commit" | "rollback") => async (r: TxnApplied, o?: Call) =>

@@ -39,10 +39,15 @@ export interface TxnDecision {
   tcTerm?: number | undefined;
   /** As in `AcquireRequest`. */
   txnLocal?: boolean | undefined;
+  /**
+   * `config.clusterId` of `tc.islands()`. With it, the call succeeds while the leader is down, and
+   * an island of another cluster refuses it.
+   */
+  clusterId?: string | undefined;
 }
 
 /** A decision that was made elsewhere. */
-export interface TxnApplied extends Omit<TxnDecision, "txnLocal"> {
+export interface TxnApplied extends Omit<TxnDecision, "txnLocal" | "clusterId"> {
   targetBackendHash?: string | undefined;
 }
 

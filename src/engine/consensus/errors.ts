@@ -18,6 +18,11 @@ export function noLeader(): LockdError {
   return failure("tc_unavailable", "no leader is elected at the moment", { retryAfterMs: 1_000 });
 }
 
+export function hasLeft(): LockdError {
+  const detail = "this server has left the cluster; `lockd tc join` or a restart brings it back";
+  return failure("tc_unavailable", detail, { retryAfterMs: 1_000 });
+}
+
 export function notLeader(leaderEndpoint: string, cause?: unknown): LockdError {
   const detail =
     cause === undefined

@@ -16,6 +16,7 @@ import { Admission, checkInvitation } from "./admission.ts";
 import { checkConfig } from "./checked-votes.ts";
 import type { IslandServices } from "./dependencies.ts";
 import { Directory, type PeerStatus } from "./directory.ts";
+import { FailureDetector } from "./failure-detector.ts";
 import { MembershipReconciler } from "./membership-reconciler.ts";
 import { OperatorChanges } from "./operator-changes.ts";
 import { Proposer } from "./proposer.ts";
@@ -32,6 +33,8 @@ export interface IslandTransactions {
   inDoubtCount(): number;
   /** Called when this island's acceptor has durably learned an outcome. */
   onLearned(txnId: string, state: api.Outcome): void;
+  /** Called when the leader falls silent, and when it responds again. */
+  wake(): void;
 }
 
 interface Dependencies {
@@ -53,6 +56,7 @@ export class Island implements api.Islands {
   readonly unlearned: UnlearnedVotes;
   readonly directory: Directory;
   readonly proposer: Proposer;
+  readonly detector: FailureDetector;
   readonly #services: IslandServices;
   readonly #txns: IslandTransactions;
   readonly #reconciler: MembershipReconciler;
@@ -101,6 +105,9 @@ export class Island implements api.Islands {
     });
     this.directory = directory;
     this.proposer = proposer;
+    this.detector = new FailureDetector(services, (endpoint) => {
+      if (endpoint === options.node.liveLeader()?.endpoint) transactions.wake();
+    });
     this.#reconciler = reconciler;
     this.#admission = new Admission(services, () => transactions.undecidedIds());
     this.#operator = new OperatorChanges({ ...services, directory, reconfigurer, reconciler });

@@ -4,7 +4,7 @@
  */
 import { failure, LockdApiError, type LockdError } from "../../api/errors.ts";
 import type * as api from "../../api/islands.ts";
-import { pause } from "../ports/clock.ts";
+import { pause, type ScheduledCall } from "../ports/clock.ts";
 import { ballotAbove, firstBallot, highest, isYes, leastBinding } from "./ballots.ts";
 import type { IslandServices } from "./dependencies.ts";
 import type { Directory } from "./directory.ts";
@@ -212,18 +212,20 @@ export class Proposer {
     ask: Ask<State>,
     isFor: (vote: api.Vote<State>) => boolean,
   ): Promise<Round<State>> {
+    const { clock } = this.#deps;
     const { promise, resolve } = Promise.withResolvers<Round<State>>();
     const round: Round<State> = { isWon: false, responses: [], failures: [] };
     const needed = majorityOf(voters);
     const islands = voters.filter(({ store }) => store === undefined);
     const witnesses = voters.filter(({ store }) => store !== undefined);
     let [yes, no, isOver] = [0, 0, false];
+    let afterRefusal: ScheduledCall | undefined;
     const count = (isGranted: boolean, isFinal: boolean): void => {
       if (isGranted) yes += 1;
       else no += 1;
       round.isWon = yes >= needed;
       isOver = isFinal || round.isWon || voters.length - no < needed;
-      if (isOver) timer?.cancel();
+      if (isOver) for (const one of [timer, afterRefusal]) one?.cancel();
       if (isOver) resolve(round);
       else if (islands.length - no < needed) askWitnesses();
     };
@@ -232,10 +234,10 @@ export class Proposer {
         (response) => {
           if (isOver) return;
           round.responses.push(response);
-          count(
-            response !== undefined && isFor(response),
-            response === undefined || response.told !== undefined,
-          );
+          const isGranted = response !== undefined && isFor(response);
+          // The ballot may now depend on a frozen voter, whereas a higher one can do without it.
+          if (!isGranted) afterRefusal ??= clock.schedule(slowVoterMs, () => count(false, true));
+          count(isGranted, response === undefined || response.told !== undefined);
         },
         (error: unknown) => {
           if (isOver) return;
@@ -247,7 +249,7 @@ export class Proposer {
     const askWitnesses = (): void => witnesses.splice(0).forEach(askOne);
     const isEnough = islands.filter((voter) => !this.#queue(voter).isSlow).length >= needed;
     const waits = isEnough && witnesses.length > 0;
-    const timer = waits ? this.#deps.clock.schedule(slowVoterMs, askWitnesses) : undefined;
+    const timer = waits ? clock.schedule(slowVoterMs, askWitnesses) : undefined;
     islands.forEach(askOne);
     if (!waits) askWitnesses();
     return promise;

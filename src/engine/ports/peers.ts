@@ -80,6 +80,8 @@ export interface FanOutSettings {
   readonly baseDelayMs: number;
   readonly multiplier: number;
   readonly maxDelayMs: number;
+  /** How long a client waits for the attempts, which go on without it. Default: for all of them. */
+  readonly clientWaitMs?: number | undefined;
 }
 
 /** The pause after a round of attempts, counted from 0. */

@@ -82,7 +82,7 @@ export function assembleLayers(
 
   const below = { ...services, scope, leased, island, finisher, markers, applier, recorder, paxos };
   const enlister: Enlister = new Enlister(below);
-  const distributed = new DistributedRouter(below);
+  const distributed = new DistributedRouter({ ...below, enlister });
   const router = new TxnRouter({ ...below, local, distributed });
 
   const layers = { ...below, participants, enlister, distributed, router };

@@ -120,7 +120,8 @@ export class EngineTransactions implements api.Transactions {
     if (clusterId !== undefined) distributed.checkCluster(clusterId);
     try {
       const caller = call?.caller && (await this.#checkLeaseRights(txnId, call.caller));
-      const state = stateOrThrow(await router.decide({ ...checked, authorize, caller }));
+      const routed = { ...checked, authorize, caller, needsLeader: clusterId === undefined };
+      const state = stateOrThrow(await router.decide(routed));
       return { txnId, state, ...(decider && { decider }) };
     } catch (error) {
       if (error instanceof BatchTooLarge && decider !== undefined) throw tooManyKeys(txnId);
@@ -143,8 +144,9 @@ export class EngineTransactions implements api.Transactions {
     const { router, distributed, log } = this.#layers;
     const checked = checkApply(outcome, request);
     const { txnId } = checked;
-    const isFanOut = await distributed.isFanOut(checked, request.clusterId);
-    this.#checkTarget(request.targetBackendHash?.trim() ?? "");
+    const target = request.targetBackendHash?.trim() ?? "";
+    const isFanOut = await distributed.isFanOut(checked, request.clusterId, target);
+    this.#checkTarget(target);
     if (checked.participants.length === 0) {
       const record = await log.find(txnId);
       if (record === undefined) return { txnId, state: (await log.requireMarker(txnId)).state };

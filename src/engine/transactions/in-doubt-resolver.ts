@@ -16,13 +16,16 @@ import type { TxnServices } from "./dependencies.ts";
 import { isInDoubt } from "./explain/explain-txn.ts";
 import type { Recovery } from "./recovery.ts";
 import type { DistributedRouter } from "./route/distributed-router.ts";
-import type { Enlister } from "./route/leader-calls.ts";
+import { type Enlister, isLeaderless, monitorLeader } from "./route/leader-calls.ts";
 import type { TxnRouter } from "./route/router.ts";
 import { decodeTxn } from "./txn-codec.ts";
 import { isDecided, isLocal, type Outcome, type TxnRecord, txnPrefix } from "./txn-record.ts";
 
 /** Transactions that are resolved concurrently, after a first one has succeeded. */
 const concurrencyMax = 128;
+
+/** Milliseconds between rounds while there is no leader that would send outcomes to this island. */
+const leaderlessIntervalMs = 1_000;
 
 interface Job {
   readonly txnId: string;
@@ -43,9 +46,12 @@ export class InDoubtResolver implements IslandTransactions {
   readonly #deps: ResolverDependencies;
   readonly #applying = new Set<Promise<void>>();
   /** By `Job.waitsFor`: the transaction that failed last. The next round begins after it. */
-  #lastFailed = new Map<string, string>();
+  readonly #lastFailed = new Map<string, string>();
+  /** By `Job.waitsFor`. An island that is down must not hold up the jobs that do not need it. */
+  readonly #runningGroups = new Map<string, Promise<void>>();
   #sleep = new AbortController();
   #inDoubtCount = 0;
+  #warnedAtMs = -Infinity;
   /** The last term in which this island has asked the voters about all its pending records. */
   #inquiredTerm = -1;
 
@@ -87,49 +93,68 @@ export class InDoubtResolver implements IslandTransactions {
         meter.log("warn", "txn.replay.failed", { error: String(error) });
       });
       paxos.pruneEnlistments();
-      await pause(clock, Math.min(outcomeOverdueMs, settings.replayIntervalMs), this.#sleep.signal);
+      const intervalMs = isLeaderless(island) ? leaderlessIntervalMs : outcomeOverdueMs;
+      await pause(clock, Math.min(intervalMs, settings.replayIntervalMs), this.#sleep.signal);
     }
-    await Promise.all(this.#applying);
+    await Promise.all([...this.#applying, ...this.#runningGroups.values()]);
   }
 
-  async #round({ options, unlearned, ended }: Island): Promise<void> {
-    const { keys, log, meter } = this.#deps;
+  async #round(island: Island): Promise<void> {
+    const { keys, log } = this.#deps;
+    const { options, unlearned, ended } = island;
     // Prefer the cache: this runs every few seconds, for as long as anything is in doubt.
     const cached = log.inMemory()?.filter(({ shared }) => shared === true);
     const records = cached ?? (await this.#readDistributed());
     const inDoubt = records.filter((record) => isInDoubt(record, keys.nowMs()));
     const overdue = unlearned.overdue();
     this.#inDoubtCount = new Set([...inDoubt.map(({ txnId }) => txnId), ...overdue.keys()]).size;
-    // A former leader may have decided without notifying this island, which need not have voted.
-    const term = options.node.liveLeader()?.term ?? this.#inquiredTerm;
-    const isNewTerm = term !== this.#inquiredTerm;
+    if (!records.every(isDecided)) monitorLeader(island);
+    // Another server may have decided without notifying this island, which need not have voted.
+    const hasNoLeader = isLeaderless(island);
+    if (hasNoLeader) this.#inquiredTerm = -1;
+    const term = hasNoLeader ? -1 : (options.node.liveLeader()?.term ?? this.#inquiredTerm);
+    const inquires = hasNoLeader || term !== this.#inquiredTerm;
     const jobs = [
       ...records
         .filter(({ txnId }) => !overdue.has(txnId))
-        .flatMap((record) => this.#jobForRecord(record, isNewTerm) ?? []),
+        .flatMap((record) => this.#jobForRecord(island, record, inquires) ?? []),
       ...[...overdue].map(([txnId, { state }]) => this.#jobForVote(unlearned, txnId, state)),
     ].sort((one, other) => (one.txnId < other.txnId ? -1 : 1));
-    const failed = new Map<string, string>();
-    const runGroup = async ([waitsFor, all]: readonly [string, readonly Job[]]): Promise<void> => {
-      const last = this.#lastFailed.get(waitsFor) ?? "";
-      const rotated = [
-        ...all.filter(({ txnId }) => txnId > last),
-        ...all.filter(({ txnId }) => txnId <= last),
-      ];
-      const stuck = await firstFailure(rotated, ended);
-      if (stuck === undefined || ended.aborted) return;
-      failed.set(waitsFor, stuck.txnId);
-      // The fan-out has logged its own warning.
-      const isLogged = (stuck.error as { code?: string }).code === "txn_fanout_failed";
-      const fields = { txn_id: stuck.txnId, waiting: all.length, error: String(stuck.error) };
-      meter.log(isLogged ? "debug" : "warn", "txn.in_doubt", fields);
-    };
-    await Promise.all([...Map.groupBy(jobs, ({ waitsFor }) => waitsFor)].map(runGroup));
-    this.#lastFailed = failed;
-    if (!failed.has("voters")) this.#inquiredTerm = term;
+    const groups = Map.groupBy(jobs, ({ waitsFor }) => waitsFor);
+    if (!groups.has("voters")) this.#inquiredTerm = term;
+    for (const [waitsFor, group] of groups) {
+      if (this.#runningGroups.has(waitsFor)) continue;
+      const running = this.#runGroup(waitsFor, group, ended).then((isDone) => {
+        this.#runningGroups.delete(waitsFor);
+        if (isDone && waitsFor === "voters") this.#inquiredTerm = term;
+      });
+      this.#runningGroups.set(waitsFor, running);
+    }
+    for (const name of this.#lastFailed.keys())
+      if (!groups.has(name)) this.#lastFailed.delete(name);
   }
 
-  #jobForRecord(record: TxnRecord, isNewTerm: boolean): Job | undefined {
+  /** True if all jobs have succeeded; never rejects. */
+  async #runGroup(waitsFor: string, jobs: readonly Job[], ended: AbortSignal): Promise<boolean> {
+    const last = this.#lastFailed.get(waitsFor) ?? "";
+    const rotated = [
+      ...jobs.filter(({ txnId }) => txnId > last),
+      ...jobs.filter(({ txnId }) => txnId <= last),
+    ];
+    const stuck = await firstFailure(rotated, ended);
+    if (stuck === undefined || ended.aborted) return stuck === undefined;
+    this.#lastFailed.set(waitsFor, stuck.txnId);
+    // The fan-out has logged its own warning.
+    const isLogged = (stuck.error as { code?: string }).code === "txn_fanout_failed";
+    const nowMs = this.#deps.clock.monotonicMs();
+    const warns = !isLogged && nowMs - this.#warnedAtMs >= outcomeOverdueMs;
+    if (warns) this.#warnedAtMs = nowMs;
+    const fields = { txn_id: stuck.txnId, waiting: jobs.length, error: String(stuck.error) };
+    this.#deps.meter.log(warns ? "warn" : "debug", "txn.in_doubt", fields);
+    return false;
+  }
+
+  #jobForRecord(island: Island, record: TxnRecord, inquires: boolean): Job | undefined {
     const { clock, settings, keys, recovery, paxos, enlister } = this.#deps;
     const { txnId, participants, decidedAtMs, expiresAtMs } = record;
     const finish = async () => stateOrThrow(await recovery.finish(record, "replay"));
@@ -141,11 +166,12 @@ export class InDoubtResolver implements IslandTransactions {
       return { txnId, waitsFor, run: finish };
     }
     if (expiresAtMs <= keys.nowMs()) return { txnId, waitsFor: "leader", run: finish };
-    if (!isNewTerm) return undefined;
+    if (!inquires) return undefined;
     const run = async (): Promise<void> => {
       const state = await paxos.inquire(txnId);
+      if (state !== undefined) await this.#applyLearned(txnId, state);
       // A new leader must know all participants, to check the rights of whoever joins or decides.
-      await (state === undefined ? enlister.enlist(record) : this.#applyLearned(txnId, state));
+      else if (!isLeaderless(island)) await enlister.enlist(record);
     };
     return { txnId, waitsFor: "voters", run };
   }

@@ -151,16 +151,12 @@ describe("when the leader dies", () => {
     },
   );
 
-  test("an update fails without staging anything, and works after the election", async () => {
+  test("an update and its release need no election", async () => {
     const { rig, leader, other } = await stagedOnTwo();
     const txnId = rig.txnId();
     const lease = await rig.engine(other).acquire({ key: "second", owner: "test", txnId });
     rig.cut(leader, other);
-    const update = () => rig.run(rig.engine(other).update(lease, Buffer.from('{"by":"me"}')));
-    await expect(update()).rejects.toMatchObject({ code: "tc_not_leader" });
-    expect(await shown(rig, other, "second")).toBeUndefined();
-    await rig.elected([other]);
-    await update();
+    await rig.run(rig.engine(other).update(lease, Buffer.from('{"by":"me"}')));
     await rig.run(rig.engine(other).release(lease));
     expect(await shown(rig, other, "second")).toBe("me");
   });

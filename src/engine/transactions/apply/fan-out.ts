@@ -3,11 +3,12 @@
 import { failure, LockdApiError, type LockdError } from "../../../api/errors.ts";
 import { txnCalls } from "../../../api/operations/transactions.ts";
 import type { Island } from "../../consensus/island.ts";
-import { pause } from "../../ports/clock.ts";
+import { pause, within } from "../../ports/clock.ts";
 import { type FanOutSettings, fanOutDelayMs } from "../../ports/peers.ts";
 import { toSeconds } from "../../time/seconds.ts";
 import type { TxnServices } from "../dependencies.ts";
-import type { DecidedRecord, Participant } from "../txn-record.ts";
+import type { Trigger } from "../txn-meter.ts";
+import type { DecidedRecord, Outcome, Participant } from "../txn-record.ts";
 
 export type FanOutOutcome = Pick<
   DecidedRecord,
@@ -21,7 +22,7 @@ export interface FanOutResult {
 }
 
 /** What it takes to reach the other islands. */
-type ClusterAccess = Pick<Island, "options" | "directory" | "config" | "ended">;
+type ClusterAccess = Pick<Island, "options" | "directory" | "detector" | "config" | "ended">;
 
 interface Dependencies extends Pick<TxnServices, "clock" | "meter"> {
   /** Undefined except in a server with `--self`. */
@@ -44,6 +45,17 @@ const noEndpoint: SendFailure = {
 /** Failures that are remembered so as to warn only once; any more are warned of at each attempt. */
 const reportedFailuresMax = 100_000;
 
+/** Milliseconds for which a client waits for an island that is known to be silent. */
+const silentWaitMs = 500;
+
+/** Tells a client that the outcome stands. `statedOutcome` in the client parses this sentence. */
+export function notEverywhere(txnId: string, state: Outcome, reason: string): LockdError {
+  const detail =
+    `transaction ${txnId} is ${state === "commit" ? "committed" : "rolled back"}, but not yet ` +
+    `everywhere: txn fanout failed: ${reason}`;
+  return failure("txn_fanout_failed", detail);
+}
+
 /** The longest that all attempts at one endpoint take. */
 export function fanOutMsMax(settings: FanOutSettings): number {
   const pauses = Array.from({ length: settings.attempts }, (_, round) =>
@@ -65,7 +77,11 @@ export class FanOut {
    * Never rejects. The outcome of a local transaction is not sent, because no votes back it: its
    * participants on other islands count as unreachable.
    */
-  async send(outcome: FanOutOutcome, remote: readonly Participant[]): Promise<FanOutResult> {
+  async send(
+    outcome: FanOutOutcome,
+    remote: readonly Participant[],
+    trigger: Trigger,
+  ): Promise<FanOutResult> {
     if (remote.length === 0) return { done: [], error: undefined };
     const { meter, clock } = this.#deps;
     const { txnId, state } = outcome;
@@ -76,7 +92,11 @@ export class FanOut {
     const reasons: string[] = [];
     const groups = [...Map.groupBy(remote, ({ backendHash }) => backendHash)];
     const sendGroup = async ([hash, group]: (typeof groups)[number]): Promise<void> => {
-      const failures = island ? await this.#sendToIsland(island, outcome, group) : [noEndpoint];
+      let failures: readonly SendFailure[] = [noEndpoint];
+      if (island !== undefined) {
+        const sending = this.#sendToIsland(island, outcome, group);
+        failures = await (trigger === "client" ? this.#forClient(island, hash, sending) : sending);
+      }
       if (failures.length === 0) done.push(...group);
       const level = this.#isFirstFailure(`${txnId} ${hash}`, failures) ? "warn" : "debug";
       for (const { endpoint, reason, kind } of failures) {
@@ -90,10 +110,31 @@ export class FanOut {
     const result = reasons.length === 0 ? "success" : "error";
     meter.observe("txn.fanout.duration_ms", [state, result], clock.monotonicMs() - startedMs);
     if (reasons.length === 0) return { done, error: undefined };
-    const detail =
-      `transaction ${txnId} is ${state === "commit" ? "committed" : "rolled back"}, but not yet ` +
-      `everywhere: txn fanout failed: ${reasons.sort().join("; ")}`;
-    return { done, error: failure("txn_fanout_failed", detail) };
+    return { done, error: notEverywhere(txnId, state, reasons.sort().join("; ")) };
+  }
+
+  /**
+   * Limits a client's wait for an island. The attempts go on, and the in-doubt resolver later
+   * collects the confirmation.
+   */
+  async #forClient(
+    { options, directory, detector }: ClusterAccess,
+    hash: string,
+    sending: Promise<readonly SendFailure[]>,
+  ): Promise<readonly SendFailure[]> {
+    const { clientWaitMs } = options.fanOut;
+    const [endpoint] = directory.endpointsOf(hash);
+    if (clientWaitMs === undefined || endpoint === undefined) return sending;
+    const waitMs = detector.isSilent(endpoint) ? silentWaitMs : clientWaitMs;
+    let failures: readonly SendFailure[] = [
+      { endpoint, reason: `no confirmation within ${waitMs} ms`, kind: "error" },
+    ];
+    await within(
+      this.#deps.clock,
+      waitMs,
+      sending.then((result) => (failures = result)),
+    );
+    return failures;
   }
 
   /** Empty as soon as one of the island's endpoints confirms; otherwise each one's last failure. */

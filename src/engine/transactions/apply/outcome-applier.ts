@@ -13,7 +13,7 @@ import {
   type Participant,
   type TxnState,
 } from "../txn-record.ts";
-import type { FanOut, FanOutOutcome, FanOutResult } from "./fan-out.ts";
+import type { FanOut, FanOutOutcome } from "./fan-out.ts";
 import type { Finisher } from "./finisher.ts";
 import { isSeparable, type ParticipantApplier } from "./participant-applier.ts";
 
@@ -49,7 +49,7 @@ export interface AppliedBatch {
   readonly record?: DecidedRecord;
 }
 
-type Notify = (outcome: FanOutOutcome, remote: readonly Participant[]) => Promise<FanOutResult>;
+type Notify = FanOut["send"];
 
 interface Dependencies extends Pick<TxnServices, "clock" | "settings" | "log" | "meter"> {
   readonly participants: ParticipantApplier;
@@ -68,7 +68,7 @@ export class OutcomeApplier {
    * Applies the outcome on this store, and has the other islands apply it to their participants.
    */
   applyEverywhere(decision: DurableDecision): Promise<TxnStatus> {
-    return this.#apply(decision, (outcome, remote) => this.#deps.fanOut.send(outcome, remote));
+    return this.#apply(decision, (...sent) => this.#deps.fanOut.send(...sent));
   }
 
   /** Applies the outcome on this store only; somebody else notifies the other islands. */
@@ -154,7 +154,7 @@ export class OutcomeApplier {
       const what = { txn_id, state, namespace, key, error: String(error) };
       meter.log("warn", "txn.apply.failed", what);
     }
-    const notified = await notify(record, remote);
+    const notified = await notify(record, remote, trigger);
     finisher.finishLater(record, [...done, ...notified.done], sweepModeOf(trigger));
     return failed[0]?.error ?? notified.error;
   }
@@ -167,7 +167,7 @@ export class OutcomeApplier {
     const local = participants.filter((one) => isLocal(settings, one));
     const remote = participants.filter((one) => !isLocal(settings, one));
     const { failed = [] } = local.length === 0 ? {} : await applier.apply(outcome, local, trigger);
-    const notified = outcome.shared === true ? await notify(outcome, remote) : undefined;
+    const notified = outcome.shared === true ? await notify(outcome, remote, trigger) : undefined;
     return failed[0]?.error ?? notified?.error;
   }
 }

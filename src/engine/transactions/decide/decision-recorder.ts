@@ -35,6 +35,8 @@ export interface DecisionRequest extends Omit<RecordUpdate, "sends" | "shared" |
   readonly trigger: Trigger;
   /** The client's certificate, if there is one; `txn-rights.ts` says which rights it needs. */
   readonly caller?: Caller | undefined;
+  /** The request fails if the leader does, as is documented for calls that name no cluster. */
+  readonly needsLeader?: boolean | undefined;
 }
 
 export interface OutcomeRequest extends DecisionRequest {

@@ -1,10 +1,10 @@
 /**
- * Routes a request about a distributed transaction. No island decides one by itself: the request
- * goes to the leader, which asks the voters. Only an outcome that this store has learned already
- * needs no leader.
+ * Routes a request about a distributed transaction. Only the voters decide one. The request goes to
+ * the leader, which asks them; if the leader is unknown or fails, this island coordinates by
+ * itself.
  *
- * If this server leads, the methods return a decision that has yet to be applied and fanned out.
- * Otherwise the leader does the fan-out, and they return with the outcome applied here.
+ * If this server coordinates, the methods return a decision that has yet to be applied and fanned
+ * out. Otherwise the leader does the fan-out, and they return with the outcome applied here.
  */
 import { failure, LockdApiError } from "../../../api/errors.ts";
 import { noLeader, notAnIsland, notLeader } from "../../consensus/errors.ts";
@@ -25,12 +25,21 @@ import {
   type Participant,
 } from "../txn-record.ts";
 import type { TxnScope } from "../txn-scope.ts";
-import { forward, type LeaderAccess, routeOf } from "./leader-calls.ts";
+import {
+  type Enlister,
+  forward,
+  type LeaderAccess,
+  leaderRouteOf,
+  routeOf,
+  tryLeader,
+} from "./leader-calls.ts";
+import { remoteParts } from "./remote-parts.ts";
 
 interface Dependencies
-  extends Pick<TxnServices, "settings" | "keys" | "messages" | "log" | "votes"> {
+  extends Pick<TxnServices, "settings" | "keys" | "messages" | "log" | "votes" | "meter"> {
   readonly scope: TxnScope;
   readonly paxos: PaxosDecider;
+  readonly enlister: Pick<Enlister, "checkJoin">;
   readonly recorder: DecisionRecorder;
   readonly applier: OutcomeApplier;
   readonly island: () => LeaderAccess | undefined;
@@ -74,7 +83,7 @@ export class DistributedRouter {
     const { paxos, applier } = this.#deps;
     const { txnId, state: wanted } = request;
     this.checkCluster(clusterId);
-    const { term: tcTerm, leader } = routeOf(this.#requireIsland());
+    const { term: tcTerm, leader } = leaderRouteOf(this.#requireIsland());
     if (leader !== undefined) throw notLeader(leader);
     try {
       const decision = await (wanted === "pending"
@@ -114,13 +123,19 @@ export class DistributedRouter {
   }
 
   /**
-   * True if a call of commit or rollback is the leader's fan-out, and so carries a decided outcome.
+   * True if a call of commit or rollback is a fan-out, and so carries a decided outcome. Only
+   * islands name both the cluster and the `target` island, and they need no term.
    * @throws tc_unavailable, tc_term_required, tc_term_stale unless it has the current leader's term
    */
-  async isFanOut({ txnId, tcTerm = 0 }: DecisionRequest, clusterId?: string): Promise<boolean> {
+  async isFanOut(
+    { txnId, tcTerm = 0 }: DecisionRequest,
+    clusterId: string | undefined,
+    target: string,
+  ): Promise<boolean> {
     const island = this.#deps.island();
     if (clusterId !== undefined) this.checkCluster(clusterId);
     if (island === undefined) return false;
+    if (clusterId !== undefined && target !== "") return true;
     const leader = island.options.node.liveLeader();
     if (leader === undefined) throw noLeader();
     const { term, endpoint: leaderEndpoint } = leader;
@@ -153,22 +168,27 @@ export class DistributedRouter {
     return this.#toLeader(request);
   }
 
-  /** Decides here if this server leads; otherwise forwards the request. */
+  /** Forwards the request, unless this server leads or has to do without the leader. */
   async #toLeader(request: DecisionRequest): Promise<DurableDecision> {
-    const { paxos, log, recorder, settings } = this.#deps;
-    const { txnId, state: wanted, participants: named = [], expiresAtMs = 0 } = request;
+    const { log, recorder, settings, votes } = this.#deps;
+    const { txnId, participants: named = [], expiresAtMs = 0, needsLeader } = request;
     const island = this.#deps.island();
-    const { term: tcTerm, leader } = island === undefined ? { term: 0 } : routeOf(island);
-    if (island === undefined || leader === undefined) {
-      if (wanted === "pending") return paxos.enlist({ ...request, tcTerm });
-      return paxos.decide({ ...request, state: wanted, tcTerm });
-    }
+    if (island === undefined) return this.#decideHere({ ...request, tcTerm: 0 });
+    const { term: tcTerm, leader, isLeaderless } = (needsLeader ? leaderRouteOf : routeOf)(island);
+    if (isLeaderless) return this.#withoutLeader(island, { ...request, tcTerm });
+    if (leader === undefined) return this.#decideHere({ ...request, tcTerm });
     const record = await log.findUndecidedDistributed(txnId);
-    const { state, error } = await forward(island, leader, {
+    const sent = {
       ...request,
       participants: mergedParticipants(record?.participants ?? [], named),
       expiresAtMs: Math.max(record?.expiresAtMs ?? 0, expiresAtMs),
-    });
+    };
+    const learned = request.state === "pending" ? undefined : () => votes.learnedOutcome(txnId);
+    const response = await (needsLeader
+      ? forward(island, leader, sent)
+      : tryLeader(island, leader, sent, learned));
+    if (response === undefined) return this.#withoutLeader(island, { ...request, tcTerm });
+    const { state, error } = response;
     const participants = named.filter((one) => isLocal(settings, one));
     const own = { ...request, tcTerm, participants };
     if (state === "pending") return recorder.recordPending(own);
@@ -177,6 +197,27 @@ export class DistributedRouter {
     if (isApplied) return { state, error };
     const status = await this.learn({ ...own, state });
     return { state, error: status.error ?? error };
+  }
+
+  #decideHere(request: DecisionRequest): Promise<DurableDecision> {
+    const { paxos } = this.#deps;
+    const { state } = request;
+    return state === "pending" ? paxos.enlist(request) : paxos.decide({ ...request, state });
+  }
+
+  /** Does what a newly elected leader does, once the islands that respond have enlisted with it. */
+  async #withoutLeader(island: LeaderAccess, request: DecisionRequest): Promise<DurableDecision> {
+    const { txnId, state, trigger, participants = [], expiresAtMs = 0 } = request;
+    this.#deps.meter.log("debug", "txn.tc.leaderless", { txn_id: txnId, state });
+    if (state === "pending") await this.#deps.enlister.checkJoin(island, request);
+    // Only a client waits until the other islands have applied the outcome.
+    if (state === "pending" || trigger !== "client") return this.#decideHere(request);
+    const remote = await remoteParts(island, request);
+    return this.#decideHere({
+      ...request,
+      participants: mergedParticipants(participants, remote.participants),
+      expiresAtMs: Math.max(expiresAtMs, remote.expiresAtMs),
+    });
   }
 
   /** True if the transaction's marker shows that these participants have applied the outcome. */
@@ -202,7 +243,9 @@ export class DistributedRouter {
       return { kind: "keep", result: record.participants.every(isStaged) };
     });
     if (!hasOnlyStagedMessages) return false;
-    const { term, leader } = routeOf(island);
+    const { term, leader, isLeaderless } = routeOf(island);
+    // The lease may be on an island that does not respond, and nobody waits for staged messages.
+    if (isLeaderless) return (await paxos.inquire(txnId)) === undefined;
     const request = { ...record, state: "pending", tcTerm: term, trigger } as const;
     const { expiresAtMs = 0 } =
       leader === undefined

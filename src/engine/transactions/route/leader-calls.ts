@@ -1,35 +1,64 @@
-/** Finds the leader, and makes an island's calls to it: forwarding a request, and enlisting. */
+/**
+ * Finds the leader, and makes an island's calls to it: forwarding a request, and enlisting. While
+ * the leader is unknown or suspected, the island coordinates by itself.
+ */
 
 import { LockdApiError } from "../../../api/errors.ts";
 import { txnCalls } from "../../../api/operations/transactions.ts";
-import { noLeader, notBootstrapped, notLeader } from "../../consensus/errors.ts";
+import { hasLeft, noLeader, notBootstrapped, notLeader } from "../../consensus/errors.ts";
 import type { Island } from "../../consensus/island.ts";
 import { isAlone } from "../../consensus/voters.ts";
 import { toSeconds } from "../../time/seconds.ts";
-import { fanOutMsMax } from "../apply/fan-out.ts";
+import { fanOutMsMax, notEverywhere } from "../apply/fan-out.ts";
 import type { TxnStatus } from "../apply/outcome-applier.ts";
 import type { DecisionRequest } from "../decide/decision-recorder.ts";
+import type { PaxosDecider } from "../decide/paxos-decider.ts";
 import type { TxnServices } from "../dependencies.ts";
-import type { TxnRecord } from "../txn-record.ts";
+import { conflict, type Outcome, type TxnRecord } from "../txn-record.ts";
 import { rightsFor } from "../txn-rights.ts";
+import { remoteParts } from "./remote-parts.ts";
 
 export type LeaderAccess = Pick<
   Island,
-  "backendHash" | "options" | "config" | "directory" | "ended"
+  "backendHash" | "options" | "config" | "directory" | "detector" | "ended"
 >;
 
 /** Where decisions are made now: at `leader`, or here if that is undefined. */
 interface Route {
   readonly term: number;
   readonly leader?: string | undefined;
+  /** Here, although this server does not lead. */
+  readonly isLeaderless?: true;
 }
 
-/** @throws tc_unavailable */
-export function routeOf({ config, options, directory }: LeaderAccess): Route {
+/** True while this island coordinates by itself. A server that has left its cluster never does. */
+export function isLeaderless({ config, options: { node }, detector }: LeaderAccess): boolean {
+  if (config === undefined || isAlone(config)) return false;
+  const leader = node.liveLeader();
+  if (leader === undefined) return node.liveMembers().length > 0;
+  return !leader.isSelf && detector.isSuspected(leader.endpoint);
+}
+
+/** Keeps the leader under observation, so that its failure is known before a call waits for it. */
+export function monitorLeader({ options, detector }: LeaderAccess): void {
+  const leader = options.node.liveLeader();
+  if (leader?.isSelf === false) detector.monitor(leader.endpoint);
+}
+
+/** The route of a request that can do without the leader. @throws tc_unavailable */
+export function routeOf(island: LeaderAccess): Route {
+  monitorLeader(island);
+  if (!isLeaderless(island)) return leaderRouteOf(island);
+  const { node } = island.options;
+  return { term: node.liveLeader()?.term ?? 0, isLeaderless: true };
+}
+
+/** The route of a request that needs the leader. @throws tc_unavailable */
+export function leaderRouteOf({ config, options, directory }: LeaderAccess): Route {
   const leader = options.node.liveLeader();
   if (config === undefined) throw notBootstrapped();
   if (isAlone(config)) return { term: leader?.term ?? 0 };
-  if (leader === undefined) throw noLeader();
+  if (leader === undefined) throw options.node.liveMembers().length > 0 ? noLeader() : hasLeft();
   const { term, endpoint, isSelf } = leader;
   if (isSelf) return { term };
   return directory.isOutsideClusterAt(endpoint) ? { term } : { term, leader: endpoint };
@@ -68,6 +97,43 @@ export async function forward(
   }
 }
 
+/** Milliseconds by which a leader's response may follow the end of its wait for the fan-out. */
+const responseSlackMs = 700;
+
+/**
+ * As `forward`, but undefined if the leader does not get the request decided: this island is then
+ * to coordinate. The forwarded request may still take effect, as that of one more proposer.
+ * `learned` reads the outcome that has reached this island.
+ */
+export async function tryLeader(
+  island: LeaderAccess,
+  leader: string,
+  request: Omit<DecisionRequest, "trigger"> & Partial<Pick<DecisionRequest, "trigger">>,
+  learned?: () => Promise<Outcome | undefined>,
+): Promise<TxnStatus | undefined> {
+  const { detector, options } = island;
+  const isForClient = request.trigger === "client" || request.trigger === "manual";
+  const { clientWaitMs = Infinity } = options.fanOut;
+  let early: TxnStatus | undefined;
+  // A leader that has decided is waiting for the participants, which matter only to a client.
+  const verdict = async (waitedMs: number) => {
+    const state = await learned?.();
+    if (state === undefined) return undefined;
+    if (isForClient && waitedMs < clientWaitMs + responseSlackMs) return "wait";
+    const reason = `${leader}: the leader has not confirmed it`;
+    early = isForClient ? { state, error: notEverywhere(request.txnId, state, reason) } : { state };
+    return "give up";
+  };
+  try {
+    return (await detector.waitFor(leader, forward(island, leader, request), verdict)) ?? early;
+  } catch (error) {
+    if (!(error instanceof LockdApiError)) throw error;
+    if (error.code !== "tc_not_leader" && error.status < 500) throw error;
+    if (error.code === "tc_not_leader" && error.outcomeUnknown) detector.reportSilent(leader);
+    return undefined;
+  }
+}
+
 /** Transactions for which this island remembers what it has enlisted. */
 const confirmationsMax = 100_000;
 
@@ -99,12 +165,14 @@ class NotEnlisted {
 
 interface EnlisterDependencies extends Pick<TxnServices, "meter"> {
   readonly island: () => LeaderAccess | undefined;
+  readonly paxos: Pick<PaxosDecider, "inquire">;
 }
 
 /**
  * Tells the leader that this island takes part in a distributed transaction. That happens before
  * anything is staged, so a call that the leader refuses leaves nothing behind. Only the leader
- * knows the participants on all islands, so it also checks the caller's rights.
+ * knows the participants on all islands, so it also checks the caller's rights. Without the leader,
+ * this island makes both checks itself.
  */
 export class Enlister {
   readonly #deps: EnlisterDependencies;
@@ -128,8 +196,8 @@ export class Enlister {
   requireEnlisted(request: EnlistRequest): void {
     const island = this.#deps.island();
     if (island === undefined) return;
-    const { term, leader } = routeOf(island);
-    if (leader === undefined) return;
+    const { term, leader, isLeaderless } = routeOf(island);
+    if (leader === undefined && !isLeaderless) return;
     const confirmed = this.#confirmations.get(request.txnId);
     const isAllowed = confirmed?.term === term && confirmed.permissions.has(permissionOf(request));
     if (!isAllowed) throw new NotEnlisted(request);
@@ -139,24 +207,42 @@ export class Enlister {
   extendLater({ txnId, participants, expiresAtMs }: EnlistRequest): void {
     const confirmed = this.#confirmations.get(txnId);
     if (confirmed !== undefined && confirmed.expiresAtMs >= expiresAtMs) return;
+    const island = this.#deps.island();
+    // The in-doubt resolver enlists all transactions again when a leader is back.
+    if (island !== undefined && isLeaderless(island)) return;
     this.enlist({ txnId, participants, expiresAtMs }).catch((error: unknown) => {
       this.#deps.meter.log("warn", "txn.enlist.failed", { txn_id: txnId, error: String(error) });
     });
   }
 
-  /** Does nothing on the leader itself. @throws as `forward`, namespace_forbidden */
+  /** Does nothing on the leader itself. @throws as `checkJoin` */
   async enlist(request: EnlistRequest): Promise<void> {
     const { txnId, participants, expiresAtMs, caller } = request;
     const island = this.#deps.island();
     if (island === undefined) return;
-    const { term, leader } = routeOf(island);
-    if (leader === undefined) return;
-    await forward(island, leader, { txnId, participants, expiresAtMs, caller, state: "pending" });
+    const { term, leader, isLeaderless } = routeOf(island);
+    if (leader === undefined && !isLeaderless) return;
+    const pending = { txnId, participants, expiresAtMs, caller, state: "pending" } as const;
+    const status = leader === undefined ? undefined : await tryLeader(island, leader, pending);
+    if (status === undefined) await this.checkJoin(island, request);
     if (this.#confirmations.size >= confirmationsMax) this.#confirmations.clear();
     const before = this.#confirmations.get(txnId);
     const permissions = before?.term === term ? before.permissions : new Set<string>();
     permissions.add(permissionOf(request));
     this.#confirmations.set(txnId, { term, expiresAtMs, permissions });
+  }
+
+  /**
+   * Takes the place of enlisting: a majority of the voters must know no outcome.
+   * @throws txn_conflict, tc_unavailable, namespace_forbidden
+   */
+  async checkJoin(island: LeaderAccess, request: Pick<EnlistRequest, "txnId" | "caller">) {
+    const { txnId, caller } = request;
+    const [outcome] = await Promise.all([
+      this.#deps.paxos.inquire(txnId),
+      caller && remoteParts(island, request),
+    ]);
+    if (outcome !== undefined) throw conflict(txnId, outcome);
   }
 
   forget(txnId: string): void {

@@ -24,6 +24,7 @@ import { participantsText, sweepModeOf, type Trigger } from "../txn-meter.ts";
 import {
   conflict,
   isDecided,
+  isLocal,
   notLocal,
   type Participant,
   type StoredTxn,
@@ -68,10 +69,12 @@ type Apply = (decision: DurableDecision) => Promise<TxnStatus>;
 
 interface Resolution {
   readonly startedAt: Monotonic;
+  readonly decision: Promise<DurableDecision>;
   readonly status: Promise<TxnStatus>;
 }
 
-interface Dependencies extends Pick<TxnServices, "clock" | "keys" | "log" | "votes" | "meter"> {
+interface Dependencies
+  extends Pick<TxnServices, "clock" | "settings" | "keys" | "log" | "votes" | "meter"> {
   readonly scope: TxnScope;
   readonly distributed: DistributedRouter;
   readonly local: LocalDecider;
@@ -136,9 +139,8 @@ export class TxnRouter {
 
   /** Gets the outcome of a distributed transaction from the leader, and applies it. */
   resolveInDoubt(request: OutcomeRequest): Promise<TxnStatus> {
-    return this.#resolveOnce(request, async () =>
-      this.#everywhere(await this.#deps.distributed.resolve(request)),
-    );
+    const decide = () => this.#deps.distributed.resolve(request);
+    return this.#resolveOnce(request, decide, this.#everywhere);
   }
 
   /** Applies a decided record, or rolls back one that is past its deadline; leaves others alone. */
@@ -196,11 +198,11 @@ export class TxnRouter {
     const { txnId, state, caller } = request;
     return recorder.change((attempt): Decision<DurableDecision | ToLeader> => {
       const stored = log.readIn(attempt.view, txnId);
-      const isLocal = !isDistributed(attempt.view, stored);
+      const staysHere = !isDistributed(attempt.view, stored);
       if (caller !== undefined && stored.record?.state === "pending") {
         requireRights(caller, txnId, rightsFor(stored.record.participants));
       }
-      if (isLocal) return local.decide(attempt, stored, request);
+      if (staysHere) return local.decide(attempt, stored, request);
       if (request.decider !== undefined) throw notLocal(txnId);
       const hasLost = local.lostDelivery(attempt.view, stored, state) !== undefined;
       return { kind: "keep", result: { wanted: hasLost ? "rollback" : state } };
@@ -228,23 +230,29 @@ export class TxnRouter {
     });
     if (!("wanted" in routed)) return apply(routed);
     const rollback = { ...request, state: "rollback" } as const;
-    return this.#resolveOnce(rollback, async () => apply(await distributed.expire(rollback)));
+    return this.#resolveOnce(rollback, () => distributed.expire(rollback), apply);
   }
 
   /**
    * Runs one resolution at a time for each transaction, however many calls need its keys. Recovery
-   * waits for its end; a call waits only briefly, and the resolution goes on without it.
+   * waits for its end. A call waits only briefly, and not for other islands; the resolution goes on
+   * without it.
    */
   async #resolveOnce(
     { txnId, trigger }: DecisionRequest,
-    resolve: () => Promise<TxnStatus>,
+    decide: () => Promise<DurableDecision>,
+    apply: Apply,
   ): Promise<TxnStatus> {
-    const { clock } = this.#deps;
-    const resolution = this.#resolutions.get(txnId) ?? this.#startResolution(txnId, resolve);
+    const { clock, settings } = this.#deps;
+    const resolution =
+      this.#resolutions.get(txnId) ?? this.#startResolution(txnId, decide(), apply);
     if (sweepModeOf(trigger) !== undefined) return resolution.status;
     let result: TxnStatus | undefined;
-    const resolved = resolution.status.then((status) => {
-      result = status;
+    const resolved = resolution.decision.then(async ({ state, unapplied }) => {
+      const isDoneHere =
+        unapplied?.kind === "record" &&
+        unapplied.record.participants.every((one) => one.applied || !isLocal(settings, one));
+      result = isDoneHere ? { state } : await resolution.status;
     });
     const waitMs = Math.max(0, resolution.startedAt + resolutionWaitMs - clock.monotonicMs());
     await within(clock, waitMs, resolved);
@@ -252,9 +260,9 @@ export class TxnRouter {
     throw failure("tc_unavailable", `the outcome of transaction ${txnId} is not known yet`);
   }
 
-  #startResolution(txnId: string, resolve: () => Promise<TxnStatus>): Resolution {
+  #startResolution(txnId: string, decision: Promise<DurableDecision>, apply: Apply): Resolution {
     const { clock, island } = this.#deps;
-    const resolution = { startedAt: clock.monotonicMs(), status: resolve() };
+    const resolution = { startedAt: clock.monotonicMs(), decision, status: decision.then(apply) };
     this.#resolutions.set(txnId, resolution);
     const ended = island()?.ended;
     void resolution.status
