@@ -25,6 +25,9 @@ export interface AnnounceResult extends Members {
   /** When the caller's membership ends unless it announces itself again. */
   readonly expiresAtMs: number | undefined;
   readonly config: VoterConfig | undefined;
+  /** From an owner with an island name: that name, and the islands, which its standbys record. */
+  readonly name?: string | undefined;
+  readonly islands?: IslandsStatus["islands"] | undefined;
 }
 
 export interface LeaveRequest {

@@ -137,6 +137,8 @@ export interface StandingRequest {
 export interface StoreStanding extends Marks {
   /** Undefined for a witness. */
   readonly backendHash: string | undefined;
+  /** The `--island-name` of the store's server, if it has one. */
+  readonly name?: string | undefined;
   readonly storeId: string;
   /** The newest configuration that the store knows; undefined until it belongs to a cluster. */
   readonly config: VoterConfig | undefined;
@@ -185,7 +187,11 @@ export interface VoterSighting {
 
 export interface IslandSighting extends VoterSighting, Pick<StoreStanding, "open" | "inDoubt"> {
   readonly backendHash: string;
+  /** The island's `--island-name`, if it has one. */
+  readonly name?: string | undefined;
   readonly endpoint: string | undefined;
+  /** All its known servers, standbys included, the last owner first. Older servers omit it. */
+  readonly endpoints?: readonly string[] | undefined;
   /** The number of votes and outcomes that this server has yet to send to the island. */
   readonly lag: number;
 }
@@ -200,6 +206,8 @@ export interface WitnessSighting extends VoterSighting {
 export interface IslandsStatus {
   /** The backend hash of this island. */
   readonly backendHash: string;
+  /** This island's `--island-name`, if it has one. */
+  readonly name?: string | undefined;
   /** Undefined without `--self`. */
   readonly selfEndpoint: string | undefined;
   /** Undefined if this store belongs to no cluster, not even one of its own. */

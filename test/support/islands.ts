@@ -14,6 +14,7 @@ import type { ClusterHooks } from "../../src/engine/membership/dependencies.ts";
 import { ServerNode } from "../../src/engine/membership/server-node.ts";
 import type { EngineOptions } from "../../src/engine/options.ts";
 import type { Clock, Instant } from "../../src/engine/ports/clock.ts";
+import { type IslandListStore, memoryIslandList } from "../../src/engine/ports/island-list.ts";
 import type { IslandOptions, Peers } from "../../src/engine/ports/peers.ts";
 import type { Random } from "../../src/engine/ports/random.ts";
 import { StoreFailure } from "../../src/engine/ports/store.ts";
@@ -37,6 +38,8 @@ export interface IslandsOptions {
   readonly servers: readonly string[];
   /** The `--join` list of each server; default: all servers. */
   readonly join?: (name: string) => readonly string[];
+  /** The `--island-name` of each server; default: none. */
+  readonly name?: (server: string) => string | undefined;
   /** For `bootstrapped`: the first two islands and the witness vote. */
   readonly witness?: boolean;
   /** The leader's lease; default 2 s, so a membership lasts 6 s. */
@@ -83,6 +86,7 @@ export class Islands extends IslandNetwork {
   readonly #rng: Rng;
   readonly #random: Random;
   readonly #stores = new Map<string, ScriptedStore>();
+  readonly #lists = new Map<string, IslandListStore>();
   readonly #lives = new Map<string, Life>();
   #births = 0;
 
@@ -134,6 +138,18 @@ export class Islands extends IslandNetwork {
     return store;
   }
 
+  /** Replaces the store of the server's island, which must not run, by an empty one. */
+  emptyStore(name: string): void {
+    this.#stores.delete(hashOf(name));
+  }
+
+  /** The `islands.json` of a named server; it outlives restarts. */
+  list(name: string): IslandListStore {
+    const list = this.#lists.get(name) ?? memoryIslandList();
+    this.#lists.set(name, list);
+    return list;
+  }
+
   txnId(): string {
     return this.#random.xid();
   }
@@ -145,7 +161,9 @@ export class Islands extends IslandNetwork {
     const isOwned = this.running.some((other) => hashOf(other) === hashOf(name));
     const death = new AbortController();
     const ports = this.#portsOf(name, death.signal);
+    const islandName = this.#options.name?.(name);
     const node = new ServerNode({
+      ...(islandName === undefined ? {} : { islandName, islandList: this.list(name) }),
       ...{ ...ports, fanOut, leaseMs, hooks: hooks?.(name) },
       ...{ self: endpointOf(name), join: join(name).map(endpointOf), nodeId: `node-${name}` },
     });

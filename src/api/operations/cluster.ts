@@ -3,7 +3,7 @@
 import type { Permission } from "../access.ts";
 import type * as api from "../cluster.ts";
 import * as is from "./fields.ts";
-import { clusterStatus, config } from "./islands.ts";
+import { clusterStatus, config, name } from "./islands.ts";
 import { type AnyPlainOperation, type Operation, plainOperations } from "./operation.ts";
 import { betweenServers, coordinatorPermissions, operatorPermissions } from "./transactions.ts";
 
@@ -65,7 +65,13 @@ export const clusterCalls = plainOperations("cluster", {
       backendHash: is.optionalText,
       storeId: is.optionalText,
     },
-    response: { ...members, expiresAtMs: { ...updatedAtMs, wire: "expires_at_unix" }, config },
+    response: {
+      ...members,
+      expiresAtMs: { ...updatedAtMs, wire: "expires_at_unix" },
+      config,
+      name,
+      islands: { ...clusterStatus.islands, optional: true },
+    },
   },
 
   leave: {

@@ -1,6 +1,7 @@
 /** The calls by which islands vote, and operators choose the voters. */
 
 import { anyNamespace } from "../access.ts";
+import { isIslandName } from "../island-name.ts";
 import type * as api from "../islands.ts";
 import * as is from "./fields.ts";
 import { type AnyPlainOperation, plainOperations } from "./operation.ts";
@@ -11,6 +12,9 @@ const outcome = is.oneOf<api.Outcome>(outcomes);
 const optionalOutcome: is.Field<api.Outcome | undefined> = { kind: "string", allowed: outcomes };
 /** The engine validates the shape of a ballot. */
 const ballot = is.anything as is.Field<api.Ballot>;
+
+/** Names are printed and suggested in commands, so one that breaks the rule is never read. */
+export const name = { ...is.optionalText, accepts: isIslandName };
 
 const voterName = { backendHash: is.optionalText, store: is.optionalText };
 const voters = is.listOf<api.Voter>({ storeId: is.text, ...voterName });
@@ -43,6 +47,7 @@ const optionalWatermarks = { joinsFrom: is.optionalInteger, votesFrom: is.option
 
 const standing: is.Fields<api.StoreStanding> = {
   backendHash: is.optionalText,
+  name,
   storeId: is.text,
   config,
   votedEpoch: is.count,
@@ -67,7 +72,9 @@ export const clusterStatus = {
   ...optionalWatermarks,
   islands: is.listOf<api.IslandSighting>({
     backendHash: is.text,
+    name,
     endpoint: is.optionalText,
+    endpoints: is.optionalTexts,
     ...peerStatus,
     open: is.count,
     inDoubt: is.count,
@@ -82,6 +89,7 @@ export const clusterStatus = {
 
 export const islandsStatus: is.Fields<api.IslandsStatus> = {
   backendHash: is.textOr(""),
+  name,
   selfEndpoint: is.optionalText,
   leaderEndpoint: is.optionalText,
   term: is.optionalInteger,

@@ -1,6 +1,7 @@
 /** Validates the settings for failover between servers, and for joining a cluster of islands. */
 
 import { endpointRule, normalEndpoint } from "../../api/endpoints.ts";
+import { checkIslandName } from "../../api/island-name.ts";
 import { haModes } from "../../api/observation.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import type { FanOutSettings } from "../../engine/ports/peers.ts";
@@ -61,9 +62,11 @@ export function islandSettingsOf(
   const self = normalEndpoint(text("self"));
   const join = joinList(text("tc-join"));
   const fanOut = fanOutOf(settings);
+  const name = text("island-name") || undefined;
   if (self === undefined) {
-    if (join.length === 0 && !server.isRestored) return undefined;
-    const flag = join.length === 0 ? "--restored" : "--join";
+    const needing = { "--join": join[0], "--restored": server.isRestored, "--island-name": name };
+    const [flag] = Object.entries(needing).find(([, isSet]) => isSet) ?? [];
+    if (flag === undefined) return undefined;
     throw new UsageError(`${flag} needs --self, the https:// URL at which the others reach it`);
   }
   const others = join.filter((endpoint) => endpoint !== self);
@@ -71,6 +74,7 @@ export function islandSettingsOf(
   const named = text("tc-client-bundle");
   return {
     self,
+    islandName: name && checkIslandName(name, "island-name"),
     join,
     joinsOthers: others.length > 0,
     isRestored: server.isRestored,

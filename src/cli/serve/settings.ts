@@ -54,6 +54,7 @@ const settings = {
     "how long the owner may be silent before a standby takes over; 5s to 30m",
   ],
   "ha-single-presence-ttl": ["5m", "ha-lease-ttl for ha single; 0 for the default, 30m at most"],
+  "island-name": ["", "name by which clients and other islands know this island; needs self"],
   self: ["", "URL at which other servers and commands reach this server"],
   "tc-join": ["", "URLs of the servers of all islands, separated by commas; needs self"],
   "tc-only-join": [

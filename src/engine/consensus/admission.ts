@@ -99,6 +99,23 @@ function objectionTo(directory: Directory, config: api.VoterConfig): string | un
   return `has yet to hear from ${neverResponded.join(", ")}`;
 }
 
+/**
+ * Makes sure that a named server without a `--join` list does not join a cluster before its list of
+ * islands has another server of that cluster. @throws tc_unavailable, or errors of the list
+ */
+export async function recordCluster(
+  { node, backendHash }: Pick<IslandServices, "node" | "backendHash">,
+  directory: Directory,
+  config: api.VoterConfig,
+): Promise<void> {
+  const isListed = (hash: string): boolean =>
+    hash !== backendHash && directory.serversOf(hash).some((one) => node.join.includes(one));
+  if (node.islandList === undefined || config.islands.some(isListed)) return;
+  await node.recordServers(config, (await directory.pollIslands()).servers);
+  if (config.islands.some(isListed)) return;
+  throw failure("tc_unavailable", "this island has yet to hear from the others");
+}
+
 type Dependencies = Pick<IslandServices, "clock" | "random" | "fanOut" | "acceptor">;
 
 /** The newcomer's side of an admission. */

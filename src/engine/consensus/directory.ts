@@ -3,6 +3,7 @@ import { failure, LockdApiError } from "../../api/errors.ts";
 import type { Islands, StoreStanding, Voter, VoterConfig, VotingStore } from "../../api/islands.ts";
 import { islandCalls } from "../../api/operations/islands.ts";
 import { methodsOf, type PlainOperation } from "../../api/operations/operation.ts";
+import type { ListedServer } from "../ports/island-list.ts";
 import type { IslandServices, PolledIsland } from "./dependencies.ts";
 import { isAmong, nameOf } from "./voters.ts";
 import { type WitnessDependencies, Witnesses } from "./witnesses.ts";
@@ -22,6 +23,8 @@ export interface Poll {
    * among them: it may be one more island, about to start.
    */
   readonly responded: ReadonlySet<string>;
+  /** The servers that responded, standbys included. */
+  readonly servers: readonly ListedServer[];
 }
 
 type RemoteIsland = Pick<Islands, "vote" | "book" | "standing" | "admit" | "close">;
@@ -47,6 +50,8 @@ export class Directory {
   /** Of the servers of `--join`: the endpoints that have responded, and their backend hashes. */
   readonly #responded = new Set<string>();
   readonly #listed = new Set<string>();
+  /** By endpoint, standbys included: the backend hash of the island that last responded there. */
+  readonly #hashes = new Map<string, string>();
 
   constructor(deps: Dependencies, own: RemoteIsland) {
     this.#deps = deps;
@@ -136,6 +141,28 @@ export class Directory {
     return [...new Set([...(seen === undefined ? [] : [seen]), ...registered])];
   }
 
+  /** As `endpointsOf`, with the standbys, and without endpoints that another island has taken. */
+  serversOf(backendHash: string): readonly string[] {
+    const listed = this.#listedAs(backendHash).map(({ endpoint }) => endpoint);
+    const all = new Set([...this.endpointsOf(backendHash), ...listed]);
+    for (const [endpoint, hash] of this.#hashes) {
+      if (hash === backendHash) all.add(endpoint);
+      else all.delete(endpoint);
+    }
+    return [...all];
+  }
+
+  /** The name that an island last reported, or else the one in this server's list. */
+  islandName(backendHash: string): string | undefined {
+    if (backendHash === this.#deps.backendHash) return this.#deps.node.islandName;
+    return this.#islands.get(backendHash)?.report.name ?? this.#listedAs(backendHash)[0]?.name;
+  }
+
+  #listedAs(backendHash: string): readonly ListedServer[] {
+    const { servers = [] } = this.#deps.node.islandList?.current ?? {};
+    return servers.filter((one) => one.backendHash === backendHash);
+  }
+
   /** Asks every known server for the acceptor state of its store. Never rejects. */
   async pollIslands(): Promise<Poll> {
     const { node, backendHash, acceptorState } = this.#deps;
@@ -162,6 +189,15 @@ export class Directory {
     };
     const found = (await Promise.all(endpoints.map(ask))).flat();
     for (const [standby, owner] of owners) if (responded.has(owner)) responded.add(standby);
+    const servers = [...responded].flatMap((endpoint) => {
+      const owner = found.find((one) => one.endpoint === (owners.get(endpoint) ?? endpoint));
+      return owner ? { endpoint, name: owner.name, backendHash: owner.backendHash } : [];
+    });
+    for (const { endpoint, backendHash: hash } of servers) {
+      this.#hashes.set(endpoint, hash);
+      // The list keeps retired servers. Nothing waits for one once its island has responded.
+      for (const other of this.#listedAs(hash)) responded.add(other.endpoint);
+    }
     for (const endpoint of node.join) if (responded.has(endpoint)) this.#responded.add(endpoint);
     const listed = node.join.map((endpoint) => owners.get(endpoint) ?? endpoint);
     for (const one of found) if (listed.includes(one.endpoint)) this.#listed.add(one.backendHash);
@@ -171,7 +207,7 @@ export class Directory {
       if (!byHash.has(hash)) this.#islands.set(hash, { ...seen, isReachable: false });
     }
     this.awaited = node.join.filter((endpoint) => !responded.has(endpoint));
-    return { islands, responded };
+    return { islands, responded, servers };
   }
 
   noteIsland(island: PolledIsland): PolledIsland {

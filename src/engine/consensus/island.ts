@@ -12,7 +12,7 @@ import type { Telemetry } from "../ports/telemetry.ts";
 import { toSeconds } from "../time/seconds.ts";
 import { Acceptor, reportOf, UnlearnedVotes } from "./acceptor.ts";
 import { type AcceptorState, openState, raiseWatermarks } from "./acceptor-state.ts";
-import { Admission, checkInvitation } from "./admission.ts";
+import { Admission, checkInvitation, recordCluster } from "./admission.ts";
 import { checkConfig } from "./checked-votes.ts";
 import type { IslandServices } from "./dependencies.ts";
 import { Directory, type PeerStatus } from "./directory.ts";
@@ -181,7 +181,8 @@ export class Island implements api.Islands {
 
   async standing({ withHeld }: api.StandingRequest): Promise<api.StoreStanding> {
     const held = withHeld === true ? await this.#txns.undecidedIds() : undefined;
-    const counts = { open: this.#open, inDoubt: this.#txns.inDoubtCount(), held };
+    const name = this.options.node.islandName;
+    const counts = { name, open: this.#open, inDoubt: this.#txns.inDoubtCount(), held };
     const { silentWitnesses } = this.directory;
     const onlyJoins = this.options.onlyJoins || undefined;
     return { ...reportOf(this.#services.acceptorState()), ...counts, silentWitnesses, onlyJoins };
@@ -191,6 +192,7 @@ export class Island implements api.Islands {
     if (this.#services.acceptorState().config === undefined) {
       await checkInvitation(this.directory, checkConfig(request.config));
     }
+    await recordCluster(this.#services, this.directory, checkConfig(request.config));
     const { config } = await this.#admission.admit(request);
     this.#services.log("info", "tc.cluster.joined", { cluster_id: config?.clusterId });
     this.#reconciler.wake();
@@ -236,8 +238,10 @@ function islandsStatus(deps: IslandServices, { directory, proposer }: Island): a
     const voter = config?.voters.find((one) => one.backendHash === backendHash);
     const { open = 0, inDoubt = 0 } = seen?.report ?? {};
     const [endpoint] = directory.endpointsOf(backendHash);
+    const name = directory.islandName(backendHash);
+    const address = { backendHash, name, endpoint, endpoints: directory.serversOf(backendHash) };
     const lag = proposer.lagOf(backendHash);
-    return { backendHash, endpoint, ...sightingOf(config, voter, seen), open, inDoubt, lag };
+    return { ...address, ...sightingOf(config, voter, seen), open, inDoubt, lag };
   });
   const witnesses = (config?.voters ?? []).flatMap((voter): api.WitnessSighting[] => {
     const { store } = voter;
@@ -250,6 +254,7 @@ function islandsStatus(deps: IslandServices, { directory, proposer }: Island): a
   });
   return {
     backendHash: own,
+    name: node.islandName,
     selfEndpoint: node.self,
     ...{ config, joinsFrom, votesFrom },
     leaderEndpoint: leader?.endpoint,

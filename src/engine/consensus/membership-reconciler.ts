@@ -7,6 +7,7 @@
 import type * as api from "../../api/islands.ts";
 import { Mutex } from "../membership/loop.ts";
 import { type Monotonic, pause } from "../ports/clock.ts";
+import { withServer } from "../ports/island-list.ts";
 import { abandonBootstrap, applyConfig, raiseWatermarks } from "./acceptor-state.ts";
 import { invite } from "./admission.ts";
 import type { IslandServices, PolledIsland } from "./dependencies.ts";
@@ -101,6 +102,14 @@ export class MembershipReconciler {
     const poll = await directory.pollIslands();
     for (const island of poll.islands) await learn(island);
     const { config } = acceptorState();
+    await this.#deps.node.recordServers(config, poll.servers).catch((error: unknown) => {
+      this.#warnOnce("tc.islands_file.failed", { error: String(error) });
+    });
+    for (const [name, same] of Map.groupBy(poll.islands, (one) => one.name)) {
+      if (name === undefined || same.length === 1) continue;
+      const endpoints = same.map(({ endpoint }) => endpoint).join(" ");
+      this.#warnOnce("tc.island.name_shared", { name, endpoints });
+    }
     const witnesses = [...(config?.voters ?? []), ...(config?.previous ?? [])];
     const haveAllStarted = config?.voters.every((voter) => this.#hasStarted(voter, config));
     const urls = new Set(witnesses.flatMap(({ store }) => store ?? []));
@@ -278,6 +287,10 @@ export class MembershipReconciler {
       .filter(({ isReachable, report }) => isReachable && endpoints.includes(report.endpoint))
       .filter(({ report }) => report.config?.clusterId === config.clusterId)
       .map(({ report }) => report);
+    // If this store is emptied later, only the list shows that this island is not alone.
+    for (const { endpoint, name } of newcomers) {
+      await node.islandList?.change((list) => withServer(list, { endpoint, name }));
+    }
     const named = [...newcomers, ...returned].map(({ backendHash }) => backendHash);
     const islands = [...new Set([...config.islands.filter((hash) => !isGone(hash)), ...named])];
     if (islands.join() !== config.islands.join()) {

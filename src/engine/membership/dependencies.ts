@@ -3,6 +3,7 @@ import { failure, LockdApiError } from "../../api/errors.ts";
 import { errorInfo } from "../../api/last-error.ts";
 import type { PlainOperation } from "../../api/operations/operation.ts";
 import type { Clock } from "../ports/clock.ts";
+import type { IslandListStore } from "../ports/island-list.ts";
 import type { FanOutSettings, Peers } from "../ports/peers.ts";
 import type { Random } from "../ports/random.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
@@ -21,6 +22,8 @@ export interface ClusterOptions {
   /** A valid endpoint, in any spelling. */
   readonly self: string;
   readonly join: readonly string[];
+  readonly islandName?: string | undefined;
+  readonly islandList?: IslandListStore | undefined;
   /** From the server's certificate; undefined without mTLS. */
   readonly nodeId: string | undefined;
   readonly fanOut: FanOutSettings;

@@ -28,6 +28,8 @@ export interface MembershipHost {
   islandEndpoints(): readonly string[];
   /** Called when the members, or `isComplete`, may have changed. */
   changed(): void;
+  /** Called with each response to an announcement. */
+  onResponse(response: api.AnnounceResult): void;
 }
 
 type Dependencies = Pick<
@@ -290,7 +292,10 @@ export class Membership {
       ...own,
     })
       .then(
-        ({ endpoints }) => this.#onResponse(endpoint, endpointList(endpoints)),
+        (response) => {
+          this.#onResponse(endpoint, endpointList(response.endpoints));
+          this.#host.onResponse(response);
+        },
         (error: unknown) => {
           const level = this.#failing.has(endpoint) || ended.aborted ? "debug" : "warn";
           this.#failing.add(endpoint);

@@ -4,11 +4,19 @@ import { createHash } from "node:crypto";
 import type * as api from "../../api/cluster.ts";
 import { endpointList, endpointRule, normalEndpoint } from "../../api/endpoints.ts";
 import { failure } from "../../api/errors.ts";
+import type { VoterConfig } from "../../api/islands.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import { within } from "../ports/clock.ts";
+import type { IslandListStore, ListedServer } from "../ports/island-list.ts";
 import type { ActiveIsland, ClusterNode, Leader } from "../ports/peers.ts";
-import { type ClusterOptions, leaderLeaseMsMin, type NodeServices } from "./dependencies.ts";
+import {
+  type ClusterOptions,
+  leaderLeaseMsMin,
+  type NodeServices,
+  reasonOf,
+} from "./dependencies.ts";
 import { Election } from "./election.ts";
+import { withConfig } from "./known-servers.ts";
 import { Membership } from "./membership.ts";
 import { OwnedStore, Ownership } from "./owned-store.ts";
 import { Registry } from "./registry.ts";
@@ -23,7 +31,8 @@ const stopWaitMsMax = 2_000;
  */
 export class ServerNode implements ClusterNode {
   readonly self: string;
-  readonly join: readonly string[];
+  readonly islandName: string | undefined;
+  readonly islandList: IslandListStore | undefined;
   readonly #deps: NodeServices;
   readonly #identity: string;
   readonly #ending = new AbortController();
@@ -41,11 +50,12 @@ export class ServerNode implements ClusterNode {
     assert(self !== undefined, `self must be ${endpointRule}`);
     assert(options.leaseMs >= leaderLeaseMsMin, "the leader's lease is too short");
     this.self = self;
-    this.join = endpointList(options.join);
+    this.islandName = options.islandName;
+    this.islandList = options.islandList;
     const deps: NodeServices = {
       ...options,
       self,
-      join: this.join,
+      join: endpointList(options.join),
       ownership: new Ownership(),
       ended: this.#ending.signal,
     };
@@ -55,7 +65,8 @@ export class ServerNode implements ClusterNode {
     this.#identity = options.nodeId ?? digest;
     this.#registry = new Registry(deps, () => this.liveMembers());
     this.#membership = new Membership(deps, this.#identity, {
-      islandEndpoints: () => this.#islandEndpoints(),
+      islandEndpoints: () => [...this.join, ...this.#islandEndpoints()],
+      onResponse: (response) => this.#learnFromOwner(response),
       changed,
     });
     this.#election = new Election(deps, options.nodeId ?? `tc-${digest.slice(0, 16)}`, {
@@ -63,6 +74,20 @@ export class ServerNode implements ClusterNode {
       isComplete: () => this.#membership.isComplete,
       changed,
     });
+  }
+
+  get join(): readonly string[] {
+    const listed = this.islandList?.current.servers.map(({ endpoint }) => endpoint) ?? [];
+    if (listed.length === 0) return this.#deps.join;
+    return [...new Set([...this.#deps.join, ...listed, this.self])].sort();
+  }
+
+  async recordServers(config: VoterConfig | undefined, seen: readonly ListedServer[]) {
+    // A server that is alone writes no file, so that its store and its address can still move.
+    const isAlone = this.join.length <= 1 && seen.every(({ endpoint }) => endpoint === this.self);
+    await this.islandList?.change((list) =>
+      config === undefined ? list : withConfig(list, config, isAlone ? [] : seen),
+    );
   }
 
   /**
@@ -143,7 +168,9 @@ export class ServerNode implements ClusterNode {
     const identity = identityOf(call);
     if (this.#stopped !== undefined) throw failure("tc_unavailable", "this server is stopping");
     const expiresAtMs = this.#membership.admit({ identity, endpoint });
-    return { ...this.#membership.list(), expiresAtMs, config: this.#status()?.config };
+    const { config, name, islands } = this.#status() ?? {};
+    const named = name === undefined ? {} : { name, islands };
+    return { ...this.#membership.list(), expiresAtMs, config, ...named };
   }
 
   async leave({ fanout }: api.LeaveRequest, call?: LockdCall): Promise<api.Members> {
@@ -197,6 +224,18 @@ export class ServerNode implements ClusterNode {
       void component.loop.run();
     const needsNobody = this.join.length === 0 || this.join.includes(this.self);
     return { hasJoined: (await responded) || needsNobody };
+  }
+
+  /** A standby does not poll the islands, so it lists those that its store's owner knows. */
+  #learnFromOwner({ name, config, islands = [] }: api.AnnounceResult): void {
+    const { ownership, telemetry } = this.#deps;
+    if (name === undefined || name !== this.islandName || ownership.store !== undefined) return;
+    const seen = islands.flatMap(({ name, backendHash, endpoints = [] }) =>
+      endpointList(endpoints).map((endpoint) => ({ endpoint, name, backendHash })),
+    );
+    this.recordServers(config, seen).catch((error: unknown) => {
+      telemetry.warn("tc.cluster.store", "tc.islands_file.failed", { error: reasonOf(error) });
+    });
   }
 
   #running(): Election {

@@ -1,8 +1,9 @@
 /** The ports through which an island reaches other servers and witnesses. */
 import type { Cluster } from "../../api/cluster.ts";
-import type { IslandsStatus } from "../../api/islands.ts";
+import type { IslandsStatus, VoterConfig } from "../../api/islands.ts";
 import type { PlainOperation } from "../../api/operations/operation.ts";
 import type { Records } from "../records/records.ts";
+import type { IslandListStore, ListedServer } from "./island-list.ts";
 import type { Store } from "./store.ts";
 
 export interface PeerCall {
@@ -55,7 +56,13 @@ export interface ActiveIsland {
 export interface ClusterNode extends Cluster {
   /** `self`, `join` and `liveMembers` are normalised endpoints; the lists are sorted. */
   readonly self: string;
+  /** `--join`, and the servers of `islandList`; it changes when that list does. */
   readonly join: readonly string[];
+  /** The server's `--island-name`. Only a server with a name keeps a list. */
+  readonly islandName: string | undefined;
+  readonly islandList: IslandListStore | undefined;
+  /** Lists the servers whose islands `config` names, and drops removed ones. @throws its errors */
+  recordServers(config: VoterConfig | undefined, seen: readonly ListedServer[]): Promise<void>;
   /** Empty after this server has left. */
   liveMembers(): readonly string[];
   /** Undefined once the lease has run out, and after this server has left. */

@@ -58,6 +58,8 @@ export interface HaOptions {
 export interface IslandSettings extends Pick<IslandOptions, "onlyJoins" | "witness"> {
   /** The URL at which other islands reach this server. */
   readonly self: string;
+  /** A server with a name keeps `islands.json` in `configDirectory`. */
+  readonly islandName: string | undefined;
   /** The servers of the cluster; may include `self`. */
   readonly join: readonly string[];
   /** True if `join` names another server. */

@@ -13,6 +13,7 @@ import type { ServerNode } from "../../engine/membership/server-node.ts";
 import { pause } from "../../engine/ports/clock.ts";
 import type { IslandOptions, Peers } from "../../engine/ports/peers.ts";
 import { nodeIdIn } from "../../security/certificate.ts";
+import type { IslandFile } from "../../storage/island-file.ts";
 import type { StoreLocation } from "../../storage/store-location.ts";
 import { PeerCertificates, type ServerCertificates } from "./certificates.ts";
 import { HttpPeers } from "./http-peers.ts";
@@ -36,13 +37,26 @@ export async function openIsland(
     import("../../engine/membership/dependencies.ts"),
   ]);
   const leaseMs = Math.max(leaderLeaseMsMin, settings.leaseMs ?? leaderLeaseMsDefault);
-  return new ServedIsland(deps, settings, (options) => new ServerNode({ ...options, leaseMs }));
+  const islandList = await openIslandFile(settings);
+  const makeNode: MakeNode = (options) => new ServerNode({ ...options, leaseMs, islandList });
+  return new ServedIsland(deps, settings, makeNode, islandList);
+}
+
+async function openIslandFile({ islandName, configDirectory }: IslandSettings) {
+  if (islandName === undefined) return undefined;
+  if (configDirectory === undefined) {
+    throw new UsageError("--island-name needs a directory for islands.json; set LOCKD_CONFIG_DIR");
+  }
+  const { IslandFile } = await import("../../storage/island-file.ts");
+  return new IslandFile(configDirectory);
 }
 
 type MakeNode = (options: Omit<ClusterOptions, "leaseMs">) => ServerNode;
 
 export class ServedIsland {
   readonly node: ServerNode;
+  /** Undefined for a server without an island name. */
+  readonly file: IslandFile | undefined;
   readonly #deps: IslandDependencies;
   readonly #settings: IslandSettings;
   readonly #http: HttpPeers;
@@ -53,9 +67,15 @@ export class ServedIsland {
   #logged = { untilMs: -Infinity, lines: new Set<string>() };
   #isRestored: boolean;
 
-  constructor(deps: IslandDependencies, settings: IslandSettings, makeNode: MakeNode) {
+  constructor(
+    deps: IslandDependencies,
+    settings: IslandSettings,
+    makeNode: MakeNode,
+    file?: IslandFile,
+  ) {
     const { certificates, clock, random, observers } = deps;
     const { telemetry } = observers;
+    this.file = file;
     this.#deps = deps;
     this.#settings = settings;
     this.#isRestored = settings.isRestored;

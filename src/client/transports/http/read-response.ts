@@ -135,6 +135,7 @@ function readField(json: Json, wire: string, field: Field<unknown>): unknown {
   if (!is(value)) throw wrongType(wire, wanted, value);
   switch (kind) {
     case "string":
+      if (field.accepts?.(value) === false) return fallback;
       return allowed === undefined ? value : oneOf(value as string, wire, field);
     case "strings": {
       const texts = (value as string[]).filter((one) => allowed?.includes(one) ?? true);

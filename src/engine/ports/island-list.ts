@@ -1,0 +1,64 @@
+/**
+ * What a named server knows of its cluster apart from its store: `islands.json`. A server whose
+ * store was emptied reads here that it is not alone, and so does not decide transactions by itself.
+ */
+
+export interface ListedServer {
+  /** Normalised, and unique in the list. */
+  readonly endpoint: string;
+  /** The name of its island, which a standby shares; undefined for an island without one. */
+  readonly name?: string | undefined;
+  readonly backendHash?: string | undefined;
+  /** The serials of the certificates that were issued to this server. */
+  readonly serials?: readonly string[] | undefined;
+  /**
+   * A voter configuration that named `backendHash`. Servers set both, and drop the entry when a
+   * later configuration of that cluster no longer names it.
+   */
+  readonly clusterId?: string | undefined;
+  readonly epoch?: number | undefined;
+}
+
+export interface IslandList {
+  /** Sorted by endpoint. May include the server that keeps the list. */
+  readonly servers: readonly ListedServer[];
+  /** The serials of revoked certificates. */
+  readonly revoked: readonly string[];
+}
+
+export const emptyIslandList: IslandList = { servers: [], revoked: [] };
+
+export interface IslandListStore {
+  /** The list as last read or written. */
+  readonly current: IslandList;
+  /**
+   * Reads the list again, and stores what the pure function `change` makes of it, atomically and
+   * durably. Writes nothing if the result is equal. After a failure `current` stays as it was.
+   * @throws if the list is damaged, or cannot be written
+   */
+  change(change: (list: IslandList) => IslandList): Promise<IslandList>;
+}
+
+/**
+ * Adds a server, or updates the one with that endpoint. Its serials are added to the known ones.
+ */
+export function withServer(list: IslandList, server: ListedServer): IslandList {
+  const before = list.servers.find(({ endpoint }) => endpoint === server.endpoint);
+  const provided = Object.entries(server).filter(([, value]) => value !== undefined);
+  const serials = [...new Set([...(before?.serials ?? []), ...(server.serials ?? [])])];
+  const after = { ...before, ...Object.fromEntries(provided), endpoint: server.endpoint, serials };
+  const servers = [...list.servers.filter((one) => one !== before), after];
+  return { ...list, servers: servers.sort((a, b) => (a.endpoint < b.endpoint ? -1 : 1)) };
+}
+
+/** For tests and the simulator. Give the same object to a restarted server. */
+export function memoryIslandList(initial = emptyIslandList): IslandListStore {
+  const store = {
+    current: initial,
+    async change(change: (list: IslandList) => IslandList): Promise<IslandList> {
+      store.current = change(store.current);
+      return store.current;
+    },
+  };
+  return store;
+}
