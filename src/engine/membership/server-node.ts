@@ -148,6 +148,10 @@ export class ServerNode implements ClusterNode {
     return this.#election.liveLeader();
   }
 
+  lastTerm(): number {
+    return this.#election.grantor.grant.observedTerm;
+  }
+
   backends(): ReadonlyMap<string, readonly string[]> {
     return this.#registry.backends;
   }
