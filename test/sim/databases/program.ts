@@ -78,6 +78,8 @@ export class Program implements Caller {
   }
 
   async close(): Promise<void> {
+    // Its consumer may be finishing a transaction that uses the other clients.
+    await this.clients.get("east")?.close();
     await Promise.all([...this.clients.values()].map((client) => client.close()));
   }
 
