@@ -39,6 +39,8 @@ export interface SimStoreDependencies {
   readonly exclusive: boolean;
   /** No write batch overtakes an earlier one on its way to the store. */
   readonly inOrder?: boolean;
+  /** While this returns true, every write fails for lack of space. */
+  readonly isFull?: (() => boolean) | undefined;
   /** The name of its user, for the trace. */
   readonly user: string;
   /** Called between the steps of a write; the crash enumeration kills the process here. */
@@ -241,6 +243,7 @@ export class SimStore implements Store {
   async close(): Promise<void> {}
 
   #drawFault(): WriteFault {
+    if (this.#deps.isFull?.() === true) return "store-full";
     for (const fault of writeFaults) if (this.#deps.faults.strikes(fault)) return fault;
     return "works";
   }

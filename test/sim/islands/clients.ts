@@ -16,8 +16,9 @@ export class Clients {
     this.#rng = stage.rng.fork("clients");
   }
 
-  begin(): Transfer {
+  begin({ namesCluster = false } = {}): Transfer {
     const transfer = new Transfer(this.#stage, this.transfers.length + 1);
+    transfer.namesCluster = namesCluster;
     this.transfers.push(transfer);
     return transfer;
   }
@@ -38,7 +39,7 @@ export class Clients {
   async #transfer(home: Server): Promise<void> {
     const { scheduler } = this.#stage;
     const rng = this.#rng;
-    const transfer = this.begin();
+    const transfer = this.begin({ namesCluster: rng.chance(0.5) });
     transfer.ttlSeconds = rng.pick([2, 5, 10, 30]);
     // Computed anew each time: an island that was alone may have joined others.
     const anywhere = (): Server => rng.pick([home, ...this.#stage.clusterOf(home)]);

@@ -55,6 +55,10 @@ export class Director {
     return this.stage.until(condition, waitMsMax);
   }
 
+  check(property: string, holds: boolean, otherwise: string): void {
+    if (!holds) this.stage.oracle.violate(property, "", otherwise);
+  }
+
   /** Holds back requests from any of the first servers to any of the second. */
   hold(from: string, to: string, kind: Kind = "any"): Gate {
     return this.#gate(from, to, (message) => !message.isResponse && kinds[kind](message));

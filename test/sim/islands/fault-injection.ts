@@ -1,6 +1,7 @@
 /** Injects this world's faults and operator actions, second by second, while the clients work. */
 import type { Disk } from "./disk.ts";
 import type { Operator } from "./operator.ts";
+import { failureKinds, failures } from "./outages.ts";
 import type { Message } from "./peer-network.ts";
 import type { Server } from "./server.ts";
 import type { Stage } from "./stage.ts";
@@ -14,6 +15,7 @@ export async function injectFaults(stage: Stage, operator: Operator, forMs: numb
     await scheduler.sleep(rng.between(0, 2_000));
     const server = rng.pick(stage.living);
     disturb(stage, server);
+    disturbCoordination(stage, server, operator.leaderOf(server));
     if (server.join.length === 1 && rng.chance(0.06)) operator.join(server);
     if (islandFaults.isEnabled("restored") && rng.chance(0.1)) {
       backups.set(server, operator.backUp(server));
@@ -78,5 +80,28 @@ function disturb(stage: Stage, server: Server): void {
   if (islandFaults.strikes("long-down")) server.reboot(rng.between(5_000, 30_000));
   if (stage.layout.hasWrongClocks && islandFaults.strikes("clock-set")) {
     server.node.hardware.jump(rng.pick([1_000, 5_000, 30_000]) * rng.pick([1, -1]));
+  }
+}
+
+/** The faults under which islands come to coordinate by themselves, rightly or not. */
+function disturbCoordination(stage: Stage, server: Server, leader: Server): void {
+  const { scheduler, islandFaults, rng, network } = stage;
+  const forAWhile = (what: string, mend: () => void): void => {
+    const forMs = rng.between(500, 12_000);
+    stage.note(`${what} for ${forMs.toFixed(0)} ms`);
+    void Promise.race([scheduler.sleep(forMs), stage.healed]).then(mend);
+  };
+  if (islandFaults.strikes("leader-fails")) {
+    const how = rng.pick(failureKinds);
+    forAWhile(`the leader ${leader.name} is ${how}`, failures[how](stage, leader, server));
+  }
+  if (islandFaults.strikes("disk-full")) {
+    forAWhile(`${server.name} is full`, failures.full(stage, server));
+  }
+  if (islandFaults.strikes("slow-links")) {
+    network.latencyMs = rng.pick([150, 300]);
+    forAWhile(`messages take ${network.latencyMs} ms`, () => {
+      network.latencyMs = 0;
+    });
   }
 }

@@ -1,6 +1,8 @@
 import { expect, test } from "vitest";
 import { hunt, patchedIslands } from "./hunt.ts";
+import { outage } from "./leaderless-plays.ts";
 import { islandMutants } from "./mutants.ts";
+import { failureKinds } from "./outages.ts";
 import { plays } from "./plays.ts";
 import { runIslandsSeed } from "./world.ts";
 
@@ -19,10 +21,21 @@ test.each([
     expect((await runIslandsSeed(seed, { play })).violations).toEqual([]);
 });
 
+test.each(failureKinds)(
+  "the others coordinate by themselves while the leader is %s",
+  async (how) => {
+    const { violations, counts } = await runIslandsSeed(1, { play: outage({ how }) });
+    expect(violations).toEqual([]);
+    expect(counts["requests without the leader"]).toBeGreaterThan(0);
+  },
+);
+
 test.each(islandMutants)("found within the budget: $name", async (mutant) => {
   const report = await hunt(mutant);
   // A patch that only breaks the code proves nothing.
-  expect(report?.violations[0]?.property).toMatch(/^(one |nobody left|progress)/);
+  expect(report?.violations[0]?.property).toMatch(
+    /^(one |nobody left|progress|no pause|no late join|leader only|applied when)/,
+  );
   const { violations } = await runIslandsSeed(report?.seed ?? 0, { play: mutant.play });
   expect(violations).toEqual([]);
 });

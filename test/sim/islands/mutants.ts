@@ -29,6 +29,11 @@ const [state, reconfiguration, admission] = [
   "consensus/admission",
 ];
 const watermarks = "consensus/watermarks";
+const [router, leaderCalls, fanOut] = [
+  "transactions/route/distributed-router",
+  "transactions/route/leader-calls",
+  "transactions/apply/fan-out",
+];
 
 export const islandMutants: readonly IslandMutant[] = [
   {
@@ -177,12 +182,12 @@ export const islandMutants: readonly IslandMutant[] = [
     play: plays.foreignLeader,
     patches: [
       [
-        "transactions/route/leader-calls",
+        leaderCalls,
         "if (isAlone(config))",
         `if (leader?.isSelf === false) return { term: leader.term, leader: leader.endpoint };
         if (isAlone(config))`,
       ],
-      ["transactions/route/distributed-router", "clusterId === own", "true"],
+      [router, "clusterId === own", "true"],
     ],
   },
   {
@@ -214,5 +219,95 @@ export const islandMutants: readonly IslandMutant[] = [
     bug: "an island comes over with a transaction that is older than the marks",
     play: plays.lateArrival,
     patches: [[admission, "isOlder(txnId, joinsFrom)", "false"]],
+  },
+  {
+    name: "suspicion",
+    bug: "an island that suspects the leader rolls back without the voters",
+    play: plays.suspectedCommit,
+    patches: [
+      [
+        router,
+        "const remote = await remoteParts(",
+        'if (state === "rollback") return this.learn(request); const remote = await remoteParts(',
+      ],
+    ],
+  },
+  {
+    name: "forwarded",
+    bug: "an island coordinates by itself for a request that was forwarded to it",
+    play: plays.forwardedRequest,
+    patches: [[router, "leaderRouteOf(this.#requireIsland())", "routeOf(this.#requireIsland())"]],
+  },
+  {
+    name: "namesCluster",
+    bug: "a decision that names no cluster does without the leader",
+    play: plays.unnamedCluster,
+    patches: [
+      [
+        "transactions/engine-transactions",
+        "needsLeader: clusterId === undefined",
+        "needsLeader: false",
+      ],
+    ],
+  },
+  {
+    name: "departed",
+    bug: "a server that has left coordinates by itself",
+    play: plays.departedServer,
+    patches: [[leaderCalls, "return node.liveMembers().length > 0", "return true"]],
+  },
+  {
+    name: "patience",
+    bug: "the wait for a named participant is cut short despite explicit settings",
+    play: plays.namedParticipant,
+    patches: [[fanOut, "const { clientWaitMs }", "const { clientWaitMs = 2_000 }"]],
+  },
+  {
+    name: "allParts",
+    bug: "without the leader, a commit is answered before the other islands have it",
+    play: plays.unnamedParticipant,
+    patches: [[router, "participants, remote.participants", "participants, []"]],
+  },
+  {
+    name: "checkJoin",
+    bug: "without the leader, an island joins a transaction that is decided",
+    play: plays.lateJoin,
+    patches: [[leaderCalls, "if (outcome !== undefined) throw", "if (false) throw"]],
+  },
+  {
+    name: "detector",
+    bug: "a frozen leader is awaited until the call times out",
+    play: plays.frozenLeader,
+    patches: [["consensus/failure-detector", "if (isSettled) return call;", "return call;"]],
+  },
+  {
+    name: "fullLeader",
+    bug: "the error of a leader that cannot write goes to the client",
+    play: plays.fullLeader,
+    patches: [[leaderCalls, " && error.status < 500", ""]],
+  },
+  {
+    name: "refusedBallot",
+    bug: "a ballot that was refused waits for a silent voter",
+    play: plays.contestedBallot,
+    patches: [[proposer, "afterRefusal ??=", "false &&"]],
+  },
+  {
+    name: "inquire",
+    bug: "participants wait for the next leader to hear of a commit",
+    play: plays.unannouncedCommit,
+    patches: [
+      [
+        "transactions/in-doubt-resolver",
+        "hasNoLeader = isLeaderless(island)",
+        "hasNoLeader = false",
+      ],
+    ],
+  },
+  {
+    name: "clientWait",
+    bug: "a frozen participant holds the answer up for all attempts",
+    play: plays.frozenParticipant,
+    patches: [[fanOut, "clientWaitMs === undefined ||", "true ||"]],
   },
 ];

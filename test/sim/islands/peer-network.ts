@@ -34,6 +34,8 @@ export interface Gate {
 type Reply = { readonly answer: string } | { readonly error: Error };
 
 export class PeerNetwork {
+  /** Milliseconds that are added to the way of every message. */
+  latencyMs = 0;
   readonly #stage: Stage;
   readonly #gates = new Map<(message: Message) => boolean, (() => void)[]>();
 
@@ -54,6 +56,7 @@ export class PeerNetwork {
 
   heal(): void {
     this.#gates.clear();
+    this.latencyMs = 0;
   }
 
   /** The peers of a server, until its next crash. */
@@ -142,6 +145,6 @@ export class PeerNetwork {
     if (message.name === this.#stage.layout.laggard && islandFaults.strikes("laggard")) {
       mostMs = rng.pick([300, 2_000, 6_000]);
     }
-    scheduler.after(rng.between(0.2, mostMs), arrive);
+    scheduler.after(this.latencyMs + rng.between(0.2, mostMs), arrive);
   }
 }

@@ -12,8 +12,6 @@ import type { StoreTruth } from "../store-truth.ts";
 import { Disk } from "./disk.ts";
 import type { Stage } from "./stage.ts";
 
-const fanOut = { timeoutMs: 2_000, attempts: 2, baseDelayMs: 100, multiplier: 2, maxDelayMs: 500 };
-
 /** An id that begins with the second in which it was made, as the watermarks expect. */
 export function timedId(wallMs: number, rest: string): string {
   return (Math.floor(wallMs / 1000) * 8).toString(32).padStart(7, "0") + rest.slice(-13);
@@ -31,6 +29,8 @@ export class Server {
   isActive = false;
   /** Given up for good. */
   isGone = false;
+  /** Its disk has no space left. */
+  isFull = false;
   /** How often it has lost data. */
   losses = 0;
   readonly #stage: Stage;
@@ -53,6 +53,7 @@ export class Server {
       },
       retentionSeconds: layout.retentionSeconds,
       onPoint: () => {},
+      isFull: () => this.isFull,
       island: (options) => this.#boot(options),
     });
   }
@@ -76,6 +77,12 @@ export class Server {
     this.#stage.scheduler.after(downMs, () => !node.process.up && node.restart());
   }
 
+  /** `lockd tc leave` without a name: the server is no member until it starts again. */
+  async leave(): Promise<void> {
+    const caller = { identity: this.name, nodeId: this.name, require: () => {} };
+    await this.#membership?.leave({}, { caller });
+  }
+
   async close(): Promise<void> {
     await this.node.engine.close();
     await this.#membership?.stop();
@@ -84,6 +91,7 @@ export class Server {
   #boot(options: EngineOptions): Engine {
     const { network, code, layout, scheduler } = this.#stage;
     const { clock } = options;
+    const { fanOut } = layout;
     const xid = (): string => {
       const id = options.random.xid();
       return timedId(clock.wallMs(), id.slice(0, 5) + id.slice(9, 16) + id.slice(-1));
@@ -134,6 +142,7 @@ export class Server {
 
   #telemetry(): Telemetry {
     return telemetryOf((level) => (_sys, event, fields) => {
+      if (event === "txn.tc.leaderless") this.#stage.count("requests without the leader");
       if (level === "trace" || level === "debug") return;
       this.#stage.note(`${this.name} ${level} ${event} ${JSON.stringify(fields)}`);
       if (/(Type|Range|Assertion)Error/.test(String(fields?.error))) {

@@ -1,6 +1,7 @@
 /** All that one run consists of: servers, witnesses, networks, and the oracle that watches them. */
 import { LockdError } from "../../../src/api/errors.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
+import type { FanOutSettings } from "../../../src/engine/ports/peers.ts";
 import type { islandCode } from "../../../src/engine/transactions/island-code.ts";
 import { Faults } from "../faults.ts";
 import { CallerGone, Links } from "../links.ts";
@@ -26,6 +27,7 @@ export interface Layout {
   readonly forgetIntervalMs: number;
   /** Of the leader; a membership lasts three times as long. */
   readonly leaseMs: number;
+  readonly fanOut: FanOutSettings;
   readonly allLead: boolean;
   /** An operation whose messages are often slow. */
   readonly laggard?: string;
@@ -57,6 +59,8 @@ export class Stage {
   readonly servers: readonly Server[];
   /** By URL. */
   readonly witnesses = new Map<string, Disk>();
+  /** How often the run has reached the situations that it exists for. */
+  readonly reached: Record<string, number> = {};
   readonly #healing = Promise.withResolvers<void>();
   readonly healed = this.#healing.promise;
 
@@ -93,6 +97,10 @@ export class Stage {
     this.trace.note(this.scheduler.now, text);
   }
 
+  count(situation: string): void {
+    this.reached[situation] = (this.reached[situation] ?? 0) + 1;
+  }
+
   /** A client's call. Never rejects. */
   call<Result>(
     server: Server,
@@ -126,6 +134,7 @@ export class Stage {
     this.note("the faults end");
     for (const faults of [this.faults, this.witnessFaults, this.islandFaults]) faults.stop();
     for (const { cutOff } of this.witnesses.values()) cutOff.clear();
+    for (const server of this.servers) server.isFull = false;
     this.network.heal();
     this.#healing.resolve();
   }

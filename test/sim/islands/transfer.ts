@@ -42,6 +42,8 @@ export class Transfer {
   /** True once all parts are staged and a commit was sent; others may then repeat it. */
   isMeant = false;
   ttlSeconds = 30;
+  /** As the library does; only then may an island coordinate a `decide` by itself. */
+  namesCluster = false;
   readonly #stage: Stage;
 
   constructor(stage: Stage, number: number) {
@@ -113,8 +115,9 @@ export class Transfer {
   /** These three return the outcome if the response names it. */
   decide(server: Server, state: Outcome): Promise<Outcome | undefined> {
     const { txnId } = this;
+    const clusterId = this.namesCluster ? server.disk.acceptorState?.config?.clusterId : undefined;
     return this.#end(server, "decide", state, async ({ transactions }) => {
-      const decided = await transactions.decide({ txnId, state, txnLocal: false });
+      const decided = await transactions.decide({ txnId, state, clusterId, txnLocal: false });
       return decided.state === "pending" ? undefined : decided.state;
     });
   }

@@ -2,6 +2,15 @@
 import { drawFaults, type FaultKind } from "../faults.ts";
 import type { Rng } from "../rng.ts";
 
+/** Short times let more happen in a run. The long ones are a real server's. */
+export const fanOuts = {
+  short: { timeoutMs: 2_000, attempts: 2, baseDelayMs: 100, multiplier: 2, maxDelayMs: 500 },
+  long: {
+    ...{ timeoutMs: 5_000, attempts: 4, baseDelayMs: 100, multiplier: 2, maxDelayMs: 2_000 },
+    clientWaitMs: 2_000,
+  },
+};
+
 /** Probability per message between servers; from `cut` on, per second. */
 const usualRates = {
   "peer-lost": 0.03,
@@ -14,6 +23,11 @@ const usualRates = {
   cut: 0.08,
   /** Two groups of servers, for longer than a membership lasts. */
   split: 0.03,
+  /** One of the failures in `outages.ts`, for a while. */
+  "leader-fails": 0.08,
+  "disk-full": 0.02,
+  /** Every message takes 150 or 300 ms longer, for a while. */
+  "slow-links": 0.03,
   "witness-away": 0.03,
   "long-down": 0.02,
   "clock-set": 0.05,

@@ -10,7 +10,9 @@ import { Director } from "./director.ts";
 import { injectFaults } from "./fault-injection.ts";
 import { audit, closeAll, probe, settleDown } from "./final-checks.ts";
 import { Operator } from "./operator.ts";
+import { drawOutage, survive } from "./outages.ts";
 import { type IslandCode, type Layout, Stage } from "./stage.ts";
+import { fanOuts } from "./troubles.ts";
 
 /** A directed run: it replaces the random clients and faults, and leaves the timing to chance. */
 export interface Play {
@@ -32,6 +34,7 @@ export interface IslandsReport extends Replayed {
 const day = { retentionSeconds: 86_400, forgetIntervalMs: 300_000 };
 const forPlays = {
   ...day,
+  fanOut: fanOuts.short,
   leaseMs: 15_000,
   allLead: true,
   hasWrongClocks: false,
@@ -62,7 +65,8 @@ function drawLayout(rng: Rng): Layout {
     joins: drawJoins(rng),
     ...(rng.chance(0.5) ? retention : day),
     leaseMs: rng.pick([6_000, 15_000]),
-    allLead: rng.chance(0.3),
+    fanOut: rng.chance(0.3) ? fanOuts.long : fanOuts.short,
+    allLead: rng.chance(0.2),
     laggard: rng.pick(["tc.vote", "tc.vote", "tc.book", "tc.standing", "tc.admit", "txn.close"]),
     hasWrongClocks: rng.chance(0.4),
     hasFaults: true,
@@ -99,6 +103,7 @@ async function playOut(director: Director, seed: number, play: Play | undefined)
   await settleDown(stage, operator, hasLost);
   await audit(stage, clients.transfers);
   await probe(stage, clients);
+  if (play === undefined) await survive(director, drawOutage(stage));
   await closeAll(stage);
 }
 
@@ -125,6 +130,7 @@ export async function runIslandsSeed(
     committed: transfers.filter(({ txnId }) => oracle.outcomeOf(txnId) === "commit").length,
     configurations: oracle.configs,
     "stores lost": stage.servers.reduce((sum, { losses }) => sum + losses, 0),
+    ...stage.reached,
   };
   const { hash: traceHash, lines } = stage.trace;
   return { seed, counts, violations: oracle.violations, traceHash, trace: lines };
