@@ -5,6 +5,7 @@
 import { failure, LockdApiError, type LockdError } from "../../api/errors.ts";
 import type * as api from "../../api/islands.ts";
 import { pause, type ScheduledCall } from "../ports/clock.ts";
+import { applyConfig } from "./acceptor-state.ts";
 import { ballotAbove, firstBallot, highest, isYes, leastBinding } from "./ballots.ts";
 import type { IslandServices } from "./dependencies.ts";
 import type { Directory } from "./directory.ts";
@@ -48,6 +49,7 @@ interface Dependencies
     IslandServices,
     "clock" | "random" | "fanOut" | "ended" | "backendHash" | "acceptorState" | "observeVote"
   > {
+  readonly acceptor: Pick<IslandServices["acceptor"], "change">;
   readonly directory: Pick<Directory, "storeOf">;
   /** Called when a voter knows another configuration than this island does. */
   onOutdated(): void;
@@ -57,6 +59,8 @@ export class Proposer {
   readonly #deps: Dependencies;
   readonly #queues = new Map<string, VoteQueue>();
   readonly #deciding = new Map<string, Promise<api.Outcome>>();
+  /** By the store id of the voter that is being asked for its configuration. */
+  readonly #catchingUp = new Map<string, Promise<unknown>>();
 
   constructor(deps: Dependencies) {
     this.#deps = deps;
@@ -208,7 +212,7 @@ export class Proposer {
    * or refuse.
    */
   #round<State>(
-    { voters }: api.VoterConfig,
+    { voters, epoch }: api.VoterConfig,
     ask: Ask<State>,
     isFor: (vote: api.Vote<State>) => boolean,
   ): Promise<Round<State>> {
@@ -242,7 +246,7 @@ export class Proposer {
         (error: unknown) => {
           if (isOver) return;
           round.failures.push({ voter, error });
-          count(false, false);
+          count(false, isVotersChanged(error) && this.#knowsNewer(epoch));
         },
       );
     };
@@ -259,15 +263,39 @@ export class Proposer {
     const { clock, observeVote } = this.#deps;
     return async (voter, isOver) => {
       const askedAtMs = clock.monotonicMs();
-      const vote = await this.#queue(voter).ask({
-        storeId: voter.storeId,
-        epoch,
-        proposal,
-        isOver,
-      });
+      const query = { storeId: voter.storeId, epoch, proposal, isOver };
+      const vote = await this.#queue(voter)
+        .ask(query)
+        .catch(async (error: unknown) => {
+          if (isVotersChanged(error) && !isOver() && !this.#knowsNewer(epoch))
+            await this.#catchUp(voter);
+          throw error;
+        });
       observeVote(voter, clock.monotonicMs() - askedAtMs);
       return vote;
     };
+  }
+
+  #knowsNewer(epoch: number): boolean {
+    return (this.#deps.acceptorState().config?.epoch ?? 0) > epoch;
+  }
+
+  /**
+   * Adopts the configuration of a voter that has refused. The reconciler would find it too, but
+   * only after waiting for every island, a frozen leader included. Never rejects.
+   */
+  #catchUp(voter: api.Voter): Promise<unknown> {
+    const { directory, acceptor } = this.#deps;
+    const adopt = async (): Promise<void> => {
+      const { config } = await directory.storeOf(voter).standing({});
+      // `applyConfig` refuses the configuration of another cluster.
+      if (config)
+        await acceptor.change(undefined, (now) => (now.config ? applyConfig(now, config) : now));
+    };
+    const end = () => this.#catchingUp.delete(voter.storeId);
+    const running = this.#catchingUp.get(voter.storeId) ?? adopt().then(end, end);
+    this.#catchingUp.set(voter.storeId, running);
+    return running;
   }
 
   async #askNext(voter: api.Voter, config: api.VoterConfig, next: api.Proposal<api.VoterConfig>) {

@@ -293,6 +293,12 @@ export const islandMutants: readonly IslandMutant[] = [
     patches: [[proposer, "afterRefusal ??=", "false &&"]],
   },
   {
+    name: "catchUp",
+    bug: "an island learns of new voters only by a poll, which waits for the frozen leader",
+    play: plays.missedChange,
+    patches: [[proposer, "await this.#catchUp(voter);", ";"]],
+  },
+  {
     name: "inquire",
     bug: "participants wait for the next leader to hear of a commit",
     play: plays.unannouncedCommit,
