@@ -8,6 +8,7 @@ import { errorRegistry } from "../src/api/error-registry.ts";
 import { attachmentCalls } from "../src/api/operations/attachments.ts";
 import { backupCalls } from "../src/api/operations/backups.ts";
 import { clusterCalls } from "../src/api/operations/cluster.ts";
+import { enrolmentCalls } from "../src/api/operations/enrolment.ts";
 import { type Field, rowsOf } from "../src/api/operations/fields.ts";
 import { islandCalls } from "../src/api/operations/islands.ts";
 import { keyCalls } from "../src/api/operations/keys.ts";
@@ -36,6 +37,7 @@ const tables: readonly TableWithCalls[] = [
   { table: "txnCalls", file: "transactions", methods: "Transactions", calls: txnCalls },
   { table: "clusterCalls", file: "cluster", methods: "Cluster", calls: clusterCalls },
   { table: "islandCalls", file: "islands", methods: "Islands", calls: islandCalls },
+  { table: "enrolmentCalls", file: "enrolment", methods: "Enrolling", calls: enrolmentCalls },
   {
     table: "observationCalls",
     file: "observation",

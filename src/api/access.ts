@@ -34,6 +34,8 @@ export interface Caller {
   readonly identity: string;
   /** The node id in a server's certificate. */
   readonly nodeId?: string | undefined;
+  /** The caller has only an invitation: it may enrol, and `require` refuses everything. */
+  readonly isInvited?: true;
   /** @throws namespace_forbidden, invalid_namespace_claims, tc_forbidden, invalid_namespace */
   require(needed: readonly Permission[]): void;
   /** The caller's rights, as a server forwards them to the leader with a request. */

@@ -712,6 +712,18 @@ export const errorRegistry = {
     "the server does not trust this certificate to coordinate transactions",
     "trust its CA with `lockd tc trust add`, or serve with --tc-allow-default-ca",
   ),
+  invitation_invalid: denied(
+    "the token has expired, is unknown to the server, or is for another island",
+    "get a new token with `lockd tc invite` on the machine that has ca.pem",
+  ),
+  invitation_used: conflict(
+    "the token has been used; each works once",
+    "get a new token with `lockd tc invite` on the machine that has ca.pem",
+  ),
+  enrolment_refused: conflict(
+    "the server cannot issue these certificates",
+    "fix the cause and try again; a token stays valid until it expires",
+  ),
   invalid_bundle: misuse(
     "a certificate bundle is missing, unreadable or incomplete",
     "look at it with `lockd auth inspect`, or issue one with `lockd auth new`",

@@ -73,6 +73,13 @@ export function nodeIdIn(uris: readonly string[]): string | undefined {
   return rolesOf(uris).find(({ role }) => role === "server")?.name;
 }
 
+/** Marks the certificates of `tc init`, `tc join` and `connect`; their common name is the name. */
+export const enrolledUri = "lockd://enrolled";
+
+export function isEnrolled(leaf: X509Certificate): boolean {
+  return altNamesOf(leaf).uris.includes(enrolledUri);
+}
+
 export interface AltNames {
   readonly dns: readonly string[];
   readonly ips: readonly string[];

@@ -17,6 +17,7 @@ import {
   altNamesOf,
   commonNameOf,
   expiryWarningMs,
+  isEnrolled,
   kindOf,
   mayBeUsedFor,
   notAfterText,
@@ -193,6 +194,7 @@ export function issuerAmong(cas: readonly X509Certificate[], leaf: X509Certifica
 /** The command that issues the bundle again, with the same name, hosts and rights. */
 export function renewalCommand({ leaf, source }: ClientBundle): string {
   const kind = kindOf(leaf);
+  if (isEnrolled(leaf)) return enrolAgainAdvice(leaf, source);
   const { dns, ips, uris } = altNamesOf(leaf);
   const caFile = path.join(path.dirname(source), "ca.pem");
   const flags = {
@@ -205,6 +207,18 @@ export function renewalCommand({ leaf, source }: ClientBundle): string {
   const provided = Object.entries(flags).filter(([, value]) => value !== "");
   const words = ["lockd", "auth", "new", kind.replace("-", ""), ...provided.flat(), "--force"];
   return words.map(shellWord).join(" ");
+}
+
+/** `auth new` would give a server the CA's storage key, and needs the CA on this machine. */
+function enrolAgainAdvice(leaf: X509Certificate, source: string): string {
+  const [kind, name] = [kindOf(leaf), commonNameOf(leaf)];
+  if (kind === "server" || path.basename(source) === "tc-client.pem") {
+    const again = `'lockd tc invite ${name} --standby' there, and 'lockd tc join TOKEN' here`;
+    return `the server renews it at the island with ca.pem; once it has expired, run ${again}`;
+  }
+  const rights = claimsText(orUndefined(() => readClaims(altNamesOf(leaf).uris)) ?? new Map());
+  const flags = `--client ${name} -n ${rights}${kind === "tc-client" ? " --coordinator" : ""}`;
+  return `lockd tc invite ${flags} where ca.pem is, then lockd connect TOKEN here`;
 }
 
 export type BundleInfo = ReturnType<typeof bundleInfo>;

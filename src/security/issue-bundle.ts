@@ -179,7 +179,7 @@ function serverKeys(ofCa: StorageKeys, ofServer: readonly RootKey[]): StorageKey
  * issuer, the others are there for a CA rotation and are retained. Otherwise they are dropped,
  * because their keys may have leaked.
  */
-function otherCas(certificates: readonly X509Certificate[], issuer: X509Certificate) {
+export function otherCas(certificates: readonly X509Certificate[], issuer: X509Certificate) {
   const cas = certificates.filter(({ ca }) => ca);
   const others = cas.filter(({ raw }) => !raw.equals(issuer.raw));
   return others.length < cas.length
@@ -187,7 +187,7 @@ function otherCas(certificates: readonly X509Certificate[], issuer: X509Certific
     : { retained: [], dropped: others };
 }
 
-function isUnknown(block: PemBlock): boolean {
+export function isUnknown(block: PemBlock): boolean {
   const { label } = block;
   const isOwn = label === "CERTIFICATE" || label === denylistLabel || label.endsWith("PRIVATE KEY");
   return !isOwn && !isStorageBlock(block);
@@ -228,6 +228,13 @@ function holderOf(leaf: X509Certificate): string {
   return `--cn ${commonNameOf(leaf)} -n ${claimsText(claims)}`;
 }
 
+/** @throws UsageError */
+export function checkCaIsValid({ certificate, source }: CaBundle, nowMs: number): void {
+  if (certificate.validToDate.getTime() >= nowMs) return;
+  const ended = `the CA in ${source} ended at ${notAfterText(certificate)}`;
+  throw new UsageError(`${ended}; see 'lockd auth new ca --force'`);
+}
+
 /** The blocks with which every bundle for `file` begins. @throws UsageError */
 async function leafBlocks(file: string, ca: CaBundle, options: LeafOptions) {
   // An older server bundle can serve as the CA.
@@ -235,8 +242,7 @@ async function leafBlocks(file: string, ca: CaBundle, options: LeafOptions) {
     throw new UsageError(`${file} is the CA, whose key would be lost; write to another file`);
   }
   const caEndsAtMs = ca.certificate.validToDate.getTime();
-  const ended = `the CA in ${ca.source} ended at ${notAfterText(ca.certificate)}`;
-  if (caEndsAtMs < options.nowMs) throw new UsageError(`${ended}; see 'lockd auth new ca --force'`);
+  checkCaIsValid(ca, options.nowMs);
   const { certificate, key } = await issueLeaf(ca, options);
   const outlives = `it works only until ${notAfterText(ca.certificate)}, when its CA ends`;
   return {

@@ -49,10 +49,24 @@ export async function issueCa(options: CertificateOptions): Promise<CertifiedKey
     new x509.BasicConstraintsExtension(true, 0, true),
     await x509.SubjectKeyIdentifierExtension.create(publicKeyOf(key)),
   ];
-  return await sign({ options, key, extensions }, { name: nameOf(options), key });
+  return { certificate: await issueSelfSigned(key, options, extensions), key };
+}
+
+export function issueSelfSigned(
+  key: KeyObject,
+  options: CertificateOptions,
+  extensions: x509.Extension[] = [],
+): Promise<X509Certificate> {
+  return sign({ options, key, extensions }, { name: nameOf(options), key });
 }
 
 export async function issueLeaf(ca: CertifiedKey, options: LeafOptions): Promise<CertifiedKey> {
+  const key = generateKeyPairSync("ed25519").privateKey;
+  return { certificate: await certify(ca, options, key), key };
+}
+
+/** Issues a leaf for `key`, which may be a public key. */
+export async function certify(ca: CertifiedKey, options: LeafOptions, key: KeyObject) {
   const issuer = new x509.X509Certificate(new Uint8Array(ca.certificate.raw));
   const keyId = issuer.getExtension(x509.SubjectKeyIdentifierExtension)?.keyId;
   const names: x509.JsonGeneralName[] = [
@@ -65,7 +79,6 @@ export async function issueLeaf(ca: CertifiedKey, options: LeafOptions): Promise
     ...(keyId === undefined ? [] : [new x509.AuthorityKeyIdentifierExtension(keyId)]),
     ...(names.length === 0 ? [] : [new x509.SubjectAlternativeNameExtension(names)]),
   ];
-  const key = generateKeyPairSync("ed25519").privateKey;
   return await sign({ options, key, extensions }, { name: issuer.subjectName, key: ca.key });
 }
 
@@ -84,7 +97,7 @@ async function sign(
     extensions,
   }: { options: CertificateOptions; key: KeyObject; extensions: x509.Extension[] },
   issuer: { readonly name: x509.Name; readonly key: KeyObject },
-): Promise<CertifiedKey> {
+): Promise<X509Certificate> {
   const der = new Uint8Array(keyBlock(issuer.key).bytes);
   const certificate = await x509.X509CertificateGenerator.create({
     serialNumber: newSerial(),
@@ -97,7 +110,7 @@ async function sign(
     signingAlgorithm: ed25519,
     extensions,
   });
-  return { certificate: new X509Certificate(new Uint8Array(certificate.rawData)), key };
+  return new X509Certificate(new Uint8Array(certificate.rawData));
 }
 
 function nameOf({ commonName }: CertificateOptions): x509.Name {
@@ -105,8 +118,8 @@ function nameOf({ commonName }: CertificateOptions): x509.Name {
 }
 
 function publicKeyOf(key: KeyObject): x509.PublicKey {
-  const der = createPublicKey(key).export({ type: "spki", format: "der" });
-  return new x509.PublicKey(new Uint8Array(der));
+  const publicKey = key.type === "public" ? key : createPublicKey(key);
+  return new x509.PublicKey(new Uint8Array(publicKey.export({ type: "spki", format: "der" })));
 }
 
 /**

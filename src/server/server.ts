@@ -1,9 +1,12 @@
 /** Starts the listeners of a server, and stops them after a drain or a handover. */
 
 import assert from "node:assert";
+import type { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
 import type { Caller } from "../api/access.ts";
+import type { Enrolment, EnrolRequest } from "../api/enrolment.ts";
 import { pause, within } from "../engine/ports/clock.ts";
+import { isForwarded } from "./gate.ts";
 import { http1Server } from "./http/http1-server.ts";
 import type { HttpRequest, HttpResponse } from "./http/messages.ts";
 import { limitStalls, type StallOptions } from "./http/stalled-bodies.ts";
@@ -41,11 +44,13 @@ const sys = "server.shutdown.controller";
 export type HandOver = (quiet: () => Promise<void>) => Promise<void>;
 
 export interface ServerOptions
-  extends Omit<RouterDependencies, "callerOf" | "forward">,
+  extends Omit<RouterDependencies, "callerOf" | "forward" | "enrol">,
     StallOptions {
   readonly listeners: readonly ListenerAddress[];
   /** With it, TCP listeners speak mutual TLS; unix sockets never do. */
   readonly tls?: TlsOptions | undefined;
+  /** Issues certificates to the peer that has proved the key of `leaf`. */
+  readonly enrol?: ((body: EnrolRequest, leaf: X509Certificate) => Promise<Enrolment>) | undefined;
   /** As a standby, forward requests to the owner that the gate names. */
   readonly forwards?: boolean;
   /** Protects the TCP listeners. */
@@ -91,10 +96,15 @@ export interface RunningServer {
  */
 export async function startServer(options: ServerOptions): Promise<RunningServer> {
   const secure: TlsConnections[] = [];
-  const forwarder = options.forwards === true ? await openForwarder(options, secure) : undefined;
+  const peerOn = (socket: Socket) => secure.map((one) => one.peerOn(socket)).find(Boolean);
+  const forwarder = options.forwards === true ? await openForwarder(options, peerOn) : undefined;
   const router = new Router({
     ...options,
     callerOf: (request) => callerOf(request, secure),
+    enrol(body, request) {
+      const peer = isForwarded(request) ? undefined : peerOn(request.socket);
+      return peer && options.enrol?.(body, peer.leaf);
+    },
     forward: forwarder && ((exchange, owner) => forwarder.forward(exchange, owner)),
   });
   const listeners: Listener[] = [];
@@ -137,9 +147,8 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
   };
 }
 
-async function openForwarder({ clock, tls }: ServerOptions, secure: readonly TlsConnections[]) {
+async function openForwarder({ clock, tls }: ServerOptions, peerOn: TlsConnections["peerOn"]) {
   const { Forwarder } = await import("./forwarder.ts");
-  const peerOn = (socket: Socket) => secure.map((one) => one.peerOn(socket)).find(Boolean);
   return new Forwarder({ clock, bundle: tls?.material.bundle, peerOn });
 }
 

@@ -1,6 +1,7 @@
 import { AssertionError } from "node:assert";
 import { type AccessRule, type Caller, type Permission, permissionsFor } from "../../api/access.ts";
 import type { Cluster } from "../../api/cluster.ts";
+import type { Enrolment, EnrolRequest } from "../../api/enrolment.ts";
 import { failure, LockdApiError, LockdError } from "../../api/errors.ts";
 import { printJson } from "../../api/json-text.ts";
 import type { AnswerReader, LockdCall, ServedLockd } from "../../api/lockd.ts";
@@ -47,6 +48,7 @@ interface ExchangeServer {
   readonly hasWebSocket?: boolean;
   /** Undefined on a listener without TLS, where everything is allowed. */
   callerOf(request: HttpRequest): Caller | undefined;
+  enrol?(body: EnrolRequest, request: HttpRequest): Promise<Enrolment> | undefined;
   endOfTurn(): Promise<void>;
 }
 
@@ -178,6 +180,14 @@ export class Exchange implements LockdCall, AnswerReader {
   permit(needed: readonly Permission[]): void {
     this.#isAccessChecked = true;
     this.caller?.require(needed);
+  }
+
+  /** The only call that an invited caller passes. */
+  enrol(body: EnrolRequest): Promise<Enrolment> {
+    if (this.caller?.isInvited) this.#isAccessChecked = true;
+    else this.permit([]);
+    const refusal = () => failure("enrolment_refused", "enrolment needs a direct TLS connection");
+    return this.#server.enrol?.(body, this.request) ?? Promise.reject(refusal());
   }
 
   /** Undefined for a server that shares its store with nobody. */

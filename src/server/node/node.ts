@@ -18,8 +18,9 @@ import type { StoreLocation } from "../../storage/store-location.ts";
 import type { ListenerAddress } from "../listener.ts";
 import type { LockdMetrics } from "../metrics/lockd-metrics.ts";
 import type { GuardDependencies } from "../protection/connection-guard.ts";
-import type { DrainSummary, HandOver, RunningServer } from "../server.ts";
+import type { DrainSummary, HandOver, RunningServer, ServerOptions } from "../server.ts";
 import type { ServerCertificates } from "./certificates.ts";
+import { servedEnrolment } from "./enrolment.ts";
 import type { KeyWatch } from "./key-watch.ts";
 import { openObservers } from "./observers.ts";
 import type { HaOptions, NodeOptions, SweepOptions } from "./options.ts";
@@ -125,13 +126,15 @@ class Node {
     signal?.addEventListener("abort", standby.interrupt);
     await ownership.prepare();
     signal?.removeEventListener("abort", standby.interrupt);
-    const server = await this.#listen(ownership, standby);
+    const enrolment = servedEnrolment(deps, servedIsland?.file);
+    const server = await this.#listen(ownership, standby, enrolment?.enrol);
     this.#server = server;
     const { signal: ended } = this.#stopping;
     certificates?.serve(server, clock, ended);
     // Join before claiming the store: a server that cannot join must not displace its predecessor.
     await servedIsland?.start();
     await ownership.start([options.ha.self ?? reachableAt(server.endpoints[0] ?? "")]);
+    void enrolment?.maintain(ended);
     void idleSweep(
       { sweep: options.sweep, clock, telemetry, ownership, idleMs: server.idleMs },
       ended,
@@ -168,7 +171,11 @@ class Node {
     if (left !== undefined) await within(this.#deps.clock, leaveBeforeHandOverMs, left);
   }
 
-  async #listen(ownership: Ownership, standby: Standby): Promise<RunningServer> {
+  async #listen(
+    ownership: Ownership,
+    standby: Standby,
+    enrol: ServerOptions["enrol"],
+  ): Promise<RunningServer> {
     const { place: location, writer } = standby;
     const { options, clock, random, observers, certificates, defaultNamespace, onBug } = this.#deps;
     const { telemetry, measures } = observers;
@@ -196,6 +203,7 @@ class Node {
       forwards: ownership.status().mode === "concurrent",
       ...(writer && { writer }),
       tls: certificates?.tlsOptions(defaultNamespace),
+      enrol,
       guard: await openGuard(options, { clock, telemetry, measures }),
       observer: observers.requests,
       onDrained: (drain) => recordDrain(measures, drain),

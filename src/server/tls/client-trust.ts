@@ -3,15 +3,17 @@
  * revocation, usage, expiry, and which trusted CA the chain leads to.
  */
 import type { X509Certificate } from "node:crypto";
+import { dirname } from "node:path";
 import { createSecureContext } from "node:tls";
 import { orUndefined } from "../../api/or-undefined.ts";
 import type { ClientBundle } from "../../security/bundle.ts";
 import { extensionIds, extensionsOf, mayBeUsedFor, serialOf } from "../../security/certificate.ts";
+import { invitationKeyOf, readInvitation } from "../../security/invitations.ts";
 import type { Trust } from "../access.ts";
 
 /** All that a TLS listener needs from files. */
 export interface TlsMaterial {
-  /** The server's certificate and key, and its own CAs. */
+  /** The server's certificate and key, and its own CAs. Invitations are beside its file. */
   readonly bundle: ClientBundle;
   /** The certificates of the trust directory. */
   readonly trusted: readonly X509Certificate[];
@@ -31,6 +33,8 @@ export interface Peer {
 export type Verdict =
   /** Valid until `untilMs`, when a certificate of the chain expires. */
   | { readonly kind: "accepted"; readonly trust: Trust; readonly untilMs: number }
+  /** The peer holds the key of an invitation, and may do nothing but enrol. */
+  | { readonly kind: "invited" }
   | { readonly kind: "revoked" }
   | { readonly kind: "refused"; readonly reason: string };
 
@@ -51,6 +55,12 @@ export function chainRefusal(code: string): string {
 export function verifyPeer(peer: Peer, material: TlsMaterial, nowMs: number): Verdict {
   const { leaf, chainError } = peer;
   const refused = (reason: string): Verdict => ({ kind: "refused", reason });
+  // The handshake has proved the key. Nothing else in a newcomer's own certificate counts.
+  const key = chainError === undefined ? undefined : invitationKeyOf(leaf);
+  if (key !== undefined) {
+    const isOpen = readInvitation(dirname(material.bundle.source), key, nowMs) !== undefined;
+    return isOpen ? { kind: "invited" } : refused("the invitation is unknown or has expired");
+  }
   // OpenSSL rejects a leaf that is itself in the trust directory, because it knows no issuer.
   const isListed = material.trusted.some(({ raw }) => raw.equals(leaf.raw));
   const isWrongIssuer =

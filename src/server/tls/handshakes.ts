@@ -1,11 +1,13 @@
 /** Takes TCP connections through the TLS handshake, and reports refusals to the guard. */
 import { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
+import { dirname } from "node:path";
 import { createServer, type DetailedPeerCertificate, type Server, type TLSSocket } from "node:tls";
 import type { Clock } from "../../engine/ports/clock.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import { tlsOptionsOf } from "../../security/bundle.ts";
 import { identityOf, shareAName } from "../../security/certificate.ts";
+import { hasInvitations, invitationKeyOf } from "../../security/invitations.ts";
 import { formatPem } from "../../security/pem.ts";
 import { endLingering } from "../listener.ts";
 import type { ConnectionGuard } from "../protection/connection-guard.ts";
@@ -47,16 +49,22 @@ export class Handshakes {
   /** Handshakes in progress, by address and port: all that a TLS socket shows of its TCP socket. */
   readonly #pending = new Map<string, { readonly socket: Socket; readonly settle: () => void }>();
   readonly #presented = new WeakMap<TLSSocket, PresentedChain>();
+  #material: TlsMaterial;
   #server: Server;
+  /** Takes the handshakes while there are invitations; created when first needed. */
+  #invitingServer: Server | undefined;
 
   constructor(material: TlsMaterial, deps: HandshakeDependencies) {
     this.#deps = deps;
-    this.#server = this.#serverOf(material);
+    this.#material = material;
+    this.#server = this.#serverOf(material, false);
   }
 
   /** Uses these certificates for the handshakes that begin from now on. */
   use(material: TlsMaterial): void {
-    this.#server = this.#serverOf(material);
+    this.#server = this.#serverOf(material, false);
+    this.#material = material;
+    this.#invitingServer = undefined;
   }
 
   accept(socket: Socket): void {
@@ -103,11 +111,17 @@ export class Handshakes {
       socket.unshift(first);
       // A client that leaves in mid-handshake is not waited for.
       socket.allowHalfOpen = false;
-      this.#server.emit("connection", socket);
+      this.#serverNow().emit("connection", socket);
     }
   }
 
-  #serverOf({ bundle, trusted }: TlsMaterial): Server {
+  #serverNow(): Server {
+    if (!hasInvitations(dirname(this.#material.bundle.source))) return this.#server;
+    this.#invitingServer ??= this.#serverOf(this.#material, true);
+    return this.#invitingServer;
+  }
+
+  #serverOf({ bundle, trusted }: TlsMaterial, isInviting: boolean): Server {
     // Not imported: the build defers `node:crypto`, which works only for its functions.
     const { constants } = process.getBuiltinModule("node:crypto");
     const cas = [...bundle.cas, ...trusted.filter(({ ca }) => ca)];
@@ -116,16 +130,16 @@ export class Handshakes {
       ca: cas.map(asAnchor),
       requestCert: true,
       // Only with this option does a client without a certificate get a TLS alert. But it would
-      // also refuse a leaf from the trust directory, and one that OpenSSL checks against the wrong
-      // CA.
-      rejectUnauthorized: trusted.every(({ ca }) => ca) && !shareAName(cas),
+      // also refuse a newcomer's leaf, one from the trust directory, and one that OpenSSL checks
+      // against the wrong CA.
+      rejectUnauthorized: !isInviting && trusted.every(({ ca }) => ca) && !shareAName(cas),
       // No resumption: a TLS session does not store the chain, so it could not be verified again.
       secureOptions: constants.SSL_OP_NO_TICKET,
       ALPNProtocols: ["h2", "http/1.1", "http/1.0"],
     });
     // The only event that shows a socket before its handshake is over; the secret is not used.
     server.on("keylog", (_secret, socket) => this.#watch(socket));
-    server.on("secureConnection", (socket) => this.#onSecure(socket));
+    server.on("secureConnection", (socket) => this.#onSecure(socket, isInviting));
     server.on("tlsClientError", (error, socket) => {
       const { remote = socket.remoteAddress, certificates } = this.#presented.get(socket) ?? {};
       const reason = reasonOf(error, socket);
@@ -146,7 +160,7 @@ export class Handshakes {
     });
   }
 
-  #onSecure(socket: TLSSocket): void {
+  #onSecure(socket: TLSSocket, isInviting: boolean): void {
     socket.on("error", () => socket.destroy());
     // The client must not replace the certificate that is verified now.
     socket.disableRenegotiation();
@@ -163,7 +177,8 @@ export class Handshakes {
         guard?.accepted(remote);
         return;
       }
-      guard?.suspect(remote);
+      // A stale token is an honest mistake, and a secret of 128 bits cannot be guessed.
+      if (!isInviting || invitationKeyOf(leaf) === undefined) guard?.suspect(remote);
     }
     socket.destroy();
   }

@@ -24,6 +24,9 @@ const expiryCheckMs = 60_000;
 /** Limit of cached callers of forwarded requests; verifying one again costs signature checks. */
 const forwardedCallersMax = 1_000;
 
+/** A newcomer makes one request, so its connection ends after this time. */
+const invitedMsMax = 30_000;
+
 export interface TlsOptions {
   readonly material: TlsMaterial;
   readonly rules: AccessRules;
@@ -88,6 +91,7 @@ export class TlsConnections implements Connections {
     const admission = this.#admissions.get(socket);
     const named = headers[callerHeader];
     if (admission === undefined || named === undefined) return admission?.caller;
+    if (admission.caller.isInvited) return admission.caller;
     const { peer, trust } = admission;
     admission.mayForward ??= mayForwardCallers(peer.leaf, trust);
     if (!admission.mayForward)
@@ -121,7 +125,8 @@ export class TlsConnections implements Connections {
     if (peer === undefined) return undefined;
     const verdict = this.#verdictOn(peer);
     if (verdict.kind !== "accepted") {
-      const why = verdict.kind === "revoked" ? "is revoked" : `is refused: ${verdict.reason}`;
+      const why =
+        verdict.kind === "refused" ? `is refused: ${verdict.reason}` : `is ${verdict.kind}`;
       const caller = refusedCaller(peer.leaf, why);
       this.#deps.telemetry.warn(sys, "mtls.refused", {
         client_identity: caller.identity,
@@ -137,7 +142,12 @@ export class TlsConnections implements Connections {
   }
 
   #admit(socket: TLSSocket, peer: Peer): boolean {
-    if (!this.#apply(this.#verdictOn(peer), socket, peer)) return false;
+    const verdict = this.#verdictOn(peer);
+    if (!this.#apply(verdict, socket, peer)) return false;
+    if (verdict.kind === "invited") {
+      const limit = this.#deps.clock.schedule(invitedMsMax, () => socket.destroy());
+      socket.once("close", () => limit.cancel());
+    }
     this.#open.add(socket);
     socket.once("close", () => this.#open.delete(socket));
     (socket.alpnProtocol === "h2" ? this.#http2 : this.#deps.http1).accept(socket);
@@ -161,6 +171,13 @@ export class TlsConnections implements Connections {
         untilMs: verdict.untilMs,
       });
       this.#checkExpiryBy(verdict.untilMs);
+      return true;
+    }
+    if (verdict.kind === "invited") {
+      const refused = refusedCaller(leaf, "is an invitation, with which one can only enrol");
+      const caller: Caller = { ...refused, isInvited: true };
+      const trust = { isOwnCa: false, isTcTrusted: false };
+      this.#admissions.set(socket, { peer, caller, trust, untilMs: Infinity });
       return true;
     }
     const fields = { remote: socket.remoteAddress, client_identity: identityOf(leaf) };

@@ -31,6 +31,7 @@ export function offerWebSocket(
     router.targetOf(request) === webSocketPath &&
     pipelines.isFree(request.socket) &&
     foreignOrigin(request) === undefined &&
+    router.callerOf(request)?.isInvited !== true &&
     !isClosing;
   server.on("upgrade", (request, socket: Socket, head) => {
     // Node has removed its own listeners; a connection reset must not crash the process.

@@ -1,5 +1,6 @@
 /** Recognises the ways in which TLS is refused, and says for each what to do about it. */
 import type { Credentials } from "../../../api/credentials.ts";
+import { enrolledUri } from "../../../security/certificate.ts";
 
 /** A refusal that neither a retry nor another endpoint can fix. */
 export class TlsRefusal extends Error {
@@ -110,7 +111,9 @@ export function outOfDate(credentials: Credentials, nowMs: number): TlsRefusal |
   const { notBefore, notAfter } = credentials;
   const text = (date: Date) => date.toISOString().replace(".000", "");
   if (nowMs > notAfter.getTime()) {
-    const next = "have a new one made with `lockd auth new client`";
+    const next = credentials.uris.includes(enrolledUri)
+      ? "get a token with `lockd tc invite --client`, and run `lockd connect TOKEN`"
+      : "have a new one made with `lockd auth new client`";
     return new TlsRefusal(`${certificateText(credentials)} expired at ${text(notAfter)}; ${next}`);
   }
   if (!(nowMs < notBefore.getTime())) return undefined;

@@ -1,0 +1,34 @@
+/** The one call that needs no issued certificate. It is not part of `Lockd`. */
+import type { Enrolment, EnrolRequest } from "../enrolment.ts";
+import * as is from "./fields.ts";
+import type { Operation } from "./operation.ts";
+
+const enrol: Operation<EnrolRequest, Enrolment> = {
+  name: "tc.enroll",
+  path: "/v1/tc/enroll",
+  methods: ["POST"],
+  access: () => [],
+  changes: true,
+  standby: true,
+  bodyBytesMax: 8 * 1024,
+  request: {
+    publicKey: is.optionalText,
+    tcPublicKey: is.optionalText,
+    self: is.optionalText,
+    expectedName: is.optionalText,
+  },
+  response: {
+    name: is.text,
+    rights: is.text,
+    ca: is.text,
+    certificate: is.text,
+    tcCertificate: is.optionalText,
+    inviterName: is.optionalText,
+    inviterEndpoint: is.text,
+    servers: is.listOf({ name: is.optionalText, endpoint: is.text }),
+    witness: is.optionalText,
+    revoked: is.texts,
+  },
+};
+
+export const enrolmentCalls = { enrol };

@@ -1,0 +1,75 @@
+/** A server's part in enrolment. The code that issues certificates is loaded only when needed. */
+import type { X509Certificate } from "node:crypto";
+import path from "node:path";
+import type { EnrolRequest } from "../../api/enrolment.ts";
+import { reasonOf } from "../../api/usage-error.ts";
+import { pause } from "../../engine/ports/clock.ts";
+import type { IslandListStore } from "../../engine/ports/island-list.ts";
+import type { ClientBundle } from "../../security/bundle.ts";
+import { readServer } from "../../security/bundle-file.ts";
+import { identityOf, isEnrolled } from "../../security/certificate.ts";
+import { deleteExpiredInvitations, hasInvitations } from "../../security/invitations.ts";
+import type { ServerCertificates } from "./certificates.ts";
+import type { IssuerDependencies } from "./issuer.ts";
+import type { NodeContext } from "./served-engine.ts";
+
+/** The time between two checks for expired invitations and for a renewal that is due. */
+const checkIntervalMs = 10 * 60_000;
+
+const sys = "server.enrolment";
+
+/** Undefined without TLS. */
+export function servedEnrolment(
+  context: NodeContext & { readonly certificates?: ServerCertificates | undefined },
+  list: IslandListStore | undefined,
+) {
+  const { options, certificates, clock, observers } = context;
+  if (certificates === undefined || options.tls === undefined) return undefined;
+  const { islandName: name, self = "" } = options.island ?? {};
+  const island = list && name !== undefined ? { name, self, list } : undefined;
+  const directory = path.dirname(options.tls.bundlePath);
+  const deps = { directory, certificates, island, clock, telemetry: observers.telemetry };
+  return {
+    enrol: async (request: EnrolRequest, leaf: X509Certificate) =>
+      (await import("./issuer.ts")).issueFor(request, leaf, deps),
+    maintain: (ended: AbortSignal) => maintain(deps, ended),
+  };
+}
+
+/** Deletes expired invitations and renews the server's certificates, until `ended`. */
+async function maintain(deps: IssuerDependencies, ended: AbortSignal) {
+  const { directory, certificates, clock, telemetry } = deps;
+  const isDue = ({ leaf }: ClientBundle) => isRenewalDue(leaf, clock.wallMs());
+  let save: (() => Promise<void>) | undefined;
+  const renew = async (): Promise<void> => {
+    const { bundle } = certificates.material;
+    if (!isDue(bundle)) return;
+    // Another process may have replaced the file already.
+    if (isDue(readServer(bundle.source))) {
+      save ??= await (await import("./renewal.ts")).requestRenewal(deps, ended);
+      await save();
+    }
+    save = undefined;
+    certificates.reload();
+    const certificate = identityOf(certificates.material.bundle.leaf);
+    telemetry.info(sys, "certificate.renewed", { certificate });
+  };
+  const deleteExpired = async (): Promise<void> => {
+    if (!hasInvitations(directory)) return;
+    const { withFileLock } = await import("../../storage/file-lock.ts");
+    await withFileLock(directory, async () => deleteExpiredInvitations(directory, clock.wallMs()));
+  };
+  const warn = (event: string) => (error: unknown) => {
+    if (!ended.aborted) telemetry.warn(sys, event, { error: reasonOf(error) });
+  };
+  for (; !ended.aborted; await pause(clock, checkIntervalMs, ended)) {
+    await deleteExpired().catch(warn("invitations.cleanup.failed"));
+    await renew().catch(warn("certificate.renewal.failed"));
+  }
+}
+
+/** True after two thirds of the life of a certificate from `tc init` or `tc join`. */
+function isRenewalDue(leaf: X509Certificate, nowMs: number): boolean {
+  const [fromMs, toMs] = [leaf.validFromDate.getTime(), leaf.validToDate.getTime()];
+  return isEnrolled(leaf) && nowMs - fromMs >= ((toMs - fromMs) * 2) / 3;
+}

@@ -1,0 +1,75 @@
+/** A process dies just before or just after each of the writes of `init` and of an enrolment. */
+import { expect, test, vi } from "vitest";
+import { readClient, readServer } from "../../../src/security/bundle-file.ts";
+import { serialOf } from "../../../src/security/certificate.ts";
+import { invitingIsland, type Machine, machine } from "./fixture.ts";
+
+const fault = vi.hoisted(() => ({ stepsLeft: Infinity, hasHit: false }));
+
+vi.mock("../../../src/platform/replace-file.ts", async (original) => {
+  const real = await original<typeof import("../../../src/platform/replace-file.ts")>();
+  const step = (): void => {
+    fault.stepsLeft -= 1;
+    if (fault.stepsLeft !== 0) return;
+    fault.hasHit = true;
+    throw new Error("killed");
+  };
+  const replaceFile: typeof real.replaceFile = async (file, content, options) => {
+    expect(options?.durable, file).toBe(true);
+    step();
+    await real.replaceFile(file, content, options);
+    step();
+  };
+  return { ...real, replaceFile };
+});
+
+/** False if `run` has fewer steps. */
+async function isKilledAt(step: number, run: () => Promise<unknown>): Promise<boolean> {
+  Object.assign(fault, { stepsLeft: step, hasHit: false });
+  await run().catch((error: Error) => expect(error.message).toContain("killed"));
+  fault.stepsLeft = Infinity;
+  return fault.hasHit;
+}
+
+function expectListed(one: Machine, by: Machine): void {
+  const serials = ["server.pem", "tc-client.pem"].map((file) =>
+    serialOf(readClient(one.at(file)).leaf),
+  );
+  const listed = by.list().servers.find(({ endpoint }) => endpoint === one.self);
+  expect(listed?.serials).toEqual(serials);
+  expect(readServer(one.at("server.pem")).storageKeys?.retired).toEqual([]);
+}
+
+test("a second init completes the first", async (context) => {
+  for (let step = 1; ; step += 1) {
+    const eu = await machine(context, "eu");
+    if (!(await isKilledAt(step, eu.init))) return expect(step).toBe(9);
+    await eu.init();
+    expectListed(eu, eu);
+  }
+});
+
+test("a second join completes the first, whichever side died", async (context) => {
+  const { eu } = await invitingIsland(context);
+  for (let step = 1; ; step += 1) {
+    const us = await machine(context, "us");
+    const token = await eu.invite("island", `us-${step}`);
+    if (!(await isKilledAt(step, () => us.join(token)))) return expect(step).toBeGreaterThan(16);
+    await us.join(token);
+    for (const by of [eu, us]) expectListed(us, by);
+    const withKeys = us.files().filter((file) => us.text(file).includes("PRIVATE KEY"));
+    expect(withKeys).toEqual(["server.pem", "tc-client.pem"]);
+  }
+});
+
+test("a finished enrolment needs neither the server nor a valid token again", async (context) => {
+  const { eu, us, server } = await invitingIsland(context);
+  const [island, client] = [await eu.invite("island", "us"), await eu.invite("client", "pc")];
+  const first = [await us.join(island), await us.connect(client)];
+  const files = us.files().map(us.text);
+  await server.stop();
+  for (const more of [{}, { expiresAtMs: 0 }]) {
+    const again = [await us.join({ ...island, ...more }), await us.connect({ ...client, ...more })];
+    expect([again, us.files().map(us.text)]).toEqual([first, files]);
+  }
+});
