@@ -4,7 +4,7 @@
  * nothing; engine, store and HTTP code are loaded when they are first needed.
  */
 
-import type { BundleOptions } from "./api/credentials.ts";
+import type { BundleOptions, Credentials } from "./api/credentials.ts";
 import { LockdConfigError } from "./api/errors.ts";
 import type { Lockd as Transport } from "./api/lockd.ts";
 import { clientOver } from "./client/client.ts";
@@ -102,7 +102,7 @@ export function createClient(options: ClientOptions): Lockd {
 }
 
 function remoteClient(options: ClientOptions): Lockd {
-  const { endpoints, shuffle, disableMtls, transport } = options;
+  const { endpoints, disableMtls, transport } = options;
   const hasBundle = namedBundle(options) !== undefined;
   if (transport !== undefined) {
     if (endpoints === undefined && !hasBundle) return clientOver(() => transport, options);
@@ -110,6 +110,11 @@ function remoteClient(options: ClientOptions): Lockd {
     throw new LockdConfigError("invalid_option", `give ${other} or a transport, not both`);
   }
   const credentials = disableMtls === true ? undefined : namedCredentials(options);
+  return httpClient(options, credentials);
+}
+
+function httpClient(options: ClientOptions, credentials: Credentials | undefined): Lockd {
+  const { endpoints, shuffle, disableMtls } = options;
   const traceContext = options.traceContext ?? activeTraceContext;
   const open = (onDraining: DrainListener): Transport =>
     new HttpLockd({ ...options, credentials, traceContext, onDraining });
@@ -118,7 +123,9 @@ function remoteClient(options: ClientOptions): Lockd {
       ? undefined
       : { kind: "http" as const, endpoints, shuffle, disableMtls, credentials };
   const mayFailOver = endpoints !== undefined && parseEndpoints(endpoints).length > 1;
-  return clientOver(open, { ...options, mayFailOver }, extending);
+  const clientAt = (others: string): Lockd =>
+    httpClient({ ...options, endpoints: others, shuffle: false }, credentials);
+  return clientOver(open, { ...options, mayFailOver, clientAt }, extending);
 }
 
 export { createClient as connect };

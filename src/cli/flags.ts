@@ -57,7 +57,7 @@ export const globalFlags = inGlobalGroup({
   }),
   island: Flags.string({
     env: "LOCKD_CLIENT_ISLAND",
-    description: "use a named island of the config file, or a context",
+    description: "use this island: of the config file, a context, or the server's cluster",
   }),
   bundle: Flags.string({
     char: "b",
@@ -127,7 +127,7 @@ function inGlobalGroup<Defined extends Record<string, { helpGroup?: string }>>(f
 }
 
 export const allIslandsFlag = Flags.boolean({
-  description: "ask each island of the config file in turn",
+  description: "ask each island in turn: those of the config file, or of the cluster",
 });
 
 export const postgresVariable = "LOCKD_CLIENT_POSTGRES";

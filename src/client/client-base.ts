@@ -9,6 +9,7 @@ import type { ClientClock } from "../platform/client-ports.ts";
 import { callOptions } from "./call-options.ts";
 import type { Call } from "./call-types.ts";
 import type { ResolvedSessionOptions } from "./client-options.ts";
+import type { ClusterIslands } from "./cluster-islands.ts";
 import type { Extender, Message } from "./queue/message.ts";
 import type { LockdClient } from "./types.ts";
 
@@ -50,6 +51,8 @@ export class ClientShared {
   /** Undefined where no worker thread can be used. */
   readonly extending: BackgroundExtenders | undefined;
   readonly warned = new Set<string>();
+  /** The islands for `tx.on(name)`; undefined for a client without endpoints. */
+  islands: ClusterIslands<InternalClient> | undefined;
   namespace: string;
   stickyLeaseId: string | undefined;
   closed: Promise<void> | undefined;

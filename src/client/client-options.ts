@@ -2,7 +2,7 @@
 import { LockdConfigError } from "../api/errors.ts";
 import type { Complete } from "../platform/client-ports.ts";
 import { type ResolvedCommonOptions, resolveCommonOptions, timeLimit } from "./common-options.ts";
-import type { ClientLogger, SessionOptions } from "./types.ts";
+import type { ClientLogger, LockdClient, SessionOptions } from "./types.ts";
 
 /** Milliseconds for acquire and the first read of acquireForUpdate together. */
 const forUpdateTimeoutMsDefault = 900_000;
@@ -13,6 +13,8 @@ const failoverReleaseMs = 20_000;
 export interface TransportInfo {
   /** True if another server, or this process, may take over when a server is lost. */
   readonly mayFailOver?: boolean;
+  /** Creates a client of other servers, with the same options and credentials. */
+  readonly clientAt?: ((endpoints: string) => LockdClient) | undefined;
 }
 
 /** Validated, with defaults filled in. */

@@ -8,6 +8,7 @@ import { callOptions } from "./call-options.ts";
 import type { Call } from "./call-types.ts";
 import { ClientShared, type DrainListener, internalsOf } from "./client-base.ts";
 import { checkedNamespace, resolveSessionOptions, type TransportInfo } from "./client-options.ts";
+import { ClusterIslands } from "./cluster-islands.ts";
 import type { PostgresSource } from "./database/postgres/driver.ts";
 import { guard } from "./guard/guard.ts";
 import {
@@ -45,7 +46,14 @@ export function clientOver(
   // The thread uses the system clock, so a custom clock rules it out.
   const thread =
     extending && options.clock === undefined ? new ExtendingThread(extending) : undefined;
-  return new Client(new ClientShared(open, resolveSessionOptions(options), thread), undefined);
+  const shared = new ClientShared(open, resolveSessionOptions(options), thread);
+  const { clientAt } = options;
+  if (clientAt !== undefined) {
+    const openAt = (endpoints: string) => internalsOf(clientAt(endpoints), "tx.on");
+    const { clock } = shared.options;
+    shared.islands = new ClusterIslands({ clock, home: shared.lockd, open: openAt });
+  }
+  return new Client(shared, undefined);
 }
 
 class Client extends QueryCalls implements LockdClient {
@@ -182,6 +190,8 @@ class Client extends QueryCalls implements LockdClient {
     await Promise.all(sessions.map((session) => session.abandon(closedError())));
     shared.sessions.clear();
     await shared.extending?.close();
+    const islands = (await shared.islands?.close()) ?? [];
+    await Promise.all(islands.map((island) => island.close({ releaseSessions })));
     await this.lockd.close();
   }
 

@@ -181,13 +181,15 @@ export interface Transaction extends TransactionCalls {
   /** Aborts when a key or message is lost, `timeoutMs` is over, or the caller's signal aborts. */
   readonly signal: AbortSignal;
   /**
-   * The same transaction on the island of another client; needs `islands: true`. To avoid
-   * deadlocks, go through the islands in the same order everywhere. Its calls fail with
-   * `not_one_cluster`, before anything is sent, unless all are servers of one cluster.
+   * The same transaction on another island; needs `islands: true`. Give the island's name, which
+   * this client looks up at its server and reaches with its own bundle, or a client of that island.
+   * To avoid deadlocks, go through the islands in the same order everywhere. Its calls fail with
+   * `not_one_cluster`, before anything is sent, unless all are servers of one cluster, and with
+   * `invalid_option` for a name that no island has, or several.
    *
-   * @example await tx.on(west).enqueue("invoices", JSON.stringify(invoice));
+   * @example await tx.on("us").enqueue("invoices", JSON.stringify(invoice));
    */
-  on(client: LockdClient): TransactionCalls;
+  on(island: string | LockdClient): TransactionCalls;
 }
 
 /** Structured events `client.<area>.<event>`; never state, tokens or key material. */

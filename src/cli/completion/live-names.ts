@@ -1,4 +1,5 @@
 /** Looks up names to complete, from a server, the local store or the configuration. */
+import { setTimeout } from "node:timers/promises";
 import type { Lockd } from "../../api/lockd.ts";
 import { firstGiven } from "../../platform/values.ts";
 import { connect } from "../connection/connect.ts";
@@ -22,10 +23,16 @@ export async function liveNames(
   if (source === "context") return [...readContexts(env).contexts.keys()];
   const input = connectInput(typed, env, limitMs);
   const config = await clientConfig(input);
-  if (source === "island")
-    return namedIslands(config, env)
-      .map(({ name }) => name)
-      .sort();
+  if (source === "island") {
+    const { clusterIslands } = await import("../connection/cluster-names.ts");
+    const local = namedIslands(config, env);
+    const listing = clusterIslands(input, config, { prefersCache: true }).catch(() => []);
+    // A slow server must not cost the local names. Its response is cached for the next time.
+    const late = local.length === 0 ? [] : [setTimeout(limitMs / 3, [], { ref: false })];
+    const ofCluster = await Promise.race([listing, ...late]);
+    const all = [...local, ...ofCluster.filter(({ isNamed }) => isNamed)];
+    return [...new Set(all.map(({ name }) => name))].sort();
+  }
   const mode = selectMode(input, config);
   // Completion must not create a store.
   if (mode.kind === "inline") {

@@ -11,7 +11,6 @@ import { clientLog } from "./client-log.ts";
 import { clientValue, type LoadedConfig, serverValue } from "./config-file.ts";
 import { variablesToExport } from "./exported-target.ts";
 import {
-  allIslandNames,
   type ConnectInput,
   clientConfig,
   inlineVariable,
@@ -19,7 +18,6 @@ import {
   maxTtlSecondsOf,
   ownStoreUrl,
   selectMode,
-  type TargetKind,
 } from "./mode.ts";
 import { openServer, retriesOf, routeTo, timeLimits, transportOptions } from "./server-options.ts";
 
@@ -37,6 +35,8 @@ export interface Connection {
    */
   readonly failureRetries?: number | undefined;
 }
+
+const clusterNames = () => import("./cluster-names.ts");
 
 /** Opens the store or the server connection, loading only the code of that mode. */
 export async function connect(input: ConnectInput): Promise<Connection> {
@@ -56,10 +56,13 @@ export async function connect(input: ConnectInput): Promise<Connection> {
   if (input.typed.has("store") && mode.source !== "--island") {
     note(`warning: --store is ignored, because ${mode.source} names a server; add --inline`);
   }
-  const { variables, ...route } = await routeTo(input, config, mode);
-  const lockd = await openServer(input, config, { ...route, ...limits });
-  const { endpoints, credentials } = route;
-  const used = { ...mode, endpoints, variables: variablesToExport(variables, input.env) };
+  const { home, ...target } = mode;
+  const { variables, ...route } = await routeTo(input, config, home ?? mode);
+  const { lockd, endpoints } = home
+    ? await (await clusterNames()).openClusterIsland({ input, config, home }, mode.island ?? "")
+    : { ...route, lockd: await openServer(input, config, { ...route, ...limits }) };
+  const { credentials } = route;
+  const used = { ...target, endpoints, variables: variablesToExport(variables, input.env) };
   const mayFailOver = endpoints.includes(",");
   return { lockd, mode: used, credentials, mayFailOver, failureRetries, worksInline: () => false };
 }
@@ -150,7 +153,7 @@ async function openInline(
 interface EachOptions {
   /** Connect to each endpoint separately, instead of using one client for all. */
   readonly each: boolean;
-  /** Connect to every island of the config file. */
+  /** Connect to every island. */
   readonly allIslands: boolean;
   readonly max: number;
 }
@@ -158,19 +161,14 @@ interface EachOptions {
 /** Opens one labelled connection per target; the caller closes them. @throws UsageError */
 export async function connectEach(input: ConnectInput, options: EachOptions) {
   const config = await clientConfig(input);
-  const targets = options.allIslands ? islands(config) : endpoints(input, config, options.each);
+  const targets = await (options.allIslands
+    ? islands(input, config)
+    : endpoints(input, config, options.each));
   if (targets.length > options.max) {
     throw new UsageError(`${targets.length} servers are too many; at most ${options.max}`);
   }
   const opened = await Promise.allSettled(
-    targets.map(async ([flag, label]) => {
-      if (flag === "store") return { ...(await connect(input)), label: withoutSecrets(label) };
-      // The target replaces any `--server` or `--island` on the command line.
-      const others = [...input.typed].filter((name) => name !== "server" && name !== "island");
-      const typed = new Set([...others, flag]);
-      const flags = { ...input.flags, [flag]: label };
-      return { ...(await connect({ ...input, flags, typed })), label };
-    }),
+    targets.map(async ([label, target]) => ({ ...(await connect(target)), label })),
   );
   const good = opened.flatMap((one) => (one.status === "fulfilled" ? [one.value] : []));
   const failed = opened.find((one) => one.status === "rejected");
@@ -179,20 +177,36 @@ export async function connectEach(input: ConnectInput, options: EachOptions) {
   throw failed.reason;
 }
 
-/** A connection target, as a flag and its value. */
-type ConnectionTarget = readonly [flag: TargetKind, value: string];
+type ConnectionTarget = readonly [label: string, input: ConnectInput];
 
-function islands(config: LoadedConfig): readonly ConnectionTarget[] {
-  return allIslandNames(config).map((name) => ["island", name]);
+/** `input` with this flag in place of any `--server` or `--island` on the command line. */
+function withTarget(input: ConnectInput, flag: "server" | "island", value: string): ConnectInput {
+  const others = [...input.typed].filter((name) => name !== "server" && name !== "island");
+  return { ...input, flags: { ...input.flags, [flag]: value }, typed: new Set([...others, flag]) };
 }
 
-function endpoints(
+async function islands(input: ConnectInput, config: LoadedConfig): Promise<ConnectionTarget[]> {
+  const all = await (await clusterNames()).allIslands(input, config);
+  return all.map(({ name, clusterIsland }) => [
+    name,
+    clusterIsland ? { ...input, clusterIsland } : withTarget(input, "island", name),
+  ]);
+}
+
+async function endpoints(
   input: ConnectInput,
   config: LoadedConfig,
   each: boolean,
-): readonly ConnectionTarget[] {
+): Promise<ConnectionTarget[]> {
   const mode = selectMode(input, config);
-  if (mode.kind === "inline") return [["store", mode.storeUrl]];
-  const parts = each ? listItems([mode.endpoints]) : [mode.endpoints];
-  return parts.map((endpoint) => ["server", endpoint]);
+  if (mode.kind === "inline") return [[withoutSecrets(mode.storeUrl), input]];
+  const split = (text: string) => (each ? listItems([text]) : [text]);
+  const { home, island: name = "" } = mode;
+  if (home === undefined) {
+    return split(mode.endpoints).map((one) => [one, withTarget(input, "server", one)]);
+  }
+  const found = await (await clusterNames()).openClusterIsland({ input, config, home }, name);
+  await found.lockd.close();
+  const at = (endpoints: string) => ({ ...input, clusterIsland: { name, endpoints } });
+  return split(found.endpoints).map((one) => [one, at(one)]);
 }

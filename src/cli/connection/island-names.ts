@@ -30,6 +30,8 @@ export function islandAt(all: readonly NamedIsland[], endpoint: string): NamedIs
 /** An island or another resource manager, and where it listens. */
 export interface KnownBackend {
   readonly backendHash: string;
+  /** The name that the cluster has for it. */
+  readonly name?: string | undefined;
   readonly endpoints: readonly string[];
 }
 
@@ -50,8 +52,12 @@ export class IslandNames {
     view: { status: IslandsStatus; queried?: string | undefined; others?: readonly KnownBackend[] },
   ): Promise<IslandNames> {
     const { status, queried, others = [] } = view;
-    const islands = status.islands.map(({ backendHash, endpoint }) => {
-      return { backendHash, endpoints: endpoint === undefined ? [] : [endpoint] };
+    const islands = status.islands.map(({ backendHash, name, endpoint, endpoints }) => {
+      return {
+        backendHash,
+        name,
+        endpoints: endpoints ?? (endpoint === undefined ? [] : [endpoint]),
+      };
     });
     // With several endpoints it is unknown which one responded, and they may be of different
     // islands.
@@ -66,7 +72,8 @@ export class IslandNames {
   }
 
   nameOf(backendHash: string): string | undefined {
-    return this.#named.find((island) => this.#hashOf(island) === backendHash)?.name;
+    const { name } = this.#backends.find((one) => one.backendHash === backendHash) ?? {};
+    return name ?? this.#named.find((island) => this.#hashOf(island) === backendHash)?.name;
   }
 
   /** The name, or else the beginning of the hash. */
@@ -84,10 +91,14 @@ export class IslandNames {
    * Replaces the hashes and endpoints in a server's message by the user's names for the islands.
    */
   inText(text: string): string {
-    const mention = /island ([\da-f]{12})\b(?: \(https?:[^\s)]+\))?|https?:\/\/[^\s,;)]+/g;
-    return text.replace(mention, (found, short: string | undefined) => {
-      if (short === undefined) return this.#nameAt(found) ?? found;
-      const known = this.#backends.find(({ backendHash }) => backendHash.startsWith(short));
+    const mention = /island ([\w-]+)(?: \(https?:[^\s)]+\))?|https?:\/\/[^\s,;)]+/g;
+    return text.replace(mention, (found, word: string | undefined) => {
+      if (word === undefined) return this.#nameAt(found) ?? found;
+      const [known, other] = this.#backends.filter(
+        ({ backendHash, name }) => name === word || shortHash(backendHash) === word,
+      );
+      // Only their endpoints distinguish two islands with one name.
+      if (other !== undefined && other.backendHash !== known?.backendHash) return found;
       return (known && this.nameOf(known.backendHash)) ?? found;
     });
   }
@@ -99,7 +110,16 @@ export class IslandNames {
    */
   async find(text: string, input: ConnectInput): Promise<string | undefined> {
     const named = this.#named.find(({ name }) => name === text);
-    if (named !== undefined) return this.#hashOf(named) ?? (await askHash(input, text));
+    const ofCluster = this.#backends.filter(({ name }) => name === text);
+    // A context without a server of its own may only refer to the cluster's island.
+    if (named !== undefined && (named.endpoints !== undefined || ofCluster.length === 0)) {
+      return this.#hashOf(named) ?? (await askHash(input, text));
+    }
+    if (ofCluster.length > 1) {
+      const all = ofCluster.map(({ backendHash }) => shortHash(backendHash)).join(", ");
+      throw new UsageError(`several islands are named "${text}"; use one of their hashes: ${all}`);
+    }
+    if (ofCluster[0] !== undefined) return ofCluster[0].backendHash;
     const hashes = [...new Set(this.#backends.map(({ backendHash }) => backendHash))];
     if (hashes.includes(text)) return text;
     const fitting = hashes.filter((hash) => hash.startsWith(text.toLowerCase()));

@@ -41,19 +41,36 @@ export interface ConnectInput {
   readonly credentials?: Credentials | undefined;
   /** Adjusts the credentials before they are used, for example to trust more CAs. */
   readonly present?: (found: Credentials) => Credentials;
+  /**
+   * Connect to this island of the cluster of the servers that the flags select. Its `endpoints` are
+   * used without a check.
+   */
+  readonly clusterIsland?:
+    | { readonly name: string; readonly endpoints?: string | undefined }
+    | undefined;
 }
 
-export type Mode = {
+export interface ModeBase {
   readonly source: string;
   /**
    * The variables that another process needs, besides the target, to connect the same way; set by
    * `connect`.
    */
   readonly variables?: Variables;
-} & (
-  | { readonly kind: "inline"; readonly storeUrl: string }
-  | { readonly kind: "server"; readonly endpoints: string; readonly island?: string }
-);
+}
+
+export interface ServerMode extends ModeBase {
+  readonly kind: "server";
+  readonly endpoints: string;
+  readonly island?: string;
+  /**
+   * Set if `island` has no local definition: the servers that `connect` asks for it. Until then
+   * `endpoints` are theirs.
+   */
+  readonly home?: ServerMode;
+}
+
+export type Mode = ServerMode | (ModeBase & { readonly kind: "inline"; readonly storeUrl: string });
 
 /** Exported after `--inline`: `LOCKD_CLIENT_STORE` then wins over a configured server. */
 export const inlineVariable = "LOCKD_CLIENT_INLINE";
@@ -97,7 +114,19 @@ export function selectMode(input: ConnectInput, config: LoadedConfig): Mode {
   if (flags.inline === true && (typed.has("server") || typed.has("island"))) {
     throw new UsageError("--inline cannot be combined with --server or --island");
   }
+  if (input.clusterIsland) return clusterMode(input, config, input.clusterIsland.name, "--island");
   if (flags.inline === true) return inlineMode(input, config, "--inline");
+  const [target] = targetsOf(input, config);
+  if (target === undefined) return inlineMode(input, config, "default");
+  const [text, source, kind] = target;
+  if (kind === "store") return inline(flags.store ?? text, source, env);
+  return serverMode(config, target) ?? clusterMode(input, config, text, source);
+}
+
+type Target = readonly [value: string, source: string, kind: TargetKind];
+
+/** The candidates that are set, in their order. */
+function targetsOf({ flags, typed, env }: ConnectInput, config: LoadedConfig): readonly Target[] {
   const { context } = config;
   // LOCKD_CLIENT_STORE overrides a context: `acquire` set it to where the shell's lease is.
   const envStore = context === undefined ? undefined : env.LOCKD_CLIENT_STORE;
@@ -119,24 +148,41 @@ export function selectMode(input: ConnectInput, config: LoadedConfig): Mode {
     [clientValue(config, "server"), "client.server", "server"],
     [clientValue(config, "island"), "client.island", "island"],
   ];
-  for (const [value, source, kind] of candidates) {
+  return candidates.flatMap(([value, ...rest]): Target[] => {
     const text = firstGiven(value);
-    if (text === undefined) continue;
-    if (kind === "store") return inline(flags.store ?? text, source, env);
-    const named = kind === "server" ? text : islandEndpoints(config, text);
-    const endpoints = named === "default" ? "https://127.0.0.1:9341" : named;
-    return { kind: "server", endpoints, source, ...(kind === "island" ? { island: text } : {}) };
-  }
-  return inlineMode(input, config, "default");
+    return text === undefined ? [] : [[text, ...rest]];
+  });
 }
 
-function islandEndpoints(config: LoadedConfig, name: string): string {
-  const endpoints = clientValue(config, `islands.${name}.server`);
-  if (endpoints !== undefined) return endpoints;
-  const near = nearest(name, islandNames(config));
-  const hint = near === undefined ? "" : `; did you mean "${near}"?`;
+/** Undefined for a store, and for an island that the config file does not have. */
+function serverMode(config: LoadedConfig, [text, source, kind]: Target): ServerMode | undefined {
+  const named = kind === "island" ? clientValue(config, `islands.${text}.server`) : text;
+  if (kind === "store" || named === undefined) return undefined;
+  const endpoints = named === "default" ? "https://127.0.0.1:9341" : named;
+  return { kind: "server", endpoints, source, ...(kind === "island" ? { island: text } : {}) };
+}
+
+/** The servers that are asked for the names of islands: the first named, else this machine's. */
+export function homeOf(input: ConnectInput, config: LoadedConfig): ServerMode | undefined {
+  const [named] = targetsOf(input, config).flatMap((target) => serverMode(config, target) ?? []);
+  const self = serverValue(config, "island-name") && serverValue(config, "self");
+  return named ?? (self ? { kind: "server", endpoints: self, source: "self" } : undefined);
+}
+
+function clusterMode(
+  input: ConnectInput,
+  config: LoadedConfig,
+  name: string,
+  source: string,
+): Mode {
+  const home = homeOf(input, config);
+  if (home !== undefined) return { ...home, source, island: name, home };
+  const known = [...islandNames(config), ...readContexts(input.env).contexts.keys()];
+  const near = nearest(name, known);
+  const list = known.length === 0 ? "" : `; known are ${known.join(", ")}`;
   throw new UsageError(
-    `island "${name}" is not in the config file (client.islands.${name}.server)${hint}`,
+    `island "${name}" is not in the config file (client.islands.${name}.server), and no server ` +
+      `is configured that could know it${near === undefined ? list : `; did you mean "${near}"?`}`,
   );
 }
 
@@ -145,13 +191,6 @@ export function islandNames(config: LoadedConfig): readonly string[] {
     | { islands?: Readonly<Record<string, unknown>> }
     | undefined;
   return Object.keys(client?.islands ?? {});
-}
-
-/** In the order of the config file. @throws UsageError when it has none */
-export function allIslandNames(config: LoadedConfig): readonly string[] {
-  const names = islandNames(config);
-  if (names.length > 0) return names;
-  throw new UsageError("--all-islands: the config file has no client.islands");
 }
 
 function inlineMode(input: ConnectInput, config: LoadedConfig, source: string): Mode {
@@ -183,7 +222,7 @@ function inline(storeUrl: string, source: string, env: NodeJS.ProcessEnv): Mode 
 }
 
 /** `disk://<config-dir>/store`. */
-function defaultStoreUrl(env: NodeJS.ProcessEnv): string {
+export function defaultStoreUrl(env: NodeJS.ProcessEnv): string {
   const directory = path.join(configDirectory(env), "store");
   return `disk://${pathToFileURL(directory).pathname}`;
 }
@@ -199,5 +238,5 @@ export function locationText(mode: Mode): string {
 /** `input` with these servers, tried in order, in place of its own. */
 export function inputAt(input: ConnectInput, endpoints: readonly string[]): ConnectInput {
   const flags = { ...input.flags, server: endpoints.join(","), inline: false };
-  return { ...input, flags, typed: new Set([...input.typed, "server"]) };
+  return { ...input, flags, clusterIsland: undefined, typed: new Set([...input.typed, "server"]) };
 }

@@ -1,15 +1,15 @@
-/** Islands by their names: those under `client.islands` in the config file, and contexts. */
+/** Islands by their names: those of the config file, contexts, and then those of the cluster. */
 
 import { printJson } from "../../api/json-text.ts";
-import { nearest } from "../../api/nearest.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { plainText } from "../../platform/text.ts";
 import { failureReport } from "../output/failure-report.ts";
 import { collectOut, note, noteLines, prettyJson, writeOut } from "../output/output.ts";
+import { allIslands } from "./cluster-names.ts";
 import { clientValue, type LoadedConfig } from "./config-file.ts";
 import { type Connection, connect } from "./connect.ts";
 import { readContexts } from "./contexts.ts";
-import { allIslandNames, type ConnectInput, clientConfig, islandNames } from "./mode.ts";
+import { type ConnectInput, clientConfig, islandNames } from "./mode.ts";
 
 export interface NamedIsland {
   readonly name: string;
@@ -44,21 +44,6 @@ export function namedIslands(config: LoadedConfig, env: NodeJS.ProcessEnv): read
   return all;
 }
 
-/** @throws UsageError for an unknown name, suggesting the closest one */
-function knownIsland(all: readonly NamedIsland[], name: string): NamedIsland {
-  const found = all.find((one) => one.name === name);
-  if (found !== undefined) return found;
-  const near = nearest(
-    name,
-    all.map((one) => one.name),
-  );
-  const hint = near === undefined ? "" : `; did you mean "${near}"?`;
-  throw new UsageError(
-    `island "${name}" is not in the config file (client.islands.${name}.server), ` +
-      `and is no context${hint}`,
-  );
-}
-
 /** The flags that say where a command connects. */
 const targetFlags = ["server", "island", "context", "store", "inline"] as const;
 
@@ -74,9 +59,16 @@ export function islandInput(input: ConnectInput, island: NamedIsland): ConnectIn
   return {
     ...input,
     credentials: undefined,
+    clusterIsland: undefined,
     flags: { ...Object.fromEntries(flags), [flag]: name },
     typed: new Set([...typed, flag]),
   };
+}
+
+/** `input` with the island of that name as its target: a local one, or else the cluster's. */
+function inputOn(input: ConnectInput, local: readonly NamedIsland[], name: string): ConnectInput {
+  const island = local.find((one) => one.name === name);
+  return island ? islandInput(input, island) : { ...input, clusterIsland: { name } };
 }
 
 /**
@@ -85,7 +77,7 @@ export function islandInput(input: ConnectInput, island: NamedIsland): ConnectIn
  */
 export async function connectIsland(input: ConnectInput, name: string): Promise<Connection> {
   const all = namedIslands(await clientConfig(input), input.env);
-  return await connect(islandInput(input, knownIsland(all, name)));
+  return await connect(inputOn(input, all, name));
 }
 
 /**
@@ -98,15 +90,17 @@ export async function runOnAllIslands(
   format: string,
   run: (input: ConnectInput) => Promise<void>,
 ): Promise<void> {
+  const config = await clientConfig(input);
+  // `--server` names the cluster, unless the config file lists the islands.
+  const allowed = islandNames(config).length === 0 ? ["context", "server"] : ["context"];
   const other = [...targetFlags, "endpoint"].find(
-    (flag) => flag !== "context" && input.typed.has(flag),
+    (flag) => !allowed.includes(flag) && input.typed.has(flag),
   );
   if (other !== undefined) throw new UsageError(`--all-islands and --${other} cannot be combined`);
-  const config = await clientConfig(input);
   const islands = namedIslands(config, input.env);
   const fields: string[] = [];
-  for (const name of allIslandNames(config)) {
-    const work = () => run(islandInput(input, knownIsland(islands, name)));
+  for (const { name } of await allIslands(input, config)) {
+    const work = () => run(inputOn(input, islands, name));
     const add = (json: string) => fields.push(`${printJson(name)}:${json}`);
     try {
       if (format === "text") await writeOut(`# island: ${plainText(name)}\n`).then(work);

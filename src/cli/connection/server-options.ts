@@ -116,9 +116,10 @@ export async function openServer(
     ...retryOptions(input, config),
     traceContext: inheritedTraceContext(process.env),
     shuffle:
-      typed.has("endpoint-shuffle") || shuffle === undefined
+      options.shuffle ??
+      (typed.has("endpoint-shuffle") || shuffle === undefined
         ? (flags["endpoint-shuffle"] ?? true)
-        : parseSwitch(shuffle, "endpoint-shuffle"),
+        : parseSwitch(shuffle, "endpoint-shuffle")),
   });
 }
 

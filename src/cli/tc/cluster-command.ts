@@ -14,6 +14,7 @@ import { SystemClock } from "../../platform/clock.ts";
 import { plainText } from "../../platform/text.ts";
 import { loadServerPaths } from "../auth/bundle-paths.ts";
 import { BaseCommand } from "../base-command.ts";
+import { rememberIslands } from "../connection/cluster-names.ts";
 import {
   type ClusterServerFlags,
   clusterInput,
@@ -65,20 +66,30 @@ export abstract class ClusterCommand extends BaseCommand {
   ): Promise<ClusterView> {
     const input = await clusterInput(this.input, flags);
     let connection = await this.connect(input);
-    let status = await statusOf(connection.lockd);
-    const { leaderEndpoint: leader, selfEndpoint, islands } = status;
-    if (selfEndpoint === "" && islands.length === 0 && leader !== undefined) {
-      if (!input.typed.has("json")) note(plainText(`note: that is a standby; asking ${leader}`));
+    let status = await statusOf(connection.lockd).catch(ownerNamedBy);
+    if (typeof status !== "string" && status.selfEndpoint === "" && status.islands.length === 0) {
+      status = status.leaderEndpoint ?? status;
+    }
+    if (typeof status === "string") {
+      if (!input.typed.has("json")) note(plainText(`note: that is a standby; asking ${status}`));
       const { credentials } = connection;
-      connection = await this.connect({ ...inputAt(input, [leader]), credentials });
+      connection = await this.connect({ ...inputAt(input, [status]), credentials });
       status = await statusOf(connection.lockd);
     }
     const { lockd, mode } = connection;
     const { backends = [] } = withRegistry ? await lockd.cluster.registry({}) : {};
     const queried = mode.kind === "server" ? mode.endpoints : undefined;
+    if (queried !== undefined) await rememberIslands(input.env, queried, status);
     const names = await IslandNames.of(input, { status, queried, others: backends });
     return { input, connection, status, names };
   }
+}
+
+/** The store's owner, which is all that a standby tells an ordinary client. Rethrows the rest. */
+function ownerNamedBy(error: unknown): string {
+  const isPassive = error instanceof LockdApiError && error.code === "node_passive";
+  if (isPassive && error.leaderEndpoint) return error.leaderEndpoint;
+  throw error;
 }
 
 /** A command whose change the leader carries out. */

@@ -3,7 +3,7 @@
 import { failure, LockdApiError, LockdTransportError } from "../../api/errors.ts";
 import { isClustered, islandProblems } from "../../api/island-health.ts";
 import type { IslandsStatus } from "../../api/islands.ts";
-import type { Lockd } from "../../api/lockd.ts";
+import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { describeFailure } from "../../platform/text.ts";
@@ -13,14 +13,19 @@ import { giveUp, type RetryPolicy, retry, retryAfter } from "../retry/retry.ts";
  * The status of the cluster. A standby refuses that call, as does any server if the certificate has
  * no claims; the status is then assembled from the member list and the leader.
  */
-export async function statusOf(lockd: Lockd): Promise<IslandsStatus> {
+export async function statusOf(lockd: Lockd, call?: LockdCall): Promise<IslandsStatus> {
   try {
-    return await lockd.islands.status({});
+    return await lockd.islands.status({}, call);
   } catch (error) {
     const { code } = describeFailure(error);
     if (code !== "node_passive" && code !== "namespace_forbidden") throw error;
-    const { endpoints: members, ...seen } = await lockd.cluster.members({});
-    const leader = members.length === 0 ? undefined : await lockd.cluster.leader({});
+    // An ordinary client may not list the members, and learns more from the first refusal.
+    const { endpoints: members, ...seen } = await lockd.cluster
+      .members({}, call)
+      .catch((second) => {
+        throw describeFailure(second).code === "tc_forbidden" ? error : second;
+      });
+    const leader = members.length === 0 ? undefined : await lockd.cluster.leader({}, call);
     const { leaderEndpoint, term, expiresAtMs: leaderExpiresAtMs } = leader ?? {};
     // Neither response identifies the server, so its hash and endpoint are left empty.
     const whose = { backendHash: "", selfEndpoint: members.length === 0 ? undefined : "" };

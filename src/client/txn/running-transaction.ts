@@ -9,8 +9,8 @@ import {
 import type { Outcome } from "../../api/islands.ts";
 import type { TxnState } from "../../api/transactions.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
-import { anySignal, defaultOwner, positiveMs, ttlMsDefault } from "../call-options.ts";
-import type { CallOptions } from "../call-types.ts";
+import { anySignal, callOptions, defaultOwner, positiveMs, ttlMsDefault } from "../call-options.ts";
+import type { Call, CallOptions } from "../call-types.ts";
 import { type ClientBase, type ClientShared, internalsOf } from "../client-base.ts";
 import type { StoreTransaction } from "../database/participants.ts";
 import { isRetryable } from "../error-tests.ts";
@@ -23,7 +23,7 @@ import { OneCluster } from "./one-cluster.ts";
 import { islandsCommitMsMax, isRefusal, mintTxnId } from "./own-txn.ts";
 import { transactionOverError } from "./transaction-messages.ts";
 import { type TransactionContext, TransactionPart, WaitBudget } from "./transaction-part.ts";
-import type { TransactionOptions } from "./txn-types.ts";
+import type { TransactionCalls, TransactionOptions } from "./txn-types.ts";
 
 /** Codes, besides the retryable ones, after which a new run may succeed. */
 const rerunCodes: ReadonlySet<string> = new Set([
@@ -78,6 +78,10 @@ export class RunningTransaction implements Transaction {
   readonly #context: TransactionContext;
   readonly #home: TransactionPart;
   readonly #byClient = new Map<ClientShared, TransactionPart>();
+  /** By the names in `tx.on`: an island stays the same for the whole run. */
+  readonly #byName = new Map<string, Promise<TransactionPart>>();
+  /** The lookups of enqueues in flight, which the commit waits for as it does for any enqueue. */
+  readonly #enqueueLookups = new Set<Promise<unknown>>();
   #over = false;
 
   constructor(client: QueueCalls, context: RunOptions) {
@@ -124,6 +128,7 @@ export class RunningTransaction implements Transaction {
     this.#home.enqueue(queue, payload, o);
 
   readonly on: Transaction["on"] = (client) => {
+    if (typeof client === "string") return this.#onNamed(client);
     const other: ClientBase = internalsOf(client, "tx.on");
     if (this.#context.cluster !== undefined || other.shared === this.#home.client.shared) {
       return this.#partOf(other as QueueCalls);
@@ -134,6 +139,7 @@ export class RunningTransaction implements Transaction {
 
   /** Closes the transaction to the body. @throws when a key or message is lost */
   async checkCommit(): Promise<void> {
+    if (this.#enqueueLookups.size > 0) await Promise.all(this.#enqueueLookups);
     this.#over = true;
     await this.#each((part) => part.assertHeld());
   }
@@ -220,6 +226,48 @@ export class RunningTransaction implements Transaction {
 
   get #parts(): readonly TransactionPart[] {
     return [...this.#byClient.values()];
+  }
+
+  #onNamed(name: string): TransactionCalls {
+    const { client } = this.#home;
+    const { islands } = client.shared;
+    if (this.#context.cluster === undefined || islands === undefined) {
+      const needed = islands ? "a transaction with { islands: true }" : "a client of createClient";
+      throw new LockdConfigError(
+        "invalid_option",
+        `tx.on takes an island's name only in ${needed}`,
+      );
+    }
+    const lookUp = async (o: Call<object> | undefined): Promise<TransactionPart> => {
+      this.assertOpen("on");
+      const { signal, correlationId } = this.#context;
+      const options = { correlationId, ...callOptions(o) };
+      const call = client.carrierCall({ ...options, signal: anySignal(options.signal, signal) });
+      const other = await islands.reach(name, call);
+      other.useNamespace(client.namespace);
+      return this.#partOf(other as ClientBase as QueueCalls);
+    };
+    const part = (o: Call<object> | undefined): Promise<TransactionPart> => {
+      const found = this.#byName.get(name) ?? lookUp(o);
+      this.#byName.set(name, found);
+      found.catch(() => this.#byName.delete(name));
+      return found;
+    };
+    return {
+      acquire: async (key, o) => await (await part(o)).acquire(key, o),
+      acquireAll: async (keys, o) => await (await part(o)).acquireAll(keys, o),
+      dequeue: async (queue, o) => await (await part(o)).dequeue(queue, o),
+      dequeueWithState: async (queue, o) => await (await part(o)).dequeueWithState(queue, o),
+      enqueue: async (queue, payload, o) => {
+        const found = part(o);
+        this.#enqueueLookups.add(found);
+        try {
+          return await (await found).enqueue(queue, payload, o);
+        } finally {
+          this.#enqueueLookups.delete(found);
+        }
+      },
+    };
   }
 
   #partOf(client: QueueCalls): TransactionPart {

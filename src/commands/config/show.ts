@@ -60,7 +60,8 @@ export default class ConfigShow extends BaseCommand {
 
 /** Masks credentials in the address. */
 function shownMode(mode: Mode): Mode {
-  return mode.kind === "inline"
-    ? { ...mode, storeUrl: withoutSecrets(mode.storeUrl) }
-    : { ...mode, endpoints: withoutSecrets(mode.endpoints) };
+  if (mode.kind === "inline") return { ...mode, storeUrl: withoutSecrets(mode.storeUrl) };
+  const { home, ...shown } = mode;
+  const source = home ? `${mode.source}; it is asked for island ${mode.island}` : mode.source;
+  return { ...shown, source, endpoints: withoutSecrets(mode.endpoints) };
 }

@@ -13,9 +13,10 @@ export default class TcList extends ClusterCommand {
     "Shows one server's latest view. A voter takes part in deciding distributed transactions; a " +
     "member only applies their outcomes. LAG counts the votes and outcomes that are yet to be " +
     "sent there. While an island has old undecided transactions, no voter can delete outcomes. " +
-    "Islands are shown by their names from the config file or the contexts.";
+    "Islands are shown by their --island-name, or else as the config file or a context names them.";
   static override hiddenAliases = ["tc:ls"];
   static override examples = [
+    "lockd tc list",
     "lockd tc list --endpoint https://eu.example:9341",
     "lockd tc list --island eu --json",
     "lockd tc list --rm",
