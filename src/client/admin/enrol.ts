@@ -8,6 +8,7 @@ import { existsSync, rmSync } from "node:fs";
 import path from "node:path";
 import type { Enrolment, EnrolRequest } from "../../api/enrolment.ts";
 import { failure, LockdApiError, type LockdError, LockdProtocolError } from "../../api/errors.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { withServer } from "../../engine/ports/island-list.ts";
 import { isoTime } from "../../platform/text.ts";
@@ -23,8 +24,6 @@ import { blocksAt, saveBundle } from "../../security/save-bundle.ts";
 import { storageKeysIn } from "../../security/storage-keys.ts";
 import { isPinnedCa, publicKeyText, type Token } from "../../security/token.ts";
 import { callEnrol } from "../transports/http/enrol-call.ts";
-
-const progressLabel = "ENROLMENT";
 
 interface EnrolOptions {
   readonly directory: string;
@@ -201,14 +200,15 @@ async function requestCertificates(
 
 function read(file: string): Progress {
   const [head, ...keys] = blocksAt(file);
-  if (head?.label !== progressLabel) throw new UsageError(`${file} is damaged; delete it`);
+  const saved = orUndefined(() => JSON.parse(String(head?.bytes)));
+  if (saved === undefined) throw new UsageError(`${file} is damaged; delete it, and try again`);
   return {
-    ...JSON.parse(head.bytes.toString()),
+    ...saved,
     keys: keys.map(({ bytes }) => createPrivateKey({ key: bytes, format: "der", type: "pkcs8" })),
   };
 }
 
 function save(file: string, { keys, ...rest }: Progress): Promise<void> {
-  const head = { label: progressLabel, headers: {}, bytes: Buffer.from(JSON.stringify(rest)) };
+  const head = { label: "ENROLMENT", headers: {}, bytes: Buffer.from(JSON.stringify(rest)) };
   return saveBundle(file, [head, ...keys.map(keyBlock)]);
 }

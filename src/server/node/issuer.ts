@@ -122,7 +122,7 @@ async function redeem(request: EnrolRequest, key: string, deps: IssuerDependenci
   const serials = serialsOfIssued(binding).join(",");
   telemetry.info(sys, "enrolment.issued", { kind, name, endpoint: self, serials });
   const inviterEndpoint = deps.island?.self ?? endpoint;
-  return { ...response(ca, holder, binding, deps), inviterEndpoint, witness };
+  return { ...response(ca, holder, binding, deps), inviterEndpoint, witness: self && witness };
 }
 
 /** Adds a new server, or moves it if an earlier request named another address. */

@@ -4,14 +4,25 @@ import { once } from "node:events";
 import { connect } from "node:tls";
 import { expect, test } from "vitest";
 import { webSocketPath } from "../../../src/api/websocket/protocol.ts";
-import { readClient } from "../../../src/security/bundle-file.ts";
+import { readClient, readServer } from "../../../src/security/bundle-file.ts";
 import { newKey } from "../../../src/security/enrolled-bundles.ts";
 import { publicKeyText } from "../../../src/security/token.ts";
 import { callerHeader } from "../../../src/server/gate.ts";
 import { everyRoute } from "../../../src/server/router.ts";
+import { Fleet } from "../../support/fleet.ts";
 import { RawWebSocket } from "../../support/raw-websocket.ts";
+import { tlsOptionsFor } from "../../support/real-server.ts";
 import { RawConnection } from "../raw-http.ts";
-import { dayMs, enrolPath, freshKey, invited, invitingIsland, serverRequest } from "./fixture.ts";
+import { serverBundle, tlsFixture } from "../tls/tls-fixture.ts";
+import {
+  dayMs,
+  enrolPath,
+  freshKey,
+  invited,
+  invitingIsland,
+  machine,
+  serverRequest,
+} from "./fixture.ts";
 
 test("it reaches no other route, over any protocol, and as no other caller", async (context) => {
   const { eu } = await invitingIsland(context);
@@ -55,6 +66,32 @@ test("a server cannot forward it, and a session cannot be resumed", async (conte
     expect(second.isSessionReused()).toBe(false);
     for (const socket of [first, second]) socket.destroy();
   }
+});
+
+test("a forwarding standby enrols by itself, and forwards nothing for it", async (context) => {
+  const eu = await machine(context, "eu");
+  await eu.init();
+  const [fleet, launch] = [new Fleet(context), { env: { LOCKD_CONFIG_DIR: eu.directory } }];
+  const owner = await fleet.start({ ha: "concurrent" }, launch);
+  const standby = await fleet.start({ ha: "concurrent", listen: new URL(eu.self).host }, launch);
+  const acquire = ["/v1/acquire", { key: "k", owner: "o", block_seconds: -1 }] as const;
+  const newcomer = eu.http2(await invited(await eu.invite("client", "pc")));
+  expect((await newcomer.ask(...acquire)).json.detail).toMatch(/can only enrol$/);
+  expect((await eu.http2(eu.presenting("tc-client.pem")).ask(...acquire)).status).toBe(200);
+  expect((await newcomer.ask(enrolPath, { public_key: freshKey() })).status).toBe(200);
+  expect([owner.isActive(), standby.said("enrolment.issued").length]).toEqual([true, 1]);
+});
+
+test("it is closed after 30 s", async (context) => {
+  const eu = await machine(context, "eu");
+  await eu.init();
+  const usual = tlsOptionsFor({ server: serverBundle });
+  const material = { ...usual.material, bundle: readServer(eu.at("server.pem")) };
+  const { http2, clock } = await tlsFixture({ serverOptions: { tls: { ...usual, material } } });
+  const client = http2(await invited(await eu.invite("client", "pc")));
+  expect((await client.ask("/healthz")).status).toBe(403);
+  await clock.advance(30_000);
+  await client.closed();
 });
 
 test("while it is open, other certificates are refused as ever", async (context) => {
