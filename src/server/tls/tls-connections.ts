@@ -108,12 +108,13 @@ export class TlsConnections implements Connections {
     return this.#admissions.get(socket)?.peer;
   }
 
-  /** Switches to these certificates, and closes the connections that they no longer admit. */
-  use(material: TlsMaterial): void {
+  /** Switches to these certificates. After `graceMs`, closes the connections that they refuse. */
+  use(material: TlsMaterial, graceMs = 0): void {
     this.#handshakes.use(material);
     this.#material = material;
     this.#forwarded.clear();
-    this.#reverify(Infinity);
+    if (graceMs === 0) this.#reverify(Infinity);
+    else this.#deps.clock.schedule(graceMs, () => this.#reverify(Infinity));
   }
 
   /** Verifies a caller as if it had connected directly. Undefined if the headers are unreadable. */
