@@ -32,7 +32,7 @@ export const purposes: readonly Purpose[] = [
     title: "Run a server",
     pages: ["serve", "auth", "tc", "backup", "restore", "encrypt", "verify", "check", "bench"],
   },
-  { title: "Set up", pages: ["doctor", "context", "config", "completion", "version"] },
+  { title: "Set up", pages: ["connect", "doctor", "context", "config", "completion", "version"] },
 ];
 
 const others = "More";
@@ -79,6 +79,7 @@ export const guides: Readonly<Record<string, readonly string[]>> = {
   acquire: ["guides/shell.md", "guides/concepts.md"],
   release: ["guides/shell.md"],
   completion: ["guides/shell.md"],
+  connect: ["operations/security.md", "operations/islands.md"],
   context: ["guides/connecting.md"],
   bench: ["reference/performance.md"],
   fence: ["guides/fencing.md"],

@@ -710,7 +710,8 @@ export const errorRegistry = {
   ),
   tc_forbidden: denied(
     "the server does not trust this certificate to coordinate transactions",
-    "trust its CA with `lockd tc trust add`, or serve with --tc-allow-default-ca",
+    "get one with `lockd tc invite --client NAME --coordinator`; in a cluster that is set up by " +
+      "hand, trust its CA with `lockd tc trust add`, or serve with --tc-allow-default-ca",
   ),
   invitation_invalid: denied(
     "the token has expired, is unknown to the server, or is for another island",
@@ -731,7 +732,7 @@ export const errorRegistry = {
   no_client_bundle: local(
     exitCodes.denied,
     "there is no usable client bundle for this server",
-    "name one with --bundle, or copy client.pem into the config directory",
+    "name one with --bundle, or get one with `lockd tc invite --client` and `lockd connect`",
   ),
   store_encrypted: rejected(
     "the store or backup is encrypted, and its key was not found",

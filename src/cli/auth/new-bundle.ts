@@ -92,12 +92,18 @@ function hostOf(text: string): string {
   throw new UsageError(`--hosts "${text}" must be a host name or an IP address, without a port`);
 }
 
-export interface ClaimFlags {
-  readonly namespace?: readonly string[] | undefined;
-  readonly "read-all"?: boolean | undefined;
-  readonly "write-all"?: boolean | undefined;
-  readonly "rw-all"?: boolean | undefined;
-}
+export const claimFlags = {
+  namespace: Flags.string({
+    char: "n",
+    description: "rights, as NAME[=r|w|rw], several with commas; default default=rw",
+    multiple: true,
+  }),
+  "read-all": Flags.boolean({ description: "may read in every namespace" }),
+  "write-all": Flags.boolean({ description: "may write in every namespace" }),
+  "rw-all": Flags.boolean({ description: "may read and write in every namespace" }),
+};
+
+export type ClaimFlags = ParsedFlags<typeof claimFlags>;
 
 /** `default=rw` if none is given. @throws UsageError */
 export function claimsOf(flags: ClaimFlags): Claims {

@@ -10,7 +10,7 @@ import { firstGiven } from "../../platform/values.ts";
 import { bundleFilesIn, expandPath } from "../../security/bundle-file.ts";
 import { type Role, rolesOf } from "../../security/certificate.ts";
 import { readCredentials } from "../../security/client-credentials.ts";
-import { clientValue, type LoadedConfig } from "./config-file.ts";
+import { clientValue, type LoadedConfig, serverValue } from "./config-file.ts";
 import { addedNames, overridesExportedServer } from "./exported-target.ts";
 import { type ConnectInput, islandNames, type Mode } from "./mode.ts";
 
@@ -40,7 +40,9 @@ export function findClientBundle(
 ): FoundBundle {
   const { credentials: provided } = input;
   if (provided !== undefined) return { credentials: provided, source: "given", problems: [] };
-  const roles: readonly ClientRole[] = input.takesTcBundle === true ? ["tc", "sdk"] : ["sdk"];
+  // A machine that `tc init` or `tc join` has set up has only a TC client bundle.
+  const usual: ClientRole[] = serverValue(config, "island-name") ? ["sdk", "tc"] : ["sdk"];
+  const roles: readonly ClientRole[] = input.takesTcBundle === true ? ["tc", "sdk"] : usual;
   const named = namedBundle(input, config, mode);
   if (named === undefined) return discoverBundle(knownConfigDirectory(input.env), roles);
   const { file, source } = named;

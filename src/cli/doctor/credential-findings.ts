@@ -14,6 +14,7 @@ import {
   readClient,
   readServer,
 } from "../../security/bundle-file.ts";
+import { isEnrolled } from "../../security/certificate.ts";
 import { readDenylist } from "../../security/denylist.ts";
 import {
   type Admission,
@@ -149,7 +150,8 @@ function keyFindings(file: string, directory: string | undefined): Finding[] {
     existsSync,
   );
   const ca = caFile === undefined ? undefined : orUndefined(() => readCa(caFile));
-  if (ca === undefined) return [];
+  // An enrolled server has a storage key of its own, which no CA's file holds.
+  if (ca === undefined || isEnrolled(server.leaf)) return [];
   const ofCa = rootKeysIn(ca.blocks, ca.source).map(({ id }) => id);
   const own = rootKeysIn(server.blocks, file).map(({ id }) => id);
   const lacking = own.filter((id) => !ofCa.includes(id));

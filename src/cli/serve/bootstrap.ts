@@ -111,6 +111,8 @@ export interface ConnectHelp {
   readonly machine: { readonly name: string; readonly address: string | undefined };
   readonly files: Pick<BootstrapFiles, "ca" | "server" | "client" | "config">;
   readonly store: string;
+  /** True if the CA is on this machine. */
+  readonly canInvite?: boolean;
   /** What to do first, if the server would not accept the client bundle. */
   readonly obstacle: readonly string[] | undefined;
   readonly conflicts: readonly ConfigConflict[];
@@ -133,7 +135,7 @@ export function connectHelpText(help: ConnectHelp): string {
   return asLines(["", ...connectLines(help), "", ...dataAdvice, "", ...warnings]);
 }
 
-function connectLines({ endpoint, machine, files, obstacle }: ConnectHelp): string[] {
+function connectLines({ endpoint, machine, files, obstacle, canInvite }: ConnectHelp): string[] {
   const [, scheme, bound = "", port] = /^(https?):\/\/(.*):(\d+)$/.exec(endpoint) ?? [];
   const isEverywhere = ["", "[::]", "0.0.0.0"].includes(bound);
   const url =
@@ -149,9 +151,15 @@ function connectLines({ endpoint, machine, files, obstacle }: ConnectHelp): stri
     ];
   }
   const { address } = machine;
+  const directory = `LOCKD_CONFIG_DIR=${shellWord(path.dirname(files.ca))}`;
+  const invite = [
+    "To connect another machine, run this here, and there the command that it prints:",
+    `  ${directory} lockd tc invite --client NAME --self ${shellWord(url)}`,
+  ];
+  const copy = `copy ${files.client} to it, and run there:`;
   return [
     ...first,
-    `To connect another machine, copy ${files.client} to it, and run there:`,
+    ...(canInvite ? [...invite, `Or ${copy}`] : [`To connect another machine, ${copy}`]),
     `  ${command} --bundle client.pem`,
     ...(isEverywhere && address !== undefined
       ? [`If the name ${machine.name} is unknown there, use ${address}.`]
@@ -178,6 +186,7 @@ export function connectHelpFor(
     machine: { name: hostname(), address: external?.address },
     files,
     store: settings.store.text,
+    canInvite: existsSync(files.ca),
     conflicts,
     obstacle: failed && [failed.text, `  fix: ${failed.fix}`],
   });

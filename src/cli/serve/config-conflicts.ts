@@ -48,7 +48,7 @@ export async function configConflictsOf(
 }
 
 /** Identifies a store, however its URL is spelled. @throws invalid_store, UsageError */
-async function storeIdentity(url: string, env: NodeJS.ProcessEnv): Promise<string> {
+export async function storeIdentity(url: string, env: NodeJS.ProcessEnv): Promise<string> {
   const { identityOf, parseStoreUrl } = await import("../../storage/store-url.ts");
   const store = parseStoreUrl(expandStoreUrl(url, env));
   if (store.kind === "memory") return "";

@@ -6,13 +6,14 @@ import { type LogLevel, openTelemetry, parseLogLevel } from "../../platform/tele
 import { SignalWatch } from "../../runner/process/signals.ts";
 import type { BootstrapFiles } from "../../server/node/bootstrap.ts";
 import type { ProcessControl } from "../../server/node/life-cycle.ts";
+import type { ServingNode } from "../../server/node/node.ts";
 import type { NodeOptions } from "../../server/node/options.ts";
 import { type LoadedConfig, loadConfig } from "../connection/config-file.ts";
 import { writeOut } from "../output/output.ts";
-import { type ConfigConflict, configConflictsOf } from "./config-conflicts.ts";
+import { configConflictsOf } from "./config-conflicts.ts";
 import { ignoredSettings } from "./retired-settings.ts";
 import { serveOptionsOf } from "./serve-options.ts";
-import { readSettings, type SettingName, type SettingValues, unknownKeys } from "./settings.ts";
+import { readSettings, type SettingName, unknownKeys } from "./settings.ts";
 
 export interface ServeInput {
   readonly bootstrap: string | undefined;
@@ -22,6 +23,8 @@ export interface ServeInput {
   readonly flags: Readonly<Record<string, unknown>>;
   readonly isRestored: boolean;
   readonly version: string;
+  /** Prints for the user once the server listens. If it fails, the server stops. */
+  readonly announce?: (node: ServingNode) => Promise<void>;
 }
 
 /** Serves until a signal stops the server; returns the exit code. */
@@ -36,20 +39,33 @@ export async function serve(input: ServeInput): Promise<number> {
       ? provided
       : { ...provided, bundle: { text: files.server, source: "file" as const } };
   const options = serveOptionsOf(settings, env, { isRestored: input.isRestored });
-  const telemetry = openLog(options.logLevel);
+  // On a terminal, the log of the start would bury what `announce` prints.
+  const isQuiet =
+    input.announce &&
+    isatty(2) &&
+    settings["log-level"].text === "info" &&
+    settings["log-level"].source !== "flag";
+  const telemetry = openLog(isQuiet ? "warn" : options.logLevel);
   const conflicts = await configConflictsOf(settings, config, env);
   for (const conflict of conflicts)
     telemetry.warn("cli.root", "config.overridden", { ...conflict });
   for (const key of ignoredSettings(input.flags, env, config)) {
     telemetry.warn("cli.root", "config.no_effect", { key });
   }
+  const print =
+    files === undefined
+      ? input.announce
+      : async ({ server }: ServingNode) => {
+          const { connectHelpFor } = await import("./bootstrap.ts");
+          const text = connectHelpFor(files, settings, server.endpoints[0] ?? "", conflicts);
+          await writeOut(text).catch(() => {});
+        };
   return await runServer(options, {
     version: input.version,
     telemetry,
     config,
     onReload: onHangUp,
-    task:
-      files && (({ server }) => announce(files, settings, server.endpoints[0] ?? "", conflicts)),
+    task: print && ((node) => announce(() => print(node))),
   });
 }
 
@@ -127,16 +143,10 @@ async function prepare(directory: string, { config, typed }: ServeInput): Promis
   });
 }
 
-/** Prints how to connect. Never resolves, because that would stop the server. */
-async function announce(
-  files: BootstrapFiles,
-  settings: SettingValues,
-  endpoint: string,
-  conflicts: readonly ConfigConflict[],
-) {
-  const { connectHelpFor } = await import("./bootstrap.ts");
+/** Never resolves, because that would stop the server. */
+async function announce(print: () => Promise<void>): Promise<never> {
   // Other commands exit when stdout is closed; a server must keep running.
   process.stdout.removeAllListeners("error").on("error", () => {});
-  await writeOut(connectHelpFor(files, settings, endpoint, conflicts)).catch(() => {});
+  await print();
   return await new Promise<never>(() => {});
 }

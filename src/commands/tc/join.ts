@@ -1,30 +1,46 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { IslandNames } from "../../cli/connection/island-names.ts";
+import { Flags, optionalArg } from "../../cli/flags.ts";
 import { formatOf, note } from "../../cli/output/output.ts";
+import { hasToken, islandFlags, tokenInput } from "../../cli/setup/setup-flags.ts";
 import { announceFlags, announcement, join } from "../../cli/tc/cluster-command.ts";
 import { adviceOf, writeEndpoints } from "../../cli/tc/cluster-output.ts";
 import { waitFlags, waitMsOf } from "../../cli/wait-flags.ts";
 import { plainText, plural } from "../../platform/text.ts";
 
 export default class TcJoin extends BaseCommand {
-  static override summary = "Join a running server's island to the cluster of another";
+  static override summary = "Join a cluster: this machine with a token, or else a running server";
   static override description =
-    "Run it on the machine that has the joining server's bundle. Both servers must run with " +
-    "--self, have a TC client bundle, and trust each other's CA. The island keeps its data and " +
-    "what it has decided, and stays joined over restarts. Prints the members. Exit code 8: it " +
-    "has not joined; the message says why.";
+    "With a token from `lockd tc invite` it gets certificates, writes config.yaml as `tc init` " +
+    "does, and serves; a restart is plain `lockd serve`. It is safe to repeat. Without a token " +
+    "it joins a running server to the cluster of another: run it on the machine that has the " +
+    "joining server's bundle. Both servers must run with --self, have a TC client bundle, and " +
+    "trust each other's CA. Either way the island keeps its data and what it has decided. Exit " +
+    "code 8: it has not joined; the message says why.";
   static override examples = [
+    "lockd tc join eu.example.org:9341/i7kq2…m4xd",
+    "lockd tc join - --store aws://us-locks/lockd --storage-key us.key <token.txt",
     "lockd tc join --self https://us.example:9341 --endpoint https://eu.example:9341",
     "lockd tc join --island eu --wait 2m",
   ];
+  static override args = { token: optionalArg("the token, or - for stdin; default LOCKD_TOKEN") };
   static override flags = {
     ...announceFlags,
+    ...islandFlags,
+    "storage-key": Flags.string({ description: "for a standby: file of auth export-storage-key" }),
     ...waitFlags("for the island", "45s"),
   };
 
   protected override async run(): Promise<void> {
-    const { flags } = await this.parse(TcJoin);
+    const { flags, args } = await this.parse(TcJoin);
     const waitMs = waitMsOf(flags, "45s");
+    if (hasToken(args.token, this.input)) {
+      const token = await tokenInput(args.token, process.env);
+      const { joinIsland } = await import("../../cli/setup/join-island.ts");
+      const how = { storageKeyFile: flags["storage-key"], serves: !flags["no-serve"], waitMs };
+      process.exitCode = await joinIsland(this.input, { ...this.context, ...how, token });
+      return;
+    }
     const announced = await announcement(this.input, flags);
     const signal = this.interruptible();
     const { lockd } = await this.connect(announced.input);

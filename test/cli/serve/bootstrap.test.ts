@@ -184,6 +184,12 @@ describe("the help for connecting", () => {
     expect(textFor({ endpoint })).toContain(`\n  lockd status hello ${command}`);
   });
 
+  test("recommends an invitation if the CA is here", () => {
+    const invite = "LOCKD_CONFIG_DIR=/d lockd tc invite --client NAME --self https://locks-1:4711";
+    expect(textFor({ canInvite: true })).toContain(`\n  ${invite}\n`);
+    expect(textFor({ canInvite: false })).not.toContain("invite");
+  });
+
   test("says when nothing is saved, and otherwise what to back up", () => {
     expect(textFor({ store: "mem://" })).toContain("Nothing is kept");
     expect(textFor({})).toContain("Back up /d/");

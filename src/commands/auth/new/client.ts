@@ -1,20 +1,21 @@
 import {
   caInFlag,
   certificateOptionsOf,
+  claimFlags,
   claimsOf,
   issueInto,
   lostRightNotes,
   newFlags,
 } from "../../../cli/auth/new-bundle.ts";
 import { BaseCommand } from "../../../cli/base-command.ts";
-import { Flags } from "../../../cli/flags.ts";
 
 export default class AuthNewClient extends BaseCommand {
   static override summary = "Issue a client bundle with rights in some namespaces";
   static override description =
     "The one file that a client needs: copy it to <config-dir>/client.pem on its machine, or " +
     "name it with --bundle. A right on a namespace overrides the right on all namespaces, even " +
-    "if it is weaker. Exit code 4: the file of --out exists.";
+    "if it is weaker. `lockd tc invite --client` needs no copying. Exit code 4: the file of " +
+    "--out exists.";
   static override examples = [
     "lockd auth new client",
     "lockd auth new client --cn worker-1 -n default,orders=w --out worker-1.pem",
@@ -23,14 +24,7 @@ export default class AuthNewClient extends BaseCommand {
   static override flags = {
     ...caInFlag,
     ...newFlags("client"),
-    namespace: Flags.string({
-      char: "n",
-      description: "rights, as NAME[=r|w|rw], several with commas; default default=rw",
-      multiple: true,
-    }),
-    "read-all": Flags.boolean({ description: "may read in every namespace" }),
-    "write-all": Flags.boolean({ description: "may write in every namespace" }),
-    "rw-all": Flags.boolean({ description: "may read and write in every namespace" }),
+    ...claimFlags,
   };
 
   protected override async run(): Promise<void> {

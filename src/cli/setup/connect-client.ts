@@ -1,0 +1,89 @@
+/** `lockd connect`: enrols this machine as a client, and makes that server the current context. */
+import { existsSync } from "node:fs";
+import path from "node:path";
+import type { Enrolment } from "../../api/enrolment.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
+import { UsageError } from "../../api/usage-error.ts";
+import { enrolClient } from "../../client/admin/enrol.ts";
+import { HttpLockd } from "../../client/transports/http/http-lockd.ts";
+import { configDirectory } from "../../platform/home-directory.ts";
+import { bundleFilesIn, readClient } from "../../security/bundle-file.ts";
+import { commonNameOf } from "../../security/certificate.ts";
+import { readCredentials } from "../../security/client-credentials.ts";
+import { isPinnedCa, type Token } from "../../security/token.ts";
+import { rememberIslands } from "../connection/cluster-names.ts";
+import { type ContextFile, changeContexts, readContexts } from "../connection/contexts.ts";
+import { noteContextOverrides } from "../context.ts";
+
+/** Returns the JSON and the lines of the result. @throws UsageError, and as `enrolClient` */
+export async function connectClient(token: Token, env: NodeJS.ProcessEnv, signal: AbortSignal) {
+  if (token.kind !== "client") throw new UsageError("this token is a server's; use lockd tc join");
+  const directory = configDirectory(env);
+  // Reading first refuses a damaged file before the token is used up.
+  const before = readContexts(env);
+  const inviter = `https://${token.address}`;
+  const fileFor = (enrolment: Enrolment) => placeFor(enrolment, token, directory, before).file;
+  const enrolment = await enrolClient({ directory, token, fileFor, signal });
+  const { inviterName, servers, rights, file: bundle } = enrolment;
+  const { context } = placeFor(enrolment, token, directory, before);
+  const standbys = servers.filter(
+    ({ name, endpoint }) => name === inviterName && endpoint !== enrolment.inviterEndpoint,
+  );
+  const server = [inviter, ...standbys.map(({ endpoint }) => endpoint)].join();
+  await changeContexts(env, ({ contexts }) => ({
+    current: context,
+    contexts: new Map(contexts).set(context, { ...contexts.get(context), server, bundle }),
+  }));
+  noteContextOverrides(context, env);
+  // With the names saved, the other islands can be reached while this one is down.
+  const lockd = clientOf(server, bundle);
+  const status = await lockd.islands.status({}, { signal }).catch(() => undefined);
+  await lockd.close();
+  if (status !== undefined) await rememberIslands(env, server, status);
+  const islands = [...new Set(servers.flatMap(({ name }) => name ?? []))];
+  const list = islands.length === 0 ? "" : ` Islands: ${islands.join(", ")}.`;
+  const lines = [`Connected to ${inviterName ?? inviter} with ${rights}.${list}`];
+  if (path.basename(bundle) !== "client.pem") lines.push(`The context ${context} uses ${bundle}.`);
+  const hadStore = ["store", "config.yaml"].some((one) => existsSync(path.join(directory, one)));
+  if (before.current !== context && (before.current !== undefined || hadStore)) {
+    lines.push(
+      `Commands use it from now on. To go back: lockd context use ${before.current ?? "--none"}`,
+    );
+  }
+  return { json: { context, server, bundle, rights, islands }, lines };
+}
+
+/** The context and bundle of an earlier `connect` of this client, or else unused ones. */
+function placeFor(
+  { name, inviterName }: Enrolment,
+  token: Token,
+  directory: string,
+  before: ContextFile,
+) {
+  const host = new URL(`https://${token.address}`).hostname
+    .replace(/[^\w.-]/g, "")
+    .replace(/^\W+/, "");
+  const wanted = inviterName ?? (host.slice(0, 56) || "server");
+  const isOwn = (file: string | undefined): file is string => {
+    const bundle = file === undefined ? undefined : orUndefined(() => readClient(file));
+    return !!bundle && commonNameOf(bundle.leaf) === name && isPinnedCa(token, bundle.cas[0]);
+  };
+  for (let number = 1; ; number += 1) {
+    const context = number === 1 ? wanted : `${wanted}-${number}`;
+    const known = before.contexts.get(context);
+    if (isOwn(known?.bundle)) return { context, file: known.bundle };
+    if (known !== undefined) continue;
+    // A second client*.pem would stop the commands that look for the only one.
+    const usual = path.join(directory, "client.pem");
+    const isFirst = ["client", "server"].every((one) => bundleFilesIn(directory, one).length === 0);
+    const file = isFirst || isOwn(usual) ? usual : path.join(directory, `connect-${context}.pem`);
+    if (!existsSync(file) || isOwn(file)) return { context, file };
+  }
+}
+
+/** A client for a few calls, which fail at once. The caller closes it. */
+export function clientOf(endpoints: string, bundle: string): HttpLockd {
+  const limits = { failureRetries: 0, httpTimeoutMs: 5_000 };
+  const credentials = readCredentials(bundle);
+  return new HttpLockd({ endpoints, credentials, httpLibrary: "node", wire: "never", ...limits });
+}

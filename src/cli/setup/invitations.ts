@@ -1,0 +1,52 @@
+/** Creates invitations on the machine that has the CA, for `tc invite` and `tc init`. */
+import { hostname } from "node:os";
+import path from "node:path";
+import { UsageError } from "../../api/usage-error.ts";
+import { createInvitation } from "../../client/admin/invite.ts";
+import { shellWord, withoutToken } from "../../platform/text.ts";
+import { serverPathsIn } from "../auth/bundle-paths.ts";
+import { endpointInput } from "../connection/cluster-servers.ts";
+import { loadConfig } from "../connection/config-file.ts";
+import type { ConnectInput } from "../connection/mode.ts";
+import { listenAddressOf } from "../serve/listener-options.ts";
+import { readSettings, type SettingValues } from "../serve/settings.ts";
+
+type Invitee = Pick<
+  Parameters<typeof createInvitation>[0],
+  "kind" | "name" | "claims" | "isCoordinator" | "validForMs"
+>;
+
+/** Returns the JSON of `tc invite`. `self` replaces the server's own URL. @throws UsageError */
+export async function invite({ flags, env }: ConnectInput, invitee: Invitee, self?: string) {
+  const { kind, name } = invitee;
+  const config = await loadConfig(flags.config, env);
+  const settings = readSettings({ flags: { self }, env, config });
+  if (kind !== "client" && settings["island-name"].text === "") {
+    const client = `to invite a client, say lockd tc invite --client ${name}`;
+    throw new UsageError(
+      `this server is no island yet; run lockd tc init NAME first, or ${client}`,
+    );
+  }
+  const { token, expiresAtMs } = await createInvitation({
+    ...invitee,
+    directory: path.dirname(serverPathsIn(settings, env).bundle()),
+    endpoint: endpointInput(settings.self.text || selfAt(settings), "--self"),
+    witness: kind === "client" ? undefined : withoutToken(settings["tc-witness"].text) || undefined,
+    nowMs: Date.now(),
+  });
+  const more = kind === "standby" ? " --store STORE_URL --storage-key FILE" : "";
+  const word = shellWord(token);
+  const command = kind === "client" ? `lockd connect ${word}` : `lockd tc join ${word}${more}`;
+  return { kind, name, token, command, expires_at_unix: Math.floor(expiresAtMs / 1000) };
+}
+
+/** The URL of a server that listens there. @throws UsageError */
+export function selfAt(settings: SettingValues): string {
+  const address = listenAddressOf(settings, true);
+  if (address.proto === "unix" || address.port === 0) {
+    throw new UsageError("other machines need an address with a fixed port; see --listen, --self");
+  }
+  const { host, port } = address;
+  const name = ["", "0.0.0.0", "::"].includes(host) ? hostname() : host;
+  return endpointInput(`https://${name.includes(":") ? `[${name}]` : name}:${port}`, "self");
+}
