@@ -5,7 +5,7 @@
  */
 
 import type { Decimal, LockdCall, NoRequest } from "./call.ts";
-import type { IslandsStatus, VoterConfig } from "./islands.ts";
+import type { DepartRequest, IslandsStatus, VoterConfig } from "./islands.ts";
 
 export interface AnnounceRequest {
   /** Where the caller listens. Its identity comes from its certificate. */
@@ -28,6 +28,22 @@ export interface AnnounceResult extends Members {
   /** From an owner with an island name: that name, and the islands, which its standbys record. */
   readonly name?: string | undefined;
   readonly islands?: IslandsStatus["islands"] | undefined;
+  /** The serials of the certificates that the responding server presents to others. */
+  readonly presented?: readonly string[] | undefined;
+  /** True if the responding server has the CA's key. */
+  readonly holdsCa?: boolean | undefined;
+  /** The serials that were revoked when islands left the cluster. */
+  readonly revoked?: readonly string[] | undefined;
+}
+
+/** An island that has left, and the serials of its certificates as far as the caller knows them. */
+export interface RevokeRequest extends DepartRequest {
+  readonly serials?: readonly string[] | undefined;
+}
+
+export interface RevokeResult {
+  /** All serials in the server's list, durably. */
+  readonly revoked: readonly string[];
 }
 
 export interface LeaveRequest {
@@ -101,6 +117,8 @@ export interface Cluster {
   announce(request: AnnounceRequest, call?: LockdCall): Promise<AnnounceResult>;
   /** Removes the caller from the members. */
   leave(request: LeaveRequest, call?: LockdCall): Promise<Members>;
+  /** Between servers: revokes the certificates of an island that has left. */
+  revoke(request: RevokeRequest, call?: LockdCall): Promise<RevokeResult>;
   /** Lists the live servers, and the islands as this server sees them. */
   members(request: NoRequest, call?: LockdCall): Promise<MemberList>;
   /** Returns the current leader. */

@@ -15,11 +15,14 @@ export function shortHash(backendHash: string): string {
 }
 
 /** A voter's name in logs and errors. */
-export function voterName({ backendHash = "", store }: Omit<Voter, "storeId">): string {
-  return store ?? `island ${shortHash(backendHash)}`;
+export function voterName(voter: Omit<Voter, "storeId"> & Pick<IslandSighting, "name">): string {
+  const { backendHash = "", store, name } = voter;
+  return store ?? `island ${name ?? shortHash(backendHash)}`;
 }
 
-export function islandName(island: Pick<IslandSighting, "backendHash" | "endpoint">): string {
+export function islandName(
+  island: Pick<IslandSighting, "backendHash" | "name" | "endpoint">,
+): string {
   return `${voterName(island)}${island.endpoint === undefined ? "" : ` (${island.endpoint})`}`;
 }
 
@@ -66,6 +69,11 @@ export interface IslandProblem {
     | "not founded"
     | "no majority"
     | "no leader"
+    | "left"
+    | "leaving"
+    | "replaced"
+    | "served twice"
+    | "held back"
     | "foreign"
     | "away"
     | "joining"
@@ -81,6 +89,8 @@ export function islandProblems(status: IslandsStatus): readonly IslandProblem[] 
   const { config, selfEndpoint } = status;
   if (selfEndpoint === undefined) return isClustered(status) ? [notServed] : [];
   if (config === undefined) return [notBootstrapped(status)];
+  const exclusion = exclusionOf(status);
+  if (exclusion !== undefined) return [exclusion];
   const quorum = quorumOf(status);
   const lacksMajority = quorum.answering < quorum.needed;
   const lacksLeader = status.leaderEndpoint === undefined && isClustered(status);
@@ -89,7 +99,7 @@ export function islandProblems(status: IslandsStatus): readonly IslandProblem[] 
     ...(lacksLeader ? [noLeader] : []),
     ...status.islands.flatMap((island) => {
       const isNamed = lacksMajority && quorum.missing.includes(islandName(island));
-      return isNamed ? [] : problemsOfIsland(island);
+      return isNamed && !successorOf(island.backendHash, status) ? [] : problemsOf(island, status);
     }),
     ...status.witnesses
       .filter(({ reachable }) => !reachable && !lacksMajority)
@@ -97,6 +107,42 @@ export function islandProblems(status: IslandsStatus): readonly IslandProblem[] 
     ...status.witnesses.flatMap((witness) => silentElsewhere(status, witness)),
     ...(config.islands.length === 2 && config.voters.length === 1 ? [noWitness(status)] : []),
   ];
+}
+
+/** Why this island takes no part in the cluster. Its view of the others says nothing then. */
+function exclusionOf(status: IslandsStatus): IslandProblem | undefined {
+  const { backendHash, selfEndpoint = "", members, config, islands } = status;
+  const problem = (text: string, fix: string) =>
+    ({ kind: "left", blocks: true, text, fix }) as const;
+  if (selfEndpoint !== "" && !members.includes(selfEndpoint)) {
+    const fix = "lockd tc join, or a restart, brings it back";
+    return problem("this server has left the cluster", fix);
+  }
+  const own = islands.find((one) => one.backendHash === backendHash);
+  if (own === undefined || own.leaving === true) return undefined;
+  const others = islands.filter((one) => one !== own);
+  if (others.some(({ refuses }) => refuses) && !others.some(({ reachable }) => reachable)) {
+    return problem(
+      "the other islands refuse this server's certificate: it is revoked, or not trusted there",
+      `if this island was made to leave, run lockd tc leave ${argumentFor(own)} once more on ` +
+        "another island; otherwise see tc.peer.refused in this server's log",
+    );
+  }
+  if (config?.islands.includes(backendHash) !== false) return undefined;
+  const fix = "they admit it again within seconds of reaching it; if that lasts, lockd tc join";
+  return problem("the other islands have removed this one", fix);
+}
+
+/** The island that now responds at this one's endpoint, as after a restore into another store. */
+export function successorOf(backendHash: string, { islands }: IslandsStatus): string | undefined {
+  const { endpoint, reachable } = islands.find((one) => one.backendHash === backendHash) ?? {};
+  if (endpoint === undefined || reachable) return undefined;
+  return islands.find((one) => one.endpoint === endpoint && one.reachable)?.backendHash;
+}
+
+/** How a command names the island. */
+function argumentFor({ name, endpoint, backendHash }: IslandSighting): string {
+  return name ?? endpoint ?? backendHash;
 }
 
 /** True if other islands or a witness belong to this store's cluster. */
@@ -114,8 +160,8 @@ const notServed: IslandProblem = {
 
 const noLeader: IslandProblem = {
   kind: "no leader",
-  blocks: true,
-  text: "no leader is known",
+  blocks: false,
+  text: "no leader is known, so each island coordinates by itself",
   fix:
     "an election takes up to a minute; if it lasts, see that the servers reach and trust each " +
     "other, and that no two share a bundle (tc.* in the log of each)",
@@ -158,20 +204,44 @@ function whileCatchingUp({ islands, witnesses }: IslandsStatus, { answering, nee
   };
 }
 
-function problemsOfIsland(island: IslandSighting): readonly IslandProblem[] {
+export function problemsOf(
+  island: IslandSighting,
+  status: IslandsStatus,
+): readonly IslandProblem[] {
+  const { backendHash, endpoint, copies = [] } = island;
   const name = islandName(island);
+  const leave = `lockd tc leave ${argumentFor(island)}`;
   const problem = (kind: IslandProblem["kind"], text: string, fix: string) => [
     { kind, blocks: false, text: `${name} ${text}`, fix },
   ];
+  if (successorOf(backendHash, status) !== undefined) {
+    // The name and the endpoint now refer to the new store.
+    const hash = shortHash(backendHash);
+    const text = `the store ${hash} does not answer, and another one has taken ${endpoint}`;
+    return [{ kind: "replaced", blocks: false, text, fix: `lockd tc remove ${hash}` }];
+  }
+  if (island.leaving === true) {
+    const isListed = status.config?.islands.includes(backendHash) === true;
+    const fix = isListed ? `${leave} completes that` : "lockd txn list there shows them";
+    return problem("leaving", isListed ? "is leaving" : "has left, and ends its transactions", fix);
+  }
   if (!island.reachable) {
-    const remove = `lockd tc remove ${island.endpoint ?? island.backendHash}`;
-    return problem("away", "does not answer", `start it; if it is gone for good, ${remove}`);
+    return problem("away", "does not answer", `start it; if it is gone for good, ${leave}`);
+  }
+  if (copies.length > 0) {
+    const where = [endpoint, ...copies].map((one) => one?.replace(/^https?:\/\//, ""));
+    const text = `is served from a store and from its copy, at ${where.join(" and ")}`;
+    return problem("served twice", text, "stop the copy's server; the two stores diverge");
   }
   if (island.role === "foreign") {
     const fix = "two clusters never merge: take it off --join, and run lockd tc leave for it";
     return problem("foreign", "belongs to another cluster", fix);
   }
-  if (island.role === "voter" || island.role === "member") return [];
+  if (island.role === "voter" || island.role === "member") {
+    if (island.open === 0) return [];
+    const text = "holds transactions that are older than --tc-decision-retention";
+    return problem("held back", text, `see lockd txn list --in-doubt on ${name}, then txn explain`);
+  }
   const fix = "that takes seconds; if it lasts, see tc.*.waiting in the servers' logs";
   return problem("joining", `is still ${island.role}`, fix);
 }

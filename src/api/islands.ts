@@ -133,6 +133,13 @@ export interface StandingRequest {
   readonly withHeld?: boolean | undefined;
 }
 
+/** An island that leaves its cluster for good. */
+export interface Departure {
+  readonly backendHash: string;
+  /** The first configuration without it. If that one or a later one lists it, it has not left. */
+  readonly epoch: number;
+}
+
 /** A store's acceptor state, as the store itself reports it. */
 export interface StoreStanding extends Marks {
   /** Undefined for a witness. */
@@ -151,6 +158,8 @@ export interface StoreStanding extends Marks {
   /** The number of distributed transactions that are in doubt in this store. */
   readonly inDoubt: number;
   readonly held: readonly string[] | undefined;
+  /** Witnesses and older servers omit it. */
+  readonly departures?: readonly Departure[] | undefined;
   /** The witnesses that did not respond to this island's last poll. */
   readonly silentWitnesses?: readonly string[] | undefined;
   /** True if this island's server only joins a cluster, and never bootstraps one. */
@@ -194,6 +203,12 @@ export interface IslandSighting extends VoterSighting, Pick<StoreStanding, "open
   readonly endpoints?: readonly string[] | undefined;
   /** The number of votes and outcomes that this server has yet to send to the island. */
   readonly lag: number;
+  /** The endpoints of other stores with the same backend hash: copies that are served too. */
+  readonly copies?: readonly string[] | undefined;
+  /** True from the start of `lockd tc leave NAME` until the island serves by itself. */
+  readonly leaving?: true | undefined;
+  /** True if its server does not accept this server's certificate. */
+  readonly refuses?: true | undefined;
 }
 
 export interface WitnessSighting extends VoterSighting {
@@ -218,6 +233,8 @@ export interface IslandsStatus {
   readonly leaderEndpoint: string | undefined;
   readonly term: number | undefined;
   readonly leaderExpiresAtMs: number | undefined;
+  /** "server": after `lockd tc leave`. "island": after `lockd tc leave NAME`, which is for good. */
+  readonly left?: "server" | "island" | undefined;
   /** The live servers, standbys included. */
   readonly members: readonly string[];
   /** The servers of `--join` that did not respond; the cluster's bootstrap waits for them. */
@@ -247,6 +264,48 @@ export interface ConfigResult {
   readonly config: VoterConfig;
 }
 
+/** An island, by its backend hash or else by its name. */
+export interface DepartRequest {
+  readonly backendHash?: string | undefined;
+  readonly name?: string | undefined;
+}
+
+/** What became of the certificates of an island that has left. The first three hold serials. */
+export interface Revocation {
+  readonly revoked: readonly string[];
+  /** Still valid, because a remaining server uses them too. */
+  readonly shared: readonly string[];
+  /** Still valid, because the certificates of some remaining server are not known. */
+  readonly unproven: readonly string[];
+  /** The endpoints of the servers that have not confirmed the revocation. */
+  readonly unconfirmed: readonly string[];
+  /** True if the island has the CA's key. */
+  readonly holdsCa: boolean;
+  /** True if it has, and no remaining server is known to. */
+  readonly isCaGone: boolean;
+}
+
+/** `backendHash` is undefined for an island that was enrolled, and never admitted. */
+export interface DepartResult extends DepartRequest, ConfigResult, Revocation {
+  /** True if the island has confirmed that it serves by itself. */
+  readonly isApart: boolean;
+}
+
+export interface DepartureRequest {
+  /** The caller's configuration. */
+  readonly config?: VoterConfig | undefined;
+  readonly backendHash?: string | undefined;
+  readonly epoch?: number | undefined;
+  /** The voters no longer need the island's votes, so it may become a cluster of its own. */
+  readonly isFinal?: boolean | undefined;
+}
+
+export interface DepartureResult {
+  /** From the leaving island: the distributed transactions in which it still takes part. */
+  readonly held: readonly string[];
+  readonly isApart: boolean;
+}
+
 /** The calls of a Paxos acceptor; a witness has only these. */
 export interface VotingStore {
   /** Promises, accepts or learns outcomes, all in one write. @throws tc_voters_changed */
@@ -267,6 +326,13 @@ export interface Islands extends VotingStore {
   remove(request: { backendHash?: string | undefined }, call?: LockdCall): Promise<ConfigResult>;
   /** Makes the surviving stores the voters, after a majority was lost. @throws tc_voters_present */
   recover(request: RecoverRequest, call?: LockdCall): Promise<RecoverResult>;
+  /**
+   * Makes an island leave for good, and revokes its certificates. Needs no leader. Repeat it while
+   * it throws txn_pending: the island is still ending its transactions.
+   */
+  depart(request: DepartRequest, call?: LockdCall): Promise<DepartResult>;
+  /** Between islands: records that an island, perhaps this one, is leaving. */
+  recordDeparture(request: DepartureRequest, call?: LockdCall): Promise<DepartureResult>;
   /** Between islands: admits this island to a cluster. @throws txn_pending while it is not ready */
   admit(request: AdmitRequest, call?: LockdCall): Promise<StoreStanding>;
   /** Between islands: raises `joinsFrom`, and counts the older transactions that are undecided. */

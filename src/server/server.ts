@@ -80,7 +80,7 @@ export interface RunningServer {
   /** Open calls that may have caused an uncaught error, with their correlation ids. */
   suspects(): readonly string[];
   /** Switches to these certificates, and closes the connections that they no longer admit. */
-  useTls(material: TlsMaterial): void;
+  useTls(material: TlsMaterial, graceMs?: number): void;
   /** Adds a listener. @throws listen_failed */
   listenOn(address: ListenerAddress): Promise<void>;
   /**
@@ -133,8 +133,8 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
     endpoints,
     idleMs: () => performance.now() - router.lastActivityAt,
     suspects: () => router.suspects(),
-    useTls(material) {
-      for (const tls of secure) tls.use(material);
+    useTls(material, graceMs) {
+      for (const tls of secure) tls.use(material, graceMs);
       forwarder?.use(material.bundle);
     },
     listenOn,

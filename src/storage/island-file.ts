@@ -19,16 +19,22 @@ import { normalSerial } from "../security/certificate.ts";
 import { withFileLock } from "./file-lock.ts";
 import { makeDirectory } from "./make-directory.ts";
 
+const serverList = is.listOf<ListedServer>({
+  name: is.optionalText,
+  endpoint: is.text,
+  backendHash: is.optionalText,
+  serials: { ...is.optionalTexts, omitEmpty: true },
+  presented: { ...is.optionalTexts, omitEmpty: true },
+  holdsCa: { ...is.optionalFlag, omitEmpty: true },
+  clusterId: is.optionalText,
+  epoch: is.optionalInteger,
+});
+
 const fields: is.Fields<IslandList> = {
-  servers: is.listOf<ListedServer>({
-    name: is.optionalText,
-    endpoint: is.text,
-    backendHash: is.optionalText,
-    serials: { ...is.optionalTexts, omitEmpty: true },
-    clusterId: is.optionalText,
-    epoch: is.optionalInteger,
-  }),
+  servers: serverList,
   revoked: is.texts,
+  former: { ...serverList, optional: true, omitEmpty: true },
+  left: { ...is.optionalFlag, omitEmpty: true },
 };
 
 export class IslandFile implements IslandListStore {
@@ -95,9 +101,13 @@ function readList(file: string): IslandList {
 
 function parseList(text: string): IslandList {
   const json: unknown = JSON.parse(text);
-  const { servers, revoked } = isJsonObject(json) ? json : ({} as is.Json);
+  const { servers, revoked, former = [], left } = isJsonObject(json) ? json : ({} as is.Json);
   if (!Array.isArray(servers)) throw new Error('"servers" must be a list');
-  const list = { servers: [], revoked: serialsIn(revoked, "revoked") };
+  if (!Array.isArray(former)) throw new Error('"former" must be a list');
+  const list: IslandList = {
+    ...{ servers: [], revoked: serialsIn(revoked, "revoked"), left: left === true },
+    former: former.map(parseServer),
+  };
   return servers.map(parseServer).reduce(withServer, list);
 }
 
@@ -117,6 +127,8 @@ function parseServer(entry: unknown): ListedServer {
     ...{ endpoint, epoch, backendHash: text("backend_hash"), clusterId: text("cluster_id") },
     name: name === undefined ? undefined : checkIslandName(name, "the name"),
     serials: serialsIn(json.serials, "serials"),
+    presented: serialsIn(json.presented, "presented"),
+    holdsCa: json.holds_ca === true,
   };
 }
 

@@ -40,6 +40,10 @@ export interface IslandsOptions {
   readonly join?: (name: string) => readonly string[];
   /** The `--island-name` of each server; default: none. */
   readonly name?: (server: string) => string | undefined;
+  /** The serials that each server presents; default: none. */
+  readonly presented?: (server: string) => readonly string[];
+  /** The backend hash of each server's store, asked at each start; default: `hashOf`. */
+  readonly hash?: (server: string) => string;
   /** For `bootstrapped`: the first two islands and the witness vote. */
   readonly witness?: boolean;
   /** The leader's lease; default 2 s, so a membership lasts 6 s. */
@@ -164,6 +168,7 @@ export class Islands extends IslandNetwork {
     const islandName = this.#options.name?.(name);
     const node = new ServerNode({
       ...(islandName === undefined ? {} : { islandName, islandList: this.list(name) }),
+      certificates: () => ({ presented: this.#options.presented?.(name) }),
       ...{ ...ports, fanOut, leaseMs, hooks: hooks?.(name) },
       ...{ self: endpointOf(name), join: join(name).map(endpointOf), nodeId: `node-${name}` },
     });
@@ -201,7 +206,10 @@ export class Islands extends IslandNetwork {
       ...{ defaultNamespace: "default", jsonBytesMax: 1024 * 1024, acquireBlockSeconds: 60 },
       ...{ defaultTtlSeconds: 300, maxTtlSeconds: 1_800 },
       ...this.#options.engine,
-      transactions: { ...this.#options.engine?.transactions, backendHash: hashOf(name) },
+      transactions: {
+        ...this.#options.engine?.transactions,
+        backendHash: (this.#options.hash ?? hashOf)(name),
+      },
       island: {
         ...{ node: life.node, peers, openWitness, fanOut, forgetIntervalMs: 300_000 },
         ...{ place: hashOf(name), isRestored: false, ...this.#options.island?.(name) },

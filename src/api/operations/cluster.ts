@@ -71,7 +71,19 @@ export const clusterCalls = plainOperations("cluster", {
       config,
       name,
       islands: { ...clusterStatus.islands, optional: true },
+      presented: is.optionalTexts,
+      holdsCa: is.optionalFlag,
+      revoked: is.optionalTexts,
     },
+  },
+
+  revoke: {
+    ...writing,
+    name: "tc.cluster.revoke",
+    path: "/v1/tc/cluster/revoke",
+    access: operatorPermissions,
+    request: { backendHash: is.optionalText, name: is.optionalText, serials: is.texts },
+    response: { revoked: is.texts },
   },
 
   leave: {

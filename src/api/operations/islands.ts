@@ -57,6 +57,10 @@ const standing: is.Fields<api.StoreStanding> = {
   inDoubt: is.count,
   held: is.optionalTexts,
   silentWitnesses: is.optionalTexts,
+  departures: {
+    ...is.listOf<api.Departure>({ backendHash: is.text, epoch: is.integer }),
+    optional: true,
+  },
   onlyJoins: is.optionalYes,
 };
 
@@ -79,6 +83,9 @@ export const clusterStatus = {
     open: is.count,
     inDoubt: is.count,
     lag: is.count,
+    copies: is.optionalTexts,
+    leaving: is.optionalYes,
+    refuses: is.optionalYes,
   }),
   witnesses: is.listOf<api.WitnessSighting>({
     store: is.text,
@@ -94,6 +101,7 @@ export const islandsStatus: is.Fields<api.IslandsStatus> = {
   leaderEndpoint: is.optionalText,
   term: is.optionalInteger,
   leaderExpiresAtMs: is.optionalMilliseconds,
+  left: { kind: "string", allowed: ["server", "island"] },
   members: is.texts,
   awaited: is.optionalTexts,
   retentionSeconds: is.optionalInteger,
@@ -214,6 +222,34 @@ export const islandCalls = plainOperations("islands", {
     noTimeout: true,
     request: { backendHash: is.optionalText },
     response: changed,
+  },
+
+  depart: {
+    ...changing,
+    name: "tc.cluster.depart",
+    verb: "make an island leave",
+    path: "/v1/tc/cluster/depart",
+    noTimeout: true,
+    request: { backendHash: is.optionalText, name: is.optionalText },
+    response: {
+      ...{ name, backendHash: is.optionalText, ...changed, isApart: is.flag },
+      ...{ revoked: is.texts, shared: is.texts, unproven: is.texts, unconfirmed: is.texts },
+      ...{ holdsCa: is.flag, isCaGone: is.flag },
+    },
+  },
+
+  recordDeparture: {
+    ...betweenServers,
+    name: "tc.departure",
+    path: "/v1/tc/departure",
+    access: operatorPermissions,
+    request: {
+      config,
+      backendHash: is.optionalText,
+      epoch: is.optionalInteger,
+      isFinal: is.optionalFlag,
+    },
+    response: { held: is.texts, isApart: is.flag },
   },
 
   recover: {

@@ -20,19 +20,19 @@ function labels(some: readonly Omit<Voter, "storeId">[], names: IslandNames): st
 
 /** The one thing that most needs an operator's attention, if any does. */
 export function adviceOf(status: IslandsStatus, names: IslandNames): string | undefined {
-  const { config, islands, members, selfEndpoint } = status;
+  const { config, islands, selfEndpoint } = status;
   if (selfEndpoint === undefined && config === undefined) {
     return "this server runs without --self, and so is no island of a cluster";
-  }
-  if (selfEndpoint && !members.includes(selfEndpoint)) {
-    return "this server has left the cluster; lockd tc join, or a restart, brings it back";
   }
   if (selfEndpoint === "" && islands.length === 0) {
     return "this is a standby; the server that owns its store knows the islands";
   }
+  if (status.left === "island") {
+    return "this island has left its cluster, and serves by itself until lockd tc join";
+  }
   const [problem] = islandProblems(status);
   if (problem !== undefined) return names.inText(`${problem.text}; ${problem.fix}`);
-  const holding = islands.filter(({ open, inDoubt }) => open + inDoubt > 0);
+  const holding = islands.filter(({ inDoubt }) => inDoubt > 0);
   if (holding.length === 0) return undefined;
   return `see lockd txn list --in-doubt on ${labels(holding, names)}`;
 }

@@ -3,7 +3,7 @@
  * the voter configuration that it knows, and its watermarks. All transitions are pure.
  */
 import { failure, type LockdError } from "../../api/errors.ts";
-import type { Marks, Vote, VoteRequest, VoterConfig } from "../../api/islands.ts";
+import type { Departure, Marks, Vote, VoteRequest, VoterConfig } from "../../api/islands.ts";
 import { noVote } from "./ballots.ts";
 import { bootstrapConfig, isAlone, isAmong, isVoting } from "./voters.ts";
 
@@ -26,6 +26,14 @@ export interface AcceptorState extends Marks {
   readonly pass: number;
   /** Votes of earlier passes were cast in another cluster, and count as absent. */
   readonly voidBefore: number;
+  /** The islands that were in an earlier configuration of this island, and are not in `config`. */
+  readonly removed?: readonly string[] | undefined;
+  /** The islands that are leaving this cluster for good, or have left it. */
+  readonly departures?: readonly Departure[] | undefined;
+  /** Unix seconds. This island has left a cluster, whose voters decide all older transactions. */
+  readonly leftAt?: number | undefined;
+  /** The island has left a cluster, and joins none until an operator says so. */
+  readonly isApart?: true | undefined;
 }
 
 export interface OpenOptions extends Pick<AcceptorState, "place" | "backendHash"> {
@@ -43,7 +51,8 @@ const blank = { votedEpoch: 0, next: noVote, joinsFrom: 0, votesFrom: 0, pass: 0
  * that it has cast, or shares them with its original, so it gets a new id and no vote.
  */
 export function openState(stored: AcceptorState | undefined, options: OpenOptions): AcceptorState {
-  const { place, backendHash, isRestored, isOnly, newId } = options;
+  const { place, backendHash, isRestored, newId } = options;
+  const isOnly = options.isOnly || stored?.isApart === true;
   const isKnown = stored?.place === place && stored.backendHash === backendHash && !isRestored;
   let state: AcceptorState = isKnown
     ? stored
@@ -95,7 +104,62 @@ export function applyConfig(state: AcceptorState, config: VoterConfig): Acceptor
   // A recovery that did not include this store may have decided against its votes.
   const isSurvivor = config.recoveredAt === config.epoch && isAmong(config.previous, state);
   const wasLost = isBeforeRecovery(known, config) && !isSurvivor;
-  return { ...(wasLost ? voidVotes(state) : state), config, next: noVote };
+  return withConfig(wasLost ? voidVotes(state) : state, config);
+}
+
+/** Removed islands that a store remembers. It tries to reach any others until the deadlines. */
+const removedMax = 64;
+
+function withConfig(state: AcceptorState, config: VoterConfig): AcceptorState {
+  const known = [...(state.removed ?? []), ...(state.config?.islands ?? [])];
+  const { islands } = config;
+  const removed = known.filter((hash) => !islands.includes(hash)).slice(-removedMax);
+  const next = {
+    ...state,
+    config,
+    next: noVote,
+    removed: removed.length > 0 ? removed : undefined,
+  };
+  return withDepartures(next, []);
+}
+
+/**
+ * Adds departures, and drops those that are void: the configuration that was to remove the island,
+ * or a later one, lists it. Returns the same object if nothing changes.
+ */
+export function withDepartures(state: AcceptorState, added: readonly Departure[]): AcceptorState {
+  const { config, departures: before = [] } = state;
+  const isVoid = ({ backendHash, epoch }: Departure): boolean =>
+    config === undefined || (config.epoch >= epoch && config.islands.includes(backendHash));
+  const all = [...before, ...added].sort((one, other) => one.epoch - other.epoch);
+  const latest = new Map(all.map((one) => [one.backendHash, one]));
+  const departures = [...latest.values()].filter((one) => !isVoid(one));
+  if (JSON.stringify(departures) === JSON.stringify(before)) return state;
+  return { ...state, departures };
+}
+
+/** True from the start of the island's departure on, also after its removal. */
+export function isLeaving({ departures = [] }: AcceptorState, hash: string | undefined): boolean {
+  return departures.some(({ backendHash }) => backendHash === hash);
+}
+
+/** True if the island has been removed, and is not to be added again when it responds. */
+export function hasDeparted(state: AcceptorState, backendHash: string): boolean {
+  return isLeaving(state, backendHash) && state.config?.islands.includes(backendHash) === false;
+}
+
+/**
+ * Makes an island that has left a cluster of its own. Its votes become void: as the only voter it
+ * would take whatever it has accepted for decided.
+ */
+export function setApart(
+  state: AcceptorState,
+  { newId, leftAt }: { readonly newId: string; readonly leftAt: number },
+): AcceptorState {
+  const config = bootstrapConfig([{ storeId: newId, backendHash: state.backendHash }]);
+  const alone = { ...withConfig(voidVotes(state), config), storeId: newId, votedEpoch: 1 };
+  const apart = { ...alone, departures: undefined, leftAt, isApart: true } as const;
+  return raiseWatermarks(apart, { joinsFrom: leftAt });
 }
 
 /** True if the voters of `newer` are not bound by what was accepted under `older`. */
@@ -136,7 +200,9 @@ export function joinCluster(
   if (state.votesFrom > invitation.votesFrom) {
     throw failure("txn_pending", "this island has forgotten transactions that the others have not");
   }
-  return raiseWatermarks({ ...voidVotes(state), storeId: newId, config, next: noVote }, invitation);
+  if (state.isApart === true) throw votersChanged(state, "has left a cluster, and stays apart");
+  const joined = { ...withConfig(voidVotes(state), config), storeId: newId, leftAt: undefined };
+  return raiseWatermarks(joined, invitation);
 }
 
 /**

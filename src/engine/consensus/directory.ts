@@ -13,6 +13,8 @@ export interface PeerStatus<Report extends StoreStanding = StoreStanding> {
   readonly seenAtMs: number;
   /** False if the last attempt failed. */
   readonly isReachable: boolean;
+  /** The endpoints at which the last poll found other stores with the same backend hash. */
+  readonly copies?: readonly string[] | undefined;
 }
 
 export interface Poll {
@@ -41,6 +43,8 @@ export class Directory {
   readonly #unreachableWitnesses = new Set<string>();
   /** The servers of `--join` that did not respond to the last poll. */
   awaited: readonly string[] = [];
+  /** The servers that refused this server's certificate in the last poll. */
+  refusing: readonly string[] = [];
   readonly #deps: Dependencies;
   readonly #own: RemoteIsland;
   /** By backend hash. */
@@ -138,7 +142,10 @@ export class Directory {
   endpointsOf(backendHash: string): readonly string[] {
     const seen = this.#islands.get(backendHash)?.report.endpoint;
     const registered = this.#deps.node.backends().get(backendHash) ?? [];
-    return [...new Set([...(seen === undefined ? [] : [seen]), ...registered])];
+    const known = [...new Set([...(seen === undefined ? [] : [seen]), ...registered])];
+    if (known.length > 0) return known;
+    const { former = [] } = this.#deps.node.islandList?.current ?? {};
+    return former.flatMap((one) => (one.backendHash === backendHash ? one.endpoint : []));
   }
 
   /** As `endpointsOf`, with the standbys, and without endpoints that another island has taken. */
@@ -163,6 +170,18 @@ export class Directory {
     return servers.filter((one) => one.backendHash === backendHash);
   }
 
+  /** For each unreachable island: the island of `present` that responds at its last endpoint. */
+  successorsAmong(present: readonly PolledIsland[]): ReadonlyMap<string, string> {
+    const { islands = [] } = this.#deps.acceptorState().config ?? {};
+    const absent = islands.filter((hash) => this.#islands.get(hash)?.isReachable !== true);
+    return new Map(
+      absent.flatMap((hash) => {
+        const other = present.find(({ endpoint }) => endpoint === this.endpointsOf(hash)[0]);
+        return other === undefined ? [] : [[hash, other.backendHash]];
+      }),
+    );
+  }
+
   /** Asks every known server for the acceptor state of its store. Never rejects. */
   async pollIslands(): Promise<Poll> {
     const { node, backendHash, acceptorState } = this.#deps;
@@ -173,6 +192,7 @@ export class Directory {
     ].sort();
     const responded = new Set<string>();
     const owners = new Map<string, string>();
+    const refusing: string[] = [];
     const ask = async (endpoint: string): Promise<readonly PolledIsland[]> => {
       try {
         const found = await (endpoint === node.self
@@ -181,6 +201,7 @@ export class Directory {
         responded.add(endpoint);
         return [this.noteIsland({ ...found, backendHash: found.backendHash ?? "", endpoint })];
       } catch (error) {
+        if ((error as { cause?: { by?: string } }).cause?.by === "them") refusing.push(endpoint);
         const isPassive = error instanceof LockdApiError && error.code === "node_passive";
         if (isPassive && error.leaderEndpoint) owners.set(endpoint, error.leaderEndpoint);
         else this.#deps.log("debug", "tc.island.silent", { endpoint, error: String(error) });
@@ -206,13 +227,14 @@ export class Directory {
     for (const [hash, seen] of this.#islands) {
       if (!byHash.has(hash)) this.#islands.set(hash, { ...seen, isReachable: false });
     }
+    this.refusing = refusing;
     this.awaited = node.join.filter((endpoint) => !responded.has(endpoint));
     return { islands, responded, servers };
   }
 
-  noteIsland(island: PolledIsland): PolledIsland {
+  noteIsland(island: PolledIsland, copies?: readonly string[]): PolledIsland {
     const seen = { report: island, seenAtMs: this.#deps.clock.wallMs(), isReachable: true };
-    this.#islands.set(island.backendHash, seen);
+    this.#islands.set(island.backendHash, { ...seen, copies });
     return island;
   }
 
@@ -226,12 +248,15 @@ export class Directory {
     const voter = same.find((island) => isAmong(voters, island));
     const one = own ?? voter ?? same.find(({ config }) => config !== undefined) ?? same[0];
     if (one === undefined || same.length === 1) return same;
-    if (same.some(({ storeId }) => storeId !== one.storeId)) {
+    const copies = same.flatMap(({ storeId, endpoint }) =>
+      storeId === one.storeId ? [] : endpoint,
+    );
+    if (copies.length > 0) {
       const endpoints = same.map(({ endpoint }) => endpoint).join(" ");
       const advice = "a store and its copy are both served; stop one";
       this.#deps.log("error", "tc.island.twice", { endpoints, advice });
     }
-    return [this.noteIsland(one)];
+    return [this.noteIsland(one, copies.length > 0 ? copies : undefined)];
   }
 
   /** Reads a witness's acceptor state; undefined if it does not respond. */

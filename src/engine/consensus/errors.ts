@@ -14,6 +14,11 @@ export function txnForgotten(txnId: string): LockdError {
   return failure("txn_not_found", `transaction ${txnId} is too old; its outcome is forgotten`);
 }
 
+export function txnOfFormerCluster(txnId: string): LockdError {
+  const detail = `transaction ${txnId} began before this island left its cluster; ask the others`;
+  return failure("txn_not_found", detail);
+}
+
 export function noLeader(): LockdError {
   return failure("tc_unavailable", "no leader is elected at the moment", { retryAfterMs: 1_000 });
 }

@@ -4,6 +4,7 @@
  */
 import { failure } from "../../api/errors.ts";
 import type * as api from "../../api/islands.ts";
+import { staysApart } from "../membership/dependencies.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Meter } from "../ports/metrics.ts";
 import type { IslandOptions } from "../ports/peers.ts";
@@ -11,9 +12,10 @@ import type { Random } from "../ports/random.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
 import { toSeconds } from "../time/seconds.ts";
 import { Acceptor, reportOf, UnlearnedVotes } from "./acceptor.ts";
-import { type AcceptorState, openState, raiseWatermarks } from "./acceptor-state.ts";
+import { type AcceptorState, isLeaving, openState, raiseWatermarks } from "./acceptor-state.ts";
 import { Admission, checkInvitation, recordCluster } from "./admission.ts";
 import { checkConfig } from "./checked-votes.ts";
+import { Departures } from "./departures.ts";
 import type { IslandServices } from "./dependencies.ts";
 import { Directory, type PeerStatus } from "./directory.ts";
 import { FailureDetector } from "./failure-detector.ts";
@@ -46,6 +48,8 @@ interface Dependencies {
   readonly retentionMs: number;
   readonly votes: VoteRecords;
   readonly transactions: IslandTransactions;
+  readonly leased: { distributedIds(nowMs: number): readonly string[] };
+  readonly keys: { nowMs(): number };
 }
 
 export class Island implements api.Islands {
@@ -62,6 +66,7 @@ export class Island implements api.Islands {
   readonly #reconciler: MembershipReconciler;
   readonly #admission: Admission;
   readonly #operator: OperatorChanges;
+  readonly #departures: Departures;
   readonly #ending = new AbortController();
   #acceptorState: AcceptorState | undefined;
   #running: Promise<void> | undefined;
@@ -95,13 +100,20 @@ export class Island implements api.Islands {
     };
     this.#services = services;
     this.#txns = transactions;
-    const directory = new Directory(services, this);
+    const directory = new Directory(services, {
+      vote: (request) => this.vote(request),
+      book: (request) => this.book(request),
+      standing: (request) => this.#report(request),
+      admit: (request) => this.admit(request),
+      close: (request) => this.close(request),
+    });
     const onOutdated = (): void => this.#reconciler.onOutdated();
     const proposer = new Proposer({ ...services, directory, onOutdated });
     const reconfigurer = new Reconfigurer({ ...services, directory, proposer });
     const reconciler = new MembershipReconciler({
       ...{ ...services, directory, proposer, reconfigurer },
       addWitness: (config) => this.#operator.addWitness(config, options.witness),
+      departures: () => this.#departures,
     });
     this.directory = directory;
     this.proposer = proposer;
@@ -111,6 +123,11 @@ export class Island implements api.Islands {
     this.#reconciler = reconciler;
     this.#admission = new Admission(services, () => transactions.undecidedIds());
     this.#operator = new OperatorChanges({ ...services, directory, reconfigurer, reconciler });
+    this.#departures = new Departures({
+      ...{ ...services, directory, proposer, operator: this.#operator },
+      undecidedIds: () => transactions.undecidedIds(),
+      leasedIds: () => deps.leased.distributedIds(deps.keys.nowMs()),
+    });
   }
 
   /** Aborted when the engine closes. */
@@ -121,6 +138,11 @@ export class Island implements api.Islands {
   /** The newest voter configuration that this store knows; undefined before it is in a cluster. */
   get config(): api.VoterConfig | undefined {
     return this.#services.acceptorState().config;
+  }
+
+  /** When this island left a cluster, unless it has joined one since. */
+  get leftAt(): number | undefined {
+    return this.#services.acceptorState().leftAt;
   }
 
   /** True if this server's decisions may reach further than its own store. */
@@ -144,11 +166,13 @@ export class Island implements api.Islands {
       const reason = isRestored ? "it was restored" : `it was at ${before.place}`;
       log("warn", "tc.vote.lost", { reason, advice: "the other voters admit it anew" });
     }
+    if (acceptorState.isApart === true && !node.isInvitedBack) await node.setApart();
     const active = {
       backendHash,
       records: acceptor.votes.records,
       storeId: () => this.#services.acceptorState().storeId,
       status: () => islandsStatus(this.#services, this),
+      rejoin: () => this.#departures.rejoin(),
     };
     const onChange = (): void => {
       this.#reconciler.wake();
@@ -179,17 +203,26 @@ export class Island implements api.Islands {
     return page;
   }
 
-  async standing({ withHeld }: api.StandingRequest): Promise<api.StoreStanding> {
+  /** An island that is apart does not respond, so that not even an older server invites it. */
+  standing(request: api.StandingRequest): Promise<api.StoreStanding> {
+    return this.options.node.isApart ? Promise.reject(staysApart()) : this.#report(request);
+  }
+
+  async #report({ withHeld }: api.StandingRequest): Promise<api.StoreStanding> {
     const held = withHeld === true ? await this.#txns.undecidedIds() : undefined;
     const name = this.options.node.islandName;
     const counts = { name, open: this.#open, inDoubt: this.#txns.inDoubtCount(), held };
     const { silentWitnesses } = this.directory;
     const onlyJoins = this.options.onlyJoins || undefined;
-    return { ...reportOf(this.#services.acceptorState()), ...counts, silentWitnesses, onlyJoins };
+    const acceptorState = this.#services.acceptorState();
+    const { departures = [] } = acceptorState;
+    return { ...reportOf(acceptorState), ...counts, silentWitnesses, onlyJoins, departures };
   }
 
   async admit(request: api.AdmitRequest): Promise<api.StoreStanding> {
     if (this.#services.acceptorState().config === undefined) {
+      // The list may still name a removed island, which an empty store would wait for.
+      await this.#services.node.recordServers(checkConfig(request.config), []);
       await checkInvitation(this.directory, checkConfig(request.config));
     }
     await recordCluster(this.#services, this.directory, checkConfig(request.config));
@@ -220,6 +253,14 @@ export class Island implements api.Islands {
   async recover(request: api.RecoverRequest): Promise<api.RecoverResult> {
     return this.#operator.recover(request);
   }
+
+  async depart(request: api.DepartRequest): Promise<api.DepartResult> {
+    return this.#departures.depart(request);
+  }
+
+  async recordDeparture(request: api.DepartureRequest): Promise<api.DepartureResult> {
+    return this.#departures.record(request);
+  }
 }
 
 function notStarted(): never {
@@ -231,7 +272,8 @@ function islandsStatus(deps: IslandServices, { directory, proposer }: Island): a
   const { node, backendHash: own } = deps;
   const { config, joinsFrom, votesFrom } = deps.acceptorState();
   const leader = node.liveLeader();
-  const reachable = [...directory.islands].filter(([, seen]) => seen.isReachable);
+  // The last poll of an island that has just left may still show its former cluster.
+  const reachable = [...directory.islands].filter(([, seen]) => seen.isReachable && !node.isApart);
   const hashes = new Set([...(config?.islands ?? []), ...reachable.map(([hash]) => hash)]);
   const islands = [...hashes].map((backendHash): api.IslandSighting => {
     const seen = directory.islands.get(backendHash);
@@ -241,7 +283,12 @@ function islandsStatus(deps: IslandServices, { directory, proposer }: Island): a
     const name = directory.islandName(backendHash);
     const address = { backendHash, name, endpoint, endpoints: directory.serversOf(backendHash) };
     const lag = proposer.lagOf(backendHash);
-    return { ...address, ...sightingOf(config, voter, seen), open, inDoubt, lag };
+    const troubles = {
+      copies: seen?.isReachable ? seen.copies : undefined,
+      leaving: isLeaving(deps.acceptorState(), backendHash) || undefined,
+      refuses: address.endpoints.some((one) => directory.refusing.includes(one)) || undefined,
+    };
+    return { ...address, ...sightingOf(config, voter, seen), open, inDoubt, lag, ...troubles };
   });
   const witnesses = (config?.voters ?? []).flatMap((voter): api.WitnessSighting[] => {
     const { store } = voter;
@@ -260,6 +307,7 @@ function islandsStatus(deps: IslandServices, { directory, proposer }: Island): a
     leaderEndpoint: leader?.endpoint,
     term: leader?.term,
     leaderExpiresAtMs: leader?.expiresAtMs,
+    left: node.isApart ? "island" : node.hasLeft ? "server" : undefined,
     members: node.liveMembers(),
     awaited: directory.awaited,
     retentionSeconds: toSeconds(deps.retentionMs),

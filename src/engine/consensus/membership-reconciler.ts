@@ -8,7 +8,13 @@ import type * as api from "../../api/islands.ts";
 import { Mutex } from "../membership/loop.ts";
 import { type Monotonic, pause } from "../ports/clock.ts";
 import { withServer } from "../ports/island-list.ts";
-import { abandonBootstrap, applyConfig, raiseWatermarks } from "./acceptor-state.ts";
+import {
+  abandonBootstrap,
+  applyConfig,
+  hasDeparted,
+  raiseWatermarks,
+  withDepartures,
+} from "./acceptor-state.ts";
 import { invite } from "./admission.ts";
 import type { IslandServices, PolledIsland } from "./dependencies.ts";
 import type { Poll } from "./directory.ts";
@@ -33,11 +39,13 @@ const witnessPollMs = 60_000;
 
 interface Dependencies
   extends Pick<IslandServices, "random" | "fanOut" | "forgetIntervalMs" | "ended" | "log">,
+    Pick<IslandServices, "backendHash">,
     WatermarkDependencies {
   readonly proposer: Proposer;
   readonly reconfigurer: Reconfigurer;
   /** Names this server's configured witness as a voter, if that is due; true if it did. */
   addWitness(config: api.VoterConfig): Promise<boolean>;
+  departures(): { finishOwn(config: api.VoterConfig): Promise<void>; rejoin(): Promise<void> };
 }
 
 export class MembershipReconciler {
@@ -95,9 +103,9 @@ export class MembershipReconciler {
     if (isDue) this.#witnessesDueAt = this.#later(Math.min(forgetIntervalMs, witnessPollMs));
     const learn = (seen: api.StoreStanding | undefined) =>
       acceptor.change(undefined, (now) => {
-        const { config, votesFrom = 0 } = seen ?? {};
+        const { config, votesFrom = 0, departures = [] } = seen ?? {};
         if (config === undefined || config.clusterId !== now.config?.clusterId) return now;
-        return raiseWatermarks(applyConfig(now, config), { votesFrom });
+        return raiseWatermarks(withDepartures(applyConfig(now, config), departures), { votesFrom });
       });
     const poll = await directory.pollIslands();
     for (const island of poll.islands) await learn(island);
@@ -136,13 +144,22 @@ export class MembershipReconciler {
   /** True if something is unfinished. */
   async #round(): Promise<boolean> {
     const { acceptorState, node, acceptor, ended } = this.#deps;
+    if (node.isInvitedBack) await this.#deps.departures().rejoin();
     const poll = await this.poll();
     const { config, votesFrom } = acceptorState();
     if (config === undefined) return this.#bootstrap(poll);
     if (await this.#abandonLostBootstrap(config)) return true;
     if (votesFrom > this.#deletedBelow) await acceptor.votes.deleteOlder(votesFrom, ended);
     this.#deletedBelow = votesFrom;
-    const members = poll.islands.filter((one) => one.config?.clusterId === config.clusterId);
+    const isGone = ({ backendHash }: { backendHash: string }) =>
+      hasDeparted(acceptorState(), backendHash);
+    if (isGone(this.#deps)) {
+      await this.#startVoters(config, false);
+      await this.#deps.departures().finishOwn(config);
+      return true;
+    }
+    const isOurs = (one: PolledIsland): boolean => one.config?.clusterId === config.clusterId;
+    const members = poll.islands.filter((one) => isOurs(one) && !isGone(one));
     const isFirst = members[0]?.endpoint === node.self;
     if (await this.#startVoters(config, isFirst)) return true;
     // Only the server with the setting knows the witness, so it acts even if it is not the first.
@@ -153,7 +170,7 @@ export class MembershipReconciler {
       this.wake();
       return true;
     }
-    const others = poll.islands.filter((one) => !members.includes(one));
+    const others = poll.islands.filter((one) => !isOurs(one));
     if (!isFirst) return others.length > 0;
     if (
       (await this.#endAbandonedChange(config)) ||
@@ -286,7 +303,8 @@ export class MembershipReconciler {
     const returned = [...this.#deps.directory.islands.values()]
       .filter(({ isReachable, report }) => isReachable && endpoints.includes(report.endpoint))
       .filter(({ report }) => report.config?.clusterId === config.clusterId)
-      .map(({ report }) => report);
+      .map(({ report }) => report)
+      .filter(({ backendHash }) => !hasDeparted(this.#deps.acceptorState(), backendHash));
     // If this store is emptied later, only the list shows that this island is not alone.
     for (const { endpoint, name } of newcomers) {
       await node.islandList?.change((list) => withServer(list, { endpoint, name }));
@@ -336,7 +354,12 @@ export class MembershipReconciler {
       return seen?.isReachable === true ? { storeId: seen.report.storeId, store } : [];
     });
     const islands = members.map(({ storeId, backendHash }) => ({ storeId, backendHash }));
-    const voters = dueVoters(config, [...islands, ...witnesses]);
+    // A copy that is served beside its original must not take the original's vote.
+    if (directory.islands.get(this.#deps.backendHash)?.copies !== undefined) {
+      if (!isAmong(config.voters, this.#deps.acceptorState())) return false;
+    }
+    const successors = directory.successorsAmong(members);
+    const voters = dueVoters(config, [...islands, ...witnesses], successors);
     if (isSameVoters(voters, config.voters)) return false;
     await reconfigurer.change(config, { voters });
     return true;

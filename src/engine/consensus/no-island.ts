@@ -18,7 +18,7 @@ export const noCluster: Cluster = {
   members: async () => ({ endpoints: [], updatedAtMs: undefined, ...nobody }),
   registry: async () => ({ backends: [], updatedAtMs: undefined }),
   ...{ announce: refuse, leave: refuse, leader: refuse, register: refuse, unregister: refuse },
-  ...{ acquireLead: refuse, renewLead: refuse, releaseLead: refuse },
+  ...{ acquireLead: refuse, renewLead: refuse, releaseLead: refuse, revoke: refuse },
 };
 
 export function noIslands(backendHash: string, votes: VoteRecords): Islands {
@@ -38,5 +38,6 @@ export function noIslands(backendHash: string, votes: VoteRecords): Islands {
     },
     ...{ vote: refuse, book: refuse, standing: refuse, admit: refuse, close: refuse },
     ...{ nameVoters: refuse, remove: refuse, recover: refuse },
+    ...{ depart: refuse, recordDeparture: refuse },
   };
 }

@@ -49,7 +49,7 @@ export class OperatorChanges {
       const isSame = config.named === true && isSameVoters(voters, config.voters);
       // An unfinished reconfiguration would replace these voters after the response.
       if (isSame && !this.#deps.reconfigurer.isChanging(config)) return { config };
-      return this.#change(config, { voters, named: true });
+      return this.change(config, { voters, named: true });
     });
   }
 
@@ -59,10 +59,10 @@ export class OperatorChanges {
    */
   async addWitness(config: api.VoterConfig, store: string | undefined): Promise<boolean> {
     if (store === undefined || config.named === true || config.voters.length > 1) return false;
-    const islands = this.#stores(config).filter((one) => one.store === undefined);
+    const islands = this.stores(config).filter((one) => one.store === undefined);
     if (islands.length < 2) return false;
     const voters = [...islands.slice(0, 2), await this.#voter(config, { store })];
-    await this.#change(config, { voters, named: true });
+    await this.change(config, { voters, named: true });
     return true;
   }
 
@@ -77,11 +77,13 @@ export class OperatorChanges {
         throw invalid(`${name} answers at ${seen.report.endpoint}; stop it first`);
       }
       if (config.named === true && config.voters.some((one) => one.backendHash === backendHash)) {
-        throw invalid(`${name} is a named voter; name the voters without it first`);
+        throw invalid(
+          `${name} is a named voter; name the voters without it first, or use \`lockd tc leave\``,
+        );
       }
       const islands = config.islands.filter((hash) => hash !== backendHash);
-      const voters = dueVoters({ ...config, islands }, this.#stores(config));
-      const result = isIsland ? await this.#change(config, { islands, voters }) : { config };
+      const voters = dueVoters({ ...config, islands }, this.stores(config));
+      const result = isIsland ? await this.change(config, { islands, voters }) : { config };
       await node.forget(backendHash);
       return result;
     });
@@ -104,7 +106,7 @@ export class OperatorChanges {
         if (await reconfigurer.forceBlockedChange(config)) return undefined;
         throw failure("tc_voters_present", `${voting.map(nameOf).join(", ")} still vote`);
       }
-      const survivors = this.#stores(config);
+      const survivors = this.stores(config);
       const known = await this.#heldOutcomes(config, survivors);
       const inDoubt = [...known].filter(([txnId, state]) => !state && !chosen.has(txnId));
       if (inDoubt.length > 0)
@@ -165,7 +167,7 @@ export class OperatorChanges {
   }
 
   /** The islands and witnesses of this cluster that respond, under their current store ids. */
-  #stores(config: api.VoterConfig): readonly api.Voter[] {
+  stores(config: api.VoterConfig): readonly api.Voter[] {
     const urls = new Set(
       [...config.voters, ...config.previous].flatMap(({ store }) => store ?? []),
     );
@@ -186,7 +188,7 @@ export class OperatorChanges {
     if ((backendHash === "") === (url === ""))
       throw invalid("a voter has a backend hash or a store");
     if (url === "") {
-      const known = [...this.#stores(config), ...config.voters];
+      const known = [...this.stores(config), ...config.voters];
       const voter = known.find((one) => isSameAddress(one, { backendHash }));
       if (voter !== undefined) return voter;
       const why = config.islands.includes(backendHash) ? "does not answer" : "is not known";
@@ -204,7 +206,8 @@ export class OperatorChanges {
     return { storeId: report.storeId, store };
   }
 
-  async #change(config: api.VoterConfig, change: ConfigChange): Promise<api.ConfigResult> {
+  /** @throws tc_unavailable, also if another change has won */
+  async change(config: api.VoterConfig, change: ConfigChange): Promise<api.ConfigResult> {
     const next = await this.#deps.reconfigurer.change(config, change);
     const wanted = { ...config, ...change };
     const isOurs =
@@ -220,6 +223,11 @@ export class OperatorChanges {
     if (leader === undefined) throw noLeader();
     const { isSelf, endpoint } = leader;
     if (!isSelf && !this.#deps.directory.isOutsideClusterAt(endpoint)) throw notLeader(endpoint);
+    return this.exclusively(change);
+  }
+
+  /** Runs a change after a fresh poll, while this island's reconciler waits. */
+  exclusively<Result>(change: (config: api.VoterConfig) => Promise<Result>): Promise<Result> {
     return this.#deps.reconciler.mutex.run(async () => {
       await this.#deps.reconciler.poll(true);
       const { config } = this.#deps.acceptorState();

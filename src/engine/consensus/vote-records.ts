@@ -15,7 +15,7 @@ import type { Records } from "../records/records.ts";
 import { scanPages } from "../store-failure.ts";
 import type { AcceptorState } from "./acceptor-state.ts";
 import { noVote } from "./ballots.ts";
-import { txnForgotten } from "./errors.ts";
+import { txnForgotten, txnOfFormerCluster } from "./errors.ts";
 import { isOlder } from "./txn-ids.ts";
 
 /** Under `.lockd/`, so that backups leave them out: a vote must never exist twice. */
@@ -127,6 +127,7 @@ export class VoteRecords {
       const acceptorState = this.acceptorState(view);
       if (acceptorState !== undefined && isOlder(txnId, acceptorState.votesFrom))
         throw txnForgotten(txnId);
+      if (isOlder(txnId, acceptorState?.leftAt ?? 0)) throw txnOfFormerCluster(txnId);
       return { kind: "keep", result: acceptorState && this.vote(view, acceptorState, txnId).told };
     });
   }

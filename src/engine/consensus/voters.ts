@@ -79,17 +79,54 @@ export function isSameAddress(one: Omit<Voter, "storeId">, other: Omit<Voter, "s
 
 /**
  * The voters that the cluster should have, given its stores that respond. An unreachable voter
- * keeps its vote, and a voter with a new store id replaces its former self.
+ * keeps its vote, and a voter with a new store id replaces its former self. `successors` maps the
+ * hash of an unreachable island to that of the island at its endpoint, which takes over its vote.
  */
-export function dueVoters(config: VoterConfig, present: readonly Voter[]): readonly Voter[] {
+export function dueVoters(
+  config: VoterConfig,
+  present: readonly Voter[],
+  successors: ReadonlyMap<string, string> = new Map(),
+): readonly Voter[] {
+  const heirs = present.filter((one) => !config.voters.some((voter) => isSameAddress(one, voter)));
+  const heirOf = ({ backendHash = "" }: Omit<Voter, "storeId">): Voter | undefined =>
+    heirs.find((one) => isSameAddress(one, { backendHash: successors.get(backendHash) ?? "" }));
   const current = (address: Omit<Voter, "storeId">): Voter | undefined => {
     const voter = config.voters.find((one) => isSameAddress(one, address));
     // A copy that responds beside its original does not replace it.
     if (voter !== undefined && isAmong(present, voter)) return voter;
     return present.find((one) => isSameAddress(one, address)) ?? voter;
   };
-  if (config.named === true) return config.voters.map((voter) => current(voter) ?? voter);
-  return oddCount(config.islands.flatMap((backendHash) => current({ backendHash }) ?? []));
+  const addresses =
+    config.named === true ? config.voters : config.islands.map((backendHash) => ({ backendHash }));
+  const voters = new Set<Voter>();
+  for (const address of addresses) {
+    const [own, heir] = [current(address), heirOf(address)];
+    const voter = own && heir && !voters.has(heir) ? heir : own;
+    if (voter !== undefined) voters.add(voter);
+  }
+  return oddCount([...voters]);
+}
+
+/**
+ * The change that removes an island. Its vote passes to an island of `present` that has none, or
+ * one more voter goes: an unreachable one if possible, else a witness, else the last.
+ */
+export function withoutIsland(
+  config: VoterConfig,
+  backendHash: string,
+  present: readonly Voter[],
+): ConfigChange {
+  const islands = config.islands.filter((hash) => hash !== backendHash);
+  const voters = config.voters.filter((one) => one.backendHash !== backendHash);
+  if (voters.length === config.voters.length) return { islands };
+  const hasNoVote = (one: Voter): boolean =>
+    one.store === undefined && !config.voters.some((voter) => isSameAddress(one, voter));
+  const heir = present.find(hasNoVote);
+  if (heir !== undefined) return { islands, voters: [...voters, heir] };
+  const rank = (one: Voter): number => (isAmong(present, one) ? Number(Boolean(one.store)) : 2);
+  const rest = voters.toSorted((one, other) => rank(one) - rank(other)).slice(0, -1);
+  // A single voter is not what an operator has chosen, so lockd chooses again from here on.
+  return { islands, voters: rest, named: rest.length > 1 ? config.named : undefined };
 }
 
 export function isSameVoters(one: readonly Voter[], other: readonly Voter[]): boolean {

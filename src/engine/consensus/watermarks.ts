@@ -45,7 +45,9 @@ export async function advanceWatermark(
   const watermark = Math.max(atLeast, latestWatermark(deps) - skew);
   if (watermark <= deps.acceptorState().votesFrom) return;
   // A registered backend that is not an island is an external resource manager.
-  const external = [...deps.node.backends().keys()].filter((hash) => !directory.islands.has(hash));
+  const { removed = [] } = deps.acceptorState();
+  const isExternal = (hash: string) => !directory.islands.has(hash) && !removed.includes(hash);
+  const external = [...deps.node.backends().keys()].filter(isExternal);
   const close = async (backendHash: string): Promise<readonly string[]> => {
     const name = nameOf({ backendHash });
     return await directory

@@ -3,7 +3,7 @@ import { failure, LockdApiError } from "../../api/errors.ts";
 import { errorInfo } from "../../api/last-error.ts";
 import type { PlainOperation } from "../../api/operations/operation.ts";
 import type { Clock } from "../ports/clock.ts";
-import type { IslandListStore } from "../ports/island-list.ts";
+import type { IslandListStore, ListedServer } from "../ports/island-list.ts";
 import type { FanOutSettings, Peers } from "../ports/peers.ts";
 import type { Random } from "../ports/random.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
@@ -24,6 +24,8 @@ export interface ClusterOptions {
   readonly join: readonly string[];
   readonly islandName?: string | undefined;
   readonly islandList?: IslandListStore | undefined;
+  /** What this server's certificates are now; undefined without mTLS. */
+  readonly certificates?: (() => Pick<ListedServer, "presented" | "holdsCa">) | undefined;
   /** From the server's certificate; undefined without mTLS. */
   readonly nodeId: string | undefined;
   readonly fanOut: FanOutSettings;
@@ -59,4 +61,11 @@ export function callPeer<Request, Result>(
 export function reasonOf(error: unknown): string {
   if (error instanceof LockdApiError) return `status ${error.status}: ${error.code}`;
   return errorInfo(error).message;
+}
+
+export function staysApart(): Error {
+  return failure(
+    "tc_unavailable",
+    "this island has left its cluster for good; see `lockd tc join`",
+  );
 }

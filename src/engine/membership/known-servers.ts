@@ -1,6 +1,11 @@
 /** Keeps a server's list of islands in step with the voter configuration. Pure. */
 import type { VoterConfig } from "../../api/islands.ts";
-import { type IslandList, type ListedServer, withServer } from "../ports/island-list.ts";
+import {
+  type IslandList,
+  type ListedServer,
+  withFormer,
+  withServer,
+} from "../ports/island-list.ts";
 
 /**
  * Lists those of the servers in `seen` whose islands `config` names, and drops the servers of
@@ -26,8 +31,11 @@ export function withConfig(
   const isNameRemoved = (name: string | undefined): boolean =>
     removed.some((one) => one.name === name) &&
     !next.servers.some((one) => one.name === name && isNamed(one));
-  const servers = next.servers.filter((one) =>
-    one.backendHash === undefined ? !isNameRemoved(one.name) : !removed.includes(one),
-  );
-  return { ...next, servers };
+  const standbys = next.servers
+    .filter((one) => one.backendHash === undefined && isNameRemoved(one.name))
+    .map((one) => ({
+      ...one,
+      backendHash: removed.find(({ name }) => name === one.name)?.backendHash,
+    }));
+  return withFormer(next, [...removed, ...standbys]);
 }

@@ -29,7 +29,9 @@ export interface MembershipHost {
   /** Called when the members, or `isComplete`, may have changed. */
   changed(): void;
   /** Called with each response to an announcement. */
-  onResponse(response: api.AnnounceResult): void;
+  onResponse(endpoint: string, response: api.AnnounceResult): void;
+  /** True while this server contacts no other, as its island has left the cluster for good. */
+  isApart(): boolean;
 }
 
 type Dependencies = Pick<
@@ -205,6 +207,12 @@ export class Membership {
     await this.#notifyLeave(pending, this.#deps.ended);
   }
 
+  /** Forgets all other servers, and is a member again: of a cluster without them. */
+  startAfresh(): void {
+    for (const known of [this.#leases, this.#former, this.#responses]) known.clear();
+    this.#rejoin();
+  }
+
   get #nowMs(): number {
     return this.#deps.clock.monotonicMs();
   }
@@ -262,6 +270,7 @@ export class Membership {
   }
 
   #contacts(): readonly string[] {
+    if (this.#host.isApart()) return [];
     const known = [...this.#live(this.#leases), ...this.#live(this.#former)];
     return this.#others([
       ...this.#deps.join,
@@ -282,7 +291,8 @@ export class Membership {
   /** Never rejects. */
   #announce(endpoint: string): Promise<void> {
     const { self, ownership, telemetry, ended } = this.#deps;
-    if (this.#mode !== "member" || endpoint === self) return Promise.resolve();
+    const isSilent = this.#mode !== "member" || this.#host.isApart();
+    if (isSilent || endpoint === self) return Promise.resolve();
     const running = this.#inFlight.get(endpoint);
     if (running !== undefined) return running;
     const { island } = ownership.store ?? {};
@@ -294,7 +304,7 @@ export class Membership {
       .then(
         (response) => {
           this.#onResponse(endpoint, endpointList(response.endpoints));
-          this.#host.onResponse(response);
+          this.#host.onResponse(endpoint, response);
         },
         (error: unknown) => {
           const level = this.#failing.has(endpoint) || ended.aborted ? "debug" : "warn";

@@ -4,7 +4,7 @@ import { createHash } from "node:crypto";
 import type * as api from "../../api/cluster.ts";
 import { endpointList, endpointRule, normalEndpoint } from "../../api/endpoints.ts";
 import { failure } from "../../api/errors.ts";
-import type { VoterConfig } from "../../api/islands.ts";
+import type { DepartRequest, Revocation, VoterConfig } from "../../api/islands.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import { within } from "../ports/clock.ts";
 import type { IslandListStore, ListedServer } from "../ports/island-list.ts";
@@ -14,12 +14,14 @@ import {
   leaderLeaseMsMin,
   type NodeServices,
   reasonOf,
+  staysApart,
 } from "./dependencies.ts";
 import { Election } from "./election.ts";
 import { withConfig } from "./known-servers.ts";
 import { Membership } from "./membership.ts";
 import { OwnedStore, Ownership } from "./owned-store.ts";
 import { Registry } from "./registry.ts";
+import { Revocations } from "./revocation.ts";
 
 /** The longest that a stop waits for the other servers. */
 const stopWaitMsMax = 2_000;
@@ -39,6 +41,10 @@ export class ServerNode implements ClusterNode {
   readonly #membership: Membership;
   readonly #election: Election;
   readonly #registry: Registry;
+  readonly #revocations: Revocations;
+  /** By endpoint: the last responses of the servers that are not in the list of islands. */
+  readonly #unrecorded = new Map<string, api.AnnounceResult>();
+  #isApart: boolean;
   #started: Promise<{ readonly hasJoined: boolean }> | undefined;
   #stopped: Promise<void> | undefined;
   #listener: (() => void) | undefined;
@@ -63,10 +69,18 @@ export class ServerNode implements ClusterNode {
     const digest = createHash("sha256").update(options.self).digest("hex");
     const changed = (): void => this.#changed();
     this.#identity = options.nodeId ?? digest;
+    this.#isApart = options.islandList?.current.left === true && !this.isInvitedBack;
+    this.#revocations = new Revocations(deps);
     this.#registry = new Registry(deps, () => this.liveMembers());
     this.#membership = new Membership(deps, this.#identity, {
       islandEndpoints: () => [...this.join, ...this.#islandEndpoints()],
-      onResponse: (response) => this.#learnFromOwner(response),
+      onResponse: (endpoint, response) => {
+        this.#learnFrom(endpoint, response).catch((error: unknown) => {
+          const fields = { error: reasonOf(error) };
+          deps.telemetry.warn("tc.cluster.store", "tc.islands_file.failed", fields);
+        });
+      },
+      isApart: () => this.#isApart,
       changed,
     });
     this.#election = new Election(deps, options.nodeId ?? `tc-${digest.slice(0, 16)}`, {
@@ -77,17 +91,65 @@ export class ServerNode implements ClusterNode {
   }
 
   get join(): readonly string[] {
-    const listed = this.islandList?.current.servers.map(({ endpoint }) => endpoint) ?? [];
-    if (listed.length === 0) return this.#deps.join;
-    return [...new Set([...this.#deps.join, ...listed, this.self])].sort();
+    if (this.#isApart) return [this.self];
+    const { servers = [], former = [] } = this.islandList?.current ?? {};
+    if (servers.length === 0) return this.#deps.join;
+    const given = this.#deps.join.filter((one) => !former.some(({ endpoint }) => endpoint === one));
+    return [...new Set([...given, ...servers.map(({ endpoint }) => endpoint), this.self])].sort();
   }
 
   async recordServers(config: VoterConfig | undefined, seen: readonly ListedServer[]) {
     // A server that is alone writes no file, so that its store and its address can still move.
     const isAlone = this.join.length <= 1 && seen.every(({ endpoint }) => endpoint === this.self);
     await this.islandList?.change((list) =>
-      config === undefined ? list : withConfig(list, config, isAlone ? [] : seen),
+      config === undefined || list.left ? list : withConfig(list, config, isAlone ? [] : seen),
     );
+    // A server's first response usually comes before it is listed.
+    for (const { endpoint } of this.islandList?.current.servers ?? []) {
+      const response = this.#unrecorded.get(endpoint);
+      if (response !== undefined) await this.#revocations.learn(endpoint, response);
+      this.#unrecorded.delete(endpoint);
+    }
+  }
+
+  get hasLeft(): boolean {
+    return this.#membership.hasLeft && this.#stopped === undefined && !this.#isApart;
+  }
+
+  get isApart(): boolean {
+    return this.#isApart;
+  }
+
+  get isInvitedBack(): boolean {
+    const { left = false, servers = [] } = this.islandList?.current ?? {};
+    return left && servers.some(({ endpoint }) => endpoint !== this.self);
+  }
+
+  async setApart(): Promise<void> {
+    if (!this.#isApart) {
+      this.#isApart = true;
+      await this.#withdraw("its island has left the cluster");
+      if (this.#stopped === undefined) this.#membership.startAfresh();
+    }
+    await this.islandList?.change((list) =>
+      list.left ? list : { servers: [], revoked: list.revoked, left: true },
+    );
+  }
+
+  async rejoin(): Promise<void> {
+    await this.islandList?.change((list) => ({ ...list, left: undefined }));
+    if (!this.#isApart) return;
+    this.#isApart = false;
+    if (this.#stopped === undefined) this.#membership.startAfresh();
+  }
+
+  planRevocation(island: DepartRequest, islands: readonly string[]): () => Promise<Revocation> {
+    const isOwn = island.backendHash === this.#deps.ownership.store?.island.backendHash;
+    return this.#revocations.plan(island, { islands, members: this.liveMembers(), isOwn });
+  }
+
+  revoke(request: api.RevokeRequest): Promise<api.RevokeResult> {
+    return this.#revocations.revoke(request);
   }
 
   /**
@@ -101,12 +163,7 @@ export class ServerNode implements ClusterNode {
 
   /** Steps down and leaves, waiting up to two seconds for the other servers. Never rejects. */
   stop(): Promise<void> {
-    const { clock, ended } = this.#deps;
-    // A server that failed to start may be a duplicate of a running one, and must not remove that
-    // one from the member lists.
-    const depart = () => this.#started && this.#membership.depart();
-    const notifyAll = () => Promise.all([this.#election.stepDown("the server stops"), depart()]);
-    this.#stopped ??= within(clock, stopWaitMsMax, notifyAll(), ended).then(() => this.abort());
+    this.#stopped ??= this.#withdraw("the server stops").then(() => this.abort());
     return this.#stopped;
   }
 
@@ -171,10 +228,16 @@ export class ServerNode implements ClusterNode {
     }
     const identity = identityOf(call);
     if (this.#stopped !== undefined) throw failure("tc_unavailable", "this server is stopping");
+    if (this.#isApart) {
+      // Only `lockd tc join` announces a server to itself.
+      if (identity !== this.#identity || endpoint !== this.self) throw staysApart();
+      await (this.#deps.ownership.store?.island ?? this).rejoin();
+    }
     const expiresAtMs = this.#membership.admit({ identity, endpoint });
     const { config, name, islands } = this.#status() ?? {};
     const named = name === undefined ? {} : { name, islands };
-    return { ...this.#membership.list(), expiresAtMs, config, ...named };
+    const { announced } = this.#revocations;
+    return { ...this.#membership.list(), expiresAtMs, config, ...named, ...announced };
   }
 
   async leave({ fanout }: api.LeaveRequest, call?: LockdCall): Promise<api.Members> {
@@ -230,16 +293,27 @@ export class ServerNode implements ClusterNode {
     return { hasJoined: (await responded) || needsNobody };
   }
 
-  /** A standby does not poll the islands, so it lists those that its store's owner knows. */
-  #learnFromOwner({ name, config, islands = [] }: api.AnnounceResult): void {
-    const { ownership, telemetry } = this.#deps;
-    if (name === undefined || name !== this.islandName || ownership.store !== undefined) return;
+  /** Steps down and notifies the members, waiting up to two seconds for them. Never rejects. */
+  #withdraw(reason: string): Promise<void> {
+    const { clock, ended } = this.#deps;
+    // A server that failed to start may be a duplicate of a running one, and must not remove that
+    // one from the member lists.
+    const notified = [this.#election.stepDown(reason), this.#started && this.#membership.depart()];
+    return within(clock, stopWaitMsMax, Promise.all(notified), ended);
+  }
+
+  async #learnFrom(endpoint: string, response: api.AnnounceResult): Promise<void> {
+    if (this.islandList === undefined) return;
+    const isListed = this.islandList.current.servers.some((one) => one.endpoint === endpoint);
+    if (isListed) await this.#revocations.learn(endpoint, response);
+    else this.#unrecorded.set(endpoint, response);
+    // A standby does not poll the islands, so it lists those that its store's owner knows.
+    const { name, config, islands = [] } = response;
+    if (name !== this.islandName || this.#deps.ownership.store !== undefined) return;
     const seen = islands.flatMap(({ name, backendHash, endpoints = [] }) =>
       endpointList(endpoints).map((endpoint) => ({ endpoint, name, backendHash })),
     );
-    this.recordServers(config, seen).catch((error: unknown) => {
-      telemetry.warn("tc.cluster.store", "tc.islands_file.failed", { error: reasonOf(error) });
-    });
+    await this.recordServers(config, seen);
   }
 
   #running(): Election {

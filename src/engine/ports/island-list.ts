@@ -11,6 +11,10 @@ export interface ListedServer {
   readonly backendHash?: string | undefined;
   /** The serials of the certificates that were issued to this server. */
   readonly serials?: readonly string[] | undefined;
+  /** The serials of the certificates that it has said it presents. Other servers may share them. */
+  readonly presented?: readonly string[] | undefined;
+  /** True if it has said that it has the CA's key. */
+  readonly holdsCa?: boolean | undefined;
   /**
    * A voter configuration that named `backendHash`. Servers set both, and drop the entry when a
    * later configuration of that cluster no longer names it.
@@ -24,6 +28,10 @@ export interface IslandList {
   readonly servers: readonly ListedServer[];
   /** The serials of revoked certificates. */
   readonly revoked: readonly string[];
+  /** The servers of removed islands, oldest first, so that their certificates can be revoked. */
+  readonly former?: readonly ListedServer[] | undefined;
+  /** True if this server's island has left its cluster. It stays apart until a server is listed. */
+  readonly left?: boolean | undefined;
 }
 
 export const emptyIslandList: IslandList = { servers: [], revoked: [] };
@@ -49,6 +57,17 @@ export function withServer(list: IslandList, server: ListedServer): IslandList {
   const after = { ...before, ...Object.fromEntries(provided), endpoint: server.endpoint, serials };
   const servers = [...list.servers.filter((one) => one !== before), after];
   return { ...list, servers: servers.sort((a, b) => (a.endpoint < b.endpoint ? -1 : 1)) };
+}
+
+const formerMax = 256;
+
+/** Moves these servers to `former`. */
+export function withFormer(list: IslandList, gone: readonly ListedServer[]): IslandList {
+  if (gone.length === 0) return list;
+  const servers = list.servers.filter(
+    (one) => !gone.some(({ endpoint }) => endpoint === one.endpoint),
+  );
+  return { ...list, servers, former: [...(list.former ?? []), ...gone].slice(-formerMax) };
 }
 
 /** For tests and the simulator. Give the same object to a restarted server. */

@@ -1,6 +1,6 @@
 /** The ports through which an island reaches other servers and witnesses. */
 import type { Cluster } from "../../api/cluster.ts";
-import type { IslandsStatus, VoterConfig } from "../../api/islands.ts";
+import type { DepartRequest, IslandsStatus, Revocation, VoterConfig } from "../../api/islands.ts";
 import type { PlainOperation } from "../../api/operations/operation.ts";
 import type { Records } from "../records/records.ts";
 import type { IslandListStore, ListedServer } from "./island-list.ts";
@@ -50,6 +50,8 @@ export interface ActiveIsland {
   readonly records: Records;
   storeId(): string;
   status(): IslandsStatus;
+  /** Lets an island that has left a cluster for good join one again. */
+  rejoin(): Promise<void>;
 }
 
 /** One server's part in membership, election and registry. It outlives the server's engines. */
@@ -63,10 +65,23 @@ export interface ClusterNode extends Cluster {
   readonly islandList: IslandListStore | undefined;
   /** Lists the servers whose islands `config` names, and drops removed ones. @throws its errors */
   recordServers(config: VoterConfig | undefined, seen: readonly ListedServer[]): Promise<void>;
+  /** True after `leave`, until the server announces itself again or stops. */
+  readonly hasLeft: boolean;
+  /** True from `setApart` to `rejoin`: the server ignores `--join`, and refuses other servers. */
+  readonly isApart: boolean;
+  /** True if an enrolment has listed other servers since `setApart`. */
+  readonly isInvitedBack: boolean;
+  /** @throws errors of the list, as does `rejoin` */
+  setApart(): Promise<void>;
+  rejoin(): Promise<void>;
+  /** Returns the function that revokes a removed island's certificates; `islands` remain. */
+  planRevocation(island: DepartRequest, islands: readonly string[]): () => Promise<Revocation>;
   /** Empty after this server has left. */
   liveMembers(): readonly string[];
   /** Undefined once the lease has run out, and after this server has left. */
   liveLeader(): Leader | undefined;
+  /** The term of the last leader that this server or its store has known; 0 before the first. */
+  lastTerm(): number;
   /** The registry: endpoints by backend hash. */
   backends(): ReadonlyMap<string, readonly string[]>;
   /** Unregisters all endpoints of a backend, on all members that respond. */

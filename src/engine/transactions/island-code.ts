@@ -12,8 +12,10 @@ import type { Telemetry } from "../ports/telemetry.ts";
 import type { TxnServices } from "./dependencies.ts";
 import { type ClusterReport, pollCluster } from "./explain/poll-cluster.ts";
 import { InDoubtResolver, type ResolverDependencies } from "./in-doubt-resolver.ts";
+import type { LeasedTxns } from "./txn-scope.ts";
 
 interface Dependencies extends ResolverDependencies, Pick<TxnServices, "votes"> {
+  readonly leased: LeasedTxns;
   readonly random: Random;
   readonly telemetry: Telemetry;
 }

@@ -169,10 +169,12 @@ export class Joining {
       (marker !== undefined && marker.expiresAtMs > nowMs) ||
       (isDistributed() && scope.closedError(view, txnId) !== undefined);
     if (!hasEnded || leased.expiresAtMs(txnId) > nowMs) {
+      if (isDistributed()) scope.refuseWhileLeaving(view, txnId, known);
       return { openness: "open", shared: isDistributed() };
     }
     // The new id is of the kind that the call names, or else of the old one's.
     const wanted = declared ?? isDistributed();
+    if (wanted) scope.refuseWhileLeaving(view, txnId, known);
     return { openness: "over", shared: wanted && votes.acceptorState(view) !== undefined };
   }
 
@@ -235,6 +237,7 @@ export class Joining {
       requireRights(caller, txnId, this.#rightsFor(txnId, known.record?.participants ?? []));
     }
     if (shared && !renewal) {
+      scope.refuseWhileLeaving(view, txnId, known);
       scope.refuseClosed(view, txnId);
       enlister.requireEnlisted({ ...record, caller });
     }

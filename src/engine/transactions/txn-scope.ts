@@ -2,6 +2,7 @@
 
 import { failure } from "../../api/errors.ts";
 import { BusyMap } from "../../platform/bytes/busy-map.ts";
+import { isLeaving } from "../consensus/acceptor-state.ts";
 import type { Island } from "../consensus/island.ts";
 import { isMintedBy, isOlder, mayBeMinted } from "../consensus/txn-ids.ts";
 import { isAlone, nameOf } from "../consensus/voters.ts";
@@ -84,6 +85,16 @@ export class TxnScope {
     return island()?.unlearned.isOverdue(txnId) ? conflict(txnId, "the votes are cast") : undefined;
   }
 
+  /** @throws txn_conflict for a distributed transaction that is new to an island that is leaving */
+  refuseWhileLeaving(view: View, txnId: string, { record }: StoredTxn): void {
+    const { votes, settings, leased } = this.#deps;
+    const acceptorState = votes.acceptorState(view);
+    if (acceptorState === undefined || !isLeaving(acceptorState, settings.backendHash)) return;
+    if (record?.state === "pending" || leased.expiresAtMs(txnId) > view.nowMs) return;
+    const detail = "this island is leaving its cluster, and joins no new transaction over islands";
+    throw failure("txn_conflict", detail);
+  }
+
   /** @throws txn_conflict */
   refuseClosed(view: View, txnId: string): void {
     const error = this.closedError(view, txnId);
@@ -123,6 +134,12 @@ export class LeasedTxns {
   isDistributed(txnId: string): boolean | undefined {
     const first = this.#keys.get(txnId)?.find(({ lease }) => lease.explicit);
     return first && first.lease.shared === true;
+  }
+
+  /** The distributed transactions that have a lease which has not expired. */
+  distributedIds(nowMs: number): readonly string[] {
+    const isLive = (txnId: string) => this.isDistributed(txnId) && this.expiresAtMs(txnId) > nowMs;
+    return [...this.#keys.keys()].filter(isLive);
   }
 
   /**

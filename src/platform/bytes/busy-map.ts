@@ -40,6 +40,10 @@ export class BusyMap<Key, Value> {
     this.#map.clear();
   }
 
+  keys(): IterableIterator<Key> {
+    return this.#map.keys();
+  }
+
   /** If the map is changed meanwhile, this may yield values that have been replaced or deleted. */
   values(): IterableIterator<Value> {
     return this.#map.values();

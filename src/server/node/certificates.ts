@@ -4,6 +4,8 @@
  */
 
 import { X509Certificate } from "node:crypto";
+import { existsSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { createSecureContext } from "node:tls";
 import type { Credentials } from "../../api/credentials.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
@@ -18,6 +20,7 @@ import {
   identityOf,
   mayBeUsedFor,
   rolesOf,
+  serialOf,
 } from "../../security/certificate.ts";
 import { alsoTrusting, credentialsOf, readCredentials } from "../../security/client-credentials.ts";
 import { readDenylist } from "../../security/denylist.ts";
@@ -31,6 +34,9 @@ import type { CertificateOptions, IslandSettings } from "./options.ts";
 
 const dayMs = 24 * 3_600_000;
 
+/** An island that leaves may itself request the revocation, and is to get the response. */
+const departedGraceMs = 1_000;
+
 const sys = "server.lifecycle.core";
 
 interface ExtraBundle {
@@ -43,6 +49,8 @@ export class ServerCertificates {
   readonly #telemetry: Telemetry;
   #bundle: ServerBundle;
   #deniedSerials: readonly string[];
+  /** From `islands.json`. */
+  #departedSerials: readonly string[] = [];
   #trustFiles: readonly TrustFile[] = [];
   #server: Pick<RunningServer, "useTls"> | undefined;
   #extra: ExtraBundle | undefined;
@@ -73,12 +81,19 @@ export class ServerCertificates {
     return {
       bundle: this.#bundle,
       trusted: this.#trustFiles.flatMap(({ certificates }) => certificates),
-      denied: new Set([...this.#bundle.denylist, ...this.#deniedSerials]),
+      denied: new Set([...this.#bundle.denylist, ...this.#deniedSerials, ...this.#departedSerials]),
     };
   }
 
   get rules(): CertificateOptions["rules"] {
     return this.#options.rules;
+  }
+
+  /** Refuses the certificates of the islands that have left the cluster. */
+  refuseDeparted(serials: readonly string[]): void {
+    if (serials.join() === this.#departedSerials.join()) return;
+    this.#departedSerials = serials;
+    this.#server?.useTls(this.material, departedGraceMs);
   }
 
   /** Includes another bundle in reloads and expiry warnings. */
@@ -234,6 +249,17 @@ export class PeerCertificates {
       return { ...trusts, wantsServerRole: this.#own.rules.tcRequireSpiffe };
     };
     return { server: trusting(server), coordinator: trusting(this.#tcClient ?? server) };
+  }
+
+  /** What `lockd tc leave NAME` needs to know of this server's certificates. */
+  summary(): { readonly presented: readonly string[]; readonly holdsCa: boolean } {
+    const { leaf, source } = this.#own.material.bundle;
+    const leaves = [
+      leaf,
+      ...(this.#tcClient ? [new X509Certificate(this.#tcClient.tls.cert)] : []),
+    ];
+    const holdsCa = existsSync(join(dirname(source), "ca.pem"));
+    return { presented: leaves.map(serialOf), holdsCa };
   }
 
   /** Calls `use` now, and after each reload. */

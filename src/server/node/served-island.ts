@@ -87,7 +87,17 @@ export class ServedIsland {
       throw new UsageError(`--join needs a server certificate with a node id; ${advice}`);
     }
     own?.watch((credentials) => this.#http.use(credentials));
-    this.node = makeNode({ ...settings, clock, random, telemetry, peers: this.#peers, nodeId });
+    if (file !== undefined) {
+      file.onChange = ({ revoked }) => certificates?.refuseDeparted(revoked);
+      file.onChange(file.current);
+    }
+    const ports = { clock, random, telemetry, peers: this.#peers };
+    this.node = makeNode({
+      ...settings,
+      ...ports,
+      nodeId,
+      certificates: own && (() => own.summary()),
+    });
   }
 
   /** Call once the server listens. @throws tc_unavailable if it must join and no peer accepts it */

@@ -49,7 +49,7 @@ describe("the advice of tc list", () => {
     ["founding waits for us;", { config: undefined, awaited: ["https://us:9341"] }],
     ["is a standby", { selfEndpoint: "", config: undefined, islands: [] }],
     [
-      "us does not answer; start it; if it is gone for good, lockd tc remove us",
+      "us does not answer; start it; if it is gone for good, lockd tc leave us",
       { islands: usAway },
     ],
     [

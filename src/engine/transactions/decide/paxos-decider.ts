@@ -35,7 +35,9 @@ interface Enlistment {
 interface Dependencies extends Pick<TxnServices, "settings" | "keys" | "log" | "votes"> {
   readonly scope: TxnScope;
   readonly recorder: DecisionRecorder;
-  readonly island: () => Pick<Island, "acceptor" | "config" | "directory" | "proposer"> | undefined;
+  readonly island: () =>
+    | Pick<Island, "acceptor" | "config" | "leftAt" | "directory" | "proposer">
+    | undefined;
 }
 
 /** Thrown to abandon the write batch of a store that turns out not to be the only voter. */
@@ -52,6 +54,8 @@ export class PaxosDecider {
   /** The outcome may differ from the requested one. @throws tc_unavailable, namespace_forbidden */
   async decide(request: OutcomeRequest): Promise<DurableDecision> {
     const { txnId } = request;
+    const island = this.#deps.island();
+    const leftAt = island?.leftAt;
     await this.#check(request);
     const deadline = await this.deadline(request);
     const isLate = deadline > 0 && deadline <= this.#deps.keys.nowMs();
@@ -59,8 +63,12 @@ export class PaxosDecider {
     const decision =
       (await this.#decideAsSoleVoter(proposal)) ?? (await this.#decideByMajority(proposal));
     this.#enlistments.delete(txnId);
+    // An island that has left meanwhile has asked only itself, which binds nobody in its cluster.
+    if (island?.leftAt !== undefined && island.leftAt !== leftAt) {
+      throw failure("tc_unavailable", "this island has left its cluster", { outcomeUnknown: true });
+    }
     // Queued now, because the fan-out that follows takes long if an island is down.
-    this.#deps.island()?.proposer.broadcast({ txnId, state: decision.state as Outcome });
+    island?.proposer.broadcast({ txnId, state: decision.state as Outcome });
     return decision;
   }
 
