@@ -21,6 +21,8 @@ export interface ClusterMember {
   readonly endpoint: string;
   /** The backend hashes of all islands that it counts to its cluster. */
   readonly islands: readonly string[];
+  /** True if it has left a cluster for good. */
+  readonly isApart?: boolean | undefined;
 }
 
 const statusCache = new WeakMap<
@@ -85,17 +87,26 @@ function memberOf(status: IslandsStatus, name: string): ClusterMember {
       `${name} is no island; serve it with --self and --join, and connect to that`,
     );
   }
+  if (status.left === "server") {
+    const fix = "`lockd tc join` or a restart brings it back";
+    throw notOneClusterError(`${endpoint} has left the cluster; ${fix}`);
+  }
   if (config?.islands.includes(backendHash) !== true) {
+    const when = "a new or restored store is admitted within seconds";
     throw notOneClusterError(
-      `${endpoint} belongs to no cluster at present; see \`lockd tc list\` there`,
+      `${endpoint} belongs to no cluster at present; ${when}, else see \`lockd tc list\` there`,
     );
   }
-  return { clusterId: config.clusterId, backendHash, endpoint, islands: config.islands };
+  const { clusterId, islands } = config;
+  return { clusterId, backendHash, endpoint, islands, isApart: status.left === "island" };
 }
 
 function mismatchOf(one: ClusterMember, other: ClusterMember, isSameClient: boolean) {
   const both = `${one.endpoint} and ${other.endpoint}`;
-  if (one.clusterId !== other.clusterId) return `${both} belong to different clusters`;
+  if (one.clusterId !== other.clusterId) {
+    const apart = [one, other].find(({ isApart }) => isApart)?.endpoint;
+    return apart ? `${apart} has left its cluster` : `${both} belong to different clusters`;
+  }
   if (isSameClient && one.backendHash !== other.backendHash) {
     return `one client reaches ${both}, which are different islands and need a client each`;
   }

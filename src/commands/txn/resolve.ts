@@ -14,9 +14,10 @@ export default class TxnResolve extends BaseCommand {
     "Asks the voters for the outcome, and follows it. If the voters cannot tell, and you confirm " +
     "by repeating the id, the outcome that you name is applied on this island alone; other " +
     "islands may get the opposite one. The same goes for a prepared transaction whose database " +
-    "is gone for good; otherwise use lockd txn settle. Exit code 4: the outcome was the other " +
-    "one, or the transaction can still be decided by its database or with lockd txn commit or " +
-    "rollback.";
+    "is gone for good; otherwise use lockd txn settle. For a decided transaction, --force stops " +
+    "sending the outcome to participants that do not respond. Exit code 4: the outcome was the " +
+    "other one, or the transaction can still be decided by its database or with lockd txn " +
+    "commit or rollback.";
   static override examples = [
     "lockd txn resolve d3kq0ls2v1g0005fn5g0 rollback --island eu",
     "lockd txn resolve d3kq0ls2v1g0005fn5g0 rollback --force d3kq0ls2v1g0005fn5g0",

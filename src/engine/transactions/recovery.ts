@@ -29,6 +29,7 @@ import {
   isPrepared,
   markerPrefix,
   type Outcome,
+  type Participant,
   type TxnRecord,
   type TxnState,
   txnName,
@@ -42,7 +43,7 @@ const txnReplayInlineMsMax = 250;
 /** Transactions recovered concurrently. */
 const txnRecoveryConcurrency = 512;
 
-interface Dependencies extends Omit<TxnServices, "messages" | "votes"> {
+interface Dependencies extends Omit<TxnServices, "messages"> {
   readonly scope: TxnScope;
   readonly router: TxnRouter;
   readonly distributed: Pick<DistributedRouter, "learn">;
@@ -159,9 +160,20 @@ export class Recovery {
     });
   }
 
-  /** Finishes a transaction that is due, on all islands. */
-  finish(record: TxnRecord, mode: SweepMode): Promise<TxnStatus> {
-    return this.#abandonIfOverdue(record, mode, () => this.#deps.router.finish(record, mode));
+  /**
+   * Finishes a transaction that is due, on all islands that are still in the cluster. A removed
+   * island that returns asks the voters for its outcomes.
+   */
+  async finish(record: TxnRecord, mode: SweepMode): Promise<TxnStatus> {
+    const { votes, finisher, router } = this.#deps;
+    if (record.shared === true && isDecided(record)) {
+      const { removed = [] } = (await votes.read()) ?? {};
+      if (awaitsOnly(record, ({ backendHash }) => removed.includes(backendHash))) {
+        await finisher.abandon(record, mode, true);
+        return { state: record.state };
+      }
+    }
+    return this.#abandonIfOverdue(record, mode, () => router.finish(record, mode));
   }
 
   /** Applies the outcome of a distributed transaction, if the voters have one that is new here. */
@@ -184,7 +196,8 @@ export class Recovery {
 
   /**
    * An operator's last resort. Applies the real outcome if it can be found out; otherwise `forced`,
-   * on this island only. @throws txn_pending, txn_prepared, tc_unavailable
+   * on this island only. If `forced` is the outcome, stops sending it to those that do not respond.
+   * @throws txn_pending, txn_prepared, tc_unavailable
    */
   async resolve(txnId: string, forced: Outcome | undefined): Promise<ResolveResult> {
     const own = await this.#deps.log.find(txnId);
@@ -194,7 +207,9 @@ export class Recovery {
     }
     try {
       await this.catchUp(txnId);
-      const state = await this.replay(txnId);
+      const state = await this.replay(txnId).catch((error: unknown) =>
+        this.#stopSending(txnId, forced, error),
+      );
       if (state !== "pending") return { txnId, state };
     } catch (error) {
       const isInDoubt = error instanceof LockdApiError && /^(tc_|txn_not_found)/.test(error.code);
@@ -339,6 +354,19 @@ export class Recovery {
     return mode === "manual" ? status : { state: status.state };
   }
 
+  /** Abandons the fan-out of the outcome `forced`, if only that has failed. @throws `error` */
+  async #stopSending(txnId: string, forced: Outcome | undefined, error: unknown): Promise<Outcome> {
+    const { log, finisher, settings } = this.#deps;
+    if (forced === undefined || (error as { code?: string }).code !== "txn_fanout_failed")
+      throw error;
+    await finisher.idle();
+    const record = await log.find(txnId);
+    if (record === undefined || !isDecided(record) || record.state !== forced) throw error;
+    if (!awaitsOnly(record, (one) => !isLocal(settings, one))) throw error;
+    await finisher.abandon(record, "manual", true);
+    return forced;
+  }
+
   /** The operator takes the place of the voters, or of the database `decider`. */
   async #force(txnId: string, state: Outcome, decider?: string): Promise<ResolveResult> {
     const { meter, recorder, applier, router } = this.#deps;
@@ -352,4 +380,10 @@ export class Recovery {
     meter.log("error", "txn.heuristic", { txn_id: txnId, state, reason: "forced by an operator" });
     return { txnId, state: stateOrThrow(status), heuristic: true };
   }
+}
+
+/** True if some participants have yet to apply the outcome, and all of them are of this kind. */
+function awaitsOnly({ participants }: TxnRecord, isOfKind: (one: Participant) => boolean): boolean {
+  const open = participants.filter(({ applied }) => !applied);
+  return open.length > 0 && open.every(isOfKind);
 }

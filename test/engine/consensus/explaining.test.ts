@@ -153,7 +153,7 @@ describe("explain", () => {
 describe("explain claims only what it knows", () => {
   const followed = "every known participant has followed";
 
-  test("an overdue transaction is not promised to end while the leader is silent", async () => {
+  test("an overdue transaction can be replayed while the leader is silent", async () => {
     const { rig, explain, leader, other } = await stagedOnTwo({ servers: ["a1", "b1", "c1"] }, 5);
     const { transactions, islands } = rig.engine(other);
     const found = await explain(other);
@@ -164,7 +164,7 @@ describe("explain claims only what it knows", () => {
       ...{ txnId: found.txnId, status, voters: [], nowMs: found.expiresAtUnix * 1000 },
       islands: [{ backendHash: hashOf(other), found: own }, silent],
     });
-    expect(story.at(-1)).toContain("asks through the leader, which does not answer it");
+    expect(story.at(-1)).toContain("`lockd txn replay` tries that now");
   });
 
   test("an island that does not respond may hold participants that nobody else knows", async () => {

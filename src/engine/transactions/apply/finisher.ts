@@ -56,11 +56,11 @@ export class Finisher {
   }
 
   /**
-   * Abandons a decision that has not reached all participants by its deadline; does nothing before
-   * then. Only the marker remains, from which those participants can be resolved later.
+   * Abandons a decision that has not reached all participants by its deadline, or with `isEarly`
+   * before it. Only the marker remains, from which those participants can be resolved later.
    * @throws store errors
    */
-  async abandon({ txnId }: DecidedRecord, mode: SweepMode): Promise<void> {
+  async abandon({ txnId }: DecidedRecord, mode: SweepMode, isEarly = false): Promise<void> {
     const { log, meter, keys } = this.#deps;
     await keys.records.change((view) => {
       const record = view.read(log.ref(txnId));
@@ -68,7 +68,7 @@ export class Finisher {
       if (record === undefined || !isDecided(record)) return nothing;
       const { state, expiresAtMs } = record;
       const missing = record.participants.filter(({ applied }) => !applied);
-      if (missing.length === 0 || expiresAtMs > times.nowMs) return nothing;
+      if (missing.length === 0 || (expiresAtMs > times.nowMs && !isEarly)) return nothing;
       const done = (): void => {
         meter.count("txn.abandoned", [state]);
         meter.count("txn.sweep.cleanup_deleted", [mode]);

@@ -7,8 +7,10 @@ import {
   islandProblems,
   majorityOf,
   noMajority,
+  problemsOf,
   type Quorum,
   quorumText,
+  successorOf,
   voterName,
 } from "../../../api/island-health.ts";
 import type { IslandsStatus, Voter } from "../../../api/islands.ts";
@@ -75,8 +77,8 @@ export function explainDistributed(request: Inquiry): api.TxnExplanation {
 export function waitReasonOf(problem: IslandProblem | undefined): string {
   if (problem?.kind === "not served") return "a server with --self";
   if (problem?.kind === "not founded") return "the founding of the cluster";
-  if (problem?.kind === "no majority") return "a majority of the voters";
-  return problem?.kind === "no leader" ? "a leader" : "the voters' answer";
+  if (problem?.kind === "left") return "this island's return to the cluster";
+  return problem?.kind === "no majority" ? "a majority of the voters" : "the voters' answer";
 }
 
 function unknown({ txnId, islands, voters }: Inquiry): Error {
@@ -88,15 +90,6 @@ function unknown({ txnId, islands, voters }: Inquiry): Error {
 
 function hasForgotten({ found, failure: error }: VoterReport): boolean {
   return found === undefined && error === undefined;
-}
-
-/**
- * The island that now responds at this island's endpoint, as after a move by backup and restore.
- */
-function successorOf(backendHash: string, { islands }: IslandsStatus): string | undefined {
-  const { endpoint, reachable } = islands.find((one) => one.backendHash === backendHash) ?? {};
-  if (endpoint === undefined || reachable) return undefined;
-  return islands.find((one) => one.endpoint === endpoint && one.reachable)?.backendHash;
 }
 
 /** The response of a successor says nothing about the island that was asked. */
@@ -227,10 +220,11 @@ interface Conclusion {
 function problemOf(inquiry: Inquiry): IslandProblem | undefined {
   const quorum = quorumNow(inquiry);
   const isAsked = inquiry.voters.length > 0;
-  if (isAsked && quorum.answering < quorum.needed) return noMajority(quorum);
-  return islandProblems(inquiry.status).find(
+  const found = islandProblems(inquiry.status).find(
     ({ blocks, kind }) => blocks && kind !== "no majority",
   );
+  const lacksMajority = isAsked && quorum.answering < quorum.needed;
+  return lacksMajority && found?.kind !== "left" ? noMajority(quorum) : found;
 }
 
 function undecidedEnd(inquiry: Inquiry, deadline: number | undefined): Conclusion {
@@ -248,19 +242,26 @@ function undecidedEnd(inquiry: Inquiry, deadline: number | undefined): Conclusio
 }
 
 function awaitedStep(inquiry: Inquiry, deadline: number | undefined): Conclusion {
-  const { txnId, islands, voters, status, nowMs } = inquiry;
+  const { txnId, voters, nowMs } = inquiry;
+  if (voters.some(hasForgotten)) {
+    const story = [
+      "the voters have forgotten its outcome, as this island was away for too long",
+      "next: find out from the other islands' keys how it ended, and run " +
+        `\`lockd txn resolve ${txnId} commit|rollback --force ${txnId}\` on each that holds it`,
+    ];
+    return { waitsFor: "an operator", story };
+  }
   const problem = problemOf(inquiry);
   const isStarted = voters.some(({ found }) => found?.accepted !== undefined);
   const waitsFor = waitReasonOf(problem);
   if (problem !== undefined) {
-    const mayBeDecided = isStarted || problem.kind !== "no leader";
     const held = deadline === undefined ? "" : ", and its keys stay held meanwhile";
     const lastResort =
       `last resort: \`lockd txn resolve ${txnId} commit|rollback\` frees this island's keys, ` +
       "but the others may end the other way";
     const story = [
-      `${mayBeDecided ? "may be decided already" : "is not decided"}; it waits for ${waitsFor}` +
-        held,
+      `may be decided already; it waits for ${waitsFor}${held}`,
+      ...(problem.kind === "left" ? [problem.text] : []),
       `next: ${problem.fix}`,
       ...(problem.kind === "no majority" ? [lastResort] : []),
     ];
@@ -272,13 +273,8 @@ function awaitedStep(inquiry: Inquiry, deadline: number | undefined): Conclusion
       deadline === undefined ? [] : [`unless renewed, it is due for rollback at ${time(deadline)}`];
     return { waitsFor: "its client", story: [client, ...next] };
   }
-  const leader = status.islands.find(({ endpoint }) => endpoint === status.leaderEndpoint);
-  const silent = islands.find((one) => one.backendHash === leader?.backendHash)?.failure;
   const request = isStarted ? "to finish the decision that was begun" : "to roll it back";
-  const next =
-    silent === undefined
-      ? "`lockd txn replay` tries that now"
-      : "this island asks through the leader, which does not answer it; check that link";
+  const next = "`lockd txn replay` tries that now";
   return { waitsFor, story: [`the voters have to be asked ${request}: ${next}`] };
 }
 
@@ -314,7 +310,7 @@ function decidedEnd(
 /** What remains to be done or checked on one island; undefined if it has applied the outcome. */
 function remainingOn(
   backendHash: string,
-  { islands, status }: Inquiry,
+  { txnId, islands, voters, status }: Inquiry,
   { outcome, isConfirmed }: ExplainedOutcome,
   own: readonly api.TxnParticipantStory[],
 ): Conclusion | undefined {
@@ -332,22 +328,39 @@ function remainingOn(
   }
   // After a rollback, a store that has lost the changes is as it should be.
   const mayLack = outcome === "commit" && own.length > 0;
+  const force = `\`lockd txn resolve ${txnId} ${outcome} --force ${txnId}\``;
+  const isAwaited = isBehind && islands.some((one) => one.found?.record === "recorded");
+  const seen = status.islands.find((one) => one.backendHash === backendHash);
+  const next = (seen ? problemsOf(seen, status) : []).map(({ fix }) => `next: ${fix}`);
   if (successorOf(backendHash, status) !== undefined) {
     const text = `${name} was replaced by another store, which may lack its changes; check them`;
+    if (isAwaited) return waits(text, ...next);
     return mayLack ? doubt(text) : undefined;
+  }
+  if (report === undefined && isBehind) {
+    const text = `${name} is not in the cluster, and has not confirmed it`;
+    if (!isAwaited) return doubt(`${text}; if it returns in time, it asks the voters`);
+    return waits(text, `next: if it is gone for good, ${force} stops waiting for it`);
   }
   if (report === undefined || error !== undefined) {
     if (!isBehind) return doubt(`${name} gave no answer, and may hold participants that wait`);
-    if (report === undefined) return waits(`${name} has not confirmed it, and cannot be asked`);
     const restored = `if ${name} is restored from a backup instead, it does not follow`;
-    return waits(`${name} follows when it is back; start it`, ...(mayLack ? [restored] : []));
+    return waits(
+      `${name} follows when it is back; start it`,
+      ...(mayLack ? [restored] : []),
+      ...next,
+    );
   }
   if (found === undefined) {
     const why = isBehind ? "nothing was staged there" : "its record has expired";
     const text = `${name} has no record of it: ${why}, or its store was restored or emptied since`;
     return mayLack ? doubt(`${text}; check its keys`) : undefined;
   }
-  if (isBehind) return waits(`${name} has not followed yet: \`lockd txn replay\` there tries now`);
+  if (isBehind) {
+    const isTooLate = found.state === "pending" && voters.some(hasForgotten);
+    const step = isTooLate ? `run ${force} there` : "`lockd txn replay` there tries now";
+    return waits(`${name} has not followed yet: ${step}`);
+  }
   const isRestored = mayLack && found.restoredFromUnix !== undefined;
   return isRestored ? doubt(`check the keys on ${name}, which was restored`) : undefined;
 }
