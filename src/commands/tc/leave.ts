@@ -1,26 +1,50 @@
-import { BaseCommand } from "../../cli/base-command.ts";
+import { UsageError } from "../../api/usage-error.ts";
 import { serverInput } from "../../cli/connection/cluster-servers.ts";
-import { serverBundleFlag } from "../../cli/flags.ts";
+import { optionalArg, serverBundleFlag } from "../../cli/flags.ts";
 import { formatOf, note } from "../../cli/output/output.ts";
-import { clusterFlags } from "../../cli/tc/cluster-command.ts";
+import { ClusterCommand, clusterFlags, yesFlag } from "../../cli/tc/cluster-command.ts";
 import { writeEndpoints } from "../../cli/tc/cluster-output.ts";
+import { waitFlags, waitMsOf } from "../../cli/wait-flags.ts";
 import { explainUnavailable, statusOf } from "../../client/admin/cluster.ts";
 import { plainText } from "../../platform/text.ts";
 
-export default class TcLeave extends BaseCommand {
-  static override summary = "Remove a server from the members of its cluster";
+const leaveWait = "90s";
+
+export default class TcLeave extends ClusterCommand {
+  static override summary = "Make an island leave for good, or a server until its restart";
   static override description =
-    "Send it to the server that leaves, with that server's own bundle. It no longer leads or " +
-    "elects, and stays out until lockd tc join or a restart. Its island and the voters stay as " +
-    "they are; see lockd tc remove. Prints the members that remain.";
+    "With ISLAND: it ends its transactions over islands, gives up its vote, and from then on " +
+    "serves its data by itself. Its certificates are revoked, unless other servers use them. " +
+    "Any island may be asked; ISLAND may be down. If the command is interrupted, repeat it.\n\n" +
+    "Without ISLAND: send it to the server that leaves, with that server's own bundle. It no " +
+    "longer leads or elects, and stays out until lockd tc join or a restart. Its island and the " +
+    "voters stay as they are. Prints the members that remain.";
   static override examples = [
-    "lockd tc leave --endpoint https://us.example:9341",
+    "lockd tc leave us",
+    "lockd tc leave 3f9c0a1b --yes --endpoint https://eu.example:9341",
     "lockd tc leave --island us --server-bundle us.pem",
   ];
-  static override flags = { "server-bundle": serverBundleFlag, ...clusterFlags };
+  static override args = {
+    island: optionalArg("the island: name, context, endpoint, or backend hash or a prefix of it"),
+  };
+  static override flags = {
+    yes: yesFlag,
+    "server-bundle": serverBundleFlag,
+    ...clusterFlags,
+    ...waitFlags("for the island's transactions", leaveWait),
+  };
 
   protected override async run(): Promise<void> {
-    const { flags } = await this.parse(TcLeave);
+    const { flags, args } = await this.parse(TcLeave);
+    if (args.island !== undefined) {
+      const waitMs = waitMsOf(flags, leaveWait);
+      const view = await this.view(flags);
+      const { leaveIsland } = await import("../../cli/tc/leave-island.ts");
+      return await leaveIsland(view, args.island, flags, { waitMs, signal: this.interruptible() });
+    }
+    if (flags.yes || flags.wait || flags.block || flags["no-wait"]) {
+      throw new UsageError("name the island that is to leave for good: lockd tc leave ISLAND");
+    }
     const { lockd } = await this.connect(await serverInput(this.input, flags));
     // The server may need several attempts to notify the other members.
     const { endpoints } = await lockd.cluster
@@ -33,7 +57,7 @@ export default class TcLeave extends BaseCommand {
       const effect = "a server that still runs announces itself again; send this to that one";
       note(plainText(`warning: the bundle is not that of ${queried}, and ${effect}`));
     } else if (formatOf(flags) !== "json") {
-      note(plainText(`${queried} has left; its island stays until lockd tc remove`));
+      note(plainText(`${queried} has left; its island stays until lockd tc leave ISLAND`));
     }
   }
 }
