@@ -7,14 +7,17 @@ import { namesInUse } from "../../../src/client/admin/invite.ts";
 import { readCa, readClient, readServer } from "../../../src/security/bundle-file.ts";
 import { altNamesOf, serialOf } from "../../../src/security/certificate.ts";
 import { claimsFrom } from "../../../src/security/claims.ts";
+import { newKey } from "../../../src/security/enrolled-bundles.ts";
 import { bundleProblems } from "../../../src/security/inspect-bundle.ts";
-import { parsePem } from "../../../src/security/pem.ts";
+import { keyBlock } from "../../../src/security/issue.ts";
+import { issueEnrolled } from "../../../src/security/issue-enrolled.ts";
+import { formatPem, parsePem } from "../../../src/security/pem.ts";
 import { isStorageBlock } from "../../../src/security/storage-keys.ts";
 import { publicKeyText } from "../../../src/security/token.ts";
 import { bootstrapNode } from "../../../src/server/node/bootstrap.ts";
 import { IslandFile } from "../../../src/storage/island-file.ts";
 import { logLines } from "../protection/log-lines.ts";
-import { dayMs, invitingIsland, type Machine, machine } from "./fixture.ts";
+import { dayMs, freshKey, invitingIsland, type Machine, machine } from "./fixture.ts";
 
 const serialsOn = ({ at }: Machine) =>
   ["server.pem", "tc-client.pem"].map((file) => serialOf(readClient(at(file)).leaf));
@@ -130,11 +133,19 @@ test("a newcomer sends nothing except to a server of its CA", async (context) =>
   const stranger = await machine(context, "eu");
   await stranger.init();
   const token = await eu.invite("island", "us");
-  const ca = String(readCa(eu.at("ca.pem")).certificate);
-  const foreign = stranger.presenting("server.pem");
+  // This certificate names the right CA as its issuer, but another key has signed it.
+  const [ca, key] = [{ ...readCa(eu.at("ca.pem")), key: newKey() }, newKey()];
+  const holder = { role: "server", name: "eu", hosts: [] } as const;
+  const { certificate } = await issueEnrolled(
+    ca,
+    holder,
+    [publicKeyText(key), freshKey()],
+    Date.now(),
+  );
+  const misissued = { key: formatPem([keyBlock(key)]), cert: `${certificate}${ca.certificate}` };
   for (const [presents, problem] of [
-    [foreign, "from another CA"],
-    [{ key: foreign.key, cert: `${foreign.cert}${ca}` }, "from another CA"],
+    [stranger.presenting("server.pem"), "from another CA"],
+    [misissued, "from another CA"],
     [eu.presenting("tc-client.pem"), "not a server's"],
   ] as const) {
     const mock = createServer(presents as object).listen(0, "127.0.0.1");
