@@ -51,6 +51,8 @@ export interface Island {
   readonly endpoints: readonly string[];
   /** A client of all its servers. It may coordinate, and it does not retry. */
   readonly lockd: HttpLockd;
+  /** The same with the certificate that may not coordinate. */
+  readonly ordinary: HttpLockd;
   /** Set when the cluster has started. */
   backendHash: string;
 }
@@ -99,8 +101,14 @@ export class Cluster {
   /** A client that does not retry, and that is closed with the cluster. */
   client(endpoints: string | readonly string[], bundle = this.bundles.coordinator): HttpLockd {
     const credentials = readCredentials(bundle);
-    const limits = { failureRetries: 0, httpTimeoutMs: 60_000, closeTimeoutMs: 1 };
-    const lockd = new HttpLockd({ endpoints, credentials, wire: "never", ...limits });
+    const limits = { httpTimeoutMs: 60_000, keepAliveTimeoutMs: 60_000, closeTimeoutMs: 60_000 };
+    const lockd = new HttpLockd({
+      endpoints,
+      credentials,
+      wire: "never",
+      failureRetries: 0,
+      ...limits,
+    });
     this.#clients.push(lockd);
     return lockd;
   }
@@ -202,7 +210,8 @@ export class Cluster {
       );
       for (const { bundle } of servers) saveBundle(bundle, await ca.server());
       const lockd = this.client(endpoints);
-      this.islands.push({ name, store, servers, endpoints, lockd, backendHash: "" });
+      const ordinary = this.client(endpoints, this.bundles.client);
+      this.islands.push({ name, store, servers, endpoints, lockd, ordinary, backendHash: "" });
     }
     for (const server of this.servers) server.start();
     for (const island of this.islands) {

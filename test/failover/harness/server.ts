@@ -86,12 +86,15 @@ export class Server {
     return readFileSync(this.logFile, "utf8");
   }
 
-  /** Returns at once; `Cluster.restore` waits until the server has joined. */
-  start(): void {
+  /** Returns at once, with all gates open; `Cluster.restore` waits until the server has joined. */
+  start(moreFlags: readonly string[] = []): void {
     if (this.#child !== undefined) throw new Error(`${this.name} is running already`);
     const { directory, nodeOptions, flags, env } = this.#launch;
+    rmSync(this.#gate, { recursive: true });
+    mkdirSync(this.#gate);
     const log = openSync(this.logFile, "a");
-    const child = spawn(process.execPath, [...nodeOptions, this.program, "serve", ...flags], {
+    const words = [...nodeOptions, this.program, "serve", ...flags, ...moreFlags];
+    const child = spawn(process.execPath, words, {
       env: { HOME: directory, LOCKD_CONFIG_DIR: directory, ...env },
       stdio: ["ignore", log, log],
     });
