@@ -15,6 +15,7 @@ import type { destructiveFlags, ParsedFlags } from "../flags.ts";
 import { note } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
 import { type TxnLookup, wouldDecide } from "../txn/decide.ts";
+import { txnLocalOf } from "../txn/txn-locality.ts";
 import { nameOf, namesText } from "../txn/txn-output.ts";
 import { forcibleLease } from "./forcible-lease.ts";
 import { type LeaseFlags, typedKey } from "./lease-input.ts";
@@ -26,6 +27,9 @@ export interface ReleasedLease {
   readonly also?: readonly Pick<TxnParticipant, "namespace" | "key">[];
 }
 
+/** Timeout for listing the participants on other islands, one of which may be frozen. */
+const previewMsMax = 700;
+
 export async function releaseLease(
   lockd: Lockd,
   request: ReleaseRequest,
@@ -34,7 +38,9 @@ export async function releaseLease(
   // This preview only feeds the notes below, so it is cheap and may fail; the release reports any
   // error.
   const previewCall = withoutRetries(call);
-  const explain: TxnLookup = (_lockd, txnId) => lockd.transactions.explain({ txnId }, previewCall);
+  const isDistributed = txnLocalOf(request.txnId, process.env) === false;
+  const limited = isDistributed ? { ...previewCall, timeoutMs: previewMsMax } : previewCall;
+  const explain: TxnLookup = (_lockd, txnId) => lockd.transactions.explain({ txnId }, limited);
   const before = await previewRelease(lockd, request, previewCall, explain).catch(() => undefined);
   const { released, lost } = await lockd.release(request, call);
   if (lost === true) return { released, lost };

@@ -86,7 +86,11 @@ const clusterMsMax = 2_000;
 /** A request that names the cluster needs no leader. If this fails, the request reports why. */
 async function clusterOf({ connection }: TxnTarget): Promise<string | undefined> {
   const call = { signal: AbortSignal.timeout(clusterMsMax) };
-  const status = await connection.lockd.islands.status({}, call).catch(() => undefined);
+  const status = await connection.lockd.islands.status({}, call).catch((error: unknown) => {
+    // Any right would do, so the decision would be refused too.
+    if (error instanceof LockdApiError && error.code === "namespace_forbidden") throw error;
+    return undefined;
+  });
   return status?.selfEndpoint === undefined ? undefined : status.config?.clusterId;
 }
 

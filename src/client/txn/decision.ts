@@ -12,6 +12,7 @@ import type { Outcome } from "../../api/islands.ts";
 import type { KeyAddress } from "../../api/keys.ts";
 import type { DecideRequest, Transactions, TxnResult, TxnState } from "../../api/transactions.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
+import { within } from "../../engine/ports/clock.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import type { HeldLease } from "../held-lease.ts";
 import type { ClusterMember } from "./one-cluster.ts";
@@ -42,26 +43,28 @@ export interface DecisionRequest {
   readonly call: TransportCall;
   /** Milliseconds for all attempts together. */
   readonly msMax: number;
+  /** Releases every key. A decision by release or ack leaves the unchanged ones held. */
+  releaseAll(rollback: boolean, waitMs: number): Promise<void>;
 }
 
-export interface DecisionResult {
-  /** The recorded state, which differs from the requested one after an earlier decision. */
-  readonly state: TxnState;
-  /** An island refused our certificate. The caller must then release its unchanged keys itself. */
-  readonly wasRefused: boolean;
-}
+/**
+ * The caller waits for those releases until this long after the decision began, but at least for
+ * `least`, because an island may be frozen. A key that is not released expires.
+ */
+const releaseWaitMs = { total: 2_500, least: 500 };
 
-/** @throws errors with `outcomeUnknown`, ForbiddenError if nothing could be decided */
-export async function decideTransaction(decision: DecisionRequest): Promise<DecisionResult> {
-  const { txnId, state, txnLocal, holdings, ...retrying } = decision;
+/**
+ * Returns the recorded state, which differs from the requested one after an earlier decision.
+ * @throws errors with `outcomeUnknown`, ForbiddenError if nothing could be decided
+ */
+export async function decideTransaction(decision: DecisionRequest): Promise<TxnState> {
+  const { txnId, state, txnLocal, holdings, releaseAll, ...retrying } = decision;
+  const { clock } = retrying;
   const [ownStore] = holdings;
   if (txnLocal && ownStore !== undefined) {
     const { transactions } = ownStore;
     const request = { txnId, state, txnLocal, participants: participantsOf(ownStore) };
-    return {
-      state: await decideWithRetries({ ...retrying, transactions, request }),
-      wasRefused: false,
-    };
+    return await decideWithRetries({ ...retrying, transactions, request });
   }
   const parts = holdings.flatMap((held) => {
     const { member } = held;
@@ -70,9 +73,14 @@ export async function decideTransaction(decision: DecisionRequest): Promise<Deci
     return [{ transactions, member, participants: participantsOf(held) }];
   });
   // Nothing was sent to any island, so none knows of the transaction.
-  if (parts.length === 0) return { state, wasRefused: false };
+  if (parts.length === 0) return state;
+  const endMs = clock.monotonicMs() + releaseWaitMs.total;
   const outcome = await decideOverIslands({ ...retrying, txnId, state, parts });
-  return { state: outcome, wasRefused: parts.some(({ transactions }) => transactions.wasRefused) };
+  if (parts.some(({ transactions }) => transactions.wasRefused)) {
+    const waitMs = Math.max(releaseWaitMs.least, endMs - clock.monotonicMs());
+    await within(clock, waitMs, Promise.allSettled([releaseAll(outcome === "rollback", waitMs)]));
+  }
+  return outcome;
 }
 
 export function participantsOf({ leases, others }: StoreParticipants): readonly KeyAddress[] {
@@ -134,7 +142,7 @@ function withAdvice(refusal: ForbiddenError): LockdApiError {
   if (!code.startsWith("tc_")) return refusal;
   const advice =
     "a transaction over islands that changes no key and takes no message needs a TC client " +
-    "bundle (lockd auth new tcclient)";
+    "bundle (lockd tc invite --client NAME --coordinator, or lockd auth new tcclient)";
   const details = { outcomeUnknown, endpoint, operation, cause: refusal };
   return failure("tc_forbidden", `${detail}; ${advice}`, details);
 }

@@ -12,6 +12,7 @@ import type { ReleaseRequest } from "../../api/keys.ts";
 import type { Lockd } from "../../api/lockd.ts";
 import { messageKeyOf } from "../../api/names.ts";
 import type { TxnState } from "../../api/transactions.ts";
+import { within } from "../../engine/ports/clock.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import type { StoreTransaction } from "../database/participants.ts";
 import type { HeldLease } from "../held-lease.ts";
@@ -32,6 +33,9 @@ const explainMsMax = 5_000;
 
 /** Milliseconds for asking whether a key has changes. It is short, as its island may be down. */
 const statusMsMax = 2_000;
+
+/** The wait for that on other islands, one of which may be frozen, if ours can commit. */
+const spareStatusMsMax = 250;
 
 /** The possible causes of a rollback that we did not ask for. */
 export const rolledBackBy = "by its command, or because a lease ran out";
@@ -159,10 +163,8 @@ export abstract class DelegatedTransaction {
     const call = { correlationId: message?.correlationId };
     try {
       const request = { txnId, state, txnLocal, holdings, clock: this.#clock, call, msMax };
-      const result = await decideTransaction(request);
-      const rollback = result.state === "rollback";
-      if (result.wasRefused) await this.#release({ rollback }).catch(() => {});
-      return result.state;
+      const releaseAll = (rollback: boolean, waitMs: number) => this.#release({ rollback }, waitMs);
+      return await decideTransaction({ ...request, releaseAll });
     } catch (error) {
       if (txnLocal) {
         const isForbidden = error instanceof LockdApiError && error.code === "namespace_forbidden";
@@ -179,8 +181,11 @@ export abstract class DelegatedTransaction {
     const stores = await Promise.all(this.heldKeys());
     if (state === "commit" && !this.txnLocal) {
       // On our own island the message's ack can commit, so no changed key is needed there.
-      const needed = stores.slice(message === undefined ? 0 : 1);
-      await Promise.all(needed.flatMap(({ leases }) => leases).map(refreshDirty));
+      const own = message === undefined ? (stores[0]?.leases ?? []) : [];
+      const others = Promise.all(stores.slice(1).flatMap(({ leases }) => leases.map(refreshDirty)));
+      await Promise.all(own.map(refreshDirty));
+      const canCommitHere = message !== undefined || own.some(({ dirty }) => dirty);
+      await (canCommitHere ? within(this.#clock, spareStatusMsMax, others) : others);
     }
     return stores.map((held, index) => {
       if (index > 0) return { ...held, others: [], settlements: [] };
@@ -226,15 +231,19 @@ export abstract class DelegatedTransaction {
     if (recorded === "commit" || recorded === "rollback") return recorded;
     const detail =
       "over islands this certificate commits only by releasing a key that it has " +
-      "changed; change one, or provide a TC client bundle (client.islands.NAME.tc-bundle)";
+      "changed; change one, or provide a TC client bundle (lockd tc invite --client NAME " +
+      "--coordinator, or client.islands.NAME.tc-bundle)";
     throw failure("tc_forbidden", detail, { cause: refusal });
   }
 
   /** Releases each key by a call of its own. @throws what release throws, txn_conflict */
-  async #release(how: Pick<ReleaseRequest, "rollback" | "decide">): Promise<void> {
+  async #release(
+    how: Pick<ReleaseRequest, "rollback" | "decide">,
+    timeoutMs = rollbackMsMax,
+  ): Promise<void> {
     const leases = (await Promise.all(this.heldKeys())).flatMap((held) => held.leases);
     const results = await Promise.allSettled(
-      leases.map((lease) => lease.sendRelease(how, { timeoutMs: rollbackMsMax })),
+      leases.map((lease) => lease.sendRelease(how, { timeoutMs })),
     );
     const failed = results.find((one) => one.status === "rejected");
     if (failed !== undefined) throw failed.reason;
@@ -254,8 +263,9 @@ interface DecideOptions extends CommitOptions {
   readonly coordinator?: Lockd;
 }
 
-/** Asks the server whether the key has staged changes. If that fails, assumes that it has. */
+/** Asks the server whether the key has staged changes. Without an answer, assumes that it has. */
 async function refreshDirty(lease: HeldLease): Promise<void> {
+  lease.dirty = true;
   const signal = AbortSignal.timeout(statusMsMax);
   const status = await lease.keyStatus({ signal }).catch(() => undefined);
   lease.dirty = status?.staged ?? true;

@@ -285,7 +285,7 @@ export class RunningTransaction implements Transaction {
     const { client } = this.#home;
     const { txnId, correlationId, cluster } = this.#context;
     try {
-      const result = await decideTransaction({
+      return await decideTransaction({
         txnId,
         state,
         txnLocal: cluster === undefined,
@@ -293,10 +293,8 @@ export class RunningTransaction implements Transaction {
         clock: client.options.clock,
         call: client.carrierCall({ correlationId }),
         msMax,
+        releaseAll: (rollback) => this.#each((part) => part.releaseAll(rollback || undefined)),
       });
-      const rollback = result.state === "rollback" || undefined;
-      if (result.wasRefused) await this.#each((part) => part.releaseAll(rollback));
-      return result.state;
     } catch (error) {
       // Without the right to decide, at least free the keys rather than let them expire.
       if (error instanceof ForbiddenError) await this.#each((part) => part.releaseAll(true));

@@ -66,7 +66,7 @@ export function pause(
 
 /** Waits for `work`, but at most `delayMs`; slower work continues in the background. */
 export async function within(
-  clock: Clock,
+  clock: Pick<Clock, "schedule">,
   delayMs: number,
   work: Promise<unknown>,
   signal?: AbortSignal,

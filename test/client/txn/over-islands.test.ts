@@ -80,8 +80,29 @@ describe("the commit", () => {
   test("goes on at another island when the first one hangs", async () => {
     const { rig, here, there, transfer } = await founded();
     here.decide = () => new Promise(() => {});
-    await rig.run(transfer(), 3_000);
+    await rig.run(transfer(), 1_500);
     expect([await centsAt(here), await centsAt(there)]).toEqual([-5, 5]);
+  });
+
+  test("is kept open without a leader while it holds only messages", async () => {
+    const { rig, leader, there } = await founded({ leaseMs: 15_000 });
+    rig.abort(leader);
+    const work = async (tx: Transaction) => {
+      await tx.enqueue("out", "1");
+      await pause(rig.clock, 5_000, undefined);
+    };
+    await rig.run(there.client.transaction(work, { islands: true, ttlMs: 3_000 }), 6_000);
+    expect(await there.client.dequeue("out", owner)).not.toBeNull();
+  });
+
+  test("by its id needs no leader if it names the cluster", async () => {
+    const { rig, leader, there } = await founded();
+    const { txn, tc } = there.client;
+    const [txnId, { config }] = [rig.txnId(), await tc.islands()];
+    rig.abort(leader);
+    await expect(rig.run(txn.commit({ txnId }))).rejects.toMatchObject({ code: "tc_not_leader" });
+    const result = await rig.run(txn.commit({ txnId, clusterId: config?.clusterId }));
+    expect(result.state).toBe("commit");
   });
 
   test("stands when a participant cannot be reached", async () => {
@@ -191,6 +212,17 @@ describe("a certificate that may not coordinate", () => {
     await there.client.acquire({ ...owner, key: "rates", ttlMs: 1_000 });
     await rig.run(transfer(() => rig.abort(leader)));
     expect(await centsAt(there)).toBe(10);
+  });
+
+  test("does not wait for the release of a key on a frozen island", async () => {
+    const { rig, other, here } = await ordinary();
+    const frozen = clientOf(rig, other, { release: () => new Promise(() => {}) });
+    const work = async (tx: Transaction) => {
+      await tx.on(frozen.client).acquire("rates");
+      await (await tx.acquire("account")).save({ cents: 1 });
+    };
+    await rig.run(here.client.transaction(work, { islands: true }), 3_000);
+    expect(await centsAt(here)).toBe(1);
   });
 
   test.each([true, false])("settles a message, however long it takes: %s", async (commits) => {

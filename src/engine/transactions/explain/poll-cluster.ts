@@ -11,6 +11,9 @@ import { within } from "../../ports/clock.ts";
 /** Milliseconds for which each response is awaited; few, because a person is waiting. */
 const responseWaitMs = 1_500;
 
+/** The same for an island that has stopped responding to probes. */
+const silentWaitMs = 100;
+
 /**
  * With neither `found` nor `failure`, the peer has responded and knows nothing of the transaction.
  */
@@ -45,7 +48,7 @@ export async function pollCluster(
   const askIsland = async (backendHash: string): Promise<IslandReport> => {
     const request = { txnId, clusterId: config.clusterId };
     const part = directory.callIsland(backendHash, txnCalls.explain, request).catch(unlessUnknown);
-    return { backendHash, ...(await awaitBriefly(island, part)) };
+    return { backendHash, ...(await awaitBriefly(island, backendHash, part)) };
   };
   const others = config.islands.filter((hash) => hash !== ownHash);
   const [islands, voters] = await Promise.all([
@@ -61,7 +64,7 @@ async function askVoters(island: Island, { voters, epoch }: VoterConfig, txnId: 
     const request = { storeId: voter.storeId, epoch, votes: [{ txnId, ballot: firstBallot }] };
     const reading = island.directory.storeOf(voter).vote(request);
     const vote = reading.then(({ votes }) => votes[0]);
-    return { voter, ...(await awaitBriefly(island, vote)) };
+    return { voter, ...(await awaitBriefly(island, voter.backendHash, vote)) };
   };
   const reports = await Promise.all(voters.filter(({ store }) => store === undefined).map(ask));
   const isLearned = reports.some(({ found }) => found?.told !== undefined);
@@ -75,10 +78,13 @@ async function askVoters(island: Island, { voters, epoch }: VoterConfig, txnId: 
 }
 
 async function awaitBriefly<Found>(
-  { clock, ended }: Island,
+  { clock, ended, directory, detector }: Island,
+  backendHash: string | undefined,
   call: Promise<Found | undefined>,
 ): Promise<PeerResponse<Found>> {
-  let response: PeerResponse<Found> = { failure: `no answer within ${responseWaitMs} ms` };
+  const [endpoint = ""] = directory.endpointsOf(backendHash ?? "");
+  const waitMs = detector.isSilent(endpoint) ? silentWaitMs : responseWaitMs;
+  let response: PeerResponse<Found> = { failure: `no answer within ${waitMs} ms` };
   const waiting = call.then(
     (found) => {
       response = { found };
@@ -87,7 +93,7 @@ async function awaitBriefly<Found>(
       response = { failure: error instanceof Error ? error.message : String(error) };
     },
   );
-  await within(clock, responseWaitMs, waiting, ended);
+  await within(clock, waitMs, waiting, ended);
   return response;
 }
 
