@@ -112,10 +112,8 @@ export class FailureDetector {
   /** One probe is open at a time, so that none pile up in front of a frozen server. */
   async #probeWhileUsed(endpoint: string, peer: Peer): Promise<void> {
     const { clock, peers, fanOut, ended } = this.#deps;
-    for (;;) {
-      await pause(clock, probeIntervalMs, ended);
+    while (!ended.aborted && clock.monotonicMs() - peer.usedAtMs <= monitorMs) {
       const sentAtMs = clock.monotonicMs();
-      if (ended.aborted || sentAtMs - peer.usedAtMs > monitorMs) break;
       const setSilent = (isSilent: boolean): void => this.#setSilent(endpoint, peer, isSilent);
       const timer = clock.schedule(probeTimeoutMs + peer.roundTripMs, () => setSilent(true));
       try {
@@ -130,6 +128,7 @@ export class FailureDetector {
         setSilent(true);
       }
       timer.cancel();
+      await pause(clock, probeIntervalMs, ended);
     }
     this.#peers.delete(endpoint);
   }

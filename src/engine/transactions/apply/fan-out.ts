@@ -160,7 +160,7 @@ export class FanOut {
       for (const endpoint of endpoints) {
         meter.count("txn.fanout.attempts", [state, hash]);
         try {
-          const term = node.liveLeader()?.term ?? tcTerm;
+          const term = node.liveLeader()?.term ?? Math.max(tcTerm, node.lastTerm());
           await peers.call(endpoint, txnCalls[state], { ...request, tcTerm: term }, call);
           return [];
         } catch (error) {

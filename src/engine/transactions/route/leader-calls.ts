@@ -50,7 +50,7 @@ export function routeOf(island: LeaderAccess): Route {
   monitorLeader(island);
   if (!isLeaderless(island)) return leaderRouteOf(island);
   const { node } = island.options;
-  return { term: node.liveLeader()?.term ?? 0, isLeaderless: true };
+  return { term: node.liveLeader()?.term ?? node.lastTerm(), isLeaderless: true };
 }
 
 /** The route of a request that needs the leader. @throws tc_unavailable */
@@ -98,7 +98,7 @@ export async function forward(
 }
 
 /** Milliseconds by which a leader's response may follow the end of its wait for the fan-out. */
-const responseSlackMs = 700;
+const responseSlackMs = 300;
 
 /**
  * As `forward`, but undefined if the leader does not get the request decided: this island is then
@@ -115,11 +115,13 @@ export async function tryLeader(
   const isForClient = request.trigger === "client" || request.trigger === "manual";
   const { clientWaitMs = Infinity } = options.fanOut;
   let early: TxnStatus | undefined;
+  let learnedAfterMs: number | undefined;
   // A leader that has decided is waiting for the participants, which matter only to a client.
   const verdict = async (waitedMs: number) => {
     const state = await learned?.();
     if (state === undefined) return undefined;
-    if (isForClient && waitedMs < clientWaitMs + responseSlackMs) return "wait";
+    learnedAfterMs ??= waitedMs;
+    if (isForClient && waitedMs - learnedAfterMs < clientWaitMs + responseSlackMs) return "wait";
     const reason = `${leader}: the leader has not confirmed it`;
     early = isForClient ? { state, error: notEverywhere(request.txnId, state, reason) } : { state };
     return "give up";
