@@ -92,6 +92,7 @@ describe("the commit", () => {
       await pause(rig.clock, 5_000, undefined);
     };
     await rig.run(there.client.transaction(work, { islands: true, ttlMs: 3_000 }), 6_000);
+    expect(there.decisions[0]).toMatchObject({ state: "pending", clusterId: expect.any(String) });
     expect(await there.client.dequeue("out", owner)).not.toBeNull();
   });
 
