@@ -8,7 +8,7 @@ import { reasonOf, UsageError } from "../../api/usage-error.ts";
 import { expandHome, knownConfigDirectory } from "../../platform/home-directory.ts";
 import { firstGiven } from "../../platform/values.ts";
 import { bundleFilesIn, expandPath } from "../../security/bundle-file.ts";
-import { type Role, rolesOf } from "../../security/certificate.ts";
+import { enrolledUri, type Role, rolesOf } from "../../security/certificate.ts";
 import { readCredentials } from "../../security/client-credentials.ts";
 import { clientValue, type LoadedConfig, serverValue } from "./config-file.ts";
 import { addedNames, overridesExportedServer } from "./exported-target.ts";
@@ -47,7 +47,7 @@ export function findClientBundle(
   if (named === undefined) return discoverBundle(knownConfigDirectory(input.env), roles);
   const { file, source } = named;
   const credentials = readCredentials(file);
-  const held = rolesOf(credentials.uris).map(({ role }) => role);
+  const held = rolesHeld(credentials);
   if (held.length === 0 || roles.some((role) => held.includes(role))) {
     const found = { credentials, source, problems: [] };
     return { ...found, ...preferredTcBundle(input, config, found) };
@@ -150,7 +150,7 @@ function discoverBundle(directory: string | undefined, roles: readonly ClientRol
   for (const role of roles) {
     const files = names.filter((name) => name.startsWith(prefixes[role]) && name.endsWith(".pem"));
     const all = files.sort().flatMap(read);
-    const proper = all.filter(({ uris }) => rolesOf(uris).some((one) => one.role === role));
+    const proper = all.filter((one) => rolesHeld(one).includes(role));
     const bare = all.filter(({ uris }) => role === "sdk" && uris.length === 0);
     const found = proper.length > 0 ? proper : bare;
     if (found.length > 1) {
@@ -161,6 +161,12 @@ function discoverBundle(directory: string | undefined, roles: readonly ClientRol
     problems.push(...all.map(({ source }) => `${source} is for another role`));
   }
   return { credentials: undefined, source: "discovery", problems };
+}
+
+/** A client that was invited with `--coordinator` has one bundle for all commands. */
+function rolesHeld({ uris }: Credentials): Role[] {
+  const roles = rolesOf(uris).map(({ role }) => role);
+  return roles.includes("tc") && uris.includes(enrolledUri) ? [...roles, "sdk"] : roles;
 }
 
 export function isTcBundle({ uris }: Credentials): boolean {
