@@ -41,8 +41,9 @@ export class Clients {
     const rng = this.#rng;
     const transfer = this.begin({ namesCluster: rng.chance(0.5) });
     transfer.ttlSeconds = rng.pick([2, 5, 10, 30]);
-    // Computed anew each time: an island that was alone may have joined others.
-    const anywhere = (): Server => rng.pick([home, ...this.#stage.clusterOf(home)]);
+    // An island that was alone may join others meanwhile, and a client is not told when one leaves.
+    const known = this.#stage.clusterOf(home);
+    const anywhere = (): Server => rng.pick([...known, home, ...this.#stage.clusterOf(home)]);
     const isWhole = await this.#stageAll(transfer, home, anywhere);
     for (let pauses = rng.pick([0, 0, 0, 0, 0, 0, 1, 2]); pauses > 0; pauses -= 1) {
       await scheduler.sleep(rng.between(0, 8_000));

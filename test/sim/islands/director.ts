@@ -1,6 +1,7 @@
 /** The steps from which directed runs (`plays.ts`) are written. Servers are named by letters. */
 import type { Outcome } from "../../../src/api/islands.ts";
 import type { Clients } from "./clients.ts";
+import { Departures } from "./departures.ts";
 import type { Operator } from "./operator.ts";
 import type { Gate, Message } from "./peer-network.ts";
 import { endpointOf, type Server } from "./server.ts";
@@ -34,11 +35,13 @@ export class Director {
   readonly stage: Stage;
   readonly clients: Clients;
   readonly operator: Operator;
+  readonly departures: Departures;
 
   constructor(stage: Stage, clients: Clients, operator: Operator) {
     this.stage = stage;
     this.clients = clients;
     this.operator = operator;
+    this.departures = new Departures(stage, operator);
   }
 
   at(name: string): Server {

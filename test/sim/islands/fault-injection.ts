@@ -1,4 +1,5 @@
 /** Injects this world's faults and operator actions, second by second, while the clients work. */
+import type { Director } from "./director.ts";
 import type { Disk } from "./disk.ts";
 import type { Operator } from "./operator.ts";
 import { failureKinds, failures } from "./outages.ts";
@@ -6,7 +7,8 @@ import type { Message } from "./peer-network.ts";
 import type { Server } from "./server.ts";
 import type { Stage } from "./stage.ts";
 
-export async function injectFaults(stage: Stage, operator: Operator, forMs: number): Promise<void> {
+export async function injectFaults(on: Director, forMs: number): Promise<void> {
+  const { stage, operator, departures } = on;
   const { scheduler, islandFaults, rng } = stage;
   const untilMs = scheduler.now + forMs;
   const backups = new Map<Server, Disk>();
@@ -20,7 +22,7 @@ export async function injectFaults(stage: Stage, operator: Operator, forMs: numb
     if (islandFaults.isEnabled("restored") && rng.chance(0.1)) {
       backups.set(server, operator.backUp(server));
     }
-    if (naming !== undefined) continue;
+    if (naming !== undefined || server.isLeaving) continue;
     const backup = backups.get(server);
     if (operator.canSpare(server)) {
       if (islandFaults.strikes("emptied")) operator.empty(server);
@@ -28,20 +30,32 @@ export async function injectFaults(stage: Stage, operator: Operator, forMs: numb
       else if (backup && islandFaults.strikes("restored")) {
         operator.restore(server, backup, rng.chance(0.5));
       } else if (islandFaults.strikes("removed")) operator.giveUp(server);
+      else if (departures.isOneCluster && islandFaults.strikes("removed-for-a-while")) {
+        departures.stopFor(server, rng.between(5_000, 80_000));
+      }
     }
-    const isWhole = stage.servers.length === stage.living.length;
-    if (!islandFaults.strikes("voters-named") || server.isGone) continue;
-    const name = () =>
-      operator.nameVoters(operator.leaderOf(server), drawVoters(stage, operator, server));
-    // Sometimes two operators at once.
-    const change = isWhole
-      ? Promise.all([name(), rng.chance(0.3) && name()])
-      : operator.removeGone(server);
-    naming = change.then(() => {
+    naming = changeCluster(on, server)?.then(() => {
       naming = undefined;
     });
   }
   await naming;
+}
+
+/** Undefined if no operator acts now. */
+function changeCluster(on: Director, server: Server): Promise<unknown> | undefined {
+  const { stage, operator, departures } = on;
+  const { islandFaults, rng } = stage;
+  if (server.isGone) return undefined;
+  const mayLeave = departures.isOneCluster && departures.staying.length > 1;
+  if (mayLeave && islandFaults.strikes("left")) return departures.leave(server, rng.pick([1, 20]));
+  if (stage.servers.length > stage.living.length) {
+    return rng.chance(0.3) ? departures.removeGone(server) : undefined;
+  }
+  if (!islandFaults.strikes("voters-named")) return undefined;
+  const name = () =>
+    operator.nameVoters(operator.leaderOf(server), drawVoters(stage, operator, server));
+  // Sometimes two operators at once.
+  return Promise.all([name(), rng.chance(0.3) && name()]);
 }
 
 /** An island that has a witness can no longer join others, so it gets none while it is alone. */

@@ -6,6 +6,7 @@ import { isAlone } from "../../../src/engine/consensus/voters.ts";
 import { messagePrefix } from "../../../src/engine/queues/message.ts";
 import { decodeMessage } from "../../../src/engine/queues/message-codec.ts";
 import { accounts, type Clients } from "./clients.ts";
+import type { Director } from "./director.ts";
 import type { Operator } from "./operator.ts";
 import { described } from "./oracle.ts";
 import type { Server } from "./server.ts";
@@ -22,38 +23,43 @@ interface Holdings {
 }
 
 /** With `recovers`, the operator runs `lockd tc recover` if the voters cannot go on. */
-export async function settleDown(stage: Stage, operator: Operator, recovers: boolean) {
+export async function settleDown({ stage, operator, departures }: Director, recovers: boolean) {
   const { scheduler, oracle } = stage;
   const untilMs = scheduler.now + restMsMax;
-  const problems = () => stage.living.flatMap((server) => problemsOf(stage, operator, server));
+  const problems = () =>
+    stage.servers
+      .filter(({ isGone, returns }) => !isGone || returns)
+      .flatMap((server) => problemsOf(stage, operator, server));
   while (problems().length > 0 && scheduler.now < untilMs) {
     await scheduler.sleep(5_000);
-    const one = stage.rng.pick(stage.living);
+    const one = stage.rng.pick(departures.staying);
     if (recovers && operator.configOf(one)?.recoveredAt === undefined) await operator.recover(one);
-    await operator.removeGone(one);
-    for (const server of stage.living) await operator.resolveForgotten(server);
+    await departures.removeGone(one);
+    for (const server of stage.members) if (server.isLeaving) await departures.leave(server, 1);
+    for (const server of stage.living) {
+      if (server.disk.acceptorState?.config === undefined) await operator.unlistAbsent(server);
+      await operator.resolveForgotten(server);
+    }
   }
   for (const text of problems()) oracle.violate("progress", "", text);
 }
 
 function problemsOf(stage: Stage, operator: Operator, server: Server): readonly string[] {
   const { name, disk } = server;
-  const isGone = (hash: string): boolean => !stage.living.some((one) => one.name === hash);
   const config = disk.acceptorState?.config;
   if (config === undefined || !server.isServing) return [`${name} belongs to no cluster`];
   const peers = stage.clusterOf(server);
   const problems: string[] = [];
   // Two clusters that have each admitted an island stay apart.
   const isSettled =
-    (!isAlone(config) || stage.living.length === 1) &&
+    (!isAlone(config) || server.isApart || stage.members.length === 1) &&
+    server.isLeaving === server.isApart &&
     peers.map((peer) => peer.name).join() === config.islands.toSorted().join() &&
     config.epoch === operator.configOf(server)?.epoch &&
     config.voters.every((voter) => operator.diskOf(voter, config) !== undefined);
   if (!isSettled) problems.push(`${name} stays in ${described(config)}`);
-  for (const { txnId, state, participants } of disk.records.values()) {
-    const waitsFor = participants.filter(({ applied }) => !applied);
-    const isOver = waitsFor.length > 0 && waitsFor.every((one) => isGone(one.backendHash));
-    if (state === "pending" || !isOver) problems.push(`${name} keeps ${txnId} as ${state}`);
+  for (const { txnId, state } of disk.records.values()) {
+    problems.push(`${name} keeps ${txnId} as ${state}`);
   }
   const forgets = stage.layout.retentionSeconds * 1000 < restMsMax;
   const [vote] = forgets ? disk.truth.objects(votePrefix) : [];

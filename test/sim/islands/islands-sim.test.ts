@@ -16,6 +16,8 @@ test("the same seed gives the same trace, also in a copy of the source", async (
 test.each([
   ["a late proposal does not hand the vote to a moved store", plays.lateSuccessor],
   ["a recovery is not bound by what a restored store once knew", plays.forgottenCommit],
+  ["an island that returns after its removal applies the commit", plays.returningParticipant],
+  ["an emptied store does not wait for an island that has left", plays.emptiedMeanwhile],
 ])("%s", async (_title, play) => {
   for (const seed of [1, 2, 3])
     expect((await runIslandsSeed(seed, { play })).violations).toEqual([]);

@@ -316,4 +316,22 @@ export const islandMutants: readonly IslandMutant[] = [
     play: plays.frozenParticipant,
     patches: [[fanOut, "clientWaitMs === undefined ||", "true ||"]],
   },
+  {
+    name: "leftAt",
+    bug: "an island that has left decides the transactions of its former cluster",
+    play: plays.formerMember,
+    patches: [["consensus/departures", "toSeconds(clock.wallMs()) + 1", "0"]],
+  },
+  {
+    name: "handOver",
+    bug: "a voter that leaves voids its votes before the new voters have them",
+    play: plays.leavingVoter,
+    patches: [["consensus/departures", "if (isNeeded && ", "if (false && "]],
+  },
+  {
+    name: "removed",
+    bug: "a decision waits for a removed island until its deadline",
+    play: plays.lostParticipant,
+    patches: [["transactions/recovery", "removed.includes(backendHash)", "false"]],
+  },
 ];

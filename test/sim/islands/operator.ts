@@ -1,7 +1,8 @@
 /** What people do to islands, well or badly: name voters, replace stores, join, remove, recover. */
-import type { Voter, VoterConfig } from "../../../src/api/islands.ts";
+import type { Islands, Voter, VoterConfig } from "../../../src/api/islands.ts";
 import { isOlder } from "../../../src/engine/consensus/txn-ids.ts";
 import { isVoting, majorityOf } from "../../../src/engine/consensus/voters.ts";
+import type { ListedServer } from "../../../src/engine/ports/island-list.ts";
 import { Disk } from "./disk.ts";
 import { lateMsMax } from "./peer-network.ts";
 import type { Server } from "./server.ts";
@@ -40,11 +41,13 @@ export class Operator {
   /** True if a majority survives without this store, whichever change of voters is under way. */
   canSpare(server: Server): boolean {
     const config = this.configOf(server);
-    const peers = this.#stage.clusterOf(server).filter((peer) => peer !== server);
+    const peers = this.#stage
+      .clusterOf(server)
+      .filter((peer) => peer !== server && !peer.isLeaving);
     const isBusy = this.#changes > 0 || this.#stage.scheduler.now < this.#busyUntilMs;
     if (config === undefined || isBusy) return false;
     // An emptied store joins the largest cluster that it finds.
-    if (2 * peers.length < this.#stage.living.length) return false;
+    if (2 * peers.length < this.#stage.members.length) return false;
     const disks = config.voters.map((voter) => this.diskOf(voter, config));
     const isStable = disks.every((disk) => disk && disk.acceptorState?.next.accepted === undefined);
     const left = disks.filter((disk) => disk !== server.disk);
@@ -63,11 +66,24 @@ export class Operator {
     const addresses = [...voters].map((name) =>
       this.#stage.witnesses.has(name) ? { store: name } : { backendHash: name },
     );
-    const reply = await this.#stage.call(at, `tc vote ${voters}`, async ({ islands }) => {
+    return this.change(at, `tc vote ${voters}`, (islands) =>
+      islands.nameVoters({ voters: addresses }),
+    );
+  }
+
+  /** A call that may change the voters; true if it has succeeded. */
+  async change(at: Server, what: string, run: (islands: Islands) => Promise<unknown>) {
+    const { scheduler, layout } = this.#stage;
+    const reply = await this.#stage.call(at, what, async ({ islands }) => {
       this.#changes += 1;
-      await islands.nameVoters({ voters: addresses }).finally(() => {
+      const end = (): void => {
         this.#changes -= 1;
-        this.#busyUntilMs = this.#stage.scheduler.now + (this.#stage.layout.hasFaults ? 3_000 : 0);
+        this.#busyUntilMs = scheduler.now + (layout.hasFaults ? 3_000 : 0);
+      };
+      const unsubscribe = at.node.process.onDeath(end);
+      await run(islands).finally(() => {
+        unsubscribe();
+        end();
       });
     });
     return "answer" in reply;
@@ -82,9 +98,30 @@ export class Operator {
 
   /** Starts the server again with a list of all. */
   join(server: Server, downMs = 100): void {
-    server.join = this.#stage.living.map(({ endpoint }) => endpoint);
+    server.join = this.#joinList(server);
     this.#stage.note(`${server.name} is told of all others`);
     server.reboot(downMs);
+  }
+
+  /** Keeps the server's `--join` current; false if it is. */
+  updateJoin(server: Server): boolean {
+    const isStale = !server.isApart && server.join.join() !== this.#joinList(server).join();
+    if (isStale) this.join(server);
+    return isStale;
+  }
+
+  /** An empty store waits for every listed server, also for one that never joined and is gone. */
+  async unlistAbsent(server: Server): Promise<void> {
+    const present = this.#joinList(server);
+    const isKept = (one: ListedServer) =>
+      one.clusterId !== undefined || present.includes(one.endpoint);
+    await server.islandList.change((list) => ({ ...list, servers: list.servers.filter(isKept) }));
+    this.updateJoin(server);
+  }
+
+  #joinList(server: Server): readonly string[] {
+    const { living } = this.#stage;
+    return living.filter((one) => one === server || !one.isApart).map(({ endpoint }) => endpoint);
   }
 
   backUp({ disk }: Server): Disk {
@@ -119,22 +156,7 @@ export class Operator {
     if (server.node.process.up) server.node.crash();
   }
 
-  /** One attempt to remove the islands that are gone from the cluster of `server`. */
-  async removeGone(server: Server): Promise<void> {
-    for (const { name, isGone } of this.#stage.servers) {
-      const config = this.configOf(server);
-      const isRegistered = this.#stage.clusterOf(server).some((peer) => peer.hasRegistered(name));
-      if (!isGone || !config || !(isRegistered || config.islands.includes(name))) continue;
-      const at = this.leaderOf(server);
-      const isNamed = config.named && config.voters.some((one) => one.backendHash === name);
-      if (isNamed) await this.nameVoters(at, at.name);
-      await this.#stage.call(at, `tc remove ${name}`, ({ islands }) =>
-        islands.remove({ backendHash: name }),
-      );
-    }
-  }
-
-  /** Forces the transactions of a restored store whose votes were deleted since its backup. */
+  /** Forces what a restored or removed island holds, and whose votes were deleted meanwhile. */
   async resolveForgotten(server: Server): Promise<void> {
     const watermarks = this.#stage
       .clusterOf(server)
@@ -143,7 +165,9 @@ export class Operator {
     // admission.
     const { config, joinsFrom = 0 } = server.disk.acceptorState ?? {};
     if (config === undefined) watermarks.push(joinsFrom);
-    for (const txnId of server.losses === 0 && config !== undefined ? [] : server.disk.held) {
+    for (const txnId of server.losses === 0 && !server.mayLag && config !== undefined
+      ? []
+      : server.disk.held) {
       if (!isOlder(txnId, Math.max(...watermarks))) continue;
       const state = this.#stage.oracle.outcomeOf(txnId) ?? "rollback";
       await this.#stage.call(server, `resolve ${txnId}`, ({ transactions }) =>
@@ -156,6 +180,7 @@ export class Operator {
   async loseMajority(): Promise<boolean> {
     const { living, witnesses, rng, oracle, scheduler } = this.#stage;
     const config = this.configOf(rng.pick(living));
+    if (this.#stage.servers.some(({ isLeaving, returns }) => isLeaving || returns)) return false;
     if (config === undefined || living.some(({ name }) => !config.islands.includes(name))) {
       return false;
     }

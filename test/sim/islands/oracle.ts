@@ -127,9 +127,13 @@ export class Oracle {
     return this.#stage.servers.find((server) => server.name === name)?.losses;
   }
 
-  /** Only a store that was restored may hold a transaction below its cluster's watermark. */
+  /**
+   * Only a store that was restored or removed may hold a transaction below its cluster's watermark.
+   */
   #checkForgetting(): void {
-    const disks = this.#stage.living.filter(({ losses }) => losses === 0).map(({ disk }) => disk);
+    const disks = this.#stage.living
+      .filter(({ losses, mayLag }) => losses === 0 && !mayLag)
+      .map(({ disk }) => disk);
     for (const { name, held, acceptorState } of disks) {
       const clusterId = acceptorState?.config?.clusterId;
       const watermarks = this.#stage.living.map(({ disk }) => {

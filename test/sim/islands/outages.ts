@@ -44,10 +44,13 @@ export interface Outage {
 }
 
 /** Virtual milliseconds from the first call of a transfer until all its islands have applied it. */
-function transferMsMax({ layout }: Stage, { latencyMs = 0, changesVoters }: Outage): number {
+function transferMsMax({ layout }: Stage, { how, latencyMs = 0, changesVoters }: Outage): number {
+  const { timeoutMs, attempts, clientWaitMs } = layout.fanOut;
+  // Such a leader still coordinates for the others, and gets no confirmation from one participant.
+  const fanOutMs = how === "cut from one" && clientWaitMs === undefined ? attempts * timeoutMs : 0;
   // New voters that the leader has not started wait for a reconciler, whose polls wait for it.
-  const startMs = changesVoters === true ? 4 * layout.fanOut.timeoutMs : 0;
-  return 3_000 + 20 * latencyMs + startMs;
+  const startMs = changesVoters === true ? 4 * timeoutMs : 0;
+  return 3_000 + 20 * latencyMs + fanOutMs + startMs;
 }
 
 export function drawOutage({ rng }: Stage): Outage {
@@ -99,7 +102,7 @@ async function expendableLeader(on: Director): Promise<Server | undefined> {
       votes.every((one) => one !== undefined && one.next.accepted === undefined)
     );
   };
-  if (stage.living.length < 2) return undefined;
+  if (stage.members.length < 2) return undefined;
   for (let tries = 0; tries < 2; tries += 1) {
     await on.until(() => [find()].every((one) => one !== undefined && isSteady(one)));
     const leader = find();
@@ -114,7 +117,7 @@ async function expendableLeader(on: Director): Promise<Server | undefined> {
 /** The leader and two more stores, or else one other island. */
 function spareVoters(stage: Stage, leader: Server): string {
   const islands = stage.clusterOf(leader).flatMap(({ name }) => (name === leader.name ? [] : name));
-  const isOnlyCluster = islands.length + 1 === stage.living.length;
+  const isOnlyCluster = islands.length + 1 === stage.members.length;
   const names = [...islands, ...(isOnlyCluster ? stage.witnesses.keys() : [])];
   const draw = () => names.splice(stage.rng.below(names.length), 1).join("");
   return names.length < 2 ? draw() : leader.name + draw() + draw();

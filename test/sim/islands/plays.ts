@@ -3,6 +3,7 @@
  * play says otherwise, every server believes that it is the leader. All end like any other run.
  */
 import type { Outcome } from "../../../src/api/islands.ts";
+import { departurePlays } from "./departure-plays.ts";
 import { leaderlessPlays } from "./leaderless-plays.ts";
 import type { Play } from "./world.ts";
 
@@ -231,6 +232,7 @@ const lateSuccessor = play(four, async (on) => {
 
 export const plays = {
   ...leaderlessPlays,
+  ...departurePlays,
   unheardCommit: unheardCommit("asks"),
   lapsedLease: unheardCommit("lapses"),
   emptiedVoter: lostVote("emptied"),

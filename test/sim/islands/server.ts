@@ -4,6 +4,7 @@ import type { Engine } from "../../../src/engine/engine.ts";
 import { ServerNode } from "../../../src/engine/membership/server-node.ts";
 import type { EngineOptions } from "../../../src/engine/options.ts";
 import type { Clock } from "../../../src/engine/ports/clock.ts";
+import { memoryIslandList } from "../../../src/engine/ports/island-list.ts";
 import type { ClusterNode, Witness } from "../../../src/engine/ports/peers.ts";
 import { type Telemetry, telemetryOf } from "../../../src/engine/ports/telemetry.ts";
 import { SimNode } from "../node.ts";
@@ -27,13 +28,20 @@ export class Server {
   isRestored = false;
   /** False until the engine has started, as for a standby. */
   isActive = false;
-  /** Given up for good. */
+  /** Given up, for good unless `returns`. */
   isGone = false;
+  returns = false;
+  /** True from the first `lockd tc leave NAME` on, also after the island has left. */
+  isLeaving = false;
+  /** True if the cluster may have gone on without it, and forgotten what it holds. */
+  mayLag = false;
   /** Its disk has no space left. */
   isFull = false;
   /** How often it has lost data. */
   losses = 0;
   readonly #stage: Stage;
+  /** As `islands.json`, it is kept apart from the store. */
+  readonly islandList = memoryIslandList();
   #membership: ServerNode | undefined;
 
   constructor(stage: Stage, name: string, join: readonly string[]) {
@@ -60,6 +68,11 @@ export class Server {
 
   get isServing(): boolean {
     return this.isActive && this.node.process.up && !this.isGone;
+  }
+
+  /** True once its island has left, and is a cluster of its own. */
+  get isApart(): boolean {
+    return this.disk.acceptorState?.isApart === true;
   }
 
   get leads(): boolean {
@@ -102,6 +115,7 @@ export class Server {
     const membership = new ServerNode({
       ...{ clock, random, telemetry, peers, fanOut, leaseMs: layout.leaseMs },
       ...{ self: this.endpoint, join: this.join, nodeId: this.name },
+      ...(layout.hasNames && { islandName: this.name, islandList: this.islandList }),
     });
     this.#membership = membership;
     const island = {

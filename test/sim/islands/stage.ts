@@ -31,6 +31,8 @@ export interface Layout {
   readonly allLead: boolean;
   /** An operation whose messages are often slow. */
   readonly laggard?: string;
+  /** The servers have `--island-name`, and keep lists of each other. */
+  readonly hasNames: boolean;
   readonly hasWrongClocks: boolean;
   /** False for a play, which causes its own faults. */
   readonly hasFaults: boolean;
@@ -88,9 +90,15 @@ export class Stage {
     return this.servers.filter(({ isGone }) => !isGone);
   }
 
+  /** The living servers whose islands have not left. */
+  get members(): readonly Server[] {
+    return this.living.filter(({ isApart }) => !isApart);
+  }
+
   /** The servers that a client may use in one transaction with this one, itself included. */
-  clusterOf({ name }: Server): readonly Server[] {
-    return this.living.filter((other) => this.oracle.areTogether(name, other.name));
+  clusterOf(server: Server): readonly Server[] {
+    if (server.isApart) return [server];
+    return this.members.filter(({ name }) => this.oracle.areTogether(server.name, name));
   }
 
   note(text: string): void {

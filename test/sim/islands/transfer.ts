@@ -2,7 +2,7 @@
  * One transaction that moves money. An account is a key whose state lists its entries by
  * transaction; money also travels as a message, until somebody takes that and credits it.
  */
-import type { LockdError } from "../../../src/api/errors.ts";
+import { failure, type LockdError } from "../../../src/api/errors.ts";
 import type { Outcome } from "../../../src/api/islands.ts";
 import type { StateResult } from "../../../src/api/lockd.ts";
 import type { AckRequest } from "../../../src/api/queues.ts";
@@ -45,6 +45,7 @@ export class Transfer {
   /** As the library does; only then may an island coordinate a `decide` by itself. */
   namesCluster = false;
   readonly #stage: Stage;
+  #clusterId: string | undefined;
 
   constructor(stage: Stage, number: number) {
     this.#stage = stage;
@@ -115,7 +116,7 @@ export class Transfer {
   /** These three return the outcome if the response names it. */
   decide(server: Server, state: Outcome): Promise<Outcome | undefined> {
     const { txnId } = this;
-    const clusterId = this.namesCluster ? server.disk.acceptorState?.config?.clusterId : undefined;
+    const clusterId = this.namesCluster ? this.#clusterAt(server) : undefined;
     return this.#end(server, "decide", state, async ({ transactions }) => {
       const decided = await transactions.decide({ txnId, state, clusterId, txnLocal: false });
       return decided.state === "pending" ? undefined : decided.state;
@@ -144,6 +145,12 @@ export class Transfer {
     });
   }
 
+  /** The cluster of the first island that the transfer has called. */
+  #clusterAt({ disk }: Server): string | undefined {
+    this.#clusterId ??= disk.acceptorState?.config?.clusterId;
+    return this.#clusterId;
+  }
+
   /** The oracle sees the response even if the client does not. */
   #end(
     server: Server,
@@ -170,7 +177,16 @@ export class Transfer {
     what: string,
     run: (engine: Engine, signal: AbortSignal) => Promise<Result>,
   ): Promise<Result | undefined> {
-    const reply = await this.#stage.call(server, `${what} ${this.txnId}`, run);
+    this.#clusterAt(server);
+    const reply = await this.#stage.call(server, `${what} ${this.txnId}`, (engine, signal) => {
+      // An island that has left recognises older transactions by its clock. If that is wrong, it
+      // takes the library's check that all islands are of one cluster.
+      const isForeign =
+        server.isApart && server.disk.acceptorState?.config?.clusterId !== this.#clusterId;
+      if (isForeign && this.#stage.layout.hasWrongClocks)
+        throw failure("tc_unavailable", "it has left");
+      return run(engine, signal);
+    });
     return "answer" in reply ? reply.answer : undefined;
   }
 }

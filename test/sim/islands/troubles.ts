@@ -36,6 +36,9 @@ const usualRates = {
   restored: 0.03,
   "voters-named": 0.08,
   removed: 0.01,
+  /** An island is stopped and removed, and later started again. */
+  "removed-for-a-while": 0.05,
+  left: 0.06,
 };
 
 export type IslandFault = keyof typeof usualRates;

@@ -37,6 +37,7 @@ const forPlays = {
   fanOut: fanOuts.short,
   leaseMs: 15_000,
   allLead: true,
+  hasNames: false,
   hasWrongClocks: false,
   hasFaults: false,
 };
@@ -65,24 +66,23 @@ function drawLayout(rng: Rng): Layout {
     joins: drawJoins(rng),
     ...(rng.chance(0.5) ? retention : day),
     leaseMs: rng.pick([6_000, 15_000]),
-    fanOut: rng.chance(0.3) ? fanOuts.long : fanOuts.short,
+    fanOut: rng.pick([fanOuts.long, fanOuts.short, { ...fanOuts.short, clientWaitMs: 2_000 }]),
     allLead: rng.chance(0.2),
     laggard: rng.pick(["tc.vote", "tc.vote", "tc.book", "tc.standing", "tc.admit", "txn.close"]),
+    hasNames: rng.chance(0.5),
     hasWrongClocks: rng.chance(0.4),
     hasFaults: true,
   };
 }
 
 /** True if a majority was lost. */
-async function runWithFaults(
-  { stage, clients, operator }: Director,
-  losesMajority: boolean,
-): Promise<boolean> {
+async function runWithFaults(on: Director, losesMajority: boolean): Promise<boolean> {
+  const { stage, clients, operator } = on;
   const nodes = stage.servers.map(({ node }) => node);
   const chaos = new Chaos({ ...stage, nodes });
   const forMs = stage.rng.pick([30_000, 60_000, 90_000]);
   const working = clients.run(forMs + 5_000);
-  await injectFaults(stage, operator, forMs);
+  await injectFaults(on, forMs);
   const hasLost = losesMajority && (await operator.loseMajority());
   await working;
   chaos.stop();
@@ -96,11 +96,9 @@ async function playOut(director: Director, seed: number, play: Play | undefined)
   else await play.run(director);
   stage.heal();
   for (const server of stage.living) {
-    if (server.join.join() !== stage.living.map(({ endpoint }) => endpoint).join())
-      operator.join(server);
-    else if (!server.node.process.up) server.node.restart();
+    if (!operator.updateJoin(server) && !server.node.process.up) server.node.restart();
   }
-  await settleDown(stage, operator, hasLost);
+  await settleDown(director, hasLost);
   await audit(stage, clients.transfers);
   await probe(stage, clients);
   if (play === undefined) await survive(director, drawOutage(stage));
@@ -130,6 +128,7 @@ export async function runIslandsSeed(
     committed: transfers.filter(({ txnId }) => oracle.outcomeOf(txnId) === "commit").length,
     configurations: oracle.configs,
     "stores lost": stage.servers.reduce((sum, { losses }) => sum + losses, 0),
+    "islands left": stage.servers.filter(({ isApart }) => isApart).length,
     ...stage.reached,
   };
   const { hash: traceHash, lines } = stage.trace;
