@@ -296,6 +296,10 @@ export const errorRegistry = {
     "the server cannot listen on an address",
     "choose another --listen, or stop what uses the address",
   ),
+  dev_failed: localUnavailable(
+    "a process of `lockd dev --islands` ended before it was ready",
+    "remove the cause that the message names, and try again",
+  ),
   transport: localUnavailable(
     "no endpoint gave a usable response",
     "check that the server runs and the address is right",

@@ -92,7 +92,7 @@ export function metricsAddressOf(listen: string): ListenerAddress | undefined {
   return { proto: "tcp", ...hostAndPort(listen, "metrics-listen", "127.0.0.1:9342") };
 }
 
-function hostAndPort(text: string, what: string, example: string) {
+export function hostAndPort(text: string, what: string, example: string) {
   const match = /^(?:\[([^\]]*)\]|([^:]*)):(\d{1,5})$/.exec(text);
   const port = Number(match?.[3]);
   if (match === null || port > 65_535) {
