@@ -2,7 +2,7 @@
 import { cut } from "../cli/output/cells.ts";
 import { describeFailure } from "../platform/text.ts";
 import type { Dashboard } from "./dashboard.ts";
-import type { DashboardSource } from "./source/dashboard-source.ts";
+import type { DashboardSource, ListedIsland } from "./source/dashboard-source.ts";
 import type { DashboardEvent, Effect } from "./view-model/state.ts";
 import { withTimeout } from "./watching.ts";
 
@@ -13,6 +13,7 @@ export interface EffectPorts {
   readonly sources: readonly DashboardSource[];
   readonly quit: () => void;
   readonly wake: () => void;
+  readonly watchIsland: (island: ListedIsland) => void;
   /** Writes directly to the terminal, bypassing Ink. */
   readonly writeTerminal: (text: string) => void;
   /** Aborted when the dashboard exits. */
@@ -34,7 +35,7 @@ export async function runEffect(
 }
 
 async function resultOf(
-  { sources, quit, wake, writeTerminal, signal }: EffectPorts,
+  { sources, quit, wake, watchIsland, writeTerminal, signal }: EffectPorts,
   effect: Effect,
 ): Promise<DashboardEvent | undefined> {
   const sourceAt = (index: number): DashboardSource => {
@@ -48,6 +49,9 @@ async function resultOf(
       return undefined;
     case "refresh":
       wake();
+      return undefined;
+    case "watchIsland":
+      watchIsland(effect.island);
       return undefined;
     case "copy": {
       const bytes = Buffer.from(effect.text);
@@ -67,6 +71,10 @@ async function resultOf(
         signal,
       );
       return { kind: "detailLoaded", subject, detail };
+    }
+    case "control": {
+      const text = await sourceAt(effect.server).control?.(effect.verb);
+      return text === undefined ? undefined : { kind: "actionDone", text };
     }
     case "act":
       return { kind: "actionDone", text: await sourceAt(effect.server).act(effect.action, signal) };

@@ -4,10 +4,11 @@
  */
 import process from "node:process";
 import { render } from "ink";
+import type { Transfers } from "../cli/dev/transfers.ts";
 import { DashboardScreen, KeyListener, ScreenReaderView, WholeScreen } from "./components.tsx";
 import { Dashboard, framesPerSecondMax } from "./dashboard.ts";
 import { runEffect } from "./effects.ts";
-import type { DashboardSource } from "./source/dashboard-source.ts";
+import type { DashboardSource, ListedIsland } from "./source/dashboard-source.ts";
 import { guardTerminal, type TerminalCapabilities } from "./terminal.ts";
 import { asciiGlyphs, unicodeGlyphs } from "./view/line.ts";
 import { type InitialState, initialState } from "./view-model/state.ts";
@@ -18,6 +19,10 @@ const tickMs = 1_000;
 
 export interface DashboardOptions {
   readonly sources: readonly { readonly label: string; readonly source: DashboardSource }[];
+  /** Connects to an island that a server has named. Without it, only `sources` are shown. */
+  readonly openIsland?: ((island: ListedIsland) => DashboardSource) | undefined;
+  /** Starts the sample transfers of `lockd dev --islands`. */
+  readonly watchTransfers?: (report: (transfers: Transfers) => void) => void;
   readonly options: Omit<InitialState, "labels" | "size" | "nowMs">;
   readonly terminal: TerminalCapabilities;
 }
@@ -27,6 +32,8 @@ const signalCodes = { SIGINT: 130, SIGTERM: 143, SIGHUP: 129, SIGQUIT: 131 } as 
 /** Runs the dashboard until the user quits and returns the exit code. Leaves the sources open. */
 export async function runDashboard({
   sources,
+  openIsland,
+  watchTransfers,
   options,
   terminal,
 }: DashboardOptions): Promise<number> {
@@ -35,12 +42,18 @@ export async function runDashboard({
   const stopping = new AbortController();
   const { signal } = stopping;
   const labels = sources.map(({ label }) => label);
-  const initial = initialState({ ...options, labels, size: windowSize(), nowMs: Date.now() });
+  const start = { labels, discoversIslands: openIsland !== undefined, size: windowSize() };
+  const initial = initialState({ ...options, ...start, nowMs: Date.now() });
   const ports = {
     sources: sources.map(({ source }) => source),
     quit: () => ending.resolve(0),
     wake: () => {
       for (const { wake } of watching) wake();
+    },
+    watchIsland: (island: ListedIsland) => {
+      const source = openIsland?.(island);
+      if (source === undefined) return;
+      watching.push(watch({ dashboard, source, server: ports.sources.push(source) - 1 }, signal));
     },
     writeTerminal: (text: string) => stdout.write(text),
     signal,
@@ -52,6 +65,7 @@ export async function runDashboard({
   const watching = ports.sources.map((source, server) =>
     watch({ dashboard, source, server }, signal),
   );
+  watchTransfers?.((transfers) => dashboard.dispatch({ kind: "transferred", transfers }));
   const releaseTerminal = guardTerminal((name) => ending.resolve(signalCodes[name]));
   // The terminal was closed, but SIGHUP is ignored (as under nohup).
   const onGone = (): void => ending.resolve(signalCodes.SIGHUP);

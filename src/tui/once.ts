@@ -4,8 +4,8 @@ import { writeFields } from "../api/operations/fields.ts";
 import { observationCalls } from "../api/operations/observation.ts";
 import { deadLetter } from "../api/operations/queues.ts";
 import { clean } from "../cli/output/cells.ts";
-import { jsonText } from "../cli/output/output.ts";
-import type { DashboardSource } from "./source/dashboard-source.ts";
+import { jsonText, writeOut } from "../cli/output/output.ts";
+import type { DashboardSource, ListedIsland } from "./source/dashboard-source.ts";
 import { islandLines, ownerLines } from "./view/cluster.ts";
 import {
   asciiGlyphs,
@@ -31,44 +31,54 @@ import {
 } from "./view-model/state.ts";
 import { poll, pollFailure } from "./watching.ts";
 
+type Source = Pick<DashboardSource, "poll" | "owners">;
+
 export interface OnceOptions {
-  readonly sources: readonly {
-    readonly label: string;
-    readonly source: Pick<DashboardSource, "poll" | "owners">;
-  }[];
+  readonly sources: readonly { readonly label: string; readonly source: Source }[];
+  /** Connects to the other islands of the only source, for their state and their view of it. */
+  readonly openIsland?: ((island: ListedIsland) => Source) | undefined;
   readonly options: Omit<InitialState, "labels" | "size" | "nowMs">;
   readonly output: "text" | "json";
   readonly columns: number;
   readonly hasUnicode: boolean;
 }
 
-/** Polls once and renders the result. @throws the first server's error, if none answered */
-export async function renderOnce(once: OnceOptions): Promise<string> {
-  const { sources, options } = once;
-  const labels = sources.map(({ label }) => label);
+/**
+ * Polls once and prints the result.
+ * @throws the first server's error if none responded, or after printing if the selected one did not
+ */
+export async function printOnce(once: OnceOptions): Promise<void> {
+  const { openIsland, output } = once;
+  const discoversIslands = openIsland !== undefined && output === "text";
+  const sources = once.sources.map(({ source }) => source);
+  const labels = once.sources.map(({ label }) => label);
   const size = { columns: once.columns, rows: Number.MAX_SAFE_INTEGER };
-  const initial = initialState({ ...options, labels, size, nowMs: Date.now() });
-  const results = await Promise.allSettled(
-    sources.map(({ source }, server) => poll(initial, source, server)),
-  );
-  const [first] = results;
-  if (first?.status === "rejected" && results.every(({ status }) => status === "rejected")) {
-    throw first.reason;
-  }
-  const polled = results.reduce((before, snapshot, server) => {
-    const event =
-      snapshot.status === "fulfilled" ? snapshot.value : pollFailure(server, snapshot.reason);
-    return reduce(before, event).state;
-  }, initial);
-  if (once.output === "json") return jsonText(overviewJson(polled));
+  let state = initialState({ ...once.options, labels, discoversIslands, size, nowMs: Date.now() });
+  const errors = new Map<number, unknown>();
+  const pollAt = async (source: Source, server: number): Promise<void> => {
+    const event = await poll(state, source, server).catch((error: unknown) => {
+      errors.set(server, error);
+      return pollFailure(server, error);
+    });
+    const update = reduce(state, event);
+    state = update.state;
+    const found = update.effects.flatMap((effect) =>
+      effect.kind === "watchIsland" && openIsland ? openIsland(effect.island) : [],
+    );
+    await Promise.all(found.map((island) => pollAt(island, sources.push(island) - 1)));
+  };
+  await Promise.all(sources.map(pollAt));
+  if (errors.size === sources.length) throw errors.get(0);
+  if (output === "json") return await writeOut(jsonText(overviewJson(state)));
   const { signal } = new AbortController();
-  const withOwners = polled.servers.map(async (server, at) => {
-    const source = server.phase === "lost" ? undefined : sources[at]?.source;
+  const withOwners = state.servers.map(async (server, at) => {
+    const source = server.phase === "lost" ? undefined : sources[at];
     return { ...server, owners: await source?.owners?.(server.phase === "live", signal) };
   });
-  const state = { ...polled, servers: await Promise.all(withOwners) };
+  state = { ...state, servers: await Promise.all(withOwners) };
   const glyphs = once.hasUnicode ? unicodeGlyphs : asciiGlyphs;
-  return `${onceLines({ state, glyphs }).map(lineText).join("\n")}\n`;
+  await writeOut(`${onceLines({ state, glyphs }).map(lineText).join("\n")}\n`);
+  if (discoversIslands && errors.has(0)) throw errors.get(0);
 }
 
 /** The shape of `/v1/x/overview` plus the oldest dead letters, one for each server. */
@@ -95,16 +105,18 @@ const parts = [
   ["transactions", "TRANSACTIONS"],
 ] as const;
 
-/** All lists at their full length, one server after the other. */
+/** All lists at their full length, of the selected island or of one server after the other. */
 function onceLines({ state, glyphs }: RenderContext): readonly Line[] {
   const servers = serverTable({ state: forScreen(state, "cluster"), glyphs });
-  const owners = ownerLines({ state, glyphs });
-  const isShared = state.servers.length > 1 || focused(state).owners !== undefined;
+  const isSelected = state.showsIslands && state.discoversIslands;
+  // With --all-islands, the table of owners covers all of them.
+  const owners = ownerLines({ state: { ...state, showsIslands: isSelected }, glyphs });
+  const isShared = (state.servers.length > 1 && !isSelected) || focused(state).owners !== undefined;
   const above = isShared && owners.length > 0 ? [...servers, emptyLine, ...owners] : servers;
   if (state.servers.length === 1) return [...above, ...partsOf({ state, glyphs })];
   return [
     ...above,
-    ...state.servers.flatMap((server, index) => {
+    ...(isSelected ? state.servers.slice(0, 1) : state.servers).flatMap((server, index) => {
       const shown = focusServer(state, index);
       const [, strip = emptyLine] = headLines({
         state: { ...shown, servers: [server], focus: 0 },
@@ -121,7 +133,9 @@ function onceLines({ state, glyphs }: RenderContext): readonly Line[] {
 function partsOf({ state, glyphs }: RenderContext): readonly Line[] {
   const mode = focused(state).snapshot?.tc.mode;
   const islands = islandLines({ state, glyphs });
-  const lists = parts.flatMap(([screen, title]) => {
+  // An island that never responded has no lists, but another may report its cluster.
+  const hasLists = focused(state).snapshot !== undefined || !state.showsIslands;
+  const lists = (hasLists ? parts : []).flatMap(([screen, title]) => {
     const shown = forScreen(state, screen);
     const [head = emptyLine, ...rows] = listBody({ state: shown, glyphs }, screen);
     const about = screen === "transactions" && mode === "local" ? `${title} (local mode)` : title;

@@ -15,10 +15,11 @@ test("the picture shows the dashboard as it is (npm run docs)", () => {
 test("every key and command is in its table", () => {
   const size = { columns: 80, rows: 23 };
   const options = { labels: [], writable: true, refreshMs: 2_000, size, nowMs: 0 };
-  const table = [...page.matchAll(/^\| `(.+)` \| (.+) \|$/gm)].map(([, keys = "", text]) => [
-    keys.replaceAll("\\|", "|"),
-    text,
-  ]);
-  const rows = helpRows(initialState(options)).filter(([keys]) => keys !== "");
+  const table = [
+    ...page.slice(page.indexOf("## Keyboard")).matchAll(/^\| `(.+)` \| (.+) \|$/gm),
+  ].map(([, keys = "", text]) => [keys.replaceAll("\\|", "|"), text]);
+  const rows = helpRows(initialState({ ...options, controlsIslands: true })).filter(
+    ([keys]) => keys !== "",
+  );
   expect(table).toEqual(rows);
 });

@@ -109,6 +109,7 @@ test("effects dispatch their results and their failures", async () => {
     sources: [source],
     quit: () => {},
     wake: () => {},
+    watchIsland: () => {},
     writeTerminal: (text: string) => written.push(text),
     signal: new AbortController().signal,
   };

@@ -162,7 +162,7 @@ async function cacheFile(env: Env, endpoints: string): Promise<string | undefine
 }
 
 /** A missing or damaged file counts as no list; the next fetch replaces it. */
-async function readCache(env: Env, endpoints: string): Promise<KnownCluster | undefined> {
+export async function readCache(env: Env, endpoints: string): Promise<KnownCluster | undefined> {
   const file = await cacheFile(env, endpoints);
   return orUndefined(() => {
     const cluster = JSON.parse(readFileSync(file ?? "", "utf8")) as KnownCluster;

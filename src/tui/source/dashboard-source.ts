@@ -106,6 +106,17 @@ export type Action =
       readonly diedByUnix?: number | undefined;
     } & QueueName);
 
+/** An island as a server of its cluster lists it. */
+export interface ListedIsland {
+  readonly name: string;
+  readonly endpoints: readonly string[];
+  /** True for that server's own island. */
+  readonly isOwn: boolean;
+}
+
+/** What `lockd dev --islands` can do to the process of an island. */
+export type ControlVerb = "kill" | "restart";
+
 export interface DashboardSource {
   poll(request: PollRequest, signal: AbortSignal): Promise<Snapshot>;
   /** Streams events from now on, or after the id `after`; undefined if the server has no stream. */
@@ -118,4 +129,6 @@ export interface DashboardSource {
   detail(subject: Subject, signal: AbortSignal): Promise<Detail>;
   /** Resolves with a sentence for the footer. */
   act(action: Action, signal: AbortSignal): Promise<string>;
+  /** Only for a server that this process has started. Resolves with a sentence for the footer. */
+  control?(verb: ControlVerb): Promise<string>;
 }

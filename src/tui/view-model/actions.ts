@@ -1,8 +1,8 @@
-/** The actions release, redrive and purge: their targets, and the confirmation that they need. */
+/** The actions that change something: their targets, and the confirmation that they need. */
 import type { QueueSummary } from "../../api/queues.ts";
 import { forcibleLease } from "../../cli/lease/forcible-lease.ts";
 import { inputCharactersMax } from "../limits.ts";
-import type { Action } from "../source/dashboard-source.ts";
+import type { Action, ControlVerb } from "../source/dashboard-source.ts";
 import { grouped, isAtLeast } from "../view/numbers.ts";
 import { closeOverlay, selectedLink } from "./pages.ts";
 import { queueId } from "./polls.ts";
@@ -68,6 +68,21 @@ export function actionOn(target: Target, kind: Action["kind"], isOne = false): A
   if (isOne)
     return `select a dead letter; ${kind === "purge" ? "X" : "D"} takes all of the queue's`;
   return { kind, namespace, queue, count: dead, isAtLeast: isAtLeast(summary, "dead") };
+}
+
+/** The island that K and S act on: that of the selected row, or else the one that is shown. */
+export function targetIsland(state: DashboardState): number {
+  const row = state.overlay === undefined ? selectedRow(state) : undefined;
+  return row?.kind === "server" ? row.index : state.focus;
+}
+
+/** Kills or restarts an island. Its data is disposable, so there is no confirmation. */
+export function controlIsland(state: DashboardState, verb: ControlVerb): Update {
+  if (!state.controlsIslands) return withWarning(state, `only lockd dev --islands can ${verb}`);
+  if (!state.writable) return withWarning(state, `read-only: start without --readonly to ${verb}`);
+  const server = targetIsland(state);
+  const next = withNotice(state, `${verb} ${state.servers[server]?.label}: under way`, "plain");
+  return { state: next, effects: [{ kind: "control", server, verb }] };
 }
 
 const verbs = { release: "release", redrive: "put back", purge: "delete" } as const;

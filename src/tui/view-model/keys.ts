@@ -7,7 +7,7 @@ import { inputCharactersMax } from "../limits.ts";
 import type { Action, Subject } from "../source/dashboard-source.ts";
 import { clusterExtraScrollMax } from "../view/cluster.ts";
 import { overviewExtraScrollMax } from "../view/overview.ts";
-import { confirmAction, handleConfirmationKey } from "./actions.ts";
+import { confirmAction, controlIsland, handleConfirmationKey } from "./actions.ts";
 import { handleSheetKey, openPage, showSheet, stepOf, textsOfSheet } from "./pages.ts";
 import { inNamespaces, resume } from "./polls.ts";
 import { subjectOf, textsOfRow } from "./row.ts";
@@ -117,6 +117,7 @@ function handleGlobalKey(state: DashboardState, key: string): Update {
   const command = commandKeys[key] ?? screenNames[Number(key) - 1];
   if (command !== undefined) return runCommand(state, command);
   if (key === ":") return noEffects({ ...state, input: { kind: "command", text: "" } });
+  if (key === "K" || key === "S") return controlIsland(state, key === "K" ? "kill" : "restart");
   if (key === "p") return runCommand(state, state.paused ? "resume" : "pause");
   return key === "y" || key === "Y" ? copySelection(state, key === "y") : noEffects(state);
 }
@@ -235,6 +236,13 @@ const commands: Readonly<Record<string, Command>> = {
     const index = Number(word) - 1;
     if (state.servers[index] !== undefined) return noEffects(focusServer(state, index));
     return withWarning(state, `there are ${state.servers.length} servers; say :server 1`);
+  },
+  island: (state, [name]) => {
+    const labels = state.showsIslands ? state.servers.map(({ label }) => label) : [];
+    const index = labels.indexOf(name ?? "");
+    if (index !== -1) return noEffects(focusServer(state, index));
+    if (labels.length > 0) return withWarning(state, `say which island: ${labels.join(", ")}`);
+    return withWarning(state, "no island is known by name; see --all-islands");
   },
   key: (state, [name = ""]) => {
     if (name === "") return withWarning(state, "say which: :key orders");

@@ -1,5 +1,6 @@
 /** The dashboard's reducer. Pure: it returns effects instead of performing I/O. */
 
+import { discoverIslands } from "./islands.ts";
 import { handleKeyPress, handlePaste } from "./keys.ts";
 import { applyDetail, reloadPage, withPageEvents } from "./pages.ts";
 import { applyEvents, applyPoll, applyPollFailure } from "./polls.ts";
@@ -36,11 +37,15 @@ export function reduce(state: DashboardState, event: DashboardEvent): Update {
       return noEffects({ ...state, nowMs, notice: isOver ? undefined : notice });
     }
     case "polled": {
-      const next = keepSelections(applyPoll(state, event));
-      return event.server === state.focus ? reloadPage(next) : noEffects(next);
+      const found = discoverIslands(applyPoll(state, event), event.server);
+      const next = keepSelections(found.state);
+      const page = event.server === state.focus ? reloadPage(next) : noEffects(next);
+      return { state: page.state, effects: [...found.effects, ...page.effects] };
     }
-    case "pollFailed":
-      return noEffects(keepSelections(applyPollFailure(state, event)));
+    case "pollFailed": {
+      const found = discoverIslands(applyPollFailure(state, event), event.server);
+      return { ...found, state: keepSelections(found.state) };
+    }
     case "eventsReceived": {
       const next = keepSelections(applyEvents(state, event));
       return event.server === state.focus ? withPageEvents(next, event.events) : noEffects(next);
@@ -52,6 +57,8 @@ export function reduce(state: DashboardState, event: DashboardEvent): Update {
     }
     case "detailLoaded":
       return noEffects(applyDetail(state, event));
+    case "transferred":
+      return noEffects(state.paused ? state : { ...state, transfers: event.transfers });
     case "actionDone":
       return withRefresh(withNotice(state, event.text, "good"));
     case "actionFailed":

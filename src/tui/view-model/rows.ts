@@ -3,6 +3,7 @@
 import { islandProblems } from "../../api/island-health.ts";
 import type { QueueSummary } from "../../api/queues.ts";
 import type { Snapshot } from "../source/dashboard-source.ts";
+import { clusterReporter } from "./islands.ts";
 import { queueId } from "./polls.ts";
 import { type ContendedKey, fitsFilter, type Note, type Row, rowId } from "./row.ts";
 import {
@@ -15,7 +16,6 @@ import {
   noEffects,
   type ScreenName,
   type Selection,
-  type ServerState,
   type Update,
   updateServer,
   withRefresh,
@@ -128,8 +128,7 @@ const listLines = 3;
 
 /** What is stuck, then as much of the ordinary work as fits. Only sections with rows. */
 export function firstScreen(state: DashboardState): readonly Section[] {
-  const server = focused(state);
-  const { snapshot } = server;
+  const { snapshot } = focused(state);
   const fits = fitsFilter(state.filters.overview);
   const section = (name: Section["name"], rows: readonly Row[]) =>
     [{ name, rows: rows.filter(fits) }].filter((one) => one.rows.length > 0);
@@ -139,7 +138,7 @@ export function firstScreen(state: DashboardState): readonly Section[] {
   const tips = state.tips.map((text) => note({ text, tone: "plain" }));
   const first = [
     ...section("servers", servers.length > 1 ? servers : []),
-    ...section("notes", notesOf(server).map(note)),
+    ...section("notes", notesOf(state).map(note)),
     ...section(
       "contended",
       awaited.map((item) => ({ kind: "contended", item })),
@@ -177,30 +176,39 @@ function weight({ ready, delayed, inFlight, dead }: QueueSummary): number {
   return ready + delayed + inFlight + dead;
 }
 
+/** Every commit over islands is in doubt until all have applied it; that alone is not stuck. */
+const ordinaryDoubtMs = 3_000;
+
 export function stuckItemsOf(snapshot: Snapshot | undefined) {
-  const { leases = [], queues = [], transactions = [] } = snapshot ?? {};
+  const { leases = [], queues = [], transactions = [], nowUnixMs = 0 } = snapshot ?? {};
   const awaited: readonly ContendedKey[] =
     snapshot?.awaited ?? leases.filter(({ waiters }) => waiters);
   return {
     awaited,
     dead: queues.reduce((sum, { dead }) => sum + dead, 0),
-    inDoubtTxns: transactions.filter(({ inDoubt }) => inDoubt),
+    inDoubtTxns: transactions.filter(
+      ({ inDoubt, shared, inDoubtSinceUnix = 0 }) =>
+        inDoubt && !(shared && nowUnixMs - inDoubtSinceUnix * 1000 < ordinaryDoubtMs),
+    ),
     blocks: snapshot?.islands
       ? islandProblems(snapshot.islands).filter(({ blocks }) => blocks)
       : [],
   };
 }
 
-function notesOf({ failure, phase, snapshot }: ServerState): readonly Note[] {
+function notesOf(state: DashboardState): readonly Note[] {
+  const { failure, phase, snapshot } = focused(state);
+  const reporter = clusterReporter(state);
+  // One problem usually causes others; the cluster screen lists them all.
+  const blocking = stuckItemsOf(reporter.phase === "live" ? reporter.snapshot : undefined)
+    .blocks.slice(0, 1)
+    .map(({ text }): Note => ({ text: `${text}; press 5 for what to do`, tone: "bad" }));
   if (failure !== undefined) {
     const tone = phase === "passive" ? "caution" : "bad";
-    return [{ text: `${failure.code}: ${failure.detail}`, tone }];
+    return [{ text: `${failure.code}: ${failure.detail}`, tone }, ...blocking];
   }
   return [
-    // One problem usually causes others; the cluster screen lists them all.
-    ...stuckItemsOf(snapshot)
-      .blocks.slice(0, 1)
-      .map(({ text }): Note => ({ text: `${text}; press 5 for what to do`, tone: "bad" })),
+    ...blocking,
     ...(snapshot?.trouble ?? []).map(
       ({ part, code, detail }): Note => ({ text: `${part}: ${code}: ${detail}`, tone: "caution" }),
     ),

@@ -1,10 +1,13 @@
 /** Everything the dashboard knows; changed only by `reduce`. */
 import type { OverviewOrder } from "../../api/observation.ts";
+import type { Transfers } from "../../cli/dev/transfers.ts";
 import type { StoreServer } from "../../client/admin/owner-probes.ts";
 import type {
   Action,
+  ControlVerb,
   Detail,
   Failure,
+  ListedIsland,
   Snapshot,
   StoreEvent,
   Subject,
@@ -129,6 +132,16 @@ export interface DashboardState {
   readonly servers: readonly ServerState[];
   /** Index of the server that the other screens show. */
   readonly focus: number;
+  /** True if each of `servers` is an island, labelled with its name. */
+  readonly showsIslands: boolean;
+  /** True if the islands that a server names are added to `servers`. */
+  readonly discoversIslands: boolean;
+  /** The islands that earlier commands have learned from the first server. */
+  readonly cachedIslands: readonly ListedIsland[];
+  /** True under `lockd dev --islands`, whose islands can be killed and restarted. */
+  readonly controlsIslands: boolean;
+  /** The progress of its sample transfers. */
+  readonly transfers?: Transfers;
   readonly selections: Readonly<Record<ScreenName, Selection>>;
   readonly filters: Readonly<Record<ScreenName, string>>;
   readonly order: OverviewOrder;
@@ -152,11 +165,10 @@ export interface DashboardState {
 }
 
 export interface InitialState
-  extends Pick<DashboardState, "writable" | "refreshMs" | "size" | "nowMs"> {
+  extends Pick<DashboardState, "writable" | "refreshMs" | "size" | "nowMs">,
+    Partial<Pick<DashboardState, "namespaces" | "queues" | "tips" | "cachedIslands">>,
+    Partial<Pick<DashboardState, "showsIslands" | "discoversIslands" | "controlsIslands">> {
   readonly labels: readonly string[];
-  readonly namespaces?: readonly string[];
-  readonly queues?: readonly string[];
-  readonly tips?: readonly string[];
 }
 
 export const firstSelection: Selection = { selectedId: undefined, index: 0, top: 0 };
@@ -172,6 +184,10 @@ export function initialState({ labels, ...options }: InitialState): DashboardSta
     screen: "overview",
     servers: labels.map(newServer),
     focus: 0,
+    showsIslands: false,
+    discoversIslands: false,
+    cachedIslands: [],
+    controlsIslands: false,
     selections: forEachScreen(firstSelection),
     filters: forEachScreen(""),
     order: "expiry",
@@ -187,7 +203,7 @@ export function initialState({ labels, ...options }: InitialState): DashboardSta
   };
 }
 
-function newServer(label: string): ServerState {
+export function newServer(label: string): ServerState {
   return {
     label,
     phase: "connecting",
@@ -281,6 +297,7 @@ export type DashboardEvent =
   | ({ readonly kind: "following"; readonly server: number } & Pick<ServerState, "following">)
   | ({ readonly kind: "owners"; readonly server: number } & Pick<ServerState, "owners">)
   | ({ readonly kind: "detailLoaded"; readonly subject: Subject } & DetailResult)
+  | { readonly kind: "transferred"; readonly transfers: Transfers }
   | { readonly kind: "actionDone"; readonly text: string }
   | { readonly kind: "actionFailed"; readonly failure: Failure }
   | { readonly kind: "copied"; readonly text: string };
@@ -302,7 +319,10 @@ export type Effect =
   | { readonly kind: "quit" }
   | { readonly kind: "refresh" }
   | { readonly kind: "copy"; readonly text: string }
+  /** Polls the island that was just added to the end of `servers`. */
+  | { readonly kind: "watchIsland"; readonly island: ListedIsland }
   | { readonly kind: "detail"; readonly server: number; readonly subject: Subject }
+  | { readonly kind: "control"; readonly server: number; readonly verb: ControlVerb }
   | { readonly kind: "act"; readonly server: number; readonly action: Action };
 
 export interface Update {

@@ -9,6 +9,7 @@ import {
 import type { IslandSighting, IslandsStatus, VoterSighting } from "../../api/islands.ts";
 import { cut, wrapText } from "../../cli/output/cells.ts";
 import type { StoreServer } from "../../client/admin/owner-probes.ts";
+import { clusterReporter, islandNameAt } from "../view-model/islands.ts";
 import {
   bodyRows,
   type DashboardState,
@@ -91,7 +92,8 @@ export function ownerText(server: ServerState): string | undefined {
 
 export function ownerLines({ state }: RenderContext): readonly Line[] {
   const { snapshot } = focused(state);
-  const servers = state.servers.flatMap(storeServers);
+  // Islands have different stores, so only the selected one's servers belong here.
+  const servers = (state.showsIslands ? [focused(state)] : state.servers).flatMap(storeServers);
   const role = ({ status, error }: StoreServer): Span => {
     if (status !== undefined) return status.active ? span("owner", "good") : span("standby");
     return error === undefined ? span("too old", "faint") : span("no answer", "bad");
@@ -122,10 +124,10 @@ export function ownerLines({ state }: RenderContext): readonly Line[] {
   ];
 }
 
-/** The cluster as the focused server sees it; no lines unless that server is an island. */
+/** The cluster as one of its servers sees it; no lines unless the selected one is an island. */
 export function islandLines(context: RenderContext): readonly Line[] {
   const { state } = context;
-  const server = focused(state);
+  const server = clusterReporter(state);
   const { islands: status, nowUnixMs = 0 } = server.snapshot ?? {};
   if (status === undefined) return [];
   const nowMs = nowUnixMs + snapshotAgeMs(state, server);
@@ -134,11 +136,16 @@ export function islandLines(context: RenderContext): readonly Line[] {
   const votes = `${quorumText(quorum)}${neededText(quorum)}; epoch ${config?.epoch}`;
   const voters = voterLines(context, status, nowMs);
   return [
+    ...(server === focused(state) ? [] : fieldLines(state, "as seen by", server.label, "caution")),
     ...fieldLines(state, "leader", ...leaderField(status, nowMs)),
     ...(config === undefined
       ? fieldLines(state, "votes", "no cluster yet", "bad")
       : fieldLines(state, "votes", votes, quorum.answering < quorum.needed ? "bad" : "plain")),
-    ...fieldLines(state, "members", members.join("  ") || "none"),
+    ...fieldLines(
+      state,
+      "members",
+      members.map((one) => islandNameAt(status, one) ?? one).join("  ") || "none",
+    ),
     ...(voters.length > 1 ? [emptyLine, ...voters] : []),
     ...islandProblems(status).flatMap(({ blocks, text, fix }, at) => [
       ...(at === 0 ? [emptyLine] : []),
@@ -148,10 +155,18 @@ export function islandLines(context: RenderContext): readonly Line[] {
   ];
 }
 
+/** `eu (https://eu:9341)`, or the endpoint alone. */
+function serverText(status: IslandsStatus, endpoint: string): string {
+  const name = islandNameAt(status, endpoint);
+  return name === undefined ? endpoint : `${name} (${endpoint})`;
+}
+
 function leaderField(status: IslandsStatus, nowMs: number): readonly [string, Tone] {
   const { leaderEndpoint, selfEndpoint, term, leaderExpiresAtMs = 0 } = status;
-  if (leaderEndpoint === undefined) return ["none is known", "bad"];
-  const who = `${leaderEndpoint}${leaderEndpoint === selfEndpoint ? " (this server)" : ""}`;
+  if (leaderEndpoint === undefined)
+    return ["none is known; each island coordinates by itself", "caution"];
+  const isSelf = leaderEndpoint === selfEndpoint && status.name === undefined;
+  const who = `${serverText(status, leaderEndpoint)}${isSelf ? " (this server)" : ""}`;
   const leftMs = leaderExpiresAtMs - nowMs;
   const lease = leftMs > 0 ? `${ageText(leftMs)} left` : "lease ended";
   return [`${who}, term ${term}, ${lease}`, leftMs > 0 ? "plain" : "caution"];
@@ -176,18 +191,18 @@ function voterLines({ state, glyphs }: RenderContext, status: IslandsStatus, now
     if (reachable) return span("yes", "good");
     return span(seenAtMs === undefined ? "no" : `no, ${ageText(nowMs - seenAtMs)}`, "bad");
   };
-  const name = ({ backendHash, store }: VoterRow): Span =>
+  const hash = ({ backendHash, store }: VoterRow): Span =>
     store === undefined
       ? span(shortHash(backendHash ?? ""), backendHash === status.backendHash ? "accent" : "plain")
       : span("witness");
   const sign = ({ reachable }: VoterRow): Span =>
     reachable ? span(glyphs.live, "good") : span(glyphs.lost, "bad");
-  const address = ({ store, endpoint, backendHash = "" }: VoterRow): Span =>
-    span(store ?? endpoint ?? shortHash(backendHash), "strong");
+  const address = ({ name = "", store, endpoint, backendHash = "" }: VoterRow): Span =>
+    span(`${name} ${store ?? endpoint ?? shortHash(backendHash)}`.trim(), "strong");
   const columns: readonly Column<VoterRow>[] = [
     column("", 1, sign),
     column("ISLAND OR WITNESS", 17, address, { grow: 1, widthMax: 48, cut: "middle" }),
-    column("HASH", 12, name, { minWindowWidth: 100 }),
+    column("HASH", 12, hash, { minWindowWidth: 100 }),
     column("ROLE", 11, roleOf),
     column("ANSWERS", 11, reachability, { minWindowWidth: 52 }),
     right("EPOCH", 5, ({ epoch }) => String(epoch || "-"), { minWindowWidth: 76 }),
@@ -210,9 +225,11 @@ function roleOf({ role }: VoterRow): Span {
 export function leaderSpan(status: IslandsStatus, width: number): Span {
   const problem = islandProblems(status).find(({ blocks }) => blocks);
   const { leaderEndpoint, selfEndpoint } = status;
-  if (problem !== undefined || leaderEndpoint === undefined) {
-    return span(problem?.kind ?? "no leader", "bad");
-  }
-  if (leaderEndpoint === selfEndpoint) return span("leads", "accent");
-  return span(`leader ${cut(leaderEndpoint.replace(/^\w+:\/\//, ""), width - 7, "middle")}`);
+  if (problem !== undefined) return span(problem.kind, "bad");
+  if (leaderEndpoint === undefined) return span("no leader", "caution");
+  const name = islandNameAt(status, leaderEndpoint);
+  if (name === undefined && leaderEndpoint === selfEndpoint) return span("leads", "accent");
+  return span(
+    `leader ${cut(name ?? leaderEndpoint.replace(/^\w+:\/\//, ""), width - 7, "middle")}`,
+  );
 }

@@ -5,6 +5,7 @@ import type { QueueSummary } from "../../api/queues.ts";
 import { appliedText, type TxnSummary } from "../../api/transactions.ts";
 import { cellWidth, clean, fitText, wrapText } from "../../cli/output/cells.ts";
 import type { StoreEvent } from "../source/dashboard-source.ts";
+import { serverNoun } from "../view-model/islands.ts";
 import { queueId } from "../view-model/polls.ts";
 import { keyId } from "../view-model/row.ts";
 import { rowsOf } from "../view-model/rows.ts";
@@ -302,7 +303,7 @@ export function serverTable(context: RenderContext): readonly Line[] {
   const { state } = context;
   const columns: readonly Column<ServerState>[] = [
     column("", 1, (server) => statusSymbolOf(context, server)),
-    column("SERVER", 18, ({ label }) => span(label, "strong"), {
+    column(serverNoun(state).toUpperCase(), 18, ({ label }) => span(label, "strong"), {
       grow: 1,
       widthMax: 60,
       cut: "middle",

@@ -3,6 +3,7 @@ import { islandsSummary } from "../../api/island-health.ts";
 import type { QueueCounted } from "../../api/queues.ts";
 import { cellWidth, cut, wrapText } from "../../cli/output/cells.ts";
 import type { Snapshot } from "../source/dashboard-source.ts";
+import { clusterReporter, serverNoun } from "../view-model/islands.ts";
 import type { Note, Row } from "../view-model/row.ts";
 import { firstScreen, type Section, stuckItemsOf } from "../view-model/rows.ts";
 import { bodyRows, type DashboardState, focused, type ServerState } from "../view-model/state.ts";
@@ -154,15 +155,18 @@ function totalLines(state: DashboardState): readonly Line[] {
   const { snapshot } = server;
   const filter = state.filters.keys.trim();
   const isHidden = filter !== "" && snapshot?.leases.length === 0;
+  const reporter = clusterReporter(state);
+  const { islands } = reporter.snapshot ?? {};
+  const seenBy = reporter === server ? "" : ` (as seen by ${reporter.label})`;
   const fields = [
     [
       "now",
       snapshot && `${totalsOf(snapshot)}${isHidden ? `; no key fits the filter "${filter}"` : ""}`,
     ],
     ["store", [snapshot?.store, ownerText(server)].filter((text) => text).join(", ")],
-    ["islands", snapshot?.islands && islandsSummary(snapshot.islands)],
+    ["islands", islands && islandsSummary(islands) + seenBy],
   ] as const;
-  const labelWidth = snapshot?.islands === undefined ? 7 : 9;
+  const labelWidth = islands === undefined ? 7 : 9;
   return fields.flatMap(([label, text]) =>
     (text ? wrapText(text, state.size.columns - labelWidth - 2) : []).map((piece, at) =>
       line(" ", span((at === 0 ? label : "").padEnd(labelWidth), "faint"), piece),
@@ -211,7 +215,7 @@ function serversTable(context: RenderContext): Table<ServerState> {
   const widthMax = Math.max(6, ...servers.map(({ label }) => cellWidth(label)));
   const columns: readonly Column<ServerState>[] = [
     column("", 1, (server) => statusSymbolOf(context, server)),
-    column("SERVER", 6, name, { grow: 3, widthMax, cut: "middle" }),
+    column(serverNoun(context.state).toUpperCase(), 6, name, { grow: 3, widthMax, cut: "middle" }),
     { ...phaseColumn(context), minWindowWidth: 60 },
     count("HELD", (snapshot) => snapshot.counts?.keysHeld, "plain", 70),
     count("WAIT", (snapshot) => snapshot.counts?.waiters, "caution"),

@@ -6,6 +6,7 @@
 import { islandName, islandProblems, islandsSummary } from "../../api/island-health.ts";
 import { clean } from "../../cli/output/cells.ts";
 import { confirmation, confirmationText } from "../view-model/actions.ts";
+import { clusterReporter } from "../view-model/islands.ts";
 import { queueId } from "../view-model/polls.ts";
 import { keyId, type Row } from "../view-model/row.ts";
 import { rowsOf } from "../view-model/rows.ts";
@@ -35,12 +36,22 @@ function sentencesOf(state: DashboardState): readonly string[] {
   const summary = state.screen === "overview" ? healthSummaryOf(state) : undefined;
   return [
     `Screen ${state.screen}. ${state.paused ? "Paused. " : ""}Press question mark for help.`,
-    ...state.servers.map((server, at) => serverSentence(server, at === state.focus)),
+    ...state.servers.map((server) => serverSentence(state, server)),
+    ...transferSentences(state),
     ...(summary === undefined ? [] : [clean(`${summary.lead} ${summary.text}.`)]),
     ...rowSentences(state),
     ...typing,
     ...notices,
   ];
+}
+
+/** The count and the balances change several times a second, so they are not read. */
+function transferSentences({ transfers }: DashboardState): readonly string[] {
+  if (transfers?.sum === undefined) return [];
+  const away = transfers.balances.flatMap(([name, balance]) => (balance === undefined ? name : []));
+  return away.length === 0
+    ? [`Transfers run between all islands. The sum is ${transfers.sum}.`]
+    : [`Transfers leave out ${away.join(" and ")}. The last sum was ${transfers.sum}.`];
 }
 
 const selectedSign = "Selected: ";
@@ -54,8 +65,9 @@ export function newSentences(before: readonly string[], now: readonly string[]):
   return now.filter((sentence) => !alreadyRead.has(sentence));
 }
 
-function serverSentence(server: ServerState, isShown: boolean): string {
-  const name = `Server ${clean(server.label)}${isShown ? "" : ", not shown"}`;
+function serverSentence(state: DashboardState, server: ServerState): string {
+  const noun = state.showsIslands ? "Island" : "Server";
+  const name = `${noun} ${clean(server.label)}${server === focused(state) ? "" : ", not shown"}`;
   if (server.phase === "connecting") return `${name}: connecting.`;
   if (server.phase === "passive") return `${name}: passive.`;
   if (server.phase === "lost") {
@@ -72,7 +84,7 @@ function rowSentences(state: DashboardState): readonly string[] {
   if (state.screen === "cluster") {
     // A lag in milliseconds would be read out again at every poll.
     const owner = ownerText(focused(state))?.replaceAll(/is \d+ms behind/g, "is up to date");
-    return [...(owner ? [`Store: ${owner}.`] : []), ...islandSentences(focused(state))].map(clean);
+    return [...(owner ? [`Store: ${owner}.`] : []), ...islandSentences(state)].map(clean);
   }
   const rows = rowsOf(state);
   const { index, top } = state.selections[state.screen];
@@ -91,10 +103,12 @@ function rowSentences(state: DashboardState): readonly string[] {
   ];
 }
 
-function islandSentences({ snapshot }: ServerState): readonly string[] {
-  const status = snapshot?.islands;
+function islandSentences(state: DashboardState): readonly string[] {
+  const reporter = clusterReporter(state);
+  const status = reporter.snapshot?.islands;
   if (status === undefined) return [];
   return [
+    ...(reporter === focused(state) ? [] : [`The cluster as seen by ${reporter.label}.`]),
     `${islandsSummary(status)}.`,
     ...status.islands.map((one) => `${islandName(one)}: ${one.role}, ${one.inDoubt} in doubt.`),
     ...status.witnesses.map(({ store, role }) => `Witness ${store}: ${role}.`),

@@ -1,7 +1,15 @@
 /** The whole screen as lines, exactly as many as the window has rows. Pure: state in, lines out. */
 
+import { transfersText } from "../../cli/dev/transfers.ts";
 import { cellWidth, clean, cut, fitText, wrapText } from "../../cli/output/cells.ts";
-import { actionOn, confirmation, confirmationText, targetOf } from "../view-model/actions.ts";
+import {
+  actionOn,
+  confirmation,
+  confirmationText,
+  targetIsland,
+  targetOf,
+} from "../view-model/actions.ts";
+import { clusterReporter, serverNoun } from "../view-model/islands.ts";
 import { selectedLink } from "../view-model/pages.ts";
 import { rowsOf } from "../view-model/rows.ts";
 import {
@@ -22,6 +30,7 @@ import {
   emptyLine,
   type Line,
   line,
+  lineText,
   type RenderContext,
   type Span,
   selectedLines,
@@ -114,7 +123,11 @@ function padded(lines: readonly Line[], rows: number): readonly Line[] {
 export function headLines(context: RenderContext): readonly Line[] {
   const { state, glyphs } = context;
   const { columns } = state.size;
-  const rule = line(span(glyphs.rule.repeat(columns), "faint"));
+  // The transfers are written into the rule, so that every screen shows them.
+  const text = state.transfers ? ` ${cut(transfersText(state.transfers), columns - 4)} ` : "";
+  const dashes = (count: number): Span => span(glyphs.rule.repeat(count), "faint");
+  const lead = text === "" ? 0 : 1;
+  const rule = line(dashes(lead), span(text, "strong"), dashes(columns - lead - cellWidth(text)));
   return [tabs(context), serverStrip(context), rule].slice(0, headRows(state));
 }
 
@@ -136,6 +149,7 @@ function tabs({ state }: RenderContext): Line {
 
 function serverStrip(context: RenderContext): Line {
   const { state } = context;
+  if (state.showsIslands) return islandStrip(context);
   const [only] = state.servers;
   if (state.servers.length === 1 && only !== undefined) return oneServer(context, only);
   const { servers, focus, size } = state;
@@ -159,6 +173,34 @@ function serverStrip(context: RenderContext): Line {
     " ",
     ...named(focused(state), focus, size.columns - servers.length - 6),
   );
+}
+
+/** `island [● eu]  ✗ us   ● ap   live  leader eu`; the brackets mark the selected island. */
+function islandStrip(context: RenderContext): Line {
+  const { state } = context;
+  const { columns } = state.size;
+  const selected = focused(state);
+  const { phase, snapshot } = clusterReporter(state);
+  // Stale data could name a former leader.
+  const status = phase === "live" ? snapshot?.islands : undefined;
+  const leader = status === undefined ? [] : [span("  "), leaderSpan(status, columns / 3)];
+  const strip = (hasAllNames: boolean, ...tail: readonly Span[]): Line => {
+    const islands = state.servers.flatMap((server) => {
+      const symbol = statusSymbolOf(context, server);
+      if (server !== selected) return hasAllNames ? [" ", symbol, ` ${server.label} `] : [symbol];
+      const name = cut(server.label, columns - state.servers.length - 12, "middle");
+      return [span("[", "accent"), symbol, span(` ${name}]`, "accent")];
+    });
+    return line(" ", span("island ", "faint"), ...islands, ...tail);
+  };
+  const own = (width: number) => [span("  "), phaseText(context, selected, width)];
+  const longestFirst = [
+    strip(true, ...own(columns), ...leader),
+    strip(true, ...own(0), ...leader),
+    strip(false, ...own(0), ...leader),
+    strip(false, ...own(0)),
+  ];
+  return longestFirst.find((one) => cellWidth(lineText(one)) < columns) ?? strip(false);
 }
 
 function stripNote({ phase, snapshot }: ServerState): string {
@@ -254,8 +296,15 @@ function hintsOf(state: DashboardState): readonly string[] {
     const locked = possible.length > actions.length ? ["--write for actions"] : [];
     return ["esc back", ...open, ...actions, "y copy", "? help", ...locked];
   }
-  const tab = state.servers.length > 1 ? ["tab next server"] : [];
-  return ["? help", "q quit", "enter open", ...actions, ...tab, "y copy", "/ filter", ": command"];
+  const tab = state.servers.length > 1 ? [`tab next ${serverNoun(state)}`] : [];
+  const { label } = state.servers[targetIsland(state)] ?? {};
+  const control =
+    state.controlsIslands && state.writable ? [`K kill ${label}`, `S restart ${label}`] : [];
+  const first =
+    control.length > 0
+      ? [...control, ...tab, "enter open", ...actions]
+      : ["enter open", ...actions, ...tab];
+  return ["? help", "q quit", ...first, "y copy", "/ filter", ": command"];
 }
 
 function keysLine(state: DashboardState): Line {

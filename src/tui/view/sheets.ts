@@ -249,9 +249,10 @@ function transactionPage(
   ]);
   out.heading("story").text(txn.story.join("\n"));
   if (txn.participants.length > 0) out.heading("participants");
-  const here = focused(state).snapshot?.islands?.backendHash;
+  const { backendHash: here, islands = [] } = focused(state).snapshot?.islands ?? {};
   for (const { namespace, key, applied, now, owner, backendHash } of txn.participants) {
-    const at = txn.islands === undefined ? "" : `@${shortHash(backendHash)}`;
+    const island = islands.find((one) => one.backendHash === backendHash)?.name;
+    const at = txn.islands === undefined ? "" : `@${island ?? shortHash(backendHash)}`;
     const by = owner === undefined ? "" : `, held by ${owner}`;
     const text = `${namespace}/${key}${at}  ${applied ? "applied" : "not applied"}  ${now}${by}`;
     const isHere = txn.islands === undefined || backendHash === here;
@@ -271,7 +272,7 @@ const always: Rows = [
   ["/", "filter the list while typing; Enter keeps, Esc clears"],
   ["o", "order keys by the end of their lease, or by name"],
   ["p, r", "pause and resume; refresh now"],
-  ["Tab, Shift-Tab", "next and previous server"],
+  ["Tab, Shift-Tab", "next and previous island or server"],
   ["Ctrl-L, Ctrl-Z", "redraw; back to the shell until fg"],
   ["q, Ctrl-C", "quit; on a page q goes back"],
 ];
@@ -283,17 +284,21 @@ const writing: Rows = [
   ["X, :purge", "delete all dead letters of the queue"],
 ];
 
+const controlling: Rows = [["K, S", "kill the selected island with SIGKILL; restart it"]];
+
 const readOnly: Rows = [["read-only", "start with --write to release, put back and delete"]];
 
 const commands: Rows = [
   [":key [NS:]NAME", "the page of any key, held or not"],
   [":filter TEXT", "as /"],
   [":ns NAME ...", "only these namespaces; without a name all"],
+  [":island NAME", "the keys, queues, transactions and events of that island"],
   [":server N", "the Nth server"],
   [":order name|expiry", "as o"],
   [":keys, :queues, ...", "a screen by its name; the beginning is enough"],
 ];
 
-export function helpRows({ writable }: Pick<DashboardState, "writable">): Rows {
-  return [...always, ["", ""], ...(writable ? writing : readOnly), ["", ""], ...commands];
+export function helpRows({ writable, controlsIslands }: DashboardState): Rows {
+  const changing = writable ? [...(controlsIslands ? controlling : []), ...writing] : readOnly;
+  return [...always, ["", ""], ...changing, ["", ""], ...commands];
 }

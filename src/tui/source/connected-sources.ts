@@ -1,0 +1,88 @@
+/** The sources of `lockd tui`: its own connections, and those to the other islands of a cluster. */
+import { endpointList } from "../../api/endpoints.ts";
+import { readCache } from "../../cli/connection/cluster-names.ts";
+import { type Connection, connect, connectEach } from "../../cli/connection/connect.ts";
+import { islandAt } from "../../cli/connection/island-names.ts";
+import { type ConnectInput, clientConfig, homeOf } from "../../cli/connection/mode.ts";
+import { islandInput, namedIslands } from "../../cli/connection/named-islands.ts";
+import { ownerProbes } from "../../cli/observe/ha-report.ts";
+import type { ClusterIsland } from "../../client/cluster-islands.ts";
+import { untilAborted } from "../../platform/pause.ts";
+import { serversMax } from "../limits.ts";
+import { namedIslandsOf } from "../view-model/islands.ts";
+import type { DashboardSource, ListedIsland } from "./dashboard-source.ts";
+import { lockdSource } from "./lockd-source.ts";
+
+export interface SourceOptions {
+  readonly each: boolean;
+  readonly allIslands: boolean;
+  readonly namespaces: readonly string[];
+  /** This program's version. */
+  readonly version: string;
+}
+
+/** Opens the sources that the flags name. The caller must call `close`. @throws UsageError */
+export async function openSources(input: ConnectInput, options: SourceOptions) {
+  const { each, allIslands, namespaces } = options;
+  const opened: ({ close(): Promise<unknown> } | undefined)[] = [];
+  const sourceOf = async (connection: Connection, label: string): Promise<DashboardSource> => {
+    const { lockd, mode, credentials } = connection;
+    const probes = await ownerProbes(connection);
+    opened.push(lockd, probes);
+    const isInline = mode.kind === "inline";
+    const isNarrow = namespaces.length === 1 && credentials?.readable !== undefined;
+    return lockdSource(lockd, {
+      mode: mode.kind,
+      store: isInline ? label : "",
+      version: isInline ? options.version : undefined,
+      eventsOf: isNarrow ? namespaces[0] : undefined,
+      probes,
+    });
+  };
+  const config = await clientConfig(input);
+  const openIsland = ({ name, endpoints }: ListedIsland): DashboardSource =>
+    lazySource(async () => {
+      // A context counts by its endpoint: one with the island's name may be of another cluster.
+      const local = islandAt(namedIslands(config, input.env), endpoints[0] ?? "");
+      const clusterIsland = { name, endpoints: endpoints.join(",") };
+      const target = local?.hasBundle ? islandInput(input, local) : { ...input, clusterIsland };
+      return await sourceOf(await connect(target), name);
+    });
+  const connections = await connectEach(input, { each, allIslands, max: serversMax });
+  const sources = await Promise.all(
+    connections.map(async (one) => ({ label: one.label, source: await sourceOf(one, one.label) })),
+  );
+  const [{ mode } = {}] = connections;
+  const own = mode?.kind === "server" ? endpointList(mode.endpoints.split(",")) : [];
+  const home = own.length > 0 ? homeOf(input, config) : undefined;
+  const cached = home && (await readCache(input.env, home.endpoints));
+  const isOwn = ({ endpoints }: ClusterIsland) => endpoints.some((one) => own.includes(one));
+  return {
+    sources,
+    islands: {
+      showsIslands: allIslands,
+      cachedIslands: cached ? namedIslandsOf(cached, isOwn) : [],
+    },
+    openIsland: each || allIslands ? undefined : openIsland,
+    close: () => Promise.allSettled(opened.map((one) => one?.close())),
+  };
+}
+
+/** Connects at the first call, and again at the next call if that failed. */
+function lazySource(open: () => Promise<DashboardSource>): DashboardSource {
+  let opening: Promise<DashboardSource> | undefined;
+  const source = (signal: AbortSignal): Promise<DashboardSource> => {
+    opening ??= open().catch((error: unknown) => {
+      opening = undefined;
+      throw error;
+    });
+    return untilAborted(opening, signal);
+  };
+  return {
+    poll: async (request, signal) => (await source(signal)).poll(request, signal),
+    follow: async (after, signal) => (await source(signal)).follow(after, signal),
+    owners: async (isLive, signal) => (await source(signal)).owners?.(isLive, signal),
+    detail: async (subject, signal) => (await source(signal)).detail(subject, signal),
+    act: async (action, signal) => (await source(signal)).act(action, signal),
+  };
+}

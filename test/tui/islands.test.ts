@@ -1,0 +1,298 @@
+/** The dashboard of a cluster: finding, selecting and losing islands, and `lockd dev --islands`. */
+import { describe, expect, test } from "vitest";
+import { failure } from "../../src/api/errors.ts";
+import type { IslandsStatus } from "../../src/api/islands.ts";
+import type { Transfers } from "../../src/cli/dev/transfers.ts";
+import { cellWidth } from "../../src/cli/output/cells.ts";
+import { collectOut } from "../../src/cli/output/output.ts";
+import { type OnceOptions, printOnce } from "../../src/tui/once.ts";
+import { newSentences, screenReaderLines } from "../../src/tui/view/screen-reader.ts";
+import { pollRequest, requestKeyOf } from "../../src/tui/view-model/polls.ts";
+import { type DashboardState, screenNames } from "../../src/tui/view-model/state.ts";
+import { DashboardDriver } from "./support/driver.ts";
+import {
+  sampleLease,
+  sampleNowMs,
+  sampleSnapshot,
+  sampleTransactions,
+} from "./support/sample-data.ts";
+
+const names = ["eu", "us", "ap"];
+const urlOf = (name: string): string => `https://${name}.example:9341`;
+
+const cachedIslands = names.map((name) => ({
+  name,
+  endpoints: [urlOf(name)],
+  isOwn: name === "eu",
+}));
+
+interface View extends Partial<IslandsStatus> {
+  readonly all?: readonly string[];
+  readonly down?: readonly string[];
+  readonly clusterId?: string;
+}
+
+/** What the island `own` reports; its only lease is named after it. */
+function snapshotOf(own: string, { all = names, down = [], clusterId = "c", ...more }: View = {}) {
+  const hashes = all.map((name) => `hash-${name}`);
+  const voters = hashes.map((backendHash) => ({ backendHash, storeId: backendHash }));
+  const islands: IslandsStatus = {
+    ...{ name: own, backendHash: `hash-${own}`, selfEndpoint: urlOf(own), joinsFrom: 0 },
+    config: { clusterId, epoch: 2, islands: hashes, voters, previous: [] },
+    ...{ leaderEndpoint: urlOf("eu"), term: 1, leaderExpiresAtMs: sampleNowMs + 9_000 },
+    ...{ members: all.map(urlOf), votesFrom: 0, witnesses: [] },
+    islands: all.map((name) => ({
+      ...{ name, backendHash: `hash-${name}`, endpoint: urlOf(name), role: "voter" as const },
+      ...{ reachable: !down.includes(name), seenAtMs: sampleNowMs, epoch: 2 },
+      ...{ open: 0, inDoubt: 0, lag: 0 },
+    })),
+    ...more,
+  };
+  const leases = [sampleLease(1, { key: `key-of-${own}` })];
+  return sampleSnapshot({ leases, queues: [], transactions: [], tc: { mode: "islands" }, islands });
+}
+
+class ClusterDriver extends DashboardDriver {
+  constructor(more: Partial<DashboardState> = {}) {
+    super({ labels: [urlOf("eu")] });
+    this.state = { ...this.state, discoversIslands: true, ...more };
+  }
+
+  hears(server: number, own: string, view?: View): this {
+    const requestKey = requestKeyOf(pollRequest(this.state, server));
+    const snapshot = snapshotOf(own, view);
+    return this.dispatch({ kind: "polled", server, snapshot, requestKey, nowMs: sampleNowMs });
+  }
+
+  hearsAll(view?: View): this {
+    for (const [at, name] of (view?.all ?? names).entries()) this.hears(at, name, view);
+    return this;
+  }
+
+  loses(server: number): this {
+    const cause = { code: "transport", detail: "connection refused" };
+    return this.dispatch({ kind: "pollFailed", server, failure: cause, nowMs: sampleNowMs });
+  }
+
+  get header(): string {
+    return this.screen.split("\n")[1] ?? "";
+  }
+
+  get speech(): readonly string[] {
+    return screenReaderLines(this.state);
+  }
+}
+
+describe("finding islands", () => {
+  test("each island that a server names is watched once, also one that joins later", () => {
+    const driver = new ClusterDriver().hearsAll();
+    const watched = (...all: string[]) =>
+      all.map((name) => ({
+        kind: "watchIsland",
+        island: { name, endpoints: [urlOf(name)], isOwn: false },
+      }));
+    expect(driver.asked()).toEqual(watched("us", "ap"));
+    expect(driver.header).toBe(" island [● eu] ● us  ● ap   live  leader eu");
+    driver.hears(1, "us", { all: [...names, "sa"] });
+    expect(driver.asked()).toEqual(watched("sa"));
+    expect(driver.header).toContain("○ sa");
+  });
+
+  test("the cached islands are used only if the first server does not respond", () => {
+    expect(new ClusterDriver({ cachedIslands }).loses(0).header).toContain("[✗ eu] ○ us  ○ ap");
+    expect(new ClusterDriver({ cachedIslands }).poll().loses(0).state.servers).toHaveLength(1);
+  });
+
+  test("islands without names, of another cluster, or under --each are not added", () => {
+    const { islands = [] } = snapshotOf("eu").islands ?? {};
+    const unnamed = islands.map((one) => ({ ...one, name: undefined }));
+    const foreign = { all: ["eu"], islands };
+    const plain = new ClusterDriver().hears(0, "eu", { name: undefined, islands: unnamed });
+    expect(plain.header).toContain(urlOf("eu"));
+    for (const driver of [
+      plain,
+      new ClusterDriver().hears(0, "eu", foreign),
+      new ClusterDriver({ discoversIslands: false }).hears(0, "eu"),
+    ]) {
+      expect([driver.effects, driver.state.servers.length]).toEqual([[], 1]);
+    }
+  });
+});
+
+describe("selecting an island", () => {
+  test("Tab and :island change the header, the lists and the target of a page", () => {
+    const driver = new ClusterDriver().hearsAll().type("2").press("tab");
+    expect([driver.header, driver.selected]).toEqual([
+      expect.stringContaining("[● us]"),
+      "key-of-us",
+    ]);
+    expect(driver.screen).toContain("tab next island");
+    driver.type(":island ap\r");
+    expect([driver.header, driver.selected]).toEqual([
+      expect.stringContaining("[● ap]"),
+      "key-of-ap",
+    ]);
+    expect(driver.speech).toContain("Island ap: live, 1 keys held.");
+    expect(driver.speech).toContain("Island eu, not shown: live, 1 keys held.");
+    expect(driver.press("enter").asked().at(-1)).toMatchObject({ kind: "detail", server: 2 });
+  });
+
+  test("an unknown name is answered with the known ones", () => {
+    const driver = new ClusterDriver().hearsAll().type(":island mars\r");
+    expect(driver.screen).toContain("say which island: eu, us, ap");
+    expect(driver.state.focus).toBe(0);
+  });
+
+  test("the cluster screen names the leader and the voters", () => {
+    const { screen } = new ClusterDriver().hearsAll().type("5");
+    expect(screen).toMatch(/leader +eu \(https:\/\/eu.example:9341\), term 1/);
+    expect(screen).toMatch(/● +us https:\/\/us.example:9341 +voter +yes/);
+  });
+});
+
+describe("losing an island", () => {
+  const afterLoss = { down: ["eu"], leaderEndpoint: urlOf("us"), term: 2 };
+
+  test("its data stays, and another island reports the cluster", () => {
+    const driver = new ClusterDriver().hearsAll().loses(0).hears(1, "us", afterLoss);
+    expect(driver.header).toMatch(/\[✗ eu\] ● us .*not reachable.* leader us$/);
+    expect(driver.screen).toMatch(/2 of 3 voters answer.*\(as seen\s+by\s+us\)/s);
+    expect(driver.type("2").selected).toBe("key-of-eu");
+    expect(driver.type("5").screen).toMatch(/as seen by +us\n leader +us /);
+    expect(driver.speech).toContain("The cluster as seen by us.");
+  });
+
+  test("a lost majority is on the first screen although the selected island is down", () => {
+    const driver = new ClusterDriver().hearsAll().loses(0).loses(1);
+    driver.hears(2, "ap", { down: ["eu", "us"] });
+    expect(driver.header).toMatch(/no majority$/);
+    expect(driver.screen).toContain("no majority: 1 of 3 voters answer");
+  });
+
+  test("an island of another cluster does not report for it", () => {
+    const driver = new ClusterDriver().hearsAll().loses(0).loses(2);
+    driver.hears(1, "us", { clusterId: "other" });
+    expect(driver.type("5").screen).not.toContain("as seen by");
+    expect(driver.header).not.toContain("leader");
+  });
+
+  test("a commit that has yet to reach an island is stuck only after some seconds", () => {
+    const inDoubtFor = (seconds: number): string => {
+      const doubt = {
+        shared: true,
+        inDoubt: true,
+        inDoubtSinceUnix: sampleNowMs / 1000 - seconds,
+      } as const;
+      const transactions = sampleTransactions.slice(1, 2).map((one) => ({ ...one, ...doubt }));
+      return new ClusterDriver().poll({ ...snapshotOf("eu"), transactions }).screen;
+    };
+    expect(inDoubtFor(1)).toContain("Nothing is stuck on eu");
+    expect(inDoubtFor(4)).toContain("Stuck on eu: 1 transaction in doubt");
+  });
+
+  test("without a leader nothing is stuck or blocked", () => {
+    const driver = new ClusterDriver().hearsAll({ leaderEndpoint: undefined });
+    expect(driver.screen).toContain("Nothing is stuck on eu");
+    expect(driver.type("5").screen).toContain("each island coordinates by itself");
+    expect(driver.screen).not.toContain("blocked");
+  });
+});
+
+describe("--once", () => {
+  async function once(down: readonly string[], output: OnceOptions["output"] = "text") {
+    const openIsland = ({ name }: { name: string }) => ({
+      poll: async () => {
+        if (down.includes(name)) throw failure("transport", `${name} is down`);
+        return snapshotOf(name, { down });
+      },
+    });
+    const sources = [{ label: urlOf("eu"), source: openIsland({ name: "eu" }) }];
+    const options = { writable: false, refreshMs: 2_000, cachedIslands };
+    let error: unknown;
+    const text = await collectOut(() =>
+      printOnce({ sources, openIsland, options, output, columns: 100, hasUnicode: true }).catch(
+        (thrown: unknown) => {
+          error = thrown;
+        },
+      ),
+    );
+    return { text, error };
+  }
+
+  test("prints the state of all islands, and the lists of the selected one", async () => {
+    const { text, error } = await once(["ap"]);
+    expect(text).toMatch(/✗ +ap +not reachable.*island \[● eu\].*key-of-eu.*CLUSTER/s);
+    expect([text.includes("key-of-us"), error]).toEqual([false, undefined]);
+  });
+
+  test("fails if the selected island is down, after printing the cluster", async () => {
+    const { text, error } = await once(["eu"]);
+    expect(text).toMatch(/eu is down.*as seen by +us.*2 of 3 voters/s);
+    expect(error).toMatchObject({ code: "transport" });
+  });
+
+  test("JSON stays one overview", async () => {
+    const { text } = await once([], "json");
+    expect(JSON.parse(text)).toMatchObject({ server: urlOf("eu"), leases: [{ key: "key-of-eu" }] });
+  });
+});
+
+describe("under lockd dev --islands", () => {
+  const dev = (more = {}) => new ClusterDriver({ controlsIslands: true, writable: true, ...more });
+  const moved = (committed: number, us?: number) => {
+    const balances = [
+      ["eu", 90 + committed],
+      ["us", us],
+      ["ap", 110 - committed],
+    ] as const;
+    const transfers: Transfers = { committed, interrupted: us ? 0 : 1, balances, sum: 300 };
+    return { kind: "transferred", transfers } as const;
+  };
+
+  test("K and S act on the island that the footer names", () => {
+    const driver = dev().hearsAll().press("down");
+    driver.asked();
+    expect(driver.screen).toContain("K kill us  S restart us");
+    expect(driver.type("K").asked()).toEqual([{ kind: "control", server: 1, verb: "kill" }]);
+    expect(driver.type("2").screen).toContain("K kill eu");
+    expect(driver.type("S").asked()).toEqual([{ kind: "control", server: 0, verb: "restart" }]);
+  });
+
+  test.each([
+    [{ controlsIslands: false }, "only lockd dev --islands can kill"],
+    [{ writable: false }, "read-only: start without --readonly"],
+  ])("with %o nothing is killed", (more, warning) => {
+    const driver = dev(more).hearsAll();
+    driver.asked();
+    expect(driver.type("K").screen).toContain(warning);
+    expect([driver.effects, driver.screen.includes("K kill")]).toEqual([[], false]);
+  });
+
+  test("the header claims a current sum only while it knows every balance", () => {
+    const driver = dev().hearsAll().type("3").dispatch(moved(5, 100));
+    expect(driver.screen).toContain("─ 5 transfers, sum 300 = eu 95 + us 100 + ap 105 ─");
+    driver.dispatch(moved(6));
+    expect(driver.screen).toContain("last sum 300, now eu 96 + us ? + ap 104; 1 interrupted");
+  });
+
+  test("a screen reader hears of an island that is left out, not of every transfer", () => {
+    const driver = dev().hearsAll().dispatch(moved(5, 100));
+    const before = driver.speech;
+    expect(newSentences(before, driver.dispatch(moved(6, 100)).speech)).toEqual([]);
+    expect(newSentences(before, driver.dispatch(moved(7)).speech)).toEqual([
+      "Transfers leave out us. The last sum was 300.",
+    ]);
+  });
+
+  test("five islands, one with a long name, fit every width", () => {
+    const all = ["x".repeat(63), "us", "ap", "sa", "af"];
+    const driver = dev().hearsAll({ all }).loses(0).dispatch(moved(1_234));
+    for (const columns of [40, 47, 60, 80, 120]) {
+      for (const screen of screenNames) {
+        driver.dispatch({ kind: "resized", columns, rows: 23 }).type(`:${screen}\r`);
+        expect(driver.screen.split("\n").filter((one) => cellWidth(one) > columns)).toEqual([]);
+        expect(driver.header).toMatch(/\[✗ x.*x\]/);
+      }
+    }
+  });
+});
