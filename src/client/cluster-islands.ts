@@ -106,22 +106,13 @@ export class ClusterIslands<Client extends IslandClient> {
       const client = await this.#verified(this.#known, name, briefly).catch(() => undefined);
       if (client !== undefined) return client;
     }
-    const cluster = await this.list(call).catch((cause: unknown) => {
-      if (!(cause instanceof LockdTransportError)) throw cause;
-      const message = `island "${plainText(name)}" cannot be looked up: ${cause.message}`;
-      const { endpoints, fatal } = cause;
-      throw new LockdTransportError(cause.code as "transport", message, {
-        endpoints,
-        fatal,
-        cause,
-      });
-    });
+    const cluster = await this.list(call).catch(naming(name, "cannot be looked up"));
     try {
       return await this.#verified(cluster, name, mayBeDown ? briefly : call);
     } catch (error) {
       // A TC client certificate without rights in any namespace may not read an island's status.
       const isUnreadable = describeFailure(error).code === "namespace_forbidden";
-      if (error instanceof LockdConfigError || !(mayBeDown || isUnreadable)) throw error;
+      if (error instanceof LockdConfigError || !(mayBeDown || isUnreadable)) naming(name)(error);
       return await this.#clientOf(islandIn(cluster, name));
     }
   }
@@ -189,6 +180,15 @@ export class ClusterIslands<Client extends IslandClient> {
     this.#clients.set(endpoints, client);
     return await client;
   }
+}
+
+/** Rethrows an error; a transport error then begins with the island's name. */
+export function naming(name: string, problem = "does not answer"): (cause: unknown) => never {
+  return (cause) => {
+    if (!(cause instanceof LockdTransportError)) throw cause;
+    const message = `island "${plainText(name)}" ${problem}: ${cause.message}`;
+    throw new LockdTransportError(cause.code as "transport", message, { ...cause, cause });
+  };
 }
 
 const noCluster = { clusterId: "", epoch: 0, islands: [] };

@@ -2,6 +2,7 @@
 
 import assert from "node:assert";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
+import { naming } from "../../client/cluster-islands.ts";
 import { type ClusterMember, OneCluster } from "../../client/txn/one-cluster.ts";
 import { RunClock } from "../fencing/deadlines.ts";
 import type { IslandAddress } from "./keys-file.ts";
@@ -60,7 +61,9 @@ export class TxnIslands {
     }
     this.#home = await this.#admit(this.#connector.home, call);
     const islands = new Map<string, TxnIsland>();
-    for (const [name, store] of connections) islands.set(name, await this.#admit(store, call));
+    for (const [name, store] of connections) {
+      islands.set(name, await this.#admit(store, call).catch(naming(name)));
+    }
     return islands;
   }
 

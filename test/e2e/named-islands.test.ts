@@ -1,0 +1,55 @@
+/** Commands of a client that is configured for one island, and learns the other from it. */
+import { mkdirSync, writeFileSync } from "node:fs";
+import { expect, test } from "vitest";
+import { IslandSites } from "../support/served-islands.ts";
+import { until } from "../support/until.ts";
+import { Sandbox } from "./sandbox.ts";
+
+const transfer = "lockd mutate -k anna /balance=-10; lockd mutate -k bert /balance=+10 --island us";
+
+test("an ordinary client works with both islands by their names", async (context) => {
+  const sandbox = new Sandbox();
+  context.onTestFinished(() => sandbox.remove());
+  const sites = await IslandSites.make(context, { count: 2 });
+  const secure = ["--tc-allow-default-ca", "--tc-require-spiffe"];
+  const serve = (index: number, name: string) =>
+    sites.spawn(sandbox, index, ["--island-name", name, ...secure]);
+  const [eu, us] = await Promise.all([serve(0, "eu"), serve(1, "us")]);
+  await sites.untilJoined();
+  const directory = `${sandbox.directory}/config`;
+  mkdirSync(directory);
+  const { pem } = await eu.ca.client({ shop: "rw" });
+  writeFileSync(`${directory}/client.pem`, pem, { mode: 0o600 });
+  writeFileSync(`${directory}/config.yaml`, `client: {server: "${eu.url}"}`);
+  const env = { ...sandbox.pathEnv(), LOCKD_CLIENT_NAMESPACE: "shop" };
+  const lockd = (line: string, ...more: string[]) =>
+    sandbox.run([...line.split(" "), ...more], { env });
+
+  const run = await lockd("run anna --also bert@us -- sh -ec", transfer);
+  expect(run.code, run.stderr).toBe(0);
+  const { stdout: list } = await lockd("tc list");
+  expect(list).toContain(`members  eu (${eu.url})\n         us (${us.url})\n`);
+  expect(list).toMatch(/^eu \(asked\) +voter.*\nus +member/m);
+  const described = await lockd("describe bert --all-islands --json");
+  expect(Object.keys(JSON.parse(described.stdout))).toEqual(["eu", "us"]);
+  const unknown = await lockd("get bert --island asia");
+  expect(unknown).toMatchObject({ code: 2, stderr: expect.stringContaining("known are eu, us") });
+
+  eu.child.kill("SIGKILL");
+  await eu.ended;
+  const { stdout } = await lockd("get bert --public --island us");
+  expect(JSON.parse(stdout)).toEqual({ balance: 10 });
+  const down = await lockd("get anna --public --island eu --retries -1");
+  expect(down).toMatchObject({ code: 8, stderr: expect.stringContaining('island "eu" does not') });
+  await until(async () => {
+    expect((await lockd("check islands --island us")).stdout).toContain(`island eu (${eu.url})`);
+  });
+
+  writeFileSync(`${eu.directory}/islands.json`, '{"servers": [');
+  const again = await sandbox.run(
+    ["serve", "--island-name=eu", ...Object.entries(eu.settings).map(([k, v]) => `--${k}=${v}`)],
+    { env: { LOCKD_CONFIG_DIR: eu.directory } },
+  );
+  expect(again.code).toBe(2);
+  expect(again.stderr).toContain(`${eu.directory}/islands.json is damaged`);
+});
