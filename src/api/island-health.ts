@@ -26,6 +26,30 @@ export function islandName(
   return `${voterName(island)}${island.endpoint === undefined ? "" : ` (${island.endpoint})`}`;
 }
 
+interface Islands {
+  readonly islands: readonly Pick<IslandSighting, "backendHash" | "name" | "endpoints">[];
+}
+
+/** The island's name, unless it has none or shares it with another island. */
+export function uniqueName(
+  { islands }: Islands,
+  backendHash: string | undefined,
+): string | undefined {
+  const { name } = islands.find((one) => one.backendHash === backendHash) ?? {};
+  return islands.filter((one) => one.name === name).length === 1 ? name : undefined;
+}
+
+/** As `voterName`, with the name that the status has for the island. */
+export function voterIn(status: Islands, voter: Omit<Voter, "storeId">): string {
+  return voterName({ ...voter, name: uniqueName(status, voter.backendHash) });
+}
+
+/** `eu (https://eu:9341)` for a server of a named island, else the endpoint alone. */
+export function serverIn({ islands }: Islands, endpoint: string): string {
+  const { name } = islands.find((one) => one.endpoints?.includes(endpoint)) ?? {};
+  return name === undefined ? endpoint : `${name} (${endpoint})`;
+}
+
 export function majorityOf(voters: readonly unknown[]): number {
   return Math.floor(voters.length / 2) + 1;
 }
@@ -73,6 +97,7 @@ export interface IslandProblem {
     | "leaving"
     | "replaced"
     | "served twice"
+    | "shared name"
     | "held back"
     | "foreign"
     | "away"
@@ -101,6 +126,7 @@ export function islandProblems(status: IslandsStatus): readonly IslandProblem[] 
       const isNamed = lacksMajority && quorum.missing.includes(islandName(island));
       return isNamed && !successorOf(island.backendHash, status) ? [] : problemsOf(island, status);
     }),
+    ...sharedNames(status),
     ...status.witnesses
       .filter(({ reachable }) => !reachable && !lacksMajority)
       .map(({ store }) => silentWitness(store)),
@@ -124,8 +150,8 @@ function exclusionOf(status: IslandsStatus): IslandProblem | undefined {
   if (others.some(({ refuses }) => refuses) && !others.some(({ reachable }) => reachable)) {
     return problem(
       "the other islands refuse this server's certificate: it is revoked, or not trusted there",
-      `if this island was made to leave, run lockd tc leave ${argumentFor(own)} once more on ` +
-        "another island; otherwise see tc.peer.refused in this server's log",
+      `if this island was made to leave, run lockd tc leave ${argumentFor(own, status)} once ` +
+        "more on another island; otherwise see tc.peer.refused in this server's log",
     );
   }
   if (config?.islands.includes(backendHash) !== false) return undefined;
@@ -141,8 +167,18 @@ export function successorOf(backendHash: string, { islands }: IslandsStatus): st
 }
 
 /** How a command names the island. */
-function argumentFor({ name, endpoint, backendHash }: IslandSighting): string {
-  return name ?? endpoint ?? backendHash;
+function argumentFor({ endpoint, backendHash }: IslandSighting, status: Islands): string {
+  return uniqueName(status, backendHash) ?? endpoint ?? backendHash;
+}
+
+function sharedNames({ islands }: IslandsStatus): readonly IslandProblem[] {
+  return [...Map.groupBy(islands, ({ name }) => name)].flatMap(([name, same]) => {
+    if (name === undefined || same.length === 1) return [];
+    const hashes = same.map(({ backendHash }) => shortHash(backendHash)).join(" and ");
+    const text = `the stores ${hashes} are each named ${name}, so clients refuse that name`;
+    const fix = "restart one with another --island-name; a standby needs its island's --store";
+    return { kind: "shared name", blocks: false, text, fix };
+  });
 }
 
 /** True if other islands or a witness belong to this store's cluster. */
@@ -167,7 +203,7 @@ const noLeader: IslandProblem = {
     "other, and that no two share a bundle (tc.* in the log of each)",
 };
 
-function notBootstrapped({ awaited = [] }: IslandsStatus): IslandProblem {
+function notBootstrapped({ awaited = [], name }: IslandsStatus): IslandProblem {
   const head = { kind: "not founded", blocks: true } as const;
   if (awaited.length === 0) {
     const text = "this island belongs to no cluster yet";
@@ -179,7 +215,7 @@ function notBootstrapped({ awaited = [] }: IslandsStatus): IslandProblem {
     text: `the founding waits for ${awaited.join(", ")}`,
     fix:
       "every server of --join has to answer once: start it and let it trust this CA " +
-      "(lockd tc trust add), or take it off the list",
+      `(lockd tc trust add), or take it off the list${name ? " and out of islands.json" : ""}`,
   };
 }
 
@@ -210,7 +246,7 @@ export function problemsOf(
 ): readonly IslandProblem[] {
   const { backendHash, endpoint, copies = [] } = island;
   const name = islandName(island);
-  const leave = `lockd tc leave ${argumentFor(island)}`;
+  const leave = `lockd tc leave ${argumentFor(island, status)}`;
   const problem = (kind: IslandProblem["kind"], text: string, fix: string) => [
     { kind, blocks: false, text: `${name} ${text}`, fix },
   ];
@@ -263,15 +299,17 @@ function silentElsewhere(
   return [{ kind: "away", blocks: false, text, fix }];
 }
 
-function noWitness({ config, islands }: IslandsStatus): IslandProblem {
+function noWitness(status: IslandsStatus): IslandProblem {
+  const { config, islands } = status;
   const [voter = {}] = config?.voters ?? [];
-  const both = (config?.islands ?? []).map(
-    (hash) => islands.find(({ backendHash }) => backendHash === hash)?.endpoint ?? hash,
-  );
+  const both = (config?.islands ?? []).map((hash) => {
+    const island = islands.find(({ backendHash }) => backendHash === hash);
+    return island === undefined ? hash : argumentFor(island, status);
+  });
   return {
     kind: "no witness",
     blocks: false,
-    text: `two islands and no witness: while ${voterName(voter)} is down, nothing is decided`,
+    text: `two islands and no witness: while ${voterIn(status, voter)} is down, nothing is decided`,
     fix: `lockd tc vote ${both.join(" ")} STORE-URL, with a store in a third place`,
   };
 }
@@ -280,7 +318,9 @@ function noWitness({ config, islands }: IslandsStatus): IslandProblem {
 export function islandsSummary(status: IslandsStatus): string {
   const { config, leaderEndpoint, term } = status;
   const leader =
-    leaderEndpoint === undefined ? "no leader" : `leader ${leaderEndpoint}, term ${term}`;
+    leaderEndpoint === undefined
+      ? "no leader"
+      : `leader ${serverIn(status, leaderEndpoint)}, term ${term}`;
   if (config === undefined) return `no cluster yet, ${leader}`;
   const { length } = config.islands;
   const islands = length === 1 ? "1 island" : `${length} islands`;

@@ -1,7 +1,7 @@
 /** From the names that people give islands to backend hashes, and back. */
 import { normalEndpoint } from "../../api/endpoints.ts";
 import { LockdTransportError } from "../../api/errors.ts";
-import { shortHash } from "../../api/island-health.ts";
+import { shortHash, uniqueName } from "../../api/island-health.ts";
 import type { IslandsStatus } from "../../api/islands.ts";
 import { nearest } from "../../api/nearest.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
@@ -72,7 +72,7 @@ export class IslandNames {
   }
 
   nameOf(backendHash: string): string | undefined {
-    const { name } = this.#backends.find((one) => one.backendHash === backendHash) ?? {};
+    const name = uniqueName({ islands: this.#backends }, backendHash);
     return name ?? this.#named.find((island) => this.#hashOf(island) === backendHash)?.name;
   }
 
@@ -92,15 +92,15 @@ export class IslandNames {
    */
   inText(text: string): string {
     const mention = /island ([\w-]+)(?: \(https?:[^\s)]+\))?|https?:\/\/[^\s,;)]+/g;
-    return text.replace(mention, (found, word: string | undefined) => {
+    const named = text.replace(mention, (found, word: string | undefined) => {
       if (word === undefined) return this.#nameAt(found) ?? found;
-      const [known, other] = this.#backends.filter(
+      const known = this.#backends.find(
         ({ backendHash, name }) => name === word || shortHash(backendHash) === word,
       );
-      // Only their endpoints distinguish two islands with one name.
-      if (other !== undefined && other.backendHash !== known?.backendHash) return found;
       return (known && this.nameOf(known.backendHash)) ?? found;
     });
+    // The server may have written `eu (https://eu:9341)`.
+    return named.replace(/(?<![\w-])([\w-]+) \(\1\)/g, "$1");
   }
 
   /**

@@ -1,11 +1,12 @@
 /** The known islands and witnesses: what each last reported of itself, and how to call it. */
 import { failure, LockdApiError } from "../../api/errors.ts";
+import { voterIn } from "../../api/island-health.ts";
 import type { Islands, StoreStanding, Voter, VoterConfig, VotingStore } from "../../api/islands.ts";
 import { islandCalls } from "../../api/operations/islands.ts";
 import { methodsOf, type PlainOperation } from "../../api/operations/operation.ts";
 import type { ListedServer } from "../ports/island-list.ts";
 import type { IslandServices, PolledIsland } from "./dependencies.ts";
-import { isAmong, nameOf } from "./voters.ts";
+import { isAmong } from "./voters.ts";
 import { type WitnessDependencies, Witnesses } from "./witnesses.ts";
 
 export interface PeerStatus<Report extends StoreStanding = StoreStanding> {
@@ -159,11 +160,28 @@ export class Directory {
     return [...all];
   }
 
-  /** The name that an island last reported, or else the one in this server's list. */
+  /**
+   * The name that an island last reported, or else the one in this server's list. A store loses its
+   * name to the one that has replaced it at its address, as after a restore.
+   */
   islandName(backendHash: string): string | undefined {
     if (backendHash === this.#deps.backendHash) return this.#deps.node.islandName;
-    return this.#islands.get(backendHash)?.report.name ?? this.#listedAs(backendHash)[0]?.name;
+    const { name, endpoint = "" } = this.#islands.get(backendHash)?.report ?? {};
+    const successor = this.#hashes.get(endpoint) ?? backendHash;
+    const isReplaced =
+      successor !== backendHash && this.#islands.get(successor)?.report.name === name;
+    return isReplaced ? undefined : (name ?? this.#listedAs(backendHash)[0]?.name);
   }
+
+  /** An island or witness in messages. A name that several islands have would say too little. */
+  readonly nameOf = (voter: Omit<Voter, "storeId">): string => {
+    const { backendHash = "" } = voter;
+    const known = [backendHash, ...(this.#deps.acceptorState().config?.islands ?? [])];
+    const islands = [...new Set(known)].map((hash) => {
+      return { backendHash: hash, name: this.islandName(hash) };
+    });
+    return voterIn({ islands }, voter);
+  };
 
   #listedAs(backendHash: string): readonly ListedServer[] {
     const { servers = [] } = this.#deps.node.islandList?.current ?? {};
@@ -301,7 +319,7 @@ export class Directory {
   ): Promise<Result> {
     let last: unknown = failure(
       "tc_unavailable",
-      `no endpoint of ${nameOf({ backendHash })} is known`,
+      `no endpoint of ${this.nameOf({ backendHash })} is known`,
     );
     for (const endpoint of this.endpointsOf(backendHash)) {
       try {

@@ -17,7 +17,6 @@ import {
   isSameAddress,
   isSameVoters,
   majorityOf,
-  nameOf,
   recoveryConfig,
 } from "./voters.ts";
 
@@ -69,7 +68,7 @@ export class OperatorChanges {
   remove({ backendHash = "" }: { backendHash?: string | undefined }): Promise<api.ConfigResult> {
     const { node } = this.#deps;
     return this.#asLeader(async (config) => {
-      const name = nameOf({ backendHash });
+      const name = this.#deps.directory.nameOf({ backendHash });
       const isIsland = config.islands.includes(backendHash);
       if (!isIsland && !node.backends().has(backendHash)) throw invalid(`${name} is not known`);
       const seen = this.#deps.directory.islands.get(backendHash);
@@ -104,7 +103,7 @@ export class OperatorChanges {
       );
       if (voting.length >= majorityOf(config.voters)) {
         if (await reconfigurer.forceBlockedChange(config)) return undefined;
-        throw failure("tc_voters_present", `${voting.map(nameOf).join(", ")} still vote`);
+        throw failure("tc_voters_present", `${voting.map(directory.nameOf).join(", ")} still vote`);
       }
       const survivors = this.stores(config);
       const known = await this.#heldOutcomes(config, survivors);
@@ -124,7 +123,7 @@ export class OperatorChanges {
       }
       const next = recoveryConfig(config, survivors);
       await this.#deps.acceptor.change(undefined, (now) => applyConfig(now, next));
-      const voters = next.voters.map(nameOf).join(", ");
+      const voters = next.voters.map(directory.nameOf).join(", ");
       this.#deps.log("warn", "tc.voters.recovered", {
         epoch: next.epoch,
         voters,
@@ -192,7 +191,7 @@ export class OperatorChanges {
       const voter = known.find((one) => isSameAddress(one, { backendHash }));
       if (voter !== undefined) return voter;
       const why = config.islands.includes(backendHash) ? "does not answer" : "is not known";
-      throw invalid(`${nameOf(address)} ${why}`);
+      throw invalid(`${directory.nameOf(address)} ${why}`);
     }
     const store = await directory.witnesses.label(url).catch((error: unknown) => {
       throw invalid(`the witness does not open: ${error instanceof Error ? error.message : error}`);

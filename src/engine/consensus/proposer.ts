@@ -11,7 +11,7 @@ import type { IslandServices } from "./dependencies.ts";
 import type { Directory } from "./directory.ts";
 import { notBootstrapped, txnForgotten } from "./errors.ts";
 import { slowVoterMs, VoteQueue } from "./vote-queue.ts";
-import { majorityOf, nameOf } from "./voters.ts";
+import { majorityOf } from "./voters.ts";
 
 /** Milliseconds of the longest random pause after a lost ballot: at first, and after many. */
 const backOffMs = { first: 10, last: 500 };
@@ -50,7 +50,7 @@ interface Dependencies
     "clock" | "random" | "fanOut" | "ended" | "backendHash" | "acceptorState" | "observeVote"
   > {
   readonly acceptor: Pick<IslandServices["acceptor"], "change">;
-  readonly directory: Pick<Directory, "storeOf">;
+  readonly directory: Pick<Directory, "storeOf" | "nameOf">;
   /** Called when a voter knows another configuration than this island does. */
   onOutdated(): void;
 }
@@ -96,7 +96,7 @@ export class Proposer {
     if (told !== undefined) return told;
     const { accepted } = highest(votesOf(round));
     if (accepted !== undefined) return this.decide(txnId, accepted.state);
-    if (!round.isWon) throw noMajority(txnId, config, round);
+    if (!round.isWon) throw this.#noMajority(txnId, config, round);
     return undefined;
   }
 
@@ -137,7 +137,7 @@ export class Proposer {
       return { promised: firstBallot };
     };
     const round = await this.#round(config, ask, () => true);
-    if (!round.isWon) throw noMajority("what to forget", config, round);
+    if (!round.isWon) throw this.#noMajority("what to forget", config, round);
   }
 
   /**
@@ -176,7 +176,8 @@ export class Proposer {
       // caller.
       const isContested = round.responses.some((vote) => vote && !isYes(vote, ballot));
       const isLate = clock.monotonicMs() >= untilMs || ended.aborted;
-      if (isLate || !(isOutdated || isContested)) throw noMajority(instance.subject, config, round);
+      if (isLate || !(isOutdated || isContested))
+        throw this.#noMajority(instance.subject, config, round);
       const mostMs = Math.min(backOffMs.last, backOffMs.first * 2 ** attempt);
       await pause(clock, mostMs * random.fraction(), ended);
       const { promised } = highest([{ promised: ballot }, ...votesOf(round)]);
@@ -323,7 +324,9 @@ export class Proposer {
       return { promised: firstBallot };
     };
     const round = await this.#round(next, ask, () => true);
-    return round.isWon ? undefined : noMajority(`taking over in epoch ${next.epoch}`, next, round);
+    return round.isWon
+      ? undefined
+      : this.#noMajority(`taking over in epoch ${next.epoch}`, next, round);
   }
 
   #queue(address: Omit<api.Voter, "storeId">): VoteQueue {
@@ -338,6 +341,16 @@ export class Proposer {
     const { config } = this.#deps.acceptorState();
     if (config !== undefined) return config;
     throw notBootstrapped();
+  }
+
+  #noMajority(subject: string, config: api.VoterConfig, round: Round<unknown>): LockdError {
+    const reasons = round.failures.map(({ voter, error }) => {
+      const reason = error instanceof Error ? error.message : String(error);
+      return `${this.#deps.directory.nameOf(voter)}: ${reason}`;
+    });
+    const why = reasons.length === 0 ? "others keep proposing too" : reasons.join("; ");
+    const detail = `no majority of the ${config.voters.length} voters on ${subject}: ${why}`;
+    return failure("tc_unavailable", detail, { retryAfterMs: 1_000, outcomeUnknown: true });
   }
 }
 
@@ -357,13 +370,4 @@ function votesOf<State>({ responses }: Round<State>): readonly api.Vote<State>[]
 function learnedIn<State>({ responses }: Round<State>, txnId: string): State | undefined {
   if (responses.includes(undefined)) throw txnForgotten(txnId);
   return responses.find((response) => response?.told !== undefined)?.told;
-}
-
-function noMajority(subject: string, config: api.VoterConfig, round: Round<unknown>): LockdError {
-  const reasons = round.failures.map(({ voter, error }) => {
-    return `${nameOf(voter)}: ${error instanceof Error ? error.message : String(error)}`;
-  });
-  const why = reasons.length === 0 ? "others keep proposing too" : reasons.join("; ");
-  const detail = `no majority of the ${config.voters.length} voters on ${subject}: ${why}`;
-  return failure("tc_unavailable", detail, { retryAfterMs: 1_000, outcomeUnknown: true });
 }

@@ -15,7 +15,7 @@ import { leastBinding, noVote } from "./ballots.ts";
 import type { IslandServices } from "./dependencies.ts";
 import type { Directory } from "./directory.ts";
 import type { Proposer } from "./proposer.ts";
-import { type ConfigChange, isAmong, majorityOf, nameOf, successor } from "./voters.ts";
+import { type ConfigChange, isAmong, majorityOf, successor } from "./voters.ts";
 
 /** What was copied in advance, while the old voters were still deciding. */
 interface CopyProgress {
@@ -124,7 +124,7 @@ export class Reconfigurer {
   async #adopt(next: api.VoterConfig): Promise<void> {
     this.#deps.log("info", "tc.voters.changed", {
       epoch: next.epoch,
-      voters: next.voters.map(nameOf).join(", "),
+      voters: next.voters.map(this.#deps.directory.nameOf).join(", "),
       islands: next.islands.length,
     });
     await this.#deps.acceptor.change(undefined, (now) => applyConfig(now, next));
@@ -177,7 +177,7 @@ export class Reconfigurer {
         hasEarlier ||= votedEpoch === config.epoch - 1;
         if (read.size >= needed && hasEarlier) return;
       } catch (error) {
-        failures.push(`${nameOf(source)}: ${String(error)}`);
+        failures.push(`${this.#deps.directory.nameOf(source)}: ${String(error)}`);
       }
     }
     throw cannotStart(config, [`${read.size} of ${needed} earlier voters were read`, ...failures]);
@@ -225,7 +225,7 @@ export class Reconfigurer {
         await this.#deps.directory.storeOf(target).book({ ...request, storeId: target.storeId });
       } catch (error) {
         targets.delete(target);
-        failures.push(`${nameOf(target)}: ${String(error)}`);
+        failures.push(`${this.#deps.directory.nameOf(target)}: ${String(error)}`);
       }
     };
     await Promise.all(
@@ -246,7 +246,7 @@ export class Reconfigurer {
     const unreachable = voters.filter(
       (voter) => this.#deps.directory.liveReport(voter) === undefined,
     );
-    return unreachable.map(nameOf).join(", ");
+    return unreachable.map(this.#deps.directory.nameOf).join(", ");
   }
 
   #requireMajority(voters: readonly api.Voter[], which: string): void {

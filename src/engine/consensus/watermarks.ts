@@ -12,7 +12,6 @@ import { raiseWatermarks } from "./acceptor-state.ts";
 import type { IslandServices } from "./dependencies.ts";
 import type { Directory } from "./directory.ts";
 import type { Proposer } from "./proposer.ts";
-import { nameOf } from "./voters.ts";
 
 export interface WatermarkDependencies
   extends Pick<IslandServices, "clock" | "retentionMs" | "node" | "acceptor" | "acceptorState"> {
@@ -49,7 +48,7 @@ export async function advanceWatermark(
   const isExternal = (hash: string) => !directory.islands.has(hash) && !removed.includes(hash);
   const external = [...deps.node.backends().keys()].filter(isExternal);
   const close = async (backendHash: string): Promise<readonly string[]> => {
-    const name = nameOf({ backendHash });
+    const name = directory.nameOf({ backendHash });
     return await directory
       .island(backendHash)
       .close({ joinsFrom: watermark })

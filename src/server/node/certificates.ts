@@ -273,7 +273,8 @@ export class PeerCertificates {
       files: () => {
         const { source: file, tls } = this.#tcClient ?? {};
         // The bundle's expiry does no harm while this server joins no others.
-        if (file === undefined || tls === undefined || !this.#options.joinsOthers) return [];
+        const mayJoin = this.#options.joinsOthers || this.#options.islandName !== undefined;
+        if (file === undefined || tls === undefined || !mayJoin) return [];
         return [{ file, certificates: [new X509Certificate(tls.cert)] }];
       },
     });

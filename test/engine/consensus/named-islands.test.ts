@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import { islandProblems, islandsSummary } from "../../../src/api/island-health.ts";
 import { withConfig } from "../../../src/engine/membership/known-servers.ts";
 import { emptyIslandList } from "../../../src/engine/ports/island-list.ts";
 import { endpointOf, hashOf, Islands, nameOf } from "../../support/islands.ts";
@@ -87,11 +88,47 @@ describe("a named server", () => {
     await rig.untilConverged();
   });
 
+  test("names the islands in errors, problems and explanations", async () => {
+    const rig = await Islands.bootstrapped({ servers: ["a1", "b1", "c1"], name });
+    const engine = rig.engine("a1");
+    expect(islandsSummary(await engine.islands.status({}))).toContain(
+      "leader eu (https://a1.test)",
+    );
+    const txnId = rig.txnId();
+    await rig.run(engine.acquire({ key: "anna", owner: "test", txnId }));
+    for (const server of ["b1", "c1"]) rig.abort(server);
+    await rig.clock.advance(6_000);
+    const commit = rig.run(engine.transactions.decide({ txnId, state: "commit" }));
+    await expect(commit).rejects.toThrow(/island us: .*island ap: /);
+    const { story } = await rig.run(engine.transactions.explain({ txnId }));
+    expect(story.join("\n")).toMatch(
+      /island eu \(here\).*vote of island us.*bring back island us/s,
+    );
+    expect(story.join("\n")).not.toContain("island-");
+  });
+
+  test("gives an island's name to the store that has replaced it at its address", async () => {
+    const restored = new Set<string>();
+    const hash = (server: string) => (restored.has(server) ? "restored" : hashOf(server));
+    const rig = await Islands.bootstrapped({ servers: ["a1", "b1", "c1"], name, hash });
+    restored.add("c1");
+    rig.abort("c1");
+    rig.emptyStore("c1");
+    await rig.run(rig.start("c1"));
+    const named = async () =>
+      (await rig.engine("a1").islands.status({})).islands.map((one) => one.name);
+    await rig.until(async () => (await named()).length === 4);
+    expect(await named()).toEqual(["eu", "us", undefined, "ap"]);
+  });
+
   test("reports two islands with one name, and ignores a name that breaks the rule", async () => {
     const twins = (server: string) => (server === "c1" ? "\u001b[2J" : "eu");
     const rig = await Islands.bootstrapped({ servers: ["a1", "b1", "c1"], name: twins });
     const { islands } = await rig.engine("a1").islands.status({});
     expect(islands.map((one) => one.name)).toEqual(["eu", "eu", undefined]);
+    expect(islandProblems(await rig.engine("b1").islands.status({}))).toMatchObject([
+      { text: "the stores island-a and island-b are each named eu, so clients refuse that name" },
+    ]);
     const lines = rig.logs.filter((one) => one.event === "tc.island.name_shared");
     expect(lines.filter(({ server }) => server === "a1")).toMatchObject([
       { fields: { name: "eu", endpoints: "https://a1.test https://b1.test" } },

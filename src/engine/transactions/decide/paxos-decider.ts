@@ -8,7 +8,7 @@ import { failure } from "../../../api/errors.ts";
 import { Acceptor } from "../../consensus/acceptor.ts";
 import { notAnIsland } from "../../consensus/errors.ts";
 import type { Island } from "../../consensus/island.ts";
-import { isAlone, nameOf } from "../../consensus/voters.ts";
+import { isAlone } from "../../consensus/voters.ts";
 import { floorToSecond } from "../../time/seconds.ts";
 import type { DurableDecision } from "../apply/outcome-applier.ts";
 import type { TxnServices } from "../dependencies.ts";
@@ -135,7 +135,8 @@ export class PaxosDecider {
       island?.directory.isOutsideCluster(backendHash),
     );
     if (foreign !== undefined && state !== "rollback") {
-      const detail = `${nameOf(foreign)} has not joined this cluster; see \`lockd tc list\``;
+      const name = island?.directory.nameOf(foreign);
+      const detail = `${name} has not joined this cluster; see \`lockd tc list\``;
       throw failure("tc_unavailable", detail, { retryAfterMs: 1_000 });
     }
     if (caller === undefined) return;

@@ -10,7 +10,9 @@ import {
   problemsOf,
   type Quorum,
   quorumText,
+  serverIn,
   successorOf,
+  voterIn,
   voterName,
 } from "../../../api/island-health.ts";
 import type { IslandsStatus, Voter } from "../../../api/islands.ts";
@@ -54,7 +56,7 @@ export function explainDistributed(request: Inquiry): api.TxnExplanation {
   const story = [
     ...(createdAtUnix === undefined ? [] : [`began at ${time(createdAtUnix)} and has ${count}`]),
     ...islands.map((report) => islandSentence(report, status)),
-    ...voters.map((report) => `vote of ${voterName(report.voter)}: ${voteText(report)}`),
+    ...voters.map((report) => `vote of ${voterIn(status, report.voter)}: ${voteText(report)}`),
     leaderSentence(inquiry),
     ...end.story,
   ];
@@ -81,9 +83,11 @@ export function waitReasonOf(problem: IslandProblem | undefined): string {
   return problem?.kind === "no majority" ? "a majority of the voters" : "the voters' answer";
 }
 
-function unknown({ txnId, islands, voters }: Inquiry): Error {
+function unknown({ txnId, islands, voters, status }: Inquiry): Error {
   if (voters.some(hasForgotten)) return txnForgotten(txnId);
-  const silent = islands.filter((one) => one.failure !== undefined).map(voterName);
+  const silent = islands
+    .filter((one) => one.failure !== undefined)
+    .map((one) => voterIn(status, one));
   const but = silent.length === 0 ? "" : `, but there is no answer from ${silent.join(", ")}`;
   return failure("txn_not_found", `nothing is known of transaction ${txnId}${but}`);
 }
@@ -96,7 +100,7 @@ function hasForgotten({ found, failure: error }: VoterReport): boolean {
 function unlessReplaced(report: IslandReport, { status }: Inquiry): IslandReport {
   const backendHash = successorOf(report.backendHash, status);
   if (backendHash === undefined) return report;
-  const failure = `${voterName({ backendHash })} has taken its address`;
+  const failure = `${voterIn(status, { backendHash })} has taken its address`;
   return { backendHash: report.backendHash, failure };
 }
 
@@ -166,7 +170,7 @@ function nameIn({ islands }: IslandsStatus, voter: Omit<Voter, "storeId">): stri
 function islandSentence(report: IslandReport, status: IslandsStatus): string {
   const { backendHash, found, failure: error } = report;
   const isHere = backendHash === status.backendHash;
-  const name = isHere ? `${voterName(report)} (here)` : nameIn(status, report);
+  const name = isHere ? `${voterIn(status, report)} (here)` : nameIn(status, report);
   if (error !== undefined) return `${name} does not answer: ${error}`;
   const own = found?.participants.filter(({ now }) => now !== "elsewhere") ?? [];
   if (found === undefined || own.length === 0) return `${name} holds nothing of it`;
@@ -207,7 +211,8 @@ function quorumNow({ voters: reports, status }: Inquiry): Quorum {
 
 function leaderSentence(inquiry: Inquiry): string {
   const { leaderEndpoint, term, config } = inquiry.status;
-  const leader = leaderEndpoint ? `${leaderEndpoint} leads in term ${term}` : "no leader is known";
+  const server = leaderEndpoint && serverIn(inquiry.status, leaderEndpoint);
+  const leader = server ? `${server} leads in term ${term}` : "no leader is known";
   const isAsked = config !== undefined && inquiry.voters.length > 0;
   return isAsked ? `${leader}; ${quorumText(quorumNow(inquiry))}` : leader;
 }
@@ -235,7 +240,8 @@ function undecidedEnd(inquiry: Inquiry, deadline: number | undefined): Conclusio
     .filter(({ found }) => found !== undefined && found.state !== "pending")
     .map((one) => {
       const unless = `unless it ends with \`lockd txn ${one.found?.state} ${txnId}\``;
-      return `${voterName(one)} has ${one.found?.state} already, so it is split ${unless}`;
+      const name = voterIn(inquiry.status, one);
+      return `${name} has ${one.found?.state} already, so it is split ${unless}`;
     });
   const overdue = isOverdue ? [`its time ran out at ${time(deadline)}`] : [];
   return { waitsFor, story: [...overdue, ...story, ...early] };
@@ -314,7 +320,7 @@ function remainingOn(
   { outcome, isConfirmed }: ExplainedOutcome,
   own: readonly api.TxnParticipantStory[],
 ): Conclusion | undefined {
-  const name = voterName({ backendHash });
+  const name = voterIn(status, { backendHash });
   const report = islands.find((one) => one.backendHash === backendHash);
   const { found, failure: error } = report ?? {};
   const isBehind = own.some(({ applied }) => !applied);

@@ -3,7 +3,7 @@
 import { anyNamespace, type Caller, isAllowed } from "../../../api/access.ts";
 import { awaitedDecider } from "../../../api/deciders.ts";
 import { failure } from "../../../api/errors.ts";
-import { islandProblems, voterName } from "../../../api/island-health.ts";
+import { islandProblems, voterIn } from "../../../api/island-health.ts";
 import type { Islands } from "../../../api/islands.ts";
 import type { LockdCall } from "../../../api/lockd.ts";
 import { coordinatorPermissions, decidePermissions } from "../../../api/operations/transactions.ts";
@@ -112,14 +112,15 @@ export class TxnViews {
   async #withReasons(all: readonly api.TxnSummary[]): Promise<readonly api.TxnSummary[]> {
     const waits = ({ shared, inDoubt }: api.TxnSummary): boolean => shared === true && inDoubt;
     if (!all.some(waits)) return all;
-    const problems = islandProblems(await this.#deps.islands().status({}));
+    const status = await this.#deps.islands().status({});
+    const problems = islandProblems(status);
     const awaited = waitReasonOf(problems.find(({ blocks }) => blocks));
     return all.map((txn) => {
       if (!waits(txn)) return txn;
       if (txn.state === "pending") return { ...txn, waitsFor: awaited };
       const behind = txn.participants
         .filter(({ applied }) => !applied)
-        .map((one) => (isLocal(this.#deps.settings, one) ? "this island" : voterName(one)));
+        .map((one) => (isLocal(this.#deps.settings, one) ? "this island" : voterIn(status, one)));
       return { ...txn, waitsFor: [...new Set(behind)].join(", ") };
     });
   }
