@@ -123,6 +123,7 @@ const notesByCommand: Readonly<Record<string, Notes>> = {
     8: "the island has not joined, or a server does not respond",
   },
   "tc:leader": { 8: "there is no leader at the moment" },
+  "tc:leave": { 4: "the island still takes part in transactions; repeat the command" },
   "tc:recover": { 4: "a majority still responds, or transactions in doubt need an outcome" },
   "txn:resolve": { 4: "the outcome was the other one, or can still be decided" },
   "txn:settle": {

@@ -3,11 +3,12 @@ import { CheckCommand, type Probe, thresholdFlags } from "../../cli/check/check-
 export default class CheckIslands extends CheckCommand {
   static override summary = "Probe for monitoring: can the islands decide transactions";
   static override description =
-    "One line with performance data; exit code 0 OK, 1 WARNING, 2 CRITICAL, 3 UNKNOWN. A missing " +
-    "leader, a lost majority of the voters and an unfinished bootstrap are CRITICAL. An island " +
-    "or witness that does not respond, an island of another cluster and two islands without a " +
-    "witness are a WARNING. Metrics: answering (voters), voters, members, in-doubt and lag (sums " +
-    "over the islands), term. A store that is not an island is UNKNOWN.";
+    "One line with performance data; exit code 0 OK, 1 WARNING, 2 CRITICAL, 3 UNKNOWN. A lost " +
+    "majority of the voters, an unfinished bootstrap and a server that is out of its cluster are " +
+    "CRITICAL. Other problems are a WARNING, such as a missing leader, an island or witness that " +
+    "does not respond, or two islands without a witness. Metrics: answering (voters), voters, " +
+    "members, in-doubt and lag (sums over the islands), term. A store that is not an island is " +
+    "UNKNOWN.";
   static override examples = [
     "lockd check islands",
     "lockd check islands --critical answering=3: --warning in-doubt=0",

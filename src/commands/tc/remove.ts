@@ -9,7 +9,8 @@ export default class TcRemove extends LeaderCommand {
   static override description =
     "The others stop retaining outcomes for it, so its transactions may remain in doubt. Stop " +
     "its servers first; if you named it in lockd tc vote, run that again without it. Needs a " +
-    "majority of the voters. Also removes an external resource manager. Any server may be asked.";
+    "majority of the voters. If it is started again, it returns; see lockd tc leave. " +
+    "Also removes an external resource manager. Any server may be asked.";
   static override examples = [
     "lockd tc remove ap --island eu",
     "lockd tc remove 3f9c0a1b --yes --endpoint https://eu.example:9341",
