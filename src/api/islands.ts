@@ -160,6 +160,8 @@ export interface StoreStanding extends Marks {
   readonly held: readonly string[] | undefined;
   /** Witnesses and older servers omit it. */
   readonly departures?: readonly Departure[] | undefined;
+  /** True if the island has left a cluster, and joined none since. Older servers omit it. */
+  readonly hasLeft?: boolean | undefined;
   /** The witnesses that did not respond to this island's last poll. */
   readonly silentWitnesses?: readonly string[] | undefined;
   /** True if this island's server only joins a cluster, and never bootstraps one. */

@@ -35,6 +35,7 @@ const fields: is.Fields<IslandList> = {
   revoked: is.texts,
   former: { ...serverList, optional: true, omitEmpty: true },
   left: { ...is.optionalFlag, omitEmpty: true },
+  invited: { ...is.optionalFlag, omitEmpty: true },
 };
 
 export class IslandFile implements IslandListStore {
@@ -101,11 +102,18 @@ function readList(file: string): IslandList {
 
 function parseList(text: string): IslandList {
   const json: unknown = JSON.parse(text);
-  const { servers, revoked, former = [], left } = isJsonObject(json) ? json : ({} as is.Json);
+  const {
+    servers,
+    revoked,
+    former = [],
+    left,
+    invited,
+  } = isJsonObject(json) ? json : ({} as is.Json);
   if (!Array.isArray(servers)) throw new Error('"servers" must be a list');
   if (!Array.isArray(former)) throw new Error('"former" must be a list');
   const list: IslandList = {
-    ...{ servers: [], revoked: serialsIn(revoked, "revoked"), left: left === true },
+    ...{ servers: [], revoked: serialsIn(revoked, "revoked") },
+    ...{ left: left === true, invited: invited === true },
     former: former.map(parseServer),
   };
   return servers.map(parseServer).reduce(withServer, list);

@@ -57,6 +57,7 @@ const standing: is.Fields<api.StoreStanding> = {
   inDoubt: is.count,
   held: is.optionalTexts,
   silentWitnesses: is.optionalTexts,
+  hasLeft: is.optionalFlag,
   departures: {
     ...is.listOf<api.Departure>({ backendHash: is.text, epoch: is.integer }),
     optional: true,

@@ -77,7 +77,8 @@ export async function enrolServer(options: ServerEnrolOptions): Promise<Enrolmen
         { name: issued.name, endpoint: self, serials: serialsOfIssued(issued) },
       ];
       // An island that has left and joins again must forget its former cluster.
-      await list.change(({ revoked }) => servers.reduce(withServer, { servers: [], revoked }));
+      const fresh = { servers: [], invited: token.kind === "island" };
+      await list.change(({ revoked }) => servers.reduce(withServer, { ...fresh, revoked }));
     },
   });
 }

@@ -75,6 +75,7 @@ export class Departures {
         : now,
     );
     if (leaving !== backendHash) return { held: [], isApart: false };
+    if (!isFinal) await this.endInvitation();
     const isMember = own?.clusterId === config.clusterId;
     // A lease counts only until the removal: afterwards its transaction can stage nothing here.
     const held = isMember ? [...(await undecidedIds()), ...(isFinal ? [] : leasedIds())] : [];
@@ -96,7 +97,13 @@ export class Departures {
   async rejoin(): Promise<void> {
     const { acceptor, node } = this.#deps;
     await acceptor.change(undefined, (now) => (now.isApart ? { ...now, isApart: undefined } : now));
-    await node.rejoin();
+    if (node.isApart || node.islandList?.current.left) await node.rejoin();
+  }
+
+  /** Called once this island is in a cluster: its enrolment must not undo a later departure. */
+  async endInvitation(): Promise<void> {
+    const { islandList: list } = this.#deps.node;
+    if (list?.current.invited) await list.change((now) => ({ ...now, invited: undefined }));
   }
 
   /** A current island comes before a former one of the same name. @throws invalid_voters */
@@ -136,7 +143,8 @@ export class Departures {
     });
     if (old !== undefined) {
       const advice = "upgrade it, or stop the island that is to leave and use `lockd tc remove`";
-      throw invalid(`the server of ${this.#nameOf(old)} is too old for this; ${advice}`);
+      const [endpoint] = directory.endpointsOf(old);
+      throw invalid(`the server at ${endpoint} is too old for this; ${advice}`);
     }
     if (!this.#hasStarted(config)) {
       const advice = "bring them back; if that can never be, run `lockd tc recover` first";
@@ -216,6 +224,8 @@ export class Departures {
       return isAlone(config) ? { ...now, isApart: true } : now;
     });
     if (isApart !== true) return;
+    // An island that was removed while it was down may have been invited again since.
+    if (node.isInvitedBack) return this.rejoin();
     if (!node.isApart) log("info", "tc.island.departed", { cluster_id: clusterId });
     await node.setApart();
   }

@@ -215,8 +215,9 @@ export class Island implements api.Islands {
     const { silentWitnesses } = this.directory;
     const onlyJoins = this.options.onlyJoins || undefined;
     const acceptorState = this.#services.acceptorState();
-    const { departures = [] } = acceptorState;
-    return { ...reportOf(acceptorState), ...counts, silentWitnesses, onlyJoins, departures };
+    const { departures = [], leftAt } = acceptorState;
+    const leaving = { departures, hasLeft: leftAt !== undefined };
+    return { ...reportOf(acceptorState), ...counts, silentWitnesses, onlyJoins, ...leaving };
   }
 
   async admit(request: api.AdmitRequest): Promise<api.StoreStanding> {

@@ -45,7 +45,11 @@ interface Dependencies
   readonly reconfigurer: Reconfigurer;
   /** Names this server's configured witness as a voter, if that is due; true if it did. */
   addWitness(config: api.VoterConfig): Promise<boolean>;
-  departures(): { finishOwn(config: api.VoterConfig): Promise<void>; rejoin(): Promise<void> };
+  departures(): {
+    finishOwn(config: api.VoterConfig): Promise<void>;
+    rejoin(): Promise<void>;
+    endInvitation(): Promise<void>;
+  };
 }
 
 export class MembershipReconciler {
@@ -160,6 +164,9 @@ export class MembershipReconciler {
     }
     const isOurs = (one: PolledIsland): boolean => one.config?.clusterId === config.clusterId;
     const members = poll.islands.filter((one) => isOurs(one) && !isGone(one));
+    if (members.length > 1 && config.islands.includes(this.#deps.backendHash)) {
+      await this.#deps.departures().endInvitation();
+    }
     const isFirst = members[0]?.endpoint === node.self;
     if (await this.#startVoters(config, isFirst)) return true;
     // Only the server with the setting knows the witness, so it acts even if it is not the first.
@@ -290,9 +297,12 @@ export class MembershipReconciler {
       this.#warnOnce("tc.cluster.foreign", clusters);
     }
     // Among islands that are alone, the first admits the others; all of them defer to a larger
-    // cluster.
+    // cluster. One that has left a cluster comes last, so that the cluster it returns to lives on.
+    const hasLeft = this.#deps.acceptorState().leftAt !== undefined;
+    const isBefore = ({ endpoint, hasLeft: theirs = hasLeft }: PolledIsland): boolean =>
+      theirs === hasLeft ? endpoint < node.self : hasLeft;
     const isSenior = (one: PolledIsland): boolean =>
-      foreign.includes(one) || (one.config !== undefined && one.endpoint < node.self);
+      foreign.includes(one) || (one.config !== undefined && isBefore(one));
     if (isAlone(config) && others.some(isSenior)) return false;
     const newcomers = others.filter(
       (one) => !foreign.includes(one) && endpoints.includes(one.endpoint),

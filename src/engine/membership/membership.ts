@@ -140,6 +140,12 @@ export class Membership {
     this.#changed();
   }
 
+  /** Called for a server whose island has left for good, and which may be unable to say so. */
+  removeAt(endpoint: string): void {
+    const known = [...this.#leases.values(), ...this.#former.values()];
+    for (const one of known) if (one.endpoint === endpoint) this.remove(one.identity);
+  }
+
   /** Called when this server has become the owner of a store, with the members stored there. */
   onOwnership(members: readonly Member[]): void {
     for (const member of members) {
@@ -281,6 +287,7 @@ export class Membership {
   }
 
   #leaveRecipients(): readonly string[] {
+    if (this.#host.isApart()) return [];
     return this.#others([...this.#deps.join, ...this.list().endpoints, ...this.#responses.keys()]);
   }
 

@@ -46,9 +46,12 @@ function withRevoked(list: IslandList, serials: readonly string[]): IslandList {
 
 export class Revocations {
   readonly #deps: Dependencies;
+  readonly #onGone: (endpoint: string) => void;
 
-  constructor(deps: Dependencies) {
+  /** `onGone` is called with the endpoint of each server of an island that has left. */
+  constructor(deps: Dependencies, onGone: (endpoint: string) => void) {
     this.#deps = deps;
+    this.#onGone = onGone;
   }
 
   /** This server's part of a response to an announcement. */
@@ -79,7 +82,7 @@ export class Revocations {
     if (this.#concernsThisServer(serials)) {
       throw failure("tc_unavailable", "this server presents one of those certificates");
     }
-    const { revoked } = await islandList.change((before) => {
+    const after = await islandList.change((before) => {
       const list = withFormer(
         before,
         before.servers.filter((one) => isOf(island, one)),
@@ -89,7 +92,10 @@ export class Revocations {
       const issued = own.flatMap((one) => one.serials ?? []).filter((one) => !used.includes(one));
       return withRevoked(list, [...serials, ...issued]);
     });
-    return { revoked };
+    for (const { endpoint } of (after.former ?? []).filter((one) => isOf(island, one))) {
+      if (!after.servers.some((one) => one.endpoint === endpoint)) this.#onGone(endpoint);
+    }
+    return { revoked: after.revoked };
   }
 
   /**
@@ -101,7 +107,7 @@ export class Revocations {
     const leaving = [...former, ...servers].filter((one) => isOf(island, one));
     const staying = servers.filter((one) => !leaving.includes(one));
     if (islandList) (isOwn ? leaving : staying).push({ endpoint: self, ...certificates?.() });
-    const listed = [...staying, ...leaving].map(({ endpoint }) => endpoint);
+    const listed = [...former, ...servers].map(({ endpoint }) => endpoint);
     const others = staying.filter(({ endpoint }) => endpoint !== self);
     const isAllKnown =
       members.every((endpoint) => listed.includes(endpoint)) &&

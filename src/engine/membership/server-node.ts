@@ -70,7 +70,7 @@ export class ServerNode implements ClusterNode {
     const changed = (): void => this.#changed();
     this.#identity = options.nodeId ?? digest;
     this.#isApart = options.islandList?.current.left === true && !this.isInvitedBack;
-    this.#revocations = new Revocations(deps);
+    this.#revocations = new Revocations(deps, (endpoint) => this.#membership.removeAt(endpoint));
     this.#registry = new Registry(deps, () => this.liveMembers());
     this.#membership = new Membership(deps, this.#identity, {
       islandEndpoints: () => [...this.join, ...this.#islandEndpoints()],
@@ -121,14 +121,15 @@ export class ServerNode implements ClusterNode {
   }
 
   get isInvitedBack(): boolean {
-    const { left = false, servers = [] } = this.islandList?.current ?? {};
-    return left && servers.some(({ endpoint }) => endpoint !== this.self);
+    const { left = false, invited = false, servers = [] } = this.islandList?.current ?? {};
+    return invited || (left && servers.some(({ endpoint }) => endpoint !== this.self));
   }
 
   async setApart(): Promise<void> {
     if (!this.#isApart) {
+      const withdrawn = this.#withdraw("its island has left the cluster");
       this.#isApart = true;
-      await this.#withdraw("its island has left the cluster");
+      await withdrawn;
       if (this.#stopped === undefined) this.#membership.startAfresh();
     }
     await this.islandList?.change((list) =>

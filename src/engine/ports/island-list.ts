@@ -32,6 +32,8 @@ export interface IslandList {
   readonly former?: readonly ListedServer[] | undefined;
   /** True if this server's island has left its cluster. It stays apart until a server is listed. */
   readonly left?: boolean | undefined;
+  /** True from an island's enrolment to its admission. It then joins, even if it had left. */
+  readonly invited?: boolean | undefined;
 }
 
 export const emptyIslandList: IslandList = { servers: [], revoked: [] };

@@ -69,7 +69,9 @@ export interface ClusterNode extends Cluster {
   readonly hasLeft: boolean;
   /** True from `setApart` to `rejoin`: the server ignores `--join`, and refuses other servers. */
   readonly isApart: boolean;
-  /** True if an enrolment has listed other servers since `setApart`. */
+  /**
+   * True if this island has enrolled and is not admitted yet, or has enrolled another when apart.
+   */
   readonly isInvitedBack: boolean;
   /** @throws errors of the list, as does `rejoin` */
   setApart(): Promise<void>;

@@ -175,6 +175,9 @@ describe("an island that is down", () => {
 
   test("and returns revoked names the command that gives it its outcomes", async () => {
     const { rig, committed } = await removedWhileDown(named);
+    for (const server of rig.running) {
+      expect(rig.node(server).liveMembers()).not.toContain(endpointOf("a1"));
+    }
     rig.intercept = ({ from }) => {
       if (from === "a1") throw new Error("hung up", { cause: { by: "them" } });
     };
@@ -245,21 +248,29 @@ describe("revocation", () => {
     expect(rig.list("a1").current.servers.map(({ name }) => name)).toEqual(["a", "b"]);
   });
 
-  test("an island that has enrolled again joins again", async () => {
+  test.each(["running", "down"])("an island that left while %s can enrol again", async (state) => {
     let serial = "old";
-    const presented = (server: string) => [server === "b1" ? serial : server];
-    const rig = await Islands.bootstrapped({ servers: ["a1", "b1"], ...named, presented });
+    const presented = (server: string) => [server === "a1" ? serial : server];
+    const options = { servers: ["a1", "b1"], witness: true, ...named, presented };
+    const rig = await Islands.bootstrapped(options);
     await someRounds(rig);
-    expect((await depart(rig, "a1", "b1")).revoked).toEqual(["old"]);
-    rig.abort("b1");
+    if (state === "down") rig.abort("a1");
+    const { revoked, config } = await depart(rig, "b1", "a1");
+    expect(revoked).toEqual(["old"]);
+    const sent = rig.calls.length;
+    if (state === "running") await rig.run(rig.stop("a1"));
+    // A server blocks an address that keeps presenting a revoked certificate.
+    expect(rig.calls.slice(sent).filter(({ from }) => from === "a1")).toEqual([]);
     serial = "new";
-    await rig
-      .list("a1")
-      .change((list) => withServer(list, { endpoint: endpointOf("b1"), name: "b" }));
-    await rig.list("b1").change((list) => withServer(list, { endpoint: endpointOf("a1") }));
-    await rig.run(rig.start("b1"));
+    const [a, b] = [{ endpoint: endpointOf("a1"), name: "a" }, { endpoint: endpointOf("b1") }];
+    await rig.list("b1").change((list) => withServer(list, a));
+    await rig.list("a1").change(() => ({ servers: [a, b], revoked: [], invited: true }));
+    await rig.run(rig.start("a1"));
+    await someRounds(rig);
     await rig.untilConverged();
-    expect((await depart(rig, "a1", "b1")).revoked).toEqual(["new", "old"]);
+    expect((await statusOf(rig, "a1")).config?.clusterId).toBe(config.clusterId);
+    expect((await depart(rig, "b1", "a1")).revoked).toEqual(["new", "old"]);
+    await expectApart(rig, "a1", ["b1"]);
   });
 });
 
