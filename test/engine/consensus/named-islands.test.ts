@@ -94,9 +94,15 @@ describe("a named server", () => {
     expect(islandsSummary(await engine.islands.status({}))).toContain(
       "leader eu (https://a1.test)",
     );
+    const earlier = { key: "bert", owner: "test", txnId: rig.txnId() };
+    await rig.run(rig.engine("c1").acquire(earlier));
+    rig.abort("c1");
+    const participants = [{ namespace: "default", key: "bert", backendHash: hashOf("c1") }];
+    const decision = { txnId: earlier.txnId, state: "commit", participants } as const;
+    await expect(rig.run(engine.transactions.decide(decision))).rejects.toThrow("(island ap)");
     const txnId = rig.txnId();
     await rig.run(engine.acquire({ key: "anna", owner: "test", txnId }));
-    for (const server of ["b1", "c1"]) rig.abort(server);
+    rig.abort("b1");
     await rig.clock.advance(6_000);
     const commit = rig.run(engine.transactions.decide({ txnId, state: "commit" }));
     await expect(commit).rejects.toThrow(/island us: .*island ap: /);

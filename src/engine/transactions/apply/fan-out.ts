@@ -103,7 +103,8 @@ export class FanOut {
         meter.count("txn.fanout.failed", [state, hash, kind]);
         const fields = { txn_id: txnId, state, backend_hash: hash, endpoint, error: reason };
         meter.log(level, "txn.coordinator.fanout.failed", fields);
-        reasons.push(`${endpoint} (backend ${hash}): ${reason}`);
+        const name = island?.directory.islandName(hash);
+        reasons.push(`${endpoint} (${name ? `island ${name}` : `backend ${hash}`}): ${reason}`);
       }
     };
     await Promise.all(groups.map(sendGroup));
