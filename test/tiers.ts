@@ -56,6 +56,7 @@ export const slowFiles = [
   "test/server/attachments.test.ts",
   "test/server/broken-connections.test.ts",
   "test/server/compressed-bodies.test.ts",
+  "test/server/enrolment/enrolment.test.ts",
   "test/server/failover.test.ts",
   "test/server/forwarding.test.ts",
   "test/server/http2/conformance.test.ts",
@@ -84,6 +85,9 @@ export const slowFiles = [
 
 /** What the 25 minutes of `.ci/run` have no room for. The simulator's files test its checkers. */
 export const longFiles = [
+  "test/e2e/lost-island.test.ts",
+  "test/server/enrolment/interrupted.test.ts",
+  "test/server/enrolment/renewal.test.ts",
   "test/e2e/postgres-failures.test.ts",
   "test/client/database/postgres-drivers.test.ts",
   "test/client/database/postgres-pools.test.ts",
@@ -113,6 +117,7 @@ export const nodeMajors = ["22", "24", "26"];
 export const onEveryNode = [
   "test/**/*{tls,certificate}*.test.ts",
   "test/server/tls/**",
+  "test/server/enrolment/invited.test.ts",
   "test/server/guarded-connections.test.ts",
   "test/client/transports/http/own-fetch.test.ts",
   "test/e2e/{auth,cli,client-bundle,command-transport,islands,node-version,serve}.test.ts",
