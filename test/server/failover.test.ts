@@ -98,6 +98,26 @@ test("an owner that stood still is passive, and can own again", async (context) 
   await until(async () => (await acquire(first, "other")).json.error === "waiting");
 });
 
+test("a server that loses the store while it starts becomes a standby", async (context) => {
+  const fleet = new Fleet(context);
+  const create = fleet.blobs.create.bind(fleet.blobs);
+  let second: Member | undefined;
+  const spy = vi.spyOn(fleet.blobs, "create").mockImplementation(async (name, bytes) => {
+    // The first write after the claim is so slow that another server takes over meanwhile.
+    if (Buffer.from(bytes as Uint8Array).includes("backend-id")) {
+      spy.mockRestore();
+      fleet.skip(leaseMs + 2_000);
+      second = await fleet.start();
+    }
+    return create(name, bytes);
+  });
+  const first = await fleet.start();
+  expect(second?.isActive()).toBe(true);
+  expect(await acquire(first, "k")).toMatchObject(passive);
+  await second?.stop();
+  await until(async () => (await acquire(first, "k")).status === 200);
+});
+
 test("servers outlive an outage of the store", async (context) => {
   const fleet = new Fleet(context);
   const only = await fleet.start({ "metrics-listen": "127.0.0.1:0" });

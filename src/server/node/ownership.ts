@@ -95,7 +95,13 @@ export class Ownership implements OwnershipGate {
   /** Call once the server listens. @throws if the first claim fails, as without write access */
   async start(endpoints: readonly string[]): Promise<void> {
     this.#endpoints = endpoints;
-    const first = this.#served === undefined ? this.#take() : Promise.resolve();
+    const claim = this.#served === undefined ? this.#take() : Promise.resolve();
+    // A claim that succeeds may expire while the engine opens. This server is a standby then.
+    const first = claim.catch((error: unknown) => {
+      const isLost = error instanceof StoreFailure && error.kind === "passive";
+      if (!isLost && !this.isOwnershipLoss(error)) throw error;
+      this.#handleFailure(error);
+    });
     this.#running = first.then(
       () => this.#run(),
       () => {},
