@@ -134,7 +134,7 @@ export class Stage {
     if (isDurable(island) && !hasOwner(island)) island.servers[0]?.start();
   }
 
-  /** Waits until every island has finished every transaction of this stage. */
+  /** Waits until every island has finished this stage's transactions, and none with an alarm. */
   async untilFinished(): Promise<void> {
     for (const { name, lockd } of this.cluster.islands.filter(hasOwner)) {
       await this.cluster.until(`${name} to finish its transactions`, async () => {
@@ -142,6 +142,12 @@ export class Stage {
         const left = transactions.filter(({ txnId }) => this.txnIds.has(txnId));
         assert.deepEqual(left, []);
       });
+    }
+    const alarm = /"msg":"txn\.(?:heuristic|abandoned)".*?"txn_id":"(\w+)".*/g;
+    for (const server of this.cluster.servers) {
+      for (const [line, txnId = ""] of server.log().matchAll(alarm)) {
+        assert(!this.txnIds.has(txnId), `${server.name} logs ${line}`);
+      }
     }
   }
 }

@@ -24,7 +24,9 @@ export const currentProgram = path.join(import.meta.dirname, "../../../bin/lockd
 
 /** Only ends what hangs: no event that a test waits for takes this long on a busy machine. */
 const waitMsMax = 150_000;
-const pollMs = 100;
+
+/** Polls of all servers are costly, so the pause grows with the time that one poll takes. */
+const pollMs = { least: 100, most: 2_000 };
 
 export interface ClusterOptions {
   /** They are named a, b, c, and their servers a1, a2. A store in memory has one server. */
@@ -32,8 +34,8 @@ export interface ClusterOptions {
   /** With a witness all islands vote, so their number must be even. */
   readonly witness?: StoreKind | undefined;
   /**
-   * By default the leader's lease is 2 s, an owner's lease is 5 s, a stop does not drain, and the
-   * servers have gates. True leaves all that as users have it.
+   * By default the leader's lease is 2 s (6 s among ten servers), an owner's lease is 5 s, a stop
+   * does not drain, and the servers have gates. True leaves all that as users have it.
    */
   readonly hasDefaultTimings?: boolean | undefined;
   /** The `bin/lockd.js` that all servers run at first; default: this checkout's. */
@@ -119,15 +121,17 @@ export class Cluster {
    */
   async until<T>(what: string, condition: () => T | Promise<T>): Promise<Exclude<T, false>> {
     const endMs = performance.now() + waitMsMax;
-    for (let cause: unknown; ; await sleep(pollMs)) {
+    for (let cause: unknown; ; ) {
       this.checkAlive();
-      if (performance.now() > endMs) throw new Error(`gave up waiting for ${what}`, { cause });
+      const startMs = performance.now();
+      if (startMs > endMs) throw new Error(`gave up waiting for ${what}`, { cause });
       try {
         const found = await condition();
         if (found !== false) return found as Exclude<T, false>;
       } catch (error) {
         cause = error;
       }
+      await sleep(Math.min(pollMs.least + 2 * (performance.now() - startMs), pollMs.most));
     }
   }
 
@@ -224,9 +228,11 @@ export class Cluster {
 
   #define(name: string, url: string, options: ClusterOptions): Server {
     const directory = path.join(this.directory, name);
+    // Each server calls every other once in a lease, which a busy machine must have time for.
+    const servers = options.islands.reduce((sum, island) => sum + island.servers, 0);
     const shortTimings = {
       LOCKD_TEST: "1",
-      LOCKD_TEST_TC_LEASE_TTL: "2s",
+      LOCKD_TEST_TC_LEASE_TTL: `${Math.max(2, servers - 4)}s`,
       LOCKD_TEST_FANOUT_GATE: path.join(directory, "gate"),
       LOCKD_HA_LEASE_TTL: "5s",
       LOCKD_DRAIN_GRACE: "0s",

@@ -30,6 +30,8 @@ export async function appliedByTerm(stage: Stage): Promise<void> {
     for (const _ of [1, 2]) assert.equal((await stage.repeat(apply("commit"))).state, "commit");
     await stage.refusal("txn_conflict", apply("rollback"));
   });
+  // The island has rightly logged an alarm about that rollback.
+  stage.txnIds.delete(txnId);
   await txn.expect("commit");
 }
 
