@@ -99,7 +99,8 @@ describe("a named server", () => {
     rig.abort("c1");
     const participants = [{ namespace: "default", key: "bert", backendHash: hashOf("c1") }];
     const decision = { txnId: earlier.txnId, state: "commit", participants } as const;
-    await expect(rig.run(engine.transactions.decide(decision))).rejects.toThrow("(island ap)");
+    const unconfirmed = /c1.test \(backend island-c\): .*, on island ap$/;
+    await expect(rig.run(engine.transactions.decide(decision))).rejects.toThrow(unconfirmed);
     const txnId = rig.txnId();
     await rig.run(engine.acquire({ key: "anna", owner: "test", txnId }));
     rig.abort("b1");

@@ -104,7 +104,9 @@ export class FanOut {
         const fields = { txn_id: txnId, state, backend_hash: hash, endpoint, error: reason };
         meter.log(level, "txn.coordinator.fanout.failed", fields);
         const name = island?.directory.islandName(hash);
-        reasons.push(`${endpoint} (${name ? `island ${name}` : `backend ${hash}`}): ${reason}`);
+        // Tools parse the part before the reason, so the name comes last.
+        const where = name === undefined ? "" : `, on island ${name}`;
+        reasons.push(`${endpoint} (backend ${hash}): ${reason}${where}`);
       }
     };
     await Promise.all(groups.map(sendGroup));
