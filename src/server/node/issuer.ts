@@ -151,7 +151,9 @@ function withNewcomer(
     throw refused(`${endpoint} is the address of ${user}; pass another --self`);
   }
   const rest = listed?.endpoint === endpoint ? list : { ...list, servers: others };
-  return [{ name: own.name, endpoint: own.self }, server].reduce(withServer, rest);
+  // The server may have renewed its certificates since, and a revocation must cover those too.
+  const newcomer = { name, endpoint, serials: [...(listed?.serials ?? []), ...serials] };
+  return [{ name: own.name, endpoint: own.self }, newcomer].reduce(withServer, rest);
 }
 
 async function renew(request: EnrolRequest, leaf: X509Certificate, deps: IssuerDependencies) {

@@ -2,6 +2,7 @@ import { renameSync } from "node:fs";
 import { expect, test } from "vitest";
 import { readClient, readServer } from "../../../src/security/bundle-file.ts";
 import { altNamesOf, serialOf } from "../../../src/security/certificate.ts";
+import { serialsOfIssued } from "../../../src/security/issue-enrolled.ts";
 import { callerHeader } from "../../../src/server/gate.ts";
 import { IslandFile } from "../../../src/storage/island-file.ts";
 import {
@@ -87,4 +88,18 @@ test("only a listed server renews, for itself, and not once it is revoked", asyn
   // The server may also notice the revocation first, and close the connection.
   const { text } = await open.ask(enrolPath, serverRequest(us.self));
   expect(text).toMatch(/^$|the certificate is revoked/);
+});
+
+test("renewed certificates stay listed when the token then moves its server", async (context) => {
+  const { eu, us } = await invitingIsland(context);
+  const token = await eu.invite("island", "us");
+  await us.join(token, { self: "https://127.0.0.1:1" });
+  const { json } = await eu
+    .http2(us.presenting("server.pem"))
+    .ask(enrolPath, serverRequest(us.self));
+  const [certificate, tcCertificate] = [String(json.certificate), String(json.tc_certificate)];
+  await us.join(token);
+  expect(eu.list().servers.find(({ endpoint }) => endpoint === us.self)?.serials).toEqual(
+    expect.arrayContaining(serialsOfIssued({ certificate, tcCertificate })),
+  );
 });
