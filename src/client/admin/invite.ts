@@ -3,10 +3,10 @@ import { existsSync } from "node:fs";
 import path from "node:path";
 import { checkIslandName } from "../../api/island-name.ts";
 import { UsageError } from "../../api/usage-error.ts";
-import { withServer } from "../../engine/ports/island-list.ts";
-import { syncDirectory, writing } from "../../platform/replace-file.ts";
+import { type ListedServer, withServer } from "../../engine/ports/island-list.ts";
+import { replaceFile, syncDirectory, writing } from "../../platform/replace-file.ts";
 import { readCa, readClient, readServer } from "../../security/bundle-file.ts";
-import { serialOf } from "../../security/certificate.ts";
+import { isEnrolled, serialOf } from "../../security/certificate.ts";
 import { type Claims, claimsFrom, claimUris } from "../../security/claims.ts";
 import { newKey, saveServerBundles } from "../../security/enrolled-bundles.ts";
 import {
@@ -22,6 +22,8 @@ import { type InvitationKind, newToken, parseToken, publicKeyText } from "../../
 
 const hourMs = 3_600_000;
 const caValidForMs = 10 * 8760 * hourMs;
+
+const noIslands = '{"servers": []}';
 
 /** A token ends up in chats and shell histories, so it must not last long. */
 const validForMsMax = 30 * 24 * hourMs;
@@ -42,7 +44,16 @@ export async function createFirstIsland(options: {
   const at = (file: string): string => path.join(directory, file);
   const { changeBundlesIn } = await import("../../storage/file-lock.ts");
   await changeBundlesIn(directory, async () => {
-    if (existsSync(at("server.pem"))) return;
+    const hasList = existsSync(at("islands.json"));
+    if (existsSync(at("server.pem"))) {
+      if (hasList || !isEnrolled(readServer(at("server.pem")).leaf)) return;
+      throw new UsageError(
+        `${at("islands.json")} is missing, so this island could start a second cluster; copy it ` +
+          `from another server of the cluster, or if there is none, write ${noIslands} into it`,
+      );
+    }
+    // This comes first, so that a bundle without the list can only be from a backup.
+    if (!hasList) await replaceFile(at("islands.json"), noIslands, { durable: true });
     if (!existsSync(at("ca.pem"))) {
       const ca = await issueCa({ commonName: "lockd-root", nowMs, validForMs: caValidForMs });
       await saveBundle(at("ca.pem"), [certificateBlock(ca.certificate), keyBlock(ca.key)]);
@@ -56,7 +67,13 @@ export async function createFirstIsland(options: {
   const files = [at("server.pem"), at("tc-client.pem")].filter(existsSync);
   const serials = files.map((file) => serialOf(readClient(file).leaf));
   const { IslandFile } = await import("../../storage/island-file.ts");
-  await new IslandFile(directory).change((list) => withServer(list, { name, endpoint, serials }));
+  // An empty store would wait for this server at the address of an earlier run.
+  const isOutdated = (one: ListedServer): boolean =>
+    one.endpoint !== endpoint && serials.some((serial) => one.serials?.includes(serial));
+  await new IslandFile(directory).change((list) => {
+    const servers = list.servers.filter((one) => !isOutdated(one));
+    return withServer({ ...list, servers }, { name, endpoint, serials });
+  });
 }
 
 export interface InvitationOptions {

@@ -1,5 +1,7 @@
 /** A process dies just before or just after each of the writes of `init` and of an enrolment. */
+import { rmSync, writeFileSync } from "node:fs";
 import { expect, test, vi } from "vitest";
+import { createFirstIsland } from "../../../src/client/admin/invite.ts";
 import { readClient, readServer } from "../../../src/security/bundle-file.ts";
 import { serialOf } from "../../../src/security/certificate.ts";
 import { invitingIsland, type Machine, machine } from "./fixture.ts";
@@ -43,7 +45,7 @@ function expectListed(one: Machine, by: Machine): void {
 test("a second init completes the first", async (context) => {
   for (let step = 1; ; step += 1) {
     const eu = await machine(context, "eu");
-    if (!(await isKilledAt(step, eu.init))) return expect(step).toBe(9);
+    if (!(await isKilledAt(step, eu.init))) return expect(step).toBe(11);
     await eu.init();
     expectListed(eu, eu);
   }
@@ -72,4 +74,28 @@ test("a finished enrolment needs neither the server nor a valid token again", as
     const again = [await us.join({ ...island, ...more }), await us.connect({ ...client, ...more })];
     expect([again, us.files().map(us.text)]).toEqual([first, files]);
   }
+});
+
+test("init forgets the address of a run that it completes at another", async (context) => {
+  const eu = await machine(context, "eu");
+  const { directory } = eu;
+  await createFirstIsland({
+    directory,
+    name: "eu",
+    self: "https://127.0.0.1:1",
+    nowMs: Date.now(),
+  });
+  await eu.init();
+  expect(eu.list().servers.map(({ endpoint }) => endpoint)).toEqual([eu.self]);
+});
+
+test("init starts no second cluster with bundles from a backup", async (context) => {
+  const eu = await machine(context, "eu");
+  await eu.init();
+  rmSync(eu.at("islands.json"));
+  await expect(eu.init()).rejects.toThrow("copy it from another server");
+  expect(eu.files()).not.toContain("islands.json");
+  writeFileSync(eu.at("islands.json"), '{"servers": []}');
+  await eu.init();
+  expectListed(eu, eu);
 });
