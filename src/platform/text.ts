@@ -26,7 +26,7 @@ export function spanText(ms: number): string {
   return minutes > 0 ? `${minutes}m ${two(seconds)}s` : `${seconds}s`;
 }
 
-/** Masks the credentials of URLs and flags in a text that may quote what the user has typed. */
+/** Masks tokens, and the credentials of URLs and flags, in a text that may quote user input. */
 export function withoutSecrets(text: string): string {
   return (
     text
@@ -43,6 +43,8 @@ export function withoutSecrets(text: string): string {
       .replace(/((?:\b|%26|%3F)sig(?:=|%3D))[^\s&"']+/gi, "$1***")
       .replace(/((?:^|[?&\s"'])(?:ssl)?password=)(?:'[^']*'|[^\s&]+)/gi, "$1***")
       .replace(/(--azure-(?:key|sas-token)=)\S+/g, "$1***")
+      // The token of an invitation. No name of a bucket or a database is this long.
+      .replace(/(:\d+\/)[isc][0-9a-v]{63,}/gi, "$1***")
   );
 }
 

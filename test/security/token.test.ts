@@ -1,5 +1,6 @@
 import { inspect } from "node:util";
 import { expect, test } from "vitest";
+import { withoutSecrets } from "../../src/platform/text.ts";
 import { isPinnedCa, newToken, parseToken, publicKeyText } from "../../src/security/token.ts";
 import { TestCa } from "../support/certificates.ts";
 
@@ -49,4 +50,10 @@ test.each([
   expect(() => parseToken(bad)).toThrow(new RegExp(`^the token ${problem}.*lockd tc invite`));
   expect(() => parseToken(bad)).not.toThrow(code.slice(30, 50));
   expect(inspect(parseToken(text), { depth: 9 })).not.toContain(code.slice(30, 50));
+});
+
+test("it is masked in the process title and in errors, and a bucket's name is not", () => {
+  expect(withoutSecrets(`tc join ${text} -v`)).toBe("tc join eu.example.org:9341/*** -v");
+  const store = `s3://minio:9000/${"s".repeat(63)}`;
+  expect(withoutSecrets(store)).toBe(store);
 });
