@@ -1,6 +1,7 @@
 /** Enrolment as the commands use it. */
 import { once } from "node:events";
 import { existsSync, mkdirSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { createServer as createHttpsServer } from "node:https";
 import { createServer } from "node:tls";
 import { expect, test } from "vitest";
 import { namesInUse } from "../../../src/client/admin/invite.ts";
@@ -160,6 +161,19 @@ test("a newcomer sends nothing except to a server of its CA", async (context) =>
     expect([received, us.files()]).toEqual([0, []]);
   }
   await expect(stranger.join(token)).rejects.toThrow("belongs to another CA than the token");
+});
+
+test("a newcomer refuses an island's name that is a path", async (context) => {
+  const [eu, pc] = [await machine(context, "eu"), await machine(context, "pc")];
+  await eu.init();
+  const ca = String(readCa(eu.at("ca.pem")).certificate);
+  const body = { name: "pc", rights: "", ca, certificate: ca, inviter_name: "x/../../y" };
+  const mock = createHttpsServer(eu.presenting("server.pem") as object, (_request, response) => {
+    response.setHeader("content-type", "application/json");
+    response.end(JSON.stringify({ ...body, inviter_endpoint: eu.self, servers: [], revoked: [] }));
+  }).listen(Number(new URL(eu.self).port), "127.0.0.1");
+  context.onTestFinished(() => void mock.close());
+  await expect(pc.connect(await eu.invite("client", "pc"))).rejects.toThrow("an invalid name");
 });
 
 test("a refusal leaves the token usable, and a wrong address can be corrected", async (context) => {

@@ -9,7 +9,8 @@ import { connect as connectTcp } from "node:net";
 import { buffer } from "node:stream/consumers";
 import { connect, type TLSSocket } from "node:tls";
 import type { Enrolment, EnrolRequest } from "../../../api/enrolment.ts";
-import { LockdError, LockdTransportError } from "../../../api/errors.ts";
+import { LockdError, LockdProtocolError, LockdTransportError } from "../../../api/errors.ts";
+import { isIslandName } from "../../../api/island-name.ts";
 import { enrolmentCalls } from "../../../api/operations/enrolment.ts";
 import { writeFields } from "../../../api/operations/fields.ts";
 import { reasonOf } from "../../../api/usage-error.ts";
@@ -90,7 +91,10 @@ async function post(socket: TLSSocket, endpoint: string, body: EnrolRequest, sig
   const status = response.statusCode ?? 0;
   const raw = { status, headers: response.headers, body: await buffer(response) };
   if (status !== 200) throw errorOfResponse(raw, { endpoint });
-  return readResponse(enrol.response, raw);
+  const enrolment = readResponse(enrol.response, raw);
+  // A client names a context and a file after it.
+  if (enrolment.inviterName === undefined || isIslandName(enrolment.inviterName)) return enrolment;
+  throw new LockdProtocolError("protocol", `${endpoint} sent an invalid name for its island`);
 }
 
 async function isListening(address: { host: string; port: number }, signal: AbortSignal) {
