@@ -15,8 +15,15 @@ import {
   denylistIn,
   denylistLabel,
 } from "./bundle.ts";
-import { bundleFilesIn, readCa } from "./bundle-file.ts";
-import { altNamesOf, commonNameOf, notAfterText, rolesOf, subjectOf } from "./certificate.ts";
+import { bundleFilesIn, readCa, readServer } from "./bundle-file.ts";
+import {
+  altNamesOf,
+  commonNameOf,
+  isEnrolled,
+  notAfterText,
+  rolesOf,
+  subjectOf,
+} from "./certificate.ts";
 import { type Claims, claimsFrom, claimsText, readClaims, wildcard } from "./claims.ts";
 import {
   type CertificateOptions,
@@ -49,6 +56,9 @@ export interface WrittenBundle {
 
 const allRights = claimsFrom([[wildcard, "rw"]]);
 
+const renewalEnds =
+  "the server no longer renews this bundle or tc-client.pem, and shares the storage key of its CA";
+
 /** Writes a new CA with a new storage key. A replaced file's storage keys stay in it, retired. */
 export async function writeCa(file: string, options: CertificateOptions): Promise<WrittenBundle> {
   const old = blocksAt(file);
@@ -64,9 +74,29 @@ export async function writeCa(file: string, options: CertificateOptions): Promis
 }
 
 export async function rotateStorageKey(file: string): Promise<WrittenBundle> {
-  await saveStorageKey(readCa(file), newRootKey());
+  const ca = readCa(file);
+  const server = orUndefined(() => readServer(path.join(path.dirname(file), "server.pem")));
+  if (ca.storageKeys === undefined && server !== undefined && isEnrolled(server.leaf)) {
+    const advice = "run 'lockd auth new server --rotate-storage-key' on the island's machine";
+    throw new UsageError(`${file} holds no storage key, as each island has its own; ${advice}`);
+  }
+  await saveStorageKey(ca, newRootKey());
   const next = "run 'lockd auth new server --force' for each server, and restart it";
   return { file, notes: [`servers go on with the old storage key until you ${next}`] };
+}
+
+/** For the bundle of an enrolled server, whose storage key no CA has. @throws UsageError */
+export async function rotateOwnStorageKey(file: string): Promise<WrittenBundle> {
+  const { leaf, cas, blocks } = readServer(file);
+  if (!isEnrolled(leaf)) {
+    const advice = "run 'lockd auth new ca --rotate-storage-key', then this with --force instead";
+    throw new UsageError(`${file} gets its storage key from its CA; ${advice}`);
+  }
+  const keys = activate(newRootKey(), rootKeysIn(blocks, file));
+  const storage = storageBlocks(keys, descriptorOf({ blocks }) ?? newDescriptor(cas[0]));
+  await saveBundle(file, [...blocks.filter((block) => !isStorageBlock(block)), ...storage]);
+  const next = "back the file up again, give the key to each standby, and then restart the server";
+  return { file, notes: [`the new storage key is ${keys.active.id}: ${next}`] };
 }
 
 /** Makes `active` the CA's storage key, adds `retired`, and keeps everything else in its file. */
@@ -81,7 +111,7 @@ async function saveStorageKey(
   return readCa(ca.source);
 }
 
-function descriptorOf({ blocks }: CaBundle): PemBlock | undefined {
+function descriptorOf({ blocks }: Pick<CaBundle, "blocks">): PemBlock | undefined {
   return blocks.find(({ label }) => label === storageLabels.descriptor);
 }
 
@@ -134,6 +164,7 @@ export async function writeServer(
   );
   const notes = [
     ...leaf.notes,
+    ...(oldLeaf && isEnrolled(oldLeaf) ? [renewalEnds] : []),
     ...(await addKeysToCa(storage.ca, keys)),
     ...(oldLeaf === undefined ? [] : [reloadNote(oldKeys[0], keys.active)]),
     ...cas.retained.map((one) => `the bundle goes on trusting its other CA, ${subjectOf(one)}`),

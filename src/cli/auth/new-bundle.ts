@@ -160,17 +160,18 @@ export async function issueInto(
   kind: BundleKind,
   flags: NewFlags,
   write: (file: string, ca: () => CaBundle) => Promise<WrittenBundle>,
+  needsCa = kind !== "ca",
 ): Promise<void> {
   const target = targetOf(flags, kind, process.env);
   const caFile = () => resolveConfigPath(flags["ca-in"], "ca.pem", process.env);
   // Check the CA first, so that a failure leaves no new directory behind.
-  if (kind !== "ca") readCa(caFile());
+  if (needsCa) readCa(caFile());
   const caution = kind === "ca" ? ", and a new CA means new bundles for everybody" : "";
   const { changeBundlesIn } = await import("../../storage/file-lock.ts");
   const { file, notes } = await changeBundlesIn(path.dirname(target.file), () =>
     write(fileFor(target, caution), () => readCa(caFile())),
   );
-  const from = kind === "server" ? [`ca certificate referenced from ${caFile()}`] : [];
+  const from = kind === "server" && needsCa ? [`ca certificate referenced from ${caFile()}`] : [];
   const text = asLines([`${names[kind]} written to ${file}`, ...from]);
   await writeResult(flags, bundleInfo(file, blocksAt(file)), text);
   const numbered = file === target.file ? [] : [numberedNote(kind, target.file)];

@@ -1,3 +1,4 @@
+import { UsageError } from "../../../api/usage-error.ts";
 import {
   caInFlag,
   certificateOptionsOf,
@@ -27,12 +28,22 @@ export default class AuthNewServer extends BaseCommand {
       description: "names and addresses of the server, for clients that check them, such as curl",
       multiple: true,
     }),
+    "rotate-storage-key": Flags.boolean({
+      description: "for an island of tc init or tc join: keep the certificate, and make a new key",
+    }),
   };
 
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(AuthNewServer);
     const options = { ...certificateOptionsOf(flags, Date.now()), hosts: hostsOf(flags.hosts) };
-    const { writeServer } = await import("../../../security/issue-bundle.ts");
-    await issueInto("server", flags, (file, ca) => writeServer(file, ca(), options));
+    const { rotateOwnStorageKey, writeServer } = await import("../../../security/issue-bundle.ts");
+    if (!flags["rotate-storage-key"]) {
+      return await issueInto("server", flags, (file, ca) => writeServer(file, ca(), options));
+    }
+    const unused = ["cn", "valid-for", "hosts", "ca-in"].find((name) => this.input.typed.has(name));
+    if (unused !== undefined) {
+      throw new UsageError(`--rotate-storage-key keeps the certificate; leave out --${unused}`);
+    }
+    await issueInto("server", { ...flags, force: true }, rotateOwnStorageKey, false);
   }
 }
